@@ -46,15 +46,15 @@ async fn race(locks: &FencedLocks, orders: &mut Orders) -> Result<()> {
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
     // Next to the executable, because `for_correctness` refuses a temporary directory that is in memory.
-    let folder = tempfile::tempdir_in(std::env::current_exe()?.with_file_name(""))?;
-    let locks = leasehold::connect(format!("sqlite:{}/locks.db", folder.path().display())).for_correctness().await?;
+    let directory = tempfile::tempdir_in(std::env::current_exe()?.with_file_name(""))?;
+    let locks = leasehold::connect(format!("sqlite:{}/locks.db", directory.path().display())).for_correctness().await?;
 
     let mut orders = Orders { list: Vec::new(), fence: None };
     race(&locks, &mut orders).await?;
     println!("Without a fence the orders are {:?}: one is lost.", orders.list);
     assert_eq!(orders.list, ["slow"]);
 
-    let mut orders = Orders { list: Vec::new(), fence: Some(Fence::open(folder.path().join("orders.fence"))?) };
+    let mut orders = Orders { list: Vec::new(), fence: Some(Fence::open(directory.path().join("orders.fence"))?) };
     let refused = race(&locks, &mut orders).await.expect_err("the token is stale");
     println!("With a fence they are {:?}, and the late write was rejected: {refused}.", orders.list);
     assert_eq!((orders.list, refused.kind()), (vec!["quick"], ErrorKind::Fenced));

@@ -38,16 +38,16 @@ fn request(guard: &FencedGuard, url: &str, text: &'static str) -> reqwest::Reque
 async fn main() -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
     // Next to the executable, because `for_correctness` refuses a temporary directory that is in memory.
     let program = std::env::current_exe()?;
-    let folder = tempfile::tempdir_in(program.parent().ok_or("the executable has no parent directory")?)?;
+    let directory = tempfile::tempdir_in(program.parent().ok_or("the executable has no parent directory")?)?;
 
-    let fence = Fence::open(folder.path().join("ledger.fence"))?;
+    let fence = Fence::open(directory.path().join("ledger.fence"))?;
     let ledger = Arc::new(Mutex::new(String::new()));
     let service = service(fence, ledger.clone());
     let listener = TcpListener::bind(("127.0.0.1", 0)).await?;
     let url = format!("http://{}/ledger", listener.local_addr()?);
     tokio::spawn(async move { axum::serve(listener, service).await });
 
-    let locks = leasehold::connect(format!("sqlite:{}/locks.db", folder.path().display())).for_correctness().await?;
+    let locks = leasehold::connect(format!("sqlite:{}/locks.db", directory.path().display())).for_correctness().await?;
     let first = locks.lock("ledger").acquire().await?;
     let slow = request(&first, &url, "from the first holder"); // delayed in transit
     first.release().await?;

@@ -15,7 +15,7 @@ const FILE: &str = r#"
     ttl = "10s"
 
     [locks.ledger]
-    url = "sqlite:FOLDER/locks.db"
+    url = "sqlite:DIRECTORY/locks.db"
     purpose = "correctness"
 
     [locks.wish]
@@ -39,8 +39,8 @@ fn book(guard: &FencedGuard) {
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
     // Next to the executable, because `for_correctness` refuses a temporary directory that is in memory.
-    let folder = tempfile::tempdir_in(std::env::current_exe()?.with_file_name(""))?;
-    let Settings { port, stores } = toml::from_str(&FILE.replace("FOLDER", &folder.path().to_string_lossy()))?;
+    let directory = tempfile::tempdir_in(std::env::current_exe()?.with_file_name(""))?;
+    let Settings { port, stores } = toml::from_str(&FILE.replace("DIRECTORY", &directory.path().to_string_lossy()))?;
     let registry = leasehold::registry();
 
     let reports = stores.connect(&registry, "reports")?.await?;

@@ -8,10 +8,10 @@ async fn refused(url: &str) -> leasehold::Error {
 
 #[tokio::test]
 async fn url_selects_the_store() {
-    let folder = tempfile::tempdir().expect("a temporary directory");
+    let directory = tempfile::tempdir().expect("a temporary directory");
     let mut urls = vec!["memory:".to_owned()];
     if cfg!(feature = "sqlite") {
-        urls.push(format!("sqlite:{}/locks.db", folder.path().display()));
+        urls.push(format!("sqlite:{}/locks.db", directory.path().display()));
     }
     for url in urls {
         let locks = leasehold::connect(&url).await.expect(&url);
@@ -74,19 +74,19 @@ async fn weak_store_error_lists_shortfalls_and_alternatives() {
     assert_eq!(error.kind(), ErrorKind::TooWeak);
     let text = error.to_string();
     assert!(text.contains("its fencing tokens do not survive: crash, power loss, fail-over"), "{text}");
-    let able = text.split("suitable stores: ").nth(1).expect("a list of suitable stores");
-    assert_eq!(able.contains("sqlite:"), cfg!(feature = "sqlite"), "{text}");
+    let suitable = text.split("suitable stores: ").nth(1).expect("a list of suitable stores");
+    assert_eq!(suitable.contains("sqlite:"), cfg!(feature = "sqlite"), "{text}");
 }
 
 #[tokio::test]
 async fn more_than_correctness_can_be_required() {
-    let least = Guarantees::NONE.waiting(WaitStyle::Queued);
-    assert!(leasehold::connect("memory:").require(least).await.is_ok());
+    let required = Guarantees::NONE.waiting(WaitStyle::Queued);
+    assert!(leasehold::connect("memory:").require(required).await.is_ok());
     if cfg!(feature = "sqlite") {
-        let folder = tempfile::tempdir().expect("a temporary directory");
-        let url = format!("sqlite:{}/locks.db", folder.path().display());
-        assert!(leasehold::connect(&url).require(least).await.is_ok());
-        let replicated = least.records_survive(Fault::MinorityLoss.into());
+        let directory = tempfile::tempdir().expect("a temporary directory");
+        let url = format!("sqlite:{}/locks.db", directory.path().display());
+        assert!(leasehold::connect(&url).require(required).await.is_ok());
+        let replicated = required.records_survive(Fault::MinorityLoss.into());
         let error = leasehold::connect(url).require(replicated).await.expect_err("SQLite has no replicas");
         assert!(error.to_string().contains("its record of who holds a lock does not survive"), "{error}");
     }
@@ -95,8 +95,8 @@ async fn more_than_correctness_can_be_required() {
 #[cfg(feature = "sqlite")]
 #[tokio::test]
 async fn fenced_guards_have_increasing_tokens() {
-    let folder = tempfile::tempdir().expect("a temporary directory");
-    let url = format!("sqlite:{}/locks.db", folder.path().display());
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let url = format!("sqlite:{}/locks.db", directory.path().display());
     let locks = leasehold::connect(url).for_correctness().await.expect("SQLite keeps its tokens");
     let first = locks.lock("invoice/42").acquire().await.expect("it is free");
     let token = first.token().clone();
@@ -108,10 +108,10 @@ async fn fenced_guards_have_increasing_tokens() {
 #[cfg(feature = "sqlite")]
 #[tokio::test]
 async fn dropped_writer_cannot_overwrite_the_next_holders_file() {
-    let folder = tempfile::tempdir().expect("a temporary directory");
-    let url = format!("sqlite:{}/locks.db", folder.path().display());
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let url = format!("sqlite:{}/locks.db", directory.path().display());
     let locks = leasehold::connect(url).for_correctness().await.expect("SQLite keeps its tokens");
-    let (ledger, fence_file) = (folder.path().join("ledger"), folder.path().join("ledger.fence"));
+    let (ledger, fence_file) = (directory.path().join("ledger"), directory.path().join("ledger.fence"));
     // Two handles, like two processes, exclude each other only through the file.
     let fences = [(); 2].map(|()| leasehold::Fence::open(&fence_file).expect("a fence"));
     let export = async |fence: &leasehold::Fence, text: &'static str, before: Box<dyn FnOnce() + Send>| {

@@ -2,7 +2,7 @@
 
 use crate::factory::Failure;
 
-/// The result of a case: `Err` says how the store broke the promise.
+/// The result of a case: `Err` says which promise the store broke.
 pub(crate) type CaseResult = Result<(), Failure>;
 
 /// Evaluates to a [`CaseResult`] that is an error unless the condition holds.

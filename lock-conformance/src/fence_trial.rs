@@ -21,7 +21,8 @@ pub async fn try_fence(mut admits: impl AsyncFnMut(&LockName, &FencingToken) -> 
     for seed in 0..NAMES {
         let mut random = Random::new(seed);
         let (model, realm) = (Fence::in_memory(), Realm::fresh("trial"));
-        let name = LockName::new(format!("{seed} {}", random::hex128())).expect("BUG: the name is within the length limit");
+        let name =
+            LockName::new(format!("{seed} {}", random::hex128())).expect("BUG: the name is within the length limit");
         let mut history = Vec::new();
         for _ in 0..TOKENS {
             let realm = if random.one_in(10) { Realm::new("another:realm") } else { realm.clone() };

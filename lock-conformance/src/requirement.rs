@@ -54,7 +54,7 @@ pub(crate) struct Capabilities {
 impl Requirement {
     /// Why the store does not meet this requirement; `None` if it does.
     pub(crate) fn unmet(self, capabilities: &Capabilities) -> Option<String> {
-        let promised = &capabilities.guarantees;
+        let guarantees = &capabilities.guarantees;
         let survives = |what: &str, survived: Faults, fault: Fault| {
             if !survived.contains(fault.into()) {
                 Some(format!("{what} do not survive: {fault}"))
@@ -64,24 +64,26 @@ impl Requirement {
         };
         let lacks = |has: bool, why: &str| (!has).then(|| why.to_owned());
         match self {
-            Requirement::Tokens => lacks(promised.tokens_survive.is_some(), "no tokens"),
-            Requirement::TimedExpiry => lacks(promised.expiry != Some(Expiry::Connection), "leases do not end by time"),
-            Requirement::TtlPerLease => lacks(matches!(promised.expiry, Some(Expiry::Ttl(_))), "no TTL per lease"),
-            Requirement::Sessions => lacks(matches!(promised.expiry, Some(Expiry::Session(_))), "no sessions"),
-            Requirement::Queue => lacks(promised.waiting == WaitStyle::Queued, "no queue"),
+            Requirement::Tokens => lacks(guarantees.tokens_survive.is_some(), "no tokens"),
+            Requirement::TimedExpiry => {
+                lacks(guarantees.expiry != Some(Expiry::Connection), "leases do not end by time")
+            }
+            Requirement::TtlPerLease => lacks(matches!(guarantees.expiry, Some(Expiry::Ttl(_))), "no TTL per lease"),
+            Requirement::Sessions => lacks(matches!(guarantees.expiry, Some(Expiry::Session(_))), "no sessions"),
+            Requirement::Queue => lacks(guarantees.waiting == WaitStyle::Queued, "no queue"),
             Requirement::LeasedEntries => lacks(capabilities.queue.has_leased_entries, "no leased queue entries"),
             Requirement::DescribesWaiters => lacks(capabilities.queue.describes_waiters, "refusals name no waiter"),
-            Requirement::NoQueue => lacks(promised.waiting != WaitStyle::Queued, "has a queue"),
-            Requirement::TokensSurvive(fault) => match promised.tokens_survive {
+            Requirement::NoQueue => lacks(guarantees.waiting != WaitStyle::Queued, "has a queue"),
+            Requirement::TokensSurvive(fault) => match guarantees.tokens_survive {
                 None => Some("no tokens".to_owned()),
                 Some(survived) => survives("tokens", survived, fault),
             },
-            Requirement::RecordsSurvive(fault) => survives("records", promised.records_survive, fault),
+            Requirement::RecordsSurvive(fault) => survives("records", guarantees.records_survive, fault),
             Requirement::TokenRaiser => lacks(capabilities.has_token_raiser, "no token raiser"),
             Requirement::RecordStore => lacks(capabilities.has_record_store, "no quorum record"),
             Requirement::RunStore => lacks(capabilities.has_run_store, "keeps no run records"),
             Requirement::Offers(offer) => {
-                (!promised.offers.contains(offer.into())).then(|| format!("does not offer: {offer}"))
+                (!guarantees.offers.contains(offer.into())).then(|| format!("does not offer: {offer}"))
             }
             Requirement::EndsSessions => lacks(capabilities.ends_sessions, "the deployment cannot end sessions"),
         }

@@ -16,7 +16,7 @@ pub(crate) const fn permit_of(permits: u32) -> Share {
 
 /// Returns true if the shares are equivalent. A lock and a writer have the same guarantees, and not every store
 /// distinguishes them.
-fn is_same_part(one: Share, other: Share) -> bool {
+fn is_equivalent(one: Share, other: Share) -> bool {
     (one.space(), one.limit()) == (other.space(), other.limit())
 }
 
@@ -64,7 +64,7 @@ impl Context {
             let by = shown.iter().find(|by| by.holder == Some(claim.holder()) && !by.vacant);
             let by = by.ok_or_else(|| format!("a holder of \"{name}\" is not shown: {shown:?}").into());
             let by = self.while_valid(claim, by)?;
-            ensure!(is_same_part(by.share, claim.share()), "a holder of {} is shown with {}", claim.share(), by.share);
+            ensure!(is_equivalent(by.share, claim.share()), "a holder of {} is shown with {}", claim.share(), by.share);
             holders.push(by.clone());
         }
         ensure!(shown.len() == claims.len(), "\"{name}\" has {} holders, and is shown with {shown:?}", claims.len());
@@ -92,7 +92,7 @@ impl Context {
         handles: &[Arc<dyn LockStore>],
         claims: Vec<Claim>,
     ) -> Result<Vec<Claim>, Failure> {
-        let asking: Vec<_> = (claims.into_iter().zip(handles.iter().cycle().cloned()))
+        let requests: Vec<_> = (claims.into_iter().zip(handles.iter().cycle().cloned()))
             .map(|(claim, store)| {
                 let cx = self.clone();
                 tokio::spawn(async move {
@@ -102,7 +102,7 @@ impl Context {
             })
             .collect();
         let mut granted = Vec::new();
-        for answer in asking {
+        for answer in requests {
             granted.extend(answer.await??);
         }
         Ok(granted)

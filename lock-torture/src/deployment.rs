@@ -20,7 +20,7 @@ pub struct Deployment {
     /// False if the servers may be paused, but not killed.
     pub(crate) allows_kills: bool,
     /// The data directory of a serverless store.
-    folder: Option<TempDir>,
+    directory: Option<TempDir>,
 }
 
 impl Deployment {
@@ -33,13 +33,13 @@ impl Deployment {
             servers: Servers::None,
             has_clock: false,
             allows_kills: true,
-            folder: None,
+            directory: None,
         }
     }
 
     /// A store in a file.
-    pub(crate) fn in_folder(folder: TempDir, url: String) -> Deployment {
-        Deployment { folder: Some(folder), ..Deployment::running(url) }
+    pub(crate) fn in_directory(directory: TempDir, url: String) -> Deployment {
+        Deployment { directory: Some(directory), ..Deployment::running(url) }
     }
 
     /// Servers started for this run, and their URLs.
@@ -51,7 +51,7 @@ impl Deployment {
             links.fold(url.clone(), |url, (port, link)| url.replace(&format!(":{port}"), &format!(":{}", link.port())))
         };
         let urls = urls.iter().flat_map(|url| [url.clone(), linked(url)]).collect();
-        Deployment { urls, links, servers, has_clock: false, allows_kills: true, folder: None }
+        Deployment { urls, links, servers, has_clock: false, allows_kills: true, directory: None }
     }
 
     /// Marks the server as having an adjustable wall clock.
@@ -65,7 +65,7 @@ impl Deployment {
 
     /// Returns true if the store was started for this run.
     pub(crate) fn is_own(&self) -> bool {
-        self.folder.is_some() || !matches!(self.servers, Servers::None)
+        self.directory.is_some() || !matches!(self.servers, Servers::None)
     }
 
     /// Returns a URL of the store. It may contain a password.

@@ -40,12 +40,12 @@ impl Figures {
         };
         let mut faults = BTreeMap::new();
         for fault in journal.faults() {
-            let whom = match fault.target {
+            let target = match fault.target {
                 Target::Worker(_) => "workers",
                 Target::Server(_) => "servers",
                 Target::Link(_) => "connections",
             };
-            *faults.entry((whom, fault.kind)).or_default() += 1;
+            *faults.entry((target, fault.kind)).or_default() += 1;
         }
         Figures {
             leases: journal.leases().count(),

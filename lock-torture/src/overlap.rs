@@ -80,10 +80,11 @@ mod tests {
 
     use super::*;
 
-    fn entry(worker: usize, share: Share, returned: u64, believed_until: u64) -> LeaseEntry {
+    fn entry(worker: usize, share: Share, returned: u64, valid_until: u64) -> LeaseEntry {
         let at = Duration::from_secs;
-        let (returned, believed_until) = (at(returned), at(believed_until));
-        let lease = ObservedLease { token: worker as u64, share, returned, believed_until, ..Default::default() };
+        let (returned, valid_until) = (at(returned), at(valid_until));
+        let lease =
+            ObservedLease { token: worker as u64, share, returned, believed_until: valid_until, ..Default::default() };
         let (name, realm) = (LockName::new("job").expect("a name"), Realm::new("a"));
         LeaseEntry { worker, lease: Observation { name, realm, holder: Holder::fresh(), conversions: 0, lease } }
     }

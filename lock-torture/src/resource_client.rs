@@ -22,12 +22,12 @@ impl ResourceClient {
         let stream = TcpStream::connect(("127.0.0.1", port)).await?;
         stream.set_nodelay(true)?;
         let mut client = ResourceClient(BufReader::new(stream));
-        client.ask(&format!("worker {worker}")).await?;
+        client.request(&format!("worker {worker}")).await?;
         Ok(client)
     }
 
     pub(crate) async fn read(&mut self, sequencer: &Sequencer) -> io::Result<Numbers> {
-        let answer = self.ask(&format!("read {sequencer}")).await?;
+        let answer = self.request(&format!("read {sequencer}")).await?;
         let (unfenced, fenced) = answer.split_once(' ').ok_or(io::ErrorKind::InvalidData)?;
         let unfenced = unfenced.parse().map_err(io::Error::other)?;
         Ok(Numbers { unfenced, fenced: fenced.parse().ok() })
@@ -36,10 +36,10 @@ impl ResourceClient {
     /// Writes the next values. If the fence rejected the read, it also rejects the write.
     pub(crate) async fn write_next(&mut self, sequencer: &Sequencer, read: Numbers) -> io::Result<()> {
         let fenced = read.fenced.unwrap_or_default() + 1;
-        self.ask(&format!("write {sequencer} {} {fenced}", read.unfenced + 1)).await.map(drop)
+        self.request(&format!("write {sequencer} {} {fenced}", read.unfenced + 1)).await.map(drop)
     }
 
-    async fn ask(&mut self, line: &str) -> io::Result<String> {
+    async fn request(&mut self, line: &str) -> io::Result<String> {
         self.0.get_mut().write_all(format!("{line}\n").as_bytes()).await?;
         let mut answer = String::new();
         match self.0.read_line(&mut answer).await? {

@@ -17,14 +17,14 @@ use crate::plan::Plan;
 use crate::resource::Resource;
 use crate::time::now;
 use crate::verdict::Verdict;
-use crate::worker::Order;
+use crate::worker::WorkerConfig;
 
 /// A completed run and its results.
 #[derive(Debug)]
 pub struct Run {
     pub(crate) plan: Plan,
     pub(crate) store: String,
-    pub(crate) promised: Guarantees,
+    pub(crate) guarantees: Guarantees,
     pub(crate) journal: Journal,
     pub(crate) overlaps: Vec<Overlap>,
     pub(crate) figures: Figures,
@@ -54,13 +54,13 @@ pub struct Run {
 pub fn run(plan: &Plan, mut deployment: Deployment, is_over: impl Fn() -> bool + Sync) -> Result<Run> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| Error::invalid_config(format!("cannot start the async runtime: {error}")))?;
-    let (promised, known_bug) = runtime.block_on(prepare(&deployment))?;
+    let (guarantees, known_bug) = runtime.block_on(prepare(&deployment))?;
     let journal = Arc::new(Mutex::new(Journal::new(plan.journal.as_deref())?));
-    let orders = orders(plan, &deployment, Resource::start(&journal)?.port());
+    let configs = configs(plan, &deployment, Resource::start(&journal)?.port());
     let mut random = Random::new(plan.seed);
     let (of_workers, of_store) = (Random::new(random.next_u64()), Random::new(random.next_u64()));
     // Compiling them can take seconds, which must not count as part of the run.
-    let clocks = WorkerNemesis::build_clocks(orders.len());
+    let clocks = WorkerNemesis::build_clocks(configs.len());
 
     let (started, end, has_failed) = (now(), Instant::now() + plan.duration, AtomicBool::new(false));
     let is_over = || {
@@ -71,7 +71,7 @@ pub fn run(plan: &Plan, mut deployment: Deployment, is_over: impl Fn() -> bool +
     let workers = std::thread::scope(|scope| {
         let nemesis = StoreNemesis::new(&mut deployment, &journal, of_store, plan.fault_interval, plan.ttl);
         scope.spawn(|| nemesis.run(is_over));
-        let workers = WorkerNemesis::start(orders, clocks, &journal, of_workers, plan.fault_interval).run(is_over);
+        let workers = WorkerNemesis::start(configs, clocks, &journal, of_workers, plan.fault_interval).run(is_over);
         has_failed.store(workers.is_err(), Ordering::Relaxed);
         workers
     });
@@ -80,7 +80,7 @@ pub fn run(plan: &Plan, mut deployment: Deployment, is_over: impl Fn() -> bool +
     let workers = workers?;
 
     let journal = std::mem::take(&mut *locked(&journal));
-    let run = Run::of(plan, store, promised, journal, deployment.servers.count() <= 1);
+    let run = Run::of(plan, store, guarantees, journal, deployment.servers.count() <= 1);
     Ok(Run { known_bug, workers, started, ended, ..run })
 }
 
@@ -106,12 +106,12 @@ async fn try_prepare(deployment: &Deployment) -> Result<(Guarantees, Option<Stri
         registry().init(&deployment.url().parse()?).await?;
     }
     let locks = leasehold::connect(deployment.url()).await?;
-    let promised = locks.guarantees();
+    let guarantees = locks.guarantees();
     // Without a diagnosis, the report only lacks a hint.
     let known_bug = known_bug(locks.diagnose().await.unwrap_or_default());
     locks.close().await;
-    match promised.tokens_survive {
-        Some(_) => Ok((promised, known_bug)),
+    match guarantees.tokens_survive {
+        Some(_) => Ok((guarantees, known_bug)),
         None => {
             let text = "cannot test this store: it has no fencing tokens, which the checker needs to order leases";
             Err(Error::refused(ErrorKind::TooWeak, text))
@@ -126,8 +126,8 @@ fn known_bug(findings: Vec<Finding>) -> Option<String> {
 }
 
 /// Returns the settings of each worker.
-fn orders(plan: &Plan, deployment: &Deployment, resource: u16) -> Vec<Order> {
-    let order = |number: usize| Order {
+fn configs(plan: &Plan, deployment: &Deployment, resource: u16) -> Vec<WorkerConfig> {
+    let config = |number: usize| WorkerConfig {
         url: deployment.url_for(number).to_owned(),
         number,
         seed: 0,
@@ -135,7 +135,7 @@ fn orders(plan: &Plan, deployment: &Deployment, resource: u16) -> Vec<Order> {
         names: plan.names(),
         resource,
     };
-    (0..plan.workers).map(order).collect()
+    (0..plan.workers).map(config).collect()
 }
 
 /// Releases the locks that killed workers still hold, if the store outlives the run.
@@ -162,7 +162,7 @@ async fn free(locks: &Locks, name: &str, space: Space) {
 
 impl Run {
     /// Checks a journal.
-    fn of(plan: &Plan, store: String, promised: Guarantees, journal: Journal, has_one_server: bool) -> Run {
+    fn of(plan: &Plan, store: String, guarantees: Guarantees, journal: Journal, has_one_server: bool) -> Run {
         let broken = journal.observations().check().err();
         let violation = broken.map(|(subject, violation)| format!("\"{}\": {violation}", subject.name));
         // The checker also rejects a grant beside a lease that the store ended early, whose holder may never have
@@ -172,7 +172,7 @@ impl Run {
         Run {
             plan: plan.clone(),
             store,
-            promised,
+            guarantees,
             figures: Figures::of(&journal, &overlaps, has_one_server),
             journal,
             overlaps,
@@ -213,7 +213,7 @@ impl Run {
     }
 
     pub(crate) fn conclusion(&self) -> String {
-        let conclusion = self.verdict().conclusion(&self.figures, &self.promised, self.known_bug.as_deref());
+        let conclusion = self.verdict().conclusion(&self.figures, &self.guarantees, self.known_bug.as_deref());
         match &self.violation {
             Some(violation) => format!("{conclusion} First violation: {violation}."),
             None => conclusion,

@@ -163,9 +163,9 @@ fn redlock(servers: usize) -> Deployment {
 }
 
 fn sqlite() -> Deployment {
-    let folder = tempfile::tempdir().expect("cannot create the data directory");
-    let url = format!("sqlite:{}/locks.db", folder.path().display());
-    Deployment::in_folder(folder, url)
+    let directory = tempfile::tempdir().expect("cannot create the data directory");
+    let url = format!("sqlite:{}/locks.db", directory.path().display());
+    Deployment::in_directory(directory, url)
 }
 
 fn zk(servers: usize) -> Deployment {
@@ -183,11 +183,11 @@ mod tests {
         for (text, shown) in [("etcd", "etcd"), ("etcd:3", "etcd:3"), ("redlock", "redlock:5"), ("zk:1", "zk")] {
             assert_eq!(text.parse::<ServedStore>().expect(text).to_string(), shown);
         }
-        for (text, says) in
+        for (text, expected) in
             [("etc", "etcd, mysql"), ("etcd:2", "1 or 3 or 5"), ("redis:x", "redis supports 1"), ("", "zk")]
         {
             let refusal = text.parse::<ServedStore>().expect_err(text).to_string();
-            assert!(refusal.contains(says), "{refusal}");
+            assert!(refusal.contains(expected), "{refusal}");
         }
     }
 }

@@ -31,7 +31,7 @@ impl Verdict {
     }
 
     /// Explains the verdict in a few sentences.
-    pub(crate) fn conclusion(self, figures: &Figures, promised: &Guarantees, known_bug: Option<&str>) -> String {
+    pub(crate) fn conclusion(self, figures: &Figures, guarantees: &Guarantees, known_bug: Option<&str>) -> String {
         let mut text = match self {
             Verdict::Void => {
                 return "The run had too few leases or faults to draw a conclusion. Increase --for, or check why \
@@ -53,7 +53,7 @@ impl Verdict {
         if self == Verdict::Broken {
             let happened = |what| figures.faults.contains_key(&("servers", what));
             let is_exempt =
-                |what, fault: Survivable| happened(what) && !promised.records_survive.contains(fault.into());
+                |what, fault: Survivable| happened(what) && !guarantees.records_survive.contains(fault.into());
             text += match () {
                 () if is_exempt(FaultKind::FailOver, Survivable::FailOver) => {
                     " This is within its guarantees: a failover loses the writes that the replica had not received. \

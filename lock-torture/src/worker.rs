@@ -18,16 +18,16 @@ use crate::resource_client::ResourceClient;
 use crate::time::now;
 
 /// The variable that makes a program a worker. It contains a [`WorkerConfig`] as JSON.
-pub(crate) const ORDER: &str = "LEASEHOLD_TORTURE_WORKER";
+pub(crate) const CONFIG_VARIABLE: &str = "LEASEHOLD_TORTURE_WORKER";
 
 /// Number of clients in one process, which share its connections.
 const CLIENTS: usize = 2;
 /// The clients' pauses are scaled to the TTL divided by this.
-const PACE_PART_OF_TTL: u32 = 40;
+const PACE_DIVISOR: u32 = 40;
 
 /// A worker's settings. The URL may contain a password.
 #[derive(Clone, Serialize, Deserialize)]
-pub(crate) struct Order {
+pub(crate) struct WorkerConfig {
     pub(crate) url: String,
     pub(crate) number: usize,
     pub(crate) seed: u64,
@@ -39,14 +39,15 @@ pub(crate) struct Order {
 
 /// Returns true if this process was started as a worker. Its `main` function must then only call [`run_worker`].
 pub fn is_worker() -> bool {
-    std::env::var_os(ORDER).is_some()
+    std::env::var_os(CONFIG_VARIABLE).is_some()
 }
 
 /// The `main` function of a worker. It takes locks until it is killed or its parent exits.
 pub fn run_worker() -> ExitCode {
-    let order = std::env::var(ORDER).ok().and_then(|order| serde_json::from_str(&order).ok());
-    let (Some(order), Ok(runtime)) = (order, tokio::runtime::Builder::new_current_thread().enable_all().build()) else {
-        eprintln!("{ORDER} is reserved for the workers of `leasehold torture`; unset it");
+    let config = std::env::var(CONFIG_VARIABLE).ok().and_then(|config| serde_json::from_str(&config).ok());
+    let (Some(config), Ok(runtime)) = (config, tokio::runtime::Builder::new_current_thread().enable_all().build())
+    else {
+        eprintln!("{CONFIG_VARIABLE} is reserved for the workers of `leasehold torture`; unset it");
         return ExitCode::FAILURE;
     };
     std::thread::spawn(|| {
@@ -54,23 +55,23 @@ pub fn run_worker() -> ExitCode {
         drop(std::io::stdin().read(&mut [0]));
         std::process::exit(0);
     });
-    runtime.block_on(work(order));
+    runtime.block_on(work(config));
     ExitCode::SUCCESS
 }
 
-async fn work(order: Order) {
-    let locks = connect(&order).await;
+async fn work(config: WorkerConfig) {
+    let locks = connect(&config).await;
     let offers = locks.guarantees().offers;
     let offered = ALL_SHARES.iter().filter(|share| offers.contains(share.needs()));
     // Favour exclusive modes, because only they update the resource.
     let shares: Vec<_> = offered.flat_map(|share| repeat_n(*share, if share.is_exclusive() { 3 } else { 1 })).collect();
-    let names: Vec<&'static str> = order.names.iter().map(|name| &*name.clone().leak()).collect();
+    let names: Vec<&'static str> = config.names.iter().map(|name| &*name.clone().leak()).collect();
     let (shares, names): (&'static [Share], &'static [&'static str]) = (shares.leak(), names.leak());
-    let mut random = Random::new(order.seed);
+    let mut random = Random::new(config.seed);
     let clients: Vec<_> = (0..CLIENTS)
         .map(|_| {
-            let pace = order.ttl / PACE_PART_OF_TTL;
-            let witness = Arc::new(Reporter { order: order.clone(), pace, resource: Mutex::default() });
+            let pace = config.ttl / PACE_DIVISOR;
+            let witness = Arc::new(Reporter { config: config.clone(), pace, resource: Mutex::default() });
             let (locks, random) = (locks.clone(), Random::new(random.next_u64()));
             let mut client = Client { witness, locks, random, names, shares, pace };
             tokio::spawn(async move { client.run(u64::MAX).await })
@@ -85,13 +86,13 @@ async fn work(order: Order) {
 }
 
 /// Connects to the store, retrying during faults.
-async fn connect(order: &Order) -> Locks {
+async fn connect(config: &WorkerConfig) -> Locks {
     loop {
-        match leasehold::connect(&*order.url).ttl(order.ttl).await {
+        match leasehold::connect(&*config.url).ttl(config.ttl).await {
             Ok(locks) => return locks,
             // The run has connected with this URL before. A restarting API server refuses everybody for a while.
             Err(error) if error.is_retryable() || error.kind() == leasehold::ErrorKind::Denied => {
-                tokio::time::sleep(order.ttl / PACE_PART_OF_TTL).await;
+                tokio::time::sleep(config.ttl / PACE_DIVISOR).await;
             }
             Err(error) => {
                 eprintln!("{error}");
@@ -103,14 +104,14 @@ async fn connect(order: &Order) -> Locks {
 
 /// Prints a client's observations, and increments the resource's counters.
 struct Reporter {
-    order: Order,
+    config: WorkerConfig,
     pace: Duration,
     resource: Mutex<Option<ResourceClient>>,
 }
 
 impl fmt::Debug for Reporter {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Reporter").field("worker", &self.order.number).finish_non_exhaustive()
+        f.debug_struct("Reporter").field("worker", &self.config.number).finish_non_exhaustive()
     }
 }
 
@@ -128,7 +129,7 @@ impl Witness for Reporter {
 
     async fn access(&self, held: &Held, share: Share, random: &mut Random) {
         // Occasionally hold the lock for long enough that faults hit a holder.
-        let longest = if random.one_in(6) { self.order.ttl / 2 } else { self.pace / 2 };
+        let longest = if random.one_in(6) { self.config.ttl / 2 } else { self.pace / 2 };
         let think_time = random.duration_below(longest);
         // Only an exclusive holder may increment.
         if share.is_exclusive() && held.is_valid() {
@@ -149,7 +150,7 @@ impl Reporter {
         let mut resource = self.resource.lock().await;
         let client = match &mut *resource {
             Some(client) => client,
-            none => none.insert(ResourceClient::connect(self.order.resource, self.order.number).await?),
+            none => none.insert(ResourceClient::connect(self.config.resource, self.config.number).await?),
         };
         let numbers = client.read(sequencer).await?;
         tokio::time::sleep(think_time).await;

@@ -10,7 +10,7 @@ use leasehold::{Error, Result};
 use lock_testkit::{Process, WallClock};
 
 use crate::journal::{Journal, LeaseEntry};
-use crate::worker::{ORDER, Order};
+use crate::worker::{CONFIG_VARIABLE, WorkerConfig};
 
 /// A worker process, which is killed when dropped.
 #[derive(Debug)]
@@ -22,17 +22,21 @@ pub(crate) struct WorkerProcess {
 
 impl WorkerProcess {
     /// Starts a worker, optionally with an adjustable wall clock.
-    pub(crate) fn start(order: &Order, clock: Option<&WallClock>, journal: &Arc<Mutex<Journal>>) -> WorkerProcess {
+    pub(crate) fn start(
+        config: &WorkerConfig,
+        clock: Option<&WallClock>,
+        journal: &Arc<Mutex<Journal>>,
+    ) -> WorkerProcess {
         let program = std::env::current_exe().expect("cannot find the current executable");
-        let order_text = serde_json::to_string(order).expect("BUG: a worker's configuration is plain data");
+        let config_text = serde_json::to_string(config).expect("BUG: a worker's configuration is plain data");
         let mut command = Command::new(program);
-        command.env(ORDER, order_text).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        command.env(CONFIG_VARIABLE, config_text).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         if let Some(clock) = clock {
             clock.preload_into(&mut command);
         }
         let mut process = Process::start(&mut command);
         let stdout = BufReader::new(process.child().stdout.take().expect("BUG: stdout is piped"));
-        let (journal, worker) = (journal.clone(), order.number);
+        let (journal, worker) = (journal.clone(), config.number);
         let reading = std::thread::spawn(move || read(stdout, worker, &journal));
         WorkerProcess { process, reading: Some(reading) }
     }

@@ -34,7 +34,7 @@ pub enum Action {
     Choose { holder: usize },
     Raise { holder: usize, member: usize, answered: bool },
     Hold { holder: usize },
-    AskAgain { holder: usize },
+    Retry { holder: usize },
     End { holder: usize },
     Release { holder: usize, member: usize },
     Expire { member: usize },
@@ -59,14 +59,14 @@ impl Model {
 
     fn message_actions(&self, state: &State, holder: usize, member: usize, actions: &mut Vec<Action>) {
         let (at, link) = (&state.members[member], &state.members[member].links[holder]);
-        let has_it = at.holder == Some(holder as u8);
+        let is_holder = at.holder == Some(holder as u8);
         let phase = state.attempts[holder].phase;
-        if link.requests > 0 && (at.holder.is_none() || has_it) {
-            if phase == Phase::Asking {
+        if link.requests > 0 && (at.holder.is_none() || is_holder) {
+            if phase == Phase::Requesting {
                 actions.push(Action::Request { holder, member, answered: true });
             }
             // An unanswered request has no effect if the holder already has this member's lock.
-            if !has_it {
+            if !is_holder {
                 actions.push(Action::Request { holder, member, answered: false });
             }
         }
@@ -77,7 +77,7 @@ impl Model {
             }
             actions.push(Action::Raise { holder, member, answered: false });
         }
-        if link.release && has_it {
+        if link.release && is_holder {
             actions.push(Action::Release { holder, member });
         }
     }
@@ -86,8 +86,8 @@ impl Model {
         let counts: Vec<u8> = state.members.iter().map(|m| m.links[holder].reply).filter(|reply| *reply > 0).collect();
         let attempt = &mut state.attempts[holder];
         // The token stays if a majority has had no other holder since.
-        let stays = counts.iter().filter(|count| **count <= attempt.given).count() >= MAJORITY;
-        attempt.token = if stays { attempt.given } else { counts.iter().copied().max().unwrap_or(0) };
+        let stays = counts.iter().filter(|count| **count <= attempt.issued).count() >= MAJORITY;
+        attempt.token = if stays { attempt.issued } else { counts.iter().copied().max().unwrap_or(0) };
         attempt.phase = Phase::Raising;
         let token = attempt.token;
         if self.rule == Rule::NoSecondPhase {
@@ -95,8 +95,8 @@ impl Model {
         }
         for member in &mut state.members {
             let link = &mut member.links[holder];
-            let asked = link.reply > 0 && link.reply <= token;
-            link.raise = if asked { token } else { 0 };
+            let is_raised = link.reply > 0 && link.reply <= token;
+            link.raise = if is_raised { token } else { 0 };
             link.reply = 0;
         }
     }
@@ -115,7 +115,7 @@ impl stateright::Model for Model {
         vec![State {
             members: [Member::default(); MEMBERS],
             attempts: [Attempt::default(); MAX_HOLDERS],
-            given: 0,
+            issued: 0,
             broken: false,
             losses: self.losses,
             bumps: self.bumps,
@@ -132,7 +132,7 @@ impl stateright::Model for Model {
                 Phase::Idle if is_first || state.attempts[holder - 1].phase == Phase::Over => {
                     actions.push(Action::Begin { holder });
                 }
-                Phase::Asking if self.count_members(state, holder, |link| link.reply > 0) >= MAJORITY => {
+                Phase::Requesting if self.count_members(state, holder, |link| link.reply > 0) >= MAJORITY => {
                     actions.push(Action::Choose { holder });
                 }
                 Phase::Raising => {
@@ -141,12 +141,12 @@ impl stateright::Model for Model {
                         actions.push(Action::Hold { holder });
                     }
                 }
-                Phase::Holding if self.asks_again && holder == 0 && !state.attempts[holder].asked_again => {
-                    actions.push(Action::AskAgain { holder });
+                Phase::Holding if self.asks_again && holder == 0 && !state.attempts[holder].has_retried => {
+                    actions.push(Action::Retry { holder });
                 }
                 _ => {}
             }
-            if matches!(state.attempts[holder].phase, Phase::Asking | Phase::Raising | Phase::Holding) {
+            if matches!(state.attempts[holder].phase, Phase::Requesting | Phase::Raising | Phase::Holding) {
                 actions.push(Action::End { holder });
             }
             for member in 0..MEMBERS {
@@ -170,8 +170,8 @@ impl stateright::Model for Model {
         let mut state = last.clone();
         match action {
             Action::Begin { holder } => {
-                state.attempts[holder].phase = Phase::Asking;
-                state.attempts[holder].floor = state.greatest_given();
+                state.attempts[holder].phase = Phase::Requesting;
+                state.attempts[holder].floor = state.greatest_issued();
                 for member in &mut state.members {
                     member.links[holder].requests = if holder == 0 { self.copies } else { 1 };
                 }
@@ -192,9 +192,9 @@ impl stateright::Model for Model {
                 member.links[holder].acknowledged |= acknowledged && answered;
             }
             Action::Hold { holder } => state.grant(holder),
-            Action::AskAgain { holder } => {
-                state.attempts[holder].asked_again = true;
-                state.attempts[holder].phase = Phase::Asking;
+            Action::Retry { holder } => {
+                state.attempts[holder].has_retried = true;
+                state.attempts[holder].phase = Phase::Requesting;
                 for member in &mut state.members {
                     let link = &mut member.links[holder];
                     (link.requests, link.reply, link.acknowledged) = (link.requests.max(1), 0, false);

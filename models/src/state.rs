@@ -13,7 +13,7 @@ pub struct State {
     pub(crate) members: [Member; MEMBERS],
     pub(crate) attempts: [Attempt; MAX_HOLDERS],
     /// The bit set of issued tokens.
-    pub(crate) given: u32,
+    pub(crate) issued: u32,
     /// Whether a duplicate or non-increasing token was issued.
     pub(crate) broken: bool,
     /// How many members may still lose their data.
@@ -55,15 +55,15 @@ pub(crate) struct Attempt {
     /// The token that it chose.
     pub(crate) token: u8,
     /// The token that it was given.
-    pub(crate) given: u8,
-    pub(crate) asked_again: bool,
+    pub(crate) issued: u8,
+    pub(crate) has_retried: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) enum Phase {
     #[default]
     Idle,
-    Asking,
+    Requesting,
     Raising,
     Holding,
     Over,
@@ -86,16 +86,16 @@ impl Member {
 
     /// Whether the member acknowledges the raise.
     pub(crate) fn raise(&mut self, holder: usize, token: u8, rule: Rule) -> bool {
-        let has_it = self.holder.is_some_and(|other| usize::from(other) == holder);
+        let is_holder = self.holder.is_some_and(|other| usize::from(other) == holder);
         if rule == Rule::AnyHolderIsRaised {
             let raised = self.counter <= token;
             self.counter = self.counter.max(token);
-            if raised && has_it {
+            if raised && is_holder {
                 self.count = token;
             }
             return raised;
         }
-        if !has_it || (self.count > token && rule != Rule::GreaterCountsAcknowledge) {
+        if !is_holder || (self.count > token && rule != Rule::GreaterCountsAcknowledge) {
             return false;
         }
         self.count = self.count.max(token);
@@ -121,20 +121,20 @@ impl Member {
 }
 
 impl State {
-    pub(crate) fn greatest_given(&self) -> u8 {
-        self.given.checked_ilog2().unwrap_or(0) as u8
+    pub(crate) fn greatest_issued(&self) -> u8 {
+        self.issued.checked_ilog2().unwrap_or(0) as u8
     }
 
     /// Issues the chosen token to this holder.
     pub(crate) fn grant(&mut self, holder: usize) {
         let attempt = &mut self.attempts[holder];
         let bit = 1 << attempt.token;
-        if attempt.token != attempt.given {
-            let is_new = self.given & bit == 0 && attempt.token > attempt.floor && attempt.token > attempt.given;
+        if attempt.token != attempt.issued {
+            let is_new = self.issued & bit == 0 && attempt.token > attempt.floor && attempt.token > attempt.issued;
             self.broken |= !is_new;
         }
-        self.given |= bit;
-        attempt.given = attempt.token;
+        self.issued |= bit;
+        attempt.issued = attempt.token;
         attempt.phase = Phase::Holding;
     }
 
@@ -143,11 +143,11 @@ impl State {
         for member in &mut self.members {
             for (holder, link) in member.links.iter_mut().enumerate() {
                 let phase = self.attempts[holder].phase;
-                let may_have_it = link.requests > 0 || member.holder == Some(holder as u8);
+                let may_be_holder = link.requests > 0 || member.holder == Some(holder as u8);
                 if phase != Phase::Raising {
                     link.acknowledged = false;
                 }
-                if !may_have_it {
+                if !may_be_holder {
                     link.release = false;
                     if rule != Rule::AnyHolderIsRaised {
                         link.raise = 0;

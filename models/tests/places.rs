@@ -5,7 +5,7 @@ use std::time::Instant;
 use quorum_model::places::{Model, Rule};
 use stateright::{Checker, HasDiscoveries, Model as _};
 
-const PLACES: &str = "no realm has more seats than members";
+const SEATS: &str = "no realm has more seats than members";
 const ONE: &str = "only one realm is opened unless data is lost";
 const JOINS: &str = "a member joins";
 const OPENS: &str = "a quorum is opened";
@@ -19,7 +19,7 @@ const FORMED: Model = Model { members: 5, founders: 3, tries: &[1, 1], losses: 1
 /// Returns the discovered properties. The search stops at the first violation.
 fn search(what: &str, model: Model) -> Vec<&'static str> {
     let started = Instant::now();
-    let wrong = HasDiscoveries::AnyOf([PLACES, ONE].into());
+    let wrong = HasDiscoveries::AnyOf([SEATS, ONE].into());
     let checker = model.checker().threads(2).finish_when(wrong).spawn_bfs().join();
     println!(
         "{what}: {} states ({} steps, depth {}) in {:.1?}",
@@ -59,7 +59,7 @@ fn incorrect_joining_rules_are_refuted() {
         // Exceeding the seats takes two concurrent newcomers and one returning member.
         let sees = if matches!(rule, Rule::JoinsUnasked | Rule::PlacesAreGivenAgain) { 4 } else { FORMED.sees };
         let found = search(&format!("{rule:?}"), Model { rule, sees, ..FORMED });
-        assert!(found.contains(&PLACES), "no counterexample for {rule:?}");
+        assert!(found.contains(&SEATS), "no counterexample for {rule:?}");
     }
 }
 

@@ -44,9 +44,9 @@ impl Host {
     /// Runs the application with the address of its own service, checks its output for each URL, and returns its log.
     fn expect(&mut self, own: &str, cases: &[(String, &str)]) -> String {
         let output = self.command.arg(own).args(cases.iter().map(|(url, _)| url)).output().unwrap();
-        let [said, log] = [output.stdout, output.stderr].map(|text| String::from_utf8(text).unwrap());
-        assert!(output.status.success() && said.lines().count() == cases.len(), "{said}{log}");
-        for (line, (url, expected)) in said.lines().zip(cases) {
+        let [stdout, log] = [output.stdout, output.stderr].map(|text| String::from_utf8(text).unwrap());
+        assert!(output.status.success() && stdout.lines().count() == cases.len(), "{stdout}{log}");
+        for (line, (url, expected)) in stdout.lines().zip(cases) {
             let is_expected = if *expected == LOCKED { line == LOCKED } else { line.contains(expected) };
             assert!(is_expected, "{url}: expected {expected:?}, got {line:?}");
         }
@@ -101,7 +101,7 @@ impl Host {
 }
 
 /// Gives a busy machine time to connect.
-fn patient(url: impl AsRef<str>) -> String {
+fn with_long_timeout(url: impl AsRef<str>) -> String {
     let url = url.as_ref();
     format!("{url}{}connect_timeout=30s", if url.contains('?') { '&' } else { '?' })
 }
@@ -111,20 +111,23 @@ fn default_rustls_lends_its_provider() {
     let mut host = Host::build("rustls-default");
     let ((_redis, redis), (_elsewhere, elsewhere)) = (host.redis("server"), host.redis("elsewhere"));
     let (postgres, plain, minio, mariadb) = (host.postgres(), PostgresServer::start(&[]), host.minio(), host.mariadb());
-    let (zookeeper, stranger) = (ZooKeeper::start(1), Authority::new());
-    let (ca, other_ca) = (host.authority.file("ca.pem"), stranger.file("ca.pem"));
+    let (zookeeper, other_authority) = (ZooKeeper::start(1), Authority::new());
+    let (ca, other_ca) = (host.authority.file("ca.pem"), other_authority.file("ca.pem"));
     let cases = [
-        (patient(format!("rediss://{redis}")), LOCKED),
-        (patient(format!("rediss://{redis}?ca={other_ca}")), "invalid server certificate"),
-        (patient(format!("rediss://{elsewhere}")), "invalid server certificate"),
-        (patient(format!("rediss://{elsewhere}?verify_hostname=false")), LOCKED),
-        (patient(format!("{}?sslmode=verify-full&sslrootcert=system", postgres.url())), LOCKED),
-        (patient(format!("{}?sslmode=verify-full&sslrootcert={other_ca}", postgres.url())), "invalid server cert"),
-        (patient(plain.url()), LOCKED),
-        (patient(format!("{}?sslmode=require", plain.url())), "does not support TLS"),
-        (patient(minio.url("app")), LOCKED),
-        (patient(format!("{}?sslmode=disable", mariadb.url())), LOCKED),
-        (patient(format!("zk://{}/app", zookeeper.endpoints()[0])), LOCKED),
+        (with_long_timeout(format!("rediss://{redis}")), LOCKED),
+        (with_long_timeout(format!("rediss://{redis}?ca={other_ca}")), "invalid server certificate"),
+        (with_long_timeout(format!("rediss://{elsewhere}")), "invalid server certificate"),
+        (with_long_timeout(format!("rediss://{elsewhere}?verify_hostname=false")), LOCKED),
+        (with_long_timeout(format!("{}?sslmode=verify-full&sslrootcert=system", postgres.url())), LOCKED),
+        (
+            with_long_timeout(format!("{}?sslmode=verify-full&sslrootcert={other_ca}", postgres.url())),
+            "invalid server cert",
+        ),
+        (with_long_timeout(plain.url()), LOCKED),
+        (with_long_timeout(format!("{}?sslmode=require", plain.url())), "does not support TLS"),
+        (with_long_timeout(minio.url("app")), LOCKED),
+        (with_long_timeout(format!("{}?sslmode=disable", mariadb.url())), LOCKED),
+        (with_long_timeout(format!("zk://{}/app", zookeeper.endpoints()[0])), LOCKED),
         // These clients have no TLS until one of the two features is enabled.
         (format!("{}?sslmode=require", mariadb.url()), NO_TLS),
         (format!("etcds://{redis}/app"), NO_TLS),
@@ -139,7 +142,7 @@ fn rustls_with_ring_stays_on_ring() {
     let mut host = Host::build("rustls-ring");
     let ((_redis, redis), (_etcd, etcd), mariadb) = (host.redis("server"), host.etcd(), host.mariadb());
     let mysql = format!("{}?sslmode=verify-full&ca={}", mariadb.url(), host.authority.file("ca.pem"));
-    host.expect(&redis, &[format!("rediss://{redis}"), etcd, mysql].map(|url| (patient(url), LOCKED)));
+    host.expect(&redis, &[format!("rediss://{redis}"), etcd, mysql].map(|url| (with_long_timeout(url), LOCKED)));
 }
 
 #[test]
@@ -147,7 +150,7 @@ fn redis_with_native_tls_keeps_its_roots() {
     let mut host = Host::build("redis-native-tls");
     let (_redis, address) = host.redis("server");
     let url = format!("rediss://{address}");
-    host.expect(&url, &[(patient(&url), LOCKED)]);
+    host.expect(&url, &[(with_long_timeout(&url), LOCKED)]);
 }
 
 #[test]
@@ -155,7 +158,7 @@ fn reqwest_keeps_its_provider() {
     let mut host = Host::build("reqwest");
     let (minio, sqlite) = (host.minio(), host.sqlite());
     let health = format!("{}/minio/health/live", minio.endpoint());
-    host.expect(&health, &[(patient(minio.url("app")), LOCKED), (sqlite, LOCKED)]);
+    host.expect(&health, &[(with_long_timeout(minio.url("app")), LOCKED), (sqlite, LOCKED)]);
 }
 
 #[test]
@@ -173,7 +176,7 @@ fn sqlx_0_9_keeps_its_bundled_roots() {
     let url = format!("{}?sslmode=verify-full", postgres.url());
     let named = format!("{url}&sslrootcert={}", host.authority.file("ca.pem"));
     let required = format!("{}?sslmode=require", postgres.url());
-    host.expect(&url, &[named, required].map(|url| (patient(url), LOCKED)));
+    host.expect(&url, &[named, required].map(|url| (with_long_timeout(url), LOCKED)));
 }
 
 #[test]
@@ -182,11 +185,11 @@ fn old_rusqlite_without_tls_keeps_the_system_library() {
     let (postgres, (redis, address)) = (host.postgres(), host.redis("server"));
     let cases = [
         (host.sqlite(), LOCKED),
-        (patient(redis.url()), LOCKED),
-        (patient(postgres.url()), LOCKED),
+        (with_long_timeout(redis.url()), LOCKED),
+        (with_long_timeout(postgres.url()), LOCKED),
         (format!("rediss://{address}"), NO_TLS),
-        (patient(format!("{}?sslmode=require", postgres.url())), NO_TLS),
-        (patient(format!("{}?sslrootcert={}", postgres.url(), host.authority.file("ca.pem"))), NO_TLS),
+        (with_long_timeout(format!("{}?sslmode=require", postgres.url())), NO_TLS),
+        (with_long_timeout(format!("{}?sslrootcert={}", postgres.url(), host.authority.file("ca.pem"))), NO_TLS),
     ];
     let version = Command::new("pkg-config").args(["--modversion", "sqlite3"]).output().unwrap().stdout;
     let log = host.expect(String::from_utf8(version).unwrap().trim(), &cases);

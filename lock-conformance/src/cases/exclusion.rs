@@ -60,7 +60,7 @@ async fn of_many_that_ask_at_once_one_is_granted(cx: Context) -> CaseResult {
 
 /// Requests the lock by twelve claims at once; returns the number of grants.
 async fn request_at_once(cx: &Arc<Context>, handles: &[Arc<dyn LockStore>], job: &LockName) -> Result<usize, Failure> {
-    let asking: Vec<_> = (handles.iter().cycle().take(12).cloned())
+    let requests: Vec<_> = (handles.iter().cycle().take(12).cloned())
         .map(|store| {
             let (cx, claim) = (cx.clone(), cx.claim(job));
             tokio::spawn(
@@ -69,7 +69,7 @@ async fn request_at_once(cx: &Arc<Context>, handles: &[Arc<dyn LockStore>], job:
         })
         .collect();
     let mut granted = 0;
-    for answer in asking {
+    for answer in requests {
         granted += usize::from(answer.await??);
     }
     Ok(granted)

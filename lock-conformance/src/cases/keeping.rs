@@ -85,22 +85,22 @@ async fn changes_nothing_after_a_new_realm_was_begun(cx: Context) -> CaseResult 
 
 async fn lets_one_of_many_that_come_at_once_change_it(cx: Context) -> CaseResult {
     let nothing = read(&cx.open().await?).await?;
-    let mut coming = Vec::new();
+    let mut writers = Vec::new();
     for at in 0..8 {
         let (store, nothing) = (cx.open().await?, nothing.clone());
-        coming.push(tokio::spawn(async move {
+        writers.push(tokio::spawn(async move {
             let text = at.to_string();
             replace(&store, &nothing, &text).await.map(|kept| kept.then_some(text)).map_err(|error| error.to_string())
         }));
     }
-    let mut kept_by = Vec::new();
-    for came in coming {
-        kept_by.extend(came.await??);
+    let mut winners = Vec::new();
+    for writer in writers {
+        winners.extend(writer.await??);
     }
     let now = read(&cx.open().await?).await?.text;
     ensure!(
-        kept_by.len() == 1 && now.as_ref() == kept_by.first(),
-        "expected one winner, got {kept_by:?}; the record is {now:?}"
+        winners.len() == 1 && now.as_ref() == winners.first(),
+        "expected one winner, got {winners:?}; the record is {now:?}"
     );
     Ok(())
 }

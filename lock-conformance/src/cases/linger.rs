@@ -102,12 +102,12 @@ async fn is_ended_by_nobody(cx: Context) -> CaseResult {
 async fn of_what_is_not_held_blocks_nothing(cx: Context) -> CaseResult {
     let (a, b, job) = (cx.open().await?, cx.open().await?, name("job"));
     let linger = cx.long_ttl();
-    let (stranger, holder, waiter) = (cx.claim(&job), cx.claim(&job), cx.queueing_claim(&job));
-    a.release(&stranger, linger).await?;
+    let (non_holder, holder, waiter) = (cx.claim(&job), cx.claim(&job), cx.queueing_claim(&job));
+    a.release(&non_holder, linger).await?;
     cx.expect_free(&b, &job).await?;
     cx.expect_granted(&b, &holder).await?;
     cx.expect_held(&a, &waiter).await?;
-    for claim in [&stranger, &waiter] {
+    for claim in [&non_holder, &waiter] {
         let found = a.release(claim, linger).await?;
         ensure!(found == ReleaseOutcome::NotHeld, "a release by a non-holder returned {found:?}");
     }

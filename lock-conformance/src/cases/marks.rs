@@ -91,14 +91,14 @@ async fn a_waiting_writer_keeps_new_readers_out_also_when_nobody_holds(cx: Conte
     let (reader, late) = (cx.claim_of(&job, Share::Read), cx.claim_of(&job, Share::Read));
     let writer = cx.queueing_claim_of(&job, Share::Write);
     cx.expect_granted(&a, &reader).await?;
-    let asked = cx.clock.now();
+    let requested_at = cx.clock.now();
     let retry_after = cx.expect_held(&b, &writer).await?.retry_after;
     // A waiter with a ticket must take a free lock sooner than its retry interval.
     let retry_after = if cx.queue.has_tickets { retry_after.min(Contention::ENTRY_TTL) } else { retry_after };
     let beside = cx.request(&a, &late).await?;
     cx.release_held(&a, &reader).await?;
     let alone = cx.request(&a, &late).await?;
-    let took = cx.clock.now().since(asked);
+    let took = cx.clock.now().since(requested_at);
     if let (RequestOutcome::Held(_), RequestOutcome::Held(_)) = (beside, alone) {
         cx.acquire_within(&b, &writer, cx.prompt_timeout()).await?;
         cx.release_held(&b, &writer).await?;

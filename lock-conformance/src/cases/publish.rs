@@ -53,11 +53,11 @@ async fn shows_the_value_with_the_grant(cx: Context) -> CaseResult {
 
 async fn lets_the_holder_alone_change_the_value(cx: Context) -> CaseResult {
     let (a, b, job) = (cx.open().await?, cx.open().await?, name("job"));
-    let (holder, stranger) = (cx.claim(&job).with_value(&b"first"[..]), cx.claim(&job));
-    ensure!(!publisher(&a)?.publish(&stranger, b"nobody").await?, "a value was published for a free name");
+    let (holder, non_holder) = (cx.claim(&job).with_value(&b"first"[..]), cx.claim(&job));
+    ensure!(!publisher(&a)?.publish(&non_holder, b"nobody").await?, "a value was published for a free name");
     cx.expect_free(&b, &job).await?;
     cx.expect_granted(&a, &holder).await?;
-    ensure!(!publisher(&b)?.publish(&stranger, b"stranger").await?, "a non-holder's publish succeeded");
+    ensure!(!publisher(&b)?.publish(&non_holder, b"stranger").await?, "a non-holder's publish succeeded");
     expect_value(&b, &job, Some(b"first")).await?;
     for value in [&b"second"[..], b"second", b"third"] {
         ensure!(publisher(&a)?.publish(&holder, value).await?, "the holder's publish was refused");
@@ -108,26 +108,26 @@ async fn keeps_the_value_while_the_lease_is_renewed(cx: Context) -> CaseResult {
 async fn misses_no_change_that_came_after_what_was_seen(cx: Context) -> CaseResult {
     let (a, b, job) = (cx.open().await?, cx.open().await?, name("job"));
     let [one, other] = [(); 2].map(|()| cx.claim(&job).with_value(&b"the same"[..]));
-    let expect_hint = async |change: &str, seen: &[lock_core::HeldBy]| -> CaseResult {
+    let expect_notification = async |change: &str, seen: &[lock_core::HeldBy]| -> CaseResult {
         let hint = publisher(&b)?.changed(&job, seen);
         let hint = tokio::time::timeout(cx.prompt_timeout(), hint).await;
         Ok(hint.map_err(|_| format!("no change notification after {change}"))??)
     };
     let seen = b.inspect(&job, Space::Locks).await?;
     cx.expect_granted(&a, &one).await?;
-    expect_hint("a holder came", &seen).await?;
+    expect_notification("a grant", &seen).await?;
     let seen = b.inspect(&job, Space::Locks).await?;
     publisher(&a)?.publish(&one, b"another").await?;
-    expect_hint("the value changed", &seen).await?;
+    expect_notification("a new value", &seen).await?;
     let seen = b.inspect(&job, Space::Locks).await?;
     cx.release_held(&a, &one).await?;
-    expect_hint("the holder left", &seen).await?;
+    expect_notification("a release", &seen).await?;
     let first: Claim = cx.claim(&job).with_value(&b"the same"[..]);
     cx.expect_granted(&a, &first).await?;
     let seen = b.inspect(&job, Space::Locks).await?;
     cx.release_held(&a, &first).await?;
     cx.expect_granted(&a, &other).await?;
-    expect_hint("another holder came with the same value", &seen).await
+    expect_notification("a new holder with the same value", &seen).await
 }
 
 async fn shows_observers_each_leader_with_a_greater_epoch(cx: Context) -> CaseResult {

@@ -107,8 +107,8 @@ async fn by_a_stranger_is_refused_and_changes_nothing(cx: Context) -> CaseResult
     let (a, b, job) = (cx.open().await?, cx.open().await?, name("job"));
     let holder = cx.claim(&job);
     let number = cx.expect_granted(&a, &holder).await?.token()?.number();
-    for stranger in [cx.claim(&job), cx.claim(&name("free"))] {
-        let answer = raise(&b, &stranger, number + 100).await?;
+    for non_holder in [cx.claim(&job), cx.claim(&name("free"))] {
+        let answer = raise(&b, &non_holder, number + 100).await?;
         ensure!(answer == RaiseOutcome::Refused, "a non-holder's raise was acknowledged");
     }
     ensure!(shown_token(&cx, &a, &holder).await? == number, "a non-holder's raise changed the holder's token");

@@ -62,8 +62,8 @@ async fn by_a_stranger_changes_nothing(cx: Context) -> CaseResult {
     let (a, b, job) = (cx.open().await?, cx.open().await?, name("job"));
     let holder = cx.claim(&job);
     cx.expect_granted(&a, &holder).await?;
-    for (handle, stranger) in [(&a, cx.claim(&job)), (&b, cx.claim(&job)), (&b, cx.queueing_claim(&job))] {
-        let found = handle.release(&stranger, Duration::ZERO).await?;
+    for (handle, non_holder) in [(&a, cx.claim(&job)), (&b, cx.claim(&job)), (&b, cx.queueing_claim(&job))] {
+        let found = handle.release(&non_holder, Duration::ZERO).await?;
         ensure!(found == ReleaseOutcome::NotHeld, "a non-holder's release returned {found:?}");
         cx.expect_holder(&b, &holder).await?;
         cx.expect_held(&b, &cx.claim(&job)).await?;

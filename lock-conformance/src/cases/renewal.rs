@@ -150,13 +150,13 @@ async fn of_a_lease_that_another_has_now_is_refused(cx: Context) -> CaseResult {
 
 async fn answers_each_entry_of_a_batch_by_itself(cx: Context) -> CaseResult {
     let store = cx.open().await?;
-    let (one, two, stranger) = (cx.claim(&name("one")), cx.claim(&name("two")), cx.claim(&name("one")));
+    let (one, two, non_holder) = (cx.claim(&name("one")), cx.claim(&name("two")), cx.claim(&name("one")));
     let (unknown, released) = (cx.claim(&name("unknown")), cx.claim(&name("released")));
     for claim in [&one, &two, &released] {
         cx.expect_granted(&store, claim).await?;
     }
     cx.release_held(&store, &released).await?;
-    let entries = [(&unknown, false), (&one, true), (&stranger, false), (&released, false), (&two, true)];
+    let entries = [(&unknown, false), (&one, true), (&non_holder, false), (&released, false), (&two, true)];
     let batch = RenewalBatch::new(&cx.clock, entries.map(|(claim, _)| claim.clone()));
     store.renew(&batch).await?;
     for (entry, (claim, held)) in batch.iter().zip(entries) {

@@ -70,13 +70,13 @@ async fn keeps_the_longest_text_after_the_release(cx: Context) -> CaseResult {
 
 async fn writes_only_for_the_holder(cx: Context) -> CaseResult {
     let (a, b, job) = (cx.open().await?, cx.open().await?, name("job"));
-    let (former, holder, stranger) = (cx.claim(&job), cx.claim(&job), cx.claim(&job));
+    let (former, holder, non_holder) = (cx.claim(&job), cx.claim(&job), cx.claim(&job));
     cx.expect_granted(&b, &former).await?;
     cx.release_held(&b, &former).await?;
     ensure!(!write(&b, &job, Some(&former), Some("free")).await?, "a former holder wrote while the name was free");
     cx.expect_granted(&a, &holder).await?;
     for (before, text) in [(None, "first"), (Some("first"), "second")] {
-        for other in [&former, &stranger] {
+        for other in [&former, &non_holder] {
             ensure!(!write(&b, &job, Some(other), Some("other")).await?, "a non-holder wrote while the lock was held");
         }
         expect_text(&a, &job, before).await?;

@@ -182,8 +182,8 @@ async fn of_many_that_ask_at_once_none_exclude_each_other(cx: Context) -> CaseRe
         let claims = (0..12).map(|i| cx.claim_of(&job, share(i))).collect();
         let granted = cx.request_at_once(&handles, claims).await?;
         let shares: Vec<Share> = granted.iter().map(lock_core::Claim::share).collect();
-        let is_lawful = shares.len() < 2 || shares.iter().all(|share| *share == Share::Read);
-        ensure!(is_lawful, "conflicting shares were granted to 12 concurrent requests: {shares:?}");
+        let is_compatible = shares.len() < 2 || shares.iter().all(|share| *share == Share::Read);
+        ensure!(is_compatible, "conflicting shares were granted to 12 concurrent requests: {shares:?}");
     }
     Ok(())
 }

@@ -5,7 +5,7 @@
 //! acquire that got no reply is not part of a history, because its outcome is unknown. A history is plain data, and
 //! nothing here is async.
 
-mod laws;
+mod invariants;
 #[cfg(test)]
 mod tests;
 
@@ -86,11 +86,11 @@ impl History {
     pub fn check(&self) -> Result<(), Violation> {
         let mut leases: Vec<&ObservedLease> = self.leases.iter().collect();
         leases.sort_by_key(|lease| (lease.token, !lease.share.is_exclusive(), !lease.was_downgraded));
-        laws::check_order(&leases)?;
-        laws::check_leases(&leases)?;
-        laws::check_validity(&leases)?;
-        laws::check_confirmations(&leases)?;
-        laws::check_fence(&self.admitted)
+        invariants::check_order(&leases)?;
+        invariants::check_leases(&leases)?;
+        invariants::check_validity(&leases)?;
+        invariants::check_confirmations(&leases)?;
+        invariants::check_fence(&self.admitted)
     }
 
     /// The greatest number of holders that considered their leases valid at the same time.

@@ -27,12 +27,7 @@ pub(crate) const KNOWN_BUGS: &[(&str, u32, &str, &str)] = &[
         "the lock was taken by a node of an old session, which was about to end",
         "a_waiter_whose_session_ends_takes_a_new_place_and_is_served",
     ),
-    (
-        "apache/curator",
-        727,
-        "a holder was not notified of its lost lock",
-        "comes_to_all_guards_when_the_sessions_end",
-    ),
+    ("apache/curator", 727, "a holder was not notified of its lost lock", "comes_to_all_guards_when_the_sessions_end"),
     (
         "apache/curator",
         1193,

@@ -16,7 +16,7 @@ impl Converter for Mutant {
         let before = locked(&self.state.granted).get(&claim.holder()).and_then(|(_, token)| token.clone());
         let unchanged = Lease::new(claim.ttl(), before.clone(), Retention::Complete);
         match self.flaw {
-            Flaw::DowngradesToTheEndOfTheLine
+            Flaw::DowngradeRequeues
                 if to == Share::Read && !self.inner.waiters(shadow.name(), Space::Locks).await?.is_empty() =>
             {
                 self.inner.release(shadow, Duration::ZERO).await?;
@@ -27,8 +27,8 @@ impl Converter for Mutant {
             Flaw::ConversionAcquires => drop(self.request_inner(claim).await?),
             _ => {}
         }
-        let was_told = before.as_ref().is_some_and(|before| before.number() == token);
-        let token = match was_told || self.flaw == Flaw::ConversionIgnoresTheToken {
+        let is_known_token = before.as_ref().is_some_and(|before| before.number() == token);
+        let token = match is_known_token || self.flaw == Flaw::ConversionIgnoresTheToken {
             true => self.inner_token(shadow).await?,
             false => token,
         };

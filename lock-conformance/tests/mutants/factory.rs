@@ -1,4 +1,4 @@
-//! [`Mutants`]: deploys the memory store with one flaw.
+//! [`Mutants`] and [`SessionMutants`]: factories of stores with one flaw.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,6 +8,8 @@ use lock_core::{LockStore, MemoryStore};
 
 use super::flaw::Flaw;
 use super::mutant::Mutant;
+use super::session_flaw::SessionFlaw;
+use super::sessions::Sessions;
 
 /// Deploys the memory store with one flaw.
 pub(crate) struct Mutants(pub(crate) Flaw);
@@ -30,6 +32,28 @@ impl Factory for Mutants {
 
 #[async_trait]
 impl Deployment for Data {
+    async fn open(&self) -> Result<Arc<dyn LockStore>, Failure> {
+        Ok(Arc::new(self.0.open()))
+    }
+}
+
+/// Deploys the session store with one flaw.
+pub(crate) struct SessionMutants(pub(crate) SessionFlaw);
+struct SessionData(Sessions);
+
+#[async_trait]
+impl Factory for SessionMutants {
+    async fn deploy(&self) -> Result<Arc<dyn Deployment>, Failure> {
+        Ok(Arc::new(SessionData(Sessions::new(self.0))))
+    }
+
+    fn ttl(&self) -> Duration {
+        Duration::from_millis(600)
+    }
+}
+
+#[async_trait]
+impl Deployment for SessionData {
     async fn open(&self) -> Result<Arc<dyn LockStore>, Failure> {
         Ok(Arc::new(self.0.open()))
     }

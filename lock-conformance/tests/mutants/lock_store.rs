@@ -15,18 +15,18 @@ use super::mutant::{Mutant, locked};
 impl LockStore for Mutant {
     fn guarantees(&self) -> Guarantees {
         match self.flaw {
-            Flaw::ClaimsNoTokensAndGivesThem => {
-                let mut promised = self.inner.guarantees();
-                promised.tokens_survive = None;
-                promised
+            Flaw::IssuesUndeclaredTokens => {
+                let mut guarantees = self.inner.guarantees();
+                guarantees.tokens_survive = None;
+                guarantees
             }
-            Flaw::ClaimsToPollAndQueues => self.inner.guarantees().waiting(WaitStyle::Polled),
+            Flaw::HasUndeclaredQueue => self.inner.guarantees().waiting(WaitStyle::Polled),
             _ => self.inner.guarantees(),
         }
     }
 
     fn realm(&self) -> Realm {
-        if self.flaw == Flaw::RealmIsTheHandles { self.handle.clone() } else { self.inner.realm() }
+        if self.flaw == Flaw::RealmPerHandle { self.handle.clone() } else { self.inner.realm() }
     }
 
     async fn request(&self, claim: &Claim) -> Result<Attempt> {
@@ -39,18 +39,18 @@ impl LockStore for Mutant {
 
     async fn wait(&self, claim: &Claim, waiting: &Contention) -> Result<()> {
         match self.flaw {
-            Flaw::WaitsForTheEndOfTheLease | Flaw::LastComeFirstServed => std::future::pending().await,
+            Flaw::WaitsForExpiry | Flaw::LastComeFirstServed => std::future::pending().await,
             _ => self.inner.wait(self.shadow(claim), waiting).await,
         }
     }
 
     async fn renew(&self, batch: &RenewalBatch) -> Result<()> {
         for (at, (entry, claim)) in batch.leases().enumerate() {
-            if self.flaw == Flaw::AnswersAHundredRenewals && at >= 100 {
+            if self.flaw == Flaw::RenewsOnlyFirstHundred && at >= 100 {
                 return Ok(());
             }
             if let Some(answer) = self.renew_one(batch.clock(), claim).await {
-                if self.flaw == Flaw::OneUnknownEntrySpoilsTheRest && answer == RenewalOutcome::NotHeld {
+                if self.flaw == Flaw::UnknownEntryFailsBatch && answer == RenewalOutcome::NotHeld {
                     batch.iter().skip(at).for_each(|rest| rest.answer(answer));
                     return Ok(());
                 }
@@ -77,14 +77,14 @@ impl LockStore for Mutant {
     }
 
     async fn inspect(&self, name: &LockName, space: Space) -> Result<Vec<HeldBy>> {
-        if self.flaw == Flaw::ShowsNobody {
+        if self.flaw == Flaw::ShowsNoHolder {
             return Ok(Vec::new());
         }
         if self.flaw == Flaw::EveryReaderEndsWithTheFirst {
             self.end_with_the_first(name).await?;
         }
         let by = self.inner.inspect(&self.name(name), space).await?.into_iter();
-        let shown = by.filter(|by| !(self.flaw == Flaw::HidesTheRevoked && by.vacant));
+        let shown = by.filter(|by| !(self.flaw == Flaw::HidesRevokedLock && by.vacant));
         Ok(shown.map(|by| self.outer_view(by)).collect())
     }
 
@@ -115,7 +115,7 @@ impl LockStore for Mutant {
         let mut hidden = self.inner_view(seen);
         let mut how = how;
         match self.flaw {
-            Flaw::BreakIgnoresWhatWasSeen => {
+            Flaw::BreakIgnoresObservedHolder => {
                 if let Some(now) = self.inner.inspect(&name, Space::Locks).await?.pop() {
                     hidden = now;
                 }
@@ -131,7 +131,7 @@ impl LockStore for Mutant {
                 hidden = holders.into_iter().find(|by| by.holder == hidden.holder).unwrap_or(hidden);
             }
             Flaw::RevokeFreesAtOnce => how = BreakMode::Now,
-            Flaw::NowBlocks => how = BreakMode::Revoke,
+            Flaw::BreakNowBlocks => how = BreakMode::Revoke,
             _ => {}
         }
         let broken = self.inner.break_lock(&name, &hidden, how).await?;
@@ -140,7 +140,7 @@ impl LockStore for Mutant {
         }
         Ok(broken.map(|broken| {
             let token = match self.flaw {
-                Flaw::BreakUsesUpNoToken => seen.token.clone(),
+                Flaw::BreakConsumesNoToken => seen.token.clone(),
                 _ => broken.token,
             };
             Eviction::new(self.outer_view(broken.evicted), token, broken.free_in)
@@ -148,19 +148,19 @@ impl LockStore for Mutant {
     }
 
     async fn new_realm(&self) -> Result<Realm> {
-        if self.flaw == Flaw::NewRealmIsTheOld { Ok(self.realm()) } else { self.inner.new_realm().await }
+        if self.flaw == Flaw::NewRealmUnchanged { Ok(self.realm()) } else { self.inner.new_realm().await }
     }
 
     async fn diagnose(&self) -> Result<Vec<Finding>> {
         let mut findings = self.inner.diagnose().await?;
         match self.flaw {
             Flaw::DiagnosisIsEmpty => findings.clear(),
-            Flaw::DiagnosisHidesWhatIsRight => findings.retain(|finding| finding.severity > Severity::Info),
+            Flaw::DiagnosisOmitsInfoFindings => findings.retain(|finding| finding.severity > Severity::Info),
             Flaw::DiagnosisFindsAnError => findings[0].severity = Severity::Error,
             Flaw::DiagnosisRepeatsACode => findings.push(findings[0].clone()),
             Flaw::DiagnosisHasAnUndocumentedCode => findings.push(Finding::info("surprise", "nobody knows")),
             Flaw::DiagnosisHasASentenceAsCode => findings[0].code = "The scope",
-            Flaw::DiagnosisHasLines => findings[0].text.push_str("\nand more"),
+            Flaw::DiagnosisHasMultilineText => findings[0].text.push_str("\nand more"),
             Flaw::DiagnosisBreaksLocks => {
                 for (name, holders) in self.inner.list(Space::Locks, None, usize::MAX).await? {
                     self.inner.break_lock(&name, &holders[0], BreakMode::Now).await?;

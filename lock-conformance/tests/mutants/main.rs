@@ -23,7 +23,6 @@ mod release;
 mod renewal;
 mod request;
 mod session_flaw;
-mod session_mutants;
 mod sessions;
 mod sharing;
 mod token_raiser;
@@ -35,10 +34,9 @@ use std::time::Instant;
 
 use lock_conformance::Suite;
 
-use self::factory::Mutants;
+use self::factory::{Mutants, SessionMutants};
 use self::flaw::Flaw;
 use self::session_flaw::SessionFlaw;
-use self::session_mutants::SessionMutants;
 use self::trial::Trial;
 
 /// By default runs each mutant with the one case that must find it. Arguments select mutants by a

@@ -55,7 +55,7 @@ impl Mutant {
         let inner = match flaw {
             Flaw::ReadersIgnoreAWaitingWriter
             | Flaw::MarkEndsWithTheLastReader
-            | Flaw::MarkKeepsTheRetryOfAReaderOut
+            | Flaw::MarkBlocksReaderRetry
             | Flaw::TriesLeaveMarks
             | Flaw::ReleaseLeavesTheMark => MemoryStore::new().without_queue(),
             _ => MemoryStore::new(),
@@ -98,7 +98,7 @@ impl Mutant {
             };
             let queues = match self.flaw {
                 Flaw::TriesQueue | Flaw::TriesLeaveMarks => true,
-                Flaw::ReadersIgnoreAWaitingWriter | Flaw::ReadersOvertakeAWriterInLine => {
+                Flaw::ReadersIgnoreAWaitingWriter | Flaw::ReadersOvertakeQueuedWriter => {
                     claim.queues() && !claim.share().is_exclusive()
                 }
                 _ => claim.queues(),
@@ -132,8 +132,8 @@ impl Mutant {
             Flaw::ShowsAnotherHolder => by.holder = Some(Holder::fresh()),
             Flaw::ShowsNoInfo => by.info = None,
             Flaw::ShowsReadersAsLocks => by.share = Share::Lock,
-            Flaw::ShowsTheVacantAsHeld => by.vacant = false,
-            Flaw::ShowsTooMuchTime => by.remaining = by.remaining.map(|time| time * 3),
+            Flaw::ShowsVacantLockAsHeld => by.vacant = false,
+            Flaw::OverstatesRemainingTime => by.remaining = by.remaining.map(|time| time * 3),
             Flaw::ShowsAnotherToken => {
                 by.token = by.token.map(|token| FencingToken::new(token.realm().clone(), token.number() + 1));
             }

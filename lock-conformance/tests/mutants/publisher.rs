@@ -46,7 +46,7 @@ impl Publisher for Mutant {
 
     async fn changed(&self, name: &LockName, seen: &[HeldBy]) -> Result<()> {
         let seen = match self.flaw {
-            Flaw::HintsMissWhatCameBefore => self.inner.inspect(&self.name(name), Space::Locks).await?,
+            Flaw::WatchMissesEarlierChange => self.inner.inspect(&self.name(name), Space::Locks).await?,
             _ => seen.iter().map(|by| self.inner_view(by)).collect(),
         };
         self.inner.changed(&self.name(name), &seen).await

@@ -26,24 +26,24 @@ impl Mutant {
                     again.break_any_holder(&name).await
                 });
             }
-            Flaw::EvictedHolderUnblocks | Flaw::ASecondReleaseEndsTheLinger if is_vacant => {
+            Flaw::EvictedHolderUnblocks | Flaw::SecondReleaseEndsLinger if is_vacant => {
                 self.break_any_holder(shadow.name()).await?;
             }
-            Flaw::ReleaseLeavesThePlace | Flaw::ReleaseLeavesTheMark if !holds => return Ok(ReleaseOutcome::NotHeld),
-            Flaw::ReleaseOfUnclearClaimsIsIgnored if claim.is_in_doubt() => return Ok(ReleaseOutcome::NotHeld),
+            Flaw::ReleaseLeavesQueueEntry | Flaw::ReleaseLeavesTheMark if !holds => return Ok(ReleaseOutcome::NotHeld),
+            Flaw::ReleaseIgnoresInDoubtClaims if claim.is_in_doubt() => return Ok(ReleaseOutcome::NotHeld),
             Flaw::ReleaseDoesNothing if holds => return Ok(ReleaseOutcome::Held),
-            Flaw::ReleaseFailsAtWhatIsNotHeld if !holds => {
+            Flaw::ReleaseOfUnheldLockFails if !holds => {
                 return Err(Error::refused(ErrorKind::Protocol, "it is not held"));
             }
-            Flaw::ReleaseSaysHeldAlways => {
+            Flaw::ReleaseAlwaysReportsHeld => {
                 self.inner.release(shadow, linger).await?;
                 return Ok(ReleaseOutcome::Held);
             }
-            Flaw::ReleaseSaysNotHeldAlways => {
+            Flaw::ReleaseAlwaysReportsNotHeld => {
                 self.inner.release(shadow, linger).await?;
                 return Ok(ReleaseOutcome::NotHeld);
             }
-            Flaw::ReleaseMissesWhatWasConverted if own.is_some_and(|by| is_converted(claim, by)) => {
+            Flaw::ReleaseMissesConvertedLease if own.is_some_and(|by| is_converted(claim, by)) => {
                 return Ok(ReleaseOutcome::NotHeld);
             }
             Flaw::ReleaseOfOneReaderFreesAll if holds => {
@@ -51,7 +51,7 @@ impl Mutant {
                 self.break_every_holder(shadow.name(), Space::Locks).await?;
                 return Ok(ReleaseOutcome::Held);
             }
-            Flaw::LingersAfterAReleaseOfNothing if holders.is_empty() && !linger.is_zero() => {
+            Flaw::LingersAfterUnheldRelease if holders.is_empty() && !linger.is_zero() => {
                 self.inner.request(shadow).await?;
                 self.inner.release(shadow, linger).await?;
                 return Ok(ReleaseOutcome::NotHeld);

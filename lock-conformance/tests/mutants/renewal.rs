@@ -14,7 +14,7 @@ impl Mutant {
                 let held = by.into_iter().next().is_some_and(|by| by.holder == Some(shadow.holder()));
                 return Some(if held { RenewalOutcome::HeldFor(claim.ttl()) } else { RenewalOutcome::NotHeld });
             }
-            Flaw::RenewsWhoeverHolds => {
+            Flaw::RenewalIgnoresHolder => {
                 let by = self.inner.inspect(shadow.name(), Space::Locks).await.ok()?.pop()?;
                 let holder = locked(&self.state.claims).get(&by.holder?).cloned()?;
                 let batch = RenewalBatch::new(clock, [self.shadow(&holder).clone()]);
@@ -22,7 +22,7 @@ impl Mutant {
                 return batch.iter().next()?.outcome();
             }
             Flaw::RefusesRenewals => return Some(RenewalOutcome::NotHeld),
-            Flaw::RenewalMissesWhatWasConverted => {
+            Flaw::RenewalMissesConvertedLease => {
                 let by = self.inner.inspect(shadow.name(), Space::Locks).await.ok()?;
                 if by.iter().any(|by| by.holder == Some(shadow.holder()) && is_converted(claim, by)) {
                     return Some(RenewalOutcome::NotHeld);
@@ -47,9 +47,9 @@ impl Mutant {
                 }
                 Some(answer)
             }
-            (Flaw::RenewsWhatIsNotHeld, RenewalOutcome::NotHeld) => Some(RenewalOutcome::HeldFor(claim.ttl())),
-            (Flaw::RenewsForLonger, RenewalOutcome::HeldFor(ttl)) => Some(RenewalOutcome::HeldFor(ttl * 2)),
-            (Flaw::NeverSaysNotHeld, RenewalOutcome::NotHeld) => None,
+            (Flaw::RenewsUnheldLease, RenewalOutcome::NotHeld) => Some(RenewalOutcome::HeldFor(claim.ttl())),
+            (Flaw::RenewalOverstatesTtl, RenewalOutcome::HeldFor(ttl)) => Some(RenewalOutcome::HeldFor(ttl * 2)),
+            (Flaw::NeverReportsNotHeld, RenewalOutcome::NotHeld) => None,
             (Flaw::RenewalAcquires, RenewalOutcome::NotHeld) => {
                 let attempt = self.inner.request(shadow).await.ok()?;
                 Some(match attempt {

@@ -20,7 +20,7 @@ impl Mutant {
                 by.remaining = Some(claim.ttl());
                 Some(Attempt::Held(Contention::new(by, claim.ttl() / 10)))
             }
-            Flaw::RetryKeepsTheOldEnd => {
+            Flaw::RetryKeepsOldExpiry => {
                 let before = locked(&self.state.granted).get(&claim.holder()).cloned();
                 before.map(|(ttl, token)| Attempt::Granted(Lease::new(ttl, token, Retention::Complete)))
             }
@@ -29,7 +29,7 @@ impl Mutant {
                 let token = self.token(claim, 1 << 40);
                 Some(Attempt::Granted(Lease::new(claim.ttl(), token, Retention::Complete)))
             }
-            Flaw::SaysNoEffectThoughApplied if self.state.count.fetch_add(1, Ordering::SeqCst) % 4 == 3 => {
+            Flaw::AppliedRequestReportsNoEffect if self.state.count.fetch_add(1, Ordering::SeqCst) % 4 == 3 => {
                 self.request_inner(claim).await?;
                 return Err(Error::new(ErrorKind::Unavailable, Effect::None, "falsely reported as not applied"));
             }
@@ -47,7 +47,7 @@ impl Mutant {
                     self.inner.release(shadow, Duration::ZERO).await?;
                 }
             }
-            Flaw::TryExtendsTheLeaseInTheWay => {
+            Flaw::TryExtendsBlockingLease => {
                 let by = self.inner.inspect(shadow.name(), Space::Locks).await?;
                 let holder = by.into_iter().next().and_then(|by| locked(&self.state.claims).get(&by.holder?).cloned());
                 if let Some(holder) = holder {
@@ -55,14 +55,14 @@ impl Mutant {
                     _ = self.inner.renew(&batch).await;
                 }
             }
-            Flaw::GrantsWhatIsHeld => {
+            Flaw::GrantsHeldLock => {
                 self.break_any_holder(&self.name(claim.name())).await?;
             }
             _ => {}
         }
         let attempt = self.request_inner(claim).await?;
         Ok(match (self.flaw, attempt) {
-            (Flaw::WaitsForTheEndOfTheLease, Attempt::Held(held)) => {
+            (Flaw::WaitsForExpiry, Attempt::Held(held)) => {
                 self.inner.release(shadow, Duration::ZERO).await?;
                 Attempt::Held(Contention::new(held.by.clone(), held.by.remaining.unwrap_or(claim.ttl())))
             }
@@ -126,20 +126,20 @@ impl Mutant {
     fn token(&self, claim: &Claim, number: u64) -> Option<FencingToken> {
         let mut tokens = locked(&self.state.tokens);
         let number = match self.flaw {
-            Flaw::ClaimsTokensAndGivesNone => return None,
+            Flaw::OmitsPromisedTokens => return None,
             Flaw::TokenRestartsOnRelease => {
                 let count = tokens.entry(claim.name().clone()).or_default();
                 *count += u64::from(!locked(&self.state.granted).contains_key(&claim.holder()));
                 *count
             }
             Flaw::TokenIsAlwaysTheSame => 1,
-            Flaw::WriterHasTheTokenOfTheReaders if claim.share() == Share::Read => {
+            Flaw::WriterReusesReaderToken if claim.share() == Share::Read => {
                 tokens.insert(claim.name().clone(), number);
                 number
             }
-            Flaw::WriterHasTheTokenOfTheReaders => tokens.get(claim.name()).copied().unwrap_or(number),
+            Flaw::WriterReusesReaderToken => tokens.get(claim.name()).copied().unwrap_or(number),
             Flaw::TokenFalls => u64::MAX - number,
-            Flaw::TokenRepeatsAfterTheEnd => {
+            Flaw::TokenRepeatsAfterExpiry => {
                 let count = tokens.entry(claim.name().clone()).or_default();
                 *count = (*count).max(1);
                 *count

@@ -87,7 +87,7 @@ impl Sessions {
         if claim.is_fixed() {
             return None;
         }
-        let reuses = self.flaw != SessionFlaw::SessionIsChangedByAskingAgain;
+        let reuses = self.flaw != SessionFlaw::SessionChangesOnRetry;
         let carrying = claim.store_state(ClaimState::default).session.lock().unwrap().clone();
         if let Some(session) = carrying.filter(|session| reuses && session.is_valid()) {
             return Some(session);
@@ -98,7 +98,7 @@ impl Sessions {
         }
         let mut pending = Session::start(&self.clock);
         let key = self.server().open_session(self.clock.now().after(claim.ttl()));
-        if self.flaw == SessionFlaw::SessionCountsFromItsOpening {
+        if self.flaw == SessionFlaw::SessionTtlCountsFromOpenReply {
             tokio::time::sleep((claim.ttl() / 4).min(3 * LATENCY)).await;
             pending = Session::start(&self.clock);
         }
@@ -130,7 +130,7 @@ impl Sessions {
             claims.iter().filter(|claim| granted(claim) && !server.has(claim)).cloned().collect()
         };
         self.answer(renewal, session, &claims, lost).await;
-        let outdated = self.flaw == SessionFlaw::SessionDropsWhatALiveClaimOwns;
+        let outdated = self.flaw == SessionFlaw::SessionDeletesLiveLeases;
         if outdated {
             tokio::time::sleep(LATENCY).await;
         }
@@ -155,12 +155,12 @@ impl Sessions {
         let answer = RenewalOutcome::HeldFor(session.ttl());
         let report = |lost: &[Claim]| lost.iter().for_each(|claim| renewal.not_held(claim));
         match self.flaw {
-            SessionFlaw::SessionAnswersBeforeTheLosses => {
+            SessionFlaw::SessionRenewsBeforeReportingLoss => {
                 renewal.answer(answer);
                 tokio::time::sleep(10 * LATENCY).await;
                 report(&lost);
             }
-            SessionFlaw::SessionReportsTheRoundBefore => {
+            SessionFlaw::SessionReportsLossesLate => {
                 let holders: Vec<_> = lost.iter().map(Claim::holder).collect();
                 let before = std::mem::replace(&mut self.server().last_losses, holders);
                 report(&lost.into_iter().filter(|claim| before.contains(&claim.holder())).collect::<Vec<_>>());
@@ -171,7 +171,7 @@ impl Sessions {
                 report(claims);
                 renewal.answer(answer);
             }
-            SessionFlaw::SessionCountsFromTheAnswer => {
+            SessionFlaw::SessionTtlCountsFromReply => {
                 tokio::time::sleep(session.ttl() / 4).await;
                 report(&lost);
                 renewal.answer(RenewalOutcome::HeldFor(session.ttl() + session.ttl() / 4));
@@ -191,7 +191,7 @@ impl Sessions {
         let is_owned = |record: &Record| claims.iter().any(|claim| claim.holder() == record.holder);
         match self.flaw {
             SessionFlaw::SessionKeepsOrphans => {}
-            SessionFlaw::SessionDropsWhatOthersOwn => server.records.retain(|_, record| is_owned(record)),
+            SessionFlaw::SessionDeletesForeignLeases => server.records.retain(|_, record| is_owned(record)),
             _ => server.records.retain(|_, record| record.until != Until::Session(session.key()) || is_owned(record)),
         }
     }
@@ -242,7 +242,7 @@ impl LockStore for Sessions {
 
     async fn request(&self, claim: &Claim) -> Result<Attempt> {
         let session = self.session_for(claim).await;
-        let late = self.flaw == SessionFlaw::SessionDropsWhatWasCarriedLate;
+        let late = self.flaw == SessionFlaw::SessionRegistersClaimsLate;
         if let Some(session) = session.as_ref().filter(|_| !late) {
             carry(session, claim);
         }

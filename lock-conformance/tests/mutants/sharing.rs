@@ -18,7 +18,7 @@ impl Mutant {
             (Flaw::ReadersExcludeEachOther, Share::Read) => Share::Lock,
             (Flaw::GrantsOnePermitTooMany, Share::Permit(permits)) => Share::Permit(permits.saturating_add(1)),
             // These flaws count the holders themselves.
-            (Flaw::CountsOnlyItsOwnLimit | Flaw::CountsBeforeItGrants, Share::Permit(_)) => {
+            (Flaw::IgnoresOtherHoldersLimits | Flaw::PermitCountIsNotAtomic, Share::Permit(_)) => {
                 Share::Permit(NonZeroU32::MAX)
             }
             (Flaw::SemaphoresAreLocks, Share::Permit(NonZeroU32::MIN)) => Share::Lock,
@@ -31,7 +31,7 @@ impl Mutant {
         let (shadow, share) = (self.shadow(claim), claim.share());
         let is_granted = locked(&self.state.granted).contains_key(&claim.holder());
         match self.flaw {
-            Flaw::CountsOnlyItsOwnLimit | Flaw::CountsBeforeItGrants => return self.count(claim).await,
+            Flaw::IgnoresOtherHoldersLimits | Flaw::PermitCountIsNotAtomic => return self.count(claim).await,
             Flaw::PlainLocksIgnoreReaders if share == Share::Lock => {
                 let holders = self.inner.inspect(shadow.name(), Space::Locks).await?;
                 if holders.iter().all(|by| by.share == Share::Read) {
@@ -42,7 +42,7 @@ impl Mutant {
                 let another = Claim::new(shadow.name().clone(), shadow.ttl()).with_share(share);
                 self.inner.request(&another).await?;
             }
-            Flaw::ALateRequestUndoesAnUpgrade if share == Share::Read && is_granted => {
+            Flaw::LateRequestUndoesUpgrade if share == Share::Read && is_granted => {
                 self.inner.convert(shadow, self.inner_token(shadow).await?, share).await?;
             }
             Flaw::MarkEndsWithTheLastReader if share == Share::Read => {
@@ -51,7 +51,7 @@ impl Mutant {
                     self.inner.release(self.shadow(writer), Duration::ZERO).await?;
                 }
             }
-            Flaw::MarkKeepsTheRetryOfAReaderOut if share == Share::Read && is_granted => {
+            Flaw::MarkBlocksReaderRetry if share == Share::Read && is_granted => {
                 if let Some(writer) = self.waiting_writers(claim).pop() {
                     let by = lock_core::HeldBy::holder(writer.holder());
                     return Ok(Some(Attempt::Held(Contention::new(by, RETRY_INTERVAL))));
@@ -71,13 +71,13 @@ impl Mutant {
         }
         let own = claim.share().limit();
         let limit = match self.flaw {
-            Flaw::CountsOnlyItsOwnLimit => own,
+            Flaw::IgnoresOtherHoldersLimits => own,
             _ => holders.iter().map(|by| by.share.limit()).fold(own, u32::min),
         };
         if holders.len() >= limit as usize {
             return Ok(Some(Attempt::Held(Contention::new(holders[0].clone(), RETRY_INTERVAL))));
         }
-        if self.flaw == Flaw::CountsBeforeItGrants {
+        if self.flaw == Flaw::PermitCountIsNotAtomic {
             tokio::time::sleep(RETRY_INTERVAL).await;
         }
         Ok(None)

@@ -42,7 +42,7 @@ impl Mutant {
                 self.set_token(claim, number);
                 return Ok(Some(RaiseOutcome::Raised));
             }
-            Flaw::RaisesWhoeverHolds => {
+            Flaw::RaiseIgnoresHolder => {
                 if let Some(holder) = holder {
                     let raised = self.inner.raise(self.shadow(&holder), number).await?;
                     self.set_token(&holder, number);
@@ -52,7 +52,7 @@ impl Mutant {
             Flaw::RaiseAcquires if holder.is_none() => {
                 self.request_inner(claim).await?;
             }
-            Flaw::RaisesBeyondTheEnd if holds && number == u64::MAX => return Ok(Some(RaiseOutcome::Raised)),
+            Flaw::RaiseAcceptsMaxToken if holds && number == u64::MAX => return Ok(Some(RaiseOutcome::Raised)),
             _ => {}
         }
         Ok(None)
@@ -77,8 +77,8 @@ impl TokenRaiser for Mutant {
             self.set_token(claim, number);
         }
         match self.flaw {
-            Flaw::RaiseSaysRaisedAlways => return Ok(RaiseOutcome::Raised),
-            Flaw::RaiseRefusesTheSame if before.is_some_and(|token| token.number() == number) => {
+            Flaw::RaiseAlwaysReportsSuccess => return Ok(RaiseOutcome::Raised),
+            Flaw::RaiseRefusesSameToken if before.is_some_and(|token| token.number() == number) => {
                 return Ok(RaiseOutcome::Refused);
             }
             Flaw::RaiseRenews => {
@@ -100,8 +100,8 @@ impl RecordStore for Mutant {
     async fn read_record(&self) -> Result<StoredRecord> {
         let mut kept = self.inner.read_record().await?;
         match self.flaw {
-            Flaw::KeepForgets => kept.text = None,
-            Flaw::KeepIsTheHandles => kept.text = locked(&self.state.records).get(&self.handle).cloned(),
+            Flaw::RecordIsNotStored => kept.text = None,
+            Flaw::RecordPerHandle => kept.text = locked(&self.state.records).get(&self.handle).cloned(),
             _ => {}
         }
         Ok(kept)
@@ -109,19 +109,19 @@ impl RecordStore for Mutant {
 
     async fn replace_record(&self, before: &StoredRecord, text: &str) -> Result<bool> {
         match self.flaw {
-            Flaw::KeepIgnoresWhatWas => {
+            Flaw::RecordWriteSkipsComparison => {
                 let before = self.inner.read_record().await?;
                 self.inner.replace_record(&before, text).await
             }
-            Flaw::KeepIgnoresTheRealm => {
+            Flaw::RecordWriteIgnoresRealm => {
                 let realm = self.inner.realm();
                 self.inner.replace_record(&StoredRecord { realm, ..before.clone() }, text).await
             }
-            Flaw::KeepRefusesTheSame => {
+            Flaw::RecordWriteRefusesRetry => {
                 let now = self.inner.read_record().await?;
                 Ok(now.text.as_deref() != Some(text) && self.inner.replace_record(before, text).await?)
             }
-            Flaw::KeepIsTheHandles => {
+            Flaw::RecordPerHandle => {
                 locked(&self.state.records).insert(self.handle.clone(), text.to_owned());
                 Ok(true)
             }

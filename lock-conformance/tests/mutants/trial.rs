@@ -7,10 +7,9 @@ use std::time::Duration;
 use lock_conformance::Suite;
 use lock_testkit::{Inconclusive, conclude};
 
-use super::factory::Mutants;
+use super::factory::{Mutants, SessionMutants};
 use super::flaw::FLAWS;
 use super::session_flaw::SESSION_FLAWS;
-use super::session_mutants::SessionMutants;
 use super::under_load::GrantsTwiceUnderLoad;
 
 /// Number of mutants that run at the same time: they mostly wait.

@@ -36,7 +36,7 @@ impl Factory for GrantsTwiceUnderLoad {
         }
         // Gives the suite time to measure the load.
         tokio::time::sleep(LOAD_DURATION / 2).await;
-        Mutants(Flaw::GrantsWhatIsHeld).deploy().await
+        Mutants(Flaw::GrantsHeldLock).deploy().await
     }
 
     fn ttl(&self) -> Duration {

@@ -22,7 +22,7 @@ use std::time::Duration;
 use lock_conformance::Random;
 use lock_core::{Clock, MemoryStore, Share};
 
-use crate::resource::Harms;
+use crate::resource::FenceAnomalies;
 use crate::schedule::run_schedule;
 use crate::stores::Stores;
 
@@ -49,31 +49,35 @@ fn seeds() -> Vec<u64> {
 }
 
 /// Runs random schedules, and returns the anomalies seen behind the weaker fences.
-fn check_schedules(stores: fn(u64) -> Stores) -> Harms {
-    let (seeds, mut harms) = (seeds(), Harms::default());
+fn check_schedules(stores: fn(u64) -> Stores) -> FenceAnomalies {
+    let (seeds, mut fence_anomalies) = (seeds(), FenceAnomalies::default());
     for &seed in &seeds {
         let outcome = catch_unwind(|| run_schedule(stores, seed));
-        harms.add(outcome.unwrap_or_else(|_| panic!("repeat this schedule with LEASEHOLD_SEED={seed}")).harms);
+        fence_anomalies
+            .add(outcome.unwrap_or_else(|_| panic!("repeat this schedule with LEASEHOLD_SEED={seed}")).fence_anomalies);
     }
     let cases = seeds.len();
-    println!("no violation in {cases} schedules; {} conflicts without a fence", harms.no_fence.conflicts);
+    println!("no violation in {cases} schedules; {} conflicts without a fence", fence_anomalies.no_fence.conflicts);
     // Checks the harness itself: pauses that never cause a conflict would prove nothing.
-    assert!(harms.no_fence.conflicts > 0 || cases == 1, "without a fence there was no conflict");
-    harms
+    assert!(fence_anomalies.no_fence.conflicts > 0 || cases == 1, "without a fence there was no conflict");
+    fence_anomalies
 }
 
 /// Runs random schedules whose clients share the name, and checks that a fence needs both of its marks.
 fn check_shared_schedules(stores: fn(u64) -> Stores) {
-    let harms = check_schedules(stores);
-    println!("with one mark: {:?}; with that of exclusive tokens: {:?}", harms.one_mark, harms.exclusive_mark);
+    let fence_anomalies = check_schedules(stores);
+    println!(
+        "with one mark: {:?}; with that of exclusive tokens: {:?}",
+        fence_anomalies.one_mark, fence_anomalies.exclusive_mark
+    );
     if std::env::var("LEASEHOLD_SEED").is_err() {
-        assert!(harms.one_mark.refusals > 0, "a fence with one mark refused no live holder");
-        assert!(harms.exclusive_mark.conflicts > 0, "a fence with only the exclusive mark had no conflict");
+        assert!(fence_anomalies.one_mark.refusals > 0, "a fence with one mark refused no live holder");
+        assert!(fence_anomalies.exclusive_mark.conflicts > 0, "a fence with only the exclusive mark had no conflict");
     }
 }
 
 /// Chooses a memory store configuration by the seed.
-fn any_form(seed: u64) -> Stores {
+fn memory_store(seed: u64) -> Stores {
     let store = if seed & 1 == 0 { MemoryStore::new() } else { MemoryStore::with_sessions(Clock::system()) };
     Stores::one(if seed & 2 == 0 { store } else { store.without_queue() })
 }
@@ -99,19 +103,19 @@ fn quorum_keeps_the_invariants() {
 
 #[test]
 fn quorum_of_three_with_data_loss_keeps_the_invariants() {
-    check_schedules(|_| Stores::quorum(3).forgetful());
+    check_schedules(|_| Stores::quorum(3).lossy());
 }
 
 #[test]
 fn quorum_of_five_with_data_loss_keeps_the_invariants() {
-    check_schedules(|_| Stores::quorum(5).forgetful());
+    check_schedules(|_| Stores::quorum(5).lossy());
 }
 
 const READERS_AND_WRITERS: &[Share] = &[Share::Read, Share::Write, Share::Read, Share::Write, Share::Lock];
 
 #[test]
 fn readers_and_writers_keep_the_invariants() {
-    check_shared_schedules(|seed| any_form(seed).shared_by(READERS_AND_WRITERS));
+    check_shared_schedules(|seed| memory_store(seed).shared_by(READERS_AND_WRITERS));
 }
 
 #[test]
@@ -122,15 +126,15 @@ fn quorum_readers_and_writers_keep_the_invariants() {
 #[test]
 fn permits_keep_the_invariants() {
     const SHARES: &[Share] = &[permit_of(3), permit_of(1), permit_of(2), permit_of(1)];
-    check_shared_schedules(|seed| any_form(seed).shared_by(SHARES));
+    check_shared_schedules(|seed| memory_store(seed).shared_by(SHARES));
 }
 
 #[test]
 fn seed_reproduces_its_schedule() {
     let kinds: [fn(u64) -> Stores; 3] = [
-        |seed| any_form(seed).shared_by(READERS_AND_WRITERS),
+        |seed| memory_store(seed).shared_by(READERS_AND_WRITERS),
         |_| Stores::quorum(3).shared_by(READERS_AND_WRITERS),
-        |_| Stores::quorum(5).forgetful(),
+        |_| Stores::quorum(5).lossy(),
     ];
     for (kind, stores) in kinds.into_iter().enumerate() {
         let mut observations = 0;
@@ -155,6 +159,6 @@ fn regression_seeds_keep_the_invariants() {
         run_schedule(|_| Stores::quorum(3), seed);
     }
     for seed in [13_214_049_733_422_684_750, 11_888_731_574_986_417_156] {
-        run_schedule(|_| Stores::quorum(3).forgetful(), seed);
+        run_schedule(|_| Stores::quorum(3).lossy(), seed);
     }
 }

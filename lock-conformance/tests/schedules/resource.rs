@@ -10,7 +10,7 @@ pub(crate) struct Resource([Counter; 4]);
 struct Counter {
     fence: Marks,
     value: u64,
-    harm: Harm,
+    anomalies: Anomalies,
 }
 
 /// The marks of a fence.
@@ -27,7 +27,7 @@ enum Marks {
 
 /// The anomalies seen behind one fence.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub(crate) struct Harm {
+pub(crate) struct Anomalies {
     /// The number of lost updates and non-repeatable reads.
     pub(crate) conflicts: u64,
     /// Number of refusals of holders whose lease was valid.
@@ -36,11 +36,11 @@ pub(crate) struct Harm {
 
 /// The anomalies of one or more schedules.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Harms {
-    pub(crate) two_marks: Harm,
-    pub(crate) one_mark: Harm,
-    pub(crate) exclusive_mark: Harm,
-    pub(crate) no_fence: Harm,
+pub(crate) struct FenceAnomalies {
+    pub(crate) two_marks: Anomalies,
+    pub(crate) one_mark: Anomalies,
+    pub(crate) exclusive_mark: Anomalies,
+    pub(crate) no_fence: Anomalies,
 }
 
 /// What a holder has read behind each fence that admitted it.
@@ -49,7 +49,7 @@ pub(crate) type Seen = [Option<u64>; 4];
 impl Resource {
     pub(crate) fn new() -> Resource {
         let fences = [Marks::Two(Fence::in_memory()), Marks::OfAll(None), Marks::OfExclusive(None), Marks::None];
-        Resource(fences.map(|fence| Counter { fence, value: 0, harm: Harm::default() }))
+        Resource(fences.map(|fence| Counter { fence, value: 0, anomalies: Anomalies::default() }))
     }
 
     /// Reads the counters behind the fences that admit this token.
@@ -64,15 +64,15 @@ impl Resource {
         for ((counter, seen), admitted) in self.0.iter_mut().zip(seen).zip(&mut admitted) {
             let Some(seen) = seen.filter(|_| counter.admit(token, is_valid)) else { continue };
             *admitted = true;
-            counter.harm.conflicts += u64::from(counter.value != seen);
+            counter.anomalies.conflicts += u64::from(counter.value != seen);
             counter.value += u64::from(!token.is_shared());
         }
         admitted[0]
     }
 
-    pub(crate) fn harms(&self) -> Harms {
-        let [two_marks, one_mark, exclusive_mark, no_fence] = self.0.each_ref().map(|counter| counter.harm);
-        Harms { two_marks, one_mark, exclusive_mark, no_fence }
+    pub(crate) fn fence_anomalies(&self) -> FenceAnomalies {
+        let [two_marks, one_mark, exclusive_mark, no_fence] = self.0.each_ref().map(|counter| counter.anomalies);
+        FenceAnomalies { two_marks, one_mark, exclusive_mark, no_fence }
     }
 }
 
@@ -81,7 +81,7 @@ impl Counter {
         let is_admitted = self.fence.admit(token);
         // Tokens of different realms are unordered, and a fence admits only one realm.
         let is_foreign = self.fence.realm().is_some_and(|realm| realm != *token.realm());
-        self.harm.refusals += u64::from(is_valid && !is_admitted && !is_foreign);
+        self.anomalies.refusals += u64::from(is_valid && !is_admitted && !is_foreign);
         is_admitted
     }
 }
@@ -111,8 +111,8 @@ impl Marks {
     }
 }
 
-impl Harms {
-    pub(crate) fn add(&mut self, other: Harms) {
+impl FenceAnomalies {
+    pub(crate) fn add(&mut self, other: FenceAnomalies) {
         for (sum, other) in [
             (&mut self.two_marks, other.two_marks),
             (&mut self.one_mark, other.one_mark),

@@ -50,12 +50,12 @@ async fn schedule(stores: Stores, seed: u64) -> Outcome {
             }
         }
     });
-    let forgetting = stores.forgetful.then(|| tokio::spawn(stores.clone().forget(Random::new(random.next_u64()))));
+    let data_loss = stores.lossy.then(|| tokio::spawn(stores.clone().forget(Random::new(random.next_u64()))));
     while let Some(done) = clients.join_next().await {
         done.unwrap();
     }
-    if let Some(forgetting) = forgetting {
-        forgetting.abort();
+    if let Some(data_loss) = data_loss {
+        data_loss.abort();
     }
     links.iter().flat_map(|(faulty, _)| faulty).for_each(|link| link.heal());
     // Calls in flight are applied by then, and their leases must be gone one TTL later.

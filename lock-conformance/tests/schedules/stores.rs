@@ -13,19 +13,19 @@ use crate::{MAX_DELAY, TTL};
 pub(crate) struct Stores {
     members: Vec<MemoryStore>,
     /// Members lose their data at random moments.
-    pub(crate) forgetful: bool,
+    pub(crate) lossy: bool,
     /// The shares that the clients request.
     pub(crate) shares: &'static [Share],
 }
 
 impl Stores {
     pub(crate) fn one(store: MemoryStore) -> Stores {
-        Stores { members: vec![store], forgetful: false, shares: &[Share::Lock] }
+        Stores { members: vec![store], lossy: false, shares: &[Share::Lock] }
     }
 
     pub(crate) fn quorum(members: usize) -> Stores {
         let members = (0..members).map(|_| MemoryStore::new()).collect();
-        Stores { members, forgetful: false, shares: &[Share::Lock] }
+        Stores { members, lossy: false, shares: &[Share::Lock] }
     }
 
     /// Sets the shares that the clients request.
@@ -33,8 +33,8 @@ impl Stores {
         Stores { shares, ..self }
     }
 
-    pub(crate) fn forgetful(self) -> Stores {
-        Stores { forgetful: true, ..self }
+    pub(crate) fn lossy(self) -> Stores {
+        Stores { lossy: true, ..self }
     }
 
     /// Lets members lose their data, one after the other.

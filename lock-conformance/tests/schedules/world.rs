@@ -11,7 +11,7 @@ use lock_conformance::{Random, async_trait};
 use lock_core::{Clock, Holder, Moment, Realm, Share, Validity};
 
 use crate::TTL;
-use crate::resource::{Harm, Harms, Resource};
+use crate::resource::{Anomalies, FenceAnomalies, Resource};
 
 /// The state that all clients of a schedule share: the resource, and the record of who held which
 /// share when.
@@ -31,7 +31,7 @@ pub(crate) struct World {
 /// The result of a schedule.
 pub(crate) struct Outcome {
     /// The anomalies seen behind the weaker fences.
-    pub(crate) harms: Harms,
+    pub(crate) fence_anomalies: FenceAnomalies,
     /// Everything that the clients observed, in order.
     pub(crate) trace: Vec<Observation>,
 }
@@ -60,9 +60,9 @@ impl World {
             history.admitted = admitted.remove(&subject.realm).unwrap_or_default();
             history.check().unwrap();
         }
-        let harms = self.resource.lock().unwrap().harms();
-        assert_eq!(harms.two_marks, Harm::default(), "the real fence allowed an anomaly");
-        Outcome { harms, trace: self.trace.lock().unwrap().clone() }
+        let fence_anomalies = self.resource.lock().unwrap().fence_anomalies();
+        assert_eq!(fence_anomalies.two_marks, Anomalies::default(), "the real fence allowed an anomaly");
+        Outcome { fence_anomalies, trace: self.trace.lock().unwrap().clone() }
     }
 }
 

@@ -20,17 +20,17 @@ const CLOCK_STEPS: [i64; 4] = [-86_400, -2, 2, 86_400];
 
 /// A fault in progress.
 #[derive(Clone, Copy, Debug)]
-struct LastingFault {
+struct ActiveFault {
     kind: FaultKind,
     target: Target,
     from: Duration,
     ends: Instant,
 }
 
-impl LastingFault {
+impl ActiveFault {
     /// Records a fault that has just started, and ends after `lasts`.
-    fn begin(kind: FaultKind, target: Target, from: Duration, lasts: Duration) -> LastingFault {
-        LastingFault { kind, target, from, ends: Instant::now() + lasts }
+    fn begin(kind: FaultKind, target: Target, from: Duration, lasts: Duration) -> ActiveFault {
+        ActiveFault { kind, target, from, ends: Instant::now() + lasts }
     }
 
     fn is_due(&self) -> bool {

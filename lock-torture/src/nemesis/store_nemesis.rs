@@ -7,7 +7,7 @@ use std::time::Duration;
 use leasehold::store::kit::locked;
 use lock_conformance::Random;
 
-use super::{CLOCK_STEPS, LastingFault, Schedule, TICK};
+use super::{ActiveFault, CLOCK_STEPS, Schedule, TICK};
 use crate::deployment::Deployment;
 use crate::fault::{Fault, FaultKind, Target};
 use crate::journal::Journal;
@@ -21,7 +21,7 @@ pub(crate) struct StoreNemesis<'d> {
     random: Random,
     schedule: Schedule,
     ttl: Duration,
-    lasting: Vec<LastingFault>,
+    active: Vec<ActiveFault>,
     /// The servers are left alone until this time.
     recovering_until: Duration,
 }
@@ -44,7 +44,7 @@ impl StoreNemesis<'_> {
             random,
             schedule,
             ttl,
-            lasting: Vec::new(),
+            active: Vec::new(),
             recovering_until: Duration::ZERO,
         }
     }
@@ -52,7 +52,7 @@ impl StoreNemesis<'_> {
     /// Injects faults until `is_over` returns true, then ends those still in progress.
     pub(crate) fn run(mut self, is_over: impl Fn() -> bool) {
         while !is_over() {
-            self.end(LastingFault::is_due);
+            self.end(ActiveFault::is_due);
             // A store that this program has not started is left alone.
             if !self.deployment.links.is_empty() && self.schedule.is_due(&mut self.random) {
                 self.inflict();
@@ -73,7 +73,7 @@ impl StoreNemesis<'_> {
 
     /// Pauses or restarts a server, or steps its clock. Only one server is affected at a time, to keep a majority.
     fn disturb_server(&mut self) {
-        if now() < self.recovering_until || self.lasting.iter().any(|fault| matches!(fault.target, Target::Server(_))) {
+        if now() < self.recovering_until || self.active.iter().any(|fault| matches!(fault.target, Target::Server(_))) {
             return;
         }
         let index = self.random.below(self.deployment.servers.count() as u64) as usize;
@@ -81,7 +81,7 @@ impl StoreNemesis<'_> {
         if self.deployment.has_clock && self.random.one_in(2) {
             let lasts = self.random.duration_below(self.ttl * 3 / 2);
             self.deployment.servers.set_clock(self.random.one_of(&CLOCK_STEPS));
-            self.lasting.push(LastingFault::begin(FaultKind::ClockSet, target, from, lasts));
+            self.active.push(ActiveFault::begin(FaultKind::ClockSet, target, from, lasts));
         } else if self.deployment.allows_kills && self.random.one_in(3) {
             self.deployment.servers.restart(index);
             self.note(FaultKind::Killed, target, from);
@@ -90,14 +90,14 @@ impl StoreNemesis<'_> {
         } else {
             let lasts = self.random.duration_below(self.ttl * 3 / 2);
             self.deployment.servers.pause(index);
-            self.lasting.push(LastingFault::begin(FaultKind::Paused, target, from, lasts));
+            self.active.push(ActiveFault::begin(FaultKind::Paused, target, from, lasts));
         }
     }
 
     fn disturb_link(&mut self) {
         let index = self.random.below(self.deployment.links.len() as u64) as usize;
         let (kind, target, from) = (self.random.one_of(&LINK_FAULTS), Target::Link(index), now());
-        if self.lasting.iter().any(|fault| fault.target == target) {
+        if self.active.iter().any(|fault| fault.target == target) {
             return;
         }
         let link = &self.deployment.links[index];
@@ -112,7 +112,7 @@ impl StoreNemesis<'_> {
             }
         }
         let lasts = self.random.duration_below(self.ttl);
-        self.lasting.push(LastingFault::begin(kind, target, from, lasts));
+        self.active.push(ActiveFault::begin(kind, target, from, lasts));
     }
 
     fn fail_over(&mut self) {
@@ -124,8 +124,8 @@ impl StoreNemesis<'_> {
         }
     }
 
-    fn end(&mut self, which: impl Fn(&LastingFault) -> bool) {
-        for fault in self.lasting.extract_if(.., |fault| which(fault)) {
+    fn end(&mut self, which: impl Fn(&ActiveFault) -> bool) {
+        for fault in self.active.extract_if(.., |fault| which(fault)) {
             match fault.target {
                 Target::Server(_) if fault.kind == FaultKind::ClockSet => self.deployment.servers.set_clock(0),
                 Target::Server(index) => self.deployment.servers.resume(index),

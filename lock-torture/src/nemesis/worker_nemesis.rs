@@ -9,23 +9,23 @@ use leasehold::store::kit::locked;
 use lock_conformance::Random;
 use lock_testkit::WallClock;
 
-use super::{CLOCK_STEPS, LastingFault, Schedule, TICK};
+use super::{ActiveFault, CLOCK_STEPS, Schedule, TICK};
 use crate::fault::{Fault, FaultKind, Target};
 use crate::journal::Journal;
 use crate::time::now;
-use crate::worker::Order;
+use crate::worker::WorkerConfig;
 use crate::worker_process::WorkerProcess;
 
 /// Starts the workers, pauses and kills them, and sets their wall clocks.
 pub(crate) struct WorkerNemesis {
     workers: Vec<WorkerProcess>,
-    orders: Vec<Order>,
+    configs: Vec<WorkerConfig>,
     /// The workers' wall clocks; none if they cannot be built here.
     clocks: Vec<WallClock>,
     journal: Arc<Mutex<Journal>>,
     random: Random,
     schedule: Schedule,
-    lasting: Vec<LastingFault>,
+    active: Vec<ActiveFault>,
     /// Number of workers started so far, including replacements.
     started: usize,
 }
@@ -39,23 +39,23 @@ impl WorkerNemesis {
 
     /// Starts a worker for each configuration.
     pub(crate) fn start(
-        orders: Vec<Order>,
+        configs: Vec<WorkerConfig>,
         clocks: Vec<WallClock>,
         journal: &Arc<Mutex<Journal>>,
         mut random: Random,
         interval: Duration,
     ) -> WorkerNemesis {
-        let start = |order: &Order| start(order, &clocks, &mut random, journal);
-        let workers: Vec<_> = orders.iter().map(start).collect();
+        let start = |config: &WorkerConfig| start(config, &clocks, &mut random, journal);
+        let workers: Vec<_> = configs.iter().map(start).collect();
         let (journal, started) = (journal.clone(), workers.len());
         WorkerNemesis {
             workers,
-            orders,
+            configs,
             clocks,
             journal,
             random,
             schedule: Schedule::new(interval),
-            lasting: Vec::new(),
+            active: Vec::new(),
             started,
         }
     }
@@ -68,7 +68,7 @@ impl WorkerNemesis {
     /// Fails if a worker exited unexpectedly.
     pub(crate) fn run(mut self, is_over: impl Fn() -> bool) -> Result<usize> {
         while !is_over() {
-            self.end(LastingFault::is_due);
+            self.end(ActiveFault::is_due);
             if self.schedule.is_due(&mut self.random) {
                 self.inflict();
             }
@@ -83,42 +83,42 @@ impl WorkerNemesis {
     fn inflict(&mut self) {
         let number = self.random.below(self.workers.len() as u64) as usize;
         let target = Target::Worker(number);
-        if self.lasting.iter().any(|fault| fault.target == target) {
+        if self.active.iter().any(|fault| fault.target == target) {
             return;
         }
-        let paused = self.lasting.iter().filter(|fault| fault.kind == FaultKind::Paused).count();
+        let paused = self.active.iter().filter(|fault| fault.kind == FaultKind::Paused).count();
         if self.random.one_in(4) {
             self.replace(number);
         } else if self.random.one_in(4) && !self.clocks.is_empty() {
             // Leases do not depend on a worker's wall clock, so any duration is safe.
-            let lasts = self.random.duration_below(4 * self.orders[number].ttl);
+            let lasts = self.random.duration_below(4 * self.configs[number].ttl);
             self.clocks[number].set(self.random.one_of(&CLOCK_STEPS));
-            self.lasting.push(LastingFault::begin(FaultKind::ClockSet, target, now(), lasts));
+            self.active.push(ActiveFault::begin(FaultKind::ClockSet, target, now(), lasts));
         } else if 2 * (paused + 1) <= self.workers.len() {
             // Half of the pauses end before the lease, and half of them after it.
-            let ttl = self.orders[number].ttl;
+            let ttl = self.configs[number].ttl;
             let lasts = match self.random.one_in(2) {
                 true => self.random.duration_below(ttl / 2),
                 false => ttl + self.random.duration_below(ttl),
             };
             let from = now();
             self.workers[number].pause();
-            self.lasting.push(LastingFault::begin(FaultKind::Paused, target, from, lasts));
+            self.active.push(ActiveFault::begin(FaultKind::Paused, target, from, lasts));
         }
     }
 
     /// Kills a worker and starts a replacement.
     fn replace(&mut self, number: usize) {
         let from = now();
-        let next = start(&self.orders[number], &self.clocks, &mut self.random, &self.journal);
+        let next = start(&self.configs[number], &self.clocks, &mut self.random, &self.journal);
         std::mem::replace(&mut self.workers[number], next).kill();
         self.started += 1;
         let fault = Fault { kind: FaultKind::Killed, target: Target::Worker(number), from, until: now() };
         locked(&self.journal).note_fault(fault);
     }
 
-    fn end(&mut self, which: impl Fn(&LastingFault) -> bool) {
-        for fault in self.lasting.extract_if(.., |fault| which(fault)) {
+    fn end(&mut self, which: impl Fn(&ActiveFault) -> bool) {
+        for fault in self.active.extract_if(.., |fault| which(fault)) {
             match (fault.target, fault.kind) {
                 (Target::Worker(number), FaultKind::ClockSet) => self.clocks[number].set(0),
                 (Target::Worker(number), _) => self.workers[number].resume(),
@@ -129,7 +129,12 @@ impl WorkerNemesis {
     }
 }
 
-fn start(order: &Order, clocks: &[WallClock], random: &mut Random, journal: &Arc<Mutex<Journal>>) -> WorkerProcess {
-    let order = Order { seed: random.next_u64(), ..order.clone() };
-    WorkerProcess::start(&order, clocks.get(order.number), journal)
+fn start(
+    config: &WorkerConfig,
+    clocks: &[WallClock],
+    random: &mut Random,
+    journal: &Arc<Mutex<Journal>>,
+) -> WorkerProcess {
+    let config = WorkerConfig { seed: random.next_u64(), ..config.clone() };
+    WorkerProcess::start(&config, clocks.get(config.number), journal)
 }

@@ -46,8 +46,8 @@ pub fn page(run: &Run) -> String {
 /// Replaces each placeholder in the template with its part. A placeholder inside a part, such as in a store's path,
 /// stays text.
 fn fill(template: &str, parts: &[(&str, String)]) -> String {
-    let Some(((mark, part), others)) = parts.split_first() else { return template.to_owned() };
-    template.split(mark).map(|piece| fill(piece, others)).collect::<Vec<_>>().join(part)
+    let Some(((placeholder, part), others)) = parts.split_first() else { return template.to_owned() };
+    template.split(placeholder).map(|piece| fill(piece, others)).collect::<Vec<_>>().join(part)
 }
 
 /// Summarizes the outcome and statistics of a run as text.
@@ -76,7 +76,7 @@ fn rows(run: &Run) -> Vec<(String, String)> {
         rows.push(("Takeover from a killed holder".to_owned(), text));
     }
     let faults =
-        figures.faults.iter().map(|((whom, kind), count)| (format!("Faults: {whom} {kind}"), count.to_string()));
+        figures.faults.iter().map(|((target, kind), count)| (format!("Faults: {target} {kind}"), count.to_string()));
     rows.extend(faults);
     rows
 }

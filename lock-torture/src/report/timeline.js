@@ -3,7 +3,7 @@
 const run = JSON.parse(document.getElementById("data").textContent);
 const timeline = document.getElementById("timeline");
 const overview = document.getElementById("overview");
-const told = document.getElementById("told");
+const details = document.getElementById("details");
 
 const GUTTER = 66, ROW = 36, AXIS = 24;
 const SHORTEST = 5; // milliseconds that the whole width can show
@@ -39,7 +39,7 @@ function seconds(time) {
 function add(svg, kind, attributes, text) {
   const element = document.createElementNS("http://www.w3.org/2000/svg", kind);
   for (const [name, value] of Object.entries(attributes)) element.setAttribute(name, value);
-  if (text) element.dataset.told = text;
+  if (text) element.dataset.details = text;
   svg.append(element);
   return element;
 }
@@ -78,9 +78,9 @@ function draw() {
   }
 
   label(timeline, 0, 22, "store");
-  const told = ([, what, from, until]) => `${what}, from ${seconds(from)} to ${seconds(until)}`;
+  const describe = ([, what, from, until]) => `${what}, from ${seconds(from)} to ${seconds(until)}`;
   const faults = worker => run.faults.filter(fault => fault[0] === worker).sort((a, b) => a[2] - b[2])
-    .map(fault => [fault[2], fault[3], "fault", told(fault)]);
+    .map(fault => [fault[2], fault[3], "fault", describe(fault)]);
   bars(timeline, x, width, 2, ROW - 4, faults(null));
   for (let worker = 0; worker < run.workers; worker++) {
     const top = (worker + 1) * ROW;
@@ -88,12 +88,12 @@ function draw() {
     label(timeline, 0, top + 22, `worker ${worker + 1}`);
     bars(timeline, x, width, top + 2, ROW - 4, faults(worker));
     const leases = run.leases.filter(lease => lease[0] === worker && isOf(subject, lease));
-    const text = ([, , kind, from, kept, believed, token]) =>
-      `worker ${worker + 1}: ${kind} with token ${token} from ${seconds(from)}; valid until ${seconds(believed)}, ` +
+    const text = ([, , kind, from, kept, validUntil, token]) =>
+      `worker ${worker + 1}: ${kind} with token ${token} from ${seconds(from)}; valid until ${seconds(validUntil)}, ` +
       `held in the store until ${seconds(kept)}`;
     bars(timeline, x, width, top + 8, ROW - 16, leases.map(lease => [lease[3], lease[4], "kept", text(lease)]));
     bars(timeline, x, width, top + 12, ROW - 24,
-      leases.map(lease => [lease[3], lease[5], `believes ${lease[2]}`, text(lease)]));
+      leases.map(lease => [lease[3], lease[5], `valid ${lease[2]}`, text(lease)]));
   }
 
   for (const { name, permits, from, until, workers } of overlaps) {
@@ -229,7 +229,7 @@ timeline.addEventListener("pointermove", event => {
   if (dragged !== undefined && event.buttons) show(view[0] + dragged - timeAt(event), view[1] + dragged - timeAt(event));
 });
 timeline.addEventListener("pointerover", event => {
-  if (event.target.dataset.told) told.textContent = event.target.dataset.told;
+  if (event.target.dataset.details) details.textContent = event.target.dataset.details;
 });
 overview.addEventListener("click", event => {
   const area = overview.getBoundingClientRect(), half = (view[1] - view[0]) / 2;

@@ -5,11 +5,11 @@ pub(crate) type Data = u16;
 
 /// The membership: which data identities have a seat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub(crate) struct Roll {
+pub(crate) struct SeatMap {
     pub(crate) generation: u8,
     pub(crate) realm: u8,
     pub(crate) founders: Data,
-    pub(crate) places: Data,
+    pub(crate) seats: Data,
 }
 
 /// A member's Paxos acceptor state.
@@ -17,7 +17,7 @@ pub(crate) struct Roll {
 pub(crate) struct Acceptor {
     /// The highest promised proposal, as `(round, client)`.
     pub(crate) promised: (u8, u8),
-    pub(crate) accepted: Option<((u8, u8), Roll)>,
+    pub(crate) accepted: Option<((u8, u8), SeatMap)>,
 }
 
 /// One member and its stored state.
@@ -25,7 +25,7 @@ pub(crate) struct Acceptor {
 pub(crate) struct Member {
     /// The bit of its data identity, which changes when it loses its data.
     pub(crate) data: Data,
-    pub(crate) roll: Option<Roll>,
+    pub(crate) seat_map: Option<SeatMap>,
     pub(crate) forming: Acceptor,
     pub(crate) joining: Acceptor,
 }
@@ -34,19 +34,19 @@ pub(crate) struct Member {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Goal {
     Form(u8),
-    Join(Roll, Data),
+    Join(SeatMap, Data),
 }
 
-impl Roll {
+impl SeatMap {
     fn age(&self) -> (u8, u32) {
-        (self.generation, self.places.count_ones())
+        (self.generation, self.seats.count_ones())
     }
 
     /// Adds as many of the joining members as there are free seats.
-    pub(crate) fn joined_by(mut self, joining: Data, of: u32) -> Roll {
+    pub(crate) fn joined_by(mut self, joining: Data, of: u32) -> SeatMap {
         for bit in (0..Data::BITS).map(|at| 1 << at).filter(|bit| joining & bit != 0) {
-            if self.places & bit == 0 && self.places.count_ones() < of {
-                self.places |= bit;
+            if self.seats & bit == 0 && self.seats.count_ones() < of {
+                self.seats |= bit;
             }
         }
         self
@@ -55,17 +55,17 @@ impl Roll {
 
 impl Member {
     pub(crate) fn generation(&self) -> u8 {
-        self.roll.map_or(0, |roll| roll.generation)
+        self.seat_map.map_or(0, |seat_map| seat_map.generation)
     }
 
-    pub(crate) fn learn(&mut self, roll: Roll) {
-        let same = self.roll.is_some_and(|known| known.realm == roll.realm);
-        let later = self.roll.is_none_or(|known| match same {
-            true => known.age() < roll.age(),
-            false => known.generation < roll.generation,
+    pub(crate) fn learn(&mut self, seat_map: SeatMap) {
+        let same = self.seat_map.is_some_and(|known| known.realm == seat_map.realm);
+        let later = self.seat_map.is_none_or(|known| match same {
+            true => known.age() < seat_map.age(),
+            false => known.generation < seat_map.generation,
         });
         if later {
-            self.roll = Some(roll);
+            self.seat_map = Some(seat_map);
             if !same {
                 self.joining = Acceptor::default();
             }
@@ -75,9 +75,9 @@ impl Member {
     pub(crate) fn acceptor(&mut self, next: Goal) -> Option<&mut Acceptor> {
         match next {
             Goal::Form(generation) => (self.generation() < generation).then_some(&mut self.forming),
-            Goal::Join(roll, _) => {
-                self.learn(roll);
-                self.roll.is_some_and(|known| known.realm == roll.realm).then_some(&mut self.joining)
+            Goal::Join(seat_map, _) => {
+                self.learn(seat_map);
+                self.seat_map.is_some_and(|known| known.realm == seat_map.realm).then_some(&mut self.joining)
             }
         }
     }
@@ -92,10 +92,10 @@ impl Acceptor {
         promises
     }
 
-    pub(crate) fn accept(&mut self, proposal: (u8, u8), roll: Roll) -> bool {
+    pub(crate) fn accept(&mut self, proposal: (u8, u8), seat_map: SeatMap) -> bool {
         let accepts = self.promise(proposal);
         if accepts {
-            self.accepted = Some((proposal, roll));
+            self.accepted = Some((proposal, seat_map));
         }
         accepts
     }

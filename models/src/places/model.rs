@@ -3,7 +3,7 @@
 use stateright::Property;
 
 use super::Rule;
-use super::member::{Data, Goal, Member, Roll};
+use super::member::{Data, Goal, Member, SeatMap};
 
 /// Limits of a model.
 const MAX_MEMBERS: usize = 5;
@@ -37,7 +37,7 @@ pub struct State {
     next_data: u8,
     next_realm: u8,
     /// For each realm, the data identities that have a seat in any published seat map.
-    places: [Data; 8],
+    seats: [Data; 8],
     /// The bit set of opened realms.
     opened: u8,
     /// Whether a member has joined after missing the formation.
@@ -55,8 +55,8 @@ struct Client {
     /// The bit set of members that have promised.
     promised: u8,
     /// The latest seat map that one of them had accepted.
-    latest: Option<((u8, u8), Roll)>,
-    roll: Option<Roll>,
+    latest: Option<((u8, u8), SeatMap)>,
+    seat_map: Option<SeatMap>,
     /// The members that have accepted.
     accepted: u8,
     is_decided: bool,
@@ -66,7 +66,7 @@ struct Client {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Action {
     /// A client reads the members in this bit set, opens the quorum if it can, and starts any necessary proposal.
-    Look {
+    Read {
         client: usize,
         at: u8,
     },
@@ -82,7 +82,7 @@ pub enum Action {
         client: usize,
         member: usize,
     },
-    Teach {
+    Learn {
         client: usize,
         member: usize,
     },
@@ -100,13 +100,13 @@ impl Model {
         self.members as u32 / 2 + 1
     }
 
-    fn places(&self) -> u32 {
+    fn seats(&self) -> u32 {
         self.members as u32
     }
 
     fn is_acceptor(&self, next: Goal, data: Data) -> bool {
         match next {
-            Goal::Join(roll, _) => self.rule == Rule::NewcomersDecide || roll.founders & data != 0,
+            Goal::Join(seat_map, _) => self.rule == Rule::NewcomersDecide || seat_map.founders & data != 0,
             Goal::Form(_) => true,
         }
     }
@@ -116,45 +116,49 @@ impl Model {
             Goal::Form(_) => by.count_ones() >= self.majority(),
             Goal::Join(..) if self.rule == Rule::NewcomersDecide => by.count_ones() >= self.majority(),
             Goal::Join(..) if self.rule == Rule::OneDecides => by > 0,
-            Goal::Join(roll, _) => by.count_ones() > roll.founders.count_ones() / 2,
+            Goal::Join(seat_map, _) => by.count_ones() > seat_map.founders.count_ones() / 2,
         }
     }
 
     /// Evaluates the visible members. Returns the seat map that has a majority among them, and the proposal that is needed.
-    fn evaluate(&self, seen: &[Member]) -> (Option<Roll>, Option<Goal>) {
+    fn evaluate(&self, seen: &[Member]) -> (Option<SeatMap>, Option<Goal>) {
         let data = seen.iter().fold(0, |data, member| data | member.data);
         let form = |generation| (seen.len() as u32 >= self.majority()).then_some(Goal::Form(generation));
-        let seated = |roll: &Roll| (roll.places & data).count_ones();
-        let mut rolls: Vec<Roll> = seen.iter().filter_map(|member| member.roll).collect();
-        rolls.sort_by_key(|roll| std::cmp::Reverse((roll.generation, roll.places.count_ones(), roll.realm)));
-        let stands = rolls.iter().find(|roll| seated(roll) >= self.majority()).copied();
-        let Some(roll) = stands.or(rolls.first().copied()) else { return (None, form(1)) };
-        let new = seen.iter().filter(|member| roll.places & member.data == 0 && member.generation() < roll.generation);
+        let seated = |seat_map: &SeatMap| (seat_map.seats & data).count_ones();
+        let mut seat_maps: Vec<SeatMap> = seen.iter().filter_map(|member| member.seat_map).collect();
+        seat_maps.sort_by_key(|seat_map| {
+            std::cmp::Reverse((seat_map.generation, seat_map.seats.count_ones(), seat_map.realm))
+        });
+        let active = seat_maps.iter().find(|seat_map| seated(seat_map) >= self.majority()).copied();
+        let Some(seat_map) = active.or(seat_maps.first().copied()) else { return (None, form(1)) };
+        let new =
+            seen.iter().filter(|member| seat_map.seats & member.data == 0 && member.generation() < seat_map.generation);
         let newcomers = new.fold(0, |data, member| data | member.data);
-        let joining = Roll { places: 0, ..roll }.joined_by(newcomers, self.places() - roll.places.count_ones()).places;
-        let founders = (roll.founders & data).count_ones();
+        let joining =
+            SeatMap { seats: 0, ..seat_map }.joined_by(newcomers, self.seats() - seat_map.seats.count_ones()).seats;
+        let founders = (seat_map.founders & data).count_ones();
         let decided = match self.rule {
             Rule::NewcomersDecide => true,
             Rule::OneDecides => founders > 0,
-            _ => founders > roll.founders.count_ones() / 2,
+            _ => founders > seat_map.founders.count_ones() / 2,
         };
         if self.rule == Rule::PlacesAreGivenAgain && newcomers != 0 && decided {
-            return (stands, Some(Goal::Join(roll, newcomers)));
+            return (active, Some(Goal::Join(seat_map, newcomers)));
         }
-        if joining != 0 && decided && seated(&roll) + joining.count_ones() >= self.majority() {
-            return (stands, Some(Goal::Join(roll, joining)));
+        if joining != 0 && decided && seated(&seat_map) + joining.count_ones() >= self.majority() {
+            return (active, Some(Goal::Join(seat_map, joining)));
         }
         let latest = seen.iter().map(Member::generation).max().unwrap_or(0);
-        let forms = !self.lasting && (stands.is_none() || newcomers != 0 && joining == 0);
-        (stands, if forms { form(latest + 1) } else { None })
+        let forms = !self.lasting && (active.is_none() || newcomers != 0 && joining == 0);
+        (active, if forms { form(latest + 1) } else { None })
     }
 
     fn open(&self, state: &mut State, client: usize, at: u8) {
         let seen: Vec<Member> = self.bits(at).map(|member| state.members[member]).collect();
-        let (stands, next) = self.evaluate(&seen);
-        if let Some(roll) = stands {
-            state.publish(roll);
-            state.opened |= 1 << roll.realm;
+        let (active, next) = self.evaluate(&seen);
+        if let Some(seat_map) = active {
+            state.publish(seat_map);
+            state.opened |= 1 << seat_map.realm;
         }
         let round = seen.iter().map(|member| member.forming.promised.0.max(member.joining.promised.0)).max();
         let proposer = &mut state.clients[client];
@@ -164,12 +168,12 @@ impl Model {
             for member in self.bits(at) {
                 proposer.seen[member] = state.members[member].data;
             }
-            let unasked = match next {
+            let skips_prepare = match next {
                 Some(Goal::Form(_)) => self.rule == Rule::FormsUnasked,
                 Some(Goal::Join(..)) => self.rule == Rule::JoinsUnasked,
                 None => false,
             };
-            if unasked {
+            if skips_prepare {
                 proposer.promised = at;
                 self.propose(state, client);
             }
@@ -182,37 +186,37 @@ impl Model {
 
     fn propose(&self, state: &mut State, client: usize) {
         let proposer = &mut state.clients[client];
-        let latest = proposer.latest.map(|(_, roll)| roll);
-        let roll = match proposer.next {
+        let latest = proposer.latest.map(|(_, seat_map)| seat_map);
+        let seat_map = match proposer.next {
             Some(Goal::Form(generation)) => {
-                match latest.filter(|roll| roll.generation >= generation && self.rule != Rule::FormsAnew) {
-                    Some(roll) => roll,
+                match latest.filter(|seat_map| seat_map.generation >= generation && self.rule != Rule::FormsAnew) {
+                    Some(seat_map) => seat_map,
                     None => {
                         let founders = self.bits(proposer.promised).fold(0, |data, at| data | proposer.seen[at]);
                         let realm = state.next_realm;
                         state.next_realm += 1;
-                        Roll { generation, realm, founders, places: founders }
+                        SeatMap { generation, realm, founders, seats: founders }
                     }
                 }
             }
-            Some(Goal::Join(roll, joining)) if self.rule == Rule::PlacesAreGivenAgain => {
+            Some(Goal::Join(seat_map, joining)) if self.rule == Rule::PlacesAreGivenAgain => {
                 let seen = proposer.seen.iter().fold(0, |data, seen| data | seen);
-                let kept = roll.places & seen;
-                Roll { places: kept, ..roll }.joined_by(joining, self.places())
+                let kept = seat_map.seats & seen;
+                SeatMap { seats: kept, ..seat_map }.joined_by(joining, self.seats())
             }
-            Some(Goal::Join(roll, joining)) => latest.unwrap_or(roll).joined_by(joining, self.places()),
+            Some(Goal::Join(seat_map, joining)) => latest.unwrap_or(seat_map).joined_by(joining, self.seats()),
             None => return,
         };
-        proposer.roll = Some(roll);
+        proposer.seat_map = Some(seat_map);
         proposer.latest = None;
     }
 }
 
 impl State {
     /// Publishes a seat map.
-    fn publish(&mut self, roll: Roll) {
-        self.places[usize::from(roll.realm)] |= roll.places;
-        self.joined |= roll.places != roll.founders;
+    fn publish(&mut self, seat_map: SeatMap) {
+        self.seats[usize::from(seat_map.realm)] |= seat_map.seats;
+        self.joined |= seat_map.seats != seat_map.founders;
     }
 }
 
@@ -230,14 +234,14 @@ impl stateright::Model for Model {
         for (at, member) in members.iter_mut().enumerate().take(self.members) {
             member.data = 1 << at;
             if at < self.founders {
-                member.roll = Some(Roll { generation: 1, realm: 0, founders, places: founders });
+                member.seat_map = Some(SeatMap { generation: 1, realm: 0, founders, seats: founders });
             }
         }
         let mut clients = [Client::default(); MAX_CLIENTS];
         clients.iter_mut().zip(self.tries).for_each(|(client, tries)| client.tries = *tries);
         let next_realm = u8::from(self.founders > 0);
         let (losses, next_data) = (self.losses, self.members as u8);
-        vec![State { members, clients, losses, next_data, next_realm, places: [0; 8], opened: 0, joined: false }]
+        vec![State { members, clients, losses, next_data, next_realm, seats: [0; 8], opened: 0, joined: false }]
     }
 
     fn actions(&self, state: &State, actions: &mut Vec<Action>) {
@@ -247,7 +251,7 @@ impl stateright::Model for Model {
                     let some = 1..(1_u8 << self.members);
                     actions.extend(
                         some.filter(|at| (self.majority()..=self.sees).contains(&at.count_ones()))
-                            .map(|at| Action::Look { client, at }),
+                            .map(|at| Action::Read { client, at }),
                     );
                 }
                 continue;
@@ -259,15 +263,15 @@ impl stateright::Model for Model {
                 let is_seen = proposer.seen[member] == state.members[member].data;
                 let bit = 1 << member;
                 if proposer.is_decided {
-                    actions.push(Action::Teach { client, member });
+                    actions.push(Action::Learn { client, member });
                 } else if !is_seen || !self.is_acceptor(next, state.members[member].data) {
-                } else if proposer.roll.is_none() && proposer.promised & bit == 0 {
+                } else if proposer.seat_map.is_none() && proposer.promised & bit == 0 {
                     actions.push(Action::Promise { client, member });
-                } else if proposer.roll.is_some() && proposer.promised & !proposer.accepted & bit != 0 {
+                } else if proposer.seat_map.is_some() && proposer.promised & !proposer.accepted & bit != 0 {
                     actions.push(Action::Accept { client, member });
                 }
             }
-            if proposer.roll.is_none() && self.is_majority(next, proposer.promised) {
+            if proposer.seat_map.is_none() && self.is_majority(next, proposer.promised) {
                 actions.push(Action::Propose { client });
             }
         }
@@ -279,7 +283,7 @@ impl stateright::Model for Model {
     fn next_state(&self, last: &State, action: Action) -> Option<State> {
         let mut state = last.clone();
         match action {
-            Action::Look { client, at } => self.open(&mut state, client, at),
+            Action::Read { client, at } => self.open(&mut state, client, at),
             Action::Promise { client, member } => {
                 let proposer = &mut state.clients[client];
                 let part = state.members[member].acceptor(proposer.next?)?;
@@ -291,24 +295,24 @@ impl stateright::Model for Model {
             Action::Propose { client } => self.propose(&mut state, client),
             Action::Accept { client, member } => {
                 let proposer = &mut state.clients[client];
-                let (next, roll) = (proposer.next?, proposer.roll?);
+                let (next, seat_map) = (proposer.next?, proposer.seat_map?);
                 let part = state.members[member].acceptor(next)?;
-                if part.accept(proposer.proposal, roll) {
+                if part.accept(proposer.proposal, seat_map) {
                     proposer.accepted |= 1 << member;
                     proposer.is_decided = self.is_majority(next, proposer.accepted);
                 }
                 if state.clients[client].is_decided {
                     let seen = state.clients[client].seen.iter().fold(0, |data, seen| data | seen);
-                    state.publish(roll);
-                    if (roll.places & seen).count_ones() >= self.majority() {
-                        state.opened |= 1 << roll.realm;
+                    state.publish(seat_map);
+                    if (seat_map.seats & seen).count_ones() >= self.majority() {
+                        state.opened |= 1 << seat_map.realm;
                     }
                 }
             }
-            Action::Teach { client, member } => {
-                let roll = state.clients[client].roll?;
-                if roll.places & state.members[member].data != 0 {
-                    state.members[member].learn(roll);
+            Action::Learn { client, member } => {
+                let seat_map = state.clients[client].seat_map?;
+                if seat_map.seats & state.members[member].data != 0 {
+                    state.members[member].learn(seat_map);
                 }
             }
             Action::Stop { client } => {
@@ -326,7 +330,7 @@ impl stateright::Model for Model {
     fn properties(&self) -> Vec<Property<Self>> {
         vec![
             Property::always("no realm has more seats than members", |model: &Model, state: &State| {
-                state.places.iter().all(|places| places.count_ones() <= model.places())
+                state.seats.iter().all(|seats| seats.count_ones() <= model.seats())
             }),
             // Members without durability form a new quorum when the old one has no majority.
             Property::always("only one realm is opened unless data is lost", |model: &Model, state: &State| {

@@ -13,7 +13,7 @@ struct First<'a> {
 
 impl<'a> First<'a> {
     /// The earliest one that conflicts with this lease.
-    fn rival_of(&self, lease: &ObservedLease) -> Option<&'a ObservedLease> {
+    fn first_conflict(&self, lease: &ObservedLease) -> Option<&'a ObservedLease> {
         if lease.share.is_exclusive() { self.of_all } else { self.exclusive }
     }
 
@@ -35,7 +35,7 @@ pub(super) fn check_order(leases: &[&ObservedLease]) -> Result<(), Violation> {
     }
     let mut first = First::default();
     for lease in leases.iter().rev() {
-        if let Some(later) = first.rival_of(lease).filter(|later| later.returned < lease.invoked) {
+        if let Some(later) = first.first_conflict(lease).filter(|later| later.returned < lease.invoked) {
             return Err(Violation::TokenFell(later.token, lease.token));
         }
         first.add(lease);
@@ -94,7 +94,7 @@ pub(super) fn check_confirmations(leases: &[&ObservedLease]) -> Result<(), Viola
     let mut first = First::default();
     for lease in leases.iter().rev() {
         let was_confirmed_after = |later: &&ObservedLease| lease.confirmed.iter().any(|call| *call > later.returned);
-        if let Some(later) = first.rival_of(lease).filter(was_confirmed_after) {
+        if let Some(later) = first.first_conflict(lease).filter(was_confirmed_after) {
             return Err(Violation::StrangerSucceeded(lease.token, later.token));
         }
         first.add(lease);
