@@ -42,7 +42,8 @@ fn shipped_crontab_runs_the_job_once_on_two_hosts() {
     write("shadow", "report:*:20000:0:99999:7:::\n", 0o600);
     write("bin/build-report", "#!/bin/sh\necho $LEASEHOLD_SCHEDULED_TIME >> runs\n", 0o755);
     // Notes the minute, the exit code and whatever cron would mail.
-    let wrapper = "#!/bin/sh\nminute=$(date +%FT%R)\noutput=$(/usr/local/bin/real \"$@\" 2>&1)\necho $minute $? $output >> starts\n";
+    let wrapper = "#!/bin/sh\nminute=$(date +%FT%R)\noutput=$(/usr/local/bin/real \"$@\" 2>&1)\n\
+        echo $minute $? $output >> starts\n";
     write("bin/leasehold", wrapper, 0o755);
     std::fs::copy(env!("CARGO_BIN_EXE_leasehold"), sandbox.path("bin/real")).unwrap();
 
