@@ -270,14 +270,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_system_of_many_machines_is_known_by_name() {
+    fn shared_file_systems_are_identified() {
         for (number, name) in [(0x6969, "NFS"), (0xff53_4d42, "CIFS"), (0x0102_1997, "9P"), (0x6573_5546, "FUSE")] {
             assert_eq!(of_number(number), Probed::Shared(name));
         }
     }
 
     #[test]
-    fn memory_is_told_from_a_disk() {
+    fn memory_is_distinguished_from_a_disk() {
         let ext4 = 0xef53;
         assert_eq!(of_number(ext4), Probed::Disk);
         assert!(matches!(of_number(TMPFS), Probed::Volatile(_)));
@@ -285,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_file_system_is_not_taken_for_a_disk() {
+    fn unknown_file_system_does_not_count_as_a_disk() {
         for path in ["/proc", "/proc/missing"].map(Path::new) {
             assert_eq!(Filesystem::durability(path).evidence, crate::contract::Evidence::Unknown);
         }
@@ -306,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_in_its_folder_is_no_mount_of_its_own() {
+    fn ordinary_file_is_not_a_mount_point() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().canonicalize().unwrap().join("file");
         std::fs::write(&path, "").unwrap();

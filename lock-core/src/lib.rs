@@ -71,7 +71,7 @@
 //! | **renewal** | extending a lease that is still held; never a re-acquisition |
 //! | **batch** | operations sent to the store in one call, such as renewals |
 //! | **session** | a unit of renewal that owns leases; a lease with an individual TTL has a single-lease session |
-//! | **orphan** | an entry that a session has at the server for a claim that is neither wanted nor withdrawn any more |
+//! | **orphan** | an entry that a session has at the server for a claim whose withdrawal has finished |
 //! | **in doubt** | a request was interrupted and may still be applied |
 //! | **retired** | of a claim: no retry with it; the core continues with a fresh holder |
 //! | **retention** | how far back a store remembers its grants |

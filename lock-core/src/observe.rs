@@ -80,7 +80,7 @@ pub(crate) fn lost(Observed { name, holder, meter }: Observed<'_>, reason: LossR
     meter.end_lost(reason);
 }
 
-/// A lease has reached the limit that its caller set, which is no loss.
+/// A lease has reached its maximum hold time, which does not count as a loss.
 pub(crate) fn limit_reached(lease: Observed<'_>) {
     lease.meter.end_limited();
 }

@@ -2,17 +2,15 @@
 //! callers.
 //!
 //! A lease must not depend on the runtime that happened to acquire first: that one may be idle,
-//! between two calls of `block_on`, or have ended. So all work without a caller (renewals, giving
-//! back what was dropped) runs on [`background`], a runtime of one thread that the first use starts
-//! and that lives as long as the process.
+//! between two calls of `block_on`, or have ended. So all work without a caller (renewals, and releases of dropped
+//! guards) runs on [`background`], a single-threaded runtime that starts on first use and lives as long as the process.
 //!
-//! The call of a caller runs on the caller's own runtime, over connections that belong to it
+//! An application's call runs on its own runtime, over connections that belong to it
 //! ([`PerRuntime`]): a reply that crosses to another thread costs about as much as the store's own
 //! work. A caller without a tokio runtime, or with one without timers, is served by the background
 //! runtime.
 //!
-//! If a test has paused tokio's clock, the background work runs on the runtime of the test, by the
-//! clock of the test.
+//! If a test has paused tokio's clock, the background work runs on the test's runtime and follows its clock.
 
 use std::cell::Cell;
 use std::fmt;
@@ -37,8 +35,7 @@ use crate::types::{Effect, Error, ErrorKind, Result};
 ///
 /// # Errors
 ///
-/// [`Unavailable`](ErrorKind::Unavailable) if the system gives no thread or no file descriptors for
-/// it; nothing was done.
+/// [`Unavailable`](ErrorKind::Unavailable) if the system cannot provide its thread or file descriptors.
 pub fn background() -> Result<Handle> {
     static STARTING: Mutex<()> = Mutex::new(());
     if let Some(handle) = BACKGROUND.get() {
@@ -116,7 +113,7 @@ pub(crate) fn on_any_runtime<F: Future>(future: F) -> OnAnyRuntime<F> {
 }
 
 pin_project! {
-    /// Future of [`on_any_runtime`]. An `async fn` would have `future` twice, as its argument and as a
+    /// Future of [`on_any_runtime`]. An `async fn` would store `future` twice, as its argument and as a
     /// local variable, and every acquire would copy it.
     pub(crate) struct OnAnyRuntime<F> {
         #[pin]
@@ -194,7 +191,7 @@ struct Value<T> {
 }
 
 impl<T: Send + Sync + 'static> PerRuntime<T> {
-    /// Values that `make` makes, one at each runtime's first use.
+    /// Creates an empty set. `make` creates each runtime's value on first use.
     pub fn new(make: impl Fn() -> T + Send + Sync + 'static) -> PerRuntime<T> {
         PerRuntime { make: Box::new(make), values: Arc::default() }
     }
@@ -295,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn each_runtime_has_a_value_of_its_own_until_it_ends() {
+    fn each_runtime_has_a_separate_value_until_shutdown() {
         let (one, other, values) = (runtime(), runtime(), counted());
         let get = |runtime: &tokio::runtime::Runtime| runtime.block_on(async { *values.get().expect("a value") });
         let (first, second) = (get(&one), get(&other));
@@ -306,7 +303,7 @@ mod tests {
     }
 
     #[test]
-    fn who_has_no_runtime_gets_the_value_of_the_background() {
+    fn caller_without_a_runtime_uses_the_background_value() {
         let values = counted();
         let outside = *values.get().expect("a value");
         let _inside = background().expect("a thread").enter();
@@ -333,7 +330,7 @@ mod tests {
     }
 
     #[test]
-    fn what_needs_timers_runs_without_a_runtime() {
+    fn timers_work_without_a_runtime() {
         let mut waits = pin!(on_any_runtime(async {
             tokio::time::sleep(Duration::from_millis(1)).await;
             7
@@ -349,13 +346,13 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn the_clock_of_a_test_is_known() {
+    async fn paused_clock_is_detected() {
         assert!(is_clock_of_test());
         assert_eq!(for_engine().expect("this one").id(), Handle::current().id());
     }
 
     #[test]
-    fn a_test_with_a_clock_of_its_own_needs_no_sockets() {
+    fn paused_runtime_needs_no_sockets() {
         let runtime = Builder::new_current_thread().enable_time().start_paused(true).build().expect("a runtime");
         runtime.block_on(async {
             let (start, clock) = (tokio::time::Instant::now(), std::time::Instant::now());
@@ -366,7 +363,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_clock_of_the_system_is_known() {
+    async fn system_clock_is_not_detected_as_paused() {
         assert!((0..1000).all(|_| !is_clock_of_test()));
         assert_eq!(for_engine().expect("a thread").id(), background().expect("a thread").id());
     }

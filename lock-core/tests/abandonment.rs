@@ -33,7 +33,7 @@ async fn stored(store: &MemoryStore) -> Option<String> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn next_holder_is_told_once_and_a_release_leaves_nothing() {
+async fn abandonment_is_reported_once_and_a_release_leaves_no_mark() {
     let store = MemoryStore::new();
     let locks = Locks::new(store.clone());
     let dead = abandon(&locks).await;
@@ -68,7 +68,7 @@ async fn holder_whose_work_never_began_passes_the_report_on() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn mark_is_no_job_and_only_clearing_removes_it() {
+async fn mark_is_not_a_job_and_only_clearing_removes_it() {
     let store = MemoryStore::new();
     let locks = Locks::new(store.clone());
     let dead = abandon(&locks).await;

@@ -77,7 +77,7 @@ async fn missing_or_invalid_sequencer_is_rejected() {
         assert_eq!(refused, status, "{text}");
         assert!(text.contains(says) && text.lines().count() == 1, "{text}");
     }
-    assert_eq!(fence.list().unwrap(), [], "nobody entered");
+    assert_eq!(fence.list().unwrap(), [], "a rejected request recorded a token");
 }
 
 #[tokio::test]
@@ -133,7 +133,7 @@ async fn begin(fence: &Fence, slow: &Arc<Slow>) -> Pin<Box<dyn Future<Output = S
     let response = service.call(write("ledger", "x.7.r"));
     let mut response = Box::pin(async move { response.await.unwrap().status() });
     tokio::select! {
-        status = &mut response => panic!("it ended with {status}"),
+        status = &mut response => panic!("the request ended early with {status}"),
         () = slow.begun.notified() => {}
     }
     response

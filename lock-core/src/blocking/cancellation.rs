@@ -47,7 +47,7 @@ impl Cancellation {
         *self.0.borrow()
     }
 
-    /// Runs `work` until it is cancelled, and not at all if it was.
+    /// Runs `work` until this handle is cancelled. If it already is, `work` is not polled.
     pub(super) async fn end<T>(&self, work: impl Future<Output = Result<T>>) -> Result<T> {
         let mut cancelled = self.0.subscribe();
         tokio::select! {

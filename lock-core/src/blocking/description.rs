@@ -1,4 +1,4 @@
-//! [`Description`]: what can be acquired, and how.
+//! [`Description`]: the blocking wrapper of a lock handle.
 
 use std::future::Future;
 
@@ -38,7 +38,7 @@ impl<D> Description<D> {
         &self.inner
     }
 
-    /// The same with another description inside.
+    /// Replaces the wrapped handle.
     pub(super) fn map<E>(self, change: impl FnOnce(D) -> E) -> Description<E> {
         Description { inner: change(self.inner), cancellation: self.cancellation }
     }

@@ -1,4 +1,4 @@
-//! [`Election`] and [`Leader`], for threads.
+//! The blocking [`Election`] and [`Leader`].
 
 use tokio::sync::watch;
 
@@ -50,7 +50,7 @@ impl<G: Guard> Description<crate::Election<G>> {
         loop {
             let leader = BlockingGuard::new(self.wait_for(self.inner().campaign_through_outages(value))?);
             if let Ok(output) = leader.while_held(|_| work(&leader)) {
-                // The work is done: whether the store heard of it in time changes nothing.
+                // The work is done, so an unconfirmed resignation changes nothing.
                 let _ = leader.resign();
                 return Ok(output);
             }

@@ -1,4 +1,4 @@
-//! [`Job`]: work that runs once per period, for threads.
+//! The blocking [`Job`].
 
 use std::fmt::Display;
 use std::time::{Duration, SystemTime};

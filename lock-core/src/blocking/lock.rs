@@ -1,4 +1,4 @@
-//! [`Lock`]: the description of a lock, for threads.
+//! The blocking [`Lock`].
 
 use super::description::Description;
 use super::guard::BlockingGuard;

@@ -1,4 +1,4 @@
-//! [`Locks`]: the locks of one store, for threads.
+//! The blocking [`Locks`].
 
 use super::description::Description;
 use super::election::Election;

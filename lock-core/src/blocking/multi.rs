@@ -1,4 +1,4 @@
-//! Several locks at once, or one of several, for threads.
+//! Blocking lock sets: all of several locks, or any one of them.
 
 use std::time::Duration;
 

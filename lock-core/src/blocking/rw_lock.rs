@@ -1,4 +1,4 @@
-//! [`RwLock`]: the description of a read-write lock, for threads.
+//! The blocking [`RwLock`].
 
 use super::description::Description;
 use super::guard::BlockingGuard;

@@ -1,4 +1,4 @@
-//! The forms of `run`, for threads.
+//! The blocking forms of `run`.
 
 use super::guard::BlockingGuard;
 use super::wait_for::wait_for;

@@ -20,7 +20,7 @@ impl Validity {
             return self.check();
         };
         let _inside = background.enter();
-        // Its timer is made inside the runtime.
+        // The timer must be created inside the runtime.
         block_on(async { tokio::time::timeout(time, self.lost()).await }).map_or_else(|_| self.check(), Err)
     }
 }

@@ -9,8 +9,8 @@ use crate::block_on::block_on;
 use crate::runtime;
 use crate::types::{Error, Result};
 
-/// Waits for `future` on this thread, with the timers and connections of the background runtime: a
-/// runtime of the caller may stand still meanwhile.
+/// Waits for `future` on this thread, with the timers and connections of the background runtime, because the caller's
+/// runtime may be idle meanwhile.
 ///
 /// # Errors
 ///
@@ -33,7 +33,7 @@ pub(super) fn wait_for<T>(future: impl Future<Output = Result<T>>) -> Result<T> 
 /// cannot be moved. On a thread without tasks, such as one of `spawn_blocking`, it only runs it.
 fn in_place<T>(wait: impl FnOnce() -> T) -> Option<T> {
     let mut started = false;
-    // Tokio tells only by a panic that the tasks cannot be moved.
+    // Tokio reports only by a panic that the tasks cannot be moved.
     let waited = catch_unwind(AssertUnwindSafe(|| {
         tokio::task::block_in_place(|| {
             started = true;

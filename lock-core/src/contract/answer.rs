@@ -1,5 +1,4 @@
-//! The answers of a store: [`Attempt`], [`Lease`], [`Contention`] and the outcomes of its other
-//! steps.
+//! Store responses: [`Attempt`], [`Lease`], [`Contention`] and the outcomes of other operations.
 
 use std::time::Duration;
 

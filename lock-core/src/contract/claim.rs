@@ -36,27 +36,26 @@ struct Inner {
     reuses_holder: bool,
     /// The bits of the share, which a conversion changes.
     share: AtomicU64,
-    /// It asked for a share that others can hold too, or a conversion to one was tried.
+    /// True if a non-exclusive share was requested, or a conversion to one was attempted.
     shared: AtomicBool,
     ttl: Duration,
-    /// What most claims have none of, so that they are small.
+    /// Rarely used fields, boxed to keep the common claim small.
     extras: OnceLock<Box<Extras>>,
     fixed: bool,
     queues: bool,
     waits: bool,
     info: Arc<HolderInfo>,
     meter: LeaseMeter,
-    /// Moment at which a request was last cut off, so that it may still be applied; zero if none
-    /// may.
+    /// When a request was last interrupted; zero if no request is in doubt.
     in_doubt_since: AtomicU64,
     /// The withdrawal has ended.
     settled: AtomicBool,
     /// A retry needs another claim.
     retired: AtomicBool,
-    /// The token number of its lease; zero if that is not known.
+    /// The lease's token number; zero if unknown.
     token: AtomicU64,
     deadline: Deadline,
-    /// The number of the session that carries it; zero if none does.
+    /// The number of the claim's session; zero if it has none.
     session: AtomicU64,
     store_state: OnceLock<Box<dyn Any + Send + Sync>>,
 }
@@ -64,9 +63,9 @@ struct Inner {
 #[derive(Default)]
 struct Extras {
     lock_delay: Duration,
-    /// The value that it publishes.
+    /// The published value.
     value: Mutex<Option<Arc<[u8]>>>,
-    /// Moment until which the name is to stay blocked after a release; zero for none.
+    /// The end of the minimum hold; zero if there is none.
     held_until: AtomicU64,
     before_release: OnceLock<BeforeRelease>,
 }
@@ -92,9 +91,9 @@ impl Claim {
         Claim::of(Holder::fresh(), name, ttl, false, true, Arc::default(), ClassMeter::none())
     }
 
-    /// The same holder's claim at one of several stores that vote on it. It has a store state of
-    /// its own. It enters no queue; if the member has none, it may `leave_mark` as the whole claim
-    /// would. Its deadline is over from the start, since the loss is observed at the whole claim.
+    /// Returns the same holder's claim for one member of a quorum, with separate store state. It enters no queue; if
+    /// the member has none, it may `leave_mark` as the parent claim would. Its deadline has already ended, because
+    /// losses are reported on the parent claim.
     pub fn for_member(&self, leave_mark: bool) -> Claim {
         let vote = self.for_other_store(leave_mark);
         vote.0.deadline.end(LossReason::Released);
@@ -170,7 +169,7 @@ impl Claim {
         self.described(|inner| *locked(&inner.extras().value) = Some(value.into()))
     }
 
-    /// This claim of a known holder, which asks again for the lease that it may still have.
+    /// Sets a caller-supplied holder, which may still have a lease from an earlier claim.
     pub(crate) fn with_holder(self, holder: Holder) -> Claim {
         self.described(|inner| (inner.holder, inner.reuses_holder) = (holder, true))
     }
@@ -193,7 +192,7 @@ impl Claim {
     }
 
     fn described(mut self, describe: impl FnOnce(&mut Inner)) -> Claim {
-        describe(Arc::get_mut(&mut self.0).expect("BUG: a claim is described before it is cloned"));
+        describe(Arc::get_mut(&mut self.0).expect("BUG: a claim must be configured before it is cloned"));
         self
     }
 
@@ -322,7 +321,7 @@ impl Claim {
             .store_state
             .get_or_init(|| Box::new(init()))
             .downcast_ref()
-            .expect("BUG: the notes of a claim have one type, that of its store")
+            .expect("BUG: a claim's store state must always have the same type")
     }
 
     /// Returns the store's state for this claim, if [`store_state`](Claim::store_state) has created it. This
@@ -331,12 +330,12 @@ impl Claim {
         self.0.store_state.get()?.downcast_ref()
     }
 
-    /// Notes that the store was asked to convert its lease to `share`, and may have done so.
+    /// Records that a conversion to `share` was requested, and may have been applied.
     pub(crate) fn converting_to(&self, share: Share) {
         self.0.shared.fetch_or(!share.is_exclusive(), Ordering::AcqRel);
     }
 
-    /// Notes that its lease was converted.
+    /// Records that the lease was converted.
     pub(crate) fn converted_to(&self, share: Share) {
         self.0.share.store(share.to_bits(), Ordering::Release);
     }
@@ -345,12 +344,12 @@ impl Claim {
         *locked(&self.0.extras().value) = Some(value.into());
     }
 
-    /// Keeps the name blocked until then, even if the lease is released before.
+    /// Keeps the name blocked until `moment`, even if the lease is released earlier.
     pub(crate) fn hold_until(&self, moment: Moment) {
         self.0.extras().held_until.store(moment.as_nanos(), Ordering::Release);
     }
 
-    /// Time for which the name stays blocked after a release now.
+    /// How long the name would stay blocked if the lease were released now.
     pub(crate) fn linger(&self, clock: &Clock) -> Duration {
         let until = |extras: &Extras| clock.until(Moment::from_nanos(extras.held_until.load(Ordering::Acquire)));
         self.0.extras.get().map(|extras| until(extras)).unwrap_or_default()
@@ -364,22 +363,22 @@ impl Claim {
         self.0.extras.get()?.before_release.get().cloned()
     }
 
-    /// Number of the shared session that carries it; zero if none does.
+    /// The number of the claim's shared session; zero if it has none.
     pub(crate) fn session_number(&self) -> u64 {
         self.0.session.load(Ordering::Acquire)
     }
 
-    /// Moves it to the session with this number, and away from every other.
+    /// Moves the claim to the session with this number.
     pub(crate) fn set_session(&self, number: u64) {
         self.0.session.store(number, Ordering::Release);
     }
 
-    /// Marks that a request was cut off just now.
+    /// Records that a request has just been interrupted.
     pub(crate) fn set_in_doubt(&self) {
         self.0.in_doubt_since.fetch_max(Clock::system().now().as_nanos().max(1), Ordering::AcqRel);
     }
 
-    /// Moment at which a request was last cut off; `None` if no request can be applied any more.
+    /// When a request was last interrupted; `None` if no request is in doubt.
     pub(crate) fn in_doubt_since(&self) -> Option<Moment> {
         match self.0.in_doubt_since.load(Ordering::Acquire) {
             0 => None,
@@ -387,8 +386,8 @@ impl Claim {
         }
     }
 
-    /// Marks that it is neither wanted nor withdrawn any more, although copies of it may live on.
-    /// An entry that its session still has for it, or gets late, is an orphan.
+    /// Marks the claim's withdrawal as finished, although clones may remain. Any entry that its session still has for
+    /// it, or receives late, is an orphan.
     pub(crate) fn settle(&self) {
         self.0.settled.store(true, Ordering::Release);
     }
@@ -397,35 +396,35 @@ impl Claim {
         self.0.settled.load(Ordering::Acquire)
     }
 
-    /// Over when this one lease is lost or released. The session's deadline bounds it as well.
+    /// The deadline of this lease alone, which ends on a loss or release. The session's deadline also applies.
     pub(crate) fn deadline(&self) -> &Deadline {
         &self.0.deadline
     }
 
-    /// True if its lease has a maximum hold time, or is over.
+    /// True if the lease has a maximum hold time, or has ended.
     pub(crate) fn has_limit(&self) -> bool {
         self.0.deadline.moment() != Deadline::NEVER
     }
 
-    /// Ends its lease as lost. The first reason stays.
+    /// Marks the lease as lost. Only the first reason is kept.
     pub(crate) fn lose(&self, why: LossReason) {
         if self.0.deadline.end(why) {
             observe::lost(self.observed(), why);
         }
     }
 
-    /// Reason why this one lease is over at `now`, if it is. Its own deadline is a limit that its caller
-    /// set: reaching it is no loss.
+    /// Returns the reason if this lease has ended by `now`. Its deadline is the caller's maximum hold time, so reaching
+    /// it is not reported as a loss.
     pub(crate) fn loss_at(&self, now: Moment) -> Option<LossReason> {
         self.0.deadline.loss(now, || observe::limit_reached(self.observed()))
     }
 
-    /// What an event says of it.
+    /// The claim's fields for tracing events.
     pub(crate) fn observed(&self) -> Observed<'_> {
         Observed { name: self.name(), holder: self.holder(), meter: self.meter() }
     }
 
-    /// Its metrics.
+    /// The claim's metrics.
     pub(crate) fn meter(&self) -> &LeaseMeter {
         &self.0.meter
     }

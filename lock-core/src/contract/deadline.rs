@@ -8,9 +8,8 @@ use crate::types::{LossReason, Moment};
 
 /// When a lease stops being valid. It can be extended until it has passed; after that it is final.
 ///
-/// It is one atomic word: a deadline in nanoseconds or, with the top bit set, the reason of the
-/// loss. So nobody can read a deadline that was already given up, and a late renewal cannot revive
-/// it.
+/// It is one atomic word: a deadline in nanoseconds or, with the top bit set, the loss reason. A deadline therefore
+/// cannot be read after it has ended, and a late renewal cannot revive it.
 pub(crate) struct Deadline {
     word: AtomicU64,
     changed: Notify,
@@ -27,7 +26,7 @@ impl Deadline {
         Deadline { word: AtomicU64::new(deadline.as_nanos().min(LOST - 1)), changed: Notify::new() }
     }
 
-    /// Reason of the loss, if it is over at `now`. The first caller after the deadline makes the
+    /// Returns the loss reason if the deadline has ended by `now`. The first caller after the deadline makes the
     /// loss final, and calls `noticed`.
     pub(crate) fn loss(&self, now: Moment, noticed: impl FnOnce()) -> Option<LossReason> {
         let mut word = self.word.load(Ordering::Acquire);
@@ -35,7 +34,7 @@ impl Deadline {
             if word > now.as_nanos() {
                 return None;
             }
-            // Fails only if it was extended or ended meanwhile: then the current word decides.
+            // Fails only after a concurrent extension or end, in which case the new value is checked.
             match self.word.compare_exchange(word, encode(LossReason::Expired), Ordering::AcqRel, Ordering::Acquire) {
                 Ok(_) => {
                     self.changed.notify_waiters();
@@ -68,7 +67,7 @@ impl Deadline {
         }
     }
 
-    /// Ends it for this reason. Returns false if it was over before.
+    /// Ends the deadline with this reason. Returns false if it had already ended.
     pub(crate) fn end(&self, reason: LossReason) -> bool {
         let ended = self
             .word
@@ -80,25 +79,24 @@ impl Deadline {
         ended
     }
 
-    /// Reason of the end, if it was ended or found to be over.
+    /// Returns the reason if the deadline was ended or its expiry was detected.
     pub(crate) fn ended_by(&self) -> Option<LossReason> {
         let word = self.word.load(Ordering::Acquire);
         (word & LOST != 0).then(|| REASONS[(word & !LOST) as usize])
     }
 
-    /// True if it was ended or found to be over.
+    /// True if the deadline was ended or its expiry was detected.
     pub(crate) fn is_over(&self) -> bool {
         self.ended_by().is_some()
     }
 
-    /// The current deadline; a moment long ago if it is over.
+    /// The current deadline; the clock's origin if it has ended.
     pub(crate) fn moment(&self) -> Moment {
         let word = self.word.load(Ordering::Acquire);
         Moment::from_nanos(if word & LOST == 0 { word } else { 0 })
     }
 
-    /// Completes when the deadline is extended, ended, or found to be over; not by itself at the
-    /// deadline.
+    /// Completes when the deadline is extended or ended, or its expiry is detected. It does not start a timer.
     pub(crate) fn changed(&self) -> tokio::sync::futures::Notified<'_> {
         self.changed.notified()
     }
@@ -127,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn a_renewal_that_arrives_late_does_not_move_the_deadline() {
+    fn late_renewal_does_not_extend_the_deadline() {
         let deadline = Deadline::until(at(10));
         assert!(!deadline.extend(at(10), at(100)));
     }
@@ -141,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_reason_stays() {
+    fn first_loss_reason_is_kept() {
         let deadline = Deadline::until(at(10));
         assert!(deadline.end(LossReason::NotHeld));
         assert!(!deadline.end(LossReason::Released));

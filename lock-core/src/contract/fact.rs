@@ -130,7 +130,7 @@ impl Fact {
         finding
     }
 
-    /// Returns true if the store falls short in this way because the fact does not hold.
+    /// Returns true if this fact does not hold and causes the shortfall.
     pub(crate) fn explains(&self, shortfall: &Shortfall) -> bool {
         let overlap = |needed: Faults, lost: Faults| needed - lost != needed;
         !self.holds()
@@ -161,7 +161,7 @@ mod tests {
     use crate::types::Fault;
 
     #[test]
-    fn an_unknown_fact_costs_the_same_guarantees_as_a_refuted_one() {
+    fn unknown_fact_counts_as_refuted() {
         let best = Guarantees::of_consensus(3);
         let given = |fact: Fact| best.given([&fact.protects(Fault::FailOver)]);
         assert_eq!(given(Fact::confirmed("standby", "none")), best);
@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fact_about_records_leaves_tokens_alone() {
+    fn fact_about_records_does_not_affect_tokens() {
         let fact = Fact::refuted("eviction", "keys are evicted", "turn it off").protects_records(Faults::ALL);
         let left = Guarantees::of_consensus(1).given([&fact]);
         assert!(left.records_survive.is_empty() && left.shortfalls(&Guarantees::FOR_CORRECTNESS).is_empty());
@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn a_declaration_overrides_the_probe_in_both_directions_and_is_shown() {
+    fn declaration_overrides_the_probe_and_is_reported() {
         let declared = Fact::refuted("fsync", "fsync is off", "turn it on").declared_durable(Some(true)).finding();
         assert_eq!((declared.severity, declared.evidence), (Severity::Info, Some(Evidence::Declared)));
         assert_eq!(declared.text, "declared by durable=true, which overrides the probe: fsync is off");

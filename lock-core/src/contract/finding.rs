@@ -1,4 +1,4 @@
-//! [`Finding`]: one fact of a diagnosis, and its [`Severity`].
+//! [`Finding`]: one result of a diagnosis, and its [`Severity`].
 
 use std::fmt;
 use std::ops::RangeInclusive;
@@ -37,18 +37,18 @@ pub struct Finding {
     pub text: String,
     /// For the finding of a [`Fact`](crate::Fact), what is known about it.
     pub evidence: Option<Evidence>,
-    /// What a finding about a limit on TTLs is judged by.
+    /// The limit that `for_ttl` checks, if the finding is about one.
     ttl_limit: Option<Box<TtlLimit>>,
 }
 
-/// A limit of a store on the TTLs of its leases.
+/// A store's limit on TTLs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct TtlLimit {
-    /// The TTLs that leases get as they were asked for.
+    /// The TTLs that the store grants unchanged.
     kept: RangeInclusive<Duration>,
     /// The setting that limits them.
     setting: &'static str,
-    /// How bad it is for another TTL.
+    /// The severity for a TTL outside the range.
     severity: Severity,
 }
 
@@ -226,12 +226,12 @@ mod tests {
     use crate::types::Faults;
 
     #[test]
-    fn severities_are_ordered_from_a_fact_to_a_fault() {
+    fn severities_are_ordered() {
         assert!(Severity::Info < Severity::Warning && Severity::Warning < Severity::Error);
     }
 
     #[test]
-    fn guarantees_that_fell_since_the_store_was_opened_are_an_error() {
+    fn weakened_guarantees_are_an_error() {
         let (all, none) = (Guarantees::NONE.records_survive(Faults::ALL), Guarantees::NONE);
         let fell = Finding::guarantees(&all, &none);
         assert_eq!((fell.severity, fell.code), (Severity::Error, "guarantees"));
@@ -241,14 +241,14 @@ mod tests {
     }
 
     #[test]
-    fn an_even_number_of_voters_is_worse_than_the_odd_ones_beside_it() {
+    fn even_voter_count_is_a_warning() {
         let severities = [1, 2, 3, 4, 5].map(|voters| Finding::quorum(voters).severity);
         assert_eq!(severities, [Severity::Info, Severity::Warning, Severity::Info, Severity::Warning, Severity::Info]);
         assert!(Finding::quorum(4).text.starts_with("voting servers: 4, required: 3; "));
     }
 
     #[test]
-    fn a_limit_on_ttls_is_judged_by_the_ttl_that_is_wanted() {
+    fn ttl_limit_severity_depends_on_the_requested_ttl() {
         let ten = Duration::from_secs(10);
         let limits = [
             Finding::shortest_ttl(ten, "min"),
@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn a_finding_is_one_line_with_its_severity_and_code_first() {
+    fn finding_displays_severity_and_code_first() {
         assert_eq!(Finding::info("scope", "this process").to_string(), "info scope: this process");
         let nested = Finding::error("role", "a replica").about("h:1").about("member 2");
         assert_eq!(nested.to_string(), "error role member 2, h:1: a replica");

@@ -11,7 +11,7 @@ pub struct PollInterval {
     longest: Duration,
 }
 
-/// The interval is this part of the time since the last change.
+/// The interval is the time since the last change, divided by this.
 const FRACTION: u32 = 10;
 
 impl PollInterval {
@@ -40,7 +40,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_is_a_tenth_of_the_quiet_time_within_its_bounds() {
+    fn interval_is_a_tenth_of_the_idle_time_within_bounds() {
         let millis = Duration::from_millis;
         let interval = PollInterval::new(millis(2), millis(20));
         let after = [0, 50, 1_000].map(|quiet| interval.after(millis(quiet)));

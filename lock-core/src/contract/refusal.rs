@@ -3,7 +3,7 @@
 use super::store::LockStore;
 use crate::types::{Error, ErrorKind, Guarantees, Result};
 
-/// Checks that `store`, which the error calls `whom`, provides at least `least`.
+/// Checks that `store` provides at least `least`. `subject` names the store in the error.
 ///
 /// The error gives the facts that cause the shortfall and their remedies. Where no fact does, a change of
 /// settings may not help, and it ends with `advice` instead.

@@ -121,8 +121,8 @@ impl Renewal {
         }
         match renewed {
             RenewalOutcome::HeldFor(ttl) => self.session.confirm(self.sent, ttl),
-            // A heartbeat that was sent after this batch cannot be counted from a moment before it;
-            // the moment of the batch is always safe.
+            // The heartbeat may have been sent after this batch. Counting from the earlier of the two times is always
+            // safe.
             RenewalOutcome::HeldSince(sent, ttl) => self.session.confirm(sent.min(self.sent), ttl),
             RenewalOutcome::NotHeld => self.session.end(match self.session.only_claim() {
                 Some(_) => LossReason::NotHeld,
@@ -173,7 +173,7 @@ mod tests {
     use crate::types::{ErrorKind, LockName};
 
     #[test]
-    fn a_lease_knows_why_its_last_renewal_was_not_confirmed() {
+    fn lease_reports_its_last_renewal_failure() {
         let clock = Clock::system();
         let claim = Claim::new(LockName::new("job").expect("a name"), Duration::from_secs(30));
         let batch = RenewalBatch::new(&clock, [claim.clone()]);
@@ -183,7 +183,7 @@ mod tests {
         batch.note_failure(Error::refused(ErrorKind::Unavailable, "the disk is full"));
         assert_eq!(validity.renewal_failure().expect("it failed").to_string(), "the disk is full");
         entry.answer(RenewalOutcome::HeldFor(Duration::from_secs(30)));
-        assert!(validity.renewal_failure().is_none(), "it was confirmed since");
+        assert!(validity.renewal_failure().is_none(), "a confirmed renewal must clear the failure");
         batch.note_failure(Error::refused(ErrorKind::Unavailable, "others stay unanswered"));
         assert!(validity.renewal_failure().is_none());
     }

@@ -1,10 +1,10 @@
-//! [`Schedule`] of the renewals of one session.
+//! [`Schedule`]: when a session's next renewal is due.
 
 use std::time::Duration;
 
 use crate::types::{Error, Moment};
 
-/// Schedule of the renewals of one session.
+/// The renewal schedule of one session.
 ///
 /// A lease is renewed a third of its TTL after the last confirmed renewal was *sent*, so that two
 /// more attempts fit before its end. While a call is in flight, it is retried after a sixth of the
@@ -43,12 +43,12 @@ impl Schedule {
         }
     }
 
-    /// Notes that a call that is still in flight will bring no answer.
+    /// Records the failure of a call that is still in flight.
     pub(crate) fn note_failure(&mut self, error: Error) {
         self.failure = Some(error);
     }
 
-    /// Moment at which the last confirmed renewal was sent.
+    /// When the last confirmed renewal was sent.
     pub(crate) fn last_renewal(&self) -> Moment {
         self.renewed
     }
@@ -63,12 +63,12 @@ impl Schedule {
         self.in_flight > 0
     }
 
-    /// Number of calls in a row without an answer.
+    /// The number of consecutive unanswered calls.
     pub(crate) fn failures(&self) -> u32 {
         self.failures
     }
 
-    /// Moment at which the next renewal is due.
+    /// When the next renewal is due.
     pub(crate) fn due(&self, ttl: Duration) -> Moment {
         let due = self.renewed.after(ttl / 3);
         match (self.in_flight, self.failures) {

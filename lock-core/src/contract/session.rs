@@ -42,9 +42,9 @@ enum Kind {
 }
 
 struct Shared {
-    /// Number that the store gave it.
+    /// The ID that the store assigned.
     key: u64,
-    /// Number that this process gave it; its claims have the same.
+    /// A process-wide number, by which claims refer to the session.
     number: u64,
     carried: Mutex<Carried>,
 }
@@ -60,8 +60,7 @@ struct Carried {
 /// The live shared sessions by number. Only the deprecated `Claim::session` reads it.
 static BY_NUMBER: Mutex<BTreeMap<u64, Weak<Inner>>> = Mutex::new(BTreeMap::new());
 
-/// Fewest entries at which a sweep starts, so that a session of few claims is not swept at each of
-/// them.
+/// The minimum number of entries for a sweep, so that a small session is not swept on every insert.
 const MIN_SWEEP_ENTRIES: usize = 64;
 
 /// A session that is being opened. It records when the request was sent.
@@ -124,7 +123,7 @@ impl Session {
     }
 
     /// Ends the validity this much earlier than the store ends the session. It is called before any holder
-    /// relies on the session; the first delay stays.
+    /// relies on the session; only the first delay is kept.
     pub(crate) fn delay_locks(&self, delay: Duration) {
         let delay = u64::try_from(delay.as_nanos()).unwrap_or(u64::MAX);
         let set = |delay| self.0.lock_delay.compare_exchange(0, delay, Ordering::AcqRel, Ordering::Acquire);
@@ -134,12 +133,12 @@ impl Session {
         }
     }
 
-    /// Remaining validity; zero if it is over.
+    /// The remaining validity; zero if the session has ended.
     pub fn remaining(&self) -> Duration {
         self.0.clock.until(self.0.deadline.moment())
     }
 
-    /// True if it is valid now.
+    /// True if the session is valid now.
     pub fn is_valid(&self) -> bool {
         self.loss().is_none()
     }
@@ -154,8 +153,8 @@ impl Session {
         }
     }
 
-    /// True if this session carries the claim: it is the claim's own, or the last one that it was
-    /// put on.
+    /// True if this session carries the claim: it is the claim's single-lease session, or the last one that the claim
+    /// was added to.
     pub fn carries(&self, claim: &Claim) -> bool {
         match &self.0.kind {
             Kind::Single(single) => single.holder() == claim.holder(),
@@ -211,7 +210,7 @@ impl Session {
         }
     }
 
-    /// Reason of the loss, if it is over.
+    /// Returns the loss reason if the session has ended.
     pub(crate) fn loss(&self) -> Option<LossReason> {
         self.loss_at(self.0.clock.now())
     }
@@ -227,7 +226,7 @@ impl Session {
             .for_each(|claim| observe::lost(claim.observed(), why));
     }
 
-    /// Notes that the store keeps the session for `ttl`, as the answer to a request sent at `sent`.
+    /// Records that a request sent at `sent` renewed the session for `ttl`.
     pub(crate) fn confirm(&self, sent: Moment, ttl: Duration) {
         let (clock, ttl) = (&self.0.clock, ttl.saturating_sub(self.lock_delay()));
         if self.0.deadline.extend(clock.now(), clock.valid_until(sent, ttl)) {
@@ -250,8 +249,8 @@ impl Session {
         }
     }
 
-    /// True if it is to be renewed: a fixed lease never is, and a shared session is while it
-    /// carries a claim.
+    /// True if the session needs renewals: never for a fixed lease, and for a shared session only while it carries a
+    /// claim.
     pub(crate) fn is_renewed(&self) -> bool {
         match &self.0.kind {
             Kind::Single(claim) => !claim.is_fixed(),

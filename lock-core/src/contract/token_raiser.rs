@@ -1,4 +1,4 @@
-//! [`TokenRaiser`] and [`RecordStore`]: what a store adds as a member of a quorum.
+//! [`TokenRaiser`] and [`RecordStore`]: the capabilities of a quorum member.
 
 use async_trait::async_trait;
 

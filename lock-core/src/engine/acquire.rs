@@ -19,7 +19,7 @@ pub(crate) struct AcquireRequest {
     pub(crate) share: Share,
     /// The caller-supplied holder; `None` for a fresh one.
     pub(crate) holder: Option<Holder>,
-    /// The value that it publishes.
+    /// The value to publish.
     pub(crate) value: Option<Arc<[u8]>>,
     pub(crate) ttl: Duration,
     pub(crate) lock_delay: Duration,
@@ -312,14 +312,14 @@ impl<'e> WaitingAcquire<'e> {
     async fn back_off(&self, retries: &mut Retries, claim: &Claim, error: Error) -> Result<()> {
         let now = self.engine.clock.now();
         // An unlimited wait must still fail if the store is unreachable. A full server counts as reachable.
-        let (pause, patience) = if is_server_full(&error) {
+        let (pause, deadline) = if is_server_full(&error) {
             retries.outage = None;
             (retries.slow.next_jittered(), self.until)
         } else {
             let (since, backoff) = retries.outage.get_or_insert((now, Backoff::default()));
             (backoff.next_jittered(), self.until.or(Some(since.after(claim.ttl()))))
         };
-        if !is_temporary(&error, retries.had_access) || patience.is_some_and(|patience| now >= patience) {
+        if !is_temporary(&error, retries.had_access) || deadline.is_some_and(|deadline| now >= deadline) {
             return Err(error);
         }
         self.engine.outage.retrying(claim.observed(), &error);
@@ -327,7 +327,7 @@ impl<'e> WaitingAcquire<'e> {
         tokio::select! {
             biased;
             () = self.engine.closing() => Err(closed()),
-            () = self.engine.clock.sleep_until(patience.map_or(retry_at, |end| end.min(retry_at))) => Ok(()),
+            () = self.engine.clock.sleep_until(deadline.map_or(retry_at, |end| end.min(retry_at))) => Ok(()),
         }
     }
 

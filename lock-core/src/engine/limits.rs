@@ -27,7 +27,7 @@ impl Limits {
         self.next() == Some(at)
     }
 
-    /// Removes a claim before its deadline is over.
+    /// Removes a claim before its deadline.
     pub(super) fn remove(&mut self, claim: &Claim) {
         if !self.held.is_empty() {
             self.held.remove(&key(claim.deadline().moment(), claim));

@@ -55,7 +55,7 @@ impl LocalTurn {
         }
     }
 
-    /// The moment until which this process leaves the lock to others, if it is not over.
+    /// The end of the pause in which this process leaves the lock to others, if it is still ahead.
     pub(super) fn held_back_until(&self, now: Moment) -> Option<Moment> {
         self.held_back_until.filter(|until| now < *until)
     }

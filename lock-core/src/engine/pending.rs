@@ -25,7 +25,7 @@ pub(super) enum RequestOutcome {
     Held(Box<Contention>),
     /// It was granted, but its validity is already over.
     TooLate,
-    /// It was granted, but these locks were closed meanwhile.
+    /// It was granted, but the handle was closed meanwhile.
     Closed,
 }
 
@@ -80,7 +80,7 @@ impl<'e> Pending<'e> {
         Ok(())
     }
 
-    /// Registers it, so that closing withdraws it even if its future is neither polled nor dropped.
+    /// Registers the claim, so that closing withdraws it even if its future is neither polled nor dropped.
     pub(super) fn register_waiter(&mut self) {
         if !std::mem::replace(&mut self.waits, true) {
             locked(&self.engine.waiters).insert(self.claim.holder(), self.claim.clone());

@@ -26,7 +26,7 @@ use crate::types::{Clock, Effect, Error, ErrorKind, Holder, HolderInfo, LockName
 /// Maximum number of background releases in flight at once.
 const MAX_BACKGROUND_RELEASES: usize = 256;
 
-/// Time for which closing waits for the store to close.
+/// The timeout for closing the store.
 const STORE_CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The state that all locks of one `Locks` share: the store and the background task.
@@ -71,7 +71,7 @@ pub(crate) struct Engine {
     pub(super) work: Notify,
     pub(super) runs: AtomicBool,
     closed: AtomicBool,
-    /// Notified when it is closed.
+    /// Notified when the engine is closed.
     closing: Notify,
     pub(super) abandoned: AtomicBool,
     task: Task,
@@ -143,7 +143,7 @@ impl Engine {
         self.closed.load(Ordering::SeqCst)
     }
 
-    /// Completes when it is closed.
+    /// Completes when the engine is closed.
     pub(crate) async fn closing(&self) {
         let closing = self.closing.notified();
         if !self.is_closed() {
@@ -287,7 +287,7 @@ impl Engine {
         self.ensure_running();
     }
 
-    /// Starts the task if it does not run. Its events go to the tracing subscriber of this caller.
+    /// Starts the task unless it is running. Its events go to the tracing subscriber of this caller.
     pub(super) fn ensure_running(self: &Arc<Self>) {
         if self.runs.load(Ordering::SeqCst) {
             return;
@@ -311,7 +311,7 @@ pub(crate) fn check_call_timeout(limit: Duration) -> Result<()> {
     }
 }
 
-/// Error of an acquisition after closing.
+/// The error for an acquisition on a closed handle.
 pub(super) fn closed() -> Error {
     Error::refused(ErrorKind::Closed, "this lock handle is closed")
 }

@@ -1,4 +1,4 @@
-//! [`run`]: the one task of an engine, which renews, detects losses and withdraws what was dropped.
+//! [`run`]: the one task of an engine, which renews, detects losses and withdraws dropped claims.
 
 use std::future::Future;
 use std::pin::Pin;

@@ -152,7 +152,7 @@ impl Ticket {
         let Some(queue) = queues.get(&self.key) else { return HeldBy::default() };
         let mut by = match (holder, &queue.last_refusal) {
             (Some(holder), _) => describe(holder),
-            // Sharers that keep out a head with a smaller limit may have room for this claim.
+            // Shared holders that block a head with a smaller limit may have room for this claim.
             (None, Some((by, head))) if head.share.limit() < by.share.limit().min(self.share.limit()) => head.clone(),
             (None, Some((by, _))) => by.clone(),
             (None, None) if self.is_head() => HeldBy::default(),
@@ -163,7 +163,7 @@ impl Ticket {
         by
     }
 
-    /// The moment until which this process leaves the lock to others, if it is not over.
+    /// The end of the pause in which this process leaves the lock to others, if it is still ahead.
     pub(super) fn held_back_until(&self, now: Moment) -> Option<Moment> {
         locked(&self.queues.0).get(&self.key)?.turn.as_ref()?.held_back_until(now)
     }

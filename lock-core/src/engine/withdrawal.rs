@@ -194,7 +194,7 @@ impl Withdrawal {
         answer
     }
 
-    /// Notes that closing no longer waits for it.
+    /// Stops counting this withdrawal among those that closing waits for.
     fn settle(&mut self) {
         if !std::mem::replace(&mut self.state.settled, true)
             && self.engine.withdrawing.fetch_sub(1, Ordering::AcqRel) == 1

@@ -1,6 +1,6 @@
-//! [`FileMemory`]: the memory of a fence in a file.
+//! [`FileMemory`]: the file storage of a fence.
 //!
-//! The file is text: a line with the format's version, then one [`Record`] a line, as a checksum
+//! The file is text: a line with the format's version, then one [`Record`] per line, as a checksum
 //! and JSON. Records are appended, with one write and one sync each. When most of them are
 //! outdated, a new file is written beside the old one and renamed over it. A writer holds the lock
 //! of the file itself, and has checked that this file is still the one at the path: a separate lock
@@ -27,12 +27,12 @@ use crate::types::{Error, FencingToken, LockName, Realm, Result};
 /// name.
 const MAX_OUTDATED_RECORDS: usize = 1_000;
 
-/// The memory of a fence in a file.
+/// The file storage of a fence.
 pub(super) struct FileMemory {
     path: PathBuf,
     pub(super) filesystem: Filesystem,
     // A tokio mutex, so that at most one thread per fence waits for other processes. Lock order:
-    // the gate of the name, this, the lock of the file, then `FileLock::file`.
+    // the name's gate, this mutex, the file lock, then `FileLock::file`.
     state: Arc<Mutex<State>>,
 }
 
@@ -43,7 +43,7 @@ struct State {
 }
 
 impl FileMemory {
-    /// Opens the fence at `path`, and creates it if it is missing, unless it must be `existing`.
+    /// Opens the fence at `path`, and creates it if it is missing, unless `existing` is true.
     pub(super) fn open(path: &Path, existing: bool) -> Result<FileMemory> {
         let path = resolve(path)?;
         let journal = match Journal::open(&path) {
@@ -81,8 +81,8 @@ impl FileMemory {
         if let Some(file_lock) = entered? {
             return Ok(file_lock);
         }
-        // Another process may keep its pass for long, and a runtime does not end before its
-        // blocking tasks. So this waits on a detached thread.
+        // Another process may hold its pass for a long time, and a runtime's shutdown waits for its blocking tasks. So
+        // wait on a detached thread.
         let (sender, receiver) = oneshot::channel();
         let waiting = thread::Builder::new().name("leasehold-fence".to_owned());
         waiting
@@ -121,7 +121,7 @@ struct Entry {
 }
 
 impl Entry {
-    /// Enters, unless another process or handle has the lock of the file.
+    /// Enters, unless another process or handle holds the file lock.
     fn try_enter(&mut self) -> Result<Option<Arc<FileLock>>> {
         match self.state.file_lock(false)? {
             Some(file_lock) => self.state.admit(&file_lock, &self.name, &self.token).map(|()| Some(file_lock)),
@@ -129,7 +129,7 @@ impl Entry {
         }
     }
 
-    /// Enters as soon as the lock of the file is free.
+    /// Enters as soon as the file lock is free.
     fn enter_waiting(&mut self) -> Result<Arc<FileLock>> {
         let file_lock = self.state.file_lock_waiting()?;
         self.state.admit(&file_lock, &self.name, &self.token)?;
@@ -144,9 +144,8 @@ impl State {
         self.store(file_lock, record)
     }
 
-    /// The lock of the file, which all passes of this handle share. After it is taken anew, records
-    /// that others have written are read. `None` if another process or handle has it, and `wait` is
-    /// false.
+    /// Returns the file lock, which all passes of this handle share. After acquiring it, reads the records of other
+    /// writers. Returns `None` if another process or handle holds it and `wait` is false.
     fn file_lock(&mut self, wait: bool) -> Result<Option<Arc<FileLock>>> {
         if let Some(file_lock) = self.file_lock.upgrade() {
             return Ok(Some(file_lock));
@@ -159,10 +158,10 @@ impl State {
     }
 
     fn file_lock_waiting(&mut self) -> Result<Arc<FileLock>> {
-        Ok(self.file_lock(true)?.expect("BUG: who waits for the lock of a file has it then"))
+        Ok(self.file_lock(true)?.expect("BUG: a blocking wait must return the file lock"))
     }
 
-    /// Returns when all known records are on disk, and the new one if there is one.
+    /// Syncs all known records, and then writes and syncs the new one, if any.
     fn store(&mut self, file_lock: &FileLock, record: Option<Record>) -> Result<()> {
         let failed = |error| io_error("write", &self.path, error);
         if record.is_some() && !self.journal.is_writable {

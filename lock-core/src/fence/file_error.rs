@@ -1,11 +1,11 @@
-//! Errors of a fence in a file.
+//! Errors of a fence file.
 
 use std::io::{self, ErrorKind as Io};
 use std::path::Path;
 
 use crate::types::{Effect, Error, ErrorKind};
 
-/// Reason why a file was not opened.
+/// Why a file could not be opened.
 pub(super) enum OpenError {
     Missing,
     Other(Error),

@@ -14,7 +14,7 @@ use super::path::{beside, check_alone, fresh_file, is_same, metadata};
 use crate::sync::locked;
 use crate::types::Result;
 
-/// The lock of the file, held while this handle has passes: it ends when the last pass is dropped.
+/// The file lock, held until this handle's last pass is dropped.
 pub(super) struct FileLock {
     // The locked file. It is replaced when the fence is rewritten to a new file.
     pub(super) file: Mutex<Locked>,
@@ -38,8 +38,7 @@ impl FileLock {
                 _ => io_error("lock", path, error),
             })?;
             let Some(file) = Locked::take(file, path, wait)? else { return Ok(None) };
-            // During the wait either file may have been replaced: then only the lock of the new one
-            // counts.
+            // Either file may have been replaced during the wait, in which case the new one must be locked.
             if file.is_at(path)? && sidecar.as_ref().map_or(Ok(true), |sidecar| sidecar.is_at(&sidecar_path))? {
                 check_alone(path, &metadata(path)?)?;
                 return Ok(Some(FileLock { file: Mutex::new(file), _sidecar: sidecar }));
@@ -47,13 +46,13 @@ impl FileLock {
         }
     }
 
-    /// Goes on with the lock of the file that has replaced the old one.
+    /// Switches to the already locked file that has replaced the old one.
     pub(super) fn move_to(&self, replacement: File) {
         *locked(&self.file) = Locked(replacement);
     }
 }
 
-/// Opens `<file>.lock`, and creates it if it is missing: df70faf could create it while a pass is out.
+/// Opens `<file>.lock`, and creates it if it is missing: df70faf could create it while a pass is held.
 ///
 /// Returns `None` if this user lacks the permission. Release 13a0f63 needs none beyond the fence
 /// file, and df70faf cannot write as this user either.
@@ -112,8 +111,7 @@ impl Locked {
 }
 
 impl Drop for Locked {
-    /// Closing the file is not enough: a process that this one is starting has a copy of it, and with
-    /// it the lock, until its own program runs.
+    /// Closing the file is not enough: a forked child shares the descriptor, and so the lock, until it calls `exec`.
     fn drop(&mut self) {
         // If that fails, closing it unlocks it.
         let _ = self.0.unlock();

@@ -129,7 +129,7 @@ impl HighestTokens {
         seen.chain(adopted.map(|realm| Record { realm: realm.clone(), seen: None, exclusive: None }))
     }
 
-    /// True if these tokens include at least all that `earlier` has.
+    /// True if no mark in `earlier` is missing or lower here.
     pub(super) fn follow(&self, earlier: &HighestTokens) -> bool {
         let knows = |realm: &Realm, name: &LockName, marks: &Marks| {
             let later = self.numbers.get(realm).and_then(|numbers| numbers.get(name));

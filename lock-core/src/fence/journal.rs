@@ -109,7 +109,7 @@ impl Journal {
         Ok(Journal { file, is_writable: true, tokens, end, lines, clean: true, unsynced: None, is_entry_synced: true })
     }
 
-    /// Syncs what other writers have left. They may have been killed before their sync, or it may
+    /// Syncs the records of other writers. They may have been killed before their sync, or it may
     /// have failed.
     pub(super) fn sync(&mut self, path: &Path) -> io::Result<()> {
         if !self.is_entry_synced {
@@ -170,8 +170,8 @@ impl Journal {
         Ok(())
     }
 
-    /// Reads from `end`. A torn write at the very end is ignored: its pass was never given out.
-    /// Anything else that is not a record is damage.
+    /// Reads from `end`. A torn write at the very end is ignored: its pass was never issued. Any other invalid line is
+    /// corruption.
     fn read_on(&mut self, path: &Path) -> Result<()> {
         let failed = |error| io_error("read", path, error);
         let mut left = self.file.metadata().map_err(failed)?.len().saturating_sub(self.end);
@@ -204,8 +204,7 @@ impl Journal {
                     *at = self.end;
                     record.clone_from(&line);
                 }
-                // A whole record with another byte in place of its newline is no torn write: its
-                // pass was given out.
+                // A complete record with a damaged newline is not a torn write: its pass was issued.
                 None if is_torn && written.split_last().is_none_or(|(_, record)| parse(record).is_none()) => {}
                 None => return Err(unreadable(written, path, self.end)),
             }
@@ -219,7 +218,7 @@ impl Journal {
     }
 }
 
-/// A file, read from a position on.
+/// Reads a file from an offset.
 struct ReadAt<'f> {
     file: &'f File,
     at: u64,

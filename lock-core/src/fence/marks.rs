@@ -1,4 +1,4 @@
-//! [`FenceMarks`]: what a fence remembers of one name.
+//! [`FenceMarks`]: the fence state of one name.
 
 use std::fmt;
 use std::str::FromStr;
@@ -21,7 +21,7 @@ pub(super) struct Marks {
 }
 
 impl Marks {
-    /// The marks after `token` was admitted. `of` says of what, for the error.
+    /// The marks after `token` was admitted. `of` names the lock in the error.
     pub(super) fn admit(self, token: &FencingToken, of: impl fmt::Display) -> Result<Marks> {
         let number = token.number();
         let (refused_below, after) = match token.is_shared() {
@@ -93,7 +93,7 @@ impl FenceMarks {
         Ok(FenceMarks { realm: Some(token.realm().clone()), marks: self.marks.admit(token, "")? })
     }
 
-    /// The tokens that give these marks when they are admitted one after the other.
+    /// The tokens that reproduce these marks when admitted in order.
     fn tokens(&self) -> impl Iterator<Item = FencingToken> {
         let Marks { exclusive, all } = self.marks;
         let marks = [(Share::Lock, exclusive, exclusive > 0 || all == 0), (Share::Read, all, all > exclusive)];
@@ -136,7 +136,7 @@ mod tests {
     use crate::types::random::bits128;
 
     #[test]
-    fn marks_that_travel_as_text_admit_what_a_fence_admits() {
+    fn marks_stored_as_text_agree_with_a_fence() {
         let name = LockName::new("a").unwrap();
         for _ in 0..300 {
             let (fence, mut stored) = (Fence::in_memory(), String::new());
@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn damaged_marks_are_refused_and_not_taken_for_empty_ones() {
+    fn damaged_marks_are_refused() {
         for text in ["8", "x.8.test:one s.9.test:two", "x.8.test:one x.7.test:one"] {
             let refusal = text.parse::<FenceMarks>().unwrap_err();
             assert_eq!(refusal.kind(), ErrorKind::InvalidConfig);

@@ -33,7 +33,7 @@ mod file_error;
 mod file_lock;
 #[cfg(unix)]
 mod format;
-#[cfg_attr(not(unix), allow(dead_code, reason = "only a fence in a file uses all of it"))]
+#[cfg_attr(not(unix), allow(dead_code, reason = "some items are used only by fence files"))]
 mod highest;
 #[cfg(unix)]
 mod journal;
@@ -92,7 +92,7 @@ struct Inner {
 }
 
 enum Memory {
-    /// In this process, and lost with it.
+    /// Lost when the process exits.
     Here(Mutex<HighestTokens>),
     /// In a file.
     File(FileMemory),
@@ -119,7 +119,7 @@ pub struct Pass {
     _gate: GateGuard,
 }
 
-/// What a pass holds of its name's gate: the passes of shared tokens are out together.
+/// A pass's guard on its name's gate. Passes of shared tokens can be held concurrently.
 enum GateGuard {
     Alone { _guard: OwnedRwLockWriteGuard<()> },
     Shared { _guard: OwnedRwLockReadGuard<()> },
@@ -406,7 +406,7 @@ impl Fence {
         }
     }
 
-    /// Waits until the token's pass can be out: first come, first served.
+    /// Waits in FIFO order until no conflicting pass is held.
     async fn pass_gate(&self, name: &LockName, token: &FencingToken) -> GateGuard {
         let gate = locked(&self.0.gates).of(name);
         match token.is_shared() {

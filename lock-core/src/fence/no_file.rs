@@ -1,6 +1,6 @@
-//! Stands in for the fence in a file where the system is no Unix: there is none.
+//! A stub for systems other than Unix, which do not support fence files.
 //!
-//! It relies on names that are replaced while a file is open, and on locks that move with them.
+//! A fence file relies on renaming over an open file, and on locks that stay with the renamed file.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -9,10 +9,10 @@ use super::highest::HighestTokens;
 use crate::filesystem::Filesystem;
 use crate::types::{Error, FencingToken, LockName, Realm, Result};
 
-/// The lock of a file. There is none.
+/// An uninhabited file lock.
 pub(super) enum FileLock {}
 
-/// The memory of a fence in a file. There is none.
+/// File storage that cannot be constructed.
 pub(super) struct FileMemory {
     pub(super) filesystem: Filesystem,
     none: FileLock,

@@ -1,4 +1,4 @@
-//! The path of a fence's file: one file, one name, replaced by an atomic rename.
+//! The path of a fence's file: it must be the only path, because the file is replaced by an atomic rename.
 
 use std::fs::{self, File, Metadata, OpenOptions};
 use std::io::{self, ErrorKind as Io};
@@ -21,7 +21,7 @@ pub(super) fn create(path: &Path) -> Result<()> {
         let _ = fs::remove_file(&fresh);
         return if error.kind() == Io::AlreadyExists { Ok(()) } else { Err(failed(error)) };
     }
-    // The new name is not on disk before its directory is.
+    // The new name is durable only after its directory is synced.
     sync_directory(path, &file).map_err(failed)
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::types::{Error, Result};
 
-/// Range of the time limits that every store takes, such as `connect_timeout` and
+/// The range of the timeouts that every store accepts, such as `connect_timeout` and
 /// `response_timeout`: 1 millisecond to 60 seconds.
 pub const TIMEOUT_RANGE: RangeInclusive<Duration> = Duration::from_millis(1)..=Duration::from_secs(60);
 

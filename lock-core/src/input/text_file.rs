@@ -67,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_secret_ends_where_its_line_ends() {
+    fn secret_excludes_only_the_final_line_ending() {
         let file = tempfile::NamedTempFile::new().expect("a file");
         for (text, secret) in [("a b", "a b"), ("a \n", "a "), ("a\r\n", "a"), ("a\n\n", "a\n"), ("", "")] {
             std::fs::write(file.path(), text).expect("a file");

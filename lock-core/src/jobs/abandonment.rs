@@ -92,8 +92,8 @@ impl<G: Guard> Locks<G> {
         Ok(abandoned_mark(&self.run_log(LockName::new(name)?)).await?.map(Mark::held_by))
     }
 
-    /// Removes the mark of a holder that [abandoned](Lock::detect_abandonment) this lock, so that the next one is not
-    /// told. Returns false if there was none. The mark of a live holder stays.
+    /// Removes the mark of a holder that [abandoned](Lock::detect_abandonment) this lock, so that the next holder gets
+    /// no report. Returns false if there was none. The mark of a live holder stays.
     ///
     /// # Errors
     ///

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::types::{FencingToken, HeldBy, Holder, HolderInfo};
 
-/// It is stored beside the run records of the lock's name.
+/// Shows that a holder has begun its work and has not released the lock. It is stored with the lock's run records.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Mark {
     pub(super) holder: Holder,

@@ -10,7 +10,7 @@
 //! | `start` | waits for the lock and records a run, or records that it was missed |
 //! | `job`, `work`, `repeat` | [`Job`]: its settings, its forms of `run`, and the loop over planned times |
 //! | `status`, `admin` | [`JobStatus`]; showing, clearing and pruning records |
-//! | `mark`, `abandonment` | the mark that tells the next holder of one that died; it is stored with the records |
+//! | `mark`, `abandonment` | the mark that reports a dead holder to the next one; it is stored with the records |
 
 mod abandonment;
 mod admin;

@@ -28,7 +28,7 @@ impl<G: Guard> Job<G> {
     /// Runs `work` at each planned time that no other host runs, with [retries](Job::retry) if they are enabled, until
     /// the handle is closed. Failed runs, missed runs and outages are logged as warnings, and do not end the loop.
     ///
-    /// Each run is a task of its own, which is cancelled only if its lease is lost.
+    /// Each run is a separate task, which is cancelled only if its lease is lost.
     /// [`Locks::close`](crate::Locks::close) waits for a run in progress, and this future then returns `Ok`.
     ///
     /// ```

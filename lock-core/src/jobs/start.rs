@@ -12,7 +12,7 @@ use crate::locks::{AllOf, Guard, Lock, MultiGuard};
 use crate::runtime;
 use crate::types::{Effect, Error, ErrorKind, FencingToken, Holder, Moment, Result};
 
-/// How often a host that waits for the lock checks whether another has started the period, at first and at last.
+/// The bounds of the interval at which a waiting host checks whether another has started the period.
 const MIN_POLL_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_POLL_INTERVAL: Duration = Duration::from_secs(60);
 /// The pause after an error of the store.

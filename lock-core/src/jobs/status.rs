@@ -84,7 +84,7 @@ impl History<'_> {
             statuses.push(self.of_schedule(schedule, runs)?);
         }
         let (unnamed, given): (Vec<_>, Vec<_>) = left.into_iter().partition(|run| run.period_end_ms.is_some());
-        // Records of version 0.1.0 that ended before a named schedule last ran are those of a line that was replaced.
+        // Records of version 0.1.0 that ended before a named schedule last ran are from a schedule that was replaced.
         let replaced_at = statuses.iter().map(|status| status.runs[0].started_ms).max();
         if unnamed.first().is_some_and(|run| run.period_end_ms > replaced_at) {
             statuses.push(self.without_schedule(unnamed));

@@ -38,7 +38,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_refusal_names_the_side_whose_certificate_it_is() {
+    fn refusal_names_the_client_or_server_certificate() {
         let theirs = certificate_refusal("connecting: invalid peer certificate: UnknownIssuer");
         assert_eq!(theirs.unwrap(), "invalid server certificate: UnknownIssuer");
         let ours = certificate_refusal("received fatal alert: CertificateExpired");
@@ -52,7 +52,7 @@ mod tests {
     }
 
     #[test]
-    fn a_connection_that_breaks_is_no_refusal() {
+    fn broken_connection_is_not_a_refusal() {
         for failure in ["received fatal alert: BadRecordMac", "received fatal alert: InternalError", "broken pipe"] {
             assert_eq!(certificate_refusal(failure), None, "{failure}");
         }

@@ -94,7 +94,7 @@ impl ConcurrencyLimit {
         let waiter = Arc::new(Waiter { deadline, woken: Notify::new(), handover: Mutex::new(Handover::Pending) });
         let ticket = Ticket(waiter.clone());
         locked(&self.0).enqueue(waiter, &self.0);
-        // After a timeout a permit may have been handed over all the same.
+        // A permit may have been handed over even after a timeout.
         _ = tokio::time::timeout(timeout, ticket.0.woken.notified()).await;
         ticket.abandon()
     }
@@ -155,7 +155,7 @@ impl IssuedPermit {
         self.ended.load(Ordering::Acquire)
     }
 
-    /// Ends it; false if it had ended before.
+    /// Ends the permit. Returns false if it had already ended.
     fn end(&self) -> bool {
         !self.ended.swap(true, Ordering::AcqRel)
     }
@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_permit_goes_to_the_first_that_still_waits() {
+    async fn permit_goes_to_the_first_live_waiter() {
         let limit = ConcurrencyLimit::new(MAX_IN_FLIGHT);
         let mut issued: Vec<_> = (0..MAX_IN_FLIGHT).map(|_| limit.try_acquire().expect("a free permit")).collect();
         let longest = Duration::from_secs(60);

@@ -100,7 +100,7 @@ impl<C: Connector> ConnectionPool<C> {
         self.idle.put_back(connection);
     }
 
-    /// Closes the connections that nobody uses.
+    /// Closes the idle connections.
     pub fn close_idle(&self) {
         self.idle.clear();
     }
@@ -318,11 +318,11 @@ mod tests {
             served.load(Ordering::Relaxed)
         };
         let (_, served_before) = tokio::join!(crowd, urgent);
-        assert!(served_before <= 1, "{served_before} of the crowd were served before");
+        assert!(served_before <= 1, "{served_before} normal callers were served first");
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_connection_that_is_taken_out_and_not_put_back_is_closed() {
+    async fn taken_connection_is_closed_unless_put_back() {
         let pool = pool(1);
         let mut connection = pool.acquire().await.unwrap();
         assert_eq!(connection.take().await.unwrap(), 0);
@@ -332,7 +332,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn connections_that_ended_while_they_were_idle_are_not_used() {
+    async fn dead_idle_connections_are_not_used() {
         let pool = pool(2);
         let both = [pool.acquire().await.unwrap(), pool.acquire().await.unwrap()];
         drop(both);
@@ -352,7 +352,7 @@ mod tests {
             drop(first);
         });
         assert_eq!(second.unwrap().take().await.unwrap(), 0);
-        assert!(pool.acquire().await.is_err(), "nobody has one that could become free");
+        assert!(pool.acquire().await.is_err(), "no connection is in use, so the error must be returned");
         pool.connector().is_full.store(false, Ordering::Relaxed);
         let mut all = Vec::new();
         for _ in 0..4 {

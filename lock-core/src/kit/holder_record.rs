@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_of_another_program_is_no_record() {
+    fn foreign_value_is_not_a_record() {
         for value in ["", "10.0.0.1", "{}", r#"{"holder":"x","host":"h","pid":7,"room":3}"#] {
             assert!(HolderRecord::<Room>::decode(value.as_bytes()).is_none(), "{value}");
         }

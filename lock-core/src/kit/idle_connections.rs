@@ -112,7 +112,7 @@ mod tests {
         tokio::time::sleep(TIMEOUT / 4 + Duration::from_millis(1)).await;
         assert_eq!(open(), [false, true, true]);
         tokio::time::sleep(TIMEOUT / 4).await;
-        assert_eq!(open(), [false, false, true], "that which is in use stays open");
+        assert_eq!(open(), [false, false, true], "the connection in use must stay open");
         // The task has ended, and another one begins.
         idle.put_back(last);
         assert_eq!(open(), [false, false, true]);
@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn all_are_closed_at_once_when_their_server_is_gone() {
+    async fn clear_closes_all_connections() {
         let (idle, connection) = (IdleConnections::new(TIMEOUT), Arc::new(()));
         idle.put_back(connection.clone());
         idle.clear();

@@ -64,7 +64,7 @@ mod tests {
     }
 
     #[test]
-    fn a_text_that_encodes_no_name_is_none() {
+    fn invalid_encoding_decodes_to_none() {
         for text in ["", "%", "%2", "%realm", "%zz", "%FF", "%00", "a%é", "%0A"] {
             assert_eq!(decode_name(text), None, "{text}");
         }

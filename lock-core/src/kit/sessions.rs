@@ -125,8 +125,8 @@ impl<B: SessionBackend> Sessions<B> {
         Sessions(Arc::new(Inner { slots: Mutex::default(), handles: Mutex::default() }))
     }
 
-    /// The session for this claim: that of its TTL and lock-delay; a new one if there is none with
-    /// room and half of its TTL left.
+    /// Returns the session for this claim's TTL and lock-delay. Opens a new one unless the current one has room and
+    /// half of its TTL left.
     ///
     /// # Errors
     ///
@@ -186,12 +186,11 @@ impl<B: SessionBackend> Sessions<B> {
 
     /// Answers the renewal of a session. The order is the protocol:
     ///
-    /// 1. List the claims that were granted: what is granted during the heartbeat may be missing in
-    ///    what it lists.
-    /// 2. Confirm that the session lasts, and list its entries.
+    /// 1. List the granted claims first, because the heartbeat may miss one that is granted while it runs.
+    /// 2. Confirm that the session is alive, and list its entries.
     /// 3. Report the listed claims whose entries are gone.
     /// 4. Answer. Doing so before step 3 would extend the validity of a broken lease.
-    /// 5. Delete what belongs to none of its claims as they are by then.
+    /// 5. Delete the entries that belong to none of the session's current claims.
     ///
     /// After an error of the backend the renewal is unanswered, unless the fourth step was done.
     async fn renew(&self, backend: &B, clock: &Clock, renewal: &Renewal, session: &Session) -> Result<()> {

@@ -39,7 +39,7 @@ impl<T: Clone + Send + Sync + 'static> SingleFlight<T> {
     ///
     /// # Cancel safety
     ///
-    /// The call goes on.
+    /// The call continues.
     pub async fn run<F>(&self, call: impl FnOnce() -> F) -> Result<T>
     where
         F: Future<Output = Result<T>> + Send + 'static,
@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_call_goes_on_when_its_first_caller_is_gone() {
+    async fn call_continues_after_its_first_caller_is_dropped() {
         let flight = SingleFlight::default();
         let call = || async {
             tokio::time::sleep(std::time::Duration::from_secs(2)).await;
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn nothing_of_a_call_is_kept_when_its_callers_have_the_result() {
+    async fn delivered_result_is_not_retained() {
         let flight = SingleFlight::default();
         let result = flight.run(|| async { Ok(Arc::new(())) }).await.expect("an answer");
         assert_eq!(Arc::strong_count(&result), 1);

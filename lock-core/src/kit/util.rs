@@ -49,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_ipv6_address_has_brackets_and_a_name_has_none() {
+    fn only_ipv6_addresses_get_brackets() {
         assert_eq!(host_and_port("::1", 2379), "[::1]:2379");
         assert_eq!(host_and_port("etcd-1.local", 2379), "etcd-1.local:2379");
     }

@@ -1,4 +1,4 @@
-//! [`Acquisition`]: a share of a name, as a description asks for it.
+//! [`Acquisition`]: validates a request, and turns its grant into a guard.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -15,8 +15,7 @@ use crate::engine::{AcquireRequest, WaitLimit, acquire};
 use crate::types::{Error, Expiry, Guarantees, LockName, Offer, Offers, Result, Share};
 use crate::{observe, runtime};
 
-/// A share of a name, as a description asks for it: what every kind of lock makes its acquisitions
-/// of.
+/// A request for a share of a name. Every kind of lock acquires through it.
 pub(super) struct Acquisition<'a> {
     pub(super) owner: &'a Arc<EngineHandle>,
     pub(super) name: &'a Result<LockName>,
@@ -27,13 +26,13 @@ pub(super) struct Acquisition<'a> {
 }
 
 impl Acquisition<'_> {
-    /// Acquires it, waiting as its options say.
+    /// Acquires the share, waiting up to the configured limit.
     pub(super) fn acquire<T: Held>(self) -> impl Future<Output = Result<T>> + Send + 'static + use<T> {
         let granted = self.start(self.options.patience());
         granted.map_ok(|granted| granted.expect("BUG: an acquire that waits ends with a lease or an error"))
     }
 
-    /// Acquires it if it is free now.
+    /// Acquires the share without waiting.
     pub(super) fn try_acquire<T: Held>(self) -> impl Future<Output = Result<Option<T>>> + Send + 'static + use<T> {
         self.start(WaitLimit::None)
     }

@@ -27,8 +27,8 @@ pub struct AllOf<G: Guard = LockGuard>(Vec<Lock<G>>);
 
 impl<G: Guard> AllOf<G> {
     pub(crate) fn new(mut locks: Vec<Lock<G>>) -> AllOf<G> {
-        locks.sort_by(|a, b| a.text().cmp(b.text()));
-        locks.dedup_by(|a, b| a.text() == b.text());
+        locks.sort_by(|a, b| a.sort_key().cmp(b.sort_key()));
+        locks.dedup_by(|a, b| a.sort_key() == b.sort_key());
         AllOf(locks)
     }
 

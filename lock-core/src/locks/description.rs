@@ -1,6 +1,6 @@
-//! [`description`]: declares the descriptions of what can be acquired.
+//! [`description`]: declares the handle types of the lock primitives.
 
-/// Declares the description of something that can be acquired, with what all of them have: an owner,
+/// Declares the handle type of a lock primitive, with the parts that all have in common: an owner,
 /// a name, a share, and the methods that set the [`LockOptions`](super::options::LockOptions).
 macro_rules! description {
     ($(#[$doc:meta])* $description:ident) => {

@@ -1,4 +1,4 @@
-//! [`Election`]: the description of an election, and [`Leader`].
+//! [`Election`] and its guard, [`Leader`].
 
 use std::fmt;
 use std::future::Future;
@@ -56,7 +56,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 impl<G: Guard> Election<G> {
     pub(crate) fn new(owner: &Arc<EngineHandle>, name: &str) -> Election<G> {
-        // Its candidates wait for as long as there is a leader: nothing is wrong with that.
+        // Candidates normally wait for as long as there is a leader, so the default wait limit does not apply.
         let mut election = Election::describe(owner, LockName::new(name), Share::Lock).class("election");
         election.options.ignore_default_wait();
         election
@@ -94,7 +94,7 @@ impl<G: Guard> Election<G> {
         Acquisition { value: Some(value.into()), ..self.acquisition(self.share) }
     }
 
-    /// As [`campaign`](Election::campaign), and without a wait limit, waits for a store that does not answer.
+    /// Like [`campaign`](Election::campaign), but retries through outages if there is no wait limit.
     pub(crate) async fn campaign_through_outages(&self, value: &[u8]) -> Result<Leader<G>> {
         loop {
             match self.campaign(value).await {

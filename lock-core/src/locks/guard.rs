@@ -7,7 +7,7 @@ use super::held_lease::HeldLease;
 use super::validity::Validity;
 use crate::types::{FencingToken, Guarantees, HeldBy, LossReason, Result, Share};
 
-/// Declares a guard, with what every guard has.
+/// Declares a guard type with the common methods.
 macro_rules! guard {
     ($(#[$doc:meta])* $guard:ident) => {
         $(#[$doc])*
@@ -226,7 +226,7 @@ pub(crate) mod sealed {
 
     /// A guard, which has a lease.
     pub trait Held: Sized {
-        /// Makes this kind of guard of a granted lease.
+        /// Wraps a granted lease in this guard type.
         fn of(lease: HeldLease) -> Result<Self>;
 
         fn lease(&self) -> &HeldLease;

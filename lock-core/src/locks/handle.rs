@@ -56,14 +56,14 @@ impl EngineHandle {
         }
     }
 
-    /// Checks that the store promises at least this. The text names stores that do.
+    /// Checks that the store provides these guarantees. The error lists suitable stores.
     pub(crate) fn require(&self, least: &Guarantees) -> Result<()> {
         let advice = |Alternatives(able): &Alternatives| format!("; suitable stores: {}", able(least));
         let advice = || self.alternatives.as_ref().map(advice).unwrap_or_default();
         refusal::require(&*self.engine.store, least, "this store", advice)
     }
 
-    /// As [`EngineHandle::require`], for what a request needs; most need nothing.
+    /// As [`EngineHandle::require`], for the features that a request needs. Most need none.
     pub(crate) fn require_offers(&self, needs: Offers) -> Result<()> {
         if needs.is_empty() { Ok(()) } else { self.require(&Guarantees::NONE.offers(needs)) }
     }

@@ -75,14 +75,14 @@ impl HeldLease {
         self.token.as_ref()
     }
 
-    /// The token that a store must have given which promises tokens.
+    /// Returns the token of a store that guarantees one.
     pub(crate) fn promised_token(&self) -> Result<FencingToken> {
         self.token.clone().ok_or_else(|| {
             Error::refused(ErrorKind::Protocol, "the store guarantees fencing tokens but granted a lease without one")
         })
     }
 
-    /// Waives the time for which it was to be held at least.
+    /// Cancels the minimum hold time.
     pub(crate) fn waive_hold(&self) {
         self.claim().hold_until(self.engine.clock.now());
         self.marked.iter().for_each(|marked| marked.set_restores_previous(true));
@@ -134,9 +134,8 @@ impl HeldLease {
         released
     }
 
-    /// Converts the share to `to`. Returns false if others are in the way, or may come in the way:
-    /// nothing changed. A conversion is idempotent, so it is retried until the store has answered, or
-    /// the lease is lost.
+    /// Converts the share to `to`. Returns false and changes nothing if other holders conflict, or could after a late
+    /// call. A conversion is idempotent, so it is retried until the store has answered, or the lease is lost.
     pub(crate) async fn convert(&mut self, to: Share) -> Result<bool> {
         runtime::on_any_runtime(self.convert_here(to)).await
     }
@@ -268,7 +267,7 @@ impl HeldLease {
     }
 }
 
-/// Refuses a published value that is too large to send. Most servers have a lower limit of their own.
+/// Refuses a published value that is too large to send. Most servers have a lower limit.
 pub(super) fn check_value(value: &[u8]) -> Result<()> {
     if value.len() <= 16 << 20 {
         return Ok(());

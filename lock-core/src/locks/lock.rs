@@ -1,4 +1,4 @@
-//! [`Lock`]: the description of a lock, before it is held.
+//! [`Lock`]: a named lock and its settings.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -152,8 +152,8 @@ impl<G: Guard> Lock<G> {
         Ok(self.owner.clone())
     }
 
-    /// The name, for an order among locks. One that is not accepted is refused when it is acquired.
-    pub(super) fn text(&self) -> &str {
+    /// The name for sorting locks; empty if it is invalid, which the acquire then reports.
+    pub(super) fn sort_key(&self) -> &str {
         self.name.as_ref().map_or("", LockName::as_str)
     }
 

@@ -90,7 +90,7 @@ impl Locks {
 }
 
 impl<G: Guard> Locks<G> {
-    /// The locks of this store, whose guarantees suffice for such guards.
+    /// Creates a handle. The caller has checked that the store's guarantees suffice for `G`.
     pub(crate) fn of(store: Arc<dyn LockStore>, settings: Settings) -> Locks<G> {
         let info = HolderInfo::of_this_process(&settings.holder_text);
         let engine =

@@ -16,7 +16,7 @@ pub(super) struct Observer {
     name: LockName,
 }
 
-/// Interval of the looks that no hint of the store asked for: a hint may be lost.
+/// How often the name is inspected without a notification, since one may be lost.
 const LOOK_INTERVAL: Duration = Duration::from_secs(2);
 
 impl Observer {
@@ -24,18 +24,18 @@ impl Observer {
         Observer { owner: owner.clone(), name }
     }
 
-    /// The leader now.
+    /// Returns the current leader.
     pub(super) async fn leader(&self) -> Result<Option<HeldBy>> {
         self.look().await.map(leader_of)
     }
 
-    /// The holders now, and names that are only blocked.
+    /// Returns the current holders, including vacant entries.
     pub(super) async fn look(&self) -> Result<Vec<HeldBy>> {
         let engine = self.owner.engine();
         engine.bounded(Verb::Inspect, engine.store.inspect(&self.name, Space::Locks)).await
     }
 
-    /// Sends each change since the holders that were `seen`, until there is no receiver any more.
+    /// Sends each change since the holders that were `seen`, until the last receiver is dropped.
     pub(super) async fn run(self, mut seen: Vec<HeldBy>, sender: watch::Sender<Option<HeldBy>>) {
         loop {
             tokio::select! {
@@ -43,7 +43,7 @@ impl Observer {
                 () = sender.closed() => return,
                 () = self.owner.engine().closing() => return,
             }
-            // Without an answer the last one stays.
+            // After an error, the last known leader is kept.
             let Ok(found) = self.look().await else { continue };
             seen = found;
             let leader = leader_of(seen.clone());
@@ -55,11 +55,11 @@ impl Observer {
         }
     }
 
-    /// Completes at a hint of the store, or when it is time for another look.
+    /// Completes when the store reports a change, or after the poll interval.
     async fn hint(&self, seen: &[HeldBy]) {
         let changed = async {
             match self.owner.engine().store.publisher() {
-                // An error is no hint: it may come at once.
+                // An error may be immediate, so treating it as a change would cause a busy loop.
                 Some(publisher) if publisher.changed(&self.name, seen).await.is_ok() => {}
                 _ => std::future::pending().await,
             }
@@ -68,7 +68,7 @@ impl Observer {
     }
 }
 
-/// The holder that leads.
+/// Returns the leader among these holders.
 pub(super) fn leader_of(holders: Vec<HeldBy>) -> Option<HeldBy> {
     holders.into_iter().find(|by| !by.vacant && by.share.is_exclusive()).map(HeldBy::with_token_of_share)
 }

@@ -12,7 +12,7 @@ use crate::types::{Error, Holder, LockName, Offer, Offers, Result, Share};
 
 /// How a name is acquired and held: what the methods of a [`description`](super::description) set.
 #[derive(Clone)]
-#[allow(unreachable_pub, reason = "it is in a bound of the descriptions for threads, which are a feature")]
+#[allow(unreachable_pub, reason = "it appears in public bounds only with the `blocking` feature")]
 pub struct LockOptions {
     pub(crate) ttl: Duration,
     pub(crate) wait: Option<Duration>,
@@ -32,7 +32,7 @@ pub struct LockOptions {
 }
 
 impl LockOptions {
-    /// Shortest TTL: below, the margin and one round trip leave no validity.
+    /// The shortest TTL. With less, the margin and one round trip leave no validity.
     pub(super) const MIN_TTL: Duration = Duration::from_millis(10);
     pub(super) const MAX_TTL: Duration = Duration::from_secs(30 * 86_400);
 
@@ -60,7 +60,7 @@ impl LockOptions {
         }
     }
 
-    /// What a store must offer for them.
+    /// The store features that these options need.
     pub(super) fn needs(&self) -> Offers {
         if self.hold_at_least.is_some() { Offer::Linger.into() } else { Offers::NONE }
     }
@@ -69,7 +69,7 @@ impl LockOptions {
         self.wait.map_or(WaitLimit::Unlimited, WaitLimit::For)
     }
 
-    /// The request for this share of a name; `margin` is that of the TTL.
+    /// The request for this share of a name; `margin` is the safety margin for the TTL.
     pub(super) fn request(
         &self,
         name: LockName,
@@ -139,7 +139,7 @@ impl fmt::Debug for LockOptions {
 }
 
 /// A description, which has [`LockOptions`].
-#[allow(unreachable_pub, reason = "it is in a bound of the descriptions for threads, which are a feature")]
+#[allow(unreachable_pub, reason = "it appears in public bounds only with the `blocking` feature")]
 pub trait HasOptions {
     fn options_mut(&mut self) -> &mut LockOptions;
 }

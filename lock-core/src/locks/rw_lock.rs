@@ -1,4 +1,4 @@
-//! [`RwLock`]: the description of a read-write lock.
+//! [`RwLock`]: a named read-write lock.
 
 use std::future::Future;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! [`Semaphore`]: the description of a semaphore.
+//! [`Semaphore`]: a named semaphore.
 
 use std::future::Future;
 use std::num::NonZeroU32;

@@ -102,7 +102,7 @@ mod tests {
     use crate::types::{Realm, Share};
 
     #[test]
-    fn a_sequencer_is_the_same_after_a_way_through_text() {
+    fn sequencer_round_trips_through_text() {
         for name in ["job", "invoice/42", "a.b c%", "ключ"] {
             for share in [Share::Lock, Share::Read] {
                 let token = FencingToken::new(Realm::new("etcd:9.a"), u64::MAX).of_share(share);
@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_sequencer_is_refused_with_its_form() {
+    fn invalid_sequencer_error_shows_the_format() {
         for text in ["", "42", "ls2.x.1.r.n.00000000000000000000000000000007", "ls1.x.1.r.n.7", "ls1.y.1.r.n.7"] {
             let refusal = text.parse::<Sequencer>().expect_err(text).to_string();
             assert!(refusal.contains("ls1.x.42"), "{refusal}");

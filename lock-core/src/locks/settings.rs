@@ -19,11 +19,11 @@ pub(crate) struct Settings {
     pub(crate) call_timeout: Option<Duration>,
     pub(crate) holder_text: String,
     pub(crate) defaults: Defaults,
-    /// Names the stores that promise this much, for a refusal.
+    /// Suggests other stores when a guarantee is missing.
     pub(crate) alternatives: Option<Alternatives>,
 }
 
-/// Names the stores that promise something, for people.
+/// Lists the stores that provide the given guarantees, for an error message.
 #[derive(Clone)]
 pub(crate) struct Alternatives(pub(crate) Arc<dyn Fn(&Guarantees) -> String + Send + Sync>);
 
@@ -33,7 +33,7 @@ impl fmt::Debug for Alternatives {
     }
 }
 
-/// Settings of a lock that sets none.
+/// The default settings of a lock.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Defaults {
     pub(crate) ttl: Duration,

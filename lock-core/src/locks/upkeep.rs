@@ -34,7 +34,7 @@ pub(super) struct Corrections {
 /// What earlier conversions mean for the next one.
 #[derive(Default)]
 pub(super) struct Conversions {
-    /// A call that makes the lease a reader's was cut off, and may still be applied.
+    /// A downgrade was interrupted, and may still be applied.
     pub(super) may_be_downgraded: bool,
     /// The token number in the store, if an upgrade that was undone has changed it.
     pub(super) stored_token: Option<u64>,

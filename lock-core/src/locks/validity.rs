@@ -132,7 +132,7 @@ impl Validity {
         self.loss_at(self.session.now())
     }
 
-    /// Reason of the loss, if the lease is lost at `now`.
+    /// Returns the reason if the lease is lost at `now`.
     pub(super) fn loss_at(&self, now: Moment) -> Option<LossReason> {
         self.claim.loss_at(now).or_else(|| self.session.loss_at(now))
     }
@@ -222,7 +222,7 @@ impl Validity {
         }
     }
 
-    /// Span of the work that is done while it is held.
+    /// The span for work under this lease.
     pub(crate) fn work_span(&self) -> Span {
         tracing::debug_span!(
             "while_held",
@@ -234,7 +234,7 @@ impl Validity {
     }
 }
 
-/// Runs `work` inside of `span` until `lost` completes. `loss` is the reason of a loss by now.
+/// Runs `work` inside `span` until `lost` completes. `loss` returns the reason if the lease is already lost.
 pub(super) async fn run_while<F: Future>(
     loss: impl Fn() -> Option<LossReason>,
     lost: impl Future<Output = LossReason>,

@@ -70,7 +70,7 @@ impl MemoryStore {
     /// If the store was cloned before.
     #[must_use]
     pub fn without_queue(mut self) -> MemoryStore {
-        Arc::get_mut(&mut self.0).expect("BUG: a store is described before it is cloned").queues = false;
+        Arc::get_mut(&mut self.0).expect("BUG: a store must be configured before it is cloned").queues = false;
         self
     }
 

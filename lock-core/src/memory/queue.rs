@@ -16,7 +16,7 @@ use crate::types::{HeldBy, Holder, HolderInfo, Moment, Share};
 #[derive(Default)]
 pub(super) struct Queue {
     entries: Vec<Entry>,
-    /// In a store without a queue: the exclusive claim that waits for sharers to leave.
+    /// In a store without a queue: the exclusive claim that waits for shared holders to leave.
     mark: Option<Box<Mark>>,
 }
 
@@ -43,11 +43,11 @@ pub(super) struct Entry {
     pub(super) share: Share,
     /// The token; `None` for an entry that waits.
     pub(super) token: Option<u64>,
-    /// The value that it publishes.
+    /// The published value.
     pub(super) value: Option<Arc<[u8]>>,
     pub(super) since: Moment,
     pub(super) until: LeaseEnd,
-    /// It only keeps the name blocked.
+    /// True for a placeholder that only keeps the name blocked.
     pub(super) vacant: bool,
     /// Wakes an entry that waits.
     wakeup: Option<Arc<Wakeup>>,
@@ -248,7 +248,7 @@ impl Queue {
         self.entries.retain(keeps);
     }
 
-    /// True if nothing is left of it at `now`.
+    /// True if the queue has no entry and no live mark at `now`.
     pub(super) fn is_over(&self, now: Moment) -> bool {
         self.entries.is_empty() && !self.has_mark(now)
     }

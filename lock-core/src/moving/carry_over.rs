@@ -25,7 +25,7 @@ const COPIED_HOLD: &str = "minimum hold, carried over";
 /// Not every store keeps that description, so the last moments of a hold are not copied either.
 const MIN_COPIED_HOLD: Duration = Duration::from_secs(1);
 
-/// Whether a pass over the names copies, or only looks.
+/// Whether a pass over the names copies, or only compares.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Pass {
     Copy,
@@ -167,7 +167,7 @@ impl Moving {
         seen: &[(usize, HeldBy)],
         pass: Pass,
     ) -> Result<bool> {
-        // A second look skips those that were between the two stores, and has current times.
+        // A second read skips those that were between the two stores, and has current times.
         let mut lone = one_sided(self.both(|store| store.inspect(name, space)).await?);
         lone.retain(|(_, now)| seen.iter().any(|(_, by)| (by.holder, by.vacant) == (now.holder, now.vacant)));
         let may_copy = pass == Pass::Copy && self.guarantees.offers.contains(Offer::Linger.into());

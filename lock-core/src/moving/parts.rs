@@ -18,7 +18,7 @@ pub(super) struct Parts {
     pub(super) session: Mutex<Option<Session>>,
     /// The side that refused the last request, and its answer, if that store can notify the claim.
     pub(super) refusal: Mutex<Option<(usize, Contention)>>,
-    /// Held during a conversion. True if a downgrade in the new store was cut off, and may still be applied.
+    /// Held during a conversion. True if a downgrade in the new store was interrupted, and may still be applied.
     pub(super) conversion: tokio::sync::Mutex<bool>,
 }
 
@@ -81,7 +81,7 @@ impl Term {
         Term { end: sent.after(ttl), ttl }
     }
 
-    /// Returns the start and the TTL of a lease that ends with the earlier of two terms.
+    /// Returns the start and the TTL of a lease that ends with the earlier of the two.
     pub(super) fn common(self, other: Term) -> (Moment, Duration) {
         let (end, ttl) = (self.end.min(other.end), self.ttl.min(other.ttl));
         let nanos = u64::try_from(ttl.as_nanos()).unwrap_or(u64::MAX);

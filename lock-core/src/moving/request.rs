@@ -26,7 +26,7 @@ enum Answer {
     Held(Box<Contention>),
 }
 
-/// Puts a claim in doubt if it is dropped, as when its call is cut off.
+/// Puts a claim in doubt if it is dropped, as when its call is interrupted.
 struct InFlight<'c>(Option<&'c Claim>);
 
 impl Drop for InFlight<'_> {

@@ -348,19 +348,19 @@ impl LeaseMeter {
         }
     }
 
-    /// Notes that it was lost.
+    /// Records the loss of the lease.
     pub(super) fn end_lost(&self, why: LossReason) {
         let Some(class) = self.end(Clock::system().now()) else { return };
         let counters = class.losses.iter().chain(&class.store.deprecated.lost);
         counters.filter(|(reason, _)| *reason == why).for_each(|(_, losses)| losses.increment(1));
     }
 
-    /// Notes that it has reached the limit that its caller set.
+    /// Records that the lease has reached its maximum hold time.
     pub(super) fn end_limited(&self) {
         self.end(Clock::system().now());
     }
 
-    /// Ends it; `None` if it was not held, or has ended before.
+    /// Records the end of the lease. Returns `None` if it was not held, or had already ended.
     fn end(&self, now: Moment) -> Option<&ClassMetrics> {
         let class = self.class.0.as_deref()?;
         let since = self.held_since.swap(0, Ordering::AcqRel);

@@ -115,7 +115,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_outage_is_over_when_nothing_has_failed_for_a_while() {
+    fn outage_ends_after_a_quiet_period() {
         let outage = Outage::new(Meter::new("test"));
         let is_over = || locked(&outage.state).began_at.is_none();
         assert!(is_over());

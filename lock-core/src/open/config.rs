@@ -268,7 +268,7 @@ impl Profile {
         }
     }
 
-    /// This profile with another store. `password_is_for_it` says that the password file came with that store.
+    /// Returns this profile with another store. `has_own_password` means that the password file was set for that store.
     fn with_store(&self, name: &str, url: String, password_is_for_it: bool) -> Profile {
         let mut profile = Profile { url: None, url_env: None, store: None, members: Vec::new(), ..self.clone() };
         // An invalid URL is reported when it is used.
@@ -384,8 +384,7 @@ impl StoreParts {
     ///
     /// [`InvalidConfig`](crate::ErrorKind::InvalidConfig) for parts that no URL can express.
     pub fn to_url(&self) -> Result<StoreUrl> {
-        // The scheme of a URL ends at its first colon, and the text after it would be taken for the
-        // rest.
+        // A scheme ends at its first colon, so the remainder would be parsed as other parts of the URL.
         if self.scheme.contains(':') {
             return Err(Error::invalid_config("a store scheme may contain only lowercase letters, digits, + and -"));
         }
@@ -515,7 +514,7 @@ impl fmt::Debug for StoreParts {
 }
 
 impl fmt::Debug for KeyValue {
-    /// Without the value: it depends on the key if it is a secret.
+    /// Omits the value, which may be a secret.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("KeyValue(…)")
     }

@@ -93,7 +93,7 @@ impl<G: Guard> Connect<G> {
     /// The old store is acquired first. A lease is valid while it is valid in both, and the guarantees are those that
     /// both have. Tokens are the old store's, and [carry the new store's](crate::FencingToken::in_new_store).
     /// Connecting and closing copy the run records and minimum holds that only one store has, unless the connection is
-    /// to [`existing`](Connect::existing) stores. `docs/guides/changing-stores.md` has the whole procedure.
+    /// to [`existing`](Connect::existing) stores. The manual's guide to changing stores has the whole procedure.
     ///
     /// Connecting fails with [`InvalidConfig`](crate::ErrorKind::InvalidConfig) if both stores have the same realm.
     pub fn move_from(mut self, old_url: impl AsRef<str>) -> Self {
@@ -164,8 +164,7 @@ impl Registry {
     }
 }
 
-/// Adds the usual reason for which a server does not answer at all: it is of another kind, or has TLS
-/// and the URL has none, or the other way round.
+/// Adds a hint to a connection timeout. Usually the server is of another kind, or it and the URL disagree about TLS.
 fn ask_for_kind(error: Error, scheme: &str) -> Error {
     match error.kind() {
         ErrorKind::TimedOut if runtime::is_clock_of_test() => {
@@ -186,8 +185,8 @@ fn ask_for_kind(error: Error, scheme: &str) -> Error {
 fn default_call_timeout(url: &StoreUrl) -> Duration {
     const TIMEOUTS: [&str; 5] =
         ["connect_timeout", "response_timeout", "wait_timeout", "busy_timeout", "member_timeout"];
-    // PostgreSQL's own `connect_timeout` is a number of seconds. Where a store takes none, it is
-    // refused when the store is opened.
+    // PostgreSQL's own `connect_timeout` is a number of seconds. Stores that require a unit refuse a plain number when
+    // they are opened.
     let seconds = |key: &str| url.number(key).ok().flatten().map(Duration::from_secs);
     let asked = |key: &&str| url.duration(key).ok().flatten().or_else(|| seconds(key));
     let asked = TIMEOUTS.iter().filter_map(asked).fold(Duration::ZERO, Duration::saturating_add);
@@ -214,7 +213,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_time_out_in_a_url_lengthens_the_time_for_a_call() {
+    fn url_timeouts_raise_the_call_timeout() {
         for (url, seconds) in [
             ("redis://h", 5),
             ("redis://h?connect_timeout=1s", 5),

@@ -1,4 +1,4 @@
-//! [`Credentials`]: a login, and [`CredentialsProvider`], which is asked for it at each new connection.
+//! [`Credentials`]: a login, and [`CredentialsProvider`], which supplies one for each new connection.
 
 use std::fmt;
 use std::future::Future;
@@ -131,7 +131,7 @@ mod tests {
     const LIMIT: Duration = Duration::from_secs(2);
 
     #[tokio::test(start_paused = true)]
-    async fn a_provider_is_asked_each_time_and_within_a_limit() {
+    async fn provider_is_called_each_time_with_a_timeout() {
         let asked = Arc::new(std::sync::atomic::AtomicU32::new(0));
         let provider = CredentialsProvider::new({
             let asked = asked.clone();

@@ -1,4 +1,4 @@
-//! Seeded property tests of the parsers for text from outside: none panics, and round trips hold.
+//! Seeded property tests of the parsers of external input: none panics, and round trips hold.
 
 use std::fmt::{Debug, Display};
 use std::str::FromStr;

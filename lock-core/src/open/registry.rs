@@ -289,7 +289,7 @@ impl Registry {
         Err(Error::invalid_config(format!("{text}; available stores: {}", self.schemes())))
     }
 
-    /// The scheme that is most similar, also of those that were not compiled in.
+    /// The most similar scheme, including those that were not compiled in.
     fn similar_scheme(&self, scheme: &str) -> Option<&'static str> {
         let available = self.kinds().flat_map(|kind| kind.schemes);
         let all = available.chain(self.missing.iter().flat_map(|missing| missing.schemes)).copied();
@@ -301,7 +301,7 @@ impl Registry {
         if schemes.is_empty() { "none".to_owned() } else { schemes.join(", ") }
     }
 
-    /// Checks that `store` promises at least `least`.
+    /// Checks that `store` guarantees at least `least`.
     pub(crate) fn require(&self, scheme: &str, store: &dyn LockStore, least: &Guarantees) -> Result<()> {
         refusal::require(store, least, &format!("the {scheme}: store"), || {
             let is_fixable =
@@ -311,7 +311,7 @@ impl Registry {
         })
     }
 
-    /// The available stores that promise this at best, for people.
+    /// Lists the available stores whose best-case guarantees meet `least`, for an error message.
     pub(crate) fn able(&self, least: &Guarantees) -> String {
         let able: Vec<_> = self
             .kinds()
@@ -327,7 +327,7 @@ fn servers(url: &StoreUrl) -> &[StoreUrl] {
     if url.members().is_empty() { std::slice::from_ref(url) } else { url.members() }
 }
 
-/// Checks that a provider of credentials would be asked, and that there is no password beside it.
+/// Rejects a credentials provider if the driver would ignore it, or if the URL also has a password.
 fn check_credentials(url: &StoreUrl, driver: &dyn Driver) -> Result<()> {
     let why = match url.credentials() {
         Some(_) if !driver.takes_credentials() => "this store does not support one",
@@ -337,7 +337,7 @@ fn check_credentials(url: &StoreUrl, driver: &dyn Driver) -> Result<()> {
     Err(Error::invalid_config(format!("{url}: cannot use a credentials provider: {why}")))
 }
 
-/// Schemes of other programs, each with the one that is meant.
+/// Schemes of other programs, each with the one to suggest.
 const OTHER_SCHEMES: [(&str, &str); 8] = [
     ("azure", "az"),
     ("file", "sqlite"),
@@ -392,7 +392,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_unknown_scheme_is_told_which_one_may_be_meant() {
+    async fn unknown_scheme_gets_a_suggestion() {
         let registry = Registry::new().with(MemoryDriver).with(Tables).without(&["postgres"], "postgres");
         let refusal = |text: &str| registry.init_script(&text.parse().unwrap()).unwrap_err().to_string();
         assert!(
@@ -407,7 +407,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_provider_of_credentials_that_nobody_would_ask_is_refused() {
+    async fn unsupported_credentials_provider_is_refused() {
         let provider = CredentialsProvider::new(|| async { Ok::<_, Error>(Credentials::new("app", "hunter2")) });
         let registry = Registry::new().with(MemoryDriver);
         let refused = registry.connect("memory:").credentials(provider).await.unwrap_err();

@@ -53,7 +53,7 @@ impl FormingState {
         let Some(seat_map) = active.or_else(|| seat_maps.first().copied()) else {
             return FormingState { active: None, next: form(latest + 1) };
         };
-        // A member of another quorum of this generation, or of a later one, is no newcomer.
+        // A member of another quorum of this generation, or of a later one, cannot join.
         let newcomers: Vec<_> = present
             .iter()
             .filter(|(member, record)| !seat_map.has(member) && record.generation() < seat_map.generation)
@@ -147,7 +147,7 @@ mod tests {
     fn accepted(seat_map: &SeatMap) -> Record {
         let mut record = Record::default();
         let proposal = Record::propose(std::iter::once(&record));
-        let part = record.forming(seat_map.generation).expect("a part in it");
+        let part = record.forming(seat_map.generation).expect("the acceptor state");
         assert!(part.promise(&proposal) && part.accept(&proposal, seat_map));
         record
     }

@@ -60,7 +60,7 @@ impl Quorum {
                 batch.note_failure(failure);
             }
         }
-        // Later answers are no part of this decision.
+        // Later responses do not affect this decision.
         drop(answers);
         let mut undecided = 0;
         for (tally, votes) in tallies.into_iter().zip(claims.iter()) {

@@ -35,7 +35,7 @@ pub(super) struct Vote {
     turn: tokio::sync::Mutex<()>,
     /// True if the member may have, or may still get, a lease of this claim.
     may_hold: AtomicBool,
-    /// A release was cut off or had no token, and may still be applied. It could silently end a lease that this
+    /// A release was interrupted or had no token, and may still be applied. It could silently end a lease that this
     /// member grants to this holder, so the member has no vote for this claim any more.
     spoiled: AtomicBool,
     known: Mutex<Known>,
@@ -334,7 +334,7 @@ pub(super) fn patience(limit: Duration) -> Duration {
     limit.saturating_mul(MAX_EARLIER_CALLS)
 }
 
-/// Error of a member that cannot be asked now.
+/// The error for a member that is busy with an earlier call.
 fn silent(at: usize, why: &str) -> Error {
     Error::new(ErrorKind::Unavailable, Effect::Unknown, format!("member {} has not responded to {why}", at + 1))
 }

@@ -13,7 +13,7 @@ pub(super) struct AskedClaims {
     sweep_at: usize,
 }
 
-/// Fewest entries at which a sweep starts.
+/// The minimum number of entries for a sweep.
 const MIN_SWEEP_ENTRIES: usize = 64;
 
 impl AskedClaims {

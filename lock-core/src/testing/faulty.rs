@@ -300,7 +300,7 @@ impl Converter for Faulty {
         self.disturb(Call::Convert, || {
             let (store, claim) = (self.store.clone(), claim.clone());
             async move {
-                let converter = store.converter().expect("BUG: only a store that converts is asked to");
+                let converter = store.converter().expect("BUG: the wrapped store has no converter");
                 converter.convert(&claim, token, to).await
             }
         })
@@ -314,7 +314,7 @@ impl HandOver for Faulty {
     async fn pass(&self, from: &Claim, to: &Claim) -> Result<Option<Lease>> {
         self.disturb(Call::Request, || {
             let (store, from, to) = (self.store.clone(), from.clone(), to.clone());
-            async move { store.hand_over().expect("BUG: only a store that hands over is asked to").pass(&from, &to).await }
+            async move { store.hand_over().expect("BUG: the wrapped store has no handover").pass(&from, &to).await }
         })
         .await
     }
@@ -326,7 +326,7 @@ impl Publisher for Faulty {
         self.disturb(Call::Publish, || {
             let (store, claim, value) = (self.store.clone(), claim.clone(), value.to_vec());
             async move {
-                let publisher = store.publisher().expect("BUG: only a store that publishes is asked to");
+                let publisher = store.publisher().expect("BUG: the wrapped store has no publisher");
                 publisher.publish(&claim, &value).await
             }
         })
@@ -334,7 +334,7 @@ impl Publisher for Faulty {
     }
 
     async fn changed(&self, name: &LockName, seen: &[HeldBy]) -> Result<()> {
-        self.store.publisher().expect("BUG: only a store that publishes is asked to").changed(name, seen).await
+        self.store.publisher().expect("BUG: the wrapped store has no publisher").changed(name, seen).await
     }
 }
 
@@ -344,7 +344,7 @@ impl TokenRaiser for Faulty {
         self.disturb(Call::Raise, || {
             let (store, claim) = (self.store.clone(), claim.clone());
             async move {
-                let raise = store.token_raiser().expect("BUG: only a store that raises is asked to");
+                let raise = store.token_raiser().expect("BUG: the wrapped store has no token raiser");
                 raise.raise(&claim, number).await
             }
         })
@@ -406,11 +406,11 @@ impl RunStore for Faulty {
 }
 
 fn run_store_of(store: &dyn LockStore) -> &dyn RunStore {
-    store.run_store().expect("BUG: only a store that keeps run records is asked for them")
+    store.run_store().expect("BUG: the wrapped store has no run store")
 }
 
 fn record_store_of(store: &dyn LockStore) -> &dyn RecordStore {
-    store.token_raiser().and_then(TokenRaiser::record_store).expect("BUG: only a store that keeps is asked to")
+    store.token_raiser().and_then(TokenRaiser::record_store).expect("BUG: the wrapped store has no record store")
 }
 
 /// Runs a call with a sleep before it, after it, or both.

@@ -30,7 +30,7 @@ impl LateCalls {
     /// Waits until all have ended.
     pub(super) async fn end(&self) {
         let ended = self.count.subscribe().wait_for(|count| *count == 0).await.map(drop);
-        ended.expect("BUG: the sender is here");
+        ended.expect("BUG: `self` owns the sender");
     }
 }
 

@@ -11,7 +11,7 @@
 //! let guard = locks.lock("invoice/42").acquire().await?; // a `FencedGuard`, with a token
 //! let work = guard.while_held(async {
 //!     assert!(store.lose("invoice/42", LossReason::NotHeld), "it was held");
-//!     std::future::pending::<()>().await // ends all the same: the lease is lost
+//!     std::future::pending::<()>().await // cancelled because the lease is lost
 //! });
 //! assert_eq!(work.await, Err(LossReason::NotHeld));
 //! # Ok(()) }

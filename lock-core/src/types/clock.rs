@@ -214,8 +214,8 @@ fn suspended_by_machine(_awake: u64) -> u64 {
     0
 }
 
-/// Time for which a machine was suspended, by clocks of which one counts it. Each counts from an origin
-/// of its own, so that differences between them wrap.
+/// Measures suspended time by comparing a clock that counts it with one that does not. Their origins differ, so
+/// differences between them wrap.
 #[cfg(any(target_os = "linux", target_os = "android", target_vendor = "apple"))]
 struct SuspendedTime {
     seen: AtomicU64,
@@ -234,7 +234,7 @@ impl SuspendedTime {
         SuspendedTime { seen: AtomicU64::new(0), before: OnceLock::new() }
     }
 
-    /// The time until now; tokio's clock was read just before.
+    /// Returns the suspended time so far; tokio's clock was read just before.
     fn read(
         &self,
         awake_before: u64,
@@ -244,7 +244,7 @@ impl SuspendedTime {
     ) -> u64 {
         let boot = boot_time();
         let seen = self.seen.load(Ordering::Relaxed);
-        // Most readings end here. A preemption since `awake_before` was read can only make them go on.
+        // Most readings end here. A preemption since `awake_before` was read can only cause the slower check below.
         if let Some((_, before)) = self.before.get()
             && boot.wrapping_sub(*before) <= awake_before.saturating_add(seen).saturating_add(Self::MAX_NOISE_NANOS)
         {

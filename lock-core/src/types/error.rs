@@ -117,7 +117,7 @@ impl Error {
         self.0.held_by.as_ref()
     }
 
-    /// Reason of the loss, for [`ErrorKind::Lost`].
+    /// The loss reason, for [`ErrorKind::Lost`].
     pub fn loss(&self) -> Option<LossReason> {
         self.0.loss
     }
@@ -312,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_outcome_says_so_and_keeps_its_cause() {
+    fn error_keeps_its_effect_and_source() {
         let error = Error::new(ErrorKind::TimedOut, Effect::Unknown, "no answer").with_source("reset by peer");
         assert!(error.is_retryable() && error.may_have_taken_effect());
         assert_eq!(std::error::Error::source(&error).unwrap().to_string(), "reset by peer");
@@ -337,7 +337,7 @@ mod tests {
     }
 
     #[test]
-    fn a_loss_becomes_an_error_that_still_knows_its_reason() {
+    fn error_from_a_loss_keeps_the_reason() {
         let error = Error::from(LossReason::NotHeld);
         assert_eq!((error.kind(), error.loss()), (ErrorKind::Lost, Some(LossReason::NotHeld)));
         assert!(!error.is_retryable());

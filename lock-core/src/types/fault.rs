@@ -1,4 +1,4 @@
-//! [`Fault`]: what a store can suffer, and sets of it.
+//! [`Fault`]: a kind of store failure, and the set [`Faults`].
 
 use std::fmt;
 

@@ -376,7 +376,7 @@ mod tests {
     }
 
     #[test]
-    fn tokens_that_survive_nothing_are_still_more_than_no_tokens() {
+    fn volatile_tokens_differ_from_no_tokens() {
         let asked = Guarantees::NONE.tokens_survive(Faults::NONE);
         assert_eq!(asked.shortfalls(&asked), []);
         assert_eq!(Guarantees::NONE.shortfalls(&asked), [Shortfall::NoTokens]);

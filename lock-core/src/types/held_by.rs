@@ -57,7 +57,7 @@ impl HeldBy {
         }
     }
 
-    /// This holder with a token that says if its share excludes others.
+    /// Marks the token as shared or exclusive, according to the holder's share.
     pub(crate) fn with_token_of_share(mut self) -> HeldBy {
         self.token = self.token.map(|token| token.of_share(self.share));
         self
@@ -76,7 +76,7 @@ impl fmt::Display for HeldBy {
         if self.waiting && (self.info.is_some() || self.holder.is_some() || self.held_for.is_some()) {
             f.write_str(", waiting")?;
         }
-        // How long a holder that is gone has held it is not known.
+        // The hold time of a former holder is unknown.
         if let Some(time) = self.held_for.filter(|_| !self.vacant) {
             write!(f, " for {}", short(time))?;
         }
@@ -107,7 +107,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_holder_is_shown_as_people_know_it() {
+    fn holder_display_is_human_readable() {
         let mut by = HeldBy::holder(Holder::from_u128(1));
         assert_eq!(by.to_string(), "holder 00000000000000000000000000000001");
         by.info = Some(HolderInfo::new("build-7", 4711, "nightly"));

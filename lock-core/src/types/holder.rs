@@ -158,7 +158,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn fresh_holders_differ_and_read_back_from_their_text() {
+    fn fresh_holders_differ_and_round_trip() {
         let (a, b) = (Holder::fresh(), Holder::fresh());
         assert_ne!(a, b);
         assert_eq!(a.to_string().len(), 32);
@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn a_text_that_is_no_holder_is_refused() {
+    fn invalid_holder_id_is_refused() {
         for text in ["", "12", "+0000000000000000000000000000001", "zz345678901234567890123456789012"] {
             assert!(text.parse::<Holder>().is_err(), "{text:?}");
         }

@@ -130,7 +130,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_renewed_lease_that_keeps_half_of_the_limit_may_be_shortened() {
+    fn shortened_lease_must_be_renewed_and_keep_half_the_limit() {
         let limits = LeaseLimits::NONE.longest_ttl(Duration::from_secs(40));
         for (ttl, delay, is_fixed, is_accepted) in [
             (40, 0, true, true),

@@ -111,14 +111,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_of_one_byte_and_of_the_longest_length_is_accepted() {
+    fn shortest_and_longest_names_are_accepted() {
         for name in ["a".to_owned(), "x".repeat(LockName::MAX_BYTES), "a/../b%'\"☃".to_owned()] {
             assert_eq!(LockName::new(&name).unwrap().as_str(), name);
         }
     }
 
     #[test]
-    fn a_refusal_names_the_value_and_what_would_be_accepted() {
+    fn invalid_name_error_gives_the_cause_and_the_rule() {
         for (name, says) in
             [("", "it is empty"), (&"x".repeat(513), "513 bytes"), ("a\0b", r"\0 at byte 1"), ("line\n", r"\n")]
         {

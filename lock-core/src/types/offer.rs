@@ -1,4 +1,4 @@
-//! [`Offer`]: what a store can do beside granting a name to one holder, and sets of it.
+//! [`Offer`]: a store feature beyond exclusive locks, and the set [`Offers`].
 
 use std::fmt;
 

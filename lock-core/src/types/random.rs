@@ -49,7 +49,7 @@ impl Pool {
     fn take(&mut self) -> [u8; 16] {
         let process = std::process::id();
         if self.left == 0 || self.process != process {
-            getrandom::fill(&mut self.bytes).expect("the operating system's random source answers");
+            getrandom::fill(&mut self.bytes).expect("the operating system's random source failed");
             (self.process, self.left) = (process, POOL_BYTES);
         }
         self.left -= 16;

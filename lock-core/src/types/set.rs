@@ -3,7 +3,7 @@
 /// Declares a set of the variants of an enum that has at most eight, `ALL` of them as a constant,
 /// and a `Display`. In configuration the set is a list of words.
 ///
-/// It is a macro since a set is made in constants, where no trait tells the bit of a variant.
+/// It is a macro because sets are built in constants, which cannot call trait methods.
 macro_rules! set_of {
     ($(#[$doc:meta])* $set:ident of $item:ident, $items:literal) => {
         $(#[$doc])*

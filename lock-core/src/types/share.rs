@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn a_share_is_the_same_after_a_way_through_its_bits() {
+    fn share_round_trips_through_its_bits() {
         let permits = [1, 2, 3, u32::MAX].map(|n| Share::Permit(NonZeroU32::new(n).expect("not zero")));
         for share in [Share::Lock, Share::Write, Share::Read].into_iter().chain(permits) {
             assert_eq!(Share::from_bits(share.to_bits()), share);

@@ -173,7 +173,7 @@ impl PartialOrd for FencingToken {
     }
 }
 
-/// Bytes that are encoded in a word whose parts stand between dots.
+/// The bytes to percent-encode in a dot-separated field.
 pub(crate) const BETWEEN_DOTS: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b':');
 
 impl fmt::Display for FencingToken {
@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_is_exclusive_unless_it_says_that_it_is_shared() {
+    fn serialized_token_is_exclusive_by_default() {
         let token = FencingToken::new(Realm::new("a"), 7);
         let text = serde_json::to_string(&token).expect("it is text");
         assert_eq!(text, r#"{"realm":"a","number":7}"#);
@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_is_the_same_after_a_way_through_text() {
+    fn token_round_trips_through_text() {
         let characters: Vec<char> = "aZ09-_:.%/ +\"'\\\n\0é☃𝄞".chars().collect();
         for _ in 0..2_000 {
             let bits = bits128().to_be_bytes();

@@ -6,7 +6,7 @@ use tokio::time::sleep;
 use crate::watched::{SECOND, Watched};
 
 #[tokio::test(start_paused = true)]
-async fn reader_behind_a_waiting_writer_is_told_about_the_writer() {
+async fn refusal_of_a_reader_names_the_waiting_writer() {
     for store in [Watched::polled(MemoryStore::new()), Watched::new(MemoryStore::new())] {
         let locks = store.locks();
         let reader = locks.rw_lock("a").read().await.unwrap();

@@ -93,7 +93,7 @@ async fn retry_waits_for_the_acknowledging_majority() {
     // Now it answers sooner than one of those that decided.
     fixture.always([0], &[Call::Request], Disturbance::Delay(LIMIT / 3));
     assert_eq!(number(&granted(&*fixture.quorum, &ours).await), first);
-    // Without that one no majority is left that knows the token, and a later one is issued.
+    // Without that member, no majority knows the token, and a later one is issued.
     fixture.always([0], &[Call::Request], Disturbance::Fail);
     assert!(number(&granted(&*fixture.quorum, &ours).await) > first);
 }
@@ -138,7 +138,7 @@ async fn pending_release_retires_the_claim() {
     let theirs = claim();
     granted(&fixture.memory[0], &theirs).await;
     granted(&fixture.memory[1], &theirs).await;
-    // The release of our minority win is cut off, and applied much later.
+    // The release of our minority win is interrupted, and applied much later.
     fixture.faulty[2].script(Call::Release, [Disturbance::ApplyLate(5 * SECOND)]);
     let ours = claim();
     assert!(matches!(fixture.quorum.request(&ours).await.unwrap(), Attempt::Held(_)));
@@ -166,7 +166,7 @@ async fn waiter_with_a_retired_claim_uses_a_new_holder() {
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
     let spent = fixture.memory[2].inspect(&job(), Space::Locks).await.unwrap().pop().and_then(|by| by.holder);
-    assert!(spent.is_some(), "the release was not cut off");
+    assert!(spent.is_some(), "the release was not interrupted");
     fixture.memory[0].release(&theirs, Duration::ZERO).await.unwrap();
     fixture.memory[1].release(&theirs, Duration::ZERO).await.unwrap();
     let guard = acquire.await.unwrap().unwrap();

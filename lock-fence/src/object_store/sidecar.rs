@@ -9,7 +9,7 @@ use super::error::{MAX_ATTEMPTS, failed, is_conflict, too_many_conflicts};
 /// The object `NAME.leasehold`, whose content is a copy of the marks of `NAME`.
 ///
 /// Where an `ETag` is a digest, a stale write succeeds if the object's content has returned to what that
-/// write saw, and it brings its lower marks. Marks only rise, so this object's content never returns.
+/// write saw, and it restores its lower marks. Marks only rise, so this object's content never repeats.
 pub(super) struct Sidecar {
     path: Path,
     /// `None` if it does not exist.

@@ -18,7 +18,7 @@ async fn local_directory_is_rejected_but_works_with_a_fence() {
     let refusal = FencedObjects::new(store.clone()).put(&object, &token(7), "").await.unwrap_err();
     assert_eq!((refusal.kind(), refusal.may_have_taken_effect()), (ErrorKind::InvalidConfig, false));
     assert!(refusal.to_string().contains("put a Fence in front of it"), "{refusal}");
-    assert!(store.get(&object).await.is_err(), "it was written");
+    assert!(store.get(&object).await.is_err(), "the refused write created the object");
 
     let (fence, name) = (Fence::open(folder.path().join("report.fence")).unwrap(), LockName::new("report").unwrap());
     fence.write(&name, &token(8), store.put(&object, "new".into())).await.unwrap().unwrap();

@@ -142,7 +142,7 @@ async fn an_object_keeps_its_other_metadata() {
 
 /// The metadata is what release 13a0f63 wrote for the tokens `x.7` and `s.9`.
 #[tokio::test]
-async fn the_stored_metadata_is_that_of_the_last_release() {
+async fn metadata_is_compatible_with_the_released_format() {
     let (store, released, written) = (Arc::new(InMemory::new()), Path::from("report"), Path::from("new"));
     let [marks, write] = ["leasehold", "leaseholdwrite"].map(|key| Attribute::Metadata(key.into()));
     let attributes =

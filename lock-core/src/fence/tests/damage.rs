@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn any_torn_tail_loses_nothing_but_itself() {
+fn torn_tail_loses_only_the_last_record() {
     let (_directory, path) = place();
     let fence = Fence::open(&path).unwrap();
     fence.raise(&name("a"), &token(5)).unwrap();
@@ -22,7 +22,7 @@ fn any_torn_tail_loses_nothing_but_itself() {
             let again = Fence::open(&path).unwrap();
             assert_eq!(again.highest(&name("a")).unwrap(), Some(token(7)), "cut at {cut}, {zeros} zeros");
             assert_eq!(again.highest(&name("b")).unwrap(), Some(token(8)));
-            // A record that lacks only its newline is whole.
+            // A record that lacks only its newline is complete.
             if zeros == 0 {
                 let last = again.highest(&name("a \"quoted\" näme")).unwrap();
                 assert_eq!(last, (cut + 1 >= whole.len()).then(|| token(6)), "cut at {cut}");
@@ -32,7 +32,7 @@ fn any_torn_tail_loses_nothing_but_itself() {
 }
 
 #[test]
-fn a_torn_tail_that_another_handle_left_is_passed_over() {
+fn torn_tail_from_another_handle_is_ignored() {
     let (_directory, path) = place();
     let fence = Fence::open(&path).unwrap();
     fence.raise(&name("a"), &token(5)).unwrap();
@@ -42,7 +42,7 @@ fn a_torn_tail_that_another_handle_left_is_passed_over() {
 }
 
 #[test]
-fn nothing_of_a_torn_tail_is_left_behind_a_shorter_mark() {
+fn shorter_record_replaces_the_whole_torn_tail() {
     let (_directory, path) = place();
     let fence = Fence::open(&path).unwrap();
     fence.raise(&name("a"), &token(5)).unwrap();
@@ -54,7 +54,7 @@ fn nothing_of_a_torn_tail_is_left_behind_a_shorter_mark() {
 }
 
 #[test]
-fn damage_is_an_error_wherever_it_is() {
+fn damage_at_any_offset_is_an_error() {
     let (_directory, path) = place();
     let fence = Fence::open(&path).unwrap();
     for number in 1..=3 {
@@ -91,7 +91,7 @@ fn zeros_over_more_than_one_record_are_damage() {
 }
 
 #[test]
-fn no_append_is_too_long_to_be_torn() {
+fn record_above_the_append_limit_causes_a_rewrite() {
     let longest = name(&"\"".repeat(LockName::MAX_BYTES));
     for (realm, is_appended) in [(200, true), (2_000, false)] {
         let (_directory, path) = place();
@@ -111,7 +111,7 @@ fn no_append_is_too_long_to_be_torn() {
 }
 
 #[test]
-fn what_is_no_fence_is_refused_and_left_as_it_is() {
+fn foreign_file_is_refused_and_left_unchanged() {
     let check = |text: &str, says: &str| {
         let (_directory, path) = place();
         fs::write(&path, text).unwrap();
@@ -133,7 +133,7 @@ fn what_is_no_fence_is_refused_and_left_as_it_is() {
 }
 
 #[test]
-fn a_fence_that_was_removed_or_put_back_while_open_admits_nobody() {
+fn removed_or_rolled_back_file_admits_no_token() {
     let (_directory, path) = place();
     let fence = Fence::open(&path).unwrap();
     fence.raise(&name("a"), &token(1)).unwrap();
@@ -165,7 +165,7 @@ fn outdated_file_is_compacted_and_other_handles_follow() {
     let (inode, mut longest, mut number) = (fs::metadata(&path).unwrap().ino(), 0, 0);
     while fs::metadata(&path).unwrap().ino() == inode {
         number += 1;
-        assert!(number < 5_000, "never written anew");
+        assert!(number < 5_000, "the file was not rewritten after {number} records");
         one.raise(&name("a"), &token(number)).unwrap();
         longest = longest.max(fs::metadata(&path).unwrap().len());
     }
@@ -192,8 +192,8 @@ fn io_error_reports_that_the_token_may_be_stored() {
     drop(fence.enter_blocking(&name("a"), &token(1)).unwrap());
 }
 
-/// Enters `fence` with token 6 while a pass is out. `meanwhile` runs when that entry waits for the
-/// file's lock, and the entry waits afterwards as well.
+/// Enters `fence` with token 6 while `pass` is held. Checks that the entry waits for the file lock before and after
+/// `meanwhile` runs.
 fn still_waits(path: &Path, fence: &Fence, pass: Pass, meanwhile: impl FnOnce()) {
     // Otherwise the entry would wait for this file instead.
     let _ = fs::remove_file(beside(path, ".lock"));
@@ -202,7 +202,7 @@ fn still_waits(path: &Path, fence: &Fence, pass: Pass, meanwhile: impl FnOnce())
         let inode = format!(":{} ", fs::metadata(path).unwrap().ino());
         let waits = |line: &str| line.contains("-> FLOCK") && line.contains(&inode);
         while !fs::read_to_string("/proc/locks").unwrap().lines().any(waits) {
-            assert_eq!(entered.load(Ordering::SeqCst), 0, "two are in");
+            assert_eq!(entered.load(Ordering::SeqCst), 0, "two conflicting passes are held");
             thread::yield_now();
         }
     };
@@ -221,7 +221,7 @@ fn still_waits(path: &Path, fence: &Fence, pass: Pass, meanwhile: impl FnOnce())
 }
 
 #[test]
-fn nothing_that_is_removed_beside_a_fence_lets_two_in() {
+fn removing_sibling_files_keeps_exclusion() {
     let (directory, path) = place();
     let (one, two) = (Fence::open(&path).unwrap(), Fence::open(&path).unwrap());
     let pass = one.enter_blocking(&name("a"), &token(5)).unwrap();
@@ -253,7 +253,7 @@ fn rewrite_during_a_pass_admits_no_other_holder() {
 }
 
 #[test]
-fn who_waits_while_the_file_is_written_anew_is_still_excluded() {
+fn waiter_stays_excluded_during_a_rewrite() {
     let directory = tempfile::tempdir_in("/dev/shm").unwrap();
     let path = directory.path().join("fence");
     let fences = [Fence::open(&path).unwrap(), Fence::open(&path).unwrap()];
@@ -263,11 +263,11 @@ fn who_waits_while_the_file_is_written_anew_is_still_excluded() {
     }
     let before = fs::metadata(&path).unwrap().ino();
     writes_never_go_down(&fences);
-    assert_ne!(fs::metadata(&path).unwrap().ino(), before, "it was never written anew");
+    assert_ne!(fs::metadata(&path).unwrap().ino(), before, "the file was not rewritten");
 }
 
 #[test]
-fn a_realm_that_is_adopted_again_has_its_numbers() {
+fn readopted_realm_keeps_its_tokens() {
     on_both(|fence| {
         fence.raise(&name("a"), &token(7)).unwrap();
         fence.adopt(foreign(0).realm()).unwrap();
@@ -280,7 +280,7 @@ fn a_realm_that_is_adopted_again_has_its_numbers() {
 }
 
 #[test]
-fn a_file_that_is_written_anew_keeps_the_numbers_of_all_realms() {
+fn rewrite_keeps_the_tokens_of_all_realms() {
     let (_directory, path) = place();
     let (fence, other) = (Fence::open(&path).unwrap(), Fence::open(&path).unwrap());
     fence.raise(&name("a"), &token(7)).unwrap();

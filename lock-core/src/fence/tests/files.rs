@@ -1,4 +1,4 @@
-//! Where the file of a fence may be, and by which names it is known.
+//! The location, links and permissions of a fence file.
 
 use super::*;
 
@@ -7,11 +7,11 @@ fn a_fence_is_readable_by_its_owner_only() {
     let (_directory, path) = place();
     let _fence = Fence::open(&path).unwrap();
     assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
-    assert_eq!(fs::read_dir(path.parent().unwrap()).unwrap().count(), 1, "it is all there is");
+    assert_eq!(fs::read_dir(path.parent().unwrap()).unwrap().count(), 1, "opening must create only the fence file");
 }
 
 #[test]
-fn a_link_that_leads_nowhere_becomes_no_second_fence() {
+fn dangling_symlink_is_refused() {
     let (directory, path) = place();
     std::os::unix::fs::symlink("elsewhere", &path).unwrap();
     let error = Fence::open(&path).unwrap_err();
@@ -20,7 +20,7 @@ fn a_link_that_leads_nowhere_becomes_no_second_fence() {
 }
 
 #[test]
-fn what_was_planted_beside_a_fence_is_not_written_through() {
+fn rewrite_does_not_follow_a_planted_symlink() {
     let (directory, path) = place();
     let victim = directory.path().join("victim");
     fs::write(&victim, "precious").unwrap();
@@ -34,13 +34,13 @@ fn what_was_planted_beside_a_fence_is_not_written_through() {
 }
 
 #[test]
-fn a_fence_that_is_rewritten_keeps_its_owner_and_mode() {
+fn rewrite_keeps_the_owner_and_mode() {
     use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
     const NOBODY: u32 = 65_534;
     let (_directory, path) = place();
     let fence = Fence::open(&path).unwrap();
     fs::set_permissions(&path, PermissionsExt::from_mode(0o640)).unwrap();
-    // Only root can give a file away.
+    // Only root can change a file's owner.
     if fs::metadata(&path).unwrap().uid() == 0 {
         chown(&path, Some(NOBODY), Some(NOBODY)).unwrap();
     }
@@ -48,12 +48,12 @@ fn a_fence_that_is_rewritten_keeps_its_owner_and_mode() {
     File::options().append(true).open(&path).unwrap().write_all(b"0badc0de").unwrap();
     fence.raise(&name("a"), &token(1)).unwrap();
     let after = fs::metadata(&path).unwrap();
-    assert_ne!(after.ino(), before.ino(), "a torn write makes it a new file");
+    assert_ne!(after.ino(), before.ino(), "a torn write must cause a rewrite");
     assert_eq!((after.uid(), after.gid(), after.mode()), (before.uid(), before.gid(), before.mode()));
 }
 
 #[test]
-fn a_fence_with_two_names_is_refused_before_it_becomes_two() {
+fn hard_linked_fence_file_is_refused() {
     let (directory, path) = place();
     let fence = Fence::open(&path).unwrap();
     fs::hard_link(&path, directory.path().join("other")).unwrap();
@@ -78,8 +78,7 @@ fn bind_mounted_fence_file_is_refused() {
     Fence::open(&path).unwrap();
     let inside = directory.path().join("inside");
     fs::write(&inside, "").unwrap();
-    // Also in a root that is no mount of its own, as after `chroot`: nothing can be made private
-    // there.
+    // `--make-rprivate` fails if the root is not a mount point, as after `chroot`, so its error is ignored.
     let script = "mount --make-rprivate / 2>/dev/null || :; mount --bind \"$1\" \"$2\"; shift 2; exec \"$0\" \"$@\"";
     let status = Command::new("unshare")
         .args(["-m", "--propagation", "unchanged", "sh", "-ec", script])
@@ -94,7 +93,7 @@ fn bind_mounted_fence_file_is_refused() {
 }
 
 #[test]
-fn a_fence_that_must_exist_is_not_made() {
+fn open_existing_does_not_create_the_file() {
     let (_directory, path) = place();
     let error = Fence::open_existing(&path).unwrap_err();
     assert!(error.kind() == ErrorKind::InvalidConfig && error.to_string().contains("there is no fence"), "{error}");
@@ -104,7 +103,7 @@ fn a_fence_that_must_exist_is_not_made() {
 }
 
 #[test]
-fn a_fence_says_what_it_is_on() {
+fn fence_reports_its_filesystem() {
     let directory = tempfile::tempdir_in("/dev/shm").unwrap();
     let fence = Fence::open(directory.path().join("fence")).unwrap();
     assert_eq!(fence.filesystem(), Some(Filesystem::Memory));

@@ -54,7 +54,7 @@ fn kind<T: fmt::Debug>(refused: Result<T>) -> ErrorKind {
 }
 
 #[test]
-fn a_smaller_token_is_refused_and_an_equal_or_greater_one_admitted() {
+fn only_smaller_tokens_are_refused() {
     on_both(|fence| {
         for number in [5, 5, 6, u64::MAX] {
             drop(fence.enter_blocking(&name("a"), &token(number)).unwrap());
@@ -65,7 +65,7 @@ fn a_smaller_token_is_refused_and_an_equal_or_greater_one_admitted() {
 }
 
 #[test]
-fn names_have_numbers_of_their_own() {
+fn tokens_are_tracked_per_name() {
     on_both(|fence| {
         fence.raise(&name("b"), &token(9)).unwrap();
         fence.raise(&name("a"), &token(1)).unwrap();
@@ -75,7 +75,7 @@ fn names_have_numbers_of_their_own() {
 }
 
 #[test]
-fn a_refusal_names_both_tokens_and_what_to_do() {
+fn refusal_names_both_tokens_and_the_remedy() {
     on_both(|fence| {
         fence.raise(&name("a"), &token(8)).unwrap();
         let text = fence.enter_blocking(&name("a"), &token(7)).unwrap_err().to_string();
@@ -94,7 +94,7 @@ fn adopting_a_realm_admits_it_and_refuses_the_old_one() {
             assert_eq!(kind(fence.enter_blocking(&name(asked), &foreign(100))), ErrorKind::Fenced);
         }
         fence.adopt(foreign(0).realm()).unwrap();
-        assert_eq!(fence.highest(&name("a")).unwrap(), None, "every number starts anew");
+        assert_eq!(fence.highest(&name("a")).unwrap(), None, "a new realm must start without tokens");
         assert_eq!(kind(fence.enter_blocking(&name("a"), &token(9))), ErrorKind::Fenced);
         fence.raise(&name("a"), &foreign(1)).unwrap();
         assert_eq!(fence.highest(&name("a")).unwrap(), Some(foreign(1)));
@@ -102,7 +102,7 @@ fn adopting_a_realm_admits_it_and_refuses_the_old_one() {
 }
 
 #[test]
-fn adopting_the_realm_that_a_fence_has_forgets_nothing() {
+fn adopting_the_current_realm_keeps_its_tokens() {
     on_both(|fence| {
         fence.raise(&name("a"), &token(8)).unwrap();
         fence.adopt(token(0).realm()).unwrap();
@@ -126,7 +126,7 @@ async fn a_greater_token_waits_until_the_pass_is_dropped() {
         let pass = fence.enter(&a, &token(1)).await.unwrap();
         let mut later = pin!(fence.enter(&a, &newer));
         assert!(later.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
-        assert_eq!(fence.highest(&name("a")).unwrap(), Some(token(1)), "nobody entered yet");
+        assert_eq!(fence.highest(&name("a")).unwrap(), Some(token(1)), "the waiting token must not be recorded yet");
         drop(fence.enter(&name("b"), &token(1)).await.unwrap());
         drop(pass);
         assert_eq!(later.await.unwrap().token(), &token(2));
@@ -134,7 +134,7 @@ async fn a_greater_token_waits_until_the_pass_is_dropped() {
 }
 
 #[tokio::test]
-async fn an_entry_that_is_dropped_while_it_waits_blocks_nobody() {
+async fn cancelled_entry_blocks_no_other() {
     let fence = Fence::in_memory();
     let pass = fence.enter(&name("a"), &token(1)).await.unwrap();
     {
@@ -147,15 +147,15 @@ async fn an_entry_that_is_dropped_while_it_waits_blocks_nobody() {
 }
 
 #[tokio::test]
-async fn work_under_a_refused_token_is_not_begun() {
+async fn refused_token_does_not_start_the_work() {
     let fence = Fence::in_memory();
     assert_eq!(fence.write(&name("a"), &token(2), async { 7 }).await.unwrap(), 7);
-    let refused = fence.write(&name("a"), &token(1), async { panic!("begun") }).await;
+    let refused = fence.write(&name("a"), &token(1), async { panic!("the work started") }).await;
     assert_eq!(kind(refused), ErrorKind::Fenced);
 }
 
 #[tokio::test]
-async fn gates_of_names_that_nobody_is_in_are_forgotten() {
+async fn unused_gates_are_removed() {
     let fence = Fence::in_memory();
     for at in 0..1_000 {
         drop(fence.enter(&name(&format!("n{at}")), &token(1)).await.unwrap());
@@ -164,7 +164,7 @@ async fn gates_of_names_that_nobody_is_in_are_forgotten() {
 }
 
 #[test]
-fn a_fence_in_a_file_is_entered_inside_a_runtime_or_blocking() {
+fn only_async_entry_to_a_fence_file_needs_a_runtime() {
     let (_directory, path) = place();
     let fence = Fence::open(path).unwrap();
     let (name, token) = (name("a"), token(1));
@@ -213,7 +213,7 @@ fn two_handles_of_one_file_exclude_each_other() {
 }
 
 #[test]
-fn the_file_is_locked_while_any_pass_is_out() {
+fn file_is_locked_while_any_pass_is_held() {
     let (_directory, path) = place();
     let fence = Fence::open(&path).unwrap();
     let other = File::open(&path).unwrap();
@@ -227,7 +227,7 @@ fn the_file_is_locked_while_any_pass_is_out() {
 }
 
 #[test]
-fn a_runtime_ends_although_an_entry_waits_for_another_handle() {
+fn waiting_entry_does_not_block_runtime_shutdown() {
     let (_directory, path) = place();
     let (one, two) = (Fence::open(&path).unwrap(), Fence::open(&path).unwrap());
     let pass = one.enter_blocking(&name("a"), &token(1)).unwrap();
@@ -242,19 +242,19 @@ fn a_runtime_ends_although_an_entry_waits_for_another_handle() {
             while !fs::read_dir("/proc/self/task").unwrap().any(|task| {
                 fs::read_to_string(task.unwrap().path().join("comm")).is_ok_and(|name| name == "leasehold-fence\n")
             }) {
-                tokio::select! { _ = &mut entry => panic!("two are in"), () = tokio::task::yield_now() => {} }
+                tokio::select! { _ = &mut entry => panic!("two conflicting passes are held"), () = tokio::task::yield_now() => {} }
             }
         });
         drop(runtime);
         sender.send(()).unwrap();
     });
-    receiver.recv_timeout(std::time::Duration::from_secs(60)).expect("the runtime waits for another handle's pass");
+    receiver.recv_timeout(std::time::Duration::from_secs(60)).expect("the runtime's shutdown is blocked by the entry");
     drop(pass);
     drop(two.enter_blocking(&name("a"), &token(3)).unwrap());
 }
 
 #[test]
-fn what_another_handle_saw_counts() {
+fn handles_share_tokens_and_realms() {
     let (_directory, path) = place();
     let (one, two) = (Fence::open(&path).unwrap(), Fence::open(&path).unwrap());
     one.raise(&name("a"), &token(5)).unwrap();

@@ -1,10 +1,10 @@
-//! Processes that share the file of a fence, and are killed.
+//! Processes that share a fence file, including ones that are killed.
 
 use super::*;
 
 const CHILD: &str = "LEASEHOLD_TEST_FENCE";
 
-/// A process that enters with ever greater tokens and prints each number that has a pass, until it
+/// A process that enters with increasing tokens and prints each admitted number, until it
 /// is killed.
 fn enter_until_killed(path: &str) -> ! {
     let fence = Fence::open(path).unwrap();
@@ -18,7 +18,7 @@ fn enter_until_killed(path: &str) -> ! {
 }
 
 #[test]
-fn no_pass_of_a_killed_process_is_forgotten_and_none_stays_in_the_way() {
+fn killed_process_keeps_its_tokens_and_frees_the_lock() {
     if let Ok(path) = std::env::var(CHILD) {
         enter_until_killed(&path);
     }
@@ -41,7 +41,7 @@ fn no_pass_of_a_killed_process_is_forgotten_and_none_stays_in_the_way() {
         child.kill().unwrap();
         child.wait().unwrap();
         lines.for_each(|line| _ = hear(line));
-        assert!(seen.is_sorted_by(|a, b| a < b), "two passes for one number, or numbers that go down: {seen:?}");
+        assert!(seen.is_sorted_by(|a, b| a < b), "the admitted numbers are not strictly increasing: {seen:?}");
         let last = *seen.last().unwrap();
         let highest = fence.highest(&name("a")).unwrap().unwrap().number();
         assert!(highest >= last, "{highest} after a pass for {last}");
@@ -58,10 +58,12 @@ fn two_processes_exclude_each_other() {
     let spawn = || {
         Command::new(std::env::current_exe().unwrap())
             .args(["--exact", "--nocapture"])
-            .arg(thread::current().name().unwrap().replace(
-                "two_processes_exclude_each_other",
-                "no_pass_of_a_killed_process_is_forgotten_and_none_stays_in_the_way",
-            ))
+            .arg(
+                thread::current()
+                    .name()
+                    .unwrap()
+                    .replace("two_processes_exclude_each_other", "killed_process_keeps_its_tokens_and_frees_the_lock"),
+            )
             .env(CHILD, &path)
             .stdout(Stdio::null())
             .spawn()
@@ -73,7 +75,7 @@ fn two_processes_exclude_each_other() {
     while !reached(20) {
         thread::yield_now();
     }
-    // While a pass is out here, nobody enters there, and so nothing is written.
+    // While this process holds a pass, the children cannot enter, so the file must not change.
     let pass = loop {
         let highest = fence.highest(&name("a")).unwrap().unwrap();
         if let Ok(pass) = fence.enter_blocking(&name("a"), &highest) {
@@ -97,11 +99,11 @@ fn two_processes_exclude_each_other() {
 }
 
 #[test]
-fn a_process_that_is_being_started_does_not_keep_the_lock() {
+fn forked_child_does_not_keep_the_lock() {
     let (_directory, path) = place();
     Fence::open(&path).unwrap();
     let file_lock = FileLock::begin(&path, false).unwrap().unwrap();
-    // Such a process has a copy of every open file, until its own program runs.
+    // A forked child has a copy of every descriptor until it calls `exec`.
     let copy = locked(&file_lock.file).0.try_clone().unwrap();
     drop(file_lock);
     File::open(&path).unwrap().try_lock().unwrap();

@@ -8,7 +8,7 @@ const CHILD: &str = "LEASEHOLD_TEST_FENCE_SYNCS";
 
 /// After a failed sync the kernel considers the page clean, so only another write gets it to the disk.
 #[test]
-fn a_record_of_another_writer_is_written_again_once_before_its_token_is_admitted() {
+fn other_writers_record_is_rewritten_once_before_admission() {
     let (_directory, path) = place();
     let (one, two) = (Fence::open(&path).unwrap(), Fence::open(&path).unwrap());
     one.raise(&name("a"), &token(9)).unwrap();
@@ -39,7 +39,7 @@ fn traced(path: &Path, fault: Option<String>) -> (bool, String) {
 
 #[test]
 #[ignore = "full tier"]
-fn a_retry_repeats_every_sync_that_was_stopped() {
+fn retry_repeats_every_interrupted_sync() {
     if let Ok(path) = std::env::var(CHILD) {
         return Fence::open(path).unwrap().raise(&name("a"), &token(9)).unwrap();
     }

@@ -191,7 +191,7 @@ impl<Op: Send + 'static, Reply: Send + 'static> Batcher<Op, Reply> {
         state.queue.push(pending, priority);
         let lane = state.begin_call(priority, &batcher.limits);
         let needs_flusher = lane.is_none() && batcher.needs_flusher(&mut state);
-        // Not under the lock: on a runtime that has ended, `spawn` drops the task here and now.
+        // Not under the lock: on a runtime that has ended, `spawn` drops the task immediately.
         drop(state);
         if let Some(lane) = lane {
             Sender::spawn(executor.clone(), lane, &runtime);
@@ -253,7 +253,7 @@ impl<Op: Send + 'static, Reply: Send + 'static> Batcher<Op, Reply> {
     }
 }
 
-/// A task that makes one call after the other until nothing waits.
+/// A task that sends batches until the queue is empty.
 struct Sender<E: BatchExecutor> {
     executor: Arc<E>,
     /// `Urgent` for a call of urgent operations only.

@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn urgent_operations_are_taken_alone_where_normal_ones_must_wait() {
+    fn take_urgent_leaves_normal_operations() {
         let mut queue = queue(&[1, 2], &[3]);
         assert_eq!(queue.take_urgent(usize::MAX, |_| true).batch, [1, 2]);
         assert!(queue.take_urgent(usize::MAX, |_| true).batch.is_empty());
@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn removed_operations_leave_the_order_of_the_others() {
+    fn removal_keeps_the_order() {
         let mut queue = queue(&[1, 2], &[3, 4, 5]);
         assert_eq!(queue.remove_all(|op| [2, 4].contains(op)), [2, 4]);
         assert_eq!(queue.take_batch(9, |_| true).batch, [1, 3, 5]);

@@ -100,7 +100,7 @@ impl<Op, Reply> State<Op, Reply> {
         }
     }
 
-    /// The runtime that can send what waits next; if nothing waits, the call has ended.
+    /// The runtime of the next queued operation. Ends the call if there is none.
     pub(super) fn next_runtime(&mut self, lane: Priority) -> Option<Handle> {
         let first = match lane {
             Priority::Normal => self.queue.first(),
@@ -137,7 +137,7 @@ impl<Op, Reply> State<Op, Reply> {
         (!self.queue.is_empty()).then_some(self.batches_sent)
     }
 
-    /// Notes that a flusher runs; returns false if one does already.
+    /// Registers a flusher. Returns false if one is already running.
     pub(super) fn begin_flusher(&mut self) -> bool {
         !std::mem::replace(&mut self.has_flusher, true)
     }

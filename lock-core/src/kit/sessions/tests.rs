@@ -4,7 +4,7 @@ use super::*;
 use crate::contract::RenewalBatch;
 use crate::types::{Holder, LockName};
 
-/// A server in memory, and what was done to it, in order.
+/// An in-memory server that logs its calls.
 struct Recorder {
     clock: Clock,
     entries: Mutex<HashSet<Holder>>,
@@ -127,7 +127,7 @@ async fn renewal_reports_losses_first_and_deletes_orphans_last() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_session_that_the_server_ended_is_lost_with_all_its_claims() {
+async fn session_ended_by_the_server_is_replaced() {
     let (server, sessions) = (Recorder::new(), Sessions::new());
     let handle = sessions.for_claim(&server, &claim()).await.expect("a session");
     handle.0.carry(&claim());

@@ -17,20 +17,20 @@ pub enum Client<C, L: DerefMut<Target = C>> {
     Lent(Lent<L>),
 }
 
-/// A connection that the program lent.
+/// A connection borrowed from the application's pool.
 pub struct Lent<L> {
     /// `None` only while this is dropped.
     connection: Option<L>,
 }
 
 impl<L> Lent<L> {
-    /// A connection out of the program's pool, in which it keeps its place.
+    /// Wraps a connection that still counts towards the size of the application's pool.
     pub fn new(connection: L) -> Lent<L> {
         Lent { connection: Some(connection) }
     }
 }
 
-const TAKEN: &str = "BUG: a connection is used after its end";
+const TAKEN: &str = "BUG: a connection was used after it was dropped";
 
 impl<C, L: DerefMut<Target = C>> Deref for Client<C, L> {
     type Target = C;

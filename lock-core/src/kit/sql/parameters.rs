@@ -14,7 +14,7 @@ pub fn with_literals(sql: &str, mut write: impl FnMut(usize, &mut String)) -> St
         text.push_str(&rest[..at]);
         rest = &rest[at + 1..];
         let digits = rest.len() - rest.trim_start_matches(|c: char| c.is_ascii_digit()).len();
-        let number = rest[..digits].parse::<usize>().expect("BUG: a $ of a statement comes before a number");
+        let number = rest[..digits].parse::<usize>().expect("BUG: a $ in a statement must be followed by a number");
         write(number - 1, &mut text);
         rest = &rest[digits..];
     }

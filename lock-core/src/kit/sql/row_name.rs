@@ -3,7 +3,7 @@
 use crate::contract::Claim;
 use crate::types::{LockName, Space};
 
-/// The first character of a semaphore's row name. No name of a lock has it.
+/// The first character of a semaphore's row name. No lock name can contain it.
 const SEMAPHORE_MARK: char = '\u{1}';
 
 /// The row name of a lock or semaphore.
@@ -14,7 +14,7 @@ pub fn row_name(name: &LockName, space: Space) -> String {
     }
 }
 
-/// The row name of what this claim asks for.
+/// The row name of this claim's lock or semaphore.
 pub fn row_name_of(claim: &Claim) -> String {
     row_name(claim.name(), claim.share().space())
 }
@@ -22,13 +22,13 @@ pub fn row_name_of(claim: &Claim) -> String {
 /// A string that sorts bytewise just before the row names of a space.
 pub fn before_first(space: Space) -> String {
     match space {
-        // The last character that no name of a lock begins with.
+        // The highest character that sorts before every valid lock name.
         Space::Locks => "\u{1f}".to_owned(),
         Space::Permits => SEMAPHORE_MARK.to_string(),
     }
 }
 
-/// The name of the lock or semaphore with this row name; `None` if it is none.
+/// The name of the lock or semaphore with this row name; `None` if it is invalid.
 pub fn name_of_row(row_name: &str) -> Option<LockName> {
     LockName::new(row_name.strip_prefix(SEMAPHORE_MARK).unwrap_or(row_name)).ok()
 }

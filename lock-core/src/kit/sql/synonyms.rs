@@ -38,7 +38,7 @@ mod tests {
     }
 
     #[test]
-    fn a_setting_by_both_of_its_names_is_refused() {
+    fn setting_given_by_both_names_is_refused() {
         for (other, key) in SYNONYMS {
             let error = own(&format!("mysql://h/db?{key}=a&{other}=a")).unwrap_err().to_string();
             assert!(error.contains(&format!("{key}= and {other}= are the same setting")), "{error}");

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use crate::input::likely_mistake::warn_of_other_locks;
 use crate::types::{Error, Result};
 
-/// The store that the environment names for a profile, if it does.
+/// The profile's store URL from the environment, if it is set.
 pub(super) fn override_of(profile: &str) -> Result<Option<String>> {
     let variable = override_variable(profile);
     match env::var(&variable) {
@@ -20,7 +20,7 @@ pub(super) fn override_of(profile: &str) -> Result<Option<String>> {
     }
 }
 
-/// The store that the environment names for a profile to move from, if it does. An empty value may be a missing secret,
+/// The profile's `move-from` URL from the environment, if it is set. An empty value may be a missing secret,
 /// and ignoring it would not exclude the processes on the old store.
 pub(super) fn old_store_of(profile: &str) -> Result<Option<String>> {
     let variable = variable(profile, "MOVE_FROM");
@@ -39,7 +39,7 @@ fn override_variable(profile: &str) -> String {
     variable(profile, "URL")
 }
 
-/// The password file that the environment names for a profile, if it does.
+/// The profile's password file from the environment, if it is set.
 pub(super) fn password_file_of(profile: &str) -> Option<PathBuf> {
     env::var_os(password_file_variable(profile)).filter(|path| !path.is_empty()).map(PathBuf::from)
 }
@@ -76,7 +76,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_variable_can_have_the_name_of_any_profile() {
+    fn any_profile_name_maps_to_a_variable() {
         assert_eq!(override_variable("nightly-reports.2"), "LEASEHOLD_LOCKS_NIGHTLY_REPORTS_2_URL");
     }
 }

@@ -5,7 +5,8 @@ use crate::open::url::StoreUrl;
 /// The parameters with which a URL selects a server.
 const ADDRESS_PARAMETERS: [&str; 5] = ["host", "hostaddr", "port", "service", "socket"];
 
-/// Returns true if `new` names only servers of `old`. Names are compared as they are written, so a doubt gives false.
+/// Returns true if `new` names only servers of `old`, so that it may be sent the same password. Names are compared
+/// literally, so an alias counts as another server.
 pub(super) fn is_same_server(old: &StoreUrl, new: &StoreUrl) -> bool {
     let (old_scheme, new_scheme) = (scheme(old), scheme(new));
     // A final s adds TLS, as in `rediss`.

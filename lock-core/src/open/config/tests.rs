@@ -58,7 +58,7 @@ fn every_setting_is_read() {
 }
 
 #[test]
-fn what_is_not_known_or_no_time_is_refused() {
+fn unknown_keys_and_invalid_values_are_refused() {
     for (text, says) in [
         ("[locks.p]\nurl = 'memory:'\nttl_ = '1s'", "unknown field"),
         ("[locks.p]\nurl = 'memory:'\nttl = '1 fortnight'", "a duration with a unit, such as"),
@@ -73,7 +73,7 @@ fn what_is_not_known_or_no_time_is_refused() {
 }
 
 #[test]
-fn the_rest_of_a_program_s_file_is_left_to_the_program() {
+fn other_sections_are_ignored() {
     let config: Config = toml::from_str("port = 80\n[database]\nurl = 'x'\n[locks.a]\nurl = 'memory:'").unwrap();
     assert_eq!(config.locks.len(), 1);
 }
@@ -96,8 +96,8 @@ fn a_password_comes_from_its_file_unless_the_url_has_one() {
 }
 
 #[test]
-fn a_variable_that_has_the_url_must_be_set() {
-    // Every process has it, and it is no URL.
+fn url_env_variable_must_be_set() {
+    // `PATH` is always set, and is not a URL.
     let found = profile("url-env = 'PATH'").store_url().unwrap_err().to_string();
     assert!(!found.contains("is not set"), "{found}");
     let missing = profile("url-env = 'LEASEHOLD_TEST_UNSET'").store_url().unwrap_err().to_string();
@@ -105,7 +105,7 @@ fn a_variable_that_has_the_url_must_be_set() {
 }
 
 #[test]
-fn an_unknown_profile_is_refused_with_those_that_there_are() {
+fn unknown_profile_error_lists_the_available_ones() {
     let registry = Registry::new().with(MemoryDriver);
     let config: Config = toml::from_str("[locks.b]\nurl='memory:'\n[locks.a]\nurl='memory:'").unwrap();
     let error = config.connect(&registry, "c").unwrap_err();
@@ -114,7 +114,7 @@ fn an_unknown_profile_is_refused_with_those_that_there_are() {
 }
 
 #[test]
-fn a_profile_says_one_store_that_a_url_could_say() {
+fn profile_needs_exactly_one_valid_store() {
     let registry = Registry::new();
     for (text, says) in [
         ("ttl = '1s'", "no store"),
@@ -147,7 +147,7 @@ fn no_debug_text_shows_a_secret() {
 }
 
 #[tokio::test]
-async fn a_profile_for_correctness_refuses_a_store_that_is_too_weak() {
+async fn correctness_profile_refuses_a_weak_store() {
     let registry = Registry::new().with(MemoryDriver);
     let text = r#"
         [locks.cheap]
@@ -182,7 +182,7 @@ async fn the_defaults_of_a_profile_reach_its_locks() {
 }
 
 #[test]
-fn a_configuration_is_written_without_secrets_unless_it_is_revealed() {
+fn serialization_hides_secrets_unless_revealed() {
     let text = r#"
         [locks.a]
         url = "redis://app:hunter2@h?sentinel_password=hunter2"

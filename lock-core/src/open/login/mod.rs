@@ -26,7 +26,7 @@ pub enum Renewal {
     Before(SystemTime),
     /// After the server has rejected them.
     OnRejection,
-    /// Every few seconds, from a source that is cheap to ask and does not reveal the expiry.
+    /// Every few seconds, from a source that is cheap to query and does not reveal the expiry.
     Polled,
 }
 
@@ -47,7 +47,8 @@ impl Renewal {
         matches!(self, Renewal::Before(expiry) if expiry <= SystemTime::now())
     }
 
-    /// New credentials that seem expired show that this machine's clock is ahead, so the server must judge them.
+    /// New credentials that seem expired show that this machine's clock is ahead, so they are used until the server
+    /// rejects them.
     fn of_new_credentials(self) -> Renewal {
         if self.has_expired() { Renewal::OnRejection } else { self }
     }

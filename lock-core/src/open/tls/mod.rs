@@ -157,14 +157,14 @@ mod tests {
     }
 
     #[test]
-    fn the_files_of_a_url_are_those_of_the_builder() {
+    fn url_and_builder_give_the_same_files() {
         let tls = read("etcds://h?ca=/ca.pem&certificate=/c.pem&key=/k.pem").unwrap();
         assert_eq!(tls, Tls::with_ca("/ca.pem").identity("/c.pem", "/k.pem"));
         assert_eq!(read("etcds://h").unwrap(), Tls::default());
     }
 
     #[test]
-    fn half_an_identity_is_refused_with_the_key_that_is_missing() {
+    fn incomplete_identity_error_names_the_missing_parameter() {
         for (url, says) in [
             ("x://h?certificate=c.pem", "certificate=c.pem requires key; set both or neither"),
             ("x://h?key=k.pem", "key=k.pem requires certificate; set both or neither"),

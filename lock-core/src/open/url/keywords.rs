@@ -9,7 +9,7 @@ pub(super) fn is_keyword_string(text: &str) -> bool {
     text.split_once('=').is_some_and(|(first, _)| is_keyword(first.trim_end()))
 }
 
-/// The keywords and their values, in order. An error shows nothing of the text.
+/// The keywords and their values, in order. An error never quotes the text.
 pub(super) fn parse(text: &str) -> Result<Vec<(String, String)>, &'static str> {
     let (mut text, mut pairs) = (text.chars().peekable(), Vec::new());
     loop {

@@ -45,11 +45,11 @@ pub struct StoreUrl {
     path: String,
     keys: BTreeMap<String, String>,
     credentials: Option<CredentialsProvider>,
-    /// The stores of a quorum that a profile lists. No text parses to them.
+    /// The quorum members that a profile lists. They have no URL syntax.
     members: Vec<StoreUrl>,
 }
 
-/// Spellings of other programs, each with the key that means the same here.
+/// Parameter names of other clients, each with our equivalent.
 const OTHER_SPELLINGS: [(&str, &str); 5] = [
     ("cert", "certificate"),
     ("sslcert", "certificate"),
@@ -215,8 +215,7 @@ impl StoreUrl {
         &self.members
     }
 
-    /// The URL of the member at the `at`-th host of a store over stores: of this scheme, without
-    /// these keys.
+    /// The URL of the quorum member at host index `at`, with this scheme and without these parameters.
     pub(crate) fn for_member(&self, scheme: &str, at: usize, without: &[&str]) -> StoreUrl {
         let mut url = self.clone();
         url.scheme = scheme.to_owned();
@@ -226,7 +225,7 @@ impl StoreUrl {
     }
 }
 
-/// The known word of which `word` is most likely a misspelling.
+/// The known word closest to a misspelled `word`.
 pub(crate) fn most_similar<'a>(word: &str, known: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     let word = word.to_ascii_lowercase();
     let distances = known.map(|known| (strsim::osa_distance(&word, known), known));
@@ -245,7 +244,7 @@ impl fmt::Display for StoreUrl {
             f.write_str("//")?;
             if let Some(user) = &self.user {
                 // A user without a password may be a password: some clients of Redis treat it as
-                // one, and a token stands there too.
+                // one, and tokens are also written there.
                 match self.password.as_deref() {
                     None | Some("") => write!(f, "{HIDDEN}@")?,
                     Some(_) => write!(f, "{user}:{HIDDEN}@")?,

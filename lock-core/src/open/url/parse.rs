@@ -92,7 +92,7 @@ impl FromStr for StoreUrl {
 }
 
 impl StoreUrl {
-    /// With the login and the hosts of `[user[:password]@][host[:port][,host…]]`.
+    /// Sets the login and the hosts from `[user[:password]@][host[:port][,host…]]`.
     fn with_authority(mut self, authority: &str) -> Result<StoreUrl> {
         let hosts = match authority.rsplit_once('@') {
             None => authority,
@@ -116,7 +116,7 @@ impl StoreUrl {
         Ok(self)
     }
 
-    /// Refusal with the correct spelling, if this is a host and a port without a scheme.
+    /// Returns an error message with the correct form if this is a host and port without a scheme.
     pub(crate) fn as_host_and_port(&self) -> Option<String> {
         let alone = self.hosts.is_empty() && self.keys.is_empty() && is_port(&self.path);
         alone.then(|| without_scheme(&format!("{}:{}", self.scheme, self.path)))
@@ -130,7 +130,7 @@ fn without_insecure_fragment(text: &str) -> Option<&str> {
     (!last.starts_with("prefix=") && !url.ends_with("#insecure")).then_some(url)
 }
 
-/// The refusal of a URL, which may contain a password anywhere: it shows the scheme only.
+/// The error for an invalid URL. It shows only the scheme, because a password may be anywhere.
 fn refuse(scheme: &str, why: &str) -> Error {
     Error::invalid_config(format!("invalid {scheme}: URL: {why}"))
 }
@@ -158,7 +158,7 @@ fn check_scheme(scheme: &str) -> Result<()> {
     )))
 }
 
-/// Refusal of a text that is no URL. It is shown only if it is a path or a host, and so no password.
+/// The error message for text that is not a URL. Only a path or host is quoted, since other text may be a password.
 fn without_colon(text: &str) -> String {
     if text.starts_with(['/', '.']) || text.ends_with(".db") {
         let text = redact_value(text);
@@ -179,7 +179,7 @@ fn is_port(text: &str) -> bool {
     !text.is_empty() && text.chars().all(|c| c.is_ascii_digit())
 }
 
-/// Refusal of a host, or `host:port`, without a scheme.
+/// The error message for a host, or `host:port`, without a scheme.
 fn without_scheme(text: &str) -> String {
     format!("{text} does not name a store type; add one, as in redis://{text} or etcd://{text}")
 }
@@ -200,7 +200,7 @@ fn parse_libpq_host(scheme: &str, text: &str) -> Result<(String, Option<u16>)> {
 
 const INVALID_PORT: &str = "a port must be a number from 0 to 65535";
 
-/// Parses a host with its port, if it has one. The refusal shows nothing of the text.
+/// Parses a host with its port, if it has one. An error never quotes the text.
 pub(crate) fn parse_host(text: &str) -> Result<(String, Option<u16>), &'static str> {
     let (host, port) = match text.strip_prefix('[') {
         Some(rest) => {

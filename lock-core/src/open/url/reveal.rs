@@ -6,7 +6,7 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 use super::StoreUrl;
 
-/// What is encoded in a path: all but what is plain everywhere, and slashes.
+/// The characters to encode in a path: all except unreserved characters and slashes.
 const IN_PATH: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
 fn is_plain(letter: char) -> bool {
@@ -70,7 +70,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_revealed_url_is_parsed_to_an_equal_one() {
+    fn revealed_url_round_trips() {
         for text in [
             "memory:",
             "sqlite:locks.db",

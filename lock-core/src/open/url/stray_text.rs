@@ -3,8 +3,8 @@
 use super::StoreUrl;
 use crate::input::redact::is_secret;
 
-/// Describes the first likely mistake in `text`, which parsed as `url`. `path` and `query` are still
-/// percent-encoded, so encoding a character marks it as intended.
+/// Describes the first stray text in `text`, which parsed as `url`. In a path or prefix, it would silently select
+/// another set of locks. `path` and `query` are still percent-encoded, so encoding a character marks it as intended.
 pub(super) fn find(url: &StoreUrl, text: &str, path: &str, query: &str) -> Option<String> {
     let values = query.split('&').filter_map(|pair| pair.split_once('=')).filter(|(key, value)| !is_secret(key, value));
     let parts: Vec<_> = values.map(|(_, value)| value).chain([path]).collect();

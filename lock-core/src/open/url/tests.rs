@@ -83,7 +83,7 @@ fn a_login_is_a_user_with_a_password() {
 }
 
 #[test]
-fn a_time_out_of_its_range_is_refused() {
+fn out_of_range_duration_is_refused() {
     let range = Duration::from_millis(1)..=Duration::from_secs(60);
     assert_eq!(url("x:y?t=60s").duration_in("t", &range).unwrap(), Some(Duration::from_secs(60)));
     assert_eq!(url("x:y").duration_in("t", &range).unwrap(), None);
@@ -94,7 +94,7 @@ fn a_time_out_of_its_range_is_refused() {
 }
 
 #[test]
-fn another_programs_spelling_is_refused_with_the_right_one() {
+fn foreign_parameter_error_names_our_equivalent() {
     let keys = ["response_timeout", "ca", "certificate", "key"];
     for (other, right) in [
         ("cert", "certificate"),
@@ -107,13 +107,13 @@ fn another_programs_spelling_is_refused_with_the_right_one() {
         let text = format!("unknown parameter {other:?} in a etcds: URL; use {right}; valid parameters: ");
         assert!(error.starts_with(&text), "{error}");
     }
-    // Where the right key is not accepted either, it is no help.
+    // The equivalent parameter is not suggested if this store does not accept it either.
     let error = url("etcd://h?cert=c.pem").only_keys(&["response_timeout"]).unwrap_err().to_string();
     assert!(!error.contains("certificate"), "{error}");
 }
 
 #[test]
-fn no_text_of_a_url_shows_a_secret() {
+fn display_and_debug_hide_secrets() {
     let url = url("redis://me:hunter2@h?sentinel_password=hunter3&x=1");
     assert_eq!(url.to_string(), "redis://me:***@h?sentinel_password=***&x=1");
     assert!(!format!("{url:?}").contains("hunter"));
@@ -123,7 +123,7 @@ fn no_text_of_a_url_shows_a_secret() {
 }
 
 #[test]
-fn a_password_that_was_not_encoded_is_never_shown() {
+fn unencoded_password_is_never_shown() {
     for password in
         ["1234/S3CRET", "1234?S3CRET", "12?k=S3CRET", "1234/S3/CRET", "/S3CRET", "1/S3CRET@x", "1/a?b=S3CRET"]
     {
@@ -133,7 +133,7 @@ fn a_password_that_was_not_encoded_is_never_shown() {
             assert!(shown.contains("%2F") && !shown.contains("S3CRET") && !shown.contains("1234"), "{text}: {error}");
         }
     }
-    // A character that is unambiguous is accepted as it is meant.
+    // Unambiguous characters need no encoding.
     for password in ["p@ss", "a#b", "a:b", "a,b", "a#b@c"] {
         let url = url(&format!("redis://odd:{password}@h/0"));
         assert_eq!((url.password(), url.path()), (Some(password), "/0"));
@@ -144,7 +144,7 @@ fn a_password_that_was_not_encoded_is_never_shown() {
 }
 
 #[test]
-fn a_host_without_a_scheme_is_told_what_to_write() {
+fn missing_scheme_error_suggests_a_url() {
     for text in ["127.0.0.1:6379", "redis.example.com:6379"] {
         let error = text.parse::<StoreUrl>().unwrap_err().to_string();
         assert!(error.contains(&format!("redis://{text}")), "{error}");
@@ -156,7 +156,7 @@ fn a_host_without_a_scheme_is_told_what_to_write() {
 }
 
 #[test]
-fn a_refusal_says_what_would_be_accepted_and_shows_no_secret() {
+fn errors_name_valid_input_and_hide_secrets() {
     for text in [
         "",
         "no scheme",

@@ -272,7 +272,7 @@ async fn urgent_operation_overtakes_hung_calls_and_waiters() {
     let more: Vec<_> = (7_001..7_010).map(|op| start(echo.run_urgent(op))).collect();
     settle().await;
     assert_eq!(echo.in_flight.load(Ordering::SeqCst), 2);
-    // The call that is for all takes urgent ones first.
+    // The normal lane also takes urgent operations first.
     echo.permits.add_permits(1);
     assert_eq!(first.await.expect("an answer"), 0);
     settle().await;
@@ -335,7 +335,7 @@ async fn hung_call_does_not_block_cancellation() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_executor_that_panics_fails_its_batch_and_serves_the_next() {
+async fn executor_panic_fails_only_its_batch() {
     let echo = Echo::new(0, one_by_one());
     let first = start(echo.run(PANIC));
     settle().await;

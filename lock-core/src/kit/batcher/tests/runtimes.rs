@@ -23,16 +23,16 @@ fn shutdown_after_sending_has_unknown_effect() {
     let Poll::Ready(answer) = poll(&mut sent) else {
         panic!("the operation is still pending after its runtime shut down")
     };
-    let error = answer.expect_err("nobody answers");
+    let error = answer.expect_err("the runtime has shut down");
     assert!(error.is_retryable() && error.may_have_taken_effect());
     let Poll::Ready(answer) = poll(&mut waiting) else {
         panic!("the operation is still pending after its runtime shut down")
     };
-    assert_eq!(effect(&answer.expect_err("nobody answers")), Effect::None);
+    assert_eq!(effect(&answer.expect_err("the runtime has shut down")), Effect::None);
 }
 
 #[test]
-fn a_runtime_that_ends_before_sending_certainly_sent_nothing() {
+fn shutdown_before_sending_has_no_effect() {
     for batcher in [one_by_one(), two_to_eight()] {
         let (runtime, echo) = (runtime(), Echo::new(MANY, batcher));
         let started = runtime.block_on(async { start_all(&echo, 0..10) });
@@ -41,7 +41,7 @@ fn a_runtime_that_ends_before_sending_certainly_sent_nothing() {
             let Poll::Ready(answer) = poll(&mut one) else {
                 panic!("the operation is still pending after its runtime shut down")
             };
-            assert_eq!(effect(&answer.expect_err("nobody answers")), Effect::None);
+            assert_eq!(effect(&answer.expect_err("the runtime has shut down")), Effect::None);
         }
         assert!(echo.batches().is_empty());
         // It serves the next runtime.
@@ -59,7 +59,7 @@ fn shutdown_does_not_affect_other_runtimes() {
     let Poll::Ready(answer) = poll(&mut of_ended) else {
         panic!("the operation is still pending after its runtime shut down")
     };
-    assert_eq!(effect(&answer.expect_err("nobody answers")), Effect::None);
+    assert_eq!(effect(&answer.expect_err("the runtime has shut down")), Effect::None);
     assert_eq!(echo.batches(), [[1]]);
 }
 
@@ -96,7 +96,7 @@ fn callers_do_not_hang_after_shutdown() {
 }
 
 #[test]
-fn a_permit_that_is_dropped_outside_any_runtime_sends_what_waits() {
+fn permit_dropped_outside_a_runtime_flushes_the_queue() {
     let (echo, runtime) = (Echo::new(MANY, two_to_eight()), runtime());
     let (permits, waiting) =
         runtime.block_on(async { ((echo.alone().await, echo.alone().await), start(echo.submit(1))) });
