@@ -152,7 +152,7 @@ impl Claim {
     /// If the claim has been cloned.
     #[must_use]
     pub fn with_share(self, share: Share) -> Claim {
-        self.described(|inner| {
+        self.configured(|inner| {
             inner.share = AtomicU64::new(share.to_bits());
             inner.shared = AtomicBool::new(!share.is_exclusive());
         })
@@ -166,12 +166,12 @@ impl Claim {
     /// If the claim has been cloned.
     #[must_use]
     pub fn with_value(self, value: impl Into<Arc<[u8]>>) -> Claim {
-        self.described(|inner| *locked(&inner.extras().value) = Some(value.into()))
+        self.configured(|inner| *locked(&inner.extras().value) = Some(value.into()))
     }
 
     /// Sets a caller-supplied holder, which may still have a lease from an earlier claim.
     pub(crate) fn with_holder(self, holder: Holder) -> Claim {
-        self.described(|inner| (inner.holder, inner.reuses_holder) = (holder, true))
+        self.configured(|inner| (inner.holder, inner.reuses_holder) = (holder, true))
     }
 
     /// True if the caller supplied the holder, which other claims may therefore have too.
@@ -186,13 +186,13 @@ impl Claim {
 
     /// This claim with a lock-delay: the final part of its TTL, during which the lease is no longer valid.
     pub(crate) fn with_lock_delay(self, delay: Duration) -> Claim {
-        self.described(|inner| {
+        self.configured(|inner| {
             inner.extras = OnceLock::from(Box::new(Extras { lock_delay: delay, ..Extras::default() }))
         })
     }
 
-    fn described(mut self, describe: impl FnOnce(&mut Inner)) -> Claim {
-        describe(Arc::get_mut(&mut self.0).expect("BUG: a claim must be configured before it is cloned"));
+    fn configured(mut self, configure: impl FnOnce(&mut Inner)) -> Claim {
+        configure(Arc::get_mut(&mut self.0).expect("BUG: a claim must be configured before it is cloned"));
         self
     }
 
@@ -340,7 +340,7 @@ impl Claim {
         self.0.share.store(share.to_bits(), Ordering::Release);
     }
 
-    pub(crate) fn publishes(&self, value: &[u8]) {
+    pub(crate) fn set_value(&self, value: &[u8]) {
         *locked(&self.0.extras().value) = Some(value.into());
     }
 

@@ -10,7 +10,7 @@ use crate::types::{Error, ErrorKind, Guarantees, Result};
 pub(crate) fn require(
     store: &dyn LockStore,
     least: &Guarantees,
-    whom: &str,
+    subject: &str,
     advice: impl FnOnce() -> String,
 ) -> Result<()> {
     let shortfalls = store.guarantees().shortfalls(least);
@@ -28,5 +28,5 @@ pub(crate) fn require(
         true => text += "; run `leasehold doctor` for details",
         false => text += &advice(),
     }
-    Err(Error::refused(ErrorKind::TooWeak, format!("{whom} lacks required guarantees: {text}")))
+    Err(Error::refused(ErrorKind::TooWeak, format!("{subject} lacks required guarantees: {text}")))
 }

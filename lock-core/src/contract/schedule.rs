@@ -12,7 +12,7 @@ use crate::types::{Error, Moment};
 /// is retried after a twentieth.
 pub(crate) struct Schedule {
     renewed: Moment,
-    asked: Moment,
+    last_sent: Moment,
     in_flight: u32,
     failures: u32,
     failure: Option<Error>,
@@ -20,7 +20,7 @@ pub(crate) struct Schedule {
 
 impl Schedule {
     pub(crate) fn renewed_at(sent: Moment) -> Schedule {
-        Schedule { renewed: sent, asked: sent, in_flight: 0, failures: 0, failure: None }
+        Schedule { renewed: sent, last_sent: sent, in_flight: 0, failures: 0, failure: None }
     }
 
     pub(crate) fn confirmed(&mut self, sent: Moment) {
@@ -30,7 +30,7 @@ impl Schedule {
     }
 
     pub(crate) fn request_sent(&mut self, now: Moment) {
-        self.asked = now;
+        self.last_sent = now;
         self.in_flight += 1;
     }
 
@@ -73,8 +73,8 @@ impl Schedule {
         let due = self.renewed.after(ttl / 3);
         match (self.in_flight, self.failures) {
             (0, 0) => due,
-            (0, _) => due.max(self.asked.after(ttl / 20)),
-            _ => due.max(self.asked.after(ttl / 6)),
+            (0, _) => due.max(self.last_sent.after(ttl / 20)),
+            _ => due.max(self.last_sent.after(ttl / 6)),
         }
     }
 }

@@ -24,7 +24,7 @@ pub(crate) struct AcquireRequest {
     pub(crate) ttl: Duration,
     pub(crate) lock_delay: Duration,
     pub(crate) fixed: bool,
-    pub(crate) patience: WaitLimit,
+    pub(crate) wait_limit: WaitLimit,
     pub(crate) on_wait: Option<OnWait>,
     pub(crate) meter: ClassMeter,
 }
@@ -40,7 +40,7 @@ pub(crate) enum WaitLimit {
 impl AcquireRequest {
     /// A new claim, with a fresh holder unless the caller supplied one.
     fn claim(&self, engine: &Engine) -> Claim {
-        let (ttl, waits) = (self.ttl + self.lock_delay, self.patience != WaitLimit::None);
+        let (ttl, waits) = (self.ttl + self.lock_delay, self.wait_limit != WaitLimit::None);
         let (info, meter) = (engine.info.clone(), self.meter.clone());
         let mut claim = Claim::of(Holder::fresh(), self.name.clone(), ttl, self.fixed, waits, info, meter);
         // Skip the optional fields on the common path.
@@ -68,15 +68,15 @@ pub(crate) async fn acquire(engine: &Arc<Engine>, wanted: AcquireRequest) -> Res
     // Without this, a caller's loop over a store that answers at once would starve other tasks.
     tokio::task::coop::consume_budget().await;
     let _admitted = engine.admit()?;
-    let is_single_attempt = matches!(wanted.patience, WaitLimit::None | WaitLimit::For(Duration::ZERO));
+    let is_single_attempt = matches!(wanted.wait_limit, WaitLimit::None | WaitLimit::For(Duration::ZERO));
     if is_single_attempt && engine.withdrawing.load(Ordering::Acquire) > 0 {
         // If the release hangs, the request reports what the store says.
         Box::pin(engine.finish_dropped(&wanted.name)).await;
     }
     let started = engine.clock.now();
-    let waits = wanted.patience != WaitLimit::None;
+    let waits = wanted.wait_limit != WaitLimit::None;
     let ticket = if waits { engine.queues.join_existing(&wanted.name, wanted.share) } else { None };
-    let until = match wanted.patience {
+    let until = match wanted.wait_limit {
         WaitLimit::None => Some(started),
         WaitLimit::For(limit) => Some(started.after(limit)),
         WaitLimit::Unlimited => None,

@@ -34,18 +34,18 @@ impl Progress {
         call: impl Future<Output = Result<T>>,
     ) -> Option<Result<T>> {
         let mut call = pin!(call);
-        let mut patience = limit;
+        let mut timeout = limit;
         loop {
             let answers = self.answers.load(Ordering::Relaxed);
-            if let Some(answer) = answer_within(patience, doing, call.as_mut()).await {
+            if let Some(answer) = answer_within(timeout, doing, call.as_mut()).await {
                 if answer.is_ok() {
                     self.answers.fetch_add(1, Ordering::Relaxed);
                     self.newest_answered.fetch_max(began.as_nanos(), Ordering::Relaxed);
                 }
                 return Some(answer);
             }
-            patience = limit / EXTENSIONS_PER_LIMIT;
-            let is_overtaken = self.newest_answered.load(Ordering::Relaxed) > began.after(patience).as_nanos();
+            timeout = limit / EXTENSIONS_PER_LIMIT;
+            let is_overtaken = self.newest_answered.load(Ordering::Relaxed) > began.after(timeout).as_nanos();
             if is_overtaken || self.answers.load(Ordering::Relaxed) == answers {
                 return None;
             }

@@ -1,4 +1,4 @@
-//! [`FileMemory`]: the file storage of a fence.
+//! [`FenceFile`]: the file storage of a fence.
 //!
 //! The file is text: a line with the format's version, then one [`Record`] per line, as a checksum
 //! and JSON. Records are appended, with one write and one sync each. When most of them are
@@ -28,7 +28,7 @@ use crate::types::{Error, FencingToken, LockName, Realm, Result};
 const MAX_OUTDATED_RECORDS: usize = 1_000;
 
 /// The file storage of a fence.
-pub(super) struct FileMemory {
+pub(super) struct FenceFile {
     path: PathBuf,
     pub(super) filesystem: Filesystem,
     // A tokio mutex, so that at most one thread per fence waits for other processes. Lock order:
@@ -42,9 +42,9 @@ struct State {
     file_lock: Weak<FileLock>,
 }
 
-impl FileMemory {
+impl FenceFile {
     /// Opens the fence at `path`, and creates it if it is missing, unless `existing` is true.
-    pub(super) fn open(path: &Path, existing: bool) -> Result<FileMemory> {
+    pub(super) fn open(path: &Path, existing: bool) -> Result<FenceFile> {
         let path = resolve(path)?;
         let journal = match Journal::open(&path) {
             Err(OpenError::Missing) if existing => {
@@ -62,7 +62,7 @@ impl FileMemory {
             tracing::warn!(path = %path.display(), ?filesystem, "the fence is not on a local disk: see Fence::filesystem");
         }
         let state = State { path: path.clone(), journal, file_lock: Weak::new() };
-        Ok(FileMemory { path, filesystem, state: Arc::new(Mutex::new(state)) })
+        Ok(FenceFile { path, filesystem, state: Arc::new(Mutex::new(state)) })
     }
 
     pub(super) fn path(&self) -> &Path {

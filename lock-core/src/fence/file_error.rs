@@ -46,7 +46,7 @@ pub(super) fn interrupted() -> Error {
     )
 }
 
-pub(super) fn went_back(path: &Path) -> Error {
+pub(super) fn rolled_back(path: &Path) -> Error {
     Error::invalid_config(format!(
         "the fence file {} was replaced by an older copy, which would admit stale tokens; put the current file back, or \
          stop all lock holders and open the fence again",

@@ -10,7 +10,7 @@ use std::path::Path;
 use std::sync::Mutex;
 
 use super::file_error::{OpenError, io_error, missing};
-use super::path::{beside, check_alone, fresh_file, is_same, metadata};
+use super::path::{check_single_path, fresh_file, is_same, metadata, with_suffix};
 use crate::sync::locked;
 use crate::types::Result;
 
@@ -24,7 +24,7 @@ pub(super) struct FileLock {
 impl FileLock {
     /// Takes the lock of the fence at `path`; `None` if another handle has it and `wait` is false.
     pub(super) fn begin(path: &Path, wait: bool) -> Result<Option<FileLock>> {
-        let sidecar_path = beside(path, ".lock");
+        let sidecar_path = with_suffix(path, ".lock");
         loop {
             let sidecar = match open_sidecar(path, &sidecar_path)? {
                 Some(file) => match Locked::take(file, &sidecar_path, wait)? {
@@ -40,7 +40,7 @@ impl FileLock {
             let Some(file) = Locked::take(file, path, wait)? else { return Ok(None) };
             // Either file may have been replaced during the wait, in which case the new one must be locked.
             if file.is_at(path)? && sidecar.as_ref().map_or(Ok(true), |sidecar| sidecar.is_at(&sidecar_path))? {
-                check_alone(path, &metadata(path)?)?;
+                check_single_path(path, &metadata(path)?)?;
                 return Ok(Some(FileLock { file: Mutex::new(file), _sidecar: sidecar }));
             }
         }

@@ -130,7 +130,7 @@ impl HighestTokens {
     }
 
     /// True if no mark in `earlier` is missing or lower here.
-    pub(super) fn follow(&self, earlier: &HighestTokens) -> bool {
+    pub(super) fn includes(&self, earlier: &HighestTokens) -> bool {
         let knows = |realm: &Realm, name: &LockName, marks: &Marks| {
             let later = self.numbers.get(realm).and_then(|numbers| numbers.get(name));
             later.is_some_and(|later| later.all >= marks.all && later.exclusive >= marks.exclusive)

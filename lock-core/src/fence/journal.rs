@@ -5,11 +5,11 @@ use std::io::{self, BufRead, BufReader, ErrorKind as Io, Read};
 use std::os::unix::fs::{FileExt, MetadataExt, fchown};
 use std::path::Path;
 
-use super::file_error::{OpenError, io_error, missing, went_back};
+use super::file_error::{OpenError, io_error, missing, rolled_back};
 use super::file_lock::FileLock;
 use super::format::{HEADER, KIND, check_version, line, parse, unreadable};
 use super::highest::{HighestTokens, Record};
-use super::path::{beside, check_alone, fresh_file, is_same, metadata, sync_directory};
+use super::path::{check_single_path, fresh_file, is_same, metadata, sync_directory, with_suffix};
 use crate::filesystem::Filesystem;
 use crate::types::{Error, Result};
 
@@ -51,7 +51,7 @@ impl Journal {
                 path.display()
             ))));
         }
-        check_alone(path, &found)?;
+        check_single_path(path, &found)?;
         let opened = OpenOptions::new().read(true).write(true).open(path);
         let (file, is_writable) = match opened {
             // Reading is enough to show the fence.
@@ -70,7 +70,7 @@ impl Journal {
         let (tokens, end) = (HighestTokens::default(), HEADER.len() as u64);
         let mut journal =
             Journal { file, is_writable, tokens, end, lines: 0, clean: true, unsynced: None, is_entry_synced: false };
-        journal.read_on(path)?;
+        journal.read_new_records(path)?;
         Ok(journal)
     }
 
@@ -84,7 +84,7 @@ impl Journal {
             text.push_str(&line(&record));
             lines += 1;
         }
-        let fresh = beside(path, ".new");
+        let fresh = with_suffix(path, ".new");
         match fs::remove_file(&fresh) {
             Err(error) if error.kind() != Io::NotFound => return Err(failed(error)),
             _ => {}
@@ -157,14 +157,14 @@ impl Journal {
         // The open file keeps its inode number from being reused.
         if is_same(&now, &self.file.metadata().map_err(|error| io_error("read", path, error))?) {
             return match now.len() {
-                len if len < self.end => Err(went_back(path)),
+                len if len < self.end => Err(rolled_back(path)),
                 len if len == self.end => Ok(()),
-                _ => self.read_on(path),
+                _ => self.read_new_records(path),
             };
         }
         let journal = Journal::open(path).map_err(|error| missing(error, path))?;
-        if !journal.tokens.follow(&self.tokens) {
-            return Err(went_back(path));
+        if !journal.tokens.includes(&self.tokens) {
+            return Err(rolled_back(path));
         }
         *self = journal;
         Ok(())
@@ -172,7 +172,7 @@ impl Journal {
 
     /// Reads from `end`. A torn write at the very end is ignored: its pass was never issued. Any other invalid line is
     /// corruption.
-    fn read_on(&mut self, path: &Path) -> Result<()> {
+    fn read_new_records(&mut self, path: &Path) -> Result<()> {
         let failed = |error| io_error("read", path, error);
         let mut left = self.file.metadata().map_err(failed)?.len().saturating_sub(self.end);
         let file = self.file.try_clone().map_err(failed)?;

@@ -12,7 +12,7 @@ use futures_util::FutureExt as _;
 use tokio::sync::{OwnedRwLockReadGuard, OwnedRwLockWriteGuard, RwLock as Gate};
 use tracing::{Instrument as _, Span};
 
-use self::file::{FileLock, FileMemory};
+use self::file::{FenceFile, FileLock};
 use self::highest::HighestTokens;
 pub use self::marks::FenceMarks;
 use crate::block_on::block_on;
@@ -88,21 +88,21 @@ pub struct Fence(Arc<Inner>);
 
 struct Inner {
     gates: Mutex<Gates>,
-    memory: Memory,
+    storage: Storage,
 }
 
-enum Memory {
+enum Storage {
     /// Lost when the process exits.
-    Here(Mutex<HighestTokens>),
+    InMemory(Mutex<HighestTokens>),
     /// In a file.
-    File(FileMemory),
+    File(FenceFile),
 }
 
 /// One gate for each name that has a pass or a waiter.
 #[derive(Default)]
 struct Gates {
     by_name: HashMap<LockName, Weak<Gate<()>>>,
-    tidy_at: usize,
+    sweep_at: usize,
 }
 
 /// Permission to write, returned by [`Fence::enter`].
@@ -121,7 +121,7 @@ pub struct Pass {
 
 /// A pass's guard on its name's gate. Passes of shared tokens can be held concurrently.
 enum GateGuard {
-    Alone { _guard: OwnedRwLockWriteGuard<()> },
+    Exclusive { _guard: OwnedRwLockWriteGuard<()> },
     Shared { _guard: OwnedRwLockReadGuard<()> },
 }
 
@@ -130,7 +130,7 @@ impl Fence {
     ///
     /// Use it for in-process resources and for tests.
     pub fn in_memory() -> Fence {
-        Fence::with(Memory::Here(Mutex::default()))
+        Fence::with(Storage::InMemory(Mutex::default()))
     }
 
     /// Opens the fence file at `path`, creating it with mode 0600 if it is missing.
@@ -154,7 +154,7 @@ impl Fence {
     /// [`Denied`](crate::ErrorKind::Denied) or [`Unavailable`](crate::ErrorKind::Unavailable) for
     /// I/O errors.
     pub fn open(path: impl AsRef<Path>) -> Result<Fence> {
-        Ok(Fence::with(Memory::File(FileMemory::open(path.as_ref(), false)?)))
+        Ok(Fence::with(Storage::File(FenceFile::open(path.as_ref(), false)?)))
     }
 
     /// Like [`open`](Fence::open), but does not create the file.
@@ -166,7 +166,7 @@ impl Fence {
     /// As [`open`](Fence::open), and [`InvalidConfig`](crate::ErrorKind::InvalidConfig) if the file
     /// is missing.
     pub fn open_existing(path: impl AsRef<Path>) -> Result<Fence> {
-        Ok(Fence::with(Memory::File(FileMemory::open(path.as_ref(), true)?)))
+        Ok(Fence::with(Storage::File(FenceFile::open(path.as_ref(), true)?)))
     }
 
     /// Returns the kind of file system that holds the fence file, or `None` for an in-memory fence.
@@ -175,15 +175,15 @@ impl Fence {
     /// tokens. On [`Shared`](Filesystem::Shared), exclusion between machines depends on the file
     /// system's locking. Opening a fence on either logs a warning.
     pub fn filesystem(&self) -> Option<Filesystem> {
-        match &self.0.memory {
-            Memory::Here(_) => None,
-            Memory::File(file) => Some(file.filesystem),
+        match &self.0.storage {
+            Storage::InMemory(_) => None,
+            Storage::File(file) => Some(file.filesystem),
         }
     }
 
-    fn with(memory: Memory) -> Fence {
+    fn with(storage: Storage) -> Fence {
         observe::fence_made();
-        Fence(Arc::new(Inner { gates: Mutex::default(), memory }))
+        Fence(Arc::new(Inner { gates: Mutex::default(), storage }))
     }
 
     /// Admits and records `token`, unless a greater one was seen for `name`.
@@ -203,9 +203,9 @@ impl Fence {
     /// Dropping the future leaves no pass held. The token may already have been recorded.
     pub async fn enter(&self, name: &LockName, token: &FencingToken) -> Result<Pass> {
         let gate = self.pass_gate(name, token).await;
-        let file_lock = match &self.0.memory {
-            Memory::Here(tokens) => admit_here(tokens, name, token),
-            Memory::File(file) => file.enter(name, token).await.map(Some),
+        let file_lock = match &self.0.storage {
+            Storage::InMemory(tokens) => admit_in_memory(tokens, name, token),
+            Storage::File(file) => file.enter(name, token).await.map(Some),
         };
         let file_lock = file_lock.inspect_err(|error| observe::not_admitted(Some(name), error))?;
         Ok(Pass { name: name.clone(), token: token.clone(), _file_lock: file_lock, _gate: gate })
@@ -231,9 +231,9 @@ impl Fence {
     /// As [`enter`](Fence::enter).
     pub fn enter_blocking(&self, name: &LockName, token: &FencingToken) -> Result<Pass> {
         let gate = block_on(self.pass_gate(name, token));
-        let file_lock = match &self.0.memory {
-            Memory::Here(tokens) => admit_here(tokens, name, token),
-            Memory::File(file) => file.enter_blocking(name, token).map(Some),
+        let file_lock = match &self.0.storage {
+            Storage::InMemory(tokens) => admit_in_memory(tokens, name, token),
+            Storage::File(file) => file.enter_blocking(name, token).map(Some),
         };
         let file_lock = file_lock.inspect_err(|error| observe::not_admitted(Some(name), error))?;
         Ok(Pass { name: name.clone(), token: token.clone(), _file_lock: file_lock, _gate: gate })
@@ -360,15 +360,15 @@ impl Fence {
     /// [`Denied`](crate::ErrorKind::Denied), [`Unavailable`](crate::ErrorKind::Unavailable) and
     /// [`InvalidConfig`](crate::ErrorKind::InvalidConfig) from the file.
     pub fn adopt(&self, realm: &Realm) -> Result<()> {
-        match &self.0.memory {
-            Memory::Here(tokens) => {
+        match &self.0.storage {
+            Storage::InMemory(tokens) => {
                 let mut tokens = locked(tokens);
                 if let Some(record) = tokens.adopt(realm) {
                     tokens.apply(record);
                 }
                 Ok(())
             }
-            Memory::File(file) => file.adopt(realm),
+            Storage::File(file) => file.adopt(realm),
         }
     }
 
@@ -400,9 +400,9 @@ impl Fence {
     }
 
     fn with_tokens<T>(&self, read: impl FnOnce(&HighestTokens) -> T) -> Result<T> {
-        match &self.0.memory {
-            Memory::Here(tokens) => Ok(read(&locked(tokens))),
-            Memory::File(file) => Ok(read(&file.read()?)),
+        match &self.0.storage {
+            Storage::InMemory(tokens) => Ok(read(&locked(tokens))),
+            Storage::File(file) => Ok(read(&file.read()?)),
         }
     }
 
@@ -411,12 +411,16 @@ impl Fence {
         let gate = locked(&self.0.gates).of(name);
         match token.is_shared() {
             true => GateGuard::Shared { _guard: gate.read_owned().await },
-            false => GateGuard::Alone { _guard: gate.write_owned().await },
+            false => GateGuard::Exclusive { _guard: gate.write_owned().await },
         }
     }
 }
 
-fn admit_here(tokens: &Mutex<HighestTokens>, name: &LockName, token: &FencingToken) -> Result<Option<Arc<FileLock>>> {
+fn admit_in_memory(
+    tokens: &Mutex<HighestTokens>,
+    name: &LockName,
+    token: &FencingToken,
+) -> Result<Option<Arc<FileLock>>> {
     let mut tokens = locked(tokens);
     if let Some(record) = tokens.admit(name, token)? {
         tokens.apply(record);
@@ -429,9 +433,9 @@ impl Gates {
         if let Some(gate) = self.by_name.get(name).and_then(Weak::upgrade) {
             return gate;
         }
-        if self.by_name.len() >= self.tidy_at {
+        if self.by_name.len() >= self.sweep_at {
             self.by_name.retain(|_, gate| gate.strong_count() > 0);
-            self.tidy_at = 2 * self.by_name.len() + 64;
+            self.sweep_at = 2 * self.by_name.len() + 64;
         }
         let gate = Arc::new(Gate::new(()));
         self.by_name.insert(name.clone(), Arc::downgrade(&gate));
@@ -453,9 +457,9 @@ impl Pass {
 
 impl fmt::Debug for Fence {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match &self.0.memory {
-            Memory::Here(_) => f.write_str("Fence(in memory)"),
-            Memory::File(file) => write!(f, "Fence({})", file.path().display()),
+        match &self.0.storage {
+            Storage::InMemory(_) => f.write_str("Fence(in memory)"),
+            Storage::File(file) => write!(f, "Fence({})", file.path().display()),
         }
     }
 }

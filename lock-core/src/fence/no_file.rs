@@ -13,13 +13,13 @@ use crate::types::{Error, FencingToken, LockName, Realm, Result};
 pub(super) enum FileLock {}
 
 /// File storage that cannot be constructed.
-pub(super) struct FileMemory {
+pub(super) struct FenceFile {
     pub(super) filesystem: Filesystem,
     none: FileLock,
 }
 
-impl FileMemory {
-    pub(super) fn open(path: &Path, _existing: bool) -> Result<FileMemory> {
+impl FenceFile {
+    pub(super) fn open(path: &Path, _existing: bool) -> Result<FenceFile> {
         let text = "fence files need Linux or macOS; use a fence in your database instead";
         Err(Error::invalid_config(format!("{}: {text}", path.display())))
     }

@@ -13,10 +13,12 @@ use crate::types::{Error, Result, random};
 /// Creates an empty fence at `path`, unless another process has created it meanwhile.
 pub(super) fn create(path: &Path) -> Result<()> {
     let failed = |error| io_error("create", path, error);
-    let fresh = beside(path, &format!(".new-{:x}", random::bits128()));
+    let fresh = with_suffix(path, &format!(".new-{:x}", random::bits128()));
     let file = fresh_file(&fresh).map_err(failed)?;
-    let made =
-        file.write_all_at(HEADER.as_bytes(), 0).and_then(|()| file.sync_all()).and_then(|()| place(&fresh, path));
+    let made = file
+        .write_all_at(HEADER.as_bytes(), 0)
+        .and_then(|()| file.sync_all())
+        .and_then(|()| rename_no_replace(&fresh, path));
     if let Err(error) = made {
         let _ = fs::remove_file(&fresh);
         return if error.kind() == Io::AlreadyExists { Ok(()) } else { Err(failed(error)) };
@@ -27,13 +29,13 @@ pub(super) fn create(path: &Path) -> Result<()> {
 
 /// Renames to a name that must not exist.
 #[cfg(any(target_os = "linux", target_vendor = "apple"))]
-pub(super) fn place(fresh: &Path, path: &Path) -> io::Result<()> {
+pub(super) fn rename_no_replace(fresh: &Path, path: &Path) -> io::Result<()> {
     use rustix::fs::{CWD, RenameFlags, renameat_with};
     Ok(renameat_with(CWD, fresh, CWD, path, RenameFlags::NOREPLACE)?)
 }
 
 #[cfg(not(any(target_os = "linux", target_vendor = "apple")))]
-pub(super) fn place(fresh: &Path, path: &Path) -> io::Result<()> {
+pub(super) fn rename_no_replace(fresh: &Path, path: &Path) -> io::Result<()> {
     fs::hard_link(fresh, path)?;
     fs::remove_file(fresh)
 }
@@ -67,7 +69,7 @@ pub(super) fn is_same(one: &Metadata, other: &Metadata) -> bool {
 
 /// Checks that the fence has no other path: after a rewrite, that path would lead to the old file,
 /// and admit old holders.
-pub(super) fn check_alone(path: &Path, found: &Metadata) -> Result<()> {
+pub(super) fn check_single_path(path: &Path, found: &Metadata) -> Result<()> {
     if found.nlink() > 1 {
         return Err(Error::invalid_config(format!(
             "the fence file {} has {} names (hard links), which would diverge when it is compacted; replace the extra links with symbolic links",
@@ -114,7 +116,7 @@ pub(super) fn directory(path: &Path) -> &Path {
     path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
-pub(super) fn beside(path: &Path, suffix: &str) -> PathBuf {
+pub(super) fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
     name.push(suffix);
     name.into()

@@ -14,7 +14,7 @@ use crate::observe::Verb;
 use crate::types::{HeldBy, LockName, Result, Space};
 
 /// How long one attempt to release retries the removal of the mark.
-const REMOVAL_PATIENCE: Duration = Duration::from_secs(1);
+const REMOVAL_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl<G: Guard> Lock<G> {
     /// Makes the guard [report](crate::LockGuard::abandoned_by) a previous holder that ended without a release, so
@@ -58,7 +58,7 @@ async fn write_mark(mut lease: HeldLease) -> Result<HeldLease> {
                     contents.mark.clone_from(&restored);
                 }
             };
-            Box::pin(async move { log.update_contents(None, REMOVAL_PATIENCE, change).await })
+            Box::pin(async move { log.update_contents(None, REMOVAL_TIMEOUT, change).await })
         }
     };
     // Set before the write, so that dropping this future undoes it.

@@ -59,27 +59,27 @@ impl RunLog {
         Ok(runs)
     }
 
-    /// Applies `change` to the runs and stores the result, retrying for up to `patience`. With a `lease`, the
+    /// Applies `change` to the runs and stores the result, retrying for up to `timeout`. With a `lease`, the
     /// write requires that it still holds the lock.
     ///
     /// `change` must be idempotent, because after a lost reply it sees its own result.
     pub(super) async fn update<T>(
         &self,
         lease: Option<&Validity>,
-        patience: Duration,
+        timeout: Duration,
         mut change: impl FnMut(&mut Vec<RunRecord>) -> T,
     ) -> Result<T> {
-        self.update_contents(lease, patience, |contents: &mut Contents| change(&mut contents.runs)).await
+        self.update_contents(lease, timeout, |contents: &mut Contents| change(&mut contents.runs)).await
     }
 
     /// Like [`update`](RunLog::update), for the runs and the mark.
     pub(super) async fn update_contents<T>(
         &self,
         lease: Option<&Validity>,
-        patience: Duration,
+        timeout: Duration,
         mut change: impl FnMut(&mut Contents) -> T,
     ) -> Result<T> {
-        let mut retry = Retry::new(&self.engine.clock, lease).timeout(patience);
+        let mut retry = Retry::new(&self.engine.clock, lease).timeout(timeout);
         loop {
             let error = match self.try_update(lease, &mut change).await {
                 Ok(Some(output)) => {

@@ -244,9 +244,9 @@ impl<'a, G: Guard> Starter<'a, G> {
             runs.push(self.replaced.clone().unwrap_or_else(|| missed.clone()));
             None
         };
-        let patience = if cause.kind() == ErrorKind::Contended { RECORD_TIME } else { Duration::ZERO };
+        let timeout = if cause.kind() == ErrorKind::Contended { RECORD_TIME } else { Duration::ZERO };
         let (name, period) = (&log.name, missed.period.as_str());
-        match log.update(None, patience, change).await {
+        match log.update(None, timeout, change).await {
             Ok(Some(run)) => Ok(Start::Skipped(run)),
             Ok(None) => {
                 let text = format!("\"{name}\" missed its run for {period}: {why}");

@@ -35,7 +35,7 @@ pub struct ConnectionPool<C: Connector> {
     connector: C,
     permits: Arc<Semaphore>,
     /// The queue of non-urgent callers. At most one per connection leaves it to wait for a permit.
-    line: Arc<Semaphore>,
+    queue: Arc<Semaphore>,
     /// Number of connections that callers have.
     in_use: AtomicUsize,
     idle: IdleConnections<C::Connection>,
@@ -84,7 +84,7 @@ impl<C: Connector> ConnectionPool<C> {
         Arc::new(ConnectionPool {
             connector,
             permits: Arc::new(Semaphore::new(size + reserve)),
-            line: Arc::new(Semaphore::new(size)),
+            queue: Arc::new(Semaphore::new(size)),
             in_use: AtomicUsize::new(0),
             idle: IdleConnections::new(idle_timeout),
         })
@@ -115,7 +115,7 @@ impl<C: Connector> ConnectionPool<C> {
     ///
     /// If the future is dropped, the caller leaves the queue, and nothing was sent for it.
     pub async fn acquire(self: &Arc<Self>) -> Result<PooledConnection<C>> {
-        let turn = permit_of(&self.line).await;
+        let turn = permit_of(&self.queue).await;
         self.acquire_next(Some(turn)).await
     }
 

@@ -28,7 +28,7 @@ pub(super) struct Acquisition<'a> {
 impl Acquisition<'_> {
     /// Acquires the share, waiting up to the configured limit.
     pub(super) fn acquire<T: Held>(self) -> impl Future<Output = Result<T>> + Send + 'static + use<T> {
-        let granted = self.start(self.options.patience());
+        let granted = self.start(self.options.wait_limit());
         granted.map_ok(|granted| granted.expect("BUG: an acquire that waits ends with a lease or an error"))
     }
 
@@ -37,8 +37,11 @@ impl Acquisition<'_> {
         self.start(WaitLimit::None)
     }
 
-    fn start<T: Held>(&self, patience: WaitLimit) -> impl Future<Output = Result<Option<T>>> + Send + 'static + use<T> {
-        let wanted = self.request(patience);
+    fn start<T: Held>(
+        &self,
+        wait_limit: WaitLimit,
+    ) -> impl Future<Output = Result<Option<T>>> + Send + 'static + use<T> {
+        let wanted = self.request(wait_limit);
         let (owner, class) = (self.owner.clone(), self.options.class);
         let LockOptions { starts_times, hold_at_least, at_most, write_mark, .. } = *self.options;
         async move {
@@ -71,7 +74,7 @@ impl Acquisition<'_> {
         }
     }
 
-    fn request(&self, patience: WaitLimit) -> Result<AcquireRequest> {
+    fn request(&self, wait_limit: WaitLimit) -> Result<AcquireRequest> {
         let name = self.name.clone()?;
         let publish = if self.value.is_some() { Offer::Publish.into() } else { Offers::NONE };
         self.owner.require_offers(self.share.needs() | self.options.needs() | publish)?;
@@ -86,7 +89,7 @@ impl Acquisition<'_> {
                  acquiring process",
             ));
         }
-        let mut request = self.options.request(name, self.share, patience, engine.clock.margin(self.options.ttl))?;
+        let mut request = self.options.request(name, self.share, wait_limit, engine.clock.margin(self.options.ttl))?;
         guarantees.limits.check(request.ttl, request.lock_delay, request.fixed, self.options.hold_at_least)?;
         let may_stretch = guarantees.limits.stretches_hold && self.options.hold_at_least.is_some();
         if may_stretch && !engine.has_reported_hold.swap(true, Ordering::Relaxed) {

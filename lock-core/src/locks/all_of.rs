@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use super::guard::{Guard, LockGuard};
 use super::handle::EngineHandle;
 use super::lock::Lock;
-use super::multi::{MultiGuard, some};
+use super::multi::{MultiGuard, non_empty};
 use super::scoped::run_methods;
 use crate::types::{Error, ErrorKind, Result};
 
@@ -67,7 +67,7 @@ impl<G: Guard> AllOf<G> {
             let started = Instant::now();
             loop {
                 let mut guards = Vec::with_capacity(all.0.len());
-                for lock in some(&all.0)? {
+                for lock in non_empty(&all.0)? {
                     let lock = match lock.wait_limit() {
                         Some(limit) => lock.untimed().wait(limit.saturating_sub(started.elapsed())),
                         None => lock.untimed(),
@@ -93,13 +93,13 @@ impl<G: Guard> AllOf<G> {
     /// As [`Lock::acquire`].
     pub fn try_acquire(&self) -> impl Future<Output = Result<Option<MultiGuard<G>>>> + Send + 'static + use<G> {
         let all = self.clone();
-        async move { all.complete(some(&all.0)?.iter().map(|_| None).collect()).await }
+        async move { all.complete(non_empty(&all.0)?.iter().map(|_| None).collect()).await }
     }
 
     run_methods!("all the locks", MultiGuard<G>, acquire, try_acquire => run, run_or_skip, run_owned, run_to_completion);
 
     fn handle(&self) -> Result<Arc<EngineHandle>> {
-        some(&self.0)?[0].handle()
+        non_empty(&self.0)?[0].handle()
     }
 
     /// Acquires the locks whose guard is missing or lost, and starts the hold times. It does not wait, which

@@ -260,7 +260,7 @@ impl<G: Guard> Election<G> {
     pub async fn observe(&self) -> Result<watch::Receiver<Option<HeldBy>>> {
         self.owner.require_offers(Offer::Publish.into())?;
         let observer = Observer::new(&self.owner, self.name.clone()?);
-        let seen = observer.look().await?;
+        let seen = observer.holders().await?;
         let (sender, receiver) = watch::channel(leader_of(seen.clone()));
         runtime::for_engine()?.spawn(observer.run(seen, sender));
         Ok(receiver)

@@ -58,7 +58,8 @@ impl EngineHandle {
 
     /// Checks that the store provides these guarantees. The error lists suitable stores.
     pub(crate) fn require(&self, least: &Guarantees) -> Result<()> {
-        let advice = |Alternatives(able): &Alternatives| format!("; suitable stores: {}", able(least));
+        let advice =
+            |Alternatives(suitable_stores): &Alternatives| format!("; suitable stores: {}", suitable_stores(least));
         let advice = || self.alternatives.as_ref().map(advice).unwrap_or_default();
         refusal::require(&*self.engine.store, least, "this store", advice)
     }

@@ -205,7 +205,7 @@ impl HeldLease {
         corrections.watch(&self.engine, &self.validity);
         let _turn = corrections.turn.lock().await;
         check_value(value)?;
-        self.claim().publishes(value);
+        self.claim().set_value(value);
         match corrections.track(self.engine.bounded(Verb::Publish, publisher.publish(self.claim(), value))).await? {
             true => Ok(()),
             false => {

@@ -91,7 +91,7 @@ impl<G: Guard> AnyOf<G> {
     ///
     /// As [`Lock::acquire`].
     pub async fn try_acquire(&self) -> Result<Option<G>> {
-        let locks = some(&self.0)?;
+        let locks = non_empty(&self.0)?;
         let (earlier, later) = locks.split_at(bits128() as usize % locks.len());
         for lock in later.iter().chain(earlier) {
             if let Some(guard) = lock.try_acquire().await? {
@@ -104,7 +104,7 @@ impl<G: Guard> AnyOf<G> {
     run_methods!("one of the locks", G, acquire, try_acquire => run, run_or_skip, run_owned, run_to_completion);
 
     fn handle(&self) -> Result<Arc<EngineHandle>> {
-        some(&self.0)?[0].handle()
+        non_empty(&self.0)?[0].handle()
     }
 }
 
@@ -114,7 +114,7 @@ impl<G: Guard> Clone for AnyOf<G> {
     }
 }
 
-pub(super) fn some<G: Guard>(locks: &[Lock<G>]) -> Result<&[Lock<G>]> {
+pub(super) fn non_empty<G: Guard>(locks: &[Lock<G>]) -> Result<&[Lock<G>]> {
     match locks {
         [] => Err(Error::invalid_config("the list of lock names is empty; give at least one")),
         locks => Ok(locks),

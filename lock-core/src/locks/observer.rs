@@ -17,7 +17,7 @@ pub(super) struct Observer {
 }
 
 /// How often the name is inspected without a notification, since one may be lost.
-const LOOK_INTERVAL: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 impl Observer {
     pub(super) fn new(owner: &Arc<EngineHandle>, name: LockName) -> Observer {
@@ -26,11 +26,11 @@ impl Observer {
 
     /// Returns the current leader.
     pub(super) async fn leader(&self) -> Result<Option<HeldBy>> {
-        self.look().await.map(leader_of)
+        self.holders().await.map(leader_of)
     }
 
     /// Returns the current holders, including vacant entries.
-    pub(super) async fn look(&self) -> Result<Vec<HeldBy>> {
+    pub(super) async fn holders(&self) -> Result<Vec<HeldBy>> {
         let engine = self.owner.engine();
         engine.bounded(Verb::Inspect, engine.store.inspect(&self.name, Space::Locks)).await
     }
@@ -44,7 +44,7 @@ impl Observer {
                 () = self.owner.engine().closing() => return,
             }
             // After an error, the last known leader is kept.
-            let Ok(found) = self.look().await else { continue };
+            let Ok(found) = self.holders().await else { continue };
             seen = found;
             let leader = leader_of(seen.clone());
             sender.send_if_modified(|shown| {
@@ -64,7 +64,7 @@ impl Observer {
                 _ => std::future::pending().await,
             }
         };
-        let _ = tokio::time::timeout(LOOK_INTERVAL, changed).await;
+        let _ = tokio::time::timeout(POLL_INTERVAL, changed).await;
     }
 }
 

@@ -65,7 +65,7 @@ impl LockOptions {
         if self.hold_at_least.is_some() { Offer::Linger.into() } else { Offers::NONE }
     }
 
-    pub(super) fn patience(&self) -> WaitLimit {
+    pub(super) fn wait_limit(&self) -> WaitLimit {
         self.wait.map_or(WaitLimit::Unlimited, WaitLimit::For)
     }
 
@@ -74,7 +74,7 @@ impl LockOptions {
         &self,
         name: LockName,
         share: Share,
-        patience: WaitLimit,
+        wait_limit: WaitLimit,
         margin: Duration,
     ) -> Result<AcquireRequest> {
         self.check(margin)?;
@@ -86,7 +86,7 @@ impl LockOptions {
             ttl: self.ttl,
             lock_delay: self.lock_delay,
             fixed: self.fixed,
-            patience,
+            wait_limit,
             on_wait: self.on_wait.clone(),
             meter: ClassMeter::none(),
         })

@@ -312,7 +312,7 @@ impl Publisher for MemoryStore {
 impl RecordStore for MemoryStore {
     async fn read_record(&self) -> Result<StoredRecord> {
         let state = locked(&self.0.state);
-        Ok(StoredRecord { realm: self.realm(), text: state.kept.clone() })
+        Ok(StoredRecord { realm: self.realm(), text: state.quorum_record.clone() })
     }
 
     async fn replace_record(&self, before: &StoredRecord, text: &str) -> Result<bool> {
@@ -320,10 +320,10 @@ impl RecordStore for MemoryStore {
         if self.realm() != before.realm {
             return Ok(false);
         }
-        if state.kept == before.text {
-            state.kept = Some(text.to_owned());
+        if state.quorum_record == before.text {
+            state.quorum_record = Some(text.to_owned());
         }
-        Ok(state.kept.as_deref() == Some(text))
+        Ok(state.quorum_record.as_deref() == Some(text))
     }
 }
 

@@ -54,7 +54,7 @@ pub(super) struct Entry {
 }
 
 /// A request, with the expiry of its entry.
-pub(super) struct Ask<'a> {
+pub(super) struct Request<'a> {
     pub(super) claim: &'a Claim,
     pub(super) now: Moment,
     pub(super) until: LeaseEnd,
@@ -68,36 +68,36 @@ pub(super) enum LeaseEnd {
 
 impl Queue {
     /// Grants the claim its share if it already holds it or is admissible. Returns the token.
-    pub(super) fn grant(&mut self, ask: &Ask<'_>, last_token: &mut u64) -> Option<u64> {
-        let at = self.position(ask.claim.holder());
+    pub(super) fn grant(&mut self, request: &Request<'_>, last_token: &mut u64) -> Option<u64> {
+        let at = self.position(request.claim.holder());
         if let Some(entry) = at.map(|at| &mut self.entries[at]).filter(|entry| entry.token.is_some()) {
             // A holder that has downgraded cannot resume its exclusive lease.
-            if ask.claim.share().is_exclusive() && !entry.share.is_exclusive() {
+            if request.claim.share().is_exclusive() && !entry.share.is_exclusive() {
                 return None;
             }
-            entry.until = ask.until;
+            entry.until = request.until;
             return entry.token;
         }
-        if !self.admits(at.unwrap_or(self.entries.len()), ask.claim.share()) || self.is_kept_for_another(ask) {
+        if !self.admits(at.unwrap_or(self.entries.len()), request.claim.share()) || self.is_reserved(request) {
             return None;
         }
-        self.mark.take_if(|mark| mark.holder == ask.claim.holder());
-        let at = self.enter(ask);
+        self.mark.take_if(|mark| mark.holder == request.claim.holder());
+        let at = self.enter(request);
         *last_token += 1;
         let entry = &mut self.entries[at];
-        (entry.token, entry.since) = (Some(*last_token), ask.now);
+        (entry.token, entry.since) = (Some(*last_token), request.now);
         entry.token
     }
 
     /// True if a waiting claim's mark keeps this one out.
-    fn is_kept_for_another(&self, ask: &Ask<'_>) -> bool {
-        let is_kept = |mark: &Mark| mark.holder != ask.claim.holder() && mark.until > ask.now;
-        !ask.claim.share().is_exclusive() && self.mark.as_deref().is_some_and(is_kept)
+    fn is_reserved(&self, request: &Request<'_>) -> bool {
+        let is_kept = |mark: &Mark| mark.holder != request.claim.holder() && mark.until > request.now;
+        !request.claim.share().is_exclusive() && self.mark.as_deref().is_some_and(is_kept)
     }
 
     /// Leaves a mark for a waiting exclusive claim that shared holders block, unless there is one already.
-    pub(super) fn mark(&mut self, ask: &Ask<'_>, until: Moment) {
-        let (claim, is_free) = (ask.claim, self.mark.as_ref().is_none_or(|mark| mark.until <= ask.now));
+    pub(super) fn mark(&mut self, request: &Request<'_>, until: Moment) {
+        let (claim, is_free) = (request.claim, self.mark.as_ref().is_none_or(|mark| mark.until <= request.now));
         let is_shared = self.entries.iter().any(|entry| !entry.share.is_exclusive());
         let is_own = self.mark.as_ref().is_some_and(|mark| mark.holder == claim.holder());
         if claim.leaves_mark() && claim.share().is_exclusive() && (is_own || is_free && is_shared) {
@@ -108,33 +108,33 @@ impl Queue {
 
     /// Extends the claim's queue entry, or adds one if the claim queues. `wakeup` fires when it can be granted.
     /// Returns the number of entries ahead.
-    pub(super) fn enqueue(&mut self, ask: &Ask<'_>, wakeup: &Arc<Wakeup>) -> Option<usize> {
+    pub(super) fn enqueue(&mut self, request: &Request<'_>, wakeup: &Arc<Wakeup>) -> Option<usize> {
         // A refused request must not extend a shared lease of its holder.
-        let entry = self.position(ask.claim.holder()).map(|at| &self.entries[at]);
-        if entry.map_or(!ask.claim.queues(), |entry| entry.token.is_some()) {
+        let entry = self.position(request.claim.holder()).map(|at| &self.entries[at]);
+        if entry.map_or(!request.claim.queues(), |entry| entry.token.is_some()) {
             return None;
         }
-        let at = self.enter(ask);
+        let at = self.enter(request);
         self.entries[at].wakeup.get_or_insert_with(|| wakeup.clone());
         Some(at)
     }
 
     /// The index of the claim's entry, which is made or extended.
-    fn enter(&mut self, ask: &Ask<'_>) -> usize {
-        if let Some(at) = self.position(ask.claim.holder()) {
-            self.entries[at].until = ask.until;
+    fn enter(&mut self, request: &Request<'_>) -> usize {
+        if let Some(at) = self.position(request.claim.holder()) {
+            self.entries[at].until = request.until;
             return at;
         }
         // Most names have one holder and no waiters.
         self.entries.reserve_exact(usize::from(self.entries.is_empty()));
         self.entries.push(Entry {
-            holder: ask.claim.holder(),
-            info: ask.claim.shared_info(),
-            share: ask.claim.share(),
+            holder: request.claim.holder(),
+            info: request.claim.shared_info(),
+            share: request.claim.share(),
             token: None,
-            value: ask.claim.value(),
-            since: ask.now,
-            until: ask.until,
+            value: request.claim.value(),
+            since: request.now,
+            until: request.until,
             vacant: false,
             wakeup: None,
         });

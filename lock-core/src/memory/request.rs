@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use super::MemoryStore;
-use super::queue::{Ask, LeaseEnd};
+use super::queue::{LeaseEnd, Request};
 use super::session::{ClaimState, MemorySession};
 use super::state::{State, key};
 use crate::contract::{Attempt, Claim, Contention, HandOver, Lease, ReleaseOutcome};
@@ -30,14 +30,16 @@ impl MemoryStore {
             return Err(evicted_waiter(claim.name()));
         }
         let retention = state.retention(now);
-        let ask = Ask { claim, now, until };
+        let request = Request { claim, now, until };
         let (granted, ahead) =
-            state.change(&key(claim), now, |queue, last_token| match queue.grant(&ask, last_token) {
+            state.change(&key(claim), now, |queue, last_token| match queue.grant(&request, last_token) {
                 Some(number) => (Some(number), None),
-                None if self.0.queues => (None, queue.enqueue(&ask, &claim.store_state(ClaimState::default).wakeup)),
+                None if self.0.queues => {
+                    (None, queue.enqueue(&request, &claim.store_state(ClaimState::default).wakeup))
+                }
                 None => {
                     // The mark lasts for two retry intervals.
-                    queue.mark(&ask, now.after(2 * retry_interval(claim)));
+                    queue.mark(&request, now.after(2 * retry_interval(claim)));
                     (None, None)
                 }
             });

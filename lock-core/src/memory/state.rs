@@ -23,7 +23,7 @@ pub(super) struct State {
     /// Moment of the last [`forget`](super::MemoryStore::forget).
     pub(super) forgot: Option<Moment>,
     /// The record for a quorum.
-    pub(super) kept: Option<String>,
+    pub(super) quorum_record: Option<String>,
     /// The run records of each job.
     pub(super) runs: BTreeMap<LockName, String>,
 }

@@ -122,8 +122,8 @@ impl Publisher for Moving {
     async fn publish(&self, claim: &Claim, value: &[u8]) -> Result<bool> {
         let (publishers, parts) = (self.publishers()?, self.parts(claim));
         let [old, new] = [OLD, NEW].map(|side| parts.claim(side));
-        old.publishes(value);
-        new.publishes(value);
+        old.set_value(value);
+        new.set_value(value);
         let held = try_join(publishers.0.publish(&old, value), publishers.1.publish(&new, value)).await;
         let held = held.map_err(|error| Error::new(error.kind(), Effect::Unknown, error.to_string()))?;
         if held.0 != held.1 {

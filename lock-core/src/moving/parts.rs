@@ -71,18 +71,18 @@ impl Parts {
 
 /// How long one store keeps a lease.
 #[derive(Clone, Copy)]
-pub(super) struct Term {
+pub(super) struct LeaseSpan {
     pub(super) end: Moment,
     pub(super) ttl: Duration,
 }
 
-impl Term {
-    pub(super) fn new(sent: Moment, ttl: Duration) -> Term {
-        Term { end: sent.after(ttl), ttl }
+impl LeaseSpan {
+    pub(super) fn new(sent: Moment, ttl: Duration) -> LeaseSpan {
+        LeaseSpan { end: sent.after(ttl), ttl }
     }
 
     /// Returns the start and the TTL of a lease that ends with the earlier of the two.
-    pub(super) fn common(self, other: Term) -> (Moment, Duration) {
+    pub(super) fn common(self, other: LeaseSpan) -> (Moment, Duration) {
         let (end, ttl) = (self.end.min(other.end), self.ttl.min(other.ttl));
         let nanos = u64::try_from(ttl.as_nanos()).unwrap_or(u64::MAX);
         (Moment::from_nanos(end.as_nanos().saturating_sub(nanos)), ttl)

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use futures_util::future::join;
 
 use super::Moving;
-use super::parts::{NEW, OLD, Term};
+use super::parts::{LeaseSpan, NEW, OLD};
 use crate::contract::{Claim, Renewal, RenewalBatch, RenewalOutcome, Session};
 use crate::types::Result;
 
@@ -56,13 +56,13 @@ impl Drop for Round<'_> {
     fn drop(&mut self) {
         for Entry { renewal, claim, parts } in &self.entries {
             let mut is_lost = false;
-            let terms = [OLD, NEW].map(|side| {
+            let spans = [OLD, NEW].map(|side| {
                 let ((part, position), sent) = (&parts[side], self.batches[side].sent());
                 let answered = &self.batches[side].iter().as_slice()[*position];
                 is_lost |= part.deadline().is_over() || !answered.session().is_valid();
                 match answered.outcome()? {
-                    RenewalOutcome::HeldFor(ttl) => Some(Term::new(sent, ttl)),
-                    RenewalOutcome::HeldSince(since, ttl) => Some(Term::new(since.min(sent), ttl)),
+                    RenewalOutcome::HeldFor(ttl) => Some(LeaseSpan::new(sent, ttl)),
+                    RenewalOutcome::HeldSince(since, ttl) => Some(LeaseSpan::new(since.min(sent), ttl)),
                     RenewalOutcome::NotHeld => None,
                 }
             });
@@ -75,7 +75,7 @@ impl Drop for Round<'_> {
                     renewal.not_held(claim);
                 }
                 renewal.answer(RenewalOutcome::NotHeld);
-            } else if let [Some(old), Some(new)] = terms {
+            } else if let [Some(old), Some(new)] = spans {
                 let (since, ttl) = old.common(new);
                 renewal.answer(RenewalOutcome::HeldSince(since, ttl));
             }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use futures_util::future::{join, maybe_done, select_all};
 
 use super::Moving;
-use super::parts::{NEW, OLD, Part, Parts, Term};
+use super::parts::{LeaseSpan, NEW, OLD, Part, Parts};
 use crate::contract::{Attempt, Claim, Contention, Lease, ReleaseOutcome, RenewalBatch, Retention, Session};
 use crate::runtime;
 use crate::sync::locked;
@@ -22,7 +22,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// One store's answer to a request.
 enum Answer {
-    Granted(Term, Retention),
+    Granted(LeaseSpan, Retention),
     Held(Box<Contention>),
 }
 
@@ -39,14 +39,14 @@ impl Moving {
     pub(super) async fn request_both(&self, claim: &Claim) -> Result<Attempt> {
         // Each repetition also extends the old lease of a claim that waits in the new store.
         let old = match self.request_part(claim, OLD).await? {
-            Answer::Granted(term, retention) => (term, retention),
+            Answer::Granted(span, retention) => (span, retention),
             Answer::Held(held) => {
                 self.withdraw_part(claim, NEW).await?;
                 return self.refusal(claim, OLD, *held).await;
             }
         };
         match self.request_part(claim, NEW).await {
-            Ok(Answer::Granted(term, retention)) => Ok(Attempt::Granted(self.lease(claim, old, (term, retention)))),
+            Ok(Answer::Granted(span, retention)) => Ok(Attempt::Granted(self.lease(claim, old, (span, retention)))),
             Ok(Answer::Held(held)) => {
                 if !claim.queues() || !self.has_queue() || self.must_yield(claim, &held).await {
                     self.withdraw_part(claim, OLD).await?;
@@ -97,9 +97,9 @@ impl Moving {
         }
         Ok(match (attempt, session) {
             (Attempt::Held(held), _) => Answer::Held(Box::new(held)),
-            (Attempt::Granted(lease), None) => Answer::Granted(Term::new(sent, lease.ttl), lease.retention),
+            (Attempt::Granted(lease), None) => Answer::Granted(LeaseSpan::new(sent, lease.ttl), lease.retention),
             (Attempt::Granted(lease), Some(session)) => {
-                Answer::Granted(Term { end: session.deadline().moment(), ttl: lease.ttl }, lease.retention)
+                Answer::Granted(LeaseSpan { end: session.deadline().moment(), ttl: lease.ttl }, lease.retention)
             }
         })
     }
@@ -160,7 +160,7 @@ impl Moving {
         Ok(Attempt::Held(shown))
     }
 
-    fn lease(&self, claim: &Claim, old: (Term, Retention), new: (Term, Retention)) -> Lease {
+    fn lease(&self, claim: &Claim, old: (LeaseSpan, Retention), new: (LeaseSpan, Retention)) -> Lease {
         let parts = self.parts(claim);
         let retention = match (old.1, new.1) {
             (Retention::Since(old), Retention::Since(new)) => Retention::Since(old.min(new)),

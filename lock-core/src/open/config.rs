@@ -269,14 +269,14 @@ impl Profile {
     }
 
     /// Returns this profile with another store. `has_own_password` means that the password file was set for that store.
-    fn with_store(&self, name: &str, url: String, password_is_for_it: bool) -> Profile {
+    fn with_store(&self, name: &str, url: String, has_own_password: bool) -> Profile {
         let mut profile = Profile { url: None, url_env: None, store: None, members: Vec::new(), ..self.clone() };
         // An invalid URL is reported when it is used.
         if let (Some(file), Ok(new)) = (&self.password_file, url.parse::<StoreUrl>()) {
             let is_local = ["sqlite", "memory"].contains(&new.scheme());
-            let had_no_store = self.names_no_store() && self.members.is_empty();
+            let had_no_store = self.has_no_store() && self.members.is_empty();
             let is_same = || self.configured_url().is_ok_and(|old| is_same_server(&old, &new));
-            if is_local || !(password_is_for_it || had_no_store || is_same()) {
+            if is_local || !(has_own_password || had_no_store || is_same()) {
                 profile.password_file = None;
                 if !is_local && new.password().is_none() {
                     warn_of_mistake(format_args!(
@@ -291,7 +291,7 @@ impl Profile {
         Profile { url: Some(url), ..profile }
     }
 
-    fn names_no_store(&self) -> bool {
+    fn has_no_store(&self) -> bool {
         self.url.is_none() && self.url_env.is_none() && self.store.is_none()
     }
 

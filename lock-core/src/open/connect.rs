@@ -131,7 +131,7 @@ impl<G: Guard> Connect<G> {
             store = Arc::new(moving);
         }
         let Connect { registry, mut settings, .. } = self;
-        settings.alternatives = Some(Alternatives(Arc::new(move |least| registry.able(least))));
+        settings.alternatives = Some(Alternatives(Arc::new(move |least| registry.suitable_stores(least))));
         Ok(Locks::of(store, settings))
     }
 
@@ -144,7 +144,7 @@ impl<G: Guard> Connect<G> {
         };
         let late = || Err(Error::no_answer(url, limit, Effect::None));
         let store = timeout_except_login(limit, opening).await.unwrap_or_else(late);
-        let store = store.map_err(|error| ask_for_kind(error, url.scheme()))?;
+        let store = store.map_err(|error| add_timeout_hint(error, url.scheme()))?;
         for least in std::iter::once(&G::LEAST).chain(&self.least) {
             self.registry.require(url.scheme(), &*store, least)?;
         }
@@ -165,7 +165,7 @@ impl Registry {
 }
 
 /// Adds a hint to a connection timeout. Usually the server is of another kind, or it and the URL disagree about TLS.
-fn ask_for_kind(error: Error, scheme: &str) -> Error {
+fn add_timeout_hint(error: Error, scheme: &str) -> Error {
     match error.kind() {
         ErrorKind::TimedOut if runtime::is_clock_of_test() => {
             let text = format!("{error}; tokio's clock is paused, which works only with in-memory stores");

@@ -307,18 +307,18 @@ impl Registry {
             let is_fixable =
                 self.kinds().any(|kind| kind.schemes.contains(&scheme) && kind.at_best.shortfalls(least).is_empty());
             let hint = if is_fixable { "; `leasehold doctor` shows which settings to change" } else { "" };
-            format!("{hint}; suitable stores: {}", self.able(least))
+            format!("{hint}; suitable stores: {}", self.suitable_stores(least))
         })
     }
 
     /// Lists the available stores whose best-case guarantees meet `least`, for an error message.
-    pub(crate) fn able(&self, least: &Guarantees) -> String {
-        let able: Vec<_> = self
+    pub(crate) fn suitable_stores(&self, least: &Guarantees) -> String {
+        let suitable_stores: Vec<_> = self
             .kinds()
             .filter(|kind| kind.at_best.shortfalls(least).is_empty())
             .map(|kind| format!("{}:", kind.schemes[0]))
             .collect();
-        if able.is_empty() { "none in this build".to_owned() } else { able.join(", ") }
+        if suitable_stores.is_empty() { "none in this build".to_owned() } else { suitable_stores.join(", ") }
     }
 }
 

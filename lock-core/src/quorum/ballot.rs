@@ -16,28 +16,28 @@ pub(super) struct Ballot {
     /// Members that granted the lock but have no vote.
     voteless: Vec<usize>,
     held: Vec<HeldBy>,
-    silent: Vec<Error>,
+    failed: Vec<Error>,
 }
 
 impl Ballot {
     pub(super) fn new(rules: Rules, issued: Option<u64>) -> Ballot {
-        let (granted, voteless, held, silent) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
-        Ballot { rules, issued, granted, voteless, held, silent }
+        let (granted, voteless, held, failed) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+        Ballot { rules, issued, granted, voteless, held, failed }
     }
 
     /// Counts one member's response. Returns the member's realm if it has no seat.
     pub(super) fn count(&mut self, at: usize, answer: Result<Attempt>) -> Option<Realm> {
         match answer {
             Ok(Attempt::Held(waiting)) => self.held.push(waiting.by),
-            Err(error) => self.silent.push(error),
+            Err(error) => self.failed.push(error),
             Ok(Attempt::Granted(lease)) => match self.why_no_vote(&lease) {
                 None => self.granted.push((at, lease)),
                 Some(why) => {
                     tracing::debug!(member = at + 1, why, "a member cannot vote");
                     self.voteless.push(at);
                     let text = format!("member {} cannot vote: {why}", at + 1);
-                    self.silent.push(Error::refused(ErrorKind::Unavailable, text));
-                    return self.rules.stranger(&lease).cloned();
+                    self.failed.push(Error::refused(ErrorKind::Unavailable, text));
+                    return self.rules.unseated_realm(&lease).cloned();
                 }
             },
         }
@@ -47,20 +47,20 @@ impl Ballot {
     fn why_no_vote(&self, lease: &Lease) -> Option<&'static str> {
         match self.rules.vote_in(lease) {
             Err(why) => Some(why),
-            Ok(Duration::ZERO) => self.is_twin(lease).then_some("it is the same store as another member"),
+            Ok(Duration::ZERO) => self.is_duplicate(lease).then_some("it is the same store as another member"),
             Ok(_) => Some("it restarted less than the longest TTL ago and may have lost leases"),
         }
     }
 
     /// True if a member with the same data has voted.
-    fn is_twin(&self, lease: &Lease) -> bool {
+    fn is_duplicate(&self, lease: &Lease) -> bool {
         let realm = |lease: &Lease| lease.token.as_ref().map(|token| token.realm().clone());
         let voted = |(_, other): &(usize, Lease)| realm(other) == realm(lease);
         self.rules.membership.seat_map.is_some() && self.granted.iter().any(voted)
     }
 
     fn outstanding(&self) -> usize {
-        self.rules.members - self.granted.len() - self.held.len() - self.silent.len()
+        self.rules.members - self.granted.len() - self.held.len() - self.failed.len()
     }
 
     pub(super) fn is_won(&self) -> bool {
@@ -120,16 +120,16 @@ impl Ballot {
         match answer {
             // Another holder acquired it in between.
             Ok(_) => self.held.push(HeldBy::default()),
-            Err(error) => self.silent.push(error),
+            Err(error) => self.failed.push(error),
         }
     }
 
     /// The result of a lost ballot. `in_doubt` means that a member may still hold the claim.
     pub(super) fn refusal(self, in_doubt: bool) -> Result<Contention> {
         let rules = self.rules;
-        if self.silent.len() >= rules.too_many() || self.held.is_empty() {
+        if self.failed.len() >= rules.too_many() || self.held.is_empty() {
             let effect = if in_doubt { Effect::Unknown } else { Effect::None };
-            return Err(too_few(rules.members - self.silent.len(), rules.members, &self.silent, effect));
+            return Err(too_few(rules.members - self.failed.len(), rules.members, &self.failed, effect));
         }
         let split = Duration::from_millis(4)..Duration::from_millis(40);
         let taken = Duration::from_millis(40)..Duration::from_millis(160);

@@ -19,9 +19,9 @@ pub(super) fn random_between(least: Duration, most: Duration) -> Duration {
 }
 
 /// Prefixes a member's error with its name.
-pub(super) fn explained(called: &str, error: &Error) -> Error {
+pub(super) fn explained(label: &str, error: &Error) -> Error {
     let effect = if error.may_have_taken_effect() { Effect::Unknown } else { Effect::None };
-    Error::new(error.kind(), effect, format!("{called}: {error}")).with_source(error.clone())
+    Error::new(error.kind(), effect, format!("{label}: {error}")).with_source(error.clone())
 }
 
 /// Error of a call whose task was cancelled.

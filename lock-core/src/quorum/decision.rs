@@ -26,99 +26,102 @@ impl Decisions {
     /// state.
     pub(super) async fn decide_all(
         &self,
-        mut present: Vec<ReachableMember>,
-        anew: bool,
+        mut reachable: Vec<ReachableMember>,
+        has_new_realm: bool,
     ) -> (Vec<ReachableMember>, FormingState) {
-        let latest =
-            |present: &[ReachableMember]| present.iter().map(|member| member.record.generation()).max().unwrap_or(0);
-        let before = latest(&present);
+        let latest = |reachable: &[ReachableMember]| {
+            reachable.iter().map(|member| member.record.generation()).max().unwrap_or(0)
+        };
+        let before = latest(&reachable);
         for round in 0..MAX_ROUNDS {
-            let mut state = self.classify(&present);
-            if anew && state.active.as_ref().is_none_or(|seat_map| seat_map.generation <= before) {
-                state = FormingState { active: None, next: Some(Next::Form(latest(&present) + 1)) };
+            let mut state = self.classify(&reachable);
+            if has_new_realm && state.active.as_ref().is_none_or(|seat_map| seat_map.generation <= before) {
+                state = FormingState { active: None, next: Some(Next::Form(latest(&reachable) + 1)) };
             }
             let Some(next) = state.next.clone() else {
-                present = match &state.active {
-                    Some(seat_map) => self.distribute(present, seat_map).await,
-                    None => present,
+                reachable = match &state.active {
+                    Some(seat_map) => self.distribute(reachable, seat_map).await,
+                    None => reachable,
                 };
-                return (present, state);
+                return (reachable, state);
             };
             let seat_map;
-            (present, seat_map) = self.decide(present, &next).await;
+            (reachable, seat_map) = self.decide(reachable, &next).await;
             match seat_map {
-                Some(seat_map) => present = self.distribute(present, &seat_map).await,
+                Some(seat_map) => reachable = self.distribute(reachable, &seat_map).await,
                 // The quorum is usable, so leave the decision to the competing clients.
                 None if state.active.is_some() && round >= 2 => break,
                 None => {
                     let longest = Duration::from_millis(10) * (round + 1);
                     tokio::time::sleep(random_between(Duration::from_millis(1), longest)).await;
-                    present = refreshed(present).await;
+                    reachable = refreshed(reachable).await;
                 }
             }
         }
-        let state = self.classify(&present);
-        (present, state)
+        let state = self.classify(&reachable);
+        (reachable, state)
     }
 
-    fn classify(&self, present: &[ReachableMember]) -> FormingState {
-        if seat_maps(present).any(|seat_map| seat_map.of != self.members) {
+    fn classify(&self, reachable: &[ReachableMember]) -> FormingState {
+        if seat_maps(reachable).any(|seat_map| seat_map.of != self.members) {
             return FormingState::default();
         }
-        let members: Vec<_> = present.iter().map(|member| (member.realm(), &member.record)).collect();
+        let members: Vec<_> = reachable.iter().map(|member| (member.realm(), &member.record)).collect();
         FormingState::of(self.members, &members, self.is_durable)
     }
 
     /// Runs one Paxos round: a majority promises, then accepts. Returns `None` if it does not.
-    async fn decide(&self, present: Vec<ReachableMember>, next: &Next) -> (Vec<ReachableMember>, Option<SeatMap>) {
-        let proposal = Record::propose(present.iter().map(|member| &member.record));
-        let asked: Vec<_> = present.iter().filter(|member| next.asks(member.realm())).map(|member| member.at).collect();
-        let (present, promised) = {
+    async fn decide(&self, reachable: Vec<ReachableMember>, next: &Next) -> (Vec<ReachableMember>, Option<SeatMap>) {
+        let proposal = Record::propose(reachable.iter().map(|member| &member.record));
+        let asked: Vec<_> =
+            reachable.iter().filter(|member| next.asks(member.realm())).map(|member| member.at).collect();
+        let (reachable, promised) = {
             let (next, proposal) = (next.clone(), proposal.clone());
-            changed(present, &asked, move |record| next.part(record).is_some_and(|part| part.promise(&proposal))).await
+            changed(reachable, &asked, move |record| next.part(record).is_some_and(|part| part.promise(&proposal)))
+                .await
         };
         if !next.is_decided_by(self.members, promised.len()) {
-            return (present, None);
+            return (reachable, None);
         }
-        let promising = present.iter().filter(|member| promised.contains(&member.at));
+        let promising = reachable.iter().filter(|member| promised.contains(&member.at));
         let promising: Vec<_> = promising.map(|member| (member.realm(), &member.record)).collect();
         let seat_map = next.seat_map(self.members, &promising);
-        let (present, accepted) = {
+        let (reachable, accepted) = {
             let (next, seat_map) = (next.clone(), seat_map.clone());
             let accept =
                 move |record: &mut Record| next.part(record).is_some_and(|part| part.accept(&proposal, &seat_map));
-            changed(present, &promised, accept).await
+            changed(reachable, &promised, accept).await
         };
         let decided = next.is_decided_by(self.members, accepted.len());
-        (present, decided.then_some(seat_map))
+        (reachable, decided.then_some(seat_map))
     }
 
     /// Distributes this seat map to the members that have a seat in it.
-    async fn distribute(&self, present: Vec<ReachableMember>, seat_map: &SeatMap) -> Vec<ReachableMember> {
+    async fn distribute(&self, reachable: Vec<ReachableMember>, seat_map: &SeatMap) -> Vec<ReachableMember> {
         let seated: Vec<_> =
-            present.iter().filter(|member| seat_map.has(member.realm())).map(|member| member.at).collect();
+            reachable.iter().filter(|member| seat_map.has(member.realm())).map(|member| member.at).collect();
         let seat_map = seat_map.clone();
         let learn = move |record: &mut Record| {
             record.learn(&seat_map);
             true
         };
-        changed(present, &seated, learn).await.0
+        changed(reachable, &seated, learn).await.0
     }
 }
 
 /// The seat maps that these members have learned.
-pub(super) fn seat_maps(present: &[ReachableMember]) -> impl Iterator<Item = &SeatMap> {
-    present.iter().filter_map(|member| member.record.seat_map.as_ref())
+pub(super) fn seat_maps(reachable: &[ReachableMember]) -> impl Iterator<Item = &SeatMap> {
+    reachable.iter().filter_map(|member| member.record.seat_map.as_ref())
 }
 
 /// Changes the records of the members with these indices. Returns all members, and the indices at
 /// which the change was made.
 async fn changed(
-    present: Vec<ReachableMember>,
+    reachable: Vec<ReachableMember>,
     which: &[usize],
     change: impl Fn(&mut Record) -> bool + Clone + Send + Sync + 'static,
 ) -> (Vec<ReachableMember>, Vec<usize>) {
-    let (asked, mut all): (Vec<_>, Vec<_>) = present.into_iter().partition(|member| which.contains(&member.at));
+    let (asked, mut all): (Vec<_>, Vec<_>) = reachable.into_iter().partition(|member| which.contains(&member.at));
     let mut changing = JoinSet::new();
     for member in asked {
         let change = change.clone();
@@ -145,9 +148,9 @@ async fn changed(
 }
 
 /// Reads the records again. A member that does not answer keeps its last known record.
-async fn refreshed(present: Vec<ReachableMember>) -> Vec<ReachableMember> {
+async fn refreshed(reachable: Vec<ReachableMember>) -> Vec<ReachableMember> {
     let mut asking = JoinSet::new();
-    for member in present {
+    for member in reachable {
         asking.spawn(async move { ReachableMember::ask(member.at, member.store.clone()).await.unwrap_or(member) });
     }
     let mut all = Vec::new();

@@ -49,7 +49,7 @@ impl Quorum {
 
     /// The finding about the vote of one member: `Err` if it has none.
     fn vote_finding(&self, at: usize, answer: &Result<Vec<Finding>>, vote: Result<()>) -> Result<Finding, Finding> {
-        match answer.as_ref().err().cloned().or_else(|| self.member_set.trouble(at)).or(vote.err()) {
+        match answer.as_ref().err().cloned().or_else(|| self.member_set.exclusion(at)).or(vote.err()) {
             Some(error) => Err(Finding::warning("vote", format!("cannot vote: {error}"))),
             None => Ok(Finding::info("vote", "reachable and voting")),
         }

@@ -24,7 +24,7 @@ pub(super) enum Next {
 }
 
 /// A reachable member: the realm of its data, and its record.
-pub(super) type Present<'a> = (&'a Realm, &'a Record);
+pub(super) type MemberRecord<'a> = (&'a Realm, &'a Record);
 
 /// Number of members that are a majority of `members`.
 pub(super) fn majority(members: usize) -> usize {
@@ -32,29 +32,29 @@ pub(super) fn majority(members: usize) -> usize {
 }
 
 impl FormingState {
-    /// Derives the state from the `present` members, out of `members`. `lasting` means that tokens are
+    /// Derives the state from the `reachable` members, out of `members`. `is_durable` means that tokens are
     /// guaranteed to survive a crash; data loss is then exceptional, and an operator must decide.
-    pub(super) fn of(members: usize, present: &[Present<'_>], lasting: bool) -> FormingState {
+    pub(super) fn of(members: usize, reachable: &[MemberRecord<'_>], is_durable: bool) -> FormingState {
         let enough = majority(members);
-        let form = |generation| (present.len() >= enough).then_some(Next::Form(generation));
-        let seat_maps = seat_maps(present);
-        let seated = |seat_map: &SeatMap| present.iter().filter(|(member, _)| seat_map.has(member)).count();
-        let founders = |seat_map: &SeatMap| present.iter().filter(|(member, _)| seat_map.is_founder(member)).count();
+        let form = |generation| (reachable.len() >= enough).then_some(Next::Form(generation));
+        let seat_maps = seat_maps(reachable);
+        let seated = |seat_map: &SeatMap| reachable.iter().filter(|(member, _)| seat_map.has(member)).count();
+        let founders = |seat_map: &SeatMap| reachable.iter().filter(|(member, _)| seat_map.is_founder(member)).count();
         // An accepted seat map whose founders have since lost their data would be proposed forever, because no
         // reachable member learns it.
         let abandoned = |record: &Record| {
             let seat_map = record.forming.accepted.as_ref().map(|(_, seat_map)| seat_map)?;
             let may_stand = seated(seat_map) >= enough || seat_map.is_decided_by(founders(seat_map));
-            (!lasting && !may_stand).then_some(seat_map.generation)
+            (!is_durable && !may_stand).then_some(seat_map.generation)
         };
         let generations = |record: &Record| record.generation().max(abandoned(record).unwrap_or(0));
-        let latest = present.iter().map(|(_, record)| generations(record)).max().unwrap_or(0);
+        let latest = reachable.iter().map(|(_, record)| generations(record)).max().unwrap_or(0);
         let active = seat_maps.iter().find(|seat_map| seated(seat_map) >= enough).copied();
         let Some(seat_map) = active.or_else(|| seat_maps.first().copied()) else {
             return FormingState { active: None, next: form(latest + 1) };
         };
         // A member of another quorum of this generation, or of a later one, cannot join.
-        let newcomers: Vec<_> = present
+        let newcomers: Vec<_> = reachable
             .iter()
             .filter(|(member, record)| !seat_map.has(member) && record.generation() < seat_map.generation)
             .map(|(member, _)| (*member).clone())
@@ -65,7 +65,7 @@ impl FormingState {
             && seated(seat_map) + joining.len() >= enough;
         let next = if joins {
             Some(Next::Join(seat_map.clone(), joining))
-        } else if !lasting && (active.is_none() || newcomers.len() > seat_map.free()) {
+        } else if !is_durable && (active.is_none() || newcomers.len() > seat_map.free()) {
             // Members without persistence lose their seats at each restart, and these losses must
             // not accumulate.
             form(latest + 1)
@@ -77,8 +77,8 @@ impl FormingState {
 }
 
 /// The seat maps that members have learned: the latest of each quorum, and the latest quorum first.
-fn seat_maps<'a>(present: &[Present<'a>]) -> Vec<&'a SeatMap> {
-    let mut seat_maps: Vec<&SeatMap> = present.iter().filter_map(|(_, record)| record.seat_map.as_ref()).collect();
+fn seat_maps<'a>(reachable: &[MemberRecord<'a>]) -> Vec<&'a SeatMap> {
+    let mut seat_maps: Vec<&SeatMap> = reachable.iter().filter_map(|(_, record)| record.seat_map.as_ref()).collect();
     seat_maps.sort_by(|a, b| b.age(a).then_with(|| a.realm.as_str().cmp(b.realm.as_str())));
     let mut seen: Vec<&Realm> = Vec::new();
     seat_maps.retain(|seat_map| {
@@ -92,7 +92,7 @@ fn seat_maps<'a>(present: &[Present<'a>]) -> Vec<&'a SeatMap> {
 impl Next {
     /// The seat map to propose after these members have promised. A seat map that may already have been
     /// decided is proposed again.
-    pub(super) fn seat_map(&self, members: usize, promised: &[Present<'_>]) -> SeatMap {
+    pub(super) fn seat_map(&self, members: usize, promised: &[MemberRecord<'_>]) -> SeatMap {
         match self {
             Next::Form(generation) => match accepted(promised, |record| &record.forming) {
                 Some(seat_map) if seat_map.generation >= *generation => seat_map.clone(),
@@ -133,7 +133,7 @@ impl Next {
 }
 
 /// The seat map that was accepted last, by the order of proposals.
-fn accepted<'a>(members: &[Present<'a>], of: impl Fn(&'a Record) -> &'a Decision) -> Option<&'a SeatMap> {
+fn accepted<'a>(members: &[MemberRecord<'a>], of: impl Fn(&'a Record) -> &'a Decision) -> Option<&'a SeatMap> {
     let accepted = members.iter().filter_map(|(_, record)| of(record).accepted.as_ref());
     accepted.max_by(|(a, _), (b, _)| a.cmp(b)).map(|(_, seat_map)| seat_map)
 }
@@ -152,10 +152,10 @@ mod tests {
         record
     }
 
-    fn next<const N: usize>(seat_map: &SeatMap, present: [&str; N], lasting: bool) -> Option<Next> {
-        let (members, record) = (present.map(Realm::new), accepted(seat_map));
-        let present: Vec<_> = members.iter().map(|member| (member, &record)).collect();
-        FormingState::of(seat_map.of, &present, lasting).next
+    fn next<const N: usize>(seat_map: &SeatMap, reachable: [&str; N], is_durable: bool) -> Option<Next> {
+        let (members, record) = (reachable.map(Realm::new), accepted(seat_map));
+        let reachable: Vec<_> = members.iter().map(|member| (member, &record)).collect();
+        FormingState::of(seat_map.of, &reachable, is_durable).next
     }
 
     #[test]

@@ -24,7 +24,7 @@ impl MemberSet {
     pub(super) async fn gather(&self) -> (Vec<ReachableMember>, Vec<Option<Error>>) {
         let mut asked = JoinSet::new();
         for (at, slot) in self.members.iter().enumerate() {
-            let (open, member, called) = (slot.store.get().cloned(), slot.member.clone(), self.describe(at));
+            let (open, member, label) = (slot.store.get().cloned(), slot.member.clone(), self.describe(at));
             asked.spawn(async move {
                 let answer = async {
                     let store = match open {
@@ -33,13 +33,13 @@ impl MemberSet {
                     };
                     ReachableMember::ask(at, store).await
                 };
-                (at, answer.await.map_err(|error| explained(&called, &error)))
+                (at, answer.await.map_err(|error| explained(&label, &error)))
             });
         }
         let started = Instant::now();
         let mut until = started + OPEN_TIMEOUT;
-        let mut present: Vec<ReachableMember> = Vec::new();
-        let mut troubles: Vec<_> = (0..self.len())
+        let mut reachable: Vec<ReachableMember> = Vec::new();
+        let mut exclusions: Vec<_> = (0..self.len())
             .map(|at| {
                 let text = format!("{} has not responded", self.describe(at));
                 Some(Error::new(ErrorKind::TimedOut, Effect::None, text))
@@ -48,19 +48,19 @@ impl MemberSet {
         while let Ok(Some(answer)) = tokio::time::timeout_at(until, asked.join_next()).await {
             match answer {
                 Ok((at, Ok(member))) => {
-                    troubles[at] = None;
-                    present.push(member);
-                    if present.len() == self.majority {
-                        let formed = present.iter().any(|member| member.record.seat_map.is_some());
+                    exclusions[at] = None;
+                    reachable.push(member);
+                    if reachable.len() == self.majority {
+                        let formed = reachable.iter().any(|member| member.record.seat_map.is_some());
                         let grace = if formed { STRAGGLER_TIMEOUT } else { FORMING_STRAGGLER_TIMEOUT };
                         until = until.min(Instant::now() + grace.max(started.elapsed()));
                     }
                 }
-                Ok((at, Err(error))) => troubles[at] = Some(error),
+                Ok((at, Err(error))) => exclusions[at] = Some(error),
                 Err(_) => {}
             }
         }
-        present.sort_unstable_by_key(|member| member.at);
-        (present, troubles)
+        reachable.sort_unstable_by_key(|member| member.at);
+        (reachable, exclusions)
     }
 }

@@ -50,7 +50,7 @@ impl Member {
     }
 
     /// The display name of the member at this index.
-    pub(super) fn called(&self, at: usize) -> String {
+    pub(super) fn label(&self, at: usize) -> String {
         match &self.name {
             Some(name) => format!("member {} ({name})", at + 1),
             None => format!("member {}", at + 1),

@@ -11,9 +11,9 @@ use tokio::time::Instant;
 use super::call::{explained, interrupted, random_between, too_few};
 use super::decision::{Decisions, seat_maps};
 use super::forming::majority;
+use super::guarantees;
 use super::member::Member;
 use super::membership::Membership;
-use super::promises;
 use super::reachable::{self, ReachableMember};
 use super::seat_map::SeatMap;
 use crate::contract::LockStore;
@@ -32,8 +32,8 @@ pub(super) struct MemberSet {
     guarantees: OnceLock<Guarantees>,
     membership: Mutex<Arc<Membership>>,
     /// True if every member takes part, so that there is nothing to retry.
-    is_whole: AtomicBool,
-    trying: Mutex<Retry>,
+    is_complete: AtomicBool,
+    retry: Mutex<Retry>,
 }
 
 pub(super) struct Slot {
@@ -43,7 +43,7 @@ pub(super) struct Slot {
     /// The realm of its data, when it was last read.
     seen: Mutex<Option<Realm>>,
     /// Why the member is excluded, if it is.
-    trouble: Mutex<Option<Error>>,
+    exclusion: Mutex<Option<Error>>,
 }
 
 struct Retry {
@@ -66,17 +66,17 @@ impl MemberSet {
         }
         let slot = |member: Member| {
             let store = member.store().map_or_else(OnceLock::new, OnceLock::from);
-            Slot { member, store, seen: Mutex::default(), trouble: Mutex::default() }
+            Slot { member, store, seen: Mutex::default(), exclusion: Mutex::default() }
         };
         let member_set = Arc::new(MemberSet {
             majority: majority(members.len()),
             members: members.into_iter().map(slot).collect(),
             guarantees: OnceLock::new(),
             membership: Mutex::new(Arc::new(Membership::none(String::new()))),
-            is_whole: AtomicBool::new(false),
-            trying: Mutex::new(Retry { now: false, next: None, backoff: retry_backoff() }),
+            is_complete: AtomicBool::new(false),
+            retry: Mutex::new(Retry { now: false, next: None, backoff: retry_backoff() }),
         });
-        member_set.convene(false).await?;
+        member_set.refresh(false).await?;
         member_set.retry_ended();
         Ok(member_set)
     }
@@ -107,20 +107,20 @@ impl MemberSet {
     /// The store of a member, or the reason why there is none.
     pub(super) fn store(&self, at: usize) -> Result<Arc<dyn LockStore>> {
         self.members[at].store.get().cloned().ok_or_else(|| {
-            let trouble = locked(&self.members[at].trouble).clone();
-            trouble.unwrap_or_else(|| {
+            let exclusion = locked(&self.members[at].exclusion).clone();
+            exclusion.unwrap_or_else(|| {
                 Error::refused(ErrorKind::Unavailable, format!("{} is unavailable", self.describe(at)))
             })
         })
     }
 
     /// Why a member is excluded, if it is.
-    pub(super) fn trouble(&self, at: usize) -> Option<Error> {
-        locked(&self.members[at].trouble).clone()
+    pub(super) fn exclusion(&self, at: usize) -> Option<Error> {
+        locked(&self.members[at].exclusion).clone()
     }
 
     pub(super) fn describe(&self, at: usize) -> String {
-        self.members[at].member.called(at)
+        self.members[at].member.label(at)
     }
 
     /// Records an uncounted vote from a member with this realm. A new realm triggers an early membership check.
@@ -128,30 +128,30 @@ impl MemberSet {
         if locked(&self.members[at].seen).as_ref() == Some(realm) {
             return;
         }
-        self.is_whole.store(false, Ordering::Release);
-        let mut trying = locked(&self.trying);
-        trying.backoff = retry_backoff();
-        trying.next = trying.next.map(|next| next.min(Instant::now() + MIN_RETRY_DELAY));
-        drop(trying);
+        self.is_complete.store(false, Ordering::Release);
+        let mut retry = locked(&self.retry);
+        retry.backoff = retry_backoff();
+        retry.next = retry.next.map(|next| next.min(Instant::now() + MIN_RETRY_DELAY));
+        drop(retry);
         self.maintain();
     }
 
     /// Refreshes the membership in the background, if a retry is due.
     pub(super) fn maintain(self: &Arc<Self>) {
-        if self.is_whole.load(Ordering::Acquire) {
+        if self.is_complete.load(Ordering::Acquire) {
             return;
         }
-        let mut trying = locked(&self.trying);
-        if trying.now || trying.next.is_some_and(|next| Instant::now() < next) {
+        let mut retry = locked(&self.retry);
+        if retry.now || retry.next.is_some_and(|next| Instant::now() < next) {
             return;
         }
         // If there is no background thread, a later call retries.
         let Ok(background) = runtime::for_engine() else { return };
-        trying.now = true;
-        drop(trying);
+        retry.now = true;
+        drop(retry);
         let member_set = self.clone();
         background.spawn(async move {
-            if let Err(error) = member_set.convene(false).await {
+            if let Err(error) = member_set.refresh(false).await {
                 tracing::debug!(target: "leasehold", store = "quorum", %error, "could not establish quorum membership");
             }
             member_set.retry_ended();
@@ -160,18 +160,18 @@ impl MemberSet {
 
     /// Schedules the next retry.
     fn retry_ended(&self) {
-        let mut trying = locked(&self.trying);
-        trying.now = false;
-        if self.is_whole.load(Ordering::Acquire) {
-            (trying.next, trying.backoff) = (None, retry_backoff());
+        let mut retry = locked(&self.retry);
+        retry.now = false;
+        if self.is_complete.load(Ordering::Acquire) {
+            (retry.next, retry.backoff) = (None, retry_backoff());
         } else {
-            let pause = trying.backoff.next_delay();
-            trying.next = Some(Instant::now() + random_between(pause / 2, pause));
+            let pause = retry.backoff.next_delay();
+            retry.next = Some(Instant::now() + random_between(pause / 2, pause));
         }
     }
 
     /// Starts a new realm at every member that is up, and forms a new quorum of them.
-    pub(super) async fn begin_anew(&self) -> Result<Realm> {
+    pub(super) async fn start_new_realm(&self) -> Result<Realm> {
         let mut beginning = JoinSet::new();
         for store in self.members.iter().filter_map(|slot| slot.store.get().cloned()) {
             beginning.spawn(async move { store.new_realm().await });
@@ -186,7 +186,7 @@ impl MemberSet {
         if begun < self.majority {
             return Err(too_few(begun, self.len(), &failed, Effect::Unknown));
         }
-        self.convene(true).await?;
+        self.refresh(true).await?;
         let membership = self.membership();
         match &membership.seat_map {
             Some(_) => Ok(membership.realm.clone()),
@@ -196,32 +196,32 @@ impl MemberSet {
 
     /// Refreshes the membership: opens the remaining members, reads their records, and makes the pending
     /// decisions.
-    async fn convene(&self, anew: bool) -> Result<()> {
+    async fn refresh(&self, has_new_realm: bool) -> Result<()> {
         // Anything suspected from here on is checked by the next call.
-        self.is_whole.store(true, Ordering::Release);
-        let (present, mut troubles) = self.gather().await;
-        if present.len() < self.majority {
-            self.is_whole.store(false, Ordering::Release);
-            let failed: Vec<_> = troubles.iter().flatten().cloned().collect();
-            self.report(troubles);
-            return Err(too_few(present.len(), self.len(), &failed, Effect::None));
+        self.is_complete.store(true, Ordering::Release);
+        let (reachable, mut exclusions) = self.gather().await;
+        if reachable.len() < self.majority {
+            self.is_complete.store(false, Ordering::Release);
+            let failed: Vec<_> = exclusions.iter().flatten().cloned().collect();
+            self.report(exclusions);
+            return Err(too_few(reachable.len(), self.len(), &failed, Effect::None));
         }
-        let present = self.admit(present, &mut troubles)?;
-        for member in &present {
+        let reachable = self.admit(reachable, &mut exclusions)?;
+        for member in &reachable {
             *locked(&self.members[member.at].seen) = Some(member.realm().clone());
         }
         let membership = if !self.has_tokens() {
-            Membership::of(promises::realm(present.iter().map(|member| member.realm().clone())))
-        } else if present.iter().all(|member| reachable::keeps(&*member.store).is_some()) {
-            self.membership_by_roll(present, anew, &mut troubles).await
+            Membership::of(guarantees::realm(reachable.iter().map(|member| member.realm().clone())))
+        } else if reachable.iter().all(|member| reachable::record_store(&*member.store).is_some()) {
+            self.membership_by_seat_map(reachable, has_new_realm, &mut exclusions).await
         } else {
-            self.membership_by_presence(&present, &troubles)?
+            self.membership_of_all(&reachable, &exclusions)?
         };
         self.adopt(membership);
-        if troubles.iter().any(Option::is_some) {
-            self.is_whole.store(false, Ordering::Release);
+        if exclusions.iter().any(Option::is_some) {
+            self.is_complete.store(false, Ordering::Release);
         }
-        self.report(troubles);
+        self.report(exclusions);
         Ok(())
     }
 
@@ -240,47 +240,47 @@ impl MemberSet {
 
     /// Admits the members whose guarantees cover the quorum's. The first call computes the quorum's guarantees
     /// from the reachable members.
-    fn admit(&self, present: Vec<ReachableMember>, troubles: &mut [Option<Error>]) -> Result<Vec<ReachableMember>> {
-        let present = self.without_twins(present, troubles)?;
+    fn admit(&self, reachable: Vec<ReachableMember>, exclusions: &mut [Option<Error>]) -> Result<Vec<ReachableMember>> {
+        let reachable = self.without_duplicates(reachable, exclusions)?;
         let promised = match self.guarantees.get() {
             Some(promised) => *promised,
             None => {
-                let stores: Vec<_> = present.iter().map(|member| (member.at, &*member.store)).collect();
-                let promised = promises::of(&stores, self.len())?;
+                let stores: Vec<_> = reachable.iter().map(|member| (member.at, &*member.store)).collect();
+                let promised = guarantees::of(&stores, self.len())?;
                 *self.guarantees.get_or_init(|| promised)
             }
         };
-        let mut admitted = Vec::with_capacity(present.len());
-        for member in present {
+        let mut admitted = Vec::with_capacity(reachable.len());
+        for member in reachable {
             let slot = &self.members[member.at];
-            match promises::suffice(member.at, &*member.store, &promised) {
+            match guarantees::check_member(member.at, &*member.store, &promised) {
                 Ok(()) => {
                     slot.store.get_or_init(|| member.store.clone());
                     admitted.push(member);
                 }
-                Err(error) => troubles[member.at] = Some(explained(&self.describe(member.at), &error)),
+                Err(error) => exclusions[member.at] = Some(explained(&self.describe(member.at), &error)),
             }
         }
         Ok(admitted)
     }
 
     /// Rejects two members that are the same store. Once the quorum is open, the later one is excluded instead.
-    fn without_twins(
+    fn without_duplicates(
         &self,
-        present: Vec<ReachableMember>,
-        troubles: &mut [Option<Error>],
+        reachable: Vec<ReachableMember>,
+        exclusions: &mut [Option<Error>],
     ) -> Result<Vec<ReachableMember>> {
-        let mut different: Vec<ReachableMember> = Vec::with_capacity(present.len());
+        let mut different: Vec<ReachableMember> = Vec::with_capacity(reachable.len());
         let is_open = |member: &ReachableMember| self.members[member.at].store.get().is_some();
-        let (open, new): (Vec<_>, Vec<_>) = present.into_iter().partition(is_open);
+        let (open, new): (Vec<_>, Vec<_>) = reachable.into_iter().partition(is_open);
         for member in open.into_iter().chain(new) {
-            let Some(twin) = different.iter().find(|twin| twin.realm() == member.realm()) else {
+            let Some(duplicate) = different.iter().find(|duplicate| duplicate.realm() == member.realm()) else {
                 different.push(member);
                 continue;
             };
             let text = format!(
                 "{} and {} of the quorum are the same store: {}",
-                self.describe(twin.at),
+                self.describe(duplicate.at),
                 self.describe(member.at),
                 member.realm()
             );
@@ -288,7 +288,7 @@ impl MemberSet {
             if self.guarantees.get().is_none() {
                 return Err(error);
             }
-            troubles[member.at] = Some(error);
+            exclusions[member.at] = Some(error);
         }
         different.sort_unstable_by_key(|member| member.at);
         Ok(different)
@@ -296,9 +296,9 @@ impl MemberSet {
 
     /// If members keep no seat map, all of them must be known, so that any two majorities share a
     /// member.
-    fn membership_by_presence(&self, present: &[ReachableMember], troubles: &[Option<Error>]) -> Result<Membership> {
-        if present.len() < self.len() {
-            let missing: Vec<_> = troubles.iter().flatten().map(ToString::to_string).collect();
+    fn membership_of_all(&self, reachable: &[ReachableMember], exclusions: &[Option<Error>]) -> Result<Membership> {
+        if reachable.len() < self.len() {
+            let missing: Vec<_> = exclusions.iter().flatten().map(ToString::to_string).collect();
             let text = format!(
                 "all {} members must be reachable to open this quorum, because some cannot store its membership: {}",
                 self.len(),
@@ -306,34 +306,36 @@ impl MemberSet {
             );
             return Err(Error::refused(ErrorKind::Unavailable, text));
         }
-        let seats: Vec<_> = present.iter().map(|member| member.store.realm()).collect();
-        let realm = promises::realm(seats.iter().cloned());
+        let seats: Vec<_> = reachable.iter().map(|member| member.store.realm()).collect();
+        let realm = guarantees::realm(seats.iter().cloned());
         let seat_map = SeatMap { generation: 0, realm, of: self.len(), founders: seats.len(), seats };
         Ok(Membership::by(seat_map))
     }
 
-    async fn membership_by_roll(
+    async fn membership_by_seat_map(
         &self,
-        present: Vec<ReachableMember>,
-        anew: bool,
-        troubles: &mut [Option<Error>],
+        reachable: Vec<ReachableMember>,
+        has_new_realm: bool,
+        exclusions: &mut [Option<Error>],
     ) -> Membership {
         let is_durable = self.guarantees().tokens_survive.is_some_and(|faults| faults.contains(Fault::Crash.into()));
         let decisions = Decisions { members: self.len(), is_durable };
-        let (present, state) = decisions.decide_all(present, anew).await;
+        let (reachable, state) = decisions.decide_all(reachable, has_new_realm).await;
         let Some(seat_map) = state.active else {
-            let has_seat = |member: &&ReachableMember| seat_maps(&present).any(|seat_map| seat_map.has(member.realm()));
-            let seated = present.iter().filter(has_seat).count();
-            let missing = present.iter().filter(|member| !has_seat(member)).map(|member| {
-                let joins = member.record.seat_map.is_none() && seat_maps(&present).any(|seat_map| seat_map.free() > 0);
+            let has_seat =
+                |member: &&ReachableMember| seat_maps(&reachable).any(|seat_map| seat_map.has(member.realm()));
+            let seated = reachable.iter().filter(has_seat).count();
+            let missing = reachable.iter().filter(|member| !has_seat(member)).map(|member| {
+                let joins =
+                    member.record.seat_map.is_none() && seat_maps(&reachable).any(|seat_map| seat_map.free() > 0);
                 let why = match joins {
                     true => "will join once a majority of the original members responds",
                     false => "does not have the data of a registered member",
                 };
                 format!("{} {why}", self.describe(member.at))
             });
-            let missing: Vec<_> = troubles.iter().flatten().map(ToString::to_string).chain(missing).collect();
-            let other = seat_maps(&present).find(|seat_map| seat_map.of != self.len()).map(|seat_map| seat_map.of);
+            let missing: Vec<_> = exclusions.iter().flatten().map(ToString::to_string).chain(missing).collect();
+            let other = seat_maps(&reachable).find(|seat_map| seat_map.of != self.len()).map(|seat_map| seat_map.of);
             let why = match other {
                 Some(of) => format!("the quorum was formed with {of} members but is being opened with {}", self.len()),
                 None => format!(
@@ -342,13 +344,13 @@ impl MemberSet {
                     missing.join("; ")
                 ),
             };
-            let way = "if they cannot be restored with their data, start a new realm (`leasehold realm --new`)";
-            for member in &present {
-                troubles[member.at].get_or_insert_with(|| Error::refused(ErrorKind::Unavailable, why.clone()));
+            let remedy = "if they cannot be restored with their data, start a new realm (`leasehold realm --new`)";
+            for member in &reachable {
+                exclusions[member.at].get_or_insert_with(|| Error::refused(ErrorKind::Unavailable, why.clone()));
             }
-            return Membership::none(format!("{why}; {way}"));
+            return Membership::none(format!("{why}; {remedy}"));
         };
-        for member in present.iter().filter(|member| !seat_map.has(member.realm())) {
+        for member in reachable.iter().filter(|member| !seat_map.has(member.realm())) {
             let why = if member.record.generation() >= seat_map.generation {
                 "it belongs to another quorum"
             } else if seat_map.free() > 0 {
@@ -358,17 +360,17 @@ impl MemberSet {
                  register it again"
             };
             let text = format!("{} cannot vote: {why}", self.describe(member.at));
-            troubles[member.at] = Some(Error::refused(ErrorKind::Unavailable, text));
+            exclusions[member.at] = Some(Error::refused(ErrorKind::Unavailable, text));
         }
         Membership::by(seat_map)
     }
 
     /// Records why members are excluded, and logs the changes.
-    fn report(&self, troubles: Vec<Option<Error>>) {
-        for (at, trouble) in troubles.into_iter().enumerate() {
-            let mut known = locked(&self.members[at].trouble);
+    fn report(&self, exclusions: Vec<Option<Error>>) {
+        for (at, exclusion) in exclusions.into_iter().enumerate() {
+            let mut known = locked(&self.members[at].exclusion);
             let text = |error: &Option<Error>| error.as_ref().map(ToString::to_string);
-            match (text(&known), text(&trouble)) {
+            match (text(&known), text(&exclusion)) {
                 (before, Some(now)) if before.as_ref() != Some(&now) => {
                     tracing::warn!(target: "leasehold", store = "quorum", "{now}");
                 }
@@ -377,7 +379,7 @@ impl MemberSet {
                 }
                 _ => {}
             }
-            *known = trouble;
+            *known = exclusion;
         }
     }
 }

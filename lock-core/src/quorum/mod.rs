@@ -7,13 +7,13 @@ mod decision;
 mod diagnose;
 mod forming;
 mod gathering;
+mod guarantees;
 mod late_releases;
 mod list;
 mod listed_member;
 mod member;
 mod member_set;
 mod membership;
-mod promises;
 mod reachable;
 mod record;
 mod rejoin;
@@ -36,11 +36,11 @@ use tokio::task::unconstrained;
 
 use self::ballot::Ballot;
 use self::call::{bounded, too_few};
+pub(crate) use self::guarantees::OFFERS;
 use self::late_releases::LateReleases;
 pub(crate) use self::listed_member::ListedMember;
 pub use self::member::Member;
 use self::member_set::MemberSet;
-pub(crate) use self::promises::OFFERS;
 use self::rules::Rules;
 use self::vote::Votes;
 use crate::contract::{
@@ -416,7 +416,7 @@ impl LockStore for Quorum {
     }
 
     async fn new_realm(&self) -> Result<Realm> {
-        self.member_set.begin_anew().await
+        self.member_set.start_new_realm().await
     }
 
     async fn diagnose(&self) -> Result<Vec<Finding>> {

@@ -24,8 +24,8 @@ pub(super) struct ReachableMember {
 impl ReachableMember {
     /// Reads a member's record. A member that cannot store records reports only its realm.
     pub(super) async fn ask(at: usize, store: Arc<dyn LockStore>) -> Result<ReachableMember> {
-        let kept = match keeps(&*store) {
-            Some(keeps) => bounded(keeps.read_record()).await?,
+        let kept = match record_store(&*store) {
+            Some(record_store) => bounded(record_store.read_record()).await?,
             None => StoredRecord { realm: store.realm(), text: None },
         };
         let record = Record::read(kept.text.as_deref())?;
@@ -41,7 +41,7 @@ impl ReachableMember {
     /// `self` has the stored record afterwards.
     pub(super) async fn change(&mut self, change: impl Fn(&mut Record) -> bool) -> Result<bool> {
         let store = self.store.clone();
-        let keeps = keeps(&*store).ok_or_else(|| {
+        let record_store = record_store(&*store).ok_or_else(|| {
             Error::refused(ErrorKind::Protocol, "the member no longer supports storing a quorum record")
         })?;
         for _ in 0..MAX_CONFLICT_RETRIES {
@@ -53,12 +53,12 @@ impl ReachableMember {
                 return Ok(true);
             }
             let text = record.text();
-            if bounded(keeps.replace_record(&self.kept, &text)).await? {
+            if bounded(record_store.replace_record(&self.kept, &text)).await? {
                 self.kept.text = Some(text);
                 self.record = record;
                 return Ok(true);
             }
-            let now = bounded(keeps.read_record()).await?;
+            let now = bounded(record_store.read_record()).await?;
             if now.realm != self.kept.realm {
                 return Err(Error::refused(
                     ErrorKind::Unavailable,
@@ -72,7 +72,7 @@ impl ReachableMember {
     }
 }
 
-pub(super) fn keeps(store: &dyn LockStore) -> Option<&dyn RecordStore> {
+pub(super) fn record_store(store: &dyn LockStore) -> Option<&dyn RecordStore> {
     store.token_raiser()?.record_store()
 }
 

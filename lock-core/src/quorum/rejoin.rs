@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::Quorum;
-use super::vote::{Votes, patience};
+use super::vote::{Votes, turn_timeout};
 
 impl Quorum {
     /// After a majority has renewed a lease, requests it from the members that were down when it was granted or
@@ -19,8 +19,10 @@ impl Quorum {
             let (member_set, votes, rules) = (self.member_set.clone(), votes.clone(), self.rules());
             async move {
                 let Ok(store) = store else { return };
-                let Some(lease) = votes.ask_again(at, &*store, &rules, limit, patience(limit)).await else { return };
-                if let Some(realm) = rules.stranger(&lease) {
+                let Some(lease) = votes.ask_again(at, &*store, &rules, limit, turn_timeout(limit)).await else {
+                    return;
+                };
+                if let Some(realm) = rules.unseated_realm(&lease) {
                     member_set.suspect(at, realm);
                 } else if let Some(token) = votes.token(&rules.membership.realm) {
                     // Make this member report the token too. If it has a greater one, that stays: the majority

@@ -53,14 +53,14 @@ impl Rules {
         }
         // A seat belongs to the data, which the token's realm identifies. A member that lost its data or was
         // replaced does not know the earlier tokens.
-        if self.stranger(lease).is_some() {
+        if self.unseated_realm(lease).is_some() {
             return Err("it does not have the data of a registered member");
         }
         Ok(wait)
     }
 
     /// The realm of a lease whose member has no seat in the quorum.
-    pub(super) fn stranger<'l>(&self, lease: &'l Lease) -> Option<&'l Realm> {
+    pub(super) fn unseated_realm<'l>(&self, lease: &'l Lease) -> Option<&'l Realm> {
         let seat_map = self.membership.seat_map.as_ref()?;
         lease.token.as_ref().map(FencingToken::realm).filter(|realm| !seat_map.has(realm))
     }

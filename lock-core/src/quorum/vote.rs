@@ -37,7 +37,7 @@ pub(super) struct Vote {
     may_hold: AtomicBool,
     /// A release was interrupted or had no token, and may still be applied. It could silently end a lease that this
     /// member grants to this holder, so the member has no vote for this claim any more.
-    spoiled: AtomicBool,
+    stale: AtomicBool,
     known: Mutex<Known>,
 }
 
@@ -66,7 +66,7 @@ impl Votes {
                 claim: Mutex::new(claim.for_member(leave_marks)),
                 turn: tokio::sync::Mutex::new(()),
                 may_hold: AtomicBool::new(false),
-                spoiled: AtomicBool::new(false),
+                stale: AtomicBool::new(false),
                 known: Mutex::new(Known::Nothing),
             })
         };
@@ -99,7 +99,7 @@ impl Votes {
         self.request(at, store, rules, limit.saturating_sub(asked.elapsed())).await
     }
 
-    /// Asks a member again while the lease is held, waiting up to `patience` for its earlier calls. Returns
+    /// Asks a member again while the lease is held, waiting up to `turn_timeout` for its earlier calls. Returns
     /// `None` if the member does not grant it, or has already voted.
     pub(super) async fn ask_again(
         &self,
@@ -107,10 +107,10 @@ impl Votes {
         store: &dyn LockStore,
         rules: &Rules,
         limit: Duration,
-        patience: Duration,
+        turn_timeout: Duration,
     ) -> Option<Lease> {
         let vote = &self.each[at];
-        let _turn = vote.turn(patience).await;
+        let _turn = vote.turn(turn_timeout).await;
         // An earlier call may have been answered meanwhile.
         let has_vote = matches!(*locked(&vote.known), Known::Granted { counts_from: Some(_), .. });
         if has_vote {
@@ -173,8 +173,8 @@ impl Votes {
         limit: Duration,
     ) -> Result<ReleaseOutcome> {
         let vote = &self.each[at];
-        let late = self.late_releases.begin(&vote.claim(), at, patience(limit));
-        let _turn = vote.turn(patience(limit)).await;
+        let late = self.late_releases.begin(&vote.claim(), at, turn_timeout(limit));
+        let _turn = vote.turn(turn_timeout(limit)).await;
         // Only a later claim of this holder can have a lease here.
         if !vote.may_hold() && !vote.claim().is_in_doubt() {
             vote.claim().set_token(token);
@@ -190,12 +190,12 @@ impl Votes {
     /// the member loses its vote if a duplicate of this release could end a later lease.
     pub(super) async fn withdraw(&self, at: usize, store: &dyn LockStore, is_retired: bool, limit: Duration) {
         let vote = &self.each[at];
-        let late = self.late_releases.begin(&vote.claim(), at, patience(limit));
-        let _turn = vote.turn(patience(limit)).await;
+        let late = self.late_releases.begin(&vote.claim(), at, turn_timeout(limit));
+        let _turn = vote.turn(turn_timeout(limit)).await;
         if vote.may_hold() {
             let claim = vote.claim();
             if !is_retired && (claim.token().is_none() || claim.is_in_doubt()) {
-                vote.spoiled.store(true, Ordering::Release);
+                vote.stale.store(true, Ordering::Release);
             }
             if vote.release(at, store, Duration::ZERO, limit).await.is_err_and(|error| error.may_have_taken_effect()) {
                 return;
@@ -239,7 +239,7 @@ impl Vote {
     }
 
     pub(super) fn is_stale(&self) -> bool {
-        self.spoiled.load(Ordering::Acquire)
+        self.stale.load(Ordering::Acquire)
     }
 
     /// True if a renewal found the lease at this member but its vote is unknown: the response to the request
@@ -271,10 +271,10 @@ impl Vote {
         }
     }
 
-    /// Waits up to `patience` for this claim's earlier calls. A call on a runtime that is idle between two
+    /// Waits up to `turn_timeout` for this claim's earlier calls. A call on a runtime that is idle between two
     /// `block_on` calls never finishes. The next call then proceeds, and the earlier one may still be applied.
-    async fn turn(&self, patience: Duration) -> Option<MutexGuard<'_, ()>> {
-        let turn = tokio::time::timeout(patience, self.turn.lock()).await.ok();
+    async fn turn(&self, turn_timeout: Duration) -> Option<MutexGuard<'_, ()>> {
+        let turn = tokio::time::timeout(turn_timeout, self.turn.lock()).await.ok();
         if turn.is_none() {
             self.claim().set_in_doubt();
         }
@@ -289,7 +289,7 @@ impl Vote {
         token: u64,
         limit: Duration,
     ) -> Result<RaiseOutcome> {
-        let _turn = self.turn(patience(limit)).await;
+        let _turn = self.turn(turn_timeout(limit)).await;
         let raises = store.token_raiser().ok_or_else(|| {
             Error::refused(ErrorKind::Protocol, format!("member {} no longer supports raising tokens", at + 1))
         })?;
@@ -322,7 +322,7 @@ impl Vote {
                 }
                 self.may_hold.store(false, Ordering::Release);
             }
-            Err(error) if error.may_have_taken_effect() => self.spoiled.store(true, Ordering::Release),
+            Err(error) if error.may_have_taken_effect() => self.stale.store(true, Ordering::Release),
             Err(_) => {}
         }
         answer
@@ -330,7 +330,7 @@ impl Vote {
 }
 
 /// How long a claim's earlier calls to a member can take, if their runtimes are running.
-pub(super) fn patience(limit: Duration) -> Duration {
+pub(super) fn turn_timeout(limit: Duration) -> Duration {
     limit.saturating_mul(MAX_EARLIER_CALLS)
 }
 

@@ -1,4 +1,4 @@
-//! [`AskedClaims`]: the claims requested from a store.
+//! [`RequestedClaims`]: the claims requested from a store.
 
 use std::collections::HashMap;
 
@@ -8,7 +8,7 @@ use crate::types::Holder;
 
 /// The live claims that were requested from a store.
 #[derive(Default)]
-pub(super) struct AskedClaims {
+pub(super) struct RequestedClaims {
     claims: HashMap<Holder, WeakClaim>,
     sweep_at: usize,
 }
@@ -16,7 +16,7 @@ pub(super) struct AskedClaims {
 /// The minimum number of entries for a sweep.
 const MIN_SWEEP_ENTRIES: usize = 64;
 
-impl AskedClaims {
+impl RequestedClaims {
     pub(super) fn add(&mut self, claim: &Claim) {
         if self.claims.len() >= self.sweep_at {
             self.claims.retain(|_, claim| claim.upgrade().is_some());

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 
-use super::asked_claims::AskedClaims;
+use super::asked_claims::RequestedClaims;
 use super::disturbance::{Call, Disturbance, Mix};
 use super::late_calls::{LateCalls, sleep};
 use super::plan::Plan;
@@ -26,7 +26,7 @@ use crate::types::{Effect, Error, ErrorKind, Guarantees, HeldBy, LockName, LossR
 pub struct Faulty {
     store: Arc<dyn LockStore>,
     plan: Mutex<Plan>,
-    asked: Mutex<AskedClaims>,
+    requested: Mutex<RequestedClaims>,
     late_calls: LateCalls,
 }
 
@@ -42,7 +42,12 @@ impl Faulty {
     }
 
     fn with(store: Arc<dyn LockStore>, plan: Plan) -> Arc<Faulty> {
-        Arc::new(Faulty { store, plan: Mutex::new(plan), asked: Mutex::default(), late_calls: LateCalls::default() })
+        Arc::new(Faulty {
+            store,
+            plan: Mutex::new(plan),
+            requested: Mutex::default(),
+            late_calls: LateCalls::default(),
+        })
     }
 
     /// Disturbs the next calls of this kind, in this order.
@@ -74,7 +79,7 @@ impl Faulty {
         let mut lost = 0;
         for space in [Space::Locks, Space::Permits] {
             for by in self.store.inspect(name, space).await?.into_iter().filter(|by| !by.vacant) {
-                let claim = by.holder.and_then(|holder| locked(&self.asked).of(holder));
+                let claim = by.holder.and_then(|holder| locked(&self.requested).of(holder));
                 // End the validity before the store can grant the name to another holder.
                 claim.into_iter().for_each(|claim| claim.lose(why));
                 self.store.break_lock(name, &by, BreakMode::Now).await?;
@@ -179,7 +184,7 @@ impl LockStore for Faulty {
     }
 
     async fn request(&self, claim: &Claim) -> Result<Attempt> {
-        locked(&self.asked).add(claim);
+        locked(&self.requested).add(claim);
         self.disturb(Call::Request, || {
             let (store, claim) = (self.store.clone(), claim.clone());
             async move { store.request(&claim).await }

@@ -3,12 +3,12 @@
 #![allow(clippy::unwrap_used, reason = "tests fail by panicking")]
 
 mod diagnosis;
+mod membership;
 mod opening;
-mod places;
-mod promising;
 mod readers;
 mod rejoining;
 mod tokens;
+mod with_guarantees;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +16,7 @@ use std::time::Duration;
 use lock_conformance::faults::{Call, Disturbance, Faulty};
 use lock_core::*;
 
-use crate::promising::Promising;
+use crate::with_guarantees::WithGuarantees;
 
 const SECOND: Duration = Duration::from_secs(1);
 /// The timeout of one call to one member.

@@ -42,7 +42,7 @@ async fn guarantees_are_the_intersection_plus_minority_loss() {
     let of = async |members: &[Guarantees]| {
         let members = members
             .iter()
-            .map(|promised| Arc::new(Promising::new(MemoryStore::new(), *promised)) as Arc<dyn LockStore>);
+            .map(|promised| Arc::new(WithGuarantees::new(MemoryStore::new(), *promised)) as Arc<dyn LockStore>);
         Quorum::open(members).await.unwrap().guarantees()
     };
     let minority = Faults::from(Fault::MinorityLoss);
@@ -58,7 +58,7 @@ async fn guarantees_are_the_intersection_plus_minority_loss() {
     let silent = ttl(ClockKind::Wall).tokens_survive(durable);
     assert_eq!(of(&[strong, strong, silent]).await.tokens_survive, None);
     let members =
-        [silent; 3].map(|promised| Arc::new(Promising::new(MemoryStore::new(), promised)) as Arc<dyn LockStore>);
+        [silent; 3].map(|promised| Arc::new(WithGuarantees::new(MemoryStore::new(), promised)) as Arc<dyn LockStore>);
     let quorum = Quorum::open(members).await.unwrap();
     assert_eq!(granted(&quorum, &claim()).await.token, None);
 }

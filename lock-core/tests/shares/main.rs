@@ -14,6 +14,7 @@ mod jobs;
 mod late_calls;
 mod limits;
 mod multi;
+mod options;
 mod rw_locks;
 #[cfg(feature = "test-util")]
 mod schedules;
@@ -21,7 +22,6 @@ mod scoped;
 mod semaphores;
 #[cfg(feature = "test-util")]
 mod simulated_year;
-mod terms;
 
 use std::time::Duration;
 

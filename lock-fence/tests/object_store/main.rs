@@ -2,6 +2,6 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot continue should panic")]
 
+mod conditional_writes;
 mod local;
-mod promises;
 mod s3;

@@ -4,7 +4,7 @@ use super::*;
 
 #[test]
 fn torn_tail_loses_only_the_last_record() {
-    let (_directory, path) = place();
+    let (_directory, path) = temp_path();
     let fence = Fence::open(&path).unwrap();
     fence.raise(&name("a"), &token(5)).unwrap();
     let kept = fs::read(&path).unwrap();
@@ -12,7 +12,7 @@ fn torn_tail_loses_only_the_last_record() {
     let whole = fs::read(&path).unwrap();
     for cut in kept.len()..=whole.len() {
         for zeros in [0, 1, 50] {
-            let (_directory, path) = place();
+            let (_directory, path) = temp_path();
             let torn = [&whole[..cut], &vec![0; zeros]].concat();
             fs::write(&path, &torn).unwrap();
             let fence = Fence::open(&path).unwrap_or_else(|error| panic!("cut at {cut}, {zeros} zeros: {error}"));
@@ -33,7 +33,7 @@ fn torn_tail_loses_only_the_last_record() {
 
 #[test]
 fn torn_tail_from_another_handle_is_ignored() {
-    let (_directory, path) = place();
+    let (_directory, path) = temp_path();
     let fence = Fence::open(&path).unwrap();
     fence.raise(&name("a"), &token(5)).unwrap();
     File::options().append(true).open(&path).unwrap().write_all(b"0badc0de {\"rea").unwrap();
@@ -43,7 +43,7 @@ fn torn_tail_from_another_handle_is_ignored() {
 
 #[test]
 fn shorter_record_replaces_the_whole_torn_tail() {
-    let (_directory, path) = place();
+    let (_directory, path) = temp_path();
     let fence = Fence::open(&path).unwrap();
     fence.raise(&name("a"), &token(5)).unwrap();
     let mark = fs::read(&path).unwrap().split(|byte| *byte == b'\n').nth(1).unwrap().len() + 1;
@@ -55,7 +55,7 @@ fn shorter_record_replaces_the_whole_torn_tail() {
 
 #[test]
 fn damage_at_any_offset_is_an_error() {
-    let (_directory, path) = place();
+    let (_directory, path) = temp_path();
     let fence = Fence::open(&path).unwrap();
     for number in 1..=3 {
         fence.raise(&name("a"), &token(number)).unwrap();
@@ -64,7 +64,7 @@ fn damage_at_any_offset_is_an_error() {
     for at in 0..whole.len() {
         let mut damaged = whole.clone();
         damaged[at] ^= 1;
-        let (_directory, path) = place();
+        let (_directory, path) = temp_path();
         fs::write(&path, damaged).unwrap();
         let error = Fence::open(&path).err().unwrap_or_else(|| panic!("damage at {at} was not noticed"));
         assert_eq!(error.kind(), ErrorKind::InvalidConfig, "{error}");
@@ -73,7 +73,7 @@ fn damage_at_any_offset_is_an_error() {
 
 #[test]
 fn zeros_over_more_than_one_record_are_damage() {
-    let (_directory, path) = place();
+    let (_directory, path) = temp_path();
     let fence = Fence::open(&path).unwrap();
     fence.raise(&name("a"), &token(100)).unwrap();
     let start = fs::read(&path).unwrap();
@@ -94,7 +94,7 @@ fn zeros_over_more_than_one_record_are_damage() {
 fn record_above_the_append_limit_causes_a_rewrite() {
     let longest = name(&"\"".repeat(LockName::MAX_BYTES));
     for (realm, is_appended) in [(200, true), (2_000, false)] {
-        let (_directory, path) = place();
+        let (_directory, path) = temp_path();
         let fence = Fence::open(&path).unwrap();
         let empty = fs::metadata(&path).unwrap();
         let token = FencingToken::new(Realm::new("r".repeat(realm)), u64::MAX);
@@ -113,7 +113,7 @@ fn record_above_the_append_limit_causes_a_rewrite() {
 #[test]
 fn foreign_file_is_refused_and_left_unchanged() {
     let check = |text: &str, says: &str| {
-        let (_directory, path) = place();
+        let (_directory, path) = temp_path();
         fs::write(&path, text).unwrap();
         let error = Fence::open(&path).unwrap_err();
         assert_eq!(error.kind(), ErrorKind::InvalidConfig);
@@ -134,15 +134,15 @@ fn foreign_file_is_refused_and_left_unchanged() {
 
 #[test]
 fn removed_or_rolled_back_file_admits_no_token() {
-    let (_directory, path) = place();
+    let (_directory, path) = temp_path();
     let fence = Fence::open(&path).unwrap();
     fence.raise(&name("a"), &token(1)).unwrap();
     let older = fs::read(&path).unwrap();
     fence.raise(&name("a"), &token(2)).unwrap();
     let newer = fs::read(&path).unwrap();
     let copy = |bytes: &[u8]| {
-        fs::write(beside(&path, ".copy"), bytes).unwrap();
-        fs::rename(beside(&path, ".copy"), &path).unwrap();
+        fs::write(with_suffix(&path, ".copy"), bytes).unwrap();
+        fs::rename(with_suffix(&path, ".copy"), &path).unwrap();
     };
     let refused = || fence.enter_blocking(&name("a"), &token(9)).unwrap_err();
     fs::write(&path, &older).unwrap();
@@ -157,7 +157,7 @@ fn removed_or_rolled_back_file_admits_no_token() {
 
 #[test]
 fn outdated_file_is_compacted_and_other_handles_follow() {
-    let (_directory, path) = place();
+    let (_directory, path) = temp_path();
     let (one, two) = (Fence::open(&path).unwrap(), Fence::open(&path).unwrap());
     one.raise(&name("kept"), &token(3)).unwrap();
     two.raise(&name("kept"), &token(3)).unwrap();
@@ -181,14 +181,14 @@ fn outdated_file_is_compacted_and_other_handles_follow() {
 
 #[test]
 fn io_error_reports_that_the_token_may_be_stored() {
-    let (_directory, path) = place();
+    let (_directory, path) = temp_path();
     let fence = Fence::open(&path).unwrap();
     // After a torn write the file must be rewritten, and here it cannot.
     File::options().append(true).open(&path).unwrap().write_all(b"0badc0de {\"rea").unwrap();
-    fs::create_dir(beside(&path, ".new")).unwrap();
+    fs::create_dir(with_suffix(&path, ".new")).unwrap();
     let error: Error = fence.enter_blocking(&name("a"), &token(1)).unwrap_err();
     assert!(error.may_have_taken_effect() && error.to_string().contains("invoices.fence"), "{error}");
-    fs::remove_dir(beside(&path, ".new")).unwrap();
+    fs::remove_dir(with_suffix(&path, ".new")).unwrap();
     drop(fence.enter_blocking(&name("a"), &token(1)).unwrap());
 }
 
@@ -196,7 +196,7 @@ fn io_error_reports_that_the_token_may_be_stored() {
 /// `meanwhile` runs.
 fn still_waits(path: &Path, fence: &Fence, pass: Pass, meanwhile: impl FnOnce()) {
     // Otherwise the entry would wait for this file instead.
-    let _ = fs::remove_file(beside(path, ".lock"));
+    let _ = fs::remove_file(with_suffix(path, ".lock"));
     let entered = AtomicU64::new(0);
     let until_it_waits = || {
         let inode = format!(":{} ", fs::metadata(path).unwrap().ino());
@@ -222,7 +222,7 @@ fn still_waits(path: &Path, fence: &Fence, pass: Pass, meanwhile: impl FnOnce())
 
 #[test]
 fn removing_sibling_files_keeps_exclusion() {
-    let (directory, path) = place();
+    let (directory, path) = temp_path();
     let (one, two) = (Fence::open(&path).unwrap(), Fence::open(&path).unwrap());
     let pass = one.enter_blocking(&name("a"), &token(5)).unwrap();
     for entry in fs::read_dir(directory.path()).unwrap() {
@@ -281,7 +281,7 @@ fn readopted_realm_keeps_its_tokens() {
 
 #[test]
 fn rewrite_keeps_the_tokens_of_all_realms() {
-    let (_directory, path) = place();
+    let (_directory, path) = temp_path();
     let (fence, other) = (Fence::open(&path).unwrap(), Fence::open(&path).unwrap());
     fence.raise(&name("a"), &token(7)).unwrap();
     fence.adopt(foreign(0).realm()).unwrap();
@@ -301,7 +301,7 @@ fn rewrite_keeps_the_tokens_of_all_realms() {
 
 #[test]
 fn a_file_of_the_first_version_is_read() {
-    let (_directory, path) = place();
+    let (_directory, path) = temp_path();
     // The file that version 1 writes after: token 7 of `a` in one realm, the adoption of another
     // realm, tokens 2 and 3 of `a` there.
     fs::write(&path, FIRST_VERSION).unwrap();
@@ -319,7 +319,7 @@ const FIRST_VERSION: &str = "leasehold fence 1\n608819f9 {\"realm\":\"test:one\"
 
 #[test]
 fn a_huge_damaged_file_is_refused_without_being_read() {
-    let (_directory, path) = place();
+    let (_directory, path) = temp_path();
     Fence::open(&path).unwrap().raise(&name("a"), &token(5)).unwrap();
     // The file is sparse, and larger than the memory of a test machine.
     File::options().write(true).open(&path).unwrap().set_len(1 << 40).unwrap();
@@ -333,7 +333,7 @@ fn an_edited_file_is_refused_or_loses_at_most_its_last_record() {
     use crate::fence::format::{HEADER, line};
     use crate::fence::highest::HighestTokens;
 
-    let (_directory, path) = place();
+    let (_directory, path) = temp_path();
     for seed in 0..500 {
         let mut random = crate::testing::Random::new(seed);
         let (mut tokens, mut bytes, mut lists) = (HighestTokens::default(), HEADER.as_bytes().to_vec(), Vec::new());

@@ -4,7 +4,7 @@ use super::*;
 
 #[test]
 fn a_fence_is_readable_by_its_owner_only() {
-    let (_directory, path) = place();
+    let (_directory, path) = temp_path();
     let _fence = Fence::open(&path).unwrap();
     assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
     assert_eq!(fs::read_dir(path.parent().unwrap()).unwrap().count(), 1, "opening must create only the fence file");
@@ -12,7 +12,7 @@ fn a_fence_is_readable_by_its_owner_only() {
 
 #[test]
 fn dangling_symlink_is_refused() {
-    let (directory, path) = place();
+    let (directory, path) = temp_path();
     std::os::unix::fs::symlink("elsewhere", &path).unwrap();
     let error = Fence::open(&path).unwrap_err();
     assert!(error.to_string().contains("link to a file that does not exist"), "{error}");
@@ -21,10 +21,10 @@ fn dangling_symlink_is_refused() {
 
 #[test]
 fn rewrite_does_not_follow_a_planted_symlink() {
-    let (directory, path) = place();
+    let (directory, path) = temp_path();
     let victim = directory.path().join("victim");
     fs::write(&victim, "precious").unwrap();
-    std::os::unix::fs::symlink(&victim, beside(&path, ".new")).unwrap();
+    std::os::unix::fs::symlink(&victim, with_suffix(&path, ".new")).unwrap();
     let fence = Fence::open(&path).unwrap();
     // After a torn write it is rewritten.
     File::options().append(true).open(&path).unwrap().write_all(b"0badc0de").unwrap();
@@ -37,7 +37,7 @@ fn rewrite_does_not_follow_a_planted_symlink() {
 fn rewrite_keeps_the_owner_and_mode() {
     use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
     const NOBODY: u32 = 65_534;
-    let (_directory, path) = place();
+    let (_directory, path) = temp_path();
     let fence = Fence::open(&path).unwrap();
     fs::set_permissions(&path, PermissionsExt::from_mode(0o640)).unwrap();
     // Only root can change a file's owner.
@@ -54,7 +54,7 @@ fn rewrite_keeps_the_owner_and_mode() {
 
 #[test]
 fn hard_linked_fence_file_is_refused() {
-    let (directory, path) = place();
+    let (directory, path) = temp_path();
     let fence = Fence::open(&path).unwrap();
     fs::hard_link(&path, directory.path().join("other")).unwrap();
     for refused in [Fence::open(directory.path().join("other")).unwrap_err(), Fence::open(&path).unwrap_err()] {
@@ -74,7 +74,7 @@ fn bind_mounted_fence_file_is_refused() {
         assert!(error.to_string().contains("mount its directory"), "{error}");
         return;
     }
-    let (directory, path) = place();
+    let (directory, path) = temp_path();
     Fence::open(&path).unwrap();
     let inside = directory.path().join("inside");
     fs::write(&inside, "").unwrap();
@@ -94,7 +94,7 @@ fn bind_mounted_fence_file_is_refused() {
 
 #[test]
 fn open_existing_does_not_create_the_file() {
-    let (_directory, path) = place();
+    let (_directory, path) = temp_path();
     let error = Fence::open_existing(&path).unwrap_err();
     assert!(error.kind() == ErrorKind::InvalidConfig && error.to_string().contains("there is no fence"), "{error}");
     assert!(!path.exists());

@@ -32,20 +32,20 @@ fn foreign(number: u64) -> FencingToken {
 }
 
 /// A directory for a fence's file, removed at the end of the test.
-fn place() -> (tempfile::TempDir, PathBuf) {
+fn temp_path() -> (tempfile::TempDir, PathBuf) {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("invoices.fence");
     (directory, path)
 }
 
-fn beside(path: &Path, suffix: &str) -> PathBuf {
+fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
     PathBuf::from(format!("{}{suffix}", path.display()))
 }
 
 /// Runs the same test with a fence in memory and with one in a file.
 fn on_both(test: impl Fn(Fence)) {
     test(Fence::in_memory());
-    let (_directory, path) = place();
+    let (_directory, path) = temp_path();
     test(Fence::open(path).unwrap());
 }
 
@@ -112,7 +112,7 @@ fn adopting_the_current_realm_keeps_its_tokens() {
 
 #[test]
 fn an_adopted_realm_is_kept_before_its_first_token() {
-    let (_directory, path) = place();
+    let (_directory, path) = temp_path();
     Fence::open(&path).unwrap().adopt(token(0).realm()).unwrap();
     let fence = Fence::open(&path).unwrap();
     assert_eq!(kind(fence.enter_blocking(&name("a"), &foreign(1))), ErrorKind::Fenced);
@@ -120,7 +120,7 @@ fn an_adopted_realm_is_kept_before_its_first_token() {
 
 #[tokio::test]
 async fn a_greater_token_waits_until_the_pass_is_dropped() {
-    let (_directory, path) = place();
+    let (_directory, path) = temp_path();
     for fence in [Fence::in_memory(), Fence::open(path).unwrap()] {
         let (a, newer) = (name("a"), token(2));
         let pass = fence.enter(&a, &token(1)).await.unwrap();
@@ -165,7 +165,7 @@ async fn unused_gates_are_removed() {
 
 #[test]
 fn only_async_entry_to_a_fence_file_needs_a_runtime() {
-    let (_directory, path) = place();
+    let (_directory, path) = temp_path();
     let fence = Fence::open(path).unwrap();
     let (name, token) = (name("a"), token(1));
     assert_eq!(kind(block_on(fence.enter(&name, &token))), ErrorKind::InvalidConfig);
@@ -202,19 +202,19 @@ fn writes_never_go_down(fences: &[Fence]) {
 #[test]
 fn a_pass_holds_across_check_and_write() {
     writes_never_go_down(&[Fence::in_memory()]);
-    let (_directory, path) = place();
+    let (_directory, path) = temp_path();
     writes_never_go_down(&[Fence::open(path).unwrap()]);
 }
 
 #[test]
 fn two_handles_of_one_file_exclude_each_other() {
-    let (_directory, path) = place();
+    let (_directory, path) = temp_path();
     writes_never_go_down(&[Fence::open(&path).unwrap(), Fence::open(&path).unwrap()]);
 }
 
 #[test]
 fn file_is_locked_while_any_pass_is_held() {
-    let (_directory, path) = place();
+    let (_directory, path) = temp_path();
     let fence = Fence::open(&path).unwrap();
     let other = File::open(&path).unwrap();
     let a = fence.enter_blocking(&name("a"), &token(1)).unwrap();
@@ -228,7 +228,7 @@ fn file_is_locked_while_any_pass_is_held() {
 
 #[test]
 fn waiting_entry_does_not_block_runtime_shutdown() {
-    let (_directory, path) = place();
+    let (_directory, path) = temp_path();
     let (one, two) = (Fence::open(&path).unwrap(), Fence::open(&path).unwrap());
     let pass = one.enter_blocking(&name("a"), &token(1)).unwrap();
     let (sender, receiver) = std::sync::mpsc::channel();
@@ -255,7 +255,7 @@ fn waiting_entry_does_not_block_runtime_shutdown() {
 
 #[test]
 fn handles_share_tokens_and_realms() {
-    let (_directory, path) = place();
+    let (_directory, path) = temp_path();
     let (one, two) = (Fence::open(&path).unwrap(), Fence::open(&path).unwrap());
     one.raise(&name("a"), &token(5)).unwrap();
     assert_eq!(kind(two.enter_blocking(&name("a"), &token(4))), ErrorKind::Fenced);
@@ -265,7 +265,7 @@ fn handles_share_tokens_and_realms() {
 
 #[test]
 fn token_is_written_once_and_before_its_pass() {
-    let (_directory, path) = place();
+    let (_directory, path) = temp_path();
     let fence = Fence::open(&path).unwrap();
     let pass = fence.enter_blocking(&name("a"), &token(5)).unwrap();
     let before = fs::read(&path).unwrap();
@@ -277,7 +277,7 @@ fn token_is_written_once_and_before_its_pass() {
 
 #[test]
 fn blocking_calls_in_a_task_outlast_its_cooperative_budget() {
-    let (_directory, path) = place();
+    let (_directory, path) = temp_path();
     let (done, is_done) = std::sync::mpsc::channel();
     thread::spawn(move || {
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).build().unwrap();

@@ -22,7 +22,7 @@ fn killed_process_keeps_its_tokens_and_frees_the_lock() {
     if let Ok(path) = std::env::var(CHILD) {
         enter_until_killed(&path);
     }
-    let (_directory, path) = place();
+    let (_directory, path) = temp_path();
     let fence = Fence::open(&path).unwrap();
     for round in 1..=5_u64 {
         let mut child = Command::new(std::env::current_exe().unwrap())
@@ -54,7 +54,7 @@ fn killed_process_keeps_its_tokens_and_frees_the_lock() {
 
 #[test]
 fn two_processes_exclude_each_other() {
-    let (_directory, path) = place();
+    let (_directory, path) = temp_path();
     let spawn = || {
         Command::new(std::env::current_exe().unwrap())
             .args(["--exact", "--nocapture"])
@@ -100,7 +100,7 @@ fn two_processes_exclude_each_other() {
 
 #[test]
 fn forked_child_does_not_keep_the_lock() {
-    let (_directory, path) = place();
+    let (_directory, path) = temp_path();
     Fence::open(&path).unwrap();
     let file_lock = FileLock::begin(&path, false).unwrap().unwrap();
     // A forked child has a copy of every descriptor until it calls `exec`.

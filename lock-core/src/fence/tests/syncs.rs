@@ -9,7 +9,7 @@ const CHILD: &str = "LEASEHOLD_TEST_FENCE_SYNCS";
 /// After a failed sync the kernel considers the page clean, so only another write gets it to the disk.
 #[test]
 fn other_writers_record_is_rewritten_once_before_admission() {
-    let (_directory, path) = place();
+    let (_directory, path) = temp_path();
     let (one, two) = (Fence::open(&path).unwrap(), Fence::open(&path).unwrap());
     one.raise(&name("a"), &token(9)).unwrap();
     let before = fs::read(&path).unwrap();
@@ -46,7 +46,7 @@ fn retry_repeats_every_interrupted_sync() {
     for step in ["create", "append", "rewrite"] {
         for (call, fault) in ["fsync", "fdatasync"].into_iter().flat_map(|c| [(c, "error=EIO"), (c, "signal=KILL")]) {
             for when in 1.. {
-                let (_directory, path) = place();
+                let (_directory, path) = temp_path();
                 if step != "create" {
                     Fence::open(&path).unwrap().raise(&name("a"), &token(5)).unwrap();
                 }

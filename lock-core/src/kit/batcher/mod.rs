@@ -270,7 +270,7 @@ impl<E: BatchExecutor> Sender<E> {
 
     async fn run(mut self) {
         while let Some(mut batch) = self.executor.batcher().next_batch(self.lane) {
-            let is_crowd = batch.len() > 1;
+            let has_several_ops = batch.len() > 1;
             batch.iter_mut().for_each(|pending| pending.reply.set_sent());
             let call = async {
                 self.executor.clone().execute(batch).await;
@@ -278,7 +278,7 @@ impl<E: BatchExecutor> Sender<E> {
             };
             // After a panic, unanswered operations fail.
             let _ = catch_panic("a batch", call).await;
-            if is_crowd {
+            if has_several_ops {
                 // Lets callers that have their reply join the next batch.
                 tokio::task::yield_now().await;
             }

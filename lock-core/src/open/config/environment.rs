@@ -16,7 +16,7 @@ pub(super) fn override_of(profile: &str) -> Result<Option<String>> {
         }
         Ok(url) => Ok(Some(url)),
         Err(VarError::NotPresent) => Ok(None),
-        Err(VarError::NotUnicode(_)) => Err(no_text(&variable)),
+        Err(VarError::NotUnicode(_)) => Err(not_utf8(&variable)),
     }
 }
 
@@ -30,7 +30,7 @@ pub(super) fn old_store_of(profile: &str) -> Result<Option<String>> {
         }
         Ok(url) => Ok(Some(url)),
         Err(VarError::NotPresent) => Ok(None),
-        Err(VarError::NotUnicode(_)) => Err(no_text(&variable)),
+        Err(VarError::NotUnicode(_)) => Err(not_utf8(&variable)),
     }
 }
 
@@ -63,11 +63,11 @@ pub(super) fn required(variable: &str) -> Result<String> {
         Ok(_) | Err(VarError::NotPresent) => {
             Err(Error::invalid_config(format!("the environment variable {variable}, named by `url-env`, is not set")))
         }
-        Err(VarError::NotUnicode(_)) => Err(no_text(variable)),
+        Err(VarError::NotUnicode(_)) => Err(not_utf8(variable)),
     }
 }
 
-fn no_text(variable: &str) -> Error {
+fn not_utf8(variable: &str) -> Error {
     Error::invalid_config(format!("the environment variable {variable} is not valid UTF-8"))
 }
 

@@ -74,7 +74,7 @@ pub(super) fn members<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<
 impl Profile {
     /// The URL of the quorum of this profile's members. Its own URL, if it has one, gives the parameters.
     pub(super) fn quorum_url(&self) -> Result<StoreUrl> {
-        let url = if self.names_no_store() { StoreUrl::new(StoreUrl::QUORUM) } else { self.configured_url()? };
+        let url = if self.has_no_store() { StoreUrl::new(StoreUrl::QUORUM) } else { self.configured_url()? };
         if url.scheme() != StoreUrl::QUORUM || !url.hosts().is_empty() || !url.path().is_empty() {
             return Err(Error::invalid_config(format!(
                 "both `members` and the store {url} are configured; beside `members`, a URL can only set parameters, \

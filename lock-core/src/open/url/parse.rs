@@ -53,12 +53,12 @@ impl FromStr for StoreUrl {
         let refuse = |why: &str| refuse(scheme, why);
         let decode = |text: &str| decode(scheme, text);
 
-        let (place, keys) = rest.split_once('?').unwrap_or((rest, ""));
+        let (location, keys) = rest.split_once('?').unwrap_or((rest, ""));
         let mut url = StoreUrl::new(scheme);
-        let path = match place.strip_prefix("//") {
-            None => place,
-            Some(place) => {
-                let (authority, path) = place.split_at(place.find('/').unwrap_or(place.len()));
+        let path = match location.strip_prefix("//") {
+            None => location,
+            Some(location) => {
+                let (authority, path) = location.split_at(location.find('/').unwrap_or(location.len()));
                 if authority.ends_with(':') && authority.contains(',') && path.starts_with("//") {
                     return Err(refuse("write the scheme only once, as in etcd://a:2379,b:2379"));
                 }

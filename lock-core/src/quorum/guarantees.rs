@@ -10,18 +10,18 @@ use crate::types::{
 /// over three members.
 pub(crate) const OFFERS: Offers = Offers::of(&[Offer::Read, Offer::Linger]);
 
-/// The guarantees of a quorum of `members` members, of which those in `present` are up.
+/// The guarantees of a quorum of `members` members, of which those in `reachable` are up.
 ///
 /// The quorum has only the guarantees that *every* member has, since a fault may affect all of them. It also
 /// survives the loss of a minority, if there is one. A majority of durable counters is not enough: the fence
 /// model finds duplicate tokens as soon as one member in three loses its counter.
-pub(super) fn of(present: &[(usize, &dyn LockStore)], members: usize) -> Result<Guarantees> {
+pub(super) fn of(reachable: &[(usize, &dyn LockStore)], members: usize) -> Result<Guarantees> {
     let minority = if members >= 3 { Fault::MinorityLoss.into() } else { Faults::NONE };
     let (mut records, mut tokens, mut clock) = (Faults::ALL, Some(Faults::ALL), ClockKind::BootTime);
     let mut offers = OFFERS;
-    for (at, member) in present {
+    for (at, member) in reachable {
         let promised = member.guarantees();
-        clock = weaker(clock, ends(*at, &promised)?);
+        clock = weaker(clock, expiry_clock(*at, &promised)?);
         records = common(records, promised.records_survive);
         offers = offers - (Offers::ALL - promised.offers);
         tokens = tokens.zip(tokens_of(*member)).map(|(all, theirs)| common(all, theirs));
@@ -38,10 +38,10 @@ pub(super) fn of(present: &[(usize, &dyn LockStore)], members: usize) -> Result<
 }
 
 /// Checks that a late member's guarantees cover the quorum's, which were computed without it.
-pub(super) fn suffice(at: usize, member: &dyn LockStore, quorum: &Guarantees) -> Result<()> {
+pub(super) fn check_member(at: usize, member: &dyn LockStore, quorum: &Guarantees) -> Result<()> {
     let promised = member.guarantees();
     let minority = Faults::from(Fault::MinorityLoss);
-    let clock = ends(at, &promised)?;
+    let clock = expiry_clock(at, &promised)?;
     let has_clock = matches!(quorum.expiry, Some(Expiry::Ttl(least)) if weaker(least, clock) == least);
     let keeps_records = promised.records_survive.contains(quorum.records_survive - minority);
     let keeps_tokens = quorum
@@ -55,7 +55,7 @@ pub(super) fn suffice(at: usize, member: &dyn LockStore, quorum: &Guarantees) ->
 }
 
 /// The clock that expires a member's leases.
-fn ends(at: usize, promised: &Guarantees) -> Result<ClockKind> {
+fn expiry_clock(at: usize, promised: &Guarantees) -> Result<ClockKind> {
     match promised.expiry {
         Some(Expiry::Ttl(clock)) => Ok(clock),
         _ => Err(Error::invalid_config(format!(

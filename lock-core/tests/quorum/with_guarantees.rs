@@ -6,26 +6,26 @@ use lock_core::*;
 
 /// A store in memory with other guarantees. It raises tokens if its records survive a crash.
 #[derive(Debug)]
-pub(crate) struct Promising {
+pub(crate) struct WithGuarantees {
     memory: MemoryStore,
     guarantees: Guarantees,
     keeps_record: bool,
 }
 
-impl Promising {
-    pub(crate) fn new(memory: MemoryStore, guarantees: Guarantees) -> Promising {
-        Promising { memory, guarantees, keeps_record: true }
+impl WithGuarantees {
+    pub(crate) fn new(memory: MemoryStore, guarantees: Guarantees) -> WithGuarantees {
+        WithGuarantees { memory, guarantees, keeps_record: true }
     }
 
     /// Keeps the store's guarantees and raises tokens, but has no quorum record.
-    pub(crate) fn without_record(memory: MemoryStore) -> Promising {
+    pub(crate) fn without_record(memory: MemoryStore) -> WithGuarantees {
         let guarantees = memory.guarantees();
-        Promising { memory, guarantees, keeps_record: false }
+        WithGuarantees { memory, guarantees, keeps_record: false }
     }
 }
 
 #[async_trait]
-impl TokenRaiser for Promising {
+impl TokenRaiser for WithGuarantees {
     async fn raise(&self, claim: &Claim, number: u64) -> Result<RaiseOutcome> {
         self.memory.raise(claim, number).await
     }
@@ -36,7 +36,7 @@ impl TokenRaiser for Promising {
 }
 
 #[async_trait]
-impl LockStore for Promising {
+impl LockStore for WithGuarantees {
     fn guarantees(&self) -> Guarantees {
         self.guarantees
     }

@@ -34,8 +34,8 @@ impl DurableMember {
         DurableMember { memory: MemoryStore::with_clock(clock.clone()), is_up, hangs, promised: durable() }
     }
 
-    fn store(&self) -> Promising {
-        Promising::new(self.memory.clone(), self.promised)
+    fn store(&self) -> WithGuarantees {
+        WithGuarantees::new(self.memory.clone(), self.promised)
     }
 
     /// The member, behind a dedicated link. It can be opened only while it is up.
@@ -365,7 +365,7 @@ async fn members_without_a_record_must_all_be_reachable() {
                 async move {
                     match down {
                         true => Err(Error::refused(ErrorKind::Unavailable, "it is down")),
-                        false => Ok(Arc::new(Promising::without_record(store)) as Arc<dyn LockStore>),
+                        false => Ok(Arc::new(WithGuarantees::without_record(store)) as Arc<dyn LockStore>),
                     }
                 }
             })
