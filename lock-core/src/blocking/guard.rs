@@ -1,15 +1,18 @@
 //! [`BlockingGuard`]: a guard whose methods wait on the caller's thread.
 
 use std::ops::Deref;
+use std::time::{Duration, Instant};
 
+use tokio::runtime::Handle;
 use tracing::Span;
 
-use super::release_wait::ReleaseWait;
 use super::wait_for::wait_for;
+use crate::block_on::block_on;
+use crate::contract::Claim;
 use crate::locks::guard::sealed::Held;
 use crate::locks::{Sequencer, Validity};
-use crate::observe;
-use crate::types::{Holder, LossReason, Result};
+use crate::types::{Clock, Holder, LossReason, Result};
+use crate::{observe, runtime};
 
 /// A guard with blocking methods. It dereferences to the async guard and to [`Validity`], so
 /// `guard.check()`, `guard.remaining()` and `guard.token()` work as usual.
@@ -209,5 +212,51 @@ impl<T> Deref for BlockingGuard<T> {
 
     fn deref(&self) -> &T {
         &self.0
+    }
+}
+
+/// How long dropping a guard waits for its release, which then continues in the background.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
+const RELEASE_POLL_INTERVAL: Duration = Duration::from_micros(250);
+
+/// Waits, when dropped, until the store has answered the releases of these claims. It must be dropped after
+/// their guards.
+#[derive(Debug)]
+pub(super) struct ReleaseWait(pub(super) Vec<Claim>);
+
+impl Drop for ReleaseWait {
+    fn drop(&mut self) {
+        // A runtime's thread must not block, and may be the one that has to send the release.
+        if Handle::try_current().is_ok() {
+            return;
+        }
+        let (started, now) = (Instant::now(), Clock::system().now());
+        for claim in self.0.iter().filter(|claim| claim.loss_at(now) == Some(LossReason::Released)) {
+            while !claim.is_settled() && started.elapsed() < RELEASE_TIMEOUT {
+                std::thread::sleep(RELEASE_POLL_INTERVAL);
+            }
+        }
+    }
+}
+
+// It only reads atomic flags of its claims, so a guard is as unwind safe as what it wraps.
+impl std::panic::UnwindSafe for ReleaseWait {}
+impl std::panic::RefUnwindSafe for ReleaseWait {}
+
+impl Validity {
+    /// Blocks the thread for `time`, or until the lease is lost. Use it to pause blocking work, or in a
+    /// thread that must react to the loss. Like [`std::thread::sleep`], it must not be used in async code.
+    ///
+    /// # Errors
+    ///
+    /// Returns the reason as soon as the lease is lost.
+    pub fn sleep_blocking(&self, time: Duration) -> Result<(), LossReason> {
+        let Ok(background) = runtime::background() else {
+            std::thread::sleep(time);
+            return self.check();
+        };
+        let _inside = background.enter();
+        // The timer must be created inside the runtime.
+        block_on(async { tokio::time::timeout(time, self.lost()).await }).map_or_else(|_| self.check(), Err)
     }
 }

@@ -1,4 +1,4 @@
-//! The blocking [`Lock`].
+//! The blocking [`Lock`], [`RwLock`] and [`Semaphore`].
 
 use super::description::Description;
 use super::guard::BlockingGuard;
@@ -69,4 +69,73 @@ impl<G: Guard> Description<crate::Lock<G>> {
     pub fn try_run<T>(&self, work: impl FnOnce(&BlockingGuard<G>) -> T) -> Result<Option<T>> {
         self.run_or_skip(work).map(MaybeRan::into_option)
     }
+}
+
+/// The blocking version of [`crate::RwLock`].
+pub type RwLock<G = crate::LockGuard> = Description<crate::RwLock<G>>;
+
+impl<G: Guard> Description<crate::RwLock<G>> {
+    /// Acquires a shared read lock, waiting while a writer holds the lock.
+    ///
+    /// # Errors
+    ///
+    /// As [`Lock::acquire`].
+    pub fn read(&self) -> Result<BlockingGuard<G::Read>> {
+        self.wait_for(self.inner().read()).map(BlockingGuard::new)
+    }
+
+    /// Acquires a read lock without waiting. Returns `None` if a writer holds the lock or is waiting for it.
+    ///
+    /// # Errors
+    ///
+    /// As [`Lock::try_acquire`].
+    pub fn try_read(&self) -> Result<Option<BlockingGuard<G::Read>>> {
+        Ok(self.wait_for(self.inner().try_read())?.map(BlockingGuard::new))
+    }
+
+    /// Acquires the exclusive write lock, waiting while others hold the lock.
+    ///
+    /// # Errors
+    ///
+    /// As [`Lock::acquire`].
+    pub fn write(&self) -> Result<BlockingGuard<G>> {
+        self.wait_for(self.inner().write()).map(BlockingGuard::new)
+    }
+
+    /// Acquires the write lock without waiting. Returns `None` if the lock is held.
+    ///
+    /// # Errors
+    ///
+    /// As [`Lock::try_acquire`].
+    pub fn try_write(&self) -> Result<Option<BlockingGuard<G>>> {
+        Ok(self.wait_for(self.inner().try_write())?.map(BlockingGuard::new))
+    }
+
+    run_methods!("a read lock", G::Read, read, try_read => run_read, run_read_or_skip);
+    run_methods!("the write lock", G, write, try_write => run_write, run_write_or_skip);
+}
+
+/// The blocking version of [`crate::Semaphore`].
+pub type Semaphore<G = crate::LockGuard> = Description<crate::Semaphore<G>>;
+
+impl<G: Guard> Description<crate::Semaphore<G>> {
+    /// Acquires a permit, waiting while all are taken.
+    ///
+    /// # Errors
+    ///
+    /// As [`Lock::acquire`].
+    pub fn acquire(&self) -> Result<BlockingGuard<G::Permit>> {
+        self.wait_for(self.inner().acquire()).map(BlockingGuard::new)
+    }
+
+    /// Acquires a permit without waiting. Returns `None` if all are taken.
+    ///
+    /// # Errors
+    ///
+    /// As [`Lock::try_acquire`].
+    pub fn try_acquire(&self) -> Result<Option<BlockingGuard<G::Permit>>> {
+        Ok(self.wait_for(self.inner().try_acquire())?.map(BlockingGuard::new))
+    }
+
+    run_methods!("a permit", G::Permit, acquire, try_acquire => run, run_or_skip);
 }

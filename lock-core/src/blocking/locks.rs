@@ -2,10 +2,8 @@
 
 use super::description::Description;
 use super::election::Election;
-use super::lock::Lock;
+use super::lock::{Lock, RwLock, Semaphore};
 use super::multi::{AllOf, AnyOf};
-use super::rw_lock::RwLock;
-use super::semaphore::Semaphore;
 use super::wait_for::wait_for;
 use crate::contract::{BreakMode, Eviction, Finding};
 use crate::locks::{Guard, Sequencer};

@@ -49,11 +49,7 @@ mod lock;
 #[allow(clippy::module_inception, reason = "each file is named after its type, and this one is `Locks`")]
 mod locks;
 mod multi;
-mod release_wait;
-mod rw_lock;
 mod scoped;
-mod semaphore;
-mod validity;
 mod wait_for;
 
 pub use self::cancellation::Cancellation;
@@ -61,8 +57,6 @@ pub use self::description::Description;
 pub use self::election::{Election, FencedLeader, Leader, Leaders};
 pub use self::guard::{BlockingGuard, FencedGuard, FencedPermit, FencedReadGuard, LockGuard, Permit, ReadGuard};
 pub use self::job::Job;
-pub use self::lock::Lock;
+pub use self::lock::{Lock, RwLock, Semaphore};
 pub use self::locks::{FencedLocks, Locks};
 pub use self::multi::{AllOf, AnyOf, MultiGuard};
-pub use self::rw_lock::RwLock;
-pub use self::semaphore::Semaphore;

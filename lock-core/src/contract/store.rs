@@ -12,11 +12,10 @@ use super::answer::{Attempt, BreakMode, Contention, Eviction, Lease, ReleaseOutc
 use super::claim::Claim;
 use super::fact::Fact;
 use super::finding::Finding;
-use super::hand_over::HandOver;
 use super::renewal_batch::RenewalBatch;
 use super::run_store::RunStore;
 use super::token_raiser::TokenRaiser;
-use crate::types::{Guarantees, HeldBy, LockName, Realm, Result, Share, Space};
+use crate::types::{FencingToken, Guarantees, HeldBy, LockName, Realm, Result, Share, Space};
 
 /// The trait that a store implements. Each method is a single operation.
 ///
@@ -271,4 +270,55 @@ pub trait Publisher: Send + Sync {
     ///
     /// Any error makes the core inspect the name again after a delay.
     async fn changed(&self, name: &LockName, seen: &[HeldBy]) -> Result<()>;
+}
+
+/// Passes a lock to the next holder atomically.
+///
+/// **Deprecated.** The core never calls it, and no store of this project offers it. Release one claim and request
+/// the other instead.
+#[async_trait]
+pub trait HandOver: Send + Sync {
+    /// Ends the lease of `from` and grants the lock to `to` with a new token, atomically on the server.
+    ///
+    /// Returns `None` and changes nothing if `from` does not hold the lock or `to` was withdrawn. Both claims
+    /// are exclusive ([`Share::Lock`]).
+    ///
+    /// If it is applied twice, the second time changes nothing. The default always returns `None`, after which the
+    /// caller releases `from` and requests the lock for `to`.
+    ///
+    /// # Errors
+    ///
+    /// As for [`LockStore::request`].
+    async fn pass(&self, from: &Claim, to: &Claim) -> Result<Option<Lease>> {
+        let _ = (from, to);
+        Ok(None)
+    }
+}
+
+/// Returns true if the holders or their published values differ between `seen` and `now`. This is the condition
+/// that [`Publisher::changed`] waits for. Times and vacant entries are ignored.
+pub fn has_news(now: &[HeldBy], seen: &[HeldBy]) -> bool {
+    let shown = |by: &&HeldBy| !by.vacant;
+    let identity =
+        |by: &HeldBy| (by.holder, by.token.as_ref().map(FencingToken::number), by.value.clone(), by.info.clone());
+    !now.iter().filter(shown).map(identity).eq(seen.iter().filter(shown).map(identity))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::types::Holder;
+
+    #[test]
+    fn only_holders_and_values_count_as_changes() {
+        let holder = HeldBy::holder(Holder::from_u128(1));
+        let later = HeldBy { held_for: Some(std::time::Duration::from_secs(1)), ..holder.clone() };
+        let shows = HeldBy { value: Some(b"x".to_vec()), ..holder.clone() };
+        let vacant = HeldBy { vacant: true, ..HeldBy::holder(Holder::from_u128(2)) };
+        assert!(!has_news(&[later, vacant.clone()], std::slice::from_ref(&holder)));
+        assert!(!has_news(&[vacant], &[]));
+        for now in [vec![shows], vec![HeldBy::holder(Holder::from_u128(3))], Vec::new()] {
+            assert!(has_news(&now, std::slice::from_ref(&holder)), "{now:?}");
+        }
+    }
 }

@@ -13,19 +13,16 @@
 //! | `timers` | the order in which sessions are due |
 //! | `limits` | leases that are released at a fixed deadline |
 //! | `renewal_round` | one renewal call, for one batch |
-//! | `withdrawal` | releasing whatever a claim may hold; `withdrawal_state`: a withdrawal that waits for the task |
-//! | `dropped` | releases that an acquire without a wait lets go first |
+//! | `withdrawal` | releasing whatever a claim may hold |
+//! | `withdrawal_state` | withdrawals that wait for the task, which a single attempt to acquire lets go first |
 //! | `reused_holders` | the order of the claims of a caller-supplied holder |
 //! | `call` | timeouts and panic handling for store calls |
-//! | `progress` | the time limit of a call that waits behind others |
 
 mod acquire;
 mod call;
-mod dropped;
 mod limits;
 mod local_turn;
 mod pending;
-mod progress;
 mod renewal_round;
 mod reused_holders;
 mod shared;

@@ -10,13 +10,12 @@ use std::time::Duration;
 use tokio::sync::{Notify, Semaphore};
 use tracing::instrument::WithSubscriber as _;
 
-use super::dropped::Dropped;
+use super::call::Progress;
 use super::limits::Limits;
-use super::progress::Progress;
 use super::reused_holders::ReusedHolders;
 use super::timers::Timers;
 use super::wait_queue::WaitQueues;
-use super::withdrawal_state::WithdrawalState;
+use super::withdrawal_state::{Dropped, WithdrawalState};
 use crate::contract::{Attempt, Claim, LockStore, Session, StoreCall};
 use crate::observe::{Meter, Outage, Verb, store_kind};
 use crate::runtime;

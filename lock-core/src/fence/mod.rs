@@ -352,8 +352,9 @@ impl Fence {
     /// Switches the fence to `realm`, after the store was replaced or restored from a backup.
     ///
     /// Stop all holders from the old realm first, because tokens from different realms have no
-    /// order. Holders that [use both stores](crate::Connect::move_from) may continue. All names start from zero, unless the fence used this realm before, in which case its
-    /// tokens apply again. Adopting the current realm does nothing. Blocks while the file is locked.
+    /// order. Holders that [use both stores](crate::Connect::move_from) may continue. All names start from zero, unless
+    /// the fence used this realm before, in which case its tokens apply again. Adopting the current realm does nothing.
+    /// Blocks while the file is locked.
     ///
     /// # Errors
     ///

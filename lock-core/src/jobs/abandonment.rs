@@ -3,9 +3,8 @@
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use super::format::Contents;
+use super::format::{Contents, Mark};
 use super::log::RunLog;
-use super::mark::Mark;
 use super::record;
 use crate::contract::StoreCall;
 use crate::locks::options::HasOptions as _;
@@ -20,9 +19,9 @@ impl<G: Guard> Lock<G> {
     /// Makes the guard [report](crate::LockGuard::abandoned_by) a previous holder that ended without a release, so
     /// that the work can repair half-changed data first.
     ///
-    /// The acquire stores a mark before it returns, and a release or drop of the guard removes it. The mark stays if the
-    /// process dies or the lease is lost. After [`waive_hold`](crate::LockGuard::waive_hold), which says that the work
-    /// failed, the next holder gets the same report as this one. Only locks with this option write or read marks.
+    /// The acquire stores a mark before it returns, and a release or drop of the guard removes it. The mark stays if
+    /// the process dies or the lease is lost. After [`waive_hold`](crate::LockGuard::waive_hold), which says that the
+    /// work failed, the next holder gets the same report as this one. Only locks with this option write or read marks.
     ///
     /// It costs a read and a write at the acquire and at the release. The store must keep
     /// [run records](crate::Guarantees::run_records), and the guard cannot be detached.

@@ -1,17 +1,17 @@
 //! The stored text that lists a job's recent runs, and which of them it keeps.
 //!
-//! The text is JSON: `{"format":1,"runs":[…],"missed":[…],"mark":{…}}`, with the runs in the order in which they started.
-//! Version 0.1.0 ignores `missed`, `mark` and the fields of a record that it does not know, and drops them when it writes.
+//! The text is JSON: `{"format":1,"runs":[…],"missed":[…],"mark":{…}}`, with the runs in the order in which they
+//! started. Version 0.1.0 ignores `missed`, `mark` and the fields of a record that it does not know, and drops them
+//! when it writes.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::mark::Mark;
 use super::record::{RunOutcome, RunRecord};
 use crate::contract::StoredRuns;
-use crate::types::{Error, LockName, Result};
+use crate::types::{Error, FencingToken, HeldBy, Holder, HolderInfo, LockName, Result};
 
 const FORMAT: u32 = 1;
 /// The number of missed runs that are remembered for each job.
@@ -124,6 +124,27 @@ fn evict(runs: &mut Vec<&RunRecord>, is_candidate: impl Fn(&RunRecord) -> bool) 
     let Some(own) = schedules.into_values().max_by_key(|own| (own.len(), Reverse(own[0]))) else { return };
     let last_success = own.iter().rfind(|at| runs[**at].outcome == RunOutcome::Succeeded);
     runs.remove(if last_success == own.first() && own.len() > 2 { own[1] } else { own[0] });
+}
+
+/// Shows that a holder has begun its work and has not released the lock. It is stored with the lock's run records.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Mark {
+    pub(super) holder: Holder,
+    pub(super) info: HolderInfo,
+    pub(super) token: Option<FencingToken>,
+    /// The time of writing, raised if necessary so that it exceeds that of the mark before.
+    pub(super) written_ms: u64,
+}
+
+impl Mark {
+    /// True if its holder is one of these, and so has not abandoned the lock.
+    pub(crate) fn is_among(&self, holders: &[HeldBy]) -> bool {
+        holders.iter().any(|by| by.holder == Some(self.holder) && !by.vacant)
+    }
+
+    pub(super) fn held_by(self) -> HeldBy {
+        HeldBy { info: Some(self.info), token: self.token, ..HeldBy::holder(self.holder) }
+    }
 }
 
 #[cfg(test)]

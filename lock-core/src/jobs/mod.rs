@@ -10,7 +10,7 @@
 //! | `start` | waits for the lock and records a run, or records that it was missed |
 //! | `job`, `work`, `repeat` | [`Job`]: its settings, its forms of `run`, and the loop over planned times |
 //! | `status`, `admin` | [`JobStatus`]; showing, clearing and pruning records |
-//! | `mark`, `abandonment` | the mark that reports a dead holder to the next one; it is stored with the records |
+//! | `abandonment` | the mark that reports a dead holder to the next one; it is stored with the records |
 
 mod abandonment;
 mod admin;
@@ -19,7 +19,6 @@ pub(crate) mod format;
 mod identity;
 mod job;
 mod log;
-mod mark;
 mod record;
 mod repeat;
 mod run;

@@ -7,15 +7,14 @@ use std::time::Duration;
 
 use tracing::field::Empty;
 
-use super::marked::Marked;
 use super::retry::Retry;
 use super::upkeep::{Corrections, leave_time_for_hold};
 use super::validity::Validity;
-use crate::contract::{Claim, ReleaseOutcome, refusal};
+use crate::contract::{Claim, ReleaseOutcome, StoreCall, refusal};
 use crate::engine::{Engine, Grant, Withdrawal};
 use crate::observe::Verb;
 use crate::types::{
-    Error, ErrorKind, Expiry, FencingToken, Guarantees, Holder, LeaseNeeds, LossReason, Moment, Result, Share,
+    Error, ErrorKind, Expiry, FencingToken, Guarantees, HeldBy, Holder, LeaseNeeds, LossReason, Moment, Result, Share,
 };
 use crate::{observe, runtime};
 
@@ -285,5 +284,30 @@ impl Drop for HeldLease {
 impl fmt::Debug for HeldLease {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("HeldLease").field("validity", &self.validity).field("token", &self.token).finish()
+    }
+}
+
+/// The state of a lease that has stored a mark to [detect abandonment](crate::Lock::detect_abandonment).
+pub(crate) struct Marked {
+    pub(crate) abandoned_by: Option<HeldBy>,
+    /// True until the work can begin, and after it has failed: the previous holder's damage is then not repaired.
+    restores_previous: AtomicBool,
+    /// Removes this holder's mark, and puts the previous one back if its argument is true.
+    remove: Arc<dyn Fn(bool) -> StoreCall<()> + Send + Sync>,
+}
+
+impl Marked {
+    pub(crate) fn new(remove: impl Fn(bool) -> StoreCall<()> + Send + Sync + 'static) -> Marked {
+        Marked { abandoned_by: None, restores_previous: AtomicBool::new(true), remove: Arc::new(remove) }
+    }
+
+    pub(super) fn set_restores_previous(&self, restores: bool) {
+        self.restores_previous.store(restores, Ordering::Release);
+    }
+
+    /// Makes the release of this claim remove the mark first.
+    pub(super) fn remove_at_release(&self, claim: &Claim) {
+        let (remove, restores) = (self.remove.clone(), self.restores_previous.load(Ordering::Acquire));
+        claim.set_before_release(Arc::new(move || remove(restores)));
     }
 }

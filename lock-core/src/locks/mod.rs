@@ -6,7 +6,7 @@
 //! | `lock`, `rw_lock`, `semaphore`, `election`, `all_of`, `multi` | descriptions: what can be acquired |
 //! | `description`, `options` | how it is acquired and held, the same for all of them |
 //! | `acquisition` | from a description to a guard |
-//! | `guard`, `fenced`, `held_lease`, `marked` | guards, and the lease that each has |
+//! | `guard`, `fenced`, `held_lease` | guards, and the lease that each has |
 //! | `detached` | leases without a guard |
 //! | `retry` | backoff between attempts of an idempotent call |
 //! | `upkeep` | background work that only some leases need |
@@ -29,7 +29,6 @@ pub(crate) mod lock;
 mod lock_run;
 #[allow(clippy::module_inception, reason = "each file is named after its type, and this one is `Locks`")]
 pub(crate) mod locks;
-mod marked;
 mod maybe_ran;
 pub(crate) mod multi;
 mod observer;
@@ -47,10 +46,9 @@ pub use self::all_of::AllOf;
 pub use self::election::{Election, FencedLeader, Leader};
 pub use self::fenced::{Fenced, FencedGuard, FencedPermit, FencedReadGuard};
 pub use self::guard::{Guard, LockGuard, Permit, ReadGuard};
-pub(crate) use self::held_lease::HeldLease;
+pub(crate) use self::held_lease::{HeldLease, Marked};
 pub use self::lock::Lock;
 pub use self::locks::{FencedLocks, Locks, LocksBuilder};
-pub(crate) use self::marked::Marked;
 pub use self::maybe_ran::MaybeRan;
 pub use self::multi::{AnyOf, MultiGuard};
 pub use self::rw_lock::RwLock;

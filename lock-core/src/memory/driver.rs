@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, Weak};
 use async_trait::async_trait;
 
 use super::MemoryStore;
-use super::shared::Memory;
+use super::state::Memory;
 use crate::contract::LockStore;
 use crate::open::{Driver, Registry, StoreKind, StoreUrl};
 use crate::sync::locked;

@@ -1,13 +1,11 @@
 //! [`MemoryStore`]: the reference model of the contract.
 
-mod controls;
-mod diagnose;
+mod admin;
 mod driver;
 mod queue;
 mod request;
 mod runs;
 mod session;
-mod shared;
 mod state;
 
 use std::fmt;
@@ -21,8 +19,7 @@ use tokio::sync::Notify;
 pub use self::driver::MemoryDriver;
 use self::queue::{Entry, Queue};
 use self::session::ClaimState;
-use self::shared::Memory;
-use self::state::{Key, State, key};
+use self::state::{Key, Memory, State, key};
 use crate::contract::{
     Attempt, BreakMode, Claim, Contention, Converter, Eviction, Finding, Lease, LockStore, Publisher, RaiseOutcome,
     RecordStore, ReleaseOutcome, RenewalBatch, Retention, RunStore, StoreCall, StoredRecord, TokenRaiser,

@@ -8,8 +8,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 
 use super::queue::Wakeup;
-use super::shared::Memory;
-use super::state::{Key, key};
+use super::state::{Key, Memory, key};
 use crate::contract::{Claim, RenewalOutcome, Session};
 use crate::kit::{Heartbeat, SessionBackend, SessionHandle};
 use crate::sync::locked;

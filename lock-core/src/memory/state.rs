@@ -1,11 +1,16 @@
-//! [`State`]: the locks and sessions of a [`MemoryStore`](super::MemoryStore).
+//! [`Memory`] and [`State`]: the locks and sessions that the clones of a [`MemoryStore`](super::MemoryStore) share.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
+use std::sync::Mutex;
 use std::time::Duration;
 
+use tokio::sync::Notify;
+
 use super::queue::{Entry, LeaseEnd, Queue};
-use crate::contract::{Claim, Retention};
-use crate::types::{Holder, LockName, Moment, Space};
+use crate::contract::{Claim, RenewalOutcome, Retention};
+use crate::kit::Sessions;
+use crate::sync::locked;
+use crate::types::{Clock, Guarantees, Holder, LockName, Moment, Realm, Space};
 
 #[derive(Default)]
 pub(super) struct State {
@@ -105,6 +110,37 @@ impl State {
     pub(super) fn delete_entry(&mut self, key: &Key, holder: Holder, id: u64, now: Moment) {
         let is_own = |entry: &Entry| entry.until.is_session(id) && entry.holder == holder;
         self.change(key, now, |queue, _| queue.retain(|entry| !is_own(entry)));
+    }
+}
+
+/// The state shared by the clones of a store.
+///
+/// Lock order: `state`, then `realm`.
+pub(super) struct Memory {
+    pub(super) clock: Clock,
+    pub(super) realm: Mutex<Realm>,
+    pub(super) state: Mutex<State>,
+    /// Notifies observers of every change.
+    pub(super) changes: Notify,
+    /// The guarantees of the store that it imitates in a test.
+    pub(super) imitates: Option<Guarantees>,
+    /// True if waiting claims are queued.
+    pub(super) queues: bool,
+    /// The sessions, if sessions carry the leases.
+    pub(super) sessions: Option<Sessions<Memory>>,
+}
+
+impl Memory {
+    /// Renews a lease with an individual TTL.
+    pub(super) fn renew_lease(&self, claim: &Claim) -> RenewalOutcome {
+        let now = self.clock.now();
+        locked(&self.state).change(&key(claim), now, |queue, _| match queue.held_mut(claim) {
+            Some(held) => {
+                held.until = LeaseEnd::Moment(now.after(claim.ttl()));
+                RenewalOutcome::HeldFor(claim.ttl())
+            }
+            None => RenewalOutcome::NotHeld,
+        })
     }
 }
 

@@ -2,7 +2,6 @@
 
 mod environment;
 mod nested;
-mod same_server;
 mod write;
 
 use std::collections::BTreeMap;
@@ -12,7 +11,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Deserializer, Serialize, de};
 
-use self::same_server::is_same_server;
+use self::environment::is_same_server;
 use super::connect::Connect;
 use super::registry::Registry;
 use super::url::{StoreUrl, parse_host};
@@ -82,8 +81,8 @@ pub struct Profile {
     pub url_env: Option<String>,
     /// The store's URL, in parts.
     pub store: Option<StoreParts>,
-    /// The members of a [`Quorum`](crate::Quorum), which is then the store. Each is a URL, or a table with the keys that
-    /// name a store. They share [`password_file`](Profile::password_file) unless they have their own. To set the
+    /// The members of a [`Quorum`](crate::Quorum), which is then the store. Each is a URL, or a table with the keys
+    /// that name a store. They share [`password_file`](Profile::password_file) unless they have their own. To set the
     /// quorum's parameters, add a [`url`](Profile::url) such as `quorum:?longest_ttl=5m`.
     #[serde(deserialize_with = "nested::members")]
     pub members: Vec<Profile>,

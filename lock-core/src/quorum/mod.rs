@@ -13,15 +13,12 @@ mod list;
 mod listed_member;
 mod member;
 mod member_set;
-mod membership;
 mod reachable;
 mod record;
-mod rejoin;
 mod release;
 mod renewal;
 mod rules;
 mod seat_map;
-mod shown;
 mod vote;
 
 use std::fmt;

@@ -1,10 +1,10 @@
-//! [`SeatMap`]: which members have a seat in a quorum.
+//! [`SeatMap`]: which members have a seat in a quorum. [`Membership`] is the one that a process currently uses.
 
 use std::cmp::Ordering;
 
 use serde::{Deserialize, Serialize};
 
-use crate::types::Realm;
+use crate::types::{Error, ErrorKind, Realm};
 
 /// Records which members have a seat, the right to vote. A seat belongs to a member's *data*, identified by its
 /// realm, and is never revoked or reassigned. A member that lost its data is a different member, and can only
@@ -65,5 +65,34 @@ impl SeatMap {
     /// Orders two seat maps by age. They must be of the same quorum or of different generations.
     pub(super) fn age(&self, other: &SeatMap) -> Ordering {
         self.generation.cmp(&other.generation).then(self.seats.len().cmp(&other.seats.len()))
+    }
+}
+
+/// The members whose votes count, and the realm of the tokens.
+#[derive(Debug)]
+pub(super) struct Membership {
+    /// `None` if too few seated members respond, or if the quorum has no tokens and so needs no seats.
+    pub(super) seat_map: Option<SeatMap>,
+    pub(super) realm: Realm,
+    /// Reason why there is no seat map.
+    pub(super) why: String,
+}
+
+impl Membership {
+    pub(super) fn none(why: String) -> Membership {
+        Membership { seat_map: None, realm: Realm::new("quorum:none"), why }
+    }
+
+    pub(super) fn of(realm: Realm) -> Membership {
+        Membership { seat_map: None, realm, why: String::new() }
+    }
+
+    pub(super) fn by(seat_map: SeatMap) -> Membership {
+        Membership { realm: seat_map.realm.clone(), seat_map: Some(seat_map), why: String::new() }
+    }
+
+    /// The error for a request that cannot be issued a token.
+    pub(super) fn refusal(&self) -> Error {
+        Error::refused(ErrorKind::Unavailable, self.why.clone())
     }
 }

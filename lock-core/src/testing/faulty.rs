@@ -1,5 +1,6 @@
 //! [`Faulty`]: a store whose calls are delayed, repeated or lost.
 
+use std::collections::HashMap;
 use std::fmt;
 use std::future::{Future, pending};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -7,16 +8,17 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 
-use super::asked_claims::RequestedClaims;
-use super::disturbance::{Call, Disturbance, Mix};
+use super::disturbance::{Call, Disturbance, Mix, Plan};
 use super::late_calls::{LateCalls, sleep};
-use super::plan::Plan;
+use crate::contract::claim::WeakClaim;
 use crate::contract::{
     Attempt, BreakMode, Claim, Contention, Converter, Eviction, Fact, Finding, HandOver, Lease, LockStore, Publisher,
     RaiseOutcome, RecordStore, ReleaseOutcome, RenewalBatch, RunStore, StoredRecord, StoredRuns, TokenRaiser,
 };
 use crate::sync::locked;
-use crate::types::{Effect, Error, ErrorKind, Guarantees, HeldBy, LockName, LossReason, Realm, Result, Share, Space};
+use crate::types::{
+    Effect, Error, ErrorKind, Guarantees, HeldBy, Holder, LockName, LossReason, Realm, Result, Share, Space,
+};
 
 /// A store wrapper that delays, duplicates or drops calls and loses replies, following a script or a seeded
 /// random schedule.
@@ -441,5 +443,29 @@ fn lost_reply() -> Error {
 impl fmt::Debug for Faulty {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Faulty").field("store", &self.store).finish_non_exhaustive()
+    }
+}
+
+/// The live claims that were requested from a store.
+#[derive(Default)]
+pub(super) struct RequestedClaims {
+    claims: HashMap<Holder, WeakClaim>,
+    sweep_at: usize,
+}
+
+/// The minimum number of entries for a sweep.
+const MIN_SWEEP_ENTRIES: usize = 64;
+
+impl RequestedClaims {
+    pub(super) fn add(&mut self, claim: &Claim) {
+        if self.claims.len() >= self.sweep_at {
+            self.claims.retain(|_, claim| claim.upgrade().is_some());
+            self.sweep_at = (2 * self.claims.len()).max(MIN_SWEEP_ENTRIES);
+        }
+        self.claims.insert(claim.holder(), claim.downgrade());
+    }
+
+    pub(super) fn of(&self, holder: Holder) -> Option<Claim> {
+        self.claims.get(&holder)?.upgrade()
     }
 }

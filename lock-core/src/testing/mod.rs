@@ -17,11 +17,9 @@
 //! # Ok(()) }
 //! ```
 
-mod asked_claims;
 mod disturbance;
 mod faulty;
 mod late_calls;
-mod plan;
 mod random;
 mod test_store;
 

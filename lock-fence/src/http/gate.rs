@@ -6,8 +6,8 @@ use std::sync::Arc;
 use ::http::request::Parts;
 use lock_core::{Fence, LockName, Pass, Sequencer};
 
-use super::header::sequencer;
 use super::refusal::Refusal;
+use super::request::sequencer;
 
 /// A fence, and the mapping from requests to lock names.
 #[derive(Clone)]

@@ -21,17 +21,15 @@
 //! ```
 
 mod gate;
-mod header;
 mod layer;
-mod path;
 mod refusal;
+mod request;
 mod service;
 mod upload;
 
 /// The version of `http` in this module's signatures.
 pub use ::http;
 
-pub use self::header::{SEQUENCER, set_sequencer};
 pub use self::layer::FenceLayer;
-pub use self::path::name_from_path;
+pub use self::request::{SEQUENCER, name_from_path, set_sequencer};
 pub use self::service::FenceService;

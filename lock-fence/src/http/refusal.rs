@@ -6,7 +6,7 @@ use ::http::header::CONTENT_TYPE;
 use ::http::{HeaderValue, Response, StatusCode};
 use lock_core::{Error, ErrorKind, LockName};
 
-use super::header::SEQUENCER;
+use super::request::SEQUENCER;
 
 /// A rejected request: a status code and a one-line remedy.
 pub(super) struct Refusal {

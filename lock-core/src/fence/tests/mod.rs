@@ -242,7 +242,7 @@ fn waiting_entry_does_not_block_runtime_shutdown() {
             while !fs::read_dir("/proc/self/task").unwrap().any(|task| {
                 fs::read_to_string(task.unwrap().path().join("comm")).is_ok_and(|name| name == "leasehold-fence\n")
             }) {
-                tokio::select! { _ = &mut entry => panic!("two conflicting passes are held"), () = tokio::task::yield_now() => {} }
+                tokio::select! { _ = &mut entry => panic!("two passes are held"), () = tokio::task::yield_now() => {} }
             }
         });
         drop(runtime);

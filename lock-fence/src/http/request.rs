@@ -1,7 +1,9 @@
-//! The request header that carries a sequencer.
+//! The sequencer header of a request, and the lock name that its path gives.
 
+use ::http::request::Parts;
 use ::http::{HeaderMap, HeaderName, HeaderValue};
 use lock_core::{Result, Sequencer};
+use percent_encoding::percent_decode_str;
 
 /// The `leasehold-sequencer` request header. Its value is a [`Sequencer`], which identifies the lock, token
 /// and holder.
@@ -22,4 +24,12 @@ pub(super) fn sequencer(headers: &HeaderMap) -> Result<Option<Sequencer>> {
     }
     // Invalid UTF-8 fails to parse like any other malformed sequencer.
     String::from_utf8_lossy(value.as_bytes()).parse().map(Some)
+}
+
+/// Returns the request's percent-decoded path without leading slashes, as the lock name for
+/// [`FenceLayer::new`](super::FenceLayer::new). The lock `my file` protects `/my%20file`.
+///
+/// Dot segments and trailing slashes are kept. If your service ignores them, normalize the path first.
+pub fn name_from_path(request: &Parts) -> String {
+    percent_decode_str(request.uri.path()).decode_utf8_lossy().trim_start_matches('/').to_owned()
 }
