@@ -33,10 +33,14 @@ pub use self::name_encoding::{decode_name, encode_name};
 pub use self::sessions::{Heartbeat, SessionBackend, SessionHandle, Sessions};
 pub use self::single_flight::SingleFlight;
 #[cfg(feature = "net")]
+#[cfg_attr(not(semver_checks), doc(hidden))]
 pub use self::util::ask_plainly;
-pub use self::util::{host_and_port, refuse_beside};
+pub use self::util::host_and_port;
+#[cfg_attr(not(semver_checks), doc(hidden))]
+pub use self::util::refuse_beside;
 pub use crate::contract::has_news;
 pub use crate::input::duration::{TIMEOUT_RANGE, check_duration};
+#[cfg_attr(not(semver_checks), doc(hidden))]
 pub use crate::input::likely_mistake::{MISTAKE_TARGET, duration_mistake, warn_of_mistake};
 #[cfg_attr(not(semver_checks), doc(hidden))]
 pub use crate::input::redact::{redact, redact_value, resembles_store_url};
