@@ -200,7 +200,7 @@ async fn no_period_runs_twice_in_either_direction() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn connecting_and_closing_carry_over_what_the_middle_step_never_touches() {
+async fn connect_and_close_carry_over_untouched_names() {
     let registry = Registry::new().with(MemoryDriver);
     let (old, new) = (registry.connect("memory:old").await.unwrap(), registry.connect("memory:new").await.unwrap());
     let connect = || registry.connect("memory:new").move_from("memory:old");

@@ -152,7 +152,7 @@ impl Claim {
     /// If the claim has been cloned.
     #[must_use]
     pub fn with_share(self, share: Share) -> Claim {
-        self.configured(|inner| {
+        self.described(|inner| {
             inner.share = AtomicU64::new(share.to_bits());
             inner.shared = AtomicBool::new(!share.is_exclusive());
         })
@@ -166,12 +166,12 @@ impl Claim {
     /// If the claim has been cloned.
     #[must_use]
     pub fn with_value(self, value: impl Into<Arc<[u8]>>) -> Claim {
-        self.configured(|inner| *locked(&inner.extras().value) = Some(value.into()))
+        self.described(|inner| *locked(&inner.extras().value) = Some(value.into()))
     }
 
     /// Sets a caller-supplied holder, which may still have a lease from an earlier claim.
     pub(crate) fn with_holder(self, holder: Holder) -> Claim {
-        self.configured(|inner| (inner.holder, inner.reuses_holder) = (holder, true))
+        self.described(|inner| (inner.holder, inner.reuses_holder) = (holder, true))
     }
 
     /// True if the caller supplied the holder, which other claims may therefore have too.
@@ -186,13 +186,13 @@ impl Claim {
 
     /// This claim with a lock-delay: the final part of its TTL, during which the lease is no longer valid.
     pub(crate) fn with_lock_delay(self, delay: Duration) -> Claim {
-        self.configured(|inner| {
+        self.described(|inner| {
             inner.extras = OnceLock::from(Box::new(Extras { lock_delay: delay, ..Extras::default() }))
         })
     }
 
-    fn configured(mut self, configure: impl FnOnce(&mut Inner)) -> Claim {
-        configure(Arc::get_mut(&mut self.0).expect("BUG: a claim must be configured before it is cloned"));
+    fn described(mut self, describe: impl FnOnce(&mut Inner)) -> Claim {
+        describe(Arc::get_mut(&mut self.0).expect("BUG: a claim must be configured before it is cloned"));
         self
     }
 

@@ -214,7 +214,7 @@ async fn start_outlasts_an_outage_but_not_its_period() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn start_does_not_mistake_its_own_unconfirmed_record_for_another_host() {
+async fn start_recognizes_its_own_unconfirmed_record() {
     let store = store();
     store.script(Call::ReplaceRuns, [Disturbance::LoseReply]);
     let job = job(&store, "@daily");
@@ -269,7 +269,7 @@ async fn run_holds_its_further_locks_and_stops_when_one_is_lost() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn repeat_runs_each_planned_time_once_and_stops_after_the_current_run() {
+async fn repeat_runs_each_time_once_and_finishes_the_last_run() {
     let (store, periods) = (store(), Arc::new(Mutex::new(Vec::new())));
     let hosts = [(); 3].map(|()| {
         let (locks, periods) = (store.locks(), periods.clone());
