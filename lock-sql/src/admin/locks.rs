@@ -8,8 +8,8 @@ use lock_core::{BreakMode, ErrorKind, Eviction, FencingToken, HeldBy, Holder, Lo
 use crate::client::Response as _;
 use crate::layout::record::to_micros;
 use crate::protocol::dialect::Dialect;
+use crate::protocol::position::read_waiter;
 use crate::protocol::queue::{prune_entries, read_position};
-use crate::protocol::standing::read_waiter;
 
 /// Returns the holders of a name.
 pub async fn inspect<D: Dialect>(dialect: &D, name: &LockName, space: Space) -> Result<Vec<HeldBy>> {

@@ -12,8 +12,8 @@ use tokio::time::{Instant, sleep};
 use crate::layout::statements::{MAX_AHEAD, Turn};
 use crate::protocol::claim::{ClaimState, Position, WaitOutcome, state};
 use crate::protocol::dialect::{Answer, Leases, Obstacle, Request, Waits};
+use crate::protocol::position::{QueuePosition, unknown_waiter};
 use crate::protocol::queue::{enter, extend, is_unusable, look};
-use crate::protocol::standing::{QueuePosition, unknown_waiter};
 
 /// How long the entry of a waiter far from the front lasts. It bounds the delay when many waiters die at once.
 const FAR_ENTRY_TTL: Duration = Duration::from_secs(4);

@@ -9,7 +9,7 @@ use lock_core::{Claim, HeldBy};
 
 use crate::client::usage::Usage;
 use crate::protocol::dialect::{Dialect, Obstacle};
-use crate::protocol::standing::QueuePosition;
+use crate::protocol::position::QueuePosition;
 
 pub(crate) struct ClaimState<D: Dialect> {
     waiter: Mutex<WaiterState>,

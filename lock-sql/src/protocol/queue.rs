@@ -10,7 +10,7 @@ use crate::client::Response as _;
 use crate::layout::record::{Description, to_micros};
 use crate::protocol::claim::state;
 use crate::protocol::dialect::{Dialect, Waits};
-use crate::protocol::standing::QueuePosition;
+use crate::protocol::position::QueuePosition;
 
 /// One new entry in this many prunes the table.
 const PRUNE_ONE_IN: u128 = 251;

@@ -12,8 +12,8 @@ use tokio::time::{Instant, sleep};
 
 use crate::protocol::claim::{Position, WaitOutcome, state};
 use crate::protocol::dialect::{Obstacle, Waits};
+use crate::protocol::position::QueuePosition;
 use crate::protocol::queue::look;
-use crate::protocol::standing::QueuePosition;
 
 const SHORTEST_PAUSE: Duration = Duration::from_millis(1);
 /// Shorter than a distant waiter's refresh interval, so that a poll can spare the refresh from reading the queue.
