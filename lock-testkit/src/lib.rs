@@ -8,6 +8,7 @@
 //! | `until.rs` | waiting for a condition |
 //! | `conclude.rs` | repeating a test whose precondition was missed |
 //! | `tier.rs` | the test tier that is running |
+//! | `fixture.rs` | helpers that the fixtures of the store crates share |
 //! | `port.rs` | private ports |
 //! | `process.rs`, `kill_on_exit.rs` | child processes, and their cleanup when the test program exits early |
 //! | `go.rs` | Go programs that use other client libraries |
@@ -32,6 +33,8 @@ mod curl;
 mod daemon;
 mod disk;
 mod etcd;
+#[doc(hidden)]
+pub mod fixture;
 mod folder;
 mod go;
 mod kill_on_exit;

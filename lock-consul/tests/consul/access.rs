@@ -1,11 +1,9 @@
 //! Access control: TLS, client certificates, ACL tokens.
 
-use std::path::Path;
-use std::process::{Command, Stdio};
-
 use lock_conformance::{Rotation, survive_rotation};
 use lock_consul::ConsulDriver;
 use lock_core::{Clock, ErrorKind, Locks, Registry, Result};
+use lock_testkit::fixture::create_ca;
 use lock_testkit::{Consul, free_port, until};
 
 use crate::child::lock_with;
@@ -20,31 +18,13 @@ async fn open(url: &str) -> Result<()> {
     locks.lock("job").acquire().await?.release().await
 }
 
-fn openssl(dir: &Path, line: &str) {
-    let mut command = Command::new("openssl");
-    command.args(line.split_whitespace()).current_dir(dir).stdout(Stdio::null()).stderr(Stdio::null());
-    assert!(command.status().unwrap().success(), "openssl {line}; ./test.sh installs what the tests need");
-}
-
-/// Creates the CA `NAME.pem`, and the certificates `NAME-server` and `NAME-client` signed by it.
-fn create_ca(dir: &Path, name: &str) {
-    let key = "-newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes";
-    openssl(dir, &format!("req -x509 {key} -keyout {name}.key -out {name}.pem -days 2 -subj /CN={name}"));
-    std::fs::write(dir.join("ext"), "subjectAltName=IP:127.0.0.1,DNS:server.dc1.consul\nbasicConstraints=CA:FALSE\n")
-        .unwrap();
-    for role in ["server", "client"] {
-        openssl(dir, &format!("req {key} -keyout {name}-{role}.key -out {name}-{role}.csr -subj /CN={role}"));
-        let sign = format!("-CA {name}.pem -CAkey {name}.key -CAcreateserial -days 2 -extfile ext");
-        openssl(dir, &format!("x509 -req -in {name}-{role}.csr -out {name}-{role}.pem {sign}"));
-    }
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn tls_refuses_wrong_ca_name_or_client_certificate() {
     let dir = tempfile::tempdir().unwrap();
     let at = |file: &str| dir.path().join(file).display().to_string();
-    create_ca(dir.path(), "right");
-    create_ca(dir.path(), "wrong");
+    for ca in ["right", "wrong"] {
+        create_ca(dir.path(), ca, "IP:127.0.0.1,DNS:server.dc1.consul", &["server", "client"]);
+    }
     let port = free_port();
     let settings = format!(
         r#""tls": {{ "https": {{ "verify_incoming": true,

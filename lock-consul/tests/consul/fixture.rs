@@ -1,11 +1,11 @@
 //! Shared servers, lock handles, and raw access to keys.
 
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use lock_consul::{ConsulConfig, ConsulDriver, ConsulStore};
-use lock_core::{Clock, LockName, LockStore, Locks, Registry, Result};
+use lock_core::{Clock, LockStore, Locks, Registry, Result};
+pub(crate) use lock_testkit::fixture::{secs, unique_name};
 use lock_testkit::{Consul, ConsulServer};
 
 /// A server shared by all tests that inject no faults.
@@ -48,12 +48,6 @@ pub(crate) fn wait_for_removal(server: &ConsulServer, node: &str) {
     lock_testkit::until("the removal of a node", || read().filter(|(_, checks)| checks.trim() == "[]"));
 }
 
-/// Returns a name that no other test uses.
-pub(crate) fn unique_name(what: &str) -> LockName {
-    static LAST: AtomicU32 = AtomicU32::new(0);
-    LockName::new(format!("{what}-{}", LAST.fetch_add(1, Ordering::Relaxed))).unwrap()
-}
-
 pub(crate) async fn store(endpoints: Vec<String>) -> ConsulStore {
     let mut config = ConsulConfig::new(endpoints);
     // Generous, for a busy machine.
@@ -63,10 +57,6 @@ pub(crate) async fn store(endpoints: Vec<String>) -> ConsulStore {
 
 pub(crate) async fn locks(endpoints: Vec<String>, ttl: Duration) -> Locks {
     Locks::builder(store(endpoints).await).ttl(ttl).build()
-}
-
-pub(crate) const fn secs(seconds: u64) -> Duration {
-    Duration::from_secs(seconds)
 }
 
 /// Lists the keys with this prefix through the HTTP API.

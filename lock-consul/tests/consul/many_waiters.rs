@@ -3,15 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use lock_consul::ConsulStore;
 use lock_core::{Attempt, Claim, LockName, LockStore, ReleaseOutcome};
 use lock_testkit::WAIT_TIMEOUT;
 
+use crate::fairness::is_granted;
 use crate::fixture::{secs, shared_server, store, unique_name};
-
-async fn is_granted(store: &ConsulStore, claim: &Claim) -> bool {
-    matches!(store.request(claim).await.unwrap(), Attempt::Granted(_))
-}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn release_wakes_waiters_on_a_hundred_names() {

@@ -1,31 +1,13 @@
 //! Access control: TLS, client certificates, users.
 
-use std::path::Path;
 use std::process::{Command, Stdio};
 
 use lock_core::{Clock, ErrorKind, Registry, Result, Severity};
 use lock_etcd::{EtcdDriver, EtcdStore};
+use lock_testkit::fixture::create_ca;
 use lock_testkit::{Etcd, Process, eventually, free_port};
 
 use crate::fixture::secs;
-
-fn openssl(dir: &Path, line: &str) {
-    let mut command = Command::new("openssl");
-    command.args(line.split_whitespace()).current_dir(dir).stdout(Stdio::null()).stderr(Stdio::null());
-    assert!(command.status().unwrap().success(), "openssl {line}");
-}
-
-/// Creates a CA `NAME.pem`, and the certificates `NAME-member` and `NAME-client` signed by it.
-fn create_ca(dir: &Path, name: &str, host: &str) {
-    let key = "-newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes";
-    openssl(dir, &format!("req -x509 {key} -keyout {name}.key -out {name}.pem -days 2 -subj /CN={name}"));
-    std::fs::write(dir.join("ext"), format!("subjectAltName={host}\nbasicConstraints=CA:FALSE\n")).unwrap();
-    for role in ["member", "client"] {
-        openssl(dir, &format!("req {key} -keyout {name}-{role}.key -out {name}-{role}.csr -subj /CN={role}"));
-        let sign = format!("-CA {name}.pem -CAkey {name}.key -CAcreateserial -days 2 -extfile ext");
-        openssl(dir, &format!("x509 -req -in {name}-{role}.csr -out {name}-{role}.pem {sign}"));
-    }
-}
 
 async fn open(url: &str) -> Result<()> {
     let registry = Registry::new().with(EtcdDriver);
@@ -56,8 +38,9 @@ async fn with_tls_bad_certificates_and_plaintext_are_refused() {
     }
     let dir = tempfile::tempdir().unwrap();
     let at = |file: &str| dir.path().join(file).display().to_string();
-    create_ca(dir.path(), "right", "IP:127.0.0.1");
-    create_ca(dir.path(), "wrong", "IP:127.0.0.1");
+    for ca in ["right", "wrong"] {
+        create_ca(dir.path(), ca, "IP:127.0.0.1", &["member", "client"]);
+    }
     let (client, peer) = (free_port(), free_port());
     let (client_url, peer_url) = (format!("https://127.0.0.1:{client}"), format!("http://127.0.0.1:{peer}"));
     let mut command = Command::new("etcd");

@@ -10,11 +10,11 @@ use lock_core::{Attempt, Claim, ErrorKind, LockStore, ReleaseOutcome};
 use lock_etcd::EtcdStore;
 use lock_testkit::{Etcd, bounded};
 
-use crate::fixture::{patient_store, secs, shared_server, unique_name};
+use crate::fixture::{non_retrying_store, secs, shared_server, unique_name};
 
 /// A store with an open session for this TTL.
 async fn store_with_session(etcd: &Etcd, ttl: Duration) -> Arc<EtcdStore> {
-    let store = patient_store(etcd.endpoints()).await;
+    let store = non_retrying_store(etcd.endpoints()).await;
     assert!(is_granted(&store, &Claim::new(unique_name("session"), ttl)).await);
     store
 }

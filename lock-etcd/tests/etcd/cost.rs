@@ -9,12 +9,12 @@ use lock_core::{Attempt, Claim, Contention, LockName, LockStore, ReleaseOutcome}
 use lock_etcd::EtcdStore;
 use lock_testkit::{Etcd, bounded, equal, eventually};
 
-use crate::fixture::{keys, locks_on, patient_store, secs, shared_server, unique_name};
+use crate::fixture::{keys, locks_on, non_retrying_store, secs, shared_server, unique_name};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn free_lock_costs_two_proposals_and_failed_try_at_most_one() {
     let etcd = Etcd::start(1);
-    let (ours, theirs) = (patient_store(etcd.endpoints()).await, patient_store(etcd.endpoints()).await);
+    let (ours, theirs) = (non_retrying_store(etcd.endpoints()).await, non_retrying_store(etcd.endpoints()).await);
     let (ours, theirs) = (locks_on(&ours, secs(60)), locks_on(&theirs, secs(60)));
     // Opens the sessions.
     ours.lock("job").acquire().await.unwrap().release().await.unwrap();
@@ -40,7 +40,7 @@ async fn free_lock_costs_two_proposals_and_failed_try_at_most_one() {
 #[tokio::test(flavor = "multi_thread")]
 async fn lock_key_is_reused() {
     let (etcd, name) = (shared_server(), unique_name("again"));
-    let locks = locks_on(&patient_store(etcd.endpoints()).await, secs(60));
+    let locks = locks_on(&non_retrying_store(etcd.endpoints()).await, secs(60));
     let mut used = std::collections::HashSet::new();
     for _ in 0..20 {
         let guard = locks.lock(&name).acquire().await.unwrap();
@@ -53,7 +53,7 @@ async fn lock_key_is_reused() {
 #[tokio::test(flavor = "multi_thread")]
 async fn local_handover_takes_one_transaction() {
     let etcd = Etcd::start(1);
-    let locks = locks_on(&patient_store(etcd.endpoints()).await, secs(60));
+    let locks = locks_on(&non_retrying_store(etcd.endpoints()).await, secs(60));
     let mut spent = Vec::new();
     // The first rounds cost more, as does a round in which the idle watch was closed on a busy machine.
     while spent.len() < 20 && !spent.contains(&3) {
@@ -74,7 +74,7 @@ async fn release_wakes_only_the_next_waiter_for_one_read() {
     let etcd = Etcd::start(1);
     let mut processes = Vec::new();
     for _ in 0..4 {
-        processes.push(locks_on(&patient_store(etcd.endpoints()).await, secs(60)));
+        processes.push(locks_on(&non_retrying_store(etcd.endpoints()).await, secs(60)));
     }
     let mut spent = Vec::new();
     // On a busy machine, a waiter may also poll.
@@ -126,7 +126,7 @@ async fn watch_events(etcd: &Etcd) -> usize {
 async fn release_in_a_long_queue_does_not_notify_every_process() {
     const PROCESSES: usize = 16;
     let (etcd, name) = (Etcd::start(1), LockName::new("job").unwrap());
-    let mut store = patient_store(etcd.endpoints()).await;
+    let mut store = non_retrying_store(etcd.endpoints()).await;
     let mut holder = Claim::queueing(name.clone(), secs(60));
     assert!(matches!(store.request(&holder).await.unwrap(), Attempt::Granted(_)));
     #[allow(clippy::async_yields_async, reason = "the caller awaits the task later")]
@@ -139,7 +139,7 @@ async fn release_in_a_long_queue_does_not_notify_every_process() {
     };
     let mut queue = VecDeque::new();
     for _ in 1..PROCESSES {
-        queue.push_back(join(patient_store(etcd.endpoints()).await).await);
+        queue.push_back(join(non_retrying_store(etcd.endpoints()).await).await);
     }
     let mut events = Vec::new();
     for _ in 0..4 {
@@ -161,7 +161,7 @@ async fn release_in_a_long_queue_does_not_notify_every_process() {
 #[tokio::test(flavor = "multi_thread")]
 async fn distant_waiters_wake_when_their_predecessors_change() {
     let (etcd, name) = (shared_server(), unique_name("far-back"));
-    let (ours, theirs) = (patient_store(etcd.endpoints()).await, patient_store(etcd.endpoints()).await);
+    let (ours, theirs) = (non_retrying_store(etcd.endpoints()).await, non_retrying_store(etcd.endpoints()).await);
     let holder = Claim::queueing(name.clone(), secs(60));
     assert!(matches!(theirs.request(&holder).await.unwrap(), Attempt::Granted(_)));
     let (mut others, mut waiters) = (Vec::new(), Vec::new());

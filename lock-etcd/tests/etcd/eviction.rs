@@ -5,7 +5,7 @@ use std::time::Duration;
 use lock_core::{Attempt, BreakMode, Claim, ErrorKind, HeldBy, LockStore, Result, Share};
 use lock_testkit::eventually;
 
-use crate::fixture::{locks, patient_store, secs, shared_server, unique_name};
+use crate::fixture::{locks, non_retrying_store, secs, shared_server, unique_name};
 
 fn permit(limit: u32) -> Share {
     Share::Permit(limit.try_into().unwrap())
@@ -21,7 +21,7 @@ async fn obstacle(store: &dyn LockStore, claim: &Claim) -> Option<HeldBy> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn blocking_waiter_is_reported_and_evicted() -> Result<()> {
-    let store = patient_store(shared_server().endpoints()).await;
+    let store = non_retrying_store(shared_server().endpoints()).await;
     for (shared, narrow) in [(Share::Read, Share::Write), (permit(4), permit(2))] {
         let name = unique_name("evicted");
         let [first, second, waiter, behind] =
@@ -48,7 +48,7 @@ async fn blocking_waiter_is_reported_and_evicted() -> Result<()> {
 /// The eviction races with the release and the waiter's request. The waiter must never be both granted and evicted.
 #[tokio::test(flavor = "multi_thread")]
 async fn admitted_waiter_is_never_evicted() -> Result<()> {
-    let store = patient_store(shared_server().endpoints()).await;
+    let store = non_retrying_store(shared_server().endpoints()).await;
     for delay in 0..20 {
         let name = unique_name("raced");
         let [holder, waiter] = [(); 2].map(|()| Claim::queueing(name.clone(), secs(60)));

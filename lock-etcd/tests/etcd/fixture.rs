@@ -1,24 +1,17 @@
 //! Test fixtures: a shared server, stores, and `etcdctl` helpers.
 
-use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use lock_core::{Clock, HeldBy, LockGuard, LockName, Locks};
+use lock_core::{Clock, Locks};
 use lock_etcd::{EtcdConfig, EtcdStore};
+pub(crate) use lock_testkit::fixture::{secs, start_waiting, unique_name};
 use lock_testkit::{Etcd, WAIT_TIMEOUT};
-use tokio::task::JoinHandle;
 
 /// A single member, shared by all tests that inject no faults.
 pub(crate) fn shared_server() -> &'static Etcd {
     static SHARED: OnceLock<Etcd> = OnceLock::new();
     SHARED.get_or_init(|| Etcd::start(1))
-}
-
-/// A name that no other test has.
-pub(crate) fn unique_name(what: &str) -> LockName {
-    static LAST: AtomicU32 = AtomicU32::new(0);
-    LockName::new(format!("{what}-{}", LAST.fetch_add(1, Ordering::Relaxed))).unwrap()
 }
 
 pub(crate) async fn store(endpoints: Vec<String>) -> Arc<EtcdStore> {
@@ -28,7 +21,7 @@ pub(crate) async fn store(endpoints: Vec<String>) -> Arc<EtcdStore> {
 }
 
 /// A store whose timeout is so long that it never repeats a call, even on a busy machine.
-pub(crate) async fn patient_store(endpoints: Vec<String>) -> Arc<EtcdStore> {
+pub(crate) async fn non_retrying_store(endpoints: Vec<String>) -> Arc<EtcdStore> {
     store_with(endpoints, WAIT_TIMEOUT).await
 }
 
@@ -44,10 +37,6 @@ pub(crate) fn locks_on(store: &Arc<EtcdStore>, ttl: Duration) -> Locks {
 
 pub(crate) async fn locks(endpoints: Vec<String>, ttl: Duration) -> Locks {
     locks_on(&store(endpoints).await, ttl)
-}
-
-pub(crate) const fn secs(seconds: u64) -> Duration {
-    Duration::from_secs(seconds)
 }
 
 /// Runs `etcdctl` with these space-separated arguments, and returns its output.
@@ -72,16 +61,4 @@ pub(crate) fn lease_of(etcd: &Etcd, name: &str) -> String {
     let (_, lease) = text.split_once("\"lease\":").unwrap();
     let lease: i64 = lease.split(|c: char| !c.is_ascii_digit()).next().unwrap().parse().unwrap();
     format!("{lease:x}")
-}
-
-/// Starts a waiter, and returns once its `on_wait` callback has run.
-pub(crate) async fn start_waiting(locks: &Locks, name: &str) -> JoinHandle<lock_core::Result<LockGuard>> {
-    let (sender, receiver) = tokio::sync::oneshot::channel();
-    let sender = Mutex::new(Some(sender));
-    let on_wait = move |_: &HeldBy| {
-        let _ = sender.lock().unwrap().take().map(|sender| sender.send(()));
-    };
-    let waiter = tokio::spawn(locks.lock(name).on_wait(on_wait).acquire());
-    receiver.await.unwrap();
-    waiter
 }

@@ -1,12 +1,12 @@
 //! Users and roles change while locks are held.
 
-use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 use std::time::Duration;
 
 use lock_conformance::{Rotation, survive_rotation};
 use lock_core::{Clock, Locks, Registry, Space};
 use lock_etcd::EtcdDriver;
+use lock_testkit::fixture::openssl;
 use lock_testkit::{Etcd, bounded, eventually};
 
 use crate::fixture::{ctl, secs, start_waiting};
@@ -73,12 +73,6 @@ async fn survive(mut etcd: Etcd, restart: bool) {
     held.release().await.unwrap();
     bounded("the waiter's grant", waiter).await.unwrap().unwrap().release().await.unwrap();
     fixed.release().await.unwrap();
-}
-
-fn openssl(dir: &Path, line: &str) {
-    let mut command = Command::new("openssl");
-    command.args(line.split_whitespace()).current_dir(dir).stdout(Stdio::null()).stderr(Stdio::null());
-    assert!(command.status().unwrap().success(), "openssl {line}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -8,7 +8,7 @@ use futures_util::future::{join_all, try_join_all};
 use lock_core::{LockStore, Space};
 use lock_testkit::{Etcd, Inconclusive, Release, bounded, conclude_async, eventually};
 
-use crate::fixture::{ctl, keys, locks, locks_on, patient_store, secs, start_waiting, store};
+use crate::fixture::{ctl, keys, locks, locks_on, non_retrying_store, secs, start_waiting, store};
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "full tier"]
@@ -53,7 +53,7 @@ async fn one_second_lease_is_renewed() {
 #[tokio::test(flavor = "multi_thread")]
 async fn waiting_for_many_names_takes_one_stream() {
     let etcd = Etcd::start_with(1, &["--max-concurrent-streams", "8"]);
-    let (ours, theirs) = (locks(etcd.endpoints(), secs(60)).await, patient_store(etcd.endpoints()).await);
+    let (ours, theirs) = (locks(etcd.endpoints(), secs(60)).await, non_retrying_store(etcd.endpoints()).await);
     let (theirs, mut holders, mut waiters) = (locks_on(&theirs, secs(60)), Vec::new(), Vec::new());
     for name in (0..20).map(|i| format!("job{i}")) {
         holders.push(theirs.lock(&name).acquire().await.unwrap());
@@ -93,7 +93,7 @@ async fn lost_keys_are_confirmed_within_a_small_transaction_limit() {
 async fn long_queue_is_read_while_etcd_compacts() {
     let etcd = Etcd::start(1);
     let mut client = Client::connect(etcd.endpoints(), None).await.unwrap();
-    let locks = locks_on(&patient_store(etcd.proxy_endpoints()).await, secs(60));
+    let locks = locks_on(&non_retrying_store(etcd.proxy_endpoints()).await, secs(60));
     let _holder = locks.lock("job").acquire().await.unwrap();
     let record = client.get(keys(&etcd, "job").remove(0), None).await.unwrap().kvs()[0].value().to_vec();
     let lease = client.lease_grant(600, None).await.unwrap().id();

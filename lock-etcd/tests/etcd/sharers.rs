@@ -5,7 +5,7 @@ use std::time::Instant;
 use lock_core::{Attempt, Claim, LockStore as _, Locks, ReleaseOutcome, Space};
 use lock_testkit::{Etcd, Process, bounded, equal, eventually};
 
-use crate::fixture::{keys, locks, locks_on, patient_store, secs, shared_server, store, unique_name};
+use crate::fixture::{keys, locks, locks_on, non_retrying_store, secs, shared_server, store, unique_name};
 use crate::go::GoMutex;
 use crate::interop::{etcdctl, numbers};
 
@@ -131,7 +131,7 @@ async fn lingering_lock_blocks_other_programs() {
 #[tokio::test(flavor = "multi_thread")]
 async fn share_costs_one_transaction_and_failed_try_writes_nothing() {
     let etcd = Etcd::start(1);
-    let (ours, theirs) = (patient_store(etcd.endpoints()).await, patient_store(etcd.endpoints()).await);
+    let (ours, theirs) = (non_retrying_store(etcd.endpoints()).await, non_retrying_store(etcd.endpoints()).await);
     let (ours, theirs) = (locks_on(&ours, secs(60)), locks_on(&theirs, secs(60)));
     let (mut readers, mut permits) = (Vec::new(), Vec::new());
     for _ in 0..3 {
@@ -166,7 +166,7 @@ async fn share_costs_one_transaction_and_failed_try_writes_nothing() {
 #[tokio::test(flavor = "multi_thread")]
 async fn permit_waiters_are_woken_one_by_one() {
     let etcd = Etcd::start(1);
-    let (ours, theirs) = (patient_store(etcd.endpoints()).await, patient_store(etcd.endpoints()).await);
+    let (ours, theirs) = (non_retrying_store(etcd.endpoints()).await, non_retrying_store(etcd.endpoints()).await);
     let (ours, theirs) = (locks_on(&ours, secs(60)), locks_on(&theirs, secs(60)));
     let semaphore = ours.semaphore("job", 2);
     let mut holders = vec![semaphore.acquire().await.unwrap(), semaphore.acquire().await.unwrap()];

@@ -9,7 +9,7 @@ use lock_core::{Attempt, BreakMode, Claim, Clock, ErrorKind, LockStore, Locks, R
 use lock_mysql::MySqlDriver;
 use lock_testkit::{MariaDb, Process, equal, eventually};
 
-use crate::fixture::{LONG, Table, grant, grant_eventually, name, session};
+use crate::fixture::{LONG_TTL, Table, grant, grant_eventually, name, session};
 
 /// A client that imitates existing code which uses `GET_LOCK`.
 struct Other(Process, BufReader<ChildStdout>);
@@ -41,7 +41,7 @@ async fn advisory_mode_excludes_get_lock_and_row_mode() {
     let table = Table::new().await;
     let (store, rows) = (open(&table).await, table.open().await);
     let mut other = Other::connect(&table.server);
-    let claim = Claim::new(name("nightly report"), LONG);
+    let claim = Claim::new(name("nightly report"), LONG_TTL);
     assert_eq!(other.ask("get_lock('nightly report', 0)"), "1");
     let Attempt::Held(held) = store.request(&claim).await.unwrap() else { panic!("a held named lock was granted") };
     assert_eq!(held.by.holder, None, "another program's lock has a holder ID");
@@ -50,7 +50,7 @@ async fn advisory_mode_excludes_get_lock_and_row_mode() {
     let token = grant(&*store, &claim).await;
     assert_eq!(grant(&*open(&table).await, &claim).await, token, "a retry changed the token");
     assert_eq!(other.ask("get_lock('nightly report', 0)"), "0");
-    assert!(matches!(rows.request(&Claim::new(name("nightly report"), LONG)).await.unwrap(), Attempt::Held(_)));
+    assert!(matches!(rows.request(&Claim::new(name("nightly report"), LONG_TTL)).await.unwrap(), Attempt::Held(_)));
     assert_eq!(store.release(&claim, Duration::ZERO).await.unwrap(), ReleaseOutcome::Held);
     assert_eq!(other.ask("get_lock('nightly report', 0)"), "1");
 }
@@ -58,7 +58,7 @@ async fn advisory_mode_excludes_get_lock_and_row_mode() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn waiter_acquires_after_existing_code_disconnects() {
     let table = Table::new().await;
-    let locks = Locks::builder_of(open(&table).await).ttl(LONG).build();
+    let locks = Locks::builder_of(open(&table).await).ttl(LONG_TTL).build();
     let mut other = Other::connect(&table.server);
     assert_eq!(other.ask("get_lock('waited for', 0)"), "1");
     let waiter = tokio::spawn(locks.lock("waited for").acquire());
@@ -72,7 +72,7 @@ async fn waiter_acquires_after_existing_code_disconnects() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn reconnect_retakes_only_free_named_locks() {
     let table = Table::new().await;
-    let locks = Locks::builder_of(open(&table).await).ttl(LONG).build();
+    let locks = Locks::builder_of(open(&table).await).ttl(LONG_TTL).build();
     let (kept, taken) = (locks.lock("kept").acquire().await.unwrap(), locks.lock("taken").acquire().await.unwrap());
     let mut other = Other::connect(&table.server);
     // One message, so that the store cannot retake the lock in between.
@@ -95,14 +95,14 @@ async fn expired_or_broken_lease_frees_its_named_lock() {
     let mut other = Other::connect(&table.server);
     grant(&*store, &Claim::new(name("forgotten"), Duration::from_millis(300))).await;
     assert_eq!(other.ask("get_lock('forgotten', 60)"), "1");
-    let claim = Claim::new(name("broken"), LONG);
+    let claim = Claim::new(name("broken"), LONG_TTL);
     let token = grant(&*store, &claim).await;
     let operator = open(&table).await;
     let seen = operator.inspect(claim.name(), Space::Locks).await.unwrap().pop().unwrap();
     operator.break_lock(claim.name(), &seen, BreakMode::Now).await.unwrap().unwrap();
     assert_eq!(other.ask("get_lock('broken', 0)"), "1");
     other.ask("release_lock('broken')");
-    assert!(grant_eventually(&*store, &Claim::new(name("broken"), LONG)).await > token);
+    assert!(grant_eventually(&*store, &Claim::new(name("broken"), LONG_TTL)).await > token);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -113,9 +113,12 @@ async fn long_names_exclude_up_to_the_servers_limit() {
     for length in [64, 65, 192] {
         let long = "n".repeat(length);
         assert_eq!(other.ask(&format!("get_lock('{long}', 0)")), "1");
-        assert!(matches!(store.request(&Claim::new(name(&long), LONG)).await.unwrap(), Attempt::Held(_)), "{length}");
+        assert!(
+            matches!(store.request(&Claim::new(name(&long), LONG_TTL)).await.unwrap(), Attempt::Held(_)),
+            "{length}"
+        );
     }
-    grant(&*store, &Claim::new(name(&"n".repeat(193)), LONG)).await;
+    grant(&*store, &Claim::new(name(&"n".repeat(193)), LONG_TTL)).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -129,7 +132,7 @@ async fn advisory_mode_is_refused_for_correctness() {
 async fn breaking_a_lock_does_not_kill_its_next_holder() {
     let table = Table::new().await;
     let (store, operator) = (open(&table).await, open(&table).await);
-    let claim = Claim::new(name("passed on"), LONG);
+    let claim = Claim::new(name("passed on"), LONG_TTL);
     grant(&*store, &claim).await;
     let mut other = Other::connect(&table.server);
     let waiter = std::thread::spawn(move || (other.ask("get_lock('passed on', 600)"), other));
@@ -151,12 +154,12 @@ async fn break_kills_only_a_stalled_holder_without_other_locks() {
     let store = Registry::new().with(MySqlDriver).open(&url, &Clock::system()).await.unwrap();
     let (operator, rows) = (open(&table).await, table.open().await);
     for one in ["stalled a", "stalled b"] {
-        grant(&*store, &Claim::new(name(one), LONG)).await;
+        grant(&*store, &Claim::new(name(one), LONG_TTL)).await;
     }
     proxy.hold();
     let mut other = Other::connect(&table.server);
     assert_eq!(other.ask("get_lock('foreign', 0)"), "1");
-    grant(&*rows, &Claim::new(name("foreign"), LONG)).await;
+    grant(&*rows, &Claim::new(name("foreign"), LONG_TTL)).await;
     for (broken, wait, then) in [("foreign", 0, "0"), ("stalled a", 0, "0"), ("stalled b", 20, "1")] {
         let seen = operator.inspect(&name(broken), Space::Locks).await.unwrap().pop().unwrap();
         operator.break_lock(&name(broken), &seen, BreakMode::Now).await.unwrap().unwrap();
@@ -168,7 +171,7 @@ async fn break_kills_only_a_stalled_holder_without_other_locks() {
 async fn named_lock_survives_a_locked_table() {
     let table = Table::new().await;
     let store = open(&table).await;
-    grant(&*store, &Claim::new(name("outlasts"), LONG)).await;
+    grant(&*store, &Claim::new(name("outlasts"), LONG_TTL)).await;
     let _dump = session(&table.server, &format!("lock tables {} write", table.name)).await;
     // Longer than the response timeout.
     assert_eq!(Other::connect(&table.server).ask("get_lock('outlasts', 5)"), "0");
@@ -179,7 +182,7 @@ async fn a_late_release_keeps_the_named_lock_of_a_newer_lease() {
     let table = Table::new().await;
     let store = open(&table).await;
     assert!(store.guarantees().limits.ends_with_process);
-    let old = Claim::new(name("resumed"), LONG);
+    let old = Claim::new(name("resumed"), LONG_TTL);
     old.set_token(Some(grant(&*store, &old).await.number()));
     store.release(&old, Duration::ZERO).await.unwrap();
     grant(&*store, &old.for_member(false)).await;

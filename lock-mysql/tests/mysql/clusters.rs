@@ -10,7 +10,7 @@ use lock_mysql::FenceCondition;
 use lock_testkit::{MariaDb, MySqlGroup, equal, eventually};
 use sqlx::MySqlPool;
 
-use crate::fixture::{LONG, codes, grant, init, is_safe, locks, name, open, passes, try_open, warnings};
+use crate::fixture::{LONG_TTL, codes, grant, init, is_safe, locks, name, open, passes, try_open, warnings};
 use crate::queue::serve_in_order;
 use crate::runs::keep_record;
 
@@ -41,7 +41,7 @@ pub(crate) async fn deploy(primary: &MariaDb, hosts: &str) -> String {
 /// Returns true if the store's fence admits a current holder.
 async fn fence_admits(server: &MariaDb, keys: &str) -> bool {
     let store = open(&format!("{}?{keys}", server.url())).await;
-    let claim = Claim::new(name(&format!("fenced {keys}")), LONG);
+    let claim = Claim::new(name(&format!("fenced {keys}")), LONG_TTL);
     let token = grant(&*store, &claim).await;
     let mut transaction = MySqlPool::connect(&server.url()).await.unwrap().begin().await.unwrap();
     passes(&mut transaction, store.fence_condition().check(), &claim, &token).await.unwrap()
@@ -50,7 +50,7 @@ async fn fence_admits(server: &MariaDb, keys: &str) -> bool {
 /// Returns true if the condition that is made without a store admits a current holder.
 async fn table_fence_admits(server: &MariaDb, keys: &str) -> bool {
     let store = open(&format!("{}?{keys}", server.url())).await;
-    let claim = Claim::new(name("fenced by table"), LONG);
+    let claim = Claim::new(name("fenced by table"), LONG_TTL);
     let token = grant(&*store, &claim).await;
     server.sql("create user fenced; grant select on locks.* to fenced");
     let url = server.url().replace("root@", "fenced@");
@@ -128,7 +128,7 @@ async fn a_galera_node_outside_the_primary_component_is_skipped() {
     })
     .await;
     for (one, store) in [("a", try_open(&url).await.unwrap()), ("b", earlier)] {
-        grant(&*store, &Claim::new(name(one), LONG)).await;
+        grant(&*store, &Claim::new(name(one), LONG_TTL)).await;
     }
     assert_eq!(healthy.sql("select count(*) from leasehold"), "2");
 }
@@ -144,7 +144,7 @@ async fn a_restarted_member_grants_nothing_outside_its_group() {
     assert_eq!(group.member(0).sql("select @@read_only"), "0");
     let error = try_open(&url).await.unwrap_err();
     assert!(error.kind() == ErrorKind::Unavailable && error.to_string().contains("group"), "{error}");
-    assert!(earlier.request(&Claim::new(name("job"), LONG)).await.is_err());
+    assert!(earlier.request(&Claim::new(name("job"), LONG_TTL)).await.is_err());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -155,17 +155,17 @@ async fn a_primary_without_a_majority_is_skipped_and_reports_no_holder() {
     let url = deploy(group.primary(), &format!("127.0.0.1:{}", ports[0])).await;
     let both = deploy(&healthy, &format!("127.0.0.1:{},127.0.0.1:{}", ports[0], healthy.port())).await;
     let alone = open(&format!("{url}?connect_timeout=2s&response_timeout=3s")).await;
-    let first = Claim::new(name("job"), LONG);
+    let first = Claim::new(name("job"), LONG_TTL);
     grant(&*alone, &first).await;
     alone.release(&first, Duration::ZERO).await.unwrap();
     group.member(1).kill();
     for _ in 0..2 {
-        assert!(alone.request(&Claim::new(name("job"), LONG)).await.unwrap_err().is_retryable());
+        assert!(alone.request(&Claim::new(name("job"), LONG_TTL)).await.unwrap_err().is_retryable());
     }
     let states = "select member_state from performance_schema.replication_group_members";
     eventually("the loss of the majority", async || group.member(0).sql(states).contains("UNREACHABLE")).await;
     let store = try_open(&both).await.unwrap();
-    grant(&*store, &Claim::new(name("job"), LONG)).await;
+    grant(&*store, &Claim::new(name("job"), LONG_TTL)).await;
     assert_eq!(healthy.sql("select state from leasehold"), "held");
     assert!(codes(&warnings(&*store).await).contains(&"quorum"));
 }

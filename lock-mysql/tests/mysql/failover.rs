@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use lock_core::{Claim, ErrorKind, Fault, LockStore, Locks};
 use lock_testkit::{MariaDb, WAIT_TIMEOUT, equal, eventually};
 
-use crate::fixture::{LONG, codes, grant, init, is_safe, locks, name, open, try_open, warnings};
+use crate::fixture::{LONG_TTL, codes, grant, init, is_safe, locks, name, open, try_open, warnings};
 
 pub(crate) const LOGS: [&str; 2] = ["--log-bin=binlog", "--sync-binlog=1"];
 
@@ -45,7 +45,7 @@ async fn failover_to_lagging_replica_repeats_a_token() {
     assert!(alone.kind() == ErrorKind::Unavailable && alone.to_string().contains("replica"), "{alone}");
 
     let near = open(&both).await;
-    let claim = Claim::new(name("job"), LONG);
+    let claim = Claim::new(name("job"), LONG_TTL);
     grant(&*near, &claim).await;
     near.release(&claim, Duration::ZERO).await.unwrap();
     eventually("the replicated release", async || {
@@ -57,7 +57,7 @@ async fn failover_to_lagging_replica_repeats_a_token() {
     let guard = locks(&near).lock("job").acquire().await.unwrap();
     primary.kill();
     replica.sql("reset slave all; set global read_only = 0");
-    let new = grant(&*open(&both).await, &Claim::new(name("job"), LONG)).await;
+    let new = grant(&*open(&both).await, &Claim::new(name("job"), LONG_TTL)).await;
     assert!(guard.is_valid(), "the old guard should still be valid");
     assert_eq!(Some(&new), guard.token_if_any(), "expected a duplicate token");
     // The old holder's process finds the new primary, and detects that its lease is lost.

@@ -1,28 +1,15 @@
 //! Test servers, tables and stores.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
-use std::time::{Duration, Instant};
 
 pub(crate) use lock_conformance::steps::{codes, grant, grant_eventually, name, patient, request, warnings};
 use lock_core::{Claim, FencingToken, Guarantees, LockStore, Locks, Registry, Result};
 use lock_mysql::{MySqlConfig, MySqlDriver, MySqlStore};
-use lock_testkit::{MariaDb, Proxy, WAIT_TIMEOUT};
+use lock_testkit::fixture::retry;
+pub(crate) use lock_testkit::fixture::{LONG_TTL, shared_mariadb as shared_server};
+use lock_testkit::{MariaDb, Proxy};
 use sqlx::{AssertSqlSafe, Connection as _, MySql, MySqlConnection, Transaction};
-
-/// Far longer than any test, so a passing test cannot have waited for such a lease to expire.
-pub(crate) const LONG: Duration = Duration::from_secs(600);
-
-/// Returns the server that non-destructive tests share. It stops when the last of them ends.
-pub(crate) fn shared_server() -> Arc<MariaDb> {
-    static SHARED: Mutex<Weak<MariaDb>> = Mutex::new(Weak::new());
-    let mut shared = SHARED.lock().unwrap_or_else(PoisonError::into_inner);
-    shared.upgrade().unwrap_or_else(|| {
-        let server = Arc::new(MariaDb::start(&[]));
-        *shared = Arc::downgrade(&server);
-        server
-    })
-}
 
 /// The tables of one test, and their server.
 pub(crate) struct Table {
@@ -99,17 +86,11 @@ pub(crate) async fn try_open(url: &str) -> Result<Arc<MySqlStore>> {
 }
 
 pub(crate) async fn open(url: &str) -> Arc<MySqlStore> {
-    let started = Instant::now();
-    loop {
-        match try_open(url).await {
-            Ok(store) => return store,
-            Err(error) => assert!(error.is_retryable() && started.elapsed() < WAIT_TIMEOUT, "{error:?}"),
-        }
-    }
+    retry(|| try_open(url)).await
 }
 
 pub(crate) fn locks(store: &Arc<MySqlStore>) -> Locks {
-    Locks::builder_of(store.clone()).ttl(LONG).build()
+    Locks::builder_of(store.clone()).ttl(LONG_TTL).build()
 }
 
 pub(crate) fn is_safe(store: &dyn LockStore) -> bool {

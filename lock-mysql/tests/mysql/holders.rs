@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use lock_core::{Attempt, Claim, Clock, LockStore, ReleaseOutcome, RenewalBatch, RenewalOutcome, Share};
 
-use crate::fixture::{LONG, Table, grant, name};
+use crate::fixture::{LONG_TTL, Table, grant, name};
 
 const TWO: Share = Share::Permit(NonZeroU32::MIN.saturating_add(1));
 
@@ -17,13 +17,13 @@ async fn a_late_release_leaves_a_newer_lease_of_its_holder() {
     let mut late = Vec::new();
     // Enough locks for their releases to be batched.
     for (index, share) in [Share::Read, TWO].into_iter().chain([Share::Lock; 8]).enumerate() {
-        let old = Claim::new(name(&format!("job {index}")), LONG).with_share(share);
+        let old = Claim::new(name(&format!("job {index}")), LONG_TTL).with_share(share);
         old.set_token(Some(grant(&*store, &old).await.number()));
         assert_eq!(store.release(&old, Duration::ZERO).await.unwrap(), ReleaseOutcome::Held);
         grant(&*store, &old.for_member(false)).await;
         late.push(old);
     }
-    for linger in [Duration::ZERO, LONG] {
+    for linger in [Duration::ZERO, LONG_TTL] {
         for outcome in join_all(late.iter().map(|old| store.release(old, linger))).await {
             assert_eq!(outcome.unwrap(), ReleaseOutcome::NotHeld);
         }
@@ -37,7 +37,7 @@ async fn shared_holder_is_not_granted_an_exclusive_lease() {
     for (held, wanted) in
         [(Share::Read, Share::Lock), (Share::Read, Share::Write), (TWO, Share::Permit(NonZeroU32::MIN))]
     {
-        let shared = Claim::new(name(&format!("job {wanted}")), LONG).with_share(held);
+        let shared = Claim::new(name(&format!("job {wanted}")), LONG_TTL).with_share(held);
         grant(&*store, &shared).await;
         let attempt = store.request(&shared.for_member(false).with_share(wanted)).await.unwrap();
         assert!(matches!(attempt, Attempt::Held(_)), "{wanted}: {attempt:?}");
@@ -48,12 +48,12 @@ async fn shared_holder_is_not_granted_an_exclusive_lease() {
 async fn a_lease_is_not_renewed_by_its_holders_lease_on_another_name() {
     let table = Table::new().await;
     let store = table.open().await;
-    let (held, lost) = (Claim::new(name("held"), LONG), Claim::new(name("lost"), LONG));
+    let (held, lost) = (Claim::new(name("held"), LONG_TTL), Claim::new(name("lost"), LONG_TTL));
     grant(&*store, &held).await;
     grant(&*store, &lost).await;
     table.server.sql(&format!("update {} set holder = unhex('{}')", table.name, held.holder()));
     let batch = RenewalBatch::new(&Clock::system(), [lost, held]);
     store.renew(&batch).await.unwrap();
     let outcomes: Vec<_> = batch.iter().map(|entry| entry.outcome()).collect();
-    assert_eq!(outcomes, [Some(RenewalOutcome::NotHeld), Some(RenewalOutcome::HeldFor(LONG))]);
+    assert_eq!(outcomes, [Some(RenewalOutcome::NotHeld), Some(RenewalOutcome::HeldFor(LONG_TTL))]);
 }

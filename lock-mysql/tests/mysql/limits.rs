@@ -10,9 +10,9 @@ use lock_core::{LockStore, Share};
 use lock_mysql::MySqlStore;
 use lock_testkit::{MariaDb, WAIT_TIMEOUT};
 
-use crate::fixture::{LONG, Table, init, open};
+use crate::fixture::{LONG_TTL, Table, init, open};
 
-const CROWD: Crowd = Crowd { clients: 12, shares: ALL_SHARES, ttl: LONG, pace: Duration::from_millis(4) };
+const CROWD: Crowd = Crowd { clients: 12, shares: ALL_SHARES, ttl: LONG_TTL, pace: Duration::from_millis(4) };
 
 /// Prunes every free row until `is_over` is set, and returns the number removed.
 async fn prune(store: Arc<MySqlStore>, is_over: Arc<AtomicBool>) -> u64 {

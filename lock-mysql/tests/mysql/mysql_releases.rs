@@ -8,7 +8,7 @@ use lock_core::{Claim, Clock, ErrorKind, Evidence, LockStore, Registry};
 use lock_mysql::MySqlDriver;
 use lock_testkit::{MariaDb, Process, Release, equal, eventually};
 
-use crate::fixture::{LONG, Table, codes, grant, is_safe, name, open, patient, session, try_open, warnings};
+use crate::fixture::{LONG_TTL, Table, codes, grant, is_safe, name, open, patient, session, try_open, warnings};
 
 pub(crate) fn start(release: Release, options: &[&str]) -> MariaDb {
     release.select(|| MariaDb::start(options))
@@ -101,7 +101,7 @@ async fn characters_outside_utf8mb3_do_not_prevent_locking() {
     assert!(is_safe(&*table.open().await));
     let url = patient(&table.url("&mode=advisory")).unwrap();
     let advisory = Registry::new().with(MySqlDriver).open(&url, &Clock::system()).await.unwrap();
-    grant(&*advisory, &Claim::new(name("job😀"), LONG)).await;
+    grant(&*advisory, &Claim::new(name("job😀"), LONG_TTL)).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -129,7 +129,7 @@ async fn requests_behind_a_global_read_lock_end_on_the_server() {
     let store = open(&table.url("&response_timeout=2s")).await;
     let _backup = session(&table.server, "flush tables with read lock").await;
     for _ in 0..3 {
-        assert!(store.request(&Claim::new(name("job"), LONG)).await.unwrap_err().is_retryable());
+        assert!(store.request(&Claim::new(name("job"), LONG_TTL)).await.unwrap_err().is_retryable());
     }
     let waiting = "select count(*) from performance_schema.processlist where state like 'Waiting for global%'";
     let ended = eventually("the blocked statements to end", async || equal(table.server.sql(waiting), "0"));

@@ -6,7 +6,7 @@ use lock_core::{Attempt, Claim, LockStore, Share};
 use lock_testkit::{MariaDb, equal, eventually};
 use sqlx::{Connection, MySqlConnection};
 
-use crate::fixture::{LONG, Table, grant, init, locks, name, open, request};
+use crate::fixture::{LONG_TTL, Table, grant, init, locks, name, open, request};
 
 /// Inserts rows of names that have been unused for eight days.
 fn insert_old_rows(table: &Table, rows: usize) {
@@ -41,8 +41,8 @@ async fn reader_granted_during_pruning_keeps_its_lock() {
     init(&server.url()).await.unwrap();
     let store = open(&server.url()).await;
     // Pruning looks for readers of this name first.
-    grant(&*store, &Claim::new(name("a"), LONG).with_share(Share::Read)).await;
-    let first = Claim::new(name("job"), LONG).with_share(Share::Read);
+    grant(&*store, &Claim::new(name("a"), LONG_TTL).with_share(Share::Read)).await;
+    let first = Claim::new(name("job"), LONG_TTL).with_share(Share::Read);
     grant(&*store, &first).await;
     store.release(&first, Duration::ZERO).await.unwrap();
     // Imitate the next reader's grant, statement by statement.
@@ -61,6 +61,6 @@ async fn reader_granted_during_pruning_keeps_its_lock() {
         commit";
     sqlx::raw_sql(share).execute(&mut reader).await.unwrap();
     pruning.await.unwrap().unwrap();
-    let attempt = request(&*store, &Claim::new(name("job"), LONG)).await;
+    let attempt = request(&*store, &Claim::new(name("job"), LONG_TTL)).await;
     assert!(matches!(attempt, Attempt::Held(_)), "the lock was granted despite a reader: {attempt:?}");
 }

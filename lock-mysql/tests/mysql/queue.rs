@@ -5,12 +5,12 @@ use std::time::Duration;
 use lock_core::{Attempt, Claim, Contention, LockStore, Share, Space};
 use lock_testkit::MariaDb;
 
-use crate::fixture::{LONG, grant, init, name, open, session};
+use crate::fixture::{LONG_TTL, grant, init, name, open, session};
 
 /// Checks that a lock, a reader and a writer are served in order, and leave no entry.
 pub(crate) async fn serve_in_order(store: &dyn LockStore, server: &MariaDb) {
     let claims = [Share::Lock, Share::Lock, Share::Read, Share::Write]
-        .map(|share| Claim::queueing(name(Contention::LONG_ENTRY_MARKER), LONG).with_share(share));
+        .map(|share| Claim::queueing(name(Contention::LONG_ENTRY_MARKER), LONG_TTL).with_share(share));
     grant(store, &claims[0]).await;
     for waiter in &claims[1..] {
         let attempt = store.request(waiter).await.unwrap();
@@ -18,7 +18,8 @@ pub(crate) async fn serve_in_order(store: &dyn LockStore, server: &MariaDb) {
     }
     for pair in claims.windows(2) {
         store.release(&pair[0], Duration::ZERO).await.unwrap();
-        let Attempt::Held(held) = store.request(&Claim::new(name(Contention::LONG_ENTRY_MARKER), LONG)).await.unwrap()
+        let Attempt::Held(held) =
+            store.request(&Claim::new(name(Contention::LONG_ENTRY_MARKER), LONG_TTL)).await.unwrap()
         else {
             panic!("a try overtook the queue")
         };
@@ -41,7 +42,7 @@ async fn queue_works_with_statement_logging() {
     let enter = "begin; insert into leasehold_queue values ('job', repeat('a', 16), 1, 1, now(), '2999-01-01', null)";
     let _uncommitted = session(&server, enter).await;
     for share in [Share::Lock, Share::Lock, Share::Read, Share::Write] {
-        let claim = Claim::new(name("job"), LONG).with_share(share);
+        let claim = Claim::new(name("job"), LONG_TTL).with_share(share);
         grant(&*store, &claim).await;
         store.release(&claim, Duration::ZERO).await.unwrap();
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use lock_core::{Attempt, Claim, Clock, ErrorKind, LockStore, ReleaseOutcome, RenewalBatch, Share, Space};
 use lock_testkit::MariaDb;
 
-use crate::fixture::{LONG, grant, init, name, open, try_open};
+use crate::fixture::{LONG_TTL, grant, init, name, open, try_open};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn privileged_user_leaves_a_read_only_server() {
@@ -17,22 +17,22 @@ async fn privileged_user_leaves_a_read_only_server() {
     for _ in 0..5 {
         stores.push(open(&url).await);
     }
-    let (moved, released) = (Claim::new(name("moved"), LONG), Claim::new(name("released"), LONG));
+    let (moved, released) = (Claim::new(name("moved"), LONG_TTL), Claim::new(name("released"), LONG_TTL));
     grant(&*stores[0], &moved).await;
-    let free = Claim::new(name("taken"), LONG);
+    let free = Claim::new(name("taken"), LONG_TTL);
     grant(&*stores[0], &free).await;
     stores[0].release(&free, Duration::ZERO).await.unwrap();
     old.sql("set global read_only = 1");
     let before = old.sql("checksum table leasehold, leasehold_shares");
     let successor = open(&url).await;
-    grant(&*successor, &Claim::new(name("taken"), LONG)).await;
+    grant(&*successor, &Claim::new(name("taken"), LONG_TTL)).await;
     grant(&*successor, &released).await;
 
     let batch = RenewalBatch::new(&Clock::system(), [moved]);
     stores[0].renew(&batch).await.unwrap();
     assert_eq!(batch.iter().next().unwrap().outcome(), Some(lock_core::RenewalOutcome::NotHeld));
     for (store, share) in stores[1..].iter().zip([Share::Lock, Share::Read]) {
-        let attempt = store.request(&Claim::new(name("taken"), LONG).with_share(share)).await.unwrap();
+        let attempt = store.request(&Claim::new(name("taken"), LONG_TTL).with_share(share)).await.unwrap();
         assert!(matches!(attempt, Attempt::Held(_)), "{share}: {attempt:?}");
     }
     assert_eq!(stores[3].inspect(&name("taken"), Space::Locks).await.unwrap().len(), 1);
@@ -48,5 +48,5 @@ async fn read_only_transactions_are_not_overridden() {
     server.sql("set global tx_read_only = 1");
     let error = try_open(&server.url()).await.unwrap_err();
     assert!(error.kind() == ErrorKind::Unavailable && error.to_string().contains("tx_read_only"), "{error}");
-    assert_eq!(store.request(&Claim::new(name("job"), LONG)).await.unwrap_err().kind(), ErrorKind::Unavailable);
+    assert_eq!(store.request(&Claim::new(name("job"), LONG_TTL)).await.unwrap_err().kind(), ErrorKind::Unavailable);
 }

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use lock_core::{Claim, ErrorKind, LockStore, Space};
 
-use crate::fixture::{LONG, Table, codes, grant, name, warnings};
+use crate::fixture::{LONG_TTL, Table, codes, grant, name, warnings};
 
 /// Creates, changes and reads the record of a name as its holder.
 pub(crate) async fn keep_record(store: &dyn LockStore, job: &str) {
-    let (runs, claim) = (store.run_store().unwrap(), Claim::new(name(job), LONG));
+    let (runs, claim) = (store.run_store().unwrap(), Claim::new(name(job), LONG_TTL));
     grant(store, &claim).await;
     for text in ["started", "done"] {
         let before = runs.read_runs(claim.name()).await.unwrap();

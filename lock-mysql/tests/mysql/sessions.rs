@@ -5,7 +5,7 @@ use std::time::Duration;
 use lock_core::{Attempt, Claim, LockStore, ReleaseOutcome, Share};
 use lock_testkit::MariaDb;
 
-use crate::fixture::{LONG, grant, init, name, open};
+use crate::fixture::{LONG_TTL, grant, init, name, open};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn locks_work_with_any_server_defaults() {
@@ -28,14 +28,14 @@ async fn locks_work_with_any_server_defaults() {
     init(&url).await.unwrap();
     let store = open(&url).await;
     for share in [Share::Lock, Share::Read] {
-        let claim = Claim::new(name("job"), LONG).with_share(share);
+        let claim = Claim::new(name("job"), LONG_TTL).with_share(share);
         let token = grant(&*store, &claim).await;
         assert_eq!(grant(&*open(&url).await, &claim).await, token, "{share}");
-        let other = Claim::new(name("job"), LONG);
+        let other = Claim::new(name("job"), LONG_TTL);
         assert!(matches!(store.request(&other).await.unwrap(), Attempt::Held(_)), "{share}");
         let seen = store.inspect(claim.name(), share.space()).await.unwrap().pop().unwrap();
         let remaining = seen.remaining.unwrap();
-        assert!(remaining <= LONG && remaining > LONG / 2, "{share}: {seen:?}");
+        assert!(remaining <= LONG_TTL && remaining > LONG_TTL / 2, "{share}: {seen:?}");
         assert_eq!(store.release(&claim, Duration::ZERO).await.unwrap(), ReleaseOutcome::Held, "{share}");
     }
     let age = server.sql("select max(abs(timestampdiff(second, since, utc_timestamp()))) < 600 from leasehold");
@@ -47,7 +47,7 @@ async fn names_are_compared_byte_for_byte() {
     let table = crate::fixture::Table::new().await;
     let store = table.open().await;
     for one in ["job", "JOB", "jöb", "job ", "job\u{301}"] {
-        grant(&*store, &Claim::new(name(one), LONG)).await;
+        grant(&*store, &Claim::new(name(one), LONG_TTL)).await;
     }
 }
 
@@ -60,7 +60,7 @@ async fn grants_are_committed_and_listed_whatever_the_global_settings() {
         server.sql(&format!("set global completion_type = '{completion}', global sql_select_limit = 1"));
         let mut tokens = Vec::new();
         for _ in 0..3 {
-            let (store, claim) = (open(&url).await, Claim::new(name("job"), LONG));
+            let (store, claim) = (open(&url).await, Claim::new(name("job"), LONG_TTL));
             tokens.push(grant(&*store, &claim).await);
             assert_eq!(server.sql("select state from leasehold"), "held", "{completion}");
             store.release(&claim, Duration::ZERO).await.unwrap();
@@ -68,7 +68,7 @@ async fn grants_are_committed_and_listed_whatever_the_global_settings() {
         assert!(tokens.is_sorted_by(|a, b| a < b), "{completion}: {tokens:?}");
         let store = open(&url).await;
         for one in ["a", "b"] {
-            grant(&*store, &Claim::new(name(one), LONG)).await;
+            grant(&*store, &Claim::new(name(one), LONG_TTL)).await;
         }
         assert_eq!(store.list(lock_core::Space::Locks, None, 10).await.unwrap().len(), 2, "{completion}");
     }
@@ -82,7 +82,7 @@ async fn an_audit_trigger_does_not_hide_the_token() {
         "create table {t}_audit (id bigint auto_increment primary key, token bigint) auto_increment = 100;
          create trigger {t}_audit after update on {t} for each row insert into {t}_audit (token) values (new.token)"
     ));
-    let claims = [(); 3].map(|()| Claim::queueing(name("job"), LONG));
+    let claims = [(); 3].map(|()| Claim::queueing(name("job"), LONG_TTL));
     assert_eq!(grant(&*store, &claims[0]).await.number(), 1);
     store.release(&claims[0], Duration::ZERO).await.unwrap();
     assert_eq!(grant(&*store, &claims[1]).await.number(), 2);
@@ -94,7 +94,7 @@ async fn an_audit_trigger_does_not_hide_the_token() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn locks_work_when_the_server_prepares_no_more_statements() {
     let table = crate::fixture::Table::on(MariaDb::start(&["--max-prepared-stmt-count=0"]).into()).await;
-    let (store, claim) = (table.open().await, Claim::new(name("job"), LONG));
+    let (store, claim) = (table.open().await, Claim::new(name("job"), LONG_TTL));
     grant(&*store, &claim).await;
     assert_eq!(store.release(&claim, Duration::ZERO).await.unwrap(), ReleaseOutcome::Held);
 }

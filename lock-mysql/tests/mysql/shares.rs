@@ -7,12 +7,12 @@ use lock_core::{Attempt, BreakMode, Claim, LockStore, Share, Space};
 use lock_testkit::{equal, eventually};
 use sqlx::mysql::{MySqlPool, MySqlPoolOptions};
 
-use crate::fixture::{LONG, Table, grant, grant_eventually, name, passes};
+use crate::fixture::{LONG_TTL, Table, grant, grant_eventually, name, passes};
 
 const TWO: Share = Share::Permit(NonZeroU32::MIN.saturating_add(1));
 
 fn claim_of(share: Share) -> Claim {
-    Claim::new(name("job"), LONG).with_share(share)
+    Claim::new(name("job"), LONG_TTL).with_share(share)
 }
 
 async fn pool(table: &Table) -> MySqlPool {
@@ -28,7 +28,7 @@ async fn expired_shares_are_pruned_and_repeat_no_token() {
         let forgotten = Claim::new(name("job"), Duration::from_millis(50)).with_share(share);
         last = grant(&*store, &forgotten).await.number().max(last);
     }
-    let held = Claim::new(name("held"), LONG).with_share(Share::Read);
+    let held = Claim::new(name("held"), LONG_TTL).with_share(Share::Read);
     grant(&*store, &held).await;
     let rows = format!("select (select count(*) from {0}), (select count(*) from {0}_shares)", table.name);
     assert_eq!(table.server.sql(&rows), "3\t3");

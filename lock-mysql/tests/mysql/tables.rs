@@ -7,7 +7,7 @@ use lock_mysql::MySqlDriver;
 use lock_testkit::{MariaDb, eventually};
 
 use crate::failover::{LOGS, follow};
-use crate::fixture::{LONG, Table, codes, grant, init, name, open, session, shared_server, try_open, warnings};
+use crate::fixture::{LONG_TTL, Table, codes, grant, init, name, open, session, shared_server, try_open, warnings};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn missing_or_incompatible_tables_are_refused() {
@@ -69,7 +69,7 @@ async fn tables_and_grants_reach_a_replica_that_filters_by_database() {
     follow(&replica, &primary);
     init(&primary.url()).await.unwrap();
     let store = open(&primary.url()).await;
-    grant(&*store, &Claim::new(name("job"), LONG)).await;
+    grant(&*store, &Claim::new(name("job"), LONG_TTL)).await;
     primary.sql("create table last (id int primary key)");
     let has_stopped = || replica.sql("show slave status").contains("doesn't exist");
     eventually("the replica", async || replica.try_sql("select * from last").is_ok() || has_stopped()).await;
@@ -81,7 +81,8 @@ async fn tables_and_grants_reach_a_replica_that_filters_by_database() {
 async fn inconsistent_fence_rows_are_reported_and_repaired() {
     let table = Table::new().await;
     let (store, t) = (table.open().await, &table.name);
-    let (lock, reader) = (Claim::new(name("job"), LONG), Claim::new(name("read"), LONG).with_share(Share::Read));
+    let (lock, reader) =
+        (Claim::new(name("job"), LONG_TTL), Claim::new(name("read"), LONG_TTL).with_share(Share::Read));
     grant(&*store, &lock).await;
     grant(&*store, &reader).await;
     let spoil = format!(
@@ -91,7 +92,7 @@ async fn inconsistent_fence_rows_are_reported_and_repaired() {
     table.server.sql(&spoil);
     assert_eq!(codes(&warnings(&*store).await), ["table", "queue"]);
     store.release(&lock, Duration::ZERO).await.unwrap();
-    grant(&*store, &Claim::new(name("job"), LONG)).await;
+    grant(&*store, &Claim::new(name("job"), LONG_TTL)).await;
     let owner = open(&table.url_of("root", "")).await;
     owner.new_realm().await.unwrap();
     assert_eq!(warnings(&*owner).await, []);
@@ -122,16 +123,16 @@ async fn tokens_keep_rising_after_the_lease_table_is_emptied() {
     let table = Table::new().await;
     let (store, t) = (table.open().await, &table.name);
     let next = async |share| {
-        let claim = Claim::new(name("job"), LONG).with_share(share);
+        let claim = Claim::new(name("job"), LONG_TTL).with_share(share);
         let token = grant(&*store, &claim).await;
         store.release(&claim, Duration::ZERO).await.unwrap();
         token.number()
     };
     let realm = store.realm();
-    store.prune(LONG).await.unwrap();
+    store.prune(LONG_TTL).await.unwrap();
     assert_eq!(next(Share::Lock).await, 1);
     table.server.sql(&format!("update {t} set expires_at = '2000-01-01'"));
-    assert_eq!(store.prune(LONG).await.unwrap(), 1);
+    assert_eq!(store.prune(LONG_TTL).await.unwrap(), 1);
     let mut last = next(Share::Lock).await;
     assert_eq!(last, 2, "pruning keeps count of the tokens");
     let truncate = format!("set foreign_key_checks = 0; truncate {t}; truncate {t}_fence");
@@ -140,7 +141,7 @@ async fn tokens_keep_rising_after_the_lease_table_is_emptied() {
     {
         table.server.sql(loss);
         init(&table.url_of("root", "")).await.unwrap();
-        store.prune(LONG).await.unwrap();
+        store.prune(LONG_TTL).await.unwrap();
         let token = next(share).await;
         assert!(token > last, "{loss}: {token} after {last}");
         last = token;

@@ -3,7 +3,7 @@
 use lock_core::{Claim, ErrorKind};
 use lock_testkit::{Authority, MariaDb};
 
-use crate::fixture::{LONG, grant, init, name, open, shared_server, try_open};
+use crate::fixture::{LONG_TTL, grant, init, name, open, shared_server, try_open};
 
 /// Starts a server with this certificate and extra options.
 fn start(authority: &Authority, certificate: &str, options: &[&str]) -> MariaDb {
@@ -29,7 +29,7 @@ async fn every_sslmode_works_with_two_tls_providers() {
         match try_open(&url(mode)).await {
             Ok(store) => {
                 assert!(is_accepted, "{mode} was accepted");
-                grant(&*store, &Claim::new(name(mode), LONG)).await;
+                grant(&*store, &Claim::new(name(mode), LONG_TTL)).await;
             }
             Err(error) => {
                 assert!(!is_accepted, "{mode}: {error}");

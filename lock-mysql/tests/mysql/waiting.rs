@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use lock_testkit::Proxy;
 
-use crate::fixture::{LONG, Table, locks, open};
+use crate::fixture::{LONG_TTL, Table, locks, open};
 
 /// Number of statements that the server has run, of any kind.
 fn count_statements(table: &Table) -> u64 {
@@ -70,6 +70,6 @@ async fn waiter_recovers_from_a_silently_dead_connection() {
     holder.release().await.unwrap();
     let next =
         tokio::time::timeout(lock_testkit::WAIT_TIMEOUT, waiter).await.expect("the waiter timed out").unwrap().unwrap();
-    assert!(next.remaining() > LONG / 2);
+    assert!(next.remaining() > LONG_TTL / 2);
     next.release().await.unwrap();
 }

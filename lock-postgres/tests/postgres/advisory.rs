@@ -9,7 +9,7 @@ use std::time::Duration;
 use lock_core::{Attempt, BreakMode, Claim, Locks, LossReason, ReleaseOutcome, Space};
 use lock_testkit::{PostgresServer, Process, equal, eventually};
 
-use crate::fixture::{LONG, grant, grant_eventually, init, name, open_any, shared_server};
+use crate::fixture::{LONG_TTL, grant, grant_eventually, init, name, open_any, shared_server};
 
 /// A `psql` session, which prints the result of each statement.
 struct Psql(Process, BufReader<std::process::ChildStdout>);
@@ -46,7 +46,7 @@ async fn psql_excludes_and_is_excluded() {
     let store = open_any(&url).await.unwrap();
     let mut psql = Psql::start(&server);
     for (text, key) in [("42", "42"), ("-7", "-7"), ("4,-2", "4, -2"), ("9223372036854775807", "9223372036854775807")] {
-        let claim = Claim::new(name(text), LONG);
+        let claim = Claim::new(name(text), LONG_TTL);
         assert_eq!(psql.execute(&format!("select pg_advisory_lock({key}) is not null")), "t");
         let Attempt::Held(held) = store.request(&claim).await.unwrap() else { panic!("{key} is held by psql") };
         assert_eq!(held.by.holder, None, "another program's lock has a holder ID");
@@ -63,7 +63,7 @@ async fn psql_excludes_and_is_excluded() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn waiter_acquires_after_psql_disconnects() {
     let (server, url, table) = new_table("raw").await;
-    let locks = Locks::builder_of(open_any(&url).await.unwrap()).ttl(LONG).build();
+    let locks = Locks::builder_of(open_any(&url).await.unwrap()).ttl(LONG_TTL).build();
     let mut psql = Psql::start(&server);
     psql.execute("select pg_advisory_lock(1042) is not null");
     let mut waiters = tokio::task::JoinSet::new();
@@ -89,7 +89,7 @@ async fn sqlx_advisory_lock_excludes_and_is_excluded() {
     let store = open_any(&url).await.unwrap();
     let mut connection = <sqlx::PgConnection as sqlx::Connection>::connect(&server.url()).await.unwrap();
     let theirs = sqlx::postgres::PgAdvisoryLock::new("nightly report");
-    let claim = Claim::new(name("nightly report"), LONG);
+    let claim = Claim::new(name("nightly report"), LONG_TTL);
     let held = theirs.acquire(&mut connection).await.unwrap();
     assert!(matches!(store.request(&claim).await.unwrap(), Attempt::Held(_)));
     held.release_now().await.unwrap();
@@ -101,7 +101,7 @@ async fn sqlx_advisory_lock_excludes_and_is_excluded() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn terminated_connection_loses_its_locks_at_once() {
     let (server, url, table) = new_table("sqlx").await;
-    let locks = Locks::builder_of(open_any(&url).await.unwrap()).ttl(LONG).build();
+    let locks = Locks::builder_of(open_any(&url).await.unwrap()).ttl(LONG_TTL).build();
     let guards = [locks.lock("a").acquire().await.unwrap(), locks.lock("b").acquire().await.unwrap()];
     let own = format!("pid in (select pid from pg_stat_activity where application_name = 'leasehold {table}')");
     server.psql(&format!("select pg_terminate_backend(pid) from pg_locks where locktype = 'advisory' and {own}"));
@@ -119,11 +119,11 @@ async fn paused_server_ends_the_session() {
     let url = format!("{}?mode=advisory&key_form=sqlx", server.url());
     init(&url).await.unwrap();
     let locks = Locks::builder_of(open_any(&format!("{url}&response_timeout=500ms")).await.unwrap()).build();
-    let guard = locks.lock("job").ttl(LONG).acquire().await.unwrap();
+    let guard = locks.lock("job").ttl(LONG_TTL).acquire().await.unwrap();
     server.pause();
     assert_eq!(guard.lost().await, LossReason::SessionEnded, "the heartbeat should time out");
     server.resume();
-    let next = locks.lock("job").ttl(LONG).acquire().await.unwrap();
+    let next = locks.lock("job").ttl(LONG_TTL).acquire().await.unwrap();
     assert!(next.token_if_any() > guard.token_if_any());
 }
 
@@ -132,7 +132,7 @@ async fn break_terminates_an_unresponsive_holder() {
     let (server, url, table) = new_table("sqlx").await;
     let store = open_any(&url).await.unwrap();
     // Imitate the lock and row of a holder whose process is stopped.
-    let claim = Claim::new(name("stands still"), LONG);
+    let claim = Claim::new(name("stands still"), LONG_TTL);
     grant(&*store, &claim).await;
     let place = server.psql(&format!("select place from {table}"));
     store.release(&claim, Duration::ZERO).await.unwrap();
@@ -146,7 +146,7 @@ async fn break_terminates_an_unresponsive_holder() {
     assert_eq!(seen.holder, Some(claim.holder()));
     let broken = store.break_lock(claim.name(), &seen, BreakMode::Now).await.unwrap().unwrap();
     assert_eq!(broken.free_in, Duration::ZERO);
-    let next = grant(&*store, &Claim::new(name("stands still"), LONG)).await;
+    let next = grant(&*store, &Claim::new(name("stands still"), LONG_TTL)).await;
     assert!(next > broken.token.unwrap());
     drop(psql);
 }
@@ -154,7 +154,7 @@ async fn break_terminates_an_unresponsive_holder() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn locked_row_affects_no_other_lock() {
     let (server, url, table) = new_table("sqlx").await;
-    let locks = Locks::builder_of(open_any(&url).await.unwrap()).ttl(LONG).build();
+    let locks = Locks::builder_of(open_any(&url).await.unwrap()).ttl(LONG_TTL).build();
     let mut guards = Vec::new();
     for number in 0..50 {
         guards.push(locks.lock(format!("kept {number}")).acquire().await.unwrap());
@@ -191,7 +191,7 @@ async fn rejected_row_leaks_no_lock_and_fails_no_other() {
     for _ in 0..2 {
         let mut requests = tokio::task::JoinSet::new();
         for number in 2_000..2_040 {
-            let (store, claim) = (store.clone(), Claim::new(name(&number.to_string()), LONG));
+            let (store, claim) = (store.clone(), Claim::new(name(&number.to_string()), LONG_TTL));
             requests.spawn(async move {
                 let attempt = store.request(&claim).await;
                 (number, claim, attempt)
@@ -215,7 +215,8 @@ async fn concurrent_requests_for_one_key_grant_one() {
     let (_server, url, _) = new_table("with_advisory_lock").await;
     let store = open_any(&url).await.unwrap();
     // "plumless" and "buckeroo" have the same CRC-32.
-    let claims: Vec<_> = (0..40).map(|number| Claim::new(name(["plumless", "buckeroo"][number % 2]), LONG)).collect();
+    let claims: Vec<_> =
+        (0..40).map(|number| Claim::new(name(["plumless", "buckeroo"][number % 2]), LONG_TTL)).collect();
     for _ in 0..3 {
         let mut requests = tokio::task::JoinSet::new();
         for claim in claims.clone() {
@@ -237,7 +238,7 @@ async fn full_lock_table_refuses_new_locks_and_keeps_held_ones() {
     let server = PostgresServer::start(&["max_locks_per_transaction=10", "max_connections=20"]);
     let url = format!("{}?mode=advisory&key_form=sqlx", server.url());
     init(&url).await.unwrap();
-    let locks = Locks::builder_of(open_any(&url).await.unwrap()).ttl(LONG).build();
+    let locks = Locks::builder_of(open_any(&url).await.unwrap()).ttl(LONG_TTL).build();
     let (mut guards, mut refused) = (Vec::new(), None);
     while refused.is_none() {
         assert!(guards.len() < 100_000, "the server's lock table never filled up");

@@ -5,7 +5,7 @@ use std::time::Duration;
 use lock_core::{BreakMode, Claim, Clock, LockStore, RenewalBatch, Result, Share, Space};
 use lock_testkit::{PgBouncer, PostgresServer, equal, eventually};
 
-use crate::fixture::{LONG, as_app, grant, init, name, open, open_any, server_with_app};
+use crate::fixture::{LONG_TTL, as_app, grant, init, name, open, open_any, server_with_app};
 
 const STUCK: &str = "from pg_stat_activity where wait_event = 'SyncRep'";
 
@@ -41,7 +41,7 @@ async fn cancelled_standby_wait_makes_the_outcome_unknown() {
         "update leasehold_meta set standby_seen = now(); update leasehold_advisory_meta set standby_seen = now()",
     );
     for url in [server.url(), as_app(&server.url())] {
-        let claim = |text: &str| Claim::new(name(&format!("{text} {url}")), LONG);
+        let claim = |text: &str| Claim::new(name(&format!("{text} {url}")), LONG_TTL);
         let (held, broken) = (claim("held"), claim("broken"));
         let before = open(&url).await;
         for claim in [&held, &broken] {
@@ -61,9 +61,12 @@ async fn cancelled_standby_wait_makes_the_outcome_unknown() {
         assert_unknown("a renewal", cancelled(&server, all, store.renew(&batch)).await);
         let evict = store.break_lock(broken.name(), &seen, BreakMode::Now);
         assert_unknown("a break", cancelled(&server, all, evict).await);
-        assert_unknown("a release", cancelled(&server, all, store.release(&held, LONG)).await);
+        assert_unknown("a release", cancelled(&server, all, store.release(&held, LONG_TTL)).await);
         let store = open_any(&advisory).await.unwrap();
-        assert_unknown("an advisory lock", cancelled(&server, all, store.request(&Claim::new(name("7"), LONG))).await);
+        assert_unknown(
+            "an advisory lock",
+            cancelled(&server, all, store.request(&Claim::new(name("7"), LONG_TTL))).await,
+        );
         server.set("synchronous_standby_names", "");
     }
 }
@@ -75,7 +78,7 @@ async fn hanging_standby_confirms_no_commit() {
     let standby = PostgresServer::standby_of(&primary, &[]);
     primary.set("synchronous_standby_names", "*");
     for (url, cancels) in [(primary.url(), usize::MAX), (as_app(&primary.url()), 1)] {
-        let claim = Claim::new(name(&url), LONG);
+        let claim = Claim::new(name(&url), LONG_TTL);
         grant(&*open(&url).await, &claim).await;
         let store = open(&format!("{url}?response_timeout=2s")).await;
         standby.pause();
@@ -88,14 +91,14 @@ async fn hanging_standby_confirms_no_commit() {
 async fn a_free_name_is_not_reported_as_held_while_commits_hang() {
     let server = server_with_app(&[]).await;
     let url = as_app(&server.url());
-    let (store, claim) = (open(&url).await, Claim::new(name("job"), LONG));
+    let (store, claim) = (open(&url).await, Claim::new(name("job"), LONG_TTL));
     grant(&*store, &claim).await;
     store.release(&claim, Duration::ZERO).await.unwrap();
     server.psql("update leasehold_meta set standby_seen = now()");
     server.set("synchronous_standby_names", "absent");
     for process in 0..2 {
         let store = open(&format!("{url}?response_timeout=1s")).await;
-        let attempt = store.request(&Claim::new(name("job"), LONG)).await;
+        let attempt = store.request(&Claim::new(name("job"), LONG_TTL)).await;
         assert!(attempt.is_err(), "process {process}: {attempt:?}");
     }
 }
@@ -110,7 +113,7 @@ async fn a_request_that_timed_out_ends_on_the_server() {
         server.set("synchronous_standby_names", "absent");
         let store = open(&format!("{}?response_timeout=1s", as_app(&url))).await;
         for number in 0..3 {
-            store.request(&Claim::new(name(&format!("{url} {number}")), LONG)).await.unwrap_err();
+            store.request(&Claim::new(name(&format!("{url} {number}")), LONG_TTL)).await.unwrap_err();
         }
         store.inspect(&name("job"), Space::Locks).await.unwrap();
         eventually("the end of the waiting backends", async || {
@@ -126,7 +129,8 @@ async fn only_the_release_of_a_short_known_lease_skips_the_standby() {
     let server = PostgresServer::start(&[]);
     init(&server.url()).await.unwrap();
     let (before, minute) = (open(&server.url()).await, Duration::from_secs(60));
-    let claims = [("short", minute), ("long", LONG), ("unseen", minute)].map(|(job, ttl)| Claim::new(name(job), ttl));
+    let claims =
+        [("short", minute), ("long", LONG_TTL), ("unseen", minute)].map(|(job, ttl)| Claim::new(name(job), ttl));
     for claim in &claims {
         let token = grant(&*before, claim).await.number();
         claim.set_token(Some(token).filter(|_| claim.name().as_str() != "unseen"));

@@ -12,7 +12,7 @@ use sqlx::{Connection as _, PgConnection};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
-use crate::fixture::{LONG, init, open};
+use crate::fixture::{LONG_TTL, init, open};
 
 /// The URL for a process that the test starts.
 const CHILD: &str = "LEASEHOLD_TEST_CONNECTIONS";
@@ -23,7 +23,7 @@ const CYCLES: usize = 1_000;
 
 /// Takes locks until it is killed, and prints "done" after `CYCLES` acquisitions.
 async fn take_locks(url: &str) -> ! {
-    let locks = Locks::builder_of(open(url).await).ttl(LONG).build();
+    let locks = Locks::builder_of(open(url).await).ttl(LONG_TTL).build();
     let process = std::process::id();
     // This lock is renewed throughout.
     let held = locks.lock(format!("held by {process}")).acquire().await.unwrap();

@@ -5,7 +5,7 @@ use std::time::Duration;
 use lock_core::{Claim, ErrorKind, Fault, FencingToken, Guarantees, LockStore, Locks};
 use lock_testkit::{PostgresServer, equal, eventually};
 
-use crate::fixture::{LONG, codes, grant, init, locks, name, open, try_open, warnings};
+use crate::fixture::{LONG_TTL, codes, grant, init, locks, name, open, try_open, warnings};
 
 /// True if a resource that has seen the later token refuses the earlier one.
 async fn refuses(later: &FencingToken, earlier: &FencingToken) -> bool {
@@ -34,7 +34,7 @@ async fn failover_to_lagging_standby_repeats_a_token() {
         assert!(refused.to_string().contains("fail-over"), "{refused}");
     }
     let near = open(&both).await;
-    let claim = Claim::new(name("job"), LONG);
+    let claim = Claim::new(name("job"), LONG_TTL);
     let first = grant(&*near, &claim).await;
     near.release(&claim, Duration::ZERO).await.unwrap();
     eventually("the standby's copy", async || {
@@ -53,7 +53,7 @@ async fn failover_to_lagging_standby_repeats_a_token() {
     standby.promote();
 
     let far = open(&both).await;
-    let new = grant(&*far, &Claim::new(name("job"), LONG)).await;
+    let new = grant(&*far, &Claim::new(name("job"), LONG_TTL)).await;
     assert!(guard.is_valid(), "the old guard should still be valid");
     assert_eq!(new, old, "expected a duplicate token");
     assert!(!refuses(&new, &old).await, "a fence distinguished equal tokens");
@@ -85,7 +85,7 @@ async fn failover_can_be_declared_and_lone_standby_is_refused() {
     .await;
     let waits = open(&primary.url()).await;
     assert!(waits.guarantees().shortfalls(&Guarantees::FOR_CORRECTNESS).is_empty(), "{:?}", waits.guarantees());
-    grant(&*waits, &Claim::new(name("job"), LONG)).await;
+    grant(&*waits, &Claim::new(name("job"), LONG_TTL)).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

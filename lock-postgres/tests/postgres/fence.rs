@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use lock_core::{Claim, LockStore};
 
-use crate::fixture::{LONG, Table, grant, name};
+use crate::fixture::{LONG_TTL, Table, grant, name};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn demand_fails_where_check_returns_no_row() {
     let table = Table::new().await;
     let store = table.open().await;
-    let claim = Claim::new(name("job"), LONG);
+    let claim = Claim::new(name("job"), LONG_TTL);
     let token = grant(&*store, &claim).await;
     let demand = |holder: String| {
         let sql = store.fence_condition().demand().replace("$1", "'job'").replace("$2", &token.number().to_string());

@@ -1,27 +1,14 @@
 //! Test servers, tables and stores.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
-use std::time::{Duration, Instant};
 
 pub(crate) use lock_conformance::steps::{codes, grant, grant_eventually, name, patient, warnings};
 use lock_core::{Clock, LockStore, Locks, Registry, Result};
 use lock_postgres::{PostgresConfig, PostgresDriver, PostgresStore};
-use lock_testkit::{PostgresServer, WAIT_TIMEOUT};
-
-/// Far longer than any test, so a passing test cannot have waited for such a lease to expire.
-pub(crate) const LONG: Duration = Duration::from_secs(600);
-
-/// Returns the server that non-destructive tests share. It stops when the last of them ends.
-pub(crate) fn shared_server() -> Arc<PostgresServer> {
-    static SHARED: Mutex<Weak<PostgresServer>> = Mutex::new(Weak::new());
-    let mut shared = SHARED.lock().unwrap_or_else(PoisonError::into_inner);
-    shared.upgrade().unwrap_or_else(|| {
-        let server = Arc::new(PostgresServer::start(&[]));
-        *shared = Arc::downgrade(&server);
-        server
-    })
-}
+use lock_testkit::PostgresServer;
+use lock_testkit::fixture::retry;
+pub(crate) use lock_testkit::fixture::{LONG_TTL, shared_postgres as shared_server};
 
 /// A table of one test, and its server.
 pub(crate) struct Table {
@@ -58,13 +45,7 @@ pub(crate) async fn try_open(url: &str) -> Result<Arc<PostgresStore>> {
 }
 
 pub(crate) async fn open(url: &str) -> Arc<PostgresStore> {
-    let started = Instant::now();
-    loop {
-        match try_open(url).await {
-            Ok(store) => return store,
-            Err(error) => assert!(error.is_retryable() && started.elapsed() < WAIT_TIMEOUT, "{error:?}"),
-        }
-    }
+    retry(|| try_open(url)).await
 }
 
 /// Opens the store of this URL, in either mode.
@@ -73,7 +54,7 @@ pub(crate) async fn open_any(url: &str) -> Result<Arc<dyn LockStore>> {
 }
 
 pub(crate) fn locks(store: &Arc<PostgresStore>) -> Locks {
-    Locks::builder_of(store.clone()).ttl(LONG).build()
+    Locks::builder_of(store.clone()).ttl(LONG_TTL).build()
 }
 
 /// Starts a server with the default tables, and the role `app` with exactly the documented privileges.

@@ -9,7 +9,7 @@ use std::time::Duration;
 use lock_core::{Claim, Result};
 use lock_testkit::{Authority, PostgresServer, equal, eventually};
 
-use crate::fixture::{LONG, grant, init, locks, name, try_open};
+use crate::fixture::{LONG_TTL, grant, init, locks, name, try_open};
 
 use self::Expected::{Both, Neither, OnlyPsql, Ours};
 
@@ -217,7 +217,7 @@ async fn a_waiter_is_notified_over_a_connection_with_a_named_ca_and_address() {
     let url = format!("postgres://postgres@db.test:{port}/postgres?hostaddr=127.0.0.1&sslmode=verify-full&ca={ca}");
     init(&url).await.unwrap();
     let (holder, waiter) = (try_open(&url).await.unwrap(), try_open(&url).await.unwrap());
-    let claim = Claim::new(name("job"), LONG);
+    let claim = Claim::new(name("job"), LONG_TTL);
     grant(&*holder, &claim).await;
     let waiting = tokio::spawn(async move { locks(&waiter).lock("job").acquire().await.map(drop) });
     eventually("a waiter", async || equal(server.psql("select waited_for from leasehold"), "t")).await;

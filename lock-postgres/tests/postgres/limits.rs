@@ -8,9 +8,9 @@ use lock_conformance::contention::{ALL_SHARES, Crowd};
 use lock_core::LockStore;
 use lock_testkit::{PgBouncer, WAIT_TIMEOUT};
 
-use crate::fixture::{LONG, Table, open};
+use crate::fixture::{LONG_TTL, Table, open};
 
-const CROWD: Crowd = Crowd { clients: 12, shares: ALL_SHARES, ttl: LONG, pace: Duration::from_millis(4) };
+const CROWD: Crowd = Crowd { clients: 12, shares: ALL_SHARES, ttl: LONG_TTL, pace: Duration::from_millis(4) };
 
 /// Stores of three roles with different isolation levels, and one behind a pooler.
 async fn open_all(table: &Table, pooler: &PgBouncer) -> Vec<Arc<dyn LockStore>> {

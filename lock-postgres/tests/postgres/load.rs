@@ -6,7 +6,7 @@ use lock_core::{Attempt, Claim, LockStore, Locks, ReleaseOutcome};
 use lock_testkit::PostgresServer;
 use tokio::task::JoinSet;
 
-use crate::fixture::{LONG, Table, init, name, open, open_any};
+use crate::fixture::{LONG_TTL, Table, init, name, open, open_any};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "full tier"]
@@ -18,7 +18,7 @@ async fn concurrent_calls_share_transactions() {
     for mode in ["rows", "advisory&key_form=sqlx"] {
         let url = format!("{}?mode={mode}", server.url());
         init(&url).await.unwrap();
-        let locks = Locks::builder_of(open_any(&url).await.unwrap()).ttl(LONG).build();
+        let locks = Locks::builder_of(open_any(&url).await.unwrap()).ttl(LONG_TTL).build();
         let transactions = || server.psql("select txid_current()").parse::<usize>().unwrap();
         let before = transactions();
         let mut tasks = JoinSet::new();
@@ -48,7 +48,7 @@ async fn open_connections_suffice_at_the_connection_limit() {
     ));
     let store = open(&table.url("").replace("postgres@", &format!("{role}@"))).await;
     table.server.psql(&format!("alter role {role} connection limit 1"));
-    let claims: Vec<_> = (0..200).map(|number| Claim::new(name(&format!("job {number}")), LONG)).collect();
+    let claims: Vec<_> = (0..200).map(|number| Claim::new(name(&format!("job {number}")), LONG_TTL)).collect();
     let mut steps = JoinSet::new();
     for claim in claims {
         let store = store.clone();

@@ -3,7 +3,7 @@
 use lock_core::{Claim, ErrorKind, LockStore as _};
 use lock_testkit::{PgBouncer, PostgresServer};
 
-use crate::fixture::{LONG, as_app, codes, grant, init, name, open, refusal, server_with_app, try_open, warnings};
+use crate::fixture::{LONG_TTL, as_app, codes, grant, init, name, open, refusal, server_with_app, try_open, warnings};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rds_has_no_superuser_and_no_create_on_public() {
@@ -15,7 +15,7 @@ async fn rds_has_no_superuser_and_no_create_on_public() {
     init(&url).await.unwrap();
     assert_eq!(refusal(&url).await, None);
     let store = open(&url).await;
-    grant(&*store, &Claim::new(name("job"), LONG)).await;
+    grant(&*store, &Claim::new(name("job"), LONG_TTL)).await;
     assert_eq!(warnings(&*store).await, []);
     let denied = init(&as_app(&server.url())).await.unwrap_err();
     assert!(denied.kind() == ErrorKind::Denied && denied.to_string().contains("CREATE"), "{denied}");
@@ -46,7 +46,7 @@ async fn supabase_has_a_replication_role_and_opens_new_tables_to_its_api() {
         assert!(error.to_string().contains("row-level security"), "{table}: {error}");
         server.psql(&format!("create policy locks on {table} to other using (true)"));
     }
-    grant(&*open(&other).await, &Claim::new(name("job"), LONG)).await;
+    grant(&*open(&other).await, &Claim::new(name("job"), LONG_TTL)).await;
     assert_eq!(warnings(&*open(&url).await).await, []);
 }
 

@@ -8,7 +8,7 @@ use lock_postgres::{PostgresConfig, PostgresStore};
 use lock_testkit::{PgBouncer, equal, eventually};
 use sqlx::postgres::{PgConnectOptions, PgPool, PgPoolOptions};
 
-use crate::fixture::{LONG, Table, codes, locks, warnings};
+use crate::fixture::{LONG_TTL, Table, codes, locks, warnings};
 
 /// Creates an application pool, whose connections are named after the table.
 async fn pool(table: &Table, size: u32) -> PgPool {
@@ -45,7 +45,7 @@ async fn only_the_listener_connects_outside_the_pool() {
     assert_eq!(store.guarantees().waiting, WaitStyle::Queued);
     eventually("the pooler probe to disconnect", async || count(&table).1 == 0).await;
     // A call that times out on a busy machine is withdrawn for a whole TTL, which keeps the store alive.
-    let locks = Locks::builder_of(store.clone()).ttl(LONG).call_timeout(lock_testkit::WAIT_TIMEOUT).build();
+    let locks = Locks::builder_of(store.clone()).ttl(LONG_TTL).call_timeout(lock_testkit::WAIT_TIMEOUT).build();
     let mut tasks = tokio::task::JoinSet::new();
     for task in 0..64 {
         let locks = locks.clone();
@@ -221,9 +221,9 @@ async fn stores_over_one_pool_share_two_connections() {
         guards.push(locks(&borrow(table, &pool).await).lock("job").acquire().await.unwrap());
     }
     sqlx::query("select 1").execute(&pool).await.unwrap();
-    let mut patient = config(&tables[0]);
-    patient.response_timeout *= 2;
-    let error = PostgresStore::from_pool(pool, patient).await.unwrap_err();
+    let mut longer_timeout = config(&tables[0]);
+    longer_timeout.response_timeout *= 2;
+    let error = PostgresStore::from_pool(pool, longer_timeout).await.unwrap_err();
     assert!(error.to_string().contains("max_connections=3 is too small"), "{error}");
 }
 

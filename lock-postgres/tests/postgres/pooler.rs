@@ -5,7 +5,7 @@ use std::time::Duration;
 use lock_core::{Attempt, Claim, ErrorKind, LockStore, Space, WaitStyle};
 use lock_testkit::PgBouncer;
 
-use crate::fixture::{LONG, Table, codes, grant, init, locks, name, open, open_any, shared_server, warnings};
+use crate::fixture::{LONG_TTL, Table, codes, grant, init, locks, name, open, open_any, shared_server, warnings};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_pooler_is_found_out_and_said() {
@@ -19,7 +19,7 @@ async fn a_pooler_is_found_out_and_said() {
         assert_eq!(pooled.guarantees().waiting, WaitStyle::Queued);
         assert_eq!(codes(&warnings(&*pooled).await), ["pooler"]);
         assert_eq!(pooled.realm(), direct.realm(), "the realm differs behind the pooler");
-        let claim = Claim::new(name("job"), LONG);
+        let claim = Claim::new(name("job"), LONG_TTL);
         let token = grant(&*pooled, &claim).await;
         assert_eq!(grant(&*direct, &claim).await, token, "the token differs behind the pooler");
         let waiter = tokio::spawn(locks(&pooled).lock("job").acquire());
@@ -39,7 +39,7 @@ async fn concurrent_clients_get_their_own_replies() {
             let store = store.clone();
             tasks.spawn(async move {
                 for turn in 0..25 {
-                    let claim = Claim::new(name(&format!("job {number} {task} {turn} '; --")), LONG);
+                    let claim = Claim::new(name(&format!("job {number} {task} {turn} '; --")), LONG_TTL);
                     grant(&*store, &claim).await;
                     let by = store.inspect(claim.name(), Space::Locks).await.unwrap().pop().unwrap();
                     assert_eq!(by.holder, Some(claim.holder()));
@@ -75,7 +75,7 @@ async fn first_waiter_polls_without_requests_until_the_release() {
     let table = Table::new().await;
     let pooler = PgBouncer::start(&table.server);
     let store = open(&format!("{}?table={}&poll_interval=10ms", pooler.url(), table.name)).await;
-    let (holder, waiter) = (Claim::new(name("job"), LONG), Claim::queueing(name("job"), LONG));
+    let (holder, waiter) = (Claim::new(name("job"), LONG_TTL), Claim::queueing(name("job"), LONG_TTL));
     grant(&*store, &holder).await;
     let Attempt::Held(held) = store.request(&waiter).await.unwrap() else { panic!("a held lock was granted") };
     let mut waiting = store.wait(&waiter, &held);

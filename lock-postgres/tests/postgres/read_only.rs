@@ -6,7 +6,9 @@ use lock_core::{Claim, ErrorKind, LockStore as _, LossReason, Space};
 use lock_testkit::{PgBouncer, PostgresServer, WAIT_TIMEOUT, equal, eventually};
 use tokio::time::timeout;
 
-use crate::fixture::{LONG, as_app, grant, init, locks, name, open, open_any, server_with_app, try_open, url_of_both};
+use crate::fixture::{
+    LONG_TTL, as_app, grant, init, locks, name, open, open_any, server_with_app, try_open, url_of_both,
+};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_read_only_server_grants_nothing_and_ends_advisory_locks() {
@@ -14,13 +16,13 @@ async fn a_read_only_server_grants_nothing_and_ends_advisory_locks() {
     let pooler = PgBouncer::start(&server);
     let advisory = format!("{}?mode=advisory", server.url());
     init(&advisory).await.unwrap();
-    let advisory = lock_core::Locks::builder_of(open_any(&advisory).await.unwrap()).ttl(LONG).build();
+    let advisory = lock_core::Locks::builder_of(open_any(&advisory).await.unwrap()).ttl(LONG_TTL).build();
     let guard = advisory.lock("7").acquire().await.unwrap();
     let urls = [as_app(&server.url()), as_app(&pooler.url())];
     let stores = [open(&urls[0]).await, open(&urls[1]).await];
     server.set("default_transaction_read_only", "on");
     for (url, store) in urls.iter().zip(stores) {
-        let error = store.request(&Claim::new(name(url), LONG)).await.unwrap_err();
+        let error = store.request(&Claim::new(name(url), LONG_TTL)).await.unwrap_err();
         assert!(error.kind() == ErrorKind::Unavailable && error.to_string().contains("read-only"), "{error}");
         assert_eq!(try_open(url).await.unwrap_err().kind(), ErrorKind::Unavailable);
     }
@@ -49,7 +51,7 @@ async fn holders_waiters_and_watchers_move_to_the_new_primary() {
         old.psql("select pg_reload_conf()");
         eventually("a read-only server", async || equal(old.psql("show transaction_read_only"), "on")).await;
 
-        grant(&*open(&url).await, &Claim::new(name("later"), LONG)).await;
+        grant(&*open(&url).await, &Claim::new(name("later"), LONG_TTL)).await;
         assert_eq!(new.psql("select count(*) from leasehold where name = 'later'"), "1", "{change}");
         timeout(WAIT_TIMEOUT, watching).await.expect("the watcher moves").unwrap();
         // The waiter leaves although nothing is released on the old server.

@@ -6,11 +6,11 @@ use lock_core::{Claim, FencingToken, LockStore as _, Registry};
 use lock_postgres::PostgresDriver;
 use lock_testkit::PostgresServer;
 
-use crate::fixture::{LONG, Table, as_app, grant, init, name, open, server_with_app, shared_server};
+use crate::fixture::{LONG_TTL, Table, as_app, grant, init, name, open, server_with_app, shared_server};
 
 /// The token that a new process gets.
 async fn next_token(url: &str) -> FencingToken {
-    let (store, claim) = (open(url).await, Claim::new(name("job"), LONG));
+    let (store, claim) = (open(url).await, Claim::new(name("job"), LONG_TTL));
     let token = grant(&*store, &claim).await;
     store.release(&claim, Duration::ZERO).await.unwrap();
     token

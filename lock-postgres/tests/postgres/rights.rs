@@ -6,7 +6,7 @@ use std::time::Duration;
 use lock_core::{Claim, ErrorKind, LockStore, Offers, ReleaseOutcome, Share, Space};
 use lock_testkit::PostgresServer;
 
-use crate::fixture::{LONG, Table, grant, init, name, try_open};
+use crate::fixture::{LONG_TTL, Table, grant, init, name, try_open};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn documented_privileges_are_needed_and_sufficient() {
@@ -22,16 +22,16 @@ async fn documented_privileges_are_needed_and_sufficient() {
          grant select, update on {name_of}_meta to {role}"
     ));
     let store = try_open(&url).await.unwrap();
-    let claim = Claim::new(name("job"), LONG);
+    let claim = Claim::new(name("job"), LONG_TTL);
     let token = grant(&*store, &claim).await;
     assert!(!store.inspect(&name("job"), Space::Locks).await.unwrap().is_empty());
     assert_eq!(store.release(&claim, Duration::ZERO).await.unwrap(), ReleaseOutcome::Held);
     assert_eq!(store.guarantees().offers, Offers::ALL);
-    let reader = Claim::new(name("job"), LONG).with_share(Share::Read);
+    let reader = Claim::new(name("job"), LONG_TTL).with_share(Share::Read);
     grant(&*store, &reader).await;
     assert_eq!(store.release(&reader, Duration::ZERO).await.unwrap(), ReleaseOutcome::Held);
-    store.prune(LONG).await.unwrap();
-    let next = grant(&*table.open().await, &Claim::new(name("job"), LONG)).await;
+    store.prune(LONG_TTL).await.unwrap();
+    let next = grant(&*table.open().await, &Claim::new(name("job"), LONG_TTL)).await;
     assert!(next > token, "another user's tokens are of the same realm, and rise: {token}, then {next}");
 }
 

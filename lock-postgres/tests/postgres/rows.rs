@@ -8,16 +8,16 @@ use lock_postgres::PostgresStore;
 use lock_testkit::{PgBouncer, PostgresServer};
 use sqlx::{AssertSqlSafe, PgPool};
 
-use crate::fixture::{LONG, Table, grant, grant_eventually, init, name, open};
+use crate::fixture::{LONG_TTL, Table, grant, grant_eventually, init, name, open};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_waiter_does_not_block_the_connection_behind_a_locked_row() {
     let table = Table::new().await;
-    let (store, holder) = (table.open().await, Claim::new(name("job"), LONG));
+    let (store, holder) = (table.open().await, Claim::new(name("job"), LONG_TTL));
     grant(&*store, &holder).await;
     let mut other = PgPool::connect(&table.server.url()).await.unwrap().begin().await.unwrap();
     sqlx::query(AssertSqlSafe(format!("select from {} for update", table.name))).execute(&mut *other).await.unwrap();
-    let claim = Claim::new(name("job"), LONG);
+    let claim = Claim::new(name("job"), LONG_TTL);
     let Attempt::Held(held) = store.request(&claim).await.unwrap() else { panic!("a held lock was granted") };
     let mut waiting = store.wait(&claim, &held);
     // A statement that waits for the row fails after the lock timeout of one second.
@@ -46,7 +46,7 @@ async fn take_turns(stores: &[Arc<PostgresStore>], pruned: bool) {
                 }
                 let job = (number + turn) % 2;
                 // Short enough that the row can be pruned at once. The lease may expire before its release.
-                let ttl = if pruned { Duration::from_millis(10) } else { LONG };
+                let ttl = if pruned { Duration::from_millis(10) } else { LONG_TTL };
                 let claim = Claim::new(name(&format!("job {job}")), ttl);
                 tokens.push((job, grant_eventually(&*store, &claim).await.number()));
                 store.release(&claim, Duration::ZERO).await.unwrap();
@@ -97,7 +97,7 @@ async fn tokens_keep_rising_after_a_name_is_pruned() {
     let store = table.open().await;
     let mut last = 0;
     for _ in 0..5 {
-        let claim = Claim::new(name("job"), LONG);
+        let claim = Claim::new(name("job"), LONG_TTL);
         let token = grant(&*store, &claim).await.number();
         assert!(token > last, "{token} after {last}");
         last = token;
@@ -107,7 +107,7 @@ async fn tokens_keep_rising_after_a_name_is_pruned() {
     table.server.psql(&format!("update {} set expires_at = now() - interval '8 days'", table.name));
     store.prune(Duration::from_secs(7 * 86_400)).await.unwrap();
     assert_eq!(table.server.psql(&format!("select count(*) from {}", table.name)), "0");
-    assert!(grant(&*store, &Claim::new(name("job"), LONG)).await.number() > last);
+    assert!(grant(&*store, &Claim::new(name("job"), LONG_TTL)).await.number() > last);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -141,12 +141,12 @@ async fn user_search_path_is_ignored() {
     );
     for (kind, url) in [("direct", server.url()), ("pooled", pooler.url())] {
         let store = open(&format!("{url}?table=lease")).await;
-        let claim = Claim::new(name(kind), LONG);
+        let claim = Claim::new(name(kind), LONG_TTL);
         grant(&*store, &claim).await;
-        let other = store.request(&Claim::new(name(kind), LONG)).await.unwrap();
+        let other = store.request(&Claim::new(name(kind), LONG_TTL)).await.unwrap();
         assert!(matches!(other, Attempt::Held(_)), "{kind}: a held lock was granted: {other:?}");
         let seen = store.inspect(claim.name(), Space::Locks).await.unwrap().pop().unwrap();
-        assert!(seen.remaining.unwrap() <= LONG, "{kind}: {seen:?}");
+        assert!(seen.remaining.unwrap() <= LONG_TTL, "{kind}: {seen:?}");
         assert_eq!(store.release(&claim, Duration::ZERO).await.unwrap(), lock_core::ReleaseOutcome::Held);
     }
 }

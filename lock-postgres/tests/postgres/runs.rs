@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use lock_core::{Claim, ErrorKind, LockStore as _, Space};
 
-use crate::fixture::{LONG, Table, as_app, grant, name, open, server_with_app};
+use crate::fixture::{LONG_TTL, Table, as_app, grant, name, open, server_with_app};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_record_is_neither_listed_nor_pruned_with_its_name() {
@@ -28,7 +28,7 @@ async fn unusable_shares_table_fails_only_run_records() {
         ("drop table leasehold_shares", ErrorKind::InvalidConfig, "leasehold init"),
     ] {
         server.psql(change);
-        let (store, claim) = (open(&as_app(&server.url())).await, Claim::new(name(change), LONG));
+        let (store, claim) = (open(&as_app(&server.url())).await, Claim::new(name(change), LONG_TTL));
         grant(&*store, &claim).await;
         let runs = store.run_store().unwrap();
         assert_eq!(runs.read_runs(claim.name()).await.unwrap(), None);

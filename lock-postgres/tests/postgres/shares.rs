@@ -10,12 +10,12 @@ use lock_testkit::{Inconclusive, bounded, conclude_async, equal, eventually};
 use sqlx::AssertSqlSafe;
 use sqlx::postgres::{PgPool, PgPoolOptions};
 
-use crate::fixture::{LONG, Table, codes, grant, init, locks, name, open, warnings};
+use crate::fixture::{LONG_TTL, Table, codes, grant, init, locks, name, open, warnings};
 
 const TWO: Share = Share::Permit(NonZeroU32::MIN.saturating_add(1));
 
 fn claim_of(share: Share) -> Claim {
-    Claim::new(name("job"), LONG).with_share(share)
+    Claim::new(name("job"), LONG_TTL).with_share(share)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -99,7 +99,7 @@ async fn expired_shares_are_pruned_and_repeat_no_token() {
         let forgotten = Claim::new(name("job"), Duration::from_millis(50)).with_share(share);
         last = grant(&*store, &forgotten).await.number().max(last);
     }
-    let held = Claim::new(name("held"), LONG).with_share(Share::Read);
+    let held = Claim::new(name("held"), LONG_TTL).with_share(Share::Read);
     grant(&*store, &held).await;
     let rows = format!("select (select count(*) from {0}), (select count(*) from {0}_shares)", table.name);
     assert_eq!(table.server.psql(&rows), "3|3");

@@ -5,7 +5,7 @@ use std::process::Stdio;
 use lock_core::{Claim, LockStore as _};
 use lock_testkit::{PostgresServer, Process, equal, eventually};
 
-use crate::fixture::{LONG, as_app, grant, name, open, refusal, server_with_app, warnings};
+use crate::fixture::{LONG_TTL, as_app, grant, name, open, refusal, server_with_app, warnings};
 
 async fn until_streaming(primary: &PostgresServer, count: &str) {
     eventually("the standbys", async || {
@@ -91,7 +91,7 @@ async fn denied_probe_adds_no_guarantee_and_allows_locking() {
     ] {
         server.psql(&format!("revoke {probe} from public"));
         let store = open(&url).await;
-        assert_eq!(grant(&*store, &Claim::new(name(probe), LONG)).await.realm(), &realm, "{probe}");
+        assert_eq!(grant(&*store, &Claim::new(name(probe), LONG_TTL)).await.realm(), &realm, "{probe}");
         store.diagnose().await.unwrap();
         assert_eq!(refusal(&url).await.is_some(), is_needed, "{probe}");
         assert_eq!(refusal(&format!("{url}?failover=none")).await, None, "{probe}");

@@ -6,7 +6,7 @@ use std::process::Stdio;
 use lock_core::{Claim, ErrorKind, LockStore};
 use lock_testkit::{PostgresServer, equal, eventually};
 
-use crate::fixture::{LONG, Table, grant, init, name, open_any, try_open};
+use crate::fixture::{LONG_TTL, Table, grant, init, name, open_any, try_open};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn missing_or_incompatible_tables_are_refused() {
@@ -40,7 +40,7 @@ async fn unlogged_table_has_no_crash_guarantee() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn init_migrates_layout_1_and_keeps_its_leases() {
     let table = Table::new().await;
-    let claim = Claim::new(name("job"), LONG);
+    let claim = Claim::new(name("job"), LONG_TTL);
     let token = grant(&*table.open().await, &claim).await;
     let lease = &table.name;
     table.server.psql(&format!(
@@ -53,7 +53,7 @@ async fn init_migrates_layout_1_and_keeps_its_leases() {
     init(&table.url("")).await.unwrap();
     let store = table.open().await;
     assert_eq!(grant(&*store, &claim).await, token);
-    assert_eq!(store.prune(LONG).await.unwrap(), 0);
+    assert_eq!(store.prune(LONG_TTL).await.unwrap(), 0);
     let settings = format!("select reloptions::text from pg_class where oid = '{lease}'::regclass");
     let settings = table.server.psql(&settings);
     for setting in ["fillfactor=70", "autovacuum_vacuum_threshold=500", "vacuum_truncate=off"] {

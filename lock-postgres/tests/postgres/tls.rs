@@ -3,7 +3,7 @@
 use lock_core::{Claim, ErrorKind};
 use lock_testkit::{Authority, PostgresServer};
 
-use crate::fixture::{LONG, grant, init, name, open, try_open};
+use crate::fixture::{LONG_TTL, grant, init, name, open, try_open};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_sslmode_works_with_two_tls_providers() {
@@ -28,7 +28,7 @@ async fn every_sslmode_works_with_two_tls_providers() {
         match try_open(&url(mode)).await {
             Ok(store) => {
                 assert!(accepted, "{mode} was accepted");
-                grant(&*store, &Claim::new(name(mode), LONG)).await;
+                grant(&*store, &Claim::new(name(mode), LONG_TTL)).await;
             }
             Err(error) => {
                 assert!(!accepted, "{mode}: {error}");

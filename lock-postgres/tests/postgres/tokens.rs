@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use lock_core::{Claim, LockStore, ReleaseOutcome, Share};
 
-use crate::fixture::{LONG, Table, grant, init, locks, name, open_any};
+use crate::fixture::{LONG_TTL, Table, grant, init, locks, name, open_any};
 
 fn permit(of: u32) -> Share {
     Share::Permit(of.try_into().unwrap())
@@ -24,8 +24,8 @@ async fn late_release_keeps_the_holders_newer_lease() {
     let table = Table::new().await;
     let store = table.open().await;
     let cases = [Share::Lock, Share::Write, Share::Read, permit(2)].map(|share| {
-        [Duration::ZERO, LONG]
-            .map(|linger| (Claim::new(name(&format!("{share:?} {linger:?}")), LONG).with_share(share), linger))
+        [Duration::ZERO, LONG_TTL]
+            .map(|linger| (Claim::new(name(&format!("{share:?} {linger:?}")), LONG_TTL).with_share(share), linger))
     });
     let mut releases = tokio::task::JoinSet::new();
     let mut leases = Vec::new();
@@ -50,7 +50,7 @@ async fn a_late_release_leaves_a_newer_advisory_lock_alone() {
     let table = Table::new().await;
     let url = format!("{}_advisory&mode=advisory&key_form=sqlx", table.url(""));
     init(&url).await.unwrap();
-    let (store, claim) = (open_any(&url).await.unwrap(), Claim::new(name(&table.name), LONG));
+    let (store, claim) = (open_any(&url).await.unwrap(), Claim::new(name(&table.name), LONG_TTL));
     assert!(store.guarantees().limits.ends_with_process);
     let token = grant_twice(&*store, &claim).await;
     assert_eq!(store.release(&claim, Duration::ZERO).await.unwrap(), ReleaseOutcome::NotHeld);

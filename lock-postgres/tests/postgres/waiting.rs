@@ -6,7 +6,7 @@ use lock_core::{Attempt, BreakMode, Claim, Contention, LockStore, Share, Space};
 use lock_testkit::{Proxy, equal, eventually};
 use tokio::time::timeout;
 
-use crate::fixture::{LONG, Table, grant, grant_eventually, locks, name, open};
+use crate::fixture::{LONG_TTL, Table, grant, grant_eventually, locks, name, open};
 
 /// Number of connections of the table that match.
 fn count_connections(table: &Table, which: &str) -> usize {
@@ -77,7 +77,7 @@ async fn waiter_is_notified_after_reconnecting() {
 async fn no_notification_is_requested_without_waiters() {
     let table = Table::new().await;
     let store = table.open().await;
-    let claim = Claim::new(name("job"), LONG);
+    let claim = Claim::new(name("job"), LONG_TTL);
     grant(&*store, &claim).await;
     assert_eq!(table.server.psql(&format!("select waited_for from {}", table.name)), "f");
     store.release(&claim, Duration::ZERO).await.unwrap();
@@ -115,10 +115,10 @@ async fn second_waiter_wakes_only_when_the_lease_ahead_ends() {
     let table = Table::new().await;
     let (store, other) = (&*table.open().await, &*table.open().await);
     for end in ["release", "linger", "break", "downgrade", "expiry"] {
-        let ttl = if end == "expiry" { Duration::from_millis(500) } else { LONG };
-        let holder = Claim::new(name(end), LONG);
+        let ttl = if end == "expiry" { Duration::from_millis(500) } else { LONG_TTL };
+        let holder = Claim::new(name(end), LONG_TTL);
         let first = Claim::queueing(name(end), ttl).with_share(Share::Write);
-        let second = Claim::queueing(name(end), LONG).with_share(Share::Read);
+        let second = Claim::queueing(name(end), LONG_TTL).with_share(Share::Read);
         grant(store, &holder).await;
         enqueue(&table, store, &first).await;
         let mut held = enqueue(&table, other, &second).await;

@@ -8,10 +8,10 @@ use lock_core::{Attempt, Claim, HeldBy, LockStore, ReleaseOutcome, Result};
 use lock_redis::RedisStore;
 use lock_testkit::RedisServer;
 
-use crate::fixture::{LONG, calls, name};
+use crate::fixture::{LONG_TTL, calls, name};
 
 pub(crate) fn claims(names: impl IntoIterator<Item = String>) -> Vec<Claim> {
-    names.into_iter().map(|text| Claim::new(name(&text), LONG)).collect()
+    names.into_iter().map(|text| Claim::new(name(&text), LONG_TTL)).collect()
 }
 
 pub(crate) fn numbered(count: usize) -> Vec<Claim> {

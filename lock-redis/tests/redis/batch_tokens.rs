@@ -6,13 +6,13 @@ use futures_util::future::join_all;
 use lock_core::{Attempt, Claim, LockStore};
 
 use crate::batch::{at_once, counter, numbered, release_together, request_together, set_counter, token};
-use crate::fixture::{LONG, grant, name, open, server};
+use crate::fixture::{LONG_TTL, grant, name, open, server};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn tokens_are_exact_beyond_lua_precision() {
     let server = server();
     let store = open(&server.url()).await;
-    grant(&store, &Claim::new(name("first"), LONG)).await;
+    grant(&store, &Claim::new(name("first"), LONG_TTL)).await;
     const EXACT: u64 = 1 << 53;
     for before in [EXACT - 30, EXACT - 5, EXACT + 20, EXACT + 99] {
         set_counter(&server, before);
@@ -27,7 +27,7 @@ async fn tokens_are_exact_beyond_lua_precision() {
 async fn last_tokens_are_issued_once() {
     let server = server();
     let store = open(&server.url()).await;
-    grant(&store, &Claim::new(name("first"), LONG)).await;
+    grant(&store, &Claim::new(name("first"), LONG_TTL)).await;
     const LAST: u64 = i64::MAX as u64;
     set_counter(&server, LAST - 2);
     let answers = request_together(&server, &store, &numbered(4)).await;
@@ -41,9 +41,9 @@ async fn last_tokens_are_issued_once() {
 async fn lowered_counter_is_raised_above_seen_tokens() {
     let server = server();
     let store = open(&server.url()).await;
-    grant(&store, &Claim::new(name("first"), LONG)).await;
+    grant(&store, &Claim::new(name("first"), LONG_TTL)).await;
     set_counter(&server, 99);
-    assert_eq!(grant(&store, &Claim::new(name("second"), LONG)).await.number(), 100);
+    assert_eq!(grant(&store, &Claim::new(name("second"), LONG_TTL)).await.number(), 100);
     for fallen_by in [90, 2] {
         let known: u64 = server.cli(&["GET", &counter(&server)]).parse().unwrap();
         set_counter(&server, known - fallen_by);
@@ -67,7 +67,7 @@ async fn new_counter_serves_a_batch() {
 async fn batch_adopts_a_new_realm() {
     let server = server();
     let (store, other) = (open(&server.url()).await, open(&server.url()).await);
-    let before = grant(&store, &Claim::new(name("first"), LONG)).await;
+    let before = grant(&store, &Claim::new(name("first"), LONG_TTL)).await;
     let realm = other.new_realm().await.unwrap();
     for answer in request_together(&server, &store, &numbered(5)).await {
         assert!(token(&answer) > before.number());
@@ -80,7 +80,7 @@ async fn batch_adopts_a_new_realm() {
 async fn concurrent_batches_of_two_stores_share_no_token() {
     let server = server();
     let (a, b) = (open(&server.url()).await, open(&server.url()).await);
-    grant(&a, &Claim::new(name("first"), LONG)).await;
+    grant(&a, &Claim::new(name("first"), LONG_TTL)).await;
     let all = numbered(100);
     let both = all.iter().enumerate().map(|(at, claim)| if at % 2 == 0 { a.request(claim) } else { b.request(claim) });
     let tokens: BTreeSet<_> = at_once(&server, join_all(both)).await.iter().map(token).collect();

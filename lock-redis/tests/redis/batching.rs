@@ -13,16 +13,16 @@ use crate::batch::{
     CALLS_AHEAD, at_once, batch, claims, held_by, numbered, release_together, request, request_together,
     set_privileges, token,
 };
-use crate::fixture::{LONG, calls, grant, is_held, locks, name, open, server};
+use crate::fixture::{LONG_TTL, calls, grant, is_held, locks, name, open, server};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn concurrent_operations_share_a_few_calls() {
     let server = server();
     let store = open(&server.url()).await;
-    let held = Claim::new(name("held"), LONG);
+    let held = Claim::new(name("held"), LONG_TTL);
     grant(&store, &held).await;
     let mut all = numbered(100);
-    all.push(Claim::new(name("held"), LONG));
+    all.push(Claim::new(name("held"), LONG_TTL));
     let before = calls(&server, "evalsha");
     let answers = request(&store, &all, &server).await;
     assert!(calls(&server, "evalsha") - before < 10, "{} calls", calls(&server, "evalsha") - before);
@@ -115,7 +115,7 @@ async fn unpolled_requests_do_not_block_others() {
 async fn batched_grants_use_one_exists_and_one_incrby() {
     let server = server();
     let store = open(&server.url()).await;
-    grant(&store, &Claim::new(name("first"), LONG)).await;
+    grant(&store, &Claim::new(name("first"), LONG_TTL)).await;
     let count = || ["exists", "incrby", "incr", "get"].map(|command| calls(&server, command));
     let before = count();
     let answers = request_together(&server, &store, &numbered(20)).await;
@@ -142,7 +142,7 @@ async fn batched_releases_use_one_mget_and_one_del() {
 async fn duplicate_name_in_a_batch_is_granted_once() {
     let server = server();
     let store = open(&server.url()).await;
-    grant(&store, &Claim::new(name("first"), LONG)).await;
+    grant(&store, &Claim::new(name("first"), LONG_TTL)).await;
     let all = claims(["job", "beside", "job"].map(str::to_owned));
     let answers = request_together(&server, &store, &all).await;
     assert!(token(&answers[1]) > token(&answers[0]));
@@ -153,8 +153,8 @@ async fn duplicate_name_in_a_batch_is_granted_once() {
 async fn duplicate_claim_in_a_batch_gets_one_token() {
     let server = server();
     let store = open(&server.url()).await;
-    grant(&store, &Claim::new(name("first"), LONG)).await;
-    let claim = Claim::new(name("job"), LONG);
+    grant(&store, &Claim::new(name("first"), LONG_TTL)).await;
+    let claim = Claim::new(name("job"), LONG_TTL);
     let answers = request_together(&server, &store, &[claim.clone(), claim]).await;
     assert_eq!(token(&answers[0]), token(&answers[1]));
 }
@@ -163,7 +163,7 @@ async fn duplicate_claim_in_a_batch_gets_one_token() {
 async fn duplicate_release_in_a_batch_releases_once() {
     let server = server();
     let store = open(&server.url()).await;
-    let claim = Claim::new(name("job"), LONG);
+    let claim = Claim::new(name("job"), LONG_TTL);
     grant(&store, &claim).await;
     let answers = release_together(&server, &store, &[claim.clone(), claim]).await;
     assert!(matches!(answers[..], [Ok(ReleaseOutcome::Held), Ok(ReleaseOutcome::NotHeld)]), "{answers:?}");
@@ -173,7 +173,7 @@ async fn duplicate_release_in_a_batch_releases_once() {
 async fn held_lock_does_not_affect_its_batch() {
     let server = server();
     let store = open(&server.url()).await;
-    let holder = Claim::new(name("job 1"), LONG);
+    let holder = Claim::new(name("job 1"), LONG_TTL);
     grant(&store, &holder).await;
     let answers = request_together(&server, &store, &numbered(3)).await;
     assert!(token(&answers[2]) > token(&answers[0]));
@@ -184,7 +184,7 @@ async fn held_lock_does_not_affect_its_batch() {
 async fn release_and_request_in_one_batch_hand_over() {
     let server = server();
     let store = open(&server.url()).await;
-    let (before, after) = (Claim::new(name("job"), LONG), Claim::new(name("job"), LONG));
+    let (before, after) = (Claim::new(name("job"), LONG_TTL), Claim::new(name("job"), LONG_TTL));
     let earlier = grant(&store, &before).await;
     let (released, asked) = batch(&server, &store, &[before], std::slice::from_ref(&after)).await;
     assert!(matches!(released[..], [Ok(ReleaseOutcome::Held)]), "{released:?}");
@@ -208,7 +208,7 @@ async fn batched_release_checks_the_holder() {
 async fn key_of_another_type_is_held_and_not_released() {
     let server = server();
     let store = open(&server.url()).await;
-    grant(&store, &Claim::new(name("first"), LONG)).await;
+    grant(&store, &Claim::new(name("first"), LONG_TTL)).await;
     server.cli(&["RPUSH", "lock:job 1", "x"]);
     let answers = request_together(&server, &store, &numbered(3)).await;
     assert!(token(&answers[2]) > token(&answers[0]));
@@ -222,7 +222,7 @@ async fn key_of_another_type_is_held_and_not_released() {
 async fn tombstone_does_not_affect_its_batch() {
     let server = server();
     let store = open(&server.url()).await;
-    grant(&store, &Claim::new(name("first"), LONG)).await;
+    grant(&store, &Claim::new(name("first"), LONG_TTL)).await;
     let all = numbered(3);
     let tombstone = format!("lock:\u{1f}withdrawn:{}", all[1].holder());
     assert_eq!(server.cli(&["SET", &tombstone, "", "PX", "600000"]), "OK");
@@ -255,7 +255,7 @@ async fn release_without_publish_privilege_changes_nothing() {
 async fn batch_works_without_mget_and_incrby() {
     let server = server();
     let store = open(&server.url()).await;
-    grant(&store, &Claim::new(name("first"), LONG)).await;
+    grant(&store, &Claim::new(name("first"), LONG_TTL)).await;
     set_privileges(&server, &["-mget", "-incrby"]);
     let all = numbered(10);
     let before = calls(&server, "evalsha");
@@ -289,7 +289,7 @@ async fn batched_release_wakes_a_waiter() {
     let (a, b) = (open(&server.url()).await, open(&server.url()).await);
     let held = numbered(3);
     request(&a, &held, &server).await;
-    let waiter = tokio::spawn(locks(&b).lock("job 1").wait(LONG).acquire());
+    let waiter = tokio::spawn(locks(&b).lock("job 1").wait(LONG_TTL).acquire());
     until("a subscribed waiter", || server.cli(&["PUBSUB", "CHANNELS"]).contains("lock:job 1").then_some(()));
     release_together(&server, &a, &held).await;
     let served = tokio::time::timeout(WAIT_TIMEOUT, waiter).await.expect("the release should wake the waiter");
@@ -356,7 +356,7 @@ async fn batch_in_a_migrating_slot_is_retried() {
 async fn renewal_of_split_share_keys_backs_off() {
     let mut cluster = RedisCluster::start_without_replicas(&[]);
     let store = open(&format!("{}?response_timeout=1s", cluster.url())).await;
-    let reader = Claim::new(name("job"), LONG).with_share(lock_core::Share::Read);
+    let reader = Claim::new(name("job"), LONG_TTL).with_share(lock_core::Share::Read);
     grant(&store, &reader).await;
     let moving = cluster.start_slot_migration(cluster.slot_of("lock:job"));
     moving.move_key("lock:job");
@@ -370,5 +370,5 @@ async fn renewal_of_split_share_keys_backs_off() {
     moving.finish();
     let batch = batch();
     store.renew(&batch).await.unwrap();
-    assert_eq!(batch.iter().next().unwrap().outcome(), Some(lock_core::RenewalOutcome::HeldFor(LONG)));
+    assert_eq!(batch.iter().next().unwrap().outcome(), Some(lock_core::RenewalOutcome::HeldFor(LONG_TTL)));
 }

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use lock_core::{Attempt, Claim, ErrorKind, Fence, LockStore, Locks, ReleaseOutcome, Space};
 use lock_testkit::{Proxy, RedisServer, until};
 
-use crate::fixture::{LONG, SYNCED, grant, is_held, locks, name, open, request, server, try_open};
+use crate::fixture::{LONG_TTL, SYNCED, grant, is_held, locks, name, open, request, server, try_open};
 
 /// Far above the timeouts set here, but below both 64 of them in sequence and the time that the client crate needs to
 /// give up on a dead server.
@@ -20,7 +20,7 @@ async fn dead_server_fails_within_the_timeouts() {
     let url = format!("{}?{BRIEF}", server.url());
     let store = open(&url).await;
     server.kill();
-    let claim = Claim::new(name("job"), LONG);
+    let claim = Claim::new(name("job"), LONG_TTL);
     let mut soonest = Duration::MAX;
     for _ in 0..3 {
         let started = Instant::now();
@@ -41,7 +41,7 @@ async fn concurrent_requests_time_out_together() {
     let started = Instant::now();
     let asked: Vec<_> = (0..64)
         .map(|number| {
-            let (store, claim) = (store.clone(), Claim::new(name(&format!("job {number}")), LONG));
+            let (store, claim) = (store.clone(), Claim::new(name(&format!("job {number}")), LONG_TTL));
             tokio::spawn(async move { store.request(&claim).await.err().unwrap().kind() })
         })
         .collect();
@@ -56,7 +56,7 @@ async fn concurrent_requests_time_out_together() {
 async fn request_applied_after_a_pause_leaves_no_lock() {
     let server = server();
     let store = open(&format!("{}?{BRIEF}", server.url())).await;
-    let locks = Locks::builder_of(store.clone()).ttl(LONG).build();
+    let locks = Locks::builder_of(store.clone()).ttl(LONG_TTL).build();
     server.pause();
     let error = locks.lock("job").try_acquire().await.err().unwrap();
     assert!(error.kind() == ErrorKind::TimedOut && error.may_have_taken_effect(), "{error:?}");
@@ -71,7 +71,7 @@ async fn tombstone_rejects_a_late_request() {
     let server = server();
     let proxy = Proxy::to(server.port());
     let url = format!("redis://127.0.0.1:{}?{BRIEF}", proxy.port());
-    let locks = Locks::builder_of(open(&url).await).ttl(LONG).build();
+    let locks = Locks::builder_of(open(&url).await).ttl(LONG_TTL).build();
     // The request stays in flight while its withdrawal takes another connection.
     proxy.hold();
     let error = locks.lock("job").try_acquire().await.err().unwrap();
@@ -101,7 +101,7 @@ async fn retry_after_a_lost_reply_gets_the_same_token() {
     let server = server();
     let proxy = Proxy::to(server.port());
     let store = open(&format!("redis://127.0.0.1:{}?response_timeout=3s", proxy.port())).await;
-    let (first, claim) = (Claim::new(name("first"), LONG), Claim::new(name("job"), LONG));
+    let (first, claim) = (Claim::new(name("first"), LONG_TTL), Claim::new(name("job"), LONG_TTL));
     grant(&store, &first).await;
     proxy.lose_replies();
     let error = store.request(&claim).await.err().unwrap();
@@ -118,7 +118,7 @@ async fn retry_after_a_lost_reply_gets_the_same_token() {
 async fn store_reconnects_after_a_restart() {
     let mut server = server();
     let store = open(&server.url()).await;
-    let (held, next) = (Claim::new(name("held"), LONG), Claim::new(name("job"), LONG));
+    let (held, next) = (Claim::new(name("held"), LONG_TTL), Claim::new(name("job"), LONG_TTL));
     let token = grant(&store, &held).await;
     server.restart();
     assert!(is_held(&store, "held").await, "the lock should survive the restart");
@@ -151,14 +151,14 @@ const DAY: i64 = 24 * 3600;
 async fn backward_clock_step_extends_leases() {
     let server = RedisServer::start_with_clock(&SYNCED);
     let store = open(&server.url()).await;
-    let first = Claim::new(name("job"), LONG);
+    let first = Claim::new(name("job"), LONG_TTL);
     let token = grant(&store, &first).await;
     server.set_clock(-DAY);
     let left = store.inspect(first.name(), Space::Locks).await.unwrap().pop().unwrap().remaining.unwrap();
-    assert!(left > LONG, "the lease should last a day longer: {left:?}");
+    assert!(left > LONG_TTL, "the lease should last a day longer: {left:?}");
     assert!(is_held(&store, "job").await);
-    server.set_clock(2 * LONG.as_secs() as i64);
-    assert!(grant(&store, &Claim::new(name("job"), LONG)).await > token);
+    server.set_clock(2 * LONG_TTL.as_secs() as i64);
+    assert!(grant(&store, &Claim::new(name("job"), LONG_TTL)).await > token);
 }
 
 /// Two clients hold the lock, and the fence refuses the first.
@@ -206,7 +206,7 @@ async fn request_is_retried_at_the_connection_limit() {
         let error = try_open(&format!("{}{database}", server.url())).await.err().unwrap();
         assert!(error.kind() == ErrorKind::Unavailable && !error.may_have_taken_effect(), "{error:?}");
     }
-    let waiter = tokio::spawn(locks.lock("job").wait(LONG).acquire());
+    let waiter = tokio::spawn(locks.lock("job").wait(LONG_TTL).acquire());
     until("a refusal", || {
         let stats = operator.run("INFO stats");
         let refused: u32 = stats.lines().find_map(|line| line.strip_prefix("rejected_connections:"))?.parse().ok()?;

@@ -14,12 +14,11 @@ use lock_core::{
     RenewalBatch, RenewalOutcome, Result, Share,
 };
 use lock_redis::{RedisConfig, RedisDriver, RedisStore};
+pub(crate) use lock_testkit::fixture::LONG_TTL;
+use lock_testkit::fixture::retry;
 use lock_testkit::{RedisServer, WAIT_TIMEOUT};
 
-/// Far longer than any test, so that no test can pass by waiting for a lease to expire.
-pub(crate) const LONG: Duration = Duration::from_secs(600);
-
-const GENEROUS: Duration = Duration::from_secs(30);
+const LONG_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(crate) const SYNCED: [&str; 4] = ["--appendonly", "yes", "--appendfsync", "always"];
 
@@ -27,22 +26,16 @@ pub(crate) const SYNCED: [&str; 4] = ["--appendonly", "yes", "--appendfsync", "a
 pub(crate) async fn try_open(url: &str) -> Result<Arc<RedisStore>> {
     let mut config = RedisConfig::from_url(&url.parse()?)?;
     if config.connect_timeout == RedisConfig::DEFAULT_CONNECT_TIMEOUT {
-        config.connect_timeout = GENEROUS;
+        config.connect_timeout = LONG_TIMEOUT;
     }
     if config.response_timeout == RedisConfig::DEFAULT_RESPONSE_TIMEOUT {
-        config.response_timeout = GENEROUS;
+        config.response_timeout = LONG_TIMEOUT;
     }
     Ok(Arc::new(RedisStore::connect(config).await?))
 }
 
 pub(crate) async fn open(url: &str) -> Arc<RedisStore> {
-    let started = Instant::now();
-    loop {
-        match try_open(url).await {
-            Ok(store) => return store,
-            Err(error) => assert!(error.is_retryable() && started.elapsed() < WAIT_TIMEOUT, "{error:?}"),
-        }
-    }
+    retry(|| try_open(url)).await
 }
 
 /// Opens a store of any Redis scheme, Redlock included, with the timeouts of its URL.
@@ -51,7 +44,7 @@ pub(crate) async fn open_any(url: &str) -> Result<Arc<dyn LockStore>> {
 }
 
 pub(crate) fn reader(text: &str) -> Claim {
-    Claim::new(name(text), LONG).with_share(Share::Read)
+    Claim::new(name(text), LONG_TTL).with_share(Share::Read)
 }
 
 pub(crate) async fn renews(store: &RedisStore, claim: &Claim) -> bool {
@@ -68,7 +61,7 @@ pub(crate) fn swap_roles(master: &RedisServer, replica: &RedisServer) {
 }
 
 pub(crate) fn locks(store: &Arc<RedisStore>) -> Locks {
-    Locks::builder_of(store.clone()).ttl(LONG).build()
+    Locks::builder_of(store.clone()).ttl(LONG_TTL).build()
 }
 
 pub(crate) async fn warnings(store: &RedisStore) -> Vec<Finding> {
@@ -88,7 +81,7 @@ pub(crate) fn server() -> RedisServer {
 }
 
 pub(crate) async fn is_held(store: &RedisStore, text: &str) -> bool {
-    matches!(request(store, &Claim::new(name(text), LONG)).await, Attempt::Held(_))
+    matches!(request(store, &Claim::new(name(text), LONG_TTL)).await, Attempt::Held(_))
 }
 
 /// Returns the error of a request, after retrying the timeouts of a busy machine.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use lock_core::{BreakMode, Claim, LockStore, Space};
 
-use crate::fixture::{LONG, grant, is_held, locks, name, open, server};
+use crate::fixture::{LONG_TTL, grant, is_held, locks, name, open, server};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn plain_set_excludes_and_is_excluded() {
@@ -31,7 +31,7 @@ async fn waiter_notices_a_foreign_release() {
     let server = server();
     let store = open(&server.url()).await;
     server.cli(&["SET", "lock:job", "other", "NX", "PX", "600000"]);
-    let waiter = tokio::spawn(locks(&store).lock("job").wait(LONG).acquire());
+    let waiter = tokio::spawn(locks(&store).lock("job").wait(LONG_TTL).acquire());
     lock_testkit::until("the waiter's subscription", || {
         server.cli(&["PUBSUB", "CHANNELS"]).contains("lock:job").then_some(())
     });
@@ -61,7 +61,7 @@ async fn foreign_type_or_persistent_key_counts_as_held() {
 async fn lock_without_expiry_cannot_be_revoked() {
     let server = server();
     let store = open(&server.url()).await;
-    grant(&store, &Claim::new(name("job"), LONG)).await;
+    grant(&store, &Claim::new(name("job"), LONG_TTL)).await;
     assert_eq!(server.cli(&["PERSIST", "lock:job"]), "1");
     let value = server.cli(&["GET", "lock:job"]);
     let by = store.inspect(&name("job"), Space::Locks).await.unwrap().pop().unwrap();
@@ -87,7 +87,7 @@ async fn redis_py_lock_excludes_and_is_excluded() {
         assert!(output.status.success(), "./test.sh installs what the tests need: {error}");
         String::from_utf8_lossy(&output.stdout).trim().to_owned()
     };
-    let held = Claim::new(name("job"), LONG);
+    let held = Claim::new(name("job"), LONG_TTL);
     grant(&store, &held).await;
     assert_eq!(python("print(l.acquire(blocking=False))"), "False");
     store.release(&held, Duration::ZERO).await.unwrap();
@@ -101,7 +101,7 @@ async fn redis_py_lock_excludes_and_is_excluded() {
 async fn prefixes_are_isolated() {
     let server = server();
     let (one, two) = (open(&server.url()).await, open(&format!("{}?prefix=lo*:", server.url())).await);
-    grant(&one, &Claim::new(name("job"), LONG)).await;
+    grant(&one, &Claim::new(name("job"), LONG_TTL)).await;
     assert!(!is_held(&two, "job").await);
     assert_eq!(two.list(Space::Locks, None, 10).await.unwrap().len(), 1);
     assert_ne!(one.realm(), two.realm());

@@ -8,10 +8,10 @@ use futures_util::future::join_all;
 use lock_core::{Attempt, Claim, Clock, LockStore, Locks, RenewalBatch, RenewalOutcome, Result, Space};
 use lock_testkit::{Proxy, RedisCluster, RedisServer, WAIT_TIMEOUT, until};
 
-use crate::fixture::{CountingProxy, LONG, calls, grant, locks, name, open, server};
+use crate::fixture::{CountingProxy, LONG_TTL, calls, grant, locks, name, open, server};
 
 fn claims(count: usize) -> Vec<Claim> {
-    (0..count).map(|number| Claim::new(name(&format!("job {number}")), LONG)).collect()
+    (0..count).map(|number| Claim::new(name(&format!("job {number}")), LONG_TTL)).collect()
 }
 
 /// Largest number of scripts in flight while replies are held.
@@ -35,7 +35,7 @@ async fn calls_in_flight_are_bounded() {
     let server = server();
     let proxy = CountingProxy::to(&server);
     let store = open(&format!("{}?response_timeout=60s", proxy.url())).await;
-    let held = Claim::new(name("held"), LONG);
+    let held = Claim::new(name("held"), LONG_TTL);
     grant(&store, &held).await;
     let renew = || async {
         let batch = RenewalBatch::new(&Clock::system(), [held.clone()]);
@@ -99,7 +99,7 @@ async fn withdrawals_are_batched() {
 async fn concurrent_calls_share_one_failed_connect() {
     let mut server = server();
     let store = open(&format!("{}?connect_timeout=500ms&response_timeout=500ms", server.url())).await;
-    grant(&store, &Claim::new(name("held"), LONG)).await;
+    grant(&store, &Claim::new(name("held"), LONG_TTL)).await;
     server.kill();
     // The port accepts connections and never answers.
     let silent = std::net::TcpListener::bind(("127.0.0.1", server.port())).unwrap();

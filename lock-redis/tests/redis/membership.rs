@@ -8,12 +8,12 @@ use lock_testkit::{RedisServer, WAIT_TIMEOUT, redlock_url, until};
 
 use crate::fixture::server;
 
-const LONG: Duration = Duration::from_secs(50);
+const LONG_TTL: Duration = Duration::from_secs(50);
 
 async fn connect(url: &str) -> Result<Locks> {
     let known = Registry::new().with(RedisDriver).with(QuorumDriver::redlock());
     let store = known.open(&format!("{url}?member_timeout=4s").parse()?, &Clock::system()).await?;
-    Ok(Locks::builder_of(store).ttl(LONG).call_timeout(WAIT_TIMEOUT).build())
+    Ok(Locks::builder_of(store).ttl(LONG_TTL).call_timeout(WAIT_TIMEOUT).build())
 }
 
 /// Connects, and retries on a busy machine.

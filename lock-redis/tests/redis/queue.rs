@@ -11,13 +11,13 @@ use lock_redis::RedisStore;
 use lock_testkit::{RedisServer, Release, WAIT_TIMEOUT, equal, wait_until};
 
 use crate::batch::{release_together, request_together, set_privileges};
-use crate::fixture::{LONG, calls, grant, locks, name, open, reader, request};
+use crate::fixture::{LONG_TTL, calls, grant, locks, name, open, reader, request};
 use crate::security::{PASSWORD, add_user};
 
 const QUEUE: &str = "lock:\u{1f}queue:job";
 
 fn waiter() -> Claim {
-    Claim::queueing(name("job"), LONG)
+    Claim::queueing(name("job"), LONG_TTL)
 }
 
 async fn refused(store: &RedisStore, claim: &Claim) -> Contention {
@@ -118,7 +118,7 @@ async fn without_memory_a_claim_waits_without_an_entry() {
     let (store, holder, late) = (open(&server.url()).await, waiter(), waiter());
     grant(&store, &holder).await;
     // Redis 8 refuses new subscriptions without memory.
-    subscribed(&store, &Claim::new(name("job"), LONG)).await;
+    subscribed(&store, &Claim::new(name("job"), LONG_TTL)).await;
     server.cli(&["CONFIG", "SET", "maxmemory", "1"]);
     let held = subscribed(&store, &late).await;
     assert!(!held.has_leased_entry);
@@ -152,7 +152,7 @@ async fn a_wake_up_before_the_wait_is_not_lost() {
     let store = open(&server.url()).await;
     for withdraws in [true, false] {
         let job = name(&format!("{withdraws} {}", Contention::LONG_ENTRY_MARKER));
-        let [holder, first, second] = [(); 3].map(|()| Claim::queueing(job.clone(), LONG));
+        let [holder, first, second] = [(); 3].map(|()| Claim::queueing(job.clone(), LONG_TTL));
         grant(&store, &holder).await;
         refused(&store, &first).await;
         let held = subscribed(&store, &second).await;
@@ -170,8 +170,8 @@ async fn only_a_name_with_the_test_marker_has_long_entries() {
     let server = RedisServer::start(&[]);
     let store = open(&server.url()).await;
     for (job, is_long) in [("job", false), (Contention::LONG_ENTRY_MARKER, true)] {
-        grant(&store, &Claim::new(name(job), LONG)).await;
-        refused(&store, &Claim::queueing(name(job), LONG)).await;
+        grant(&store, &Claim::new(name(job), LONG_TTL)).await;
+        refused(&store, &Claim::queueing(name(job), LONG_TTL)).await;
         let remaining: i128 = server.cli(&["PTTL", &format!("lock:\u{1f}queue:{job}")]).parse().unwrap();
         assert_eq!(remaining > Contention::ENTRY_TTL.as_millis() as i128, is_long, "{job}: {remaining} ms");
     }
@@ -230,7 +230,7 @@ async fn calls_per_handover_do_not_grow_with_the_waiters() {
 }
 
 fn long_waiter(share: Share) -> Claim {
-    Claim::queueing(name(Contention::LONG_ENTRY_MARKER), LONG).with_share(share)
+    Claim::queueing(name(Contention::LONG_ENTRY_MARKER), LONG_TTL).with_share(share)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

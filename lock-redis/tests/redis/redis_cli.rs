@@ -7,7 +7,7 @@ use lock_core::{Claim, ErrorKind};
 use lock_testkit::{RedisServer, free_port};
 
 use self::Cli::{Connects, Fails, Unspecified};
-use crate::fixture::{LONG, grant, name, try_open};
+use crate::fixture::{LONG_TTL, grant, name, try_open};
 
 /// What `redis-cli` does with the same input.
 #[derive(Clone, Copy, PartialEq)]
@@ -76,7 +76,7 @@ const URLS: &[(&str, &str, Cli, Result<u8, &str>)] = &[
 async fn urls_and_variables() {
     if let Ok(url) = std::env::var(PROBE_URL) {
         let store = try_open(&url).await.unwrap_or_else(|error| panic!("{error:?}: {error}"));
-        grant(&store, &Claim::new(name("probe"), LONG)).await;
+        grant(&store, &Claim::new(name("probe"), LONG_TTL)).await;
         return;
     }
     let open = RedisServer::start(&["--unixsocket", "redis.sock"]);

@@ -9,7 +9,7 @@ use lock_core::{
 };
 use lock_testkit::{Proxy, RedisServer, WAIT_TIMEOUT, equal, wait_until};
 
-use crate::fixture::{LONG, SYNCED, name, open, server};
+use crate::fixture::{LONG_TTL, SYNCED, name, open, server};
 
 const DAY: i64 = 24 * 3600;
 /// Generous, for a busy machine.
@@ -48,7 +48,7 @@ async fn quorum(urls: impl Iterator<Item = String>) -> Quorum {
     for url in urls {
         stores.push(open(&format!("{url}?response_timeout=5s&connect_timeout=2s")).await);
     }
-    Quorum::open(stores).await.unwrap().member_timeout(MEMBER_TIMEOUT).longest_ttl(LONG)
+    Quorum::open(stores).await.unwrap().member_timeout(MEMBER_TIMEOUT).longest_ttl(LONG_TTL)
 }
 
 fn locks(quorum: Quorum, ttl: Duration) -> Locks {
@@ -71,7 +71,7 @@ async fn quorum_is_for_correctness_only_if_all_members_sync() {
     let members = Members::of((0..3).map(|_| server()).collect());
     let promised = members.direct().await.guarantees();
     assert_eq!(promised.shortfalls(&Guarantees::FOR_CORRECTNESS), []);
-    let at_best = QuorumDriver::redlock().kind().at_best.limits(LeaseLimits::NONE.longest_ttl(LONG));
+    let at_best = QuorumDriver::redlock().kind().at_best.limits(LeaseLimits::NONE.longest_ttl(LONG_TTL));
     assert_eq!(promised, at_best, "the guarantees should match the driver's best case");
     let weak = RedisServer::start(&[]);
     let mixed = quorum(members.servers[..2].iter().chain([&weak]).map(RedisServer::url)).await;
@@ -83,13 +83,13 @@ async fn quorum_is_for_correctness_only_if_all_members_sync() {
 async fn partial_grants_are_released_without_a_majority() {
     let members = Members::of(five());
     let impatient = members.direct().await.member_timeout(Duration::from_millis(300));
-    let locks = locks(impatient, LONG);
+    let locks = locks(impatient, LONG_TTL);
     members.servers[2..].iter().for_each(RedisServer::pause);
     let error = locks.lock("job").try_acquire().await.err().unwrap();
     assert!(error.is_retryable(), "{error:?}");
     members.servers[2..].iter().for_each(RedisServer::resume);
     wait_until("the release at all members", || equal(members.holding(), 0));
-    let other = self::locks(members.direct().await, LONG);
+    let other = self::locks(members.direct().await, LONG_TTL);
     other.lock("job").wait(WAIT_TIMEOUT).acquire().await.unwrap().release().await.unwrap();
     wait_until("the release at all members", || equal(members.holding(), 0));
 }
@@ -100,7 +100,7 @@ async fn split_votes_resolve_to_successive_grants() {
     let members = Members::of(five());
     let mut asking = Vec::new();
     for _ in 0..4 {
-        let lock = locks(members.direct().await, LONG).lock("job").wait(WAIT_TIMEOUT);
+        let lock = locks(members.direct().await, LONG_TTL).lock("job").wait(WAIT_TIMEOUT);
         asking.push(tokio::spawn(async move {
             let guard = lock.acquire().await.unwrap();
             let token = guard.token_if_any().unwrap().number();
@@ -126,14 +126,14 @@ async fn forward_clock_step_admits_two_holders_but_is_fenced() {
     let members = Members::of(servers);
     let (near, far) = (members.proxied().await, members.direct().await);
     members.proxies[3..].iter().for_each(Proxy::cut);
-    let first = locks(near, LONG).lock("job").wait(WAIT_TIMEOUT).acquire().await.unwrap();
+    let first = locks(near, LONG_TTL).lock("job").wait(WAIT_TIMEOUT).acquire().await.unwrap();
     assert_eq!(members.holding(), 3);
     assert!(
-        locks(far, LONG).lock("job").try_acquire().await.unwrap().is_none(),
+        locks(far, LONG_TTL).lock("job").try_acquire().await.unwrap().is_none(),
         "the lock should be held at a majority"
     );
     members.servers[0].set_clock(DAY);
-    let second = locks(members.direct().await, LONG).lock("job").wait(WAIT_TIMEOUT).acquire().await.unwrap();
+    let second = locks(members.direct().await, LONG_TTL).lock("job").wait(WAIT_TIMEOUT).acquire().await.unwrap();
     assert!(first.is_valid(), "the first guard should still be valid");
     is_fenced(second.token_if_any().unwrap(), first.token_if_any().unwrap()).await;
 }
@@ -150,7 +150,7 @@ async fn backward_clock_step_on_one_member_delays_nobody() {
         panic!("the lock should be free");
     };
     members.servers[0].set_clock(-DAY);
-    let second = locks(members.direct().await, LONG).lock("job").wait(WAIT_TIMEOUT).acquire().await.unwrap();
+    let second = locks(members.direct().await, LONG_TTL).lock("job").wait(WAIT_TIMEOUT).acquire().await.unwrap();
     assert!(second.token_if_any() > lease.token.as_ref());
 }
 
@@ -199,7 +199,7 @@ async fn member_failover_admits_two_holders_despite_fencing() {
     replica.cli(&["REPLICAOF", "NO", "ONE"]);
     let urls = [members.servers[0].url(), replica.url(), members.servers[2].url()];
     let second = quorum(urls.into_iter()).await;
-    let Attempt::Granted(second) = second.request(&Claim::new(name("job"), LONG)).await.unwrap() else {
+    let Attempt::Granted(second) = second.request(&Claim::new(name("job"), LONG_TTL)).await.unwrap() else {
         panic!("two of three members lack the first lease, so this should be granted");
     };
     assert!(first.is_valid(), "the first guard should still be valid");
@@ -215,7 +215,7 @@ async fn partitioned_holder_expires_first_and_is_fenced() {
     let (near, far) = (members.proxied().await, members.direct().await);
     let first = locks(near, Duration::from_secs(2)).lock("job").acquire().await.unwrap();
     members.proxies.iter().for_each(Proxy::hold);
-    let second = locks(far, LONG).lock("job").wait(WAIT_TIMEOUT).acquire().await.unwrap();
+    let second = locks(far, LONG_TTL).lock("job").wait(WAIT_TIMEOUT).acquire().await.unwrap();
     assert!(!first.is_valid(), "the old guard was still valid at the next grant");
     is_fenced(second.token_if_any().unwrap(), first.token_if_any().unwrap()).await;
     members.proxies.iter().for_each(Proxy::forward);

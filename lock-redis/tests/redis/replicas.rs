@@ -8,7 +8,7 @@ use lock_core::{
 };
 use lock_testkit::{Proxy, RedisCluster, RedisSentinels, RedisServer, WAIT_TIMEOUT, equal, until, wait_until};
 
-use crate::fixture::{LONG, SYNCED, codes, grant, is_held, locks, name, open, refusal, server, try_open, warnings};
+use crate::fixture::{LONG_TTL, SYNCED, codes, grant, is_held, locks, name, open, refusal, server, try_open, warnings};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn underreplicated_grant_is_released() {
@@ -25,7 +25,7 @@ async fn underreplicated_grant_is_released() {
         assert!(error.to_string().contains("0 of 1 replicas"), "{error}");
     }
     replica.pause();
-    let error = refusal(&store, &Claim::new(name("other"), LONG)).await;
+    let error = refusal(&store, &Claim::new(name("other"), LONG_TTL)).await;
     assert!(error.to_string().contains("0 of 1 replicas"), "{error}");
     assert!(error.kind() == ErrorKind::Unavailable && !error.may_have_taken_effect(), "{error:?}");
     assert!(
@@ -43,7 +43,7 @@ async fn waiter_is_granted_once_replicas_acknowledge_again() {
     let replica = RedisServer::replica_of(&master, &[]);
     let store = open(&format!("{}?wait=1&wait_timeout=100ms", master.url())).await;
     replica.pause();
-    let waiter = tokio::spawn(locks(&store).lock("job").wait(LONG).acquire());
+    let waiter = tokio::spawn(locks(&store).lock("job").wait(LONG_TTL).acquire());
     let counter = || master.cli(&["--scan", "--pattern", "*token*"]);
     until("several attempts", || {
         master.cli(&["GET", &counter()]).parse().is_ok_and(|tries: u32| tries > 2).then_some(())
@@ -110,7 +110,7 @@ async fn out_of_memory_master_renews_with_wait() {
     wait_until("the expiry of the marker", || equal(master.cli(&["EXISTS", "lock:\u{1f}acknowledged"]), "0"));
     assert_eq!(master.cli(&["CONFIG", "SET", "maxmemory", "1"]), "OK");
     guard.renew().await.unwrap();
-    let error = refusal(&store, &Claim::new(name("other"), LONG)).await;
+    let error = refusal(&store, &Claim::new(name("other"), LONG_TTL)).await;
     assert!(error.kind() == ErrorKind::Unavailable && !error.may_have_taken_effect(), "{error:?}");
     guard.release().await.unwrap();
 }
@@ -149,12 +149,12 @@ async fn demoted_master_and_replica_are_refused() {
     let (one, two) = (server(), server());
     let store = open(&one.url()).await;
     one.cli(&["REPLICAOF", "127.0.0.1", &two.port().to_string()]);
-    let error = refusal(&store, &Claim::new(name("job"), LONG)).await;
+    let error = refusal(&store, &Claim::new(name("job"), LONG_TTL)).await;
     assert!(error.kind() == ErrorKind::Unavailable && !error.may_have_taken_effect(), "{error:?}");
     one.wait_until_synced();
     assert_eq!(try_open(&one.url()).await.err().unwrap().kind(), ErrorKind::Unavailable);
     one.cli(&["REPLICAOF", "NO", "ONE"]);
-    grant(&store, &Claim::new(name("job"), LONG)).await;
+    grant(&store, &Claim::new(name("job"), LONG_TTL)).await;
 }
 
 /// A failover to a partitioned replica. Two clients hold the lock, with tokens that no fence can order, so a server
@@ -166,7 +166,7 @@ async fn failover_to_a_lagging_replica_admits_two_holders() {
     let replica = RedisServer::start(&["--replicaof", "127.0.0.1", &link.port().to_string(), "--appendonly", "yes"]);
     replica.wait_until_synced();
     let store = open(&format!("{}?connect_timeout=300ms", master.url())).await;
-    let first = Claim::new(name("job"), LONG);
+    let first = Claim::new(name("job"), LONG_TTL);
     grant(&store, &first).await;
     until("the lock at the replica", || (!replica.cli(&["GET", "lock:job"]).is_empty()).then_some(()));
     store.release(&first, Duration::ZERO).await.unwrap();
@@ -177,7 +177,7 @@ async fn failover_to_a_lagging_replica_admits_two_holders() {
     master.kill();
     replica.cli(&["REPLICAOF", "NO", "ONE"]);
     let other = open(&replica.url()).await;
-    let token = grant(&other, &Claim::new(name("job"), LONG)).await;
+    let token = grant(&other, &Claim::new(name("job"), LONG_TTL)).await;
     assert!(guard.is_valid(), "the first guard should still be valid");
     assert!(token <= stale, "the failover should break the token order: {stale}, then {token}");
     tokio::time::timeout(WAIT_TIMEOUT, guard.lost()).await.expect("the stale holder should be notified");
@@ -188,13 +188,13 @@ async fn store_follows_a_sentinel_failover() {
     let mut all = RedisSentinels::start(&[]);
     let store = open(&all.url()).await;
     assert!(!store.guarantees().shortfalls(&Guarantees::FOR_CORRECTNESS).is_empty());
-    let held = Claim::new(name("held"), LONG);
+    let held = Claim::new(name("held"), LONG_TTL);
     grant(&store, &held).await;
     let (before, key) = (all.master_port().unwrap(), "lock:held");
     let replica = all.servers().iter().find(|server| server.port() != before).unwrap();
     until("the lock at the replica", || (!replica.cli(&["GET", key]).is_empty()).then_some(()));
     all.fail_over();
-    grant(&store, &Claim::new(name("job"), LONG)).await;
+    grant(&store, &Claim::new(name("job"), LONG_TTL)).await;
     assert!(is_held(&store, "held").await, "the replicated lock should survive the failover");
     // The former master restarts, and must not be mistaken for the current one.
     all.server(before).restart();
@@ -206,17 +206,17 @@ async fn store_follows_slot_moves_and_cluster_failover() {
     let mut cluster = RedisCluster::start(&SYNCED);
     let store = open(&cluster.url()).await;
     assert!(!store.guarantees().shortfalls(&Guarantees::FOR_CORRECTNESS).is_empty());
-    let claim = Claim::new(name("job"), LONG);
+    let claim = Claim::new(name("job"), LONG_TTL);
     let token = grant(&store, &claim).await;
     let owner = cluster.move_slot(cluster.slot_of("lock:job"));
     assert_eq!(grant(&store, &claim).await, token, "the lease should move with its slot");
     store.release(&claim, Duration::ZERO).await.unwrap();
-    let next = Claim::new(name("job"), LONG);
+    let next = Claim::new(name("job"), LONG_TTL);
     let after = grant(&store, &next).await;
     assert!(after > token, "{after} after {token}");
     cluster.servers().iter_mut().find(|server| server.port() == owner).unwrap().kill();
     // Another lock of the same slot, once the cluster has promoted the replica.
-    let beside = Claim::new(name("{lock:job}"), LONG);
+    let beside = Claim::new(name("{lock:job}"), LONG_TTL);
     tokio::time::timeout(WAIT_TIMEOUT, grant(&store, &beside))
         .await
         .expect("the promoted replica should grant the lock");
@@ -266,11 +266,11 @@ async fn request_in_a_migrating_slot_is_retried() {
 async fn stuck_slot_migration_fails_after_the_timeout() {
     let mut cluster = RedisCluster::start_without_replicas(&[]);
     let store = open(&format!("{}?response_timeout=1s", cluster.url())).await;
-    let held = Claim::new(name("{lock:job}"), LONG);
+    let held = Claim::new(name("{lock:job}"), LONG_TTL);
     grant(&store, &held).await;
     let moving = cluster.start_slot_migration(cluster.slot_of("lock:job"));
     moving.move_key("lock:{lock:job}");
-    let error = refusal(&store, &Claim::new(name("job"), LONG)).await;
+    let error = refusal(&store, &Claim::new(name("job"), LONG_TTL)).await;
     assert!(error.kind() == ErrorKind::Unavailable && !error.may_have_taken_effect(), "{error:?}");
     assert!(refusals(&mut cluster, moving.from) > 1, "the request should have been retried");
 }
@@ -286,7 +286,7 @@ async fn slot_map_of_a_removed_node_is_ignored() {
     let url = format!("redis-cluster://127.0.0.1:{},127.0.0.1:{}", alone.port(), slow.port());
     let store = open(&url).await;
     for number in 0..20 {
-        grant(&store, &Claim::new(name(&format!("job {number}")), LONG)).await;
+        grant(&store, &Claim::new(name(&format!("job {number}")), LONG_TTL)).await;
     }
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use lock_core::{Claim, LockStore, ReleaseOutcome, Severity, Share, Space};
 use lock_testkit::{RedisCluster, RedisServer, until};
 
-use crate::fixture::{LONG, grant, is_held, locks, name, open, reader, renews, try_open};
+use crate::fixture::{LONG_TTL, grant, is_held, locks, name, open, reader, renews, try_open};
 
 /// The index of the master that serves this key.
 fn owner(cluster: &mut RedisCluster, key: &str) -> usize {
@@ -45,14 +45,14 @@ async fn all_lease_kinds_are_released_during_a_migration() {
     let mut cluster = RedisCluster::start_without_replicas(&[]);
     let store = open(&format!("{}?response_timeout=3s", cluster.url())).await;
     for (tag, have_moved) in [("{source}", false), ("{target}", true)] {
-        let claim = |text: &str, share| Claim::new(name(&format!("{tag}{text}")), LONG).with_share(share);
+        let claim = |text: &str, share| Claim::new(name(&format!("{tag}{text}")), LONG_TTL).with_share(share);
         let permit = Share::Permit(NonZeroU32::new(2).unwrap());
         let released = [
             (claim("read", Share::Read), Duration::ZERO),
             (claim("read", Share::Read), Duration::ZERO),
             (claim("pool", permit), Duration::ZERO),
-            (claim("held read", Share::Read), LONG),
-            (claim("held", Share::Lock), LONG),
+            (claim("held read", Share::Read), LONG_TTL),
+            (claim("held", Share::Lock), LONG_TTL),
         ];
         for (claim, _) in &released {
             grant(&store, claim).await;
@@ -79,7 +79,7 @@ async fn all_lease_kinds_are_released_during_a_migration() {
 async fn replicas_acknowledge_renewals_during_a_migration() {
     let cluster = RedisCluster::start(&[]);
     let store = open(&format!("{}?wait=1&wait_timeout=20s", cluster.url())).await;
-    let claim = Claim::new(name("job"), LONG);
+    let claim = Claim::new(name("job"), LONG_TTL);
     grant(&store, &claim).await;
     let migration = cluster.start_slot_migration(cluster.slot_of("lock:job"));
     assert!(renews(&store, &claim).await);

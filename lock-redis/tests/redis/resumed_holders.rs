@@ -8,7 +8,7 @@ use lock_core::{Attempt, Claim, LockStore, Locks, ReleaseOutcome, Share};
 use lock_testkit::{Proxy, WAIT_TIMEOUT, redlock_url, until};
 
 use crate::batch::release_together;
-use crate::fixture::{LONG, grant, is_held, name, open, open_any, reader, request, server};
+use crate::fixture::{LONG_TTL, grant, is_held, name, open, open_any, reader, request, server};
 
 /// Acquires, releases and acquires again as the same holder. Returns the old claim and the new one.
 async fn acquire_twice(store: &dyn LockStore, old: Claim) -> (Claim, Claim) {
@@ -25,8 +25,8 @@ async fn repeated_release_spares_a_newer_lease() {
     let redlock = format!("{}?longest_ttl=10m&member_timeout=30s&response_timeout=30s", redlock_url(&servers));
     let single: Arc<dyn LockStore> = open(&format!("{}?prefix=single:", servers[0].url())).await;
     for store in [single, open_any(&redlock).await.unwrap()] {
-        for (share, linger) in [(Share::Lock, Duration::ZERO), (Share::Lock, LONG), (Share::Read, Duration::ZERO)] {
-            let claim = Claim::new(name(&format!("{share} {linger:?}")), LONG).with_share(share);
+        for (share, linger) in [(Share::Lock, Duration::ZERO), (Share::Lock, LONG_TTL), (Share::Read, Duration::ZERO)] {
+            let claim = Claim::new(name(&format!("{share} {linger:?}")), LONG_TTL).with_share(share);
             let (old, new) = acquire_twice(&*store, claim).await;
             assert_eq!(store.release(&old, linger).await.unwrap(), ReleaseOutcome::NotHeld, "{old:?}");
             assert_eq!(store.release(&new, Duration::ZERO).await.unwrap(), ReleaseOutcome::Held, "{new:?}");
@@ -38,7 +38,7 @@ async fn repeated_release_spares_a_newer_lease() {
 async fn batched_release_spares_a_newer_lease() {
     let server = server();
     let store = open(&server.url()).await;
-    let (old, _new) = acquire_twice(&*store, Claim::new(name("job"), LONG)).await;
+    let (old, _new) = acquire_twice(&*store, Claim::new(name("job"), LONG_TTL)).await;
     for released in release_together(&server, &store, &[old.clone(), old]).await {
         assert_eq!(released.unwrap(), ReleaseOutcome::NotHeld);
     }
@@ -49,7 +49,7 @@ async fn batched_release_spares_a_newer_lease() {
 async fn downgraded_holder_is_not_granted_an_exclusive_lease() {
     let server = server();
     let store = open(&server.url()).await;
-    let writer = Claim::new(name("job"), LONG);
+    let writer = Claim::new(name("job"), LONG_TTL);
     let resumed = writer.for_member(false);
     let token = grant(&store, &writer).await;
     store.converter().unwrap().convert(&writer, token.number(), Share::Read).await.unwrap().unwrap();
@@ -62,7 +62,7 @@ async fn holder_reacquires_after_an_unknown_outcome() {
     let server = server();
     let proxy = Proxy::to(server.port());
     let store = open(&format!("redis://127.0.0.1:{}?response_timeout=1s", proxy.port())).await;
-    let lock = Locks::builder_of(store).ttl(LONG).build().lock("job").as_holder(lock_core::Holder::fresh());
+    let lock = Locks::builder_of(store).ttl(LONG_TTL).build().lock("job").as_holder(lock_core::Holder::fresh());
     proxy.lose_replies();
     assert!(lock.try_acquire().await.unwrap_err().may_have_taken_effect());
     proxy.forward();

@@ -5,7 +5,7 @@ use std::time::Duration;
 use lock_core::{Claim, LockStore, StoredRuns};
 use lock_testkit::RedisServer;
 
-use crate::fixture::{LONG, grant, name, open, server, swap_roles};
+use crate::fixture::{LONG_TTL, grant, name, open, server, swap_roles};
 
 const KEY: &str = "lock:\u{1f}runs:job";
 
@@ -17,7 +17,7 @@ async fn record_never_expires_and_needs_a_live_holder() {
     let keys = server.cli(&["DBSIZE"]);
     assert_eq!(runs.read_runs(&job).await.unwrap(), None);
     assert_eq!(server.cli(&["DBSIZE"]), keys);
-    let claim = Claim::new(job.clone(), LONG);
+    let claim = Claim::new(job.clone(), LONG_TTL);
     grant(&store, &claim).await;
     assert!(runs.replace_runs(&job, Some(&claim), None, Some("")).await.unwrap());
     assert!(
@@ -45,8 +45,8 @@ async fn record_needs_replica_acks_and_is_read_from_the_master() {
     let error = runs.read_runs(&job).await.unwrap_err();
     assert!(error.to_string().contains("0 of 1 replicas"), "{error}");
     replica.resume();
-    let patient = open(&format!("{}?wait=1&wait_timeout=30s", master.url())).await;
-    assert_eq!(patient.run_store().unwrap().read_runs(&job).await.unwrap(), Some(StoredRuns::new("started")));
+    let with_long_wait = open(&format!("{}?wait=1&wait_timeout=30s", master.url())).await;
+    assert_eq!(with_long_wait.run_store().unwrap().read_runs(&job).await.unwrap(), Some(StoredRuns::new("started")));
     assert_eq!(replica.cli(&["GET", KEY]), "started");
 
     swap_roles(&master, &replica);

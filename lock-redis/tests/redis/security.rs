@@ -1,14 +1,14 @@
 //! Logins, certificates, and hostile names.
 
 use std::path::Path;
-use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use lock_core::{BreakMode, Claim, ErrorKind, LockStore, ReleaseOutcome, RenewalBatch, RenewalOutcome, Space};
 use lock_redis::RedisStore;
+use lock_testkit::fixture::openssl;
 use lock_testkit::{RedisCluster, RedisServer, until};
 
-use crate::fixture::{LONG, codes, grant, locks, name, open, server, try_open, warnings};
+use crate::fixture::{LONG_TTL, codes, grant, locks, name, open, server, try_open, warnings};
 
 pub(crate) const PASSWORD: &str = "hunter2-correct-horse";
 
@@ -59,12 +59,12 @@ fn with_user(extra: &[&str]) -> (RedisServer, String) {
 async fn minimal_privileges_allow_all_lock_operations() {
     let (server, url) = with_user(&[]);
     let (a, b) = (open(&url).await, open(&url).await);
-    let claim = Claim::new(name("job"), LONG);
+    let claim = Claim::new(name("job"), LONG_TTL);
     grant(&a, &claim).await;
     let batch = RenewalBatch::new(&lock_core::Clock::system(), [claim.clone()]);
     a.renew(&batch).await.unwrap();
     assert!(matches!(batch.iter().next().unwrap().outcome(), Some(RenewalOutcome::HeldFor(_))));
-    let waiter = tokio::spawn(locks(&b).lock("job").wait(LONG).acquire());
+    let waiter = tokio::spawn(locks(&b).lock("job").wait(LONG_TTL).acquire());
     until("a waiter", || server.cli(&["PUBSUB", "CHANNELS"]).contains("lock:job").then_some(()));
     a.release(&claim, Duration::ZERO).await.unwrap();
     let guard = tokio::time::timeout(lock_testkit::WAIT_TIMEOUT, waiter).await.unwrap().unwrap().unwrap();
@@ -86,7 +86,7 @@ async fn minimal_privileges_allow_all_lock_operations() {
 
 /// Requests, renews, lists and releases.
 async fn exercise(store: &RedisStore) {
-    let claim = Claim::new(name("job"), LONG);
+    let claim = Claim::new(name("job"), LONG_TTL);
     grant(store, &claim).await;
     let batch = RenewalBatch::new(&lock_core::Clock::system(), [claim.clone()]);
     store.renew(&batch).await.unwrap();
@@ -102,7 +102,7 @@ async fn wait_needs_one_more_privilege() {
     exercise(&*open(&format!("{url}?wait=1&wait_timeout=20s")).await).await;
     add_user(&server, &[]);
     let store = open(&format!("{url}?wait=1&wait_timeout=20s")).await;
-    let error = store.request(&Claim::new(name("job"), LONG)).await.err().unwrap();
+    let error = store.request(&Claim::new(name("job"), LONG_TTL)).await.err().unwrap();
     assert!(!error.may_have_taken_effect() && error.to_string().contains("permission denied"), "{error}");
     assert!(store.inspect(&name("job"), Space::Locks).await.unwrap().is_empty(), "the lease should have been released");
 }
@@ -116,7 +116,7 @@ async fn cluster_needs_two_more_privileges() {
     let store = open(&cluster.url().replace("://", &format!("://app:{PASSWORD}@"))).await;
     exercise(&store).await;
     // They also suffice to follow a slot migration.
-    let moved = Claim::new(name("job"), LONG);
+    let moved = Claim::new(name("job"), LONG_TTL);
     grant(&store, &moved).await;
     let moving = cluster.start_slot_migration(cluster.slot_of("lock:job"));
     moving.move_key("lock:job");
@@ -129,7 +129,7 @@ async fn cluster_needs_two_more_privileges() {
 async fn forbidden_prefix_is_denied() {
     let (_server, url) = with_user(&[]);
     let other = open(&format!("{url}?prefix=lock:")).await;
-    let claim = Claim::new(name("job"), LONG);
+    let claim = Claim::new(name("job"), LONG_TTL);
     grant(&other, &claim).await;
     let denied = try_open(&format!("{url}?prefix=other:")).await.err().unwrap();
     assert_eq!(denied.kind(), ErrorKind::Denied, "{denied}");
@@ -158,7 +158,7 @@ async fn hostile_names_are_harmless() {
     let store = open(&server.url()).await;
     for text in ["'; return redis.call('FLUSHALL') --", "\"]]) redis.call('FLUSHALL')", "* MATCH *", "{", "}{", "a}{b"]
     {
-        let claim = Claim::new(name(text), LONG);
+        let claim = Claim::new(name(text), LONG_TTL);
         grant(&store, &claim).await;
         assert_eq!(
             store.inspect(claim.name(), Space::Locks).await.unwrap().pop().unwrap().holder,
@@ -174,11 +174,11 @@ async fn hostile_names_are_harmless() {
         assert_eq!(by.holder, None, "{value}");
     }
     server.cli(&["SET", "lock:odd", "0123456789abcdef0123456789abcdef.9223372036854775807", "PX", "600000"]);
-    drop(store.request(&Claim::new(name("odd"), LONG)).await.unwrap());
+    drop(store.request(&Claim::new(name("odd"), LONG_TTL)).await.unwrap());
     let by = store.inspect(&name("odd"), Space::Locks).await.unwrap().pop().unwrap();
     assert!(store.break_lock(&name("odd"), &by, BreakMode::Now).await.unwrap().is_some());
     assert!(
-        grant(&store, &Claim::new(name("fine"), LONG)).await.number() < 1_000,
+        grant(&store, &Claim::new(name("fine"), LONG_TTL)).await.number() < 1_000,
         "a foreign value raised the counter"
     );
 }
@@ -187,12 +187,12 @@ async fn hostile_names_are_harmless() {
 async fn forged_token_does_not_raise_the_counter() {
     let server = server();
     let store = open(&server.url()).await;
-    grant(&store, &Claim::new(name("first"), LONG)).await;
+    grant(&store, &Claim::new(name("first"), LONG_TTL)).await;
     for forged in ["9007199254740991", "1700000000000", "4000000000000000"] {
         let value = format!("0123456789abcdef0123456789abcdef.{forged}");
         server.cli(&["SET", "lock:forged", &value, "PX", "600000"]);
-        drop(store.request(&Claim::new(name("forged"), LONG)).await.unwrap());
-        let claim = Claim::new(name("fine"), LONG);
+        drop(store.request(&Claim::new(name("forged"), LONG_TTL)).await.unwrap());
+        let claim = Claim::new(name("fine"), LONG_TTL);
         assert!(grant(&store, &claim).await.number() < 1_000, "seeing {forged} raised the counter");
         store.release(&claim, Duration::ZERO).await.unwrap();
         let by = store.inspect(&name("forged"), Space::Locks).await.unwrap().pop().unwrap();
@@ -205,16 +205,10 @@ async fn forged_token_does_not_raise_the_counter() {
 async fn unix_socket_and_database_number_are_used() {
     let server = RedisServer::start(&["--unixsocket", "redis.sock", "--unixsocketperm", "700"]);
     let store = open(&format!("redis+unix://{}?database=3", server.folder().join("redis.sock").display())).await;
-    let claim = Claim::new(name("job"), LONG);
+    let claim = Claim::new(name("job"), LONG_TTL);
     grant(&store, &claim).await;
     assert_eq!(server.cli(&["-n", "3", "EXISTS", "lock:job"]), "1");
     assert_eq!(server.cli(&["DBSIZE"]), "0");
-}
-
-fn openssl(dir: &Path, words: &str) {
-    let mut command = Command::new("openssl");
-    let done = command.args(words.split(' ')).current_dir(dir).stderr(Stdio::null()).status();
-    assert!(done.is_ok_and(|status| status.success()), "openssl {words}; ./test.sh installs what the tests need");
 }
 
 /// Creates a CA, and certificates issued by it.
@@ -261,7 +255,7 @@ async fn tls_trusts_only_the_configured_ca() {
     let (server, url) = start_with_tls(ours.path(), "server");
     let (ca, certificate, key) = (file("ca.pem"), file("client.pem"), file("client.key"));
     let whole = format!("{url}?ca={ca}&certificate={certificate}&key={key}");
-    grant(&*open(&whole).await, &Claim::new(name("job"), LONG)).await;
+    grant(&*open(&whole).await, &Claim::new(name("job"), LONG_TTL)).await;
     let other_ca = theirs.path().join("ca.pem").display().to_string();
     for refused in [
         format!("{url}?ca={other_ca}&certificate={certificate}&key={key}"),

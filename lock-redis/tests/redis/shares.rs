@@ -8,7 +8,7 @@ use lock_core::{Attempt, BreakMode, Claim, ErrorKind, LockStore, ReleaseOutcome,
 use lock_redis::RedisStore;
 use lock_testkit::{RedisCluster, RedisServer, Release, WAIT_TIMEOUT, until};
 
-use crate::fixture::{LONG, calls, grant, is_held, locks, name, open, reader, renews, request, server};
+use crate::fixture::{LONG_TTL, calls, grant, is_held, locks, name, open, reader, renews, request, server};
 use crate::security::{PASSWORD, add_user};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -86,7 +86,7 @@ async fn each_step_is_one_script_and_locks_skip_share_checks() {
     store.release(&first, Duration::ZERO).await.unwrap();
     for (share, reads) in [(Share::Lock, 0), (Share::Read, 1)] {
         let before = ["evalsha", "type", "time"].map(|command| calls(&server, command));
-        let claim = Claim::queueing(name("job"), LONG).with_share(share);
+        let claim = Claim::queueing(name("job"), LONG_TTL).with_share(share);
         grant(&store, &claim).await;
         assert_eq!(calls(&server, "evalsha") - before[0], 1, "{share}");
         assert!(renews(&store, &claim).await);
@@ -138,7 +138,7 @@ async fn wait_without_share_privileges(server: RedisServer) {
     assert!(is_held(&limited, "job").await);
     assert_eq!(limited.inspect(&name("job"), Space::Locks).await.unwrap().pop().unwrap().holder, None);
     assert_eq!(limited.request(&reader("other")).await.unwrap_err().kind(), ErrorKind::Denied);
-    let waiter = tokio::spawn(locks(&limited).lock("job").wait(LONG).acquire());
+    let waiter = tokio::spawn(locks(&limited).lock("job").wait(LONG_TTL).acquire());
     until("a waiter", || server.cli(&["PUBSUB", "CHANNELS"]).contains("lock:job").then_some(()));
     store.release(&held, Duration::ZERO).await.unwrap();
     let guard =
@@ -241,7 +241,7 @@ async fn observer_sees_each_leader_and_value() {
 async fn observer_of_a_vacant_name_does_not_spin() {
     let server = server();
     let locks = locks(&open(&server.url()).await);
-    let election = locks.election("job").hold_at_least(LONG);
+    let election = locks.election("job").hold_at_least(LONG_TTL);
     election.campaign("x").await.unwrap().resign().await.unwrap();
     let _seen = locks.election("job").observe().await.unwrap();
     let before = calls(&server, "evalsha");

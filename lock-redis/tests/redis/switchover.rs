@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use lock_core::{Claim, ErrorKind, LockStore, ReleaseOutcome};
 use lock_testkit::{Proxy, RedisSentinels, RedisServer, WAIT_TIMEOUT, equal, wait_until};
 
-use crate::fixture::{CountingProxy, LONG, grant, name, open, reader, renews, server, swap_roles, try_open};
+use crate::fixture::{CountingProxy, LONG_TTL, grant, name, open, reader, renews, server, swap_roles, try_open};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "full tier"]
@@ -15,7 +15,7 @@ async fn store_leaves_the_old_master_before_its_demotion() {
     let (old, new) = (all.master_port().unwrap(), all.switch_over());
     let started = Instant::now();
     for number in 0.. {
-        grant(&store, &Claim::new(name(&format!("job{number}")), LONG)).await;
+        grant(&store, &Claim::new(name(&format!("job{number}")), LONG_TTL)).await;
         if all.server(new).cli(&["EXISTS", &format!("lock:job{number}")]) == "1" {
             break;
         }
@@ -45,7 +45,7 @@ async fn renewal_and_release_follow_a_switchover() {
     let replica = RedisServer::replica_of(&master, &[]);
     let address = CountingProxy::to(&master);
     let (reading, locking) = (open(&address.url()).await, open(&address.url()).await);
-    let (shared, plain) = (reader("shared"), Claim::new(name("plain"), LONG));
+    let (shared, plain) = (reader("shared"), Claim::new(name("plain"), LONG_TTL));
     grant(&reading, &shared).await;
     grant(&locking, &plain).await;
     swap_roles(&master, &replica);
@@ -67,10 +67,10 @@ async fn all_connections_follow_a_changed_server() {
     std::thread::scope(|scope| {
         scope.spawn(|| {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-            runtime.block_on(grant(&store, &Claim::new(name("first"), LONG)))
+            runtime.block_on(grant(&store, &Claim::new(name("first"), LONG_TTL)))
         });
     });
-    grant(&store, &Claim::new(name("second"), LONG)).await;
+    grant(&store, &Claim::new(name("second"), LONG_TTL)).await;
     assert_eq!(new.cli(&["EXISTS", "lock:first", "lock:second"]), "2");
 }
 

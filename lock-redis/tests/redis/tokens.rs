@@ -5,7 +5,7 @@ use std::time::Duration;
 use lock_core::{Attempt, Claim, ErrorKind, Fence, Guarantees, LockStore, RenewalBatch, RenewalOutcome, Retention};
 use lock_testkit::RedisServer;
 
-use crate::fixture::{LONG, SYNCED, codes, grant, locks, name, open, request, server, warnings};
+use crate::fixture::{LONG_TTL, SYNCED, codes, grant, locks, name, open, request, server, warnings};
 
 fn counter(server: &RedisServer) -> String {
     server.cli(&["--scan", "--pattern", "*token*"])
@@ -17,7 +17,7 @@ async fn lowered_counter_is_raised_above_granted_tokens() {
     let store = open(&server.url()).await;
     let mut last = None;
     for _ in 0..5 {
-        let claim = Claim::new(name("job"), LONG);
+        let claim = Claim::new(name("job"), LONG_TTL);
         last = Some(grant(&store, &claim).await);
         store.release(&claim, Duration::ZERO).await.unwrap();
     }
@@ -25,7 +25,7 @@ async fn lowered_counter_is_raised_above_granted_tokens() {
     let counter = counter(&server);
     for forget in [&["SET", &counter, "2"][..], &["SET", &counter, "-100"], &["DEL", &counter]] {
         server.cli(forget);
-        let claim = Claim::new(name("job"), LONG);
+        let claim = Claim::new(name("job"), LONG_TTL);
         let next = grant(&store, &claim).await;
         assert!(next > last, "{next} after {last}, which was forgotten by {forget:?}");
         store.release(&claim, Duration::ZERO).await.unwrap();
@@ -36,13 +36,13 @@ async fn lowered_counter_is_raised_above_granted_tokens() {
 async fn lost_counter_is_raised_above_an_observed_token() {
     let server = server();
     let (a, b) = (open(&server.url()).await, open(&server.url()).await);
-    grant(&a, &Claim::new(name("first"), LONG)).await;
+    grant(&a, &Claim::new(name("first"), LONG_TTL)).await;
     server.cli(&["SET", &counter(&server), "1000000000"]);
-    let held = grant(&a, &Claim::new(name("job"), LONG)).await;
+    let held = grant(&a, &Claim::new(name("job"), LONG_TTL)).await;
     for forget in [&["SET", &counter(&server), "2"][..], &["DEL", &counter(&server)]] {
         server.cli(forget);
-        drop(b.request(&Claim::new(name("job"), LONG)).await.unwrap());
-        let claim = Claim::new(name("other"), LONG);
+        drop(b.request(&Claim::new(name("job"), LONG_TTL)).await.unwrap());
+        let claim = Claim::new(name("other"), LONG_TTL);
         let next = grant(&b, &claim).await;
         assert!(next > held, "{next} after {held}, which was forgotten by {forget:?}");
         b.release(&claim, Duration::ZERO).await.unwrap();
@@ -53,10 +53,10 @@ async fn lost_counter_is_raised_above_an_observed_token() {
 async fn large_tokens_are_exact() {
     let server = server();
     let store = open(&server.url()).await;
-    grant(&store, &Claim::new(name("other"), LONG)).await;
+    grant(&store, &Claim::new(name("other"), LONG_TTL)).await;
     for large in [9_007_199_254_740_990_u64, 9_007_199_254_740_993, 1_700_000_000_000_000_001] {
         server.cli(&["SET", &counter(&server), &large.to_string()]);
-        let (first, second) = (Claim::new(name("job"), LONG), Claim::new(name("job"), LONG));
+        let (first, second) = (Claim::new(name("job"), LONG_TTL), Claim::new(name("job"), LONG_TTL));
         assert_eq!(grant(&store, &first).await.number(), large + 1);
         assert_eq!(grant(&store, &first).await.number(), large + 1);
         store.release(&first, Duration::ZERO).await.unwrap();
@@ -69,11 +69,11 @@ async fn large_tokens_are_exact() {
 async fn large_tokens_of_another_process_are_not_reissued() {
     let server = server();
     let (a, b) = (open(&server.url()).await, open(&server.url()).await);
-    grant(&a, &Claim::new(name("other"), LONG)).await;
+    grant(&a, &Claim::new(name("other"), LONG_TTL)).await;
     server.cli(&["SET", &counter(&server), "1700000000000000001"]);
-    let mut last = grant(&a, &Claim::new(name("first"), LONG)).await;
+    let mut last = grant(&a, &Claim::new(name("first"), LONG_TTL)).await;
     for store in [&b, &b, &a, &b] {
-        let claim = Claim::new(name("job"), LONG);
+        let claim = Claim::new(name("job"), LONG_TTL);
         let next = grant(store, &claim).await;
         assert!(next > last, "{next} after {last}");
         store.release(&claim, Duration::ZERO).await.unwrap();
@@ -94,7 +94,7 @@ async fn data_loss_starts_a_new_realm_and_ends_the_old_lease() {
     drop(fence.enter(&name("job"), &stale).await.unwrap());
     server.restart();
     let other = open(&server.url()).await;
-    let next = grant(&other, &Claim::new(name("job"), LONG)).await;
+    let next = grant(&other, &Claim::new(name("job"), LONG_TTL)).await;
     assert!(guard.is_valid(), "the first guard should still be valid");
     assert_eq!(next.partial_cmp(&stale), None, "tokens of different realms should not be comparable");
     assert_eq!(fence.enter(&name("job"), &next).await.err().unwrap().kind(), ErrorKind::Fenced);
@@ -107,7 +107,7 @@ async fn data_loss_starts_a_new_realm_and_ends_the_old_lease() {
     assert_eq!(renewal.unwrap_err().kind(), ErrorKind::Lost);
     assert!(!guard.is_valid());
     // This process learns the new realm with its next grant.
-    let token = grant(&store, &Claim::new(name("another"), LONG)).await;
+    let token = grant(&store, &Claim::new(name("another"), LONG_TTL)).await;
     assert_eq!(token.realm(), &other.realm());
     assert_eq!(store.realm(), other.realm());
 }
@@ -118,7 +118,7 @@ async fn only_a_durable_server_is_for_correctness() {
     let store = open(&server.url()).await;
     assert!(store.guarantees().shortfalls(&Guarantees::FOR_CORRECTNESS).is_empty());
     assert_eq!(warnings(&store).await, []);
-    let claim = Claim::new(name("job"), LONG);
+    let claim = Claim::new(name("job"), LONG_TTL);
     let token = grant(&store, &claim).await;
     server.restart();
     assert_eq!(grant(&store, &claim).await, token, "the holder should keep its token after a crash");
@@ -133,7 +133,7 @@ async fn only_a_durable_server_is_for_correctness() {
     assert_eq!(codes(&warnings(&store).await), ["maxmemory-policy"]);
     // An evicting server has no vote in a quorum, however long this connection lasts.
     tokio::time::sleep(Duration::from_millis(10)).await;
-    let Attempt::Granted(lease) = request(&store, &Claim::new(name("job"), LONG)).await else {
+    let Attempt::Granted(lease) = request(&store, &Claim::new(name("job"), LONG_TTL)).await else {
         panic!("the lock should be free")
     };
     assert_eq!(lease.retention, Retention::Since(Duration::ZERO));
@@ -144,7 +144,7 @@ async fn auxiliary_keys_are_bounded() {
     let server = server();
     let store = open(&server.url()).await;
     for number in 0..200 {
-        let claim = Claim::new(name(&format!("job {number}")), LONG);
+        let claim = Claim::new(name(&format!("job {number}")), LONG_TTL);
         grant(&store, &claim).await;
         store.release(&claim, Duration::ZERO).await.unwrap();
     }
@@ -155,10 +155,10 @@ async fn auxiliary_keys_are_bounded() {
 async fn new_realm_reaches_other_stores_and_continues_tokens() {
     let server = server();
     let (a, b) = (open(&server.url()).await, open(&server.url()).await);
-    let held = Claim::new(name("held"), LONG);
+    let held = Claim::new(name("held"), LONG_TTL);
     let before = grant(&a, &held).await;
     let realm = a.new_realm().await.unwrap();
-    let after = grant(&b, &Claim::new(name("job"), LONG)).await;
+    let after = grant(&b, &Claim::new(name("job"), LONG_TTL)).await;
     assert_eq!(after.realm(), &realm);
     assert!(after.number() > before.number());
     let batch = RenewalBatch::new(&lock_core::Clock::system(), [held.clone()]);

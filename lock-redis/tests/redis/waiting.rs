@@ -7,7 +7,7 @@ use lock_core::{Claim, LockStore};
 use lock_testkit::{Proxy, RedisServer, WAIT_TIMEOUT, until};
 
 use crate::batch::set_privileges;
-use crate::fixture::{LONG, calls, grant, locks, name, open, server};
+use crate::fixture::{LONG_TTL, calls, grant, locks, name, open, server};
 
 fn wait_for_subscription(server: &RedisServer) {
     until("a subscribed waiter", || server.cli(&["PUBSUB", "CHANNELS"]).contains("lock:job").then_some(()));
@@ -18,11 +18,11 @@ async fn unqueued_waiters_do_not_poll() {
     let server = server();
     set_privileges(&server, &["-zadd"]);
     let (a, b) = (open(&server.url()).await, open(&server.url()).await);
-    let held = Claim::new(name("job"), LONG);
+    let held = Claim::new(name("job"), LONG_TTL);
     grant(&a, &held).await;
     let locks = locks(&b);
     let served = |locks: &lock_core::Locks| {
-        let lock = locks.lock("job").wait(LONG);
+        let lock = locks.lock("job").wait(LONG_TTL);
         async move { lock.acquire().await?.release().await }
     };
     let waiters: Vec<_> = (0..16).map(|_| tokio::spawn(served(&locks))).collect();
@@ -53,9 +53,9 @@ async fn a_lost_subscription_loses_no_wake_up() {
     let server = server();
     let (a, b) = (open(&server.url()).await, open(&server.url()).await);
     for _ in 0..3 {
-        let held = Claim::new(name("job"), LONG);
+        let held = Claim::new(name("job"), LONG_TTL);
         grant(&a, &held).await;
-        let waiter = tokio::spawn(locks(&b).lock("job").wait(LONG).acquire());
+        let waiter = tokio::spawn(locks(&b).lock("job").wait(LONG_TTL).acquire());
         wait_for_subscription(&server);
         server.cli(&["CLIENT", "KILL", "TYPE", "pubsub"]);
         server.cli(&["CLIENT", "KILL", "TYPE", "normal"]);
@@ -72,12 +72,12 @@ async fn concurrent_subscriptions_are_batched() {
     let server = server();
     let link = Proxy::to(server.port());
     let (a, b) = (open(&server.url()).await, open(&format!("redis://127.0.0.1:{}", link.port())).await);
-    let held: Vec<_> = (0..COUNT).map(|number| Claim::new(name(&format!("job {number}")), LONG)).collect();
+    let held: Vec<_> = (0..COUNT).map(|number| Claim::new(name(&format!("job {number}")), LONG_TTL)).collect();
     join_all(held.iter().map(|claim| a.request(claim))).await;
     link.delay(Duration::from_millis(10));
     let locks = locks(&b);
     let waiters: Vec<_> =
-        held.iter().map(|claim| tokio::spawn(locks.lock(claim.name().as_str()).wait(LONG).acquire())).collect();
+        held.iter().map(|claim| tokio::spawn(locks.lock(claim.name().as_str()).wait(LONG_TTL).acquire())).collect();
     until("all subscriptions", || {
         (server.cli(&["PUBSUB", "CHANNELS", "lock:job*"]).lines().count() == COUNT).then_some(())
     });
@@ -99,10 +99,10 @@ async fn denied_channel_does_not_affect_others() {
     let store = open(&server.url()).await;
     let texts = ["denied", "job 1", "job 2", "job 3"];
     let waits = texts.map(|text| {
-        let claim = Claim::new(name(text), LONG);
+        let claim = Claim::new(name(text), LONG_TTL);
         let store = store.clone();
         async move {
-            let held = lock_core::Contention::new(lock_core::HeldBy::default(), LONG);
+            let held = lock_core::Contention::new(lock_core::HeldBy::default(), LONG_TTL);
             store.wait(&claim, &held).await
         }
     });

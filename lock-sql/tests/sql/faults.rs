@@ -8,7 +8,7 @@ use lock_conformance::{KillableServers, ServerControls};
 use lock_core::{Attempt, Claim, ErrorKind, Locks, ReleaseOutcome, Share};
 use lock_testkit::{Inconclusive, MariaDb, PostgresServer, Proxy, conclude_async};
 
-use crate::fixture::{LONG, Table, init, locks, on_both_servers, open, registry, try_open};
+use crate::fixture::{LONG_TTL, Table, init, locks, on_both_servers, open, registry, try_open};
 use crate::server::Server;
 
 /// Far longer than the timeouts of these tests.
@@ -35,7 +35,7 @@ async fn dead_server_fails_within_the_timeouts<S: Server>() {
     let url = format!("{}?{SHORT_TIMEOUTS}", server.url());
     let store = open(&url).await;
     server.kill();
-    let claim = Claim::new(name("job"), LONG);
+    let claim = Claim::new(name("job"), LONG_TTL);
     for _ in 0..3 {
         let started = Instant::now();
         let error = store.request(&claim).await.err().unwrap();
@@ -50,7 +50,7 @@ async fn late_grant_by_paused_server_is_withdrawn<S: Server>() {
     let server = S::start();
     init(&server.url()).await;
     let store = open(&format!("{}?{SHORT_TIMEOUTS}", server.url())).await;
-    let locks = Locks::builder_of(store.clone()).ttl(LONG).call_timeout(Duration::from_secs(1)).build();
+    let locks = Locks::builder_of(store.clone()).ttl(LONG_TTL).call_timeout(Duration::from_secs(1)).build();
     // Opens the connection, and inserts the row.
     locks.lock("job").acquire().await.unwrap().release().await.unwrap();
     server.pause();
@@ -58,14 +58,14 @@ async fn late_grant_by_paused_server_is_withdrawn<S: Server>() {
     assert!(error.kind() == ErrorKind::TimedOut && error.may_have_taken_effect(), "{error:?}");
     server.resume();
     // The withdrawal is retried until it finds the late grant.
-    grant_eventually(&*open(&server.url()).await, &Claim::new(name("job"), LONG)).await;
+    grant_eventually(&*open(&server.url()).await, &Claim::new(name("job"), LONG_TTL)).await;
 }
 
 async fn lost_reply_is_unknown_and_retry_is_idempotent<S: Server>() {
     let table = Table::<S>::new().await;
     let proxy = Proxy::to(table.server.port());
     let store = table.open_through(&proxy, &format!("&{SHORT_TIMEOUTS}")).await;
-    let (first, claim) = (Claim::new(name("first"), LONG), Claim::new(name("job"), LONG));
+    let (first, claim) = (Claim::new(name("first"), LONG_TTL), Claim::new(name("job"), LONG_TTL));
     conclude_async(async || {
         grant(&*store, &first).await;
         proxy.lose_replies();
@@ -104,9 +104,9 @@ async fn fence_rejects_stale_holder_after_forward_clock_step<S: Server>() {
     init(&server.url()).await;
     let store = open(&server.url()).await;
     let held = locks(&store).lock("job").acquire().await.unwrap();
-    assert!(matches!(store.request(&Claim::new(name("job"), LONG)).await.unwrap(), Attempt::Held(_)));
+    assert!(matches!(store.request(&Claim::new(name("job"), LONG_TTL)).await.unwrap(), Attempt::Held(_)));
     server.set_clock(7_200);
-    let next = grant_eventually(&*store, &Claim::new(name("job"), LONG)).await;
+    let next = grant_eventually(&*store, &Claim::new(name("job"), LONG_TTL)).await;
     assert!(held.is_valid(), "the old guard should not have noticed the clock step");
     let resource = lock_core::Fence::in_memory();
     drop(resource.enter(&name("job"), &next).await.unwrap());
@@ -125,7 +125,7 @@ async fn backward_clock_step_only_prolongs_a_lease<S: Server>() {
     let token = grant(&*store, &claim).await;
     server.set_clock(-7_200);
     tokio::time::sleep(Duration::from_secs(2)).await;
-    let next = Claim::new(name("job"), LONG);
+    let next = Claim::new(name("job"), LONG_TTL);
     let Attempt::Held(held) = store.request(&next).await.unwrap() else {
         panic!("the lease expired although the clock was set back")
     };
@@ -140,7 +140,7 @@ async fn crashes_under_load_keep_tokens_and_leases<S: Server>() {
     init(&server.url()).await;
     // Held throughout, and not renewed: the record must survive every crash.
     let keeper = open(&server.url()).await;
-    let held = Claim::new(name("held"), LONG);
+    let held = Claim::new(name("held"), LONG_TTL);
     let token = grant(&*keeper, &held).await;
     let mut stores = Vec::new();
     for _ in 0..8 {
@@ -152,7 +152,7 @@ async fn crashes_under_load_keep_tokens_and_leases<S: Server>() {
     for _ in 0..3 {
         load.go_on(Duration::from_millis(700), 6).await;
         server.restart();
-        let attempt = request(&*keeper, &Claim::new(name("held"), LONG)).await;
+        let attempt = request(&*keeper, &Claim::new(name("held"), LONG_TTL)).await;
         assert!(matches!(attempt, Attempt::Held(_)), "a lease within its TTL was given to another: {attempt:?}");
     }
     load.go_on(Duration::from_millis(700), 6).await;

@@ -7,11 +7,11 @@ use lock_conformance::steps::{grant, grant_eventually, name};
 use lock_core::{Attempt, Claim, Clock, LockStore, ReleaseOutcome, RenewalBatch, RenewalOutcome, Share};
 
 use crate::application::Pool;
-use crate::fixture::{LONG, Table, on_both_servers};
+use crate::fixture::{LONG_TTL, Table, on_both_servers};
 use crate::server::Server;
 
 fn claim_of(share: Share) -> Claim {
-    Claim::new(name("job"), LONG).with_share(share)
+    Claim::new(name("job"), LONG_TTL).with_share(share)
 }
 
 async fn renew(store: &dyn LockStore, claim: &Claim) -> Option<RenewalOutcome> {
@@ -36,10 +36,10 @@ async fn fenced_transaction_blocks_only_a_takeover<S: Server>() {
         let token = grant(store, &claim).await;
         let mut transaction = pool.begin_at(isolation).await;
         assert!(transaction.passes(&check, &claim, token.number()).await.unwrap());
-        assert_eq!(renew(store, &claim).await, Some(RenewalOutcome::HeldFor(LONG)), "{isolation}");
+        assert_eq!(renew(store, &claim).await, Some(RenewalOutcome::HeldFor(LONG_TTL)), "{isolation}");
         // New rows before and after it: no gap is locked.
         for other in ["job", "jo", "job!", "joc"].map(|other| format!("{other} {isolation}")) {
-            let attempt = store.request(&Claim::new(name(&other), LONG)).await.unwrap();
+            let attempt = store.request(&Claim::new(name(&other), LONG_TTL)).await.unwrap();
             assert!(matches!(attempt, Attempt::Granted(_)), "{other} is blocked: {attempt:?}");
         }
         store.release(&claim, Duration::ZERO).await.unwrap();
@@ -66,7 +66,7 @@ async fn fenced_share_blocks_conflicting_claims<S: Server>() {
         let mut wrong = pool.begin().await;
         assert!(!wrong.passes(&check, &claim, token + 1).await.unwrap(), "{share}: wrong token admitted");
         wrong.rollback().await;
-        assert_eq!(renew(store, &claim).await, Some(RenewalOutcome::HeldFor(LONG)), "{share}");
+        assert_eq!(renew(store, &claim).await, Some(RenewalOutcome::HeldFor(LONG_TTL)), "{share}");
         assert_eq!(store.release(&claim, Duration::ZERO).await.unwrap(), ReleaseOutcome::Held, "{share}");
 
         let beside = claim_of(share);

@@ -8,7 +8,7 @@ use lock_conformance::steps::{grant, grant_eventually, name};
 use lock_core::{Claim, FencingToken, LockStore, Share};
 
 use crate::application::{Pool, is_conflict};
-use crate::fixture::{LONG, Table, on_both_servers};
+use crate::fixture::{LONG_TTL, Table, on_both_servers};
 use crate::server::Server;
 
 const SCHEDULES: u64 = 1_000;
@@ -95,7 +95,7 @@ impl<S: Server> Resource<S> {
         };
         let (first, second) = (write(TTL * 2), write(TTL / 4));
         let job = name(&format!("account/{id}"));
-        let claims = [Claim::new(job.clone(), TTL), Claim::new(job, LONG)];
+        let claims = [Claim::new(job.clone(), TTL), Claim::new(job, LONG_TTL)];
         let token = grant(&*self.store, &claims[0]).await;
         let paused = self.add_one(id, &claims[0], &token, &first);
         let next = async {

@@ -2,19 +2,17 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::time::{Duration, Instant};
 
 use lock_conformance::steps::patient;
 use lock_core::{Clock, LockStore, Locks, Registry, Result};
 use lock_mysql::MySqlDriver;
 use lock_postgres::PostgresDriver;
-use lock_testkit::{Proxy, WAIT_TIMEOUT};
+use lock_testkit::Proxy;
+pub(crate) use lock_testkit::fixture::LONG_TTL;
+use lock_testkit::fixture::retry;
 
 use crate::application::{Pool, Transaction};
 use crate::server::Server;
-
-/// Far longer than any test, so a passing test cannot have waited for such a lease to expire.
-pub(crate) const LONG: Duration = Duration::from_secs(600);
 
 /// Runs each scenario as a test in a module `postgres`, and in a module `mysql`. `./test.sh STORE` selects by that name.
 macro_rules! on_both_servers {
@@ -89,15 +87,9 @@ pub(crate) async fn try_open(url: &str) -> Result<Arc<dyn LockStore>> {
 }
 
 pub(crate) async fn open(url: &str) -> Arc<dyn LockStore> {
-    let started = Instant::now();
-    loop {
-        match try_open(url).await {
-            Ok(store) => return store,
-            Err(error) => assert!(error.is_retryable() && started.elapsed() < WAIT_TIMEOUT, "{error:?}"),
-        }
-    }
+    retry(|| try_open(url)).await
 }
 
 pub(crate) fn locks(store: &Arc<dyn LockStore>) -> Locks {
-    Locks::builder_of(store.clone()).ttl(LONG).build()
+    Locks::builder_of(store.clone()).ttl(LONG_TTL).build()
 }

@@ -6,13 +6,13 @@ use lock_conformance::steps::{grant, name};
 use lock_core::{Attempt, Claim, ReleaseOutcome, Space};
 use lock_testkit::eventually;
 
-use crate::fixture::{LONG, Table, init, on_both_servers, open};
+use crate::fixture::{LONG_TTL, Table, init, on_both_servers, open};
 use crate::server::Server;
 
 async fn terminated_idle_connection_fails_no_call<S: Server>() {
     let table = Table::<S>::new().await;
     let store = table.open().await;
-    let claim = Claim::new(name("job"), LONG);
+    let claim = Claim::new(name("job"), LONG_TTL);
     let token = grant(&*store, &claim).await;
     table.server.end_connections(&table.name).await;
     let Attempt::Granted(again) = store.request(&claim).await.unwrap() else {
@@ -32,7 +32,7 @@ async fn crash_while_idle_fails_no_call<S: Server>() {
     let mut server = S::start();
     init(&server.url()).await;
     let store = open(&server.url()).await;
-    let claim = Claim::new(name("job"), LONG);
+    let claim = Claim::new(name("job"), LONG_TTL);
     grant(&*store, &claim).await;
     let since = Instant::now();
     server.restart();

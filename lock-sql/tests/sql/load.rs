@@ -9,7 +9,7 @@ use lock_core::{Attempt, Claim, ErrorKind, LockStore, Locks, ReleaseOutcome};
 use lock_testkit::Proxy;
 use tokio::task::JoinSet;
 
-use crate::fixture::{LONG, Table, locks, on_both_servers, open};
+use crate::fixture::{LONG_TTL, Table, locks, on_both_servers, open};
 use crate::server::Server;
 
 async fn renewals_are_not_delayed_by_requests<S: Server>() {
@@ -63,7 +63,7 @@ async fn concurrent_releases_all_succeed<S: Server>() {
     locks.close().await;
     let held = format!("select count(*) from {} where {}", table.name, S::IS_HELD);
     assert_eq!(table.server.sql(&held), guards.len().to_string());
-    let claims: Vec<_> = (0..MANY).map(|number| Claim::new(name(&format!("claim {number}")), LONG)).collect();
+    let claims: Vec<_> = (0..MANY).map(|number| Claim::new(name(&format!("claim {number}")), LONG_TTL)).collect();
     for attempt in request_all(&store, &claims).await {
         assert!(matches!(attempt.unwrap(), Attempt::Granted(_)));
     }
@@ -100,7 +100,7 @@ async fn concurrent_requests_agree_on_one_holder<S: Server>() {
     }
     // In the first round there is no row yet.
     for (turn, store) in (1..=4).zip(stores.iter().cycle()) {
-        let claims: Vec<_> = (0..40).map(|number| Claim::new(name(&format!("job {}", number % 2)), LONG)).collect();
+        let claims: Vec<_> = (0..40).map(|number| Claim::new(name(&format!("job {}", number % 2)), LONG_TTL)).collect();
         let attempts = request_all(store, &claims).await;
         let mut holders = Vec::new();
         for (claim, attempt) in claims.iter().zip(&attempts) {
@@ -138,7 +138,7 @@ async fn unpolled_caller_blocks_no_other_call<S: Server>() {
 async fn leave_a_request_unpolled<S: Server>(keys: &str) {
     let table = Table::<S>::new().await;
     let store = open(&table.url(keys)).await;
-    let (idle, claim) = (Claim::new(name("idle"), LONG), Claim::new(name("job"), LONG));
+    let (idle, claim) = (Claim::new(name("idle"), LONG_TTL), Claim::new(name("job"), LONG_TTL));
     // On a busy machine the reply can arrive during the first poll.
     let unpolled = loop {
         let mut call = Box::pin(store.request(&idle));
@@ -159,7 +159,7 @@ async fn leave_a_request_unpolled<S: Server>(keys: &str) {
 async fn failing_entry_does_not_fail_its_batch<S: Server>() {
     let table = Table::<S>::new().await;
     let store = open(&table.url(&format!("&connections={}", S::FEWEST_CONNECTIONS))).await;
-    let claims: Vec<_> = (0..40).map(|number| Claim::new(name(&format!("job {number}")), LONG)).collect();
+    let claims: Vec<_> = (0..40).map(|number| Claim::new(name(&format!("job {number}")), LONG_TTL)).collect();
     table.server.refuse_job_7(&table.name);
     for (number, attempt) in request_all(&store, &claims).await.into_iter().enumerate() {
         match (number, attempt) {

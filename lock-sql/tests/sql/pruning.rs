@@ -5,7 +5,7 @@ use std::time::Duration;
 use lock_conformance::steps::{grant, name};
 use lock_core::Claim;
 
-use crate::fixture::{LONG, Table, locks, on_both_servers};
+use crate::fixture::{LONG_TTL, Table, locks, on_both_servers};
 use crate::server::Server;
 
 const WEEK: Duration = Duration::from_secs(7 * 86_400);
@@ -18,14 +18,14 @@ async fn pruning_removes_old_rows_and_repeats_no_token<S: Server>() {
     const MANY: usize = 20_000;
     let table = Table::<S>::new().await;
     let store = table.open().await;
-    let held = Claim::new(name("old and held"), LONG);
+    let held = Claim::new(name("old and held"), LONG_TTL);
     // Granted first, because a new name may trigger pruning.
     let token = grant(&*store, &held).await;
     table.server.insert_old_rows(&table.name, MANY);
     assert_eq!(S::prune(&table.url(""), WEEK).await, MANY as u64);
     assert_eq!(count_old_rows(&table), 1, "only the held lease should remain");
     assert_eq!(grant(&*store, &held).await, token);
-    let next = grant(&*store, &Claim::new(name("old 3"), LONG)).await;
+    let next = grant(&*store, &Claim::new(name("old 3"), LONG_TTL)).await;
     assert!(next.number() > MANY as u64, "token {next} was issued before");
     assert_eq!(S::prune(&table.url(""), WEEK).await, 0);
 }
@@ -44,7 +44,7 @@ async fn short_lived_processes_also_prune<S: Server>() {
         drop(guards.join_all().await);
         locks.close().await;
     }
-    assert!(grant(&*table.open().await, &Claim::new(name("old 1"), LONG)).await.number() > 0);
+    assert!(grant(&*table.open().await, &Claim::new(name("old 1"), LONG_TTL)).await.number() > 0);
 }
 
 on_both_servers! {

@@ -8,7 +8,7 @@ use lock_core::{Attempt, BreakMode, Claim, Contention, ErrorKind, LockStore, Sev
 use lock_testkit::{equal, eventually};
 use tokio::task::JoinSet;
 
-use crate::fixture::{LONG, Table, init, locks, on_both_servers, open};
+use crate::fixture::{LONG_TTL, Table, init, locks, on_both_servers, open};
 use crate::server::Server;
 
 async fn queue_finding(store: &dyn LockStore) -> String {
@@ -23,7 +23,7 @@ async fn is_queued(store: &dyn LockStore, claim: &Claim) -> bool {
 }
 
 async fn hand_over(store: &Arc<dyn LockStore>) {
-    let holder = Claim::new(name("job"), LONG);
+    let holder = Claim::new(name("job"), LONG_TTL);
     grant(&**store, &holder).await;
     let (waits, mut waiting) = tokio::sync::mpsc::unbounded_channel();
     let waiter = tokio::spawn(locks(store).lock("job").on_wait(move |_| _ = waits.send(())).acquire());
@@ -58,7 +58,7 @@ async fn unprivileged_client_skips_queue_but_is_excluded<S: Server>() {
     let (old, new) = (table.open().await, open(&format!("{}?table={}", table.server.url(), table.name)).await);
     assert_ne!(old.guarantees().waiting, WaitStyle::Queued);
     assert!(queue_finding(&*old).await.contains("grant the privileges"));
-    let [first, waiter, other] = [(); 3].map(|()| Claim::queueing(name("job"), LONG));
+    let [first, waiter, other] = [(); 3].map(|()| Claim::queueing(name("job"), LONG_TTL));
     grant(&*new, &first).await;
     assert!(is_queued(&*new, &waiter).await);
     assert!(!is_queued(&*old, &other).await);
@@ -73,8 +73,8 @@ async fn unprivileged_client_skips_queue_but_is_excluded<S: Server>() {
 
 async fn a_waiter_is_served_after_its_lease_row_was_deleted<S: Server>() {
     let table = Table::<S>::new().await;
-    let (store, waiter) = (table.open().await, Claim::queueing(name("job"), LONG));
-    let token = grant(&*store, &Claim::new(name("job"), LONG)).await;
+    let (store, waiter) = (table.open().await, Claim::queueing(name("job"), LONG_TTL));
+    let token = grant(&*store, &Claim::new(name("job"), LONG_TTL)).await;
     assert!(is_queued(&*store, &waiter).await);
     table.server.sql(&format!("delete from {}", table.name));
     assert!(grant(&*store, &waiter).await > token);
@@ -84,12 +84,12 @@ async fn a_waiter_is_served_after_its_lease_row_was_deleted<S: Server>() {
 async fn pruning_removes_the_entries_of_dead_waiters<S: Server>() {
     let table = Table::<S>::new().await;
     let store = table.open().await;
-    grant(&*store, &Claim::new(name("job"), LONG)).await;
-    assert!(is_queued(&*store, &Claim::queueing(name("job"), LONG)).await);
+    grant(&*store, &Claim::new(name("job"), LONG_TTL)).await;
+    assert!(is_queued(&*store, &Claim::queueing(name("job"), LONG_TTL)).await);
     let count = format!("select count(*) from {}_queue", table.name);
     assert_eq!(table.server.sql(&count), "1");
     table.server.sql(&format!("update {}_queue set expires_at = '2001-01-01'", table.name));
-    S::prune(&table.url(""), LONG).await;
+    S::prune(&table.url(""), LONG_TTL).await;
     assert_eq!(table.server.sql(&count), "0");
 }
 
@@ -97,8 +97,8 @@ async fn read_only_user_sees_the_queue_or_gets_an_error<S: Server>() {
     let table = Table::<S>::new().await;
     let (store, job) =
         (open(&format!("{}?table={}", table.server.url(), table.name)).await, name(Contention::LONG_ENTRY_MARKER));
-    grant(&*store, &Claim::new(job.clone(), LONG)).await;
-    assert!(is_queued(&*store, &Claim::queueing(job.clone(), LONG)).await);
+    grant(&*store, &Claim::new(job.clone(), LONG_TTL)).await;
+    assert!(is_queued(&*store, &Claim::queueing(job.clone(), LONG_TTL)).await);
     let revoke =
         |what| table.server.sql(&format!("revoke {what} on {0}_queue from {0}{1}", table.name, S::USER_SUFFIX));
     revoke("insert, update, delete");
@@ -111,7 +111,8 @@ async fn evicted_waiter_is_refused_although_its_wait_saw_the_release<S: Server>(
     let table = Table::<S>::new().await;
     let (store, job) = (table.open().await, name(Contention::LONG_ENTRY_MARKER));
     for share in [Share::Lock, Share::Write, Share::Read] {
-        let (holder, waiter) = (Claim::new(job.clone(), LONG), Claim::queueing(job.clone(), LONG).with_share(share));
+        let (holder, waiter) =
+            (Claim::new(job.clone(), LONG_TTL), Claim::queueing(job.clone(), LONG_TTL).with_share(share));
         grant(&*store, &holder).await;
         let Attempt::Held(held) = store.request(&waiter).await.unwrap() else { panic!("a held lock was granted") };
         store.release(&holder, Duration::ZERO).await.unwrap();
@@ -153,10 +154,10 @@ async fn eviction_during_the_first_request_is_not_lost<S: Server>() {
 async fn distant_waiter_refreshes_rarely_and_the_first_does_not<S: Server>() {
     let table = Table::<S>::new().await;
     let (store, job) = (table.open().await, name(Contention::LONG_ENTRY_MARKER));
-    grant(&*store, &Claim::new(job.clone(), LONG)).await;
+    grant(&*store, &Claim::new(job.clone(), LONG_TTL)).await;
     let mut is_rare = Vec::new();
     for _ in 0..5 {
-        let waiter = Claim::queueing(job.clone(), LONG);
+        let waiter = Claim::queueing(job.clone(), LONG_TTL);
         assert!(is_queued(&*store, &waiter).await);
         let Attempt::Held(held) = store.request(&waiter).await.unwrap() else { panic!("a held lock was granted") };
         is_rare.push(held.retry_after > Contention::ENTRY_TTL);

@@ -5,28 +5,28 @@ use std::time::Duration;
 use lock_conformance::steps::{grant, name};
 use lock_core::{Attempt, Claim, Clock, RenewalBatch, RenewalOutcome, Share};
 
-use crate::fixture::{LONG, Table, locks, on_both_servers, open};
+use crate::fixture::{LONG_TTL, Table, locks, on_both_servers, open};
 use crate::server::Server;
 
 async fn request_does_not_wait_for_a_locked_row<S: Server>() {
     let table = Table::<S>::new().await;
     let store = table.open().await;
-    let first = Claim::new(name("job"), LONG);
+    let first = Claim::new(name("job"), LONG_TTL);
     grant(&*store, &first).await;
     store.release(&first, Duration::ZERO).await.unwrap();
     let other = table.lock_row("job").await;
-    let claim = Claim::new(name("job"), LONG);
+    let claim = Claim::new(name("job"), LONG_TTL);
     assert!(matches!(store.request(&claim).await.unwrap(), Attempt::Held(_)));
     other.rollback().await;
     // The lock must not be granted after the request has returned.
     assert_eq!(table.server.sql(&format!("select count(*) from {} where {}", table.name, S::IS_HELD)), "0");
-    grant(&*store, &Claim::new(name("job"), LONG)).await;
+    grant(&*store, &Claim::new(name("job"), LONG_TTL)).await;
 }
 
 async fn locked_row_delays_no_other_renewal<S: Server>() {
     let table = Table::<S>::new().await;
     let store = table.open().await;
-    let claims: Vec<_> = (0..20).map(|number| Claim::new(name(&format!("job {number}")), LONG)).collect();
+    let claims: Vec<_> = (0..20).map(|number| Claim::new(name(&format!("job {number}")), LONG_TTL)).collect();
     for claim in &claims {
         grant(&*store, claim).await;
     }
@@ -34,14 +34,14 @@ async fn locked_row_delays_no_other_renewal<S: Server>() {
     let batch = RenewalBatch::new(&Clock::system(), claims.clone());
     let failure = store.renew(&batch).await.unwrap_err().to_string();
     for (number, entry) in batch.iter().enumerate() {
-        let expected = (number != 7).then_some(RenewalOutcome::HeldFor(LONG));
+        let expected = (number != 7).then_some(RenewalOutcome::HeldFor(LONG_TTL));
         assert_eq!(entry.outcome(), expected, "of job {number}");
     }
     assert!(failure.contains("locked the row"), "{failure}");
     other.rollback().await;
     let again = RenewalBatch::new(&Clock::system(), [claims[7].clone()]);
     store.renew(&again).await.unwrap();
-    assert_eq!(again.iter().next().unwrap().outcome(), Some(RenewalOutcome::HeldFor(LONG)));
+    assert_eq!(again.iter().next().unwrap().outcome(), Some(RenewalOutcome::HeldFor(LONG_TTL)));
 }
 
 async fn concurrent_readers_do_not_exclude_each_other<S: Server>() {
@@ -53,7 +53,7 @@ async fn concurrent_readers_do_not_exclude_each_other<S: Server>() {
             let store = store.clone();
             tasks.spawn(async move {
                 for _ in 0..40 {
-                    let reader = Claim::new(name("job"), LONG).with_share(Share::Read);
+                    let reader = Claim::new(name("job"), LONG_TTL).with_share(Share::Read);
                     let attempt = store.request(&reader).await.unwrap();
                     assert!(
                         matches!(attempt, Attempt::Granted(_)),
@@ -80,7 +80,7 @@ async fn first_readers_of_a_name_are_all_granted<S: Server>() {
         let mut readers = tokio::task::JoinSet::new();
         for store in &stores {
             let store = store.clone();
-            let reader = Claim::new(name(&format!("job-{round}")), LONG).with_share(Share::Read);
+            let reader = Claim::new(name(&format!("job-{round}")), LONG_TTL).with_share(Share::Read);
             readers.spawn(async move { store.request(&reader).await.unwrap() });
         }
         for attempt in readers.join_all().await {

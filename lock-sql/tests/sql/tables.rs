@@ -3,13 +3,13 @@
 use lock_conformance::steps::{grant, name, warnings};
 use lock_core::{Claim, Severity};
 
-use crate::fixture::{LONG, Table, init, on_both_servers, open, registry};
+use crate::fixture::{LONG_TTL, Table, init, on_both_servers, open, registry};
 use crate::server::Server;
 
 async fn repeated_or_concurrent_init_changes_nothing<S: Server>() {
     let table = Table::<S>::new().await;
     let store = table.open().await;
-    let claim = Claim::new(name("job"), LONG);
+    let claim = Claim::new(name("job"), LONG_TTL);
     let token = grant(&*store, &claim).await;
     let tasks: Vec<_> = (0..6)
         .map(|_| {
@@ -31,7 +31,7 @@ async fn printed_script_creates_the_tables<S: Server>() {
     let script = registry().init_script(&url.parse().unwrap()).unwrap().unwrap();
     server.sql(&script);
     server.sql(&script);
-    grant(&*open(&url).await, &Claim::new(name("job"), LONG)).await;
+    grant(&*open(&url).await, &Claim::new(name("job"), LONG_TTL)).await;
 }
 
 async fn diagnosis_reports_a_changed_realm<S: Server>() {

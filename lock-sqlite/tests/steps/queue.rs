@@ -189,9 +189,9 @@ async fn idle_waiter_writes_only_before_its_entry_lapses() {
     // A request that needed the write lock would wait for half of `busy_timeout`, which `within` does not allow.
     let mut config = dir.config();
     config.busy_timeout = Duration::from_secs(60);
-    let (patient, writer) = (SqliteStore::open(config).await.unwrap(), dir.writer());
+    let (long_timeout_store, writer) = (SqliteStore::open(config).await.unwrap(), dir.writer());
     for _ in 0..3 {
-        assert!(within(expect_held(&patient, &next)).await.has_leased_entry);
+        assert!(within(expect_held(&long_timeout_store, &next)).await.has_leased_entry);
     }
     drop(writer);
     expect_held(&store, &next).await;

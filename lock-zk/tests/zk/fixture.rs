@@ -1,11 +1,11 @@
 //! Test fixtures: a shared server, stores, clients and waiters.
 
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use lock_core::{Clock, HeldBy, LockGuard, LockName, LockStore, Locks, Registry, Result};
-use lock_testkit::{ZooKeeper, bounded};
+use lock_core::{Clock, LockGuard, LockName, LockStore, Locks, Registry, Result};
+use lock_testkit::ZooKeeper;
+pub(crate) use lock_testkit::fixture::{notification, secs, start_waiting, unique_name};
 use lock_zk::{ZkConfig, ZkDriver, ZkStore};
 use tokio::task::JoinHandle;
 use zookeeper_client::{Acl, AuthId, Client, Permission};
@@ -14,12 +14,6 @@ use zookeeper_client::{Acl, AuthId, Client, Permission};
 pub(crate) fn shared_server() -> &'static ZooKeeper {
     static SHARED: OnceLock<ZooKeeper> = OnceLock::new();
     SHARED.get_or_init(|| ZooKeeper::start(1))
-}
-
-/// A name that no other test has.
-pub(crate) fn unique_name(what: &str) -> LockName {
-    static LAST: AtomicU32 = AtomicU32::new(0);
-    LockName::new(format!("{what}-{}", LAST.fetch_add(1, Ordering::Relaxed))).unwrap()
 }
 
 pub(crate) fn config(endpoints: Vec<String>) -> ZkConfig {
@@ -42,10 +36,6 @@ pub(crate) fn locks_on(store: &Arc<ZkStore>, ttl: Duration) -> Locks {
 
 pub(crate) async fn locks(endpoints: Vec<String>, ttl: Duration) -> Locks {
     locks_on(&store(endpoints).await, ttl)
-}
-
-pub(crate) const fn secs(seconds: u64) -> Duration {
-    Duration::from_secs(seconds)
 }
 
 /// Another program's client.
@@ -88,28 +78,10 @@ pub(crate) async fn session_of(client: &Client, path: &str) -> i64 {
     client.check_stat(path).await.unwrap().unwrap().ephemeral_owner
 }
 
-/// Starts a waiter, and returns once its `on_wait` callback has run.
-pub(crate) async fn start_waiting(locks: &Locks, name: &LockName) -> JoinHandle<Result<LockGuard>> {
-    let (on_wait, waits) = notification();
-    let waiter = tokio::spawn(locks.lock(name).on_wait(on_wait).acquire());
-    waits.await;
-    waiter
-}
-
 /// Starts a waiting writer, and returns once its `on_wait` callback has run.
 pub(crate) async fn start_writing(locks: &Locks, name: &LockName) -> JoinHandle<Result<LockGuard>> {
     let (on_wait, waits) = notification();
     let waiter = tokio::spawn(locks.rw_lock(name).on_wait(on_wait).write());
     waits.await;
     waiter
-}
-
-/// Returns an `on_wait` callback, and a future that completes when it is called.
-pub(crate) fn notification() -> (impl Fn(&HeldBy) + Send + Sync + 'static, impl Future<Output = ()>) {
-    let (sender, mut receiver) = tokio::sync::mpsc::unbounded_channel();
-    let on_wait = move |_: &HeldBy| {
-        // The receiver is gone after the first call.
-        let _ = sender.send(());
-    };
-    (on_wait, async move { bounded("the waiter to queue", receiver.recv()).await.unwrap() })
 }

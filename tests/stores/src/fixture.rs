@@ -61,6 +61,10 @@ const fn variant(name: &'static str, make: fn(Needs) -> Deployment) -> Fixture {
 
 // The timeouts are long, for a busy machine.
 
+fn with_long_timeouts(url: String, server: impl Server + 'static) -> Deployment {
+    Deployment::served(url + "?connect_timeout=30s&response_timeout=30s", server)
+}
+
 fn consul(servers: usize) -> Deployment {
     let datacenter = Consul::start(servers);
     let url = format!("consul://{}/app?response_timeout=10s", datacenter.endpoints().join(","));
@@ -85,22 +89,22 @@ fn s3() -> Deployment {
 
 fn mysql(needs: Needs) -> Deployment {
     let server = if needs == Needs::Clock { MariaDb::start_with_clock() } else { MariaDb::start(&[]) };
-    Deployment::served(format!("{}?connect_timeout=30s&response_timeout=30s", server.url()), server)
+    with_long_timeouts(server.url(), server)
 }
 
 fn postgres(needs: Needs) -> Deployment {
     let server = if needs == Needs::Clock { PostgresServer::start_with_clock() } else { PostgresServer::start(&[]) };
-    Deployment::served(format!("{}?connect_timeout=30s&response_timeout=30s", server.url()), server)
+    with_long_timeouts(server.url(), server)
 }
 
 fn replicated_postgres() -> Deployment {
     let pair = ReplicatedPostgres::start();
-    Deployment::served(format!("{}?connect_timeout=30s&response_timeout=30s", pair.url()), pair)
+    with_long_timeouts(pair.url(), pair)
 }
 
 fn pooled_postgres() -> Deployment {
     let pooled = PooledPostgres::start();
-    Deployment::served(format!("{}?connect_timeout=30s&response_timeout=30s", pooled.url()), pooled)
+    with_long_timeouts(pooled.url(), pooled)
 }
 
 const SYNCED: &[&str] = &["--appendonly", "yes", "--appendfsync", "always"];
@@ -108,7 +112,7 @@ const UNSYNCED: &[&str] = &["--appendonly", "yes", "--appendfsync", "no"];
 
 fn redis(settings: &[&str], needs: Needs) -> Deployment {
     let server = redis_server(settings, needs);
-    Deployment::served(format!("{}?connect_timeout=30s&response_timeout=30s", server.url()), server)
+    with_long_timeouts(server.url(), server)
 }
 
 fn redis_server(settings: &[&str], needs: Needs) -> RedisServer {
@@ -120,7 +124,7 @@ fn redis_server(settings: &[&str], needs: Needs) -> RedisServer {
 
 fn replicated_redis() -> Deployment {
     let pair = ReplicatedRedis::start(SYNCED);
-    Deployment::served(format!("{}?connect_timeout=30s&response_timeout=30s", pair.url()), pair)
+    with_long_timeouts(pair.url(), pair)
 }
 
 fn redlock(needs: Needs) -> Deployment {

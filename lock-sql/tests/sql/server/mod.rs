@@ -75,7 +75,7 @@ pub(crate) trait Server: Sized + Send + Sync + 'static {
 
 /// The methods that both test servers have under the same names.
 macro_rules! controls {
-    ($server:ident) => {
+    ($server:ident, $shared:ident) => {
         fn start() -> $server {
             $server::start(&[])
         }
@@ -85,13 +85,7 @@ macro_rules! controls {
         }
 
         fn shared() -> Arc<$server> {
-            static SHARED: Mutex<Weak<$server>> = Mutex::new(Weak::new());
-            let mut shared = SHARED.lock().unwrap_or_else(PoisonError::into_inner);
-            shared.upgrade().unwrap_or_else(|| {
-                let server = Arc::new($server::start(&[]));
-                *shared = Arc::downgrade(&server);
-                server
-            })
+            lock_testkit::fixture::$shared()
         }
 
         fn url(&self) -> String {

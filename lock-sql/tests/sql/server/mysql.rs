@@ -1,6 +1,6 @@
 use std::io::Write as _;
 use std::process::Stdio;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
 use lock_conformance::steps::patient;
@@ -24,7 +24,7 @@ impl Server for MariaDb {
     const COUNT_TLS_CONNECTIONS: &str =
         "select variable_value from information_schema.global_status where variable_name = 'SSL_ACCEPTS'";
 
-    controls!(MariaDb);
+    controls!(MariaDb, shared_mariadb);
 
     fn start_with_tls(authority: &Authority, certificate: &str) -> MariaDb {
         let [pem, key] = ["pem", "key"].map(|ending| authority.file(&format!("{certificate}.{ending}")));

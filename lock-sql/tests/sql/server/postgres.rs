@@ -1,4 +1,4 @@
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
 use lock_conformance::steps::patient;
@@ -22,7 +22,7 @@ impl Server for PostgresServer {
     const COUNT_TLS_CONNECTIONS: &str = "select count(*) from pg_stat_ssl join pg_stat_activity using (pid)
         where ssl and application_name like 'leasehold%'";
 
-    controls!(PostgresServer);
+    controls!(PostgresServer, shared_postgres);
 
     fn start_with_tls(authority: &Authority, certificate: &str) -> PostgresServer {
         let [pem, key] = ["pem", "key"].map(|ending| authority.file(&format!("{certificate}.{ending}")));

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use leasehold::store::{Attempt, BreakMode, Claim, Contention, ErrorKind, LockName, Locks, Offer, Share, Space};
 
-use store_tests::fixture::{FIXTURES, Needs};
+use store_tests::fixture::{Fixture, Needs};
 
 per_store!(
     waiter_is_named_and_evicted: memory, consul, etcd, mysql, postgres, redis, sqlite, zk,
@@ -13,7 +13,7 @@ per_store!(
 );
 
 async fn waiter_is_named_and_evicted(store: &str) {
-    let deployment = FIXTURES.iter().find(|fixture| fixture.name == store).unwrap().make(Needs::Nothing);
+    let deployment = Fixture::of(store).make(Needs::Nothing);
     deployment.init().await;
     let (store, name) = (deployment.open().await, LockName::new(Contention::LONG_ENTRY_MARKER).unwrap());
     let has_readers = store.guarantees().offers.contains(Offer::Read.into());
