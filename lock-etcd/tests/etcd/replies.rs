@@ -1,11 +1,12 @@
-//! Lost replies.
+//! Lost and slow replies.
 
 use std::time::Duration;
 
-use lock_core::{Claim, LockStore, ReleaseOutcome};
+use lock_core::{Attempt, Claim, Clock, LockStore, ReleaseOutcome};
+use lock_etcd::{EtcdConfig, EtcdStore};
 use lock_testkit::{Etcd, bounded, equal, eventually};
 
-use crate::fixture::{keys, locks, locks_on, secs, store};
+use crate::fixture::{keys, locks, locks_on, secs, store, unique_name};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn request_after_its_withdrawal_has_no_effect() {
@@ -48,4 +49,19 @@ async fn waiter_with_lost_reply_keeps_its_position() {
     let third = bounded("the third grant", third).await.unwrap().unwrap();
     assert!(third.token_if_any() > token.as_ref());
     third.release().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "full tier"]
+async fn call_in_flight_at_a_slow_member_is_not_repeated() {
+    let etcd = Etcd::start(1);
+    let mut config = EtcdConfig::new(etcd.proxy_endpoints());
+    config.response_timeout = secs(1);
+    let store = EtcdStore::connect(config, &Clock::system()).await.unwrap();
+    let claim = |what| Claim::new(unique_name(what), secs(60));
+    assert!(matches!(store.request(&claim("session")).await.unwrap(), Attempt::Granted(_)));
+    let before = etcd.transactions();
+    etcd.member(0).proxy().delay(Duration::from_millis(600));
+    assert!(matches!(store.request(&claim("slow")).await.unwrap(), Attempt::Granted(_)));
+    assert_eq!(etcd.transactions() - before, 1, "the call was repeated while in flight");
 }

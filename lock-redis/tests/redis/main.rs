@@ -28,7 +28,6 @@ mod runs;
 mod runtimes;
 mod security;
 mod shares;
-mod shares_load;
 mod switchover;
 mod tokens;
 mod waiting;

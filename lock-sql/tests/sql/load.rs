@@ -1,49 +1,15 @@
-//! Many concurrent calls, over a slow network.
+//! Many concurrent calls, which the SQL stores send in batches.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use lock_conformance::steps::name;
-use lock_core::{Attempt, Claim, ErrorKind, LockStore, Locks, ReleaseOutcome};
+use lock_core::{Attempt, Claim, ErrorKind, LockStore, ReleaseOutcome};
 use lock_testkit::Proxy;
 use tokio::task::JoinSet;
 
 use crate::fixture::{LONG_TTL, Table, locks, on_both_servers, open};
 use crate::server::Server;
-
-async fn renewals_are_not_delayed_by_requests<S: Server>() {
-    const TTL: Duration = Duration::from_secs(3);
-    let table = Table::<S>::new().await;
-    let proxy = Proxy::to(table.server.port());
-    proxy.delay(Duration::from_millis(20));
-    let locks = Locks::builder_of(table.open_through(&proxy, "").await).ttl(TTL).build();
-    let mut held = Vec::new();
-    for number in 0..50 {
-        held.push(locks.lock(format!("held {number}")).acquire().await.unwrap());
-    }
-    let over = Arc::new(AtomicBool::new(false));
-    let mut tasks = JoinSet::new();
-    for number in 0..1_000 {
-        let (locks, over) = (locks.clone(), over.clone());
-        tasks.spawn(async move {
-            let mut failed = 0;
-            while !over.load(Ordering::Relaxed) {
-                match locks.lock(format!("held {}", number % 50)).try_acquire().await {
-                    Ok(attempt) => assert!(attempt.is_none(), "a held lock was granted"),
-                    Err(_) => failed += 1,
-                }
-            }
-            failed
-        });
-    }
-    // By then each lease was renewed at least once, or is lost.
-    tokio::time::sleep(TTL * 3 / 2).await;
-    let lost = held.iter().filter(|guard| !guard.is_valid()).count();
-    over.store(true, Ordering::Relaxed);
-    let failed: usize = tasks.join_all().await.into_iter().sum();
-    assert_eq!((lost, failed), (0, 0), "lost leases and failed requests on a healthy server");
-}
 
 async fn concurrent_releases_all_succeed<S: Server>() {
     const MANY: usize = 2_000;
@@ -192,8 +158,6 @@ async fn failing_entry_does_not_fail_its_batch<S: Server>() {
 on_both_servers! {
     #[ignore = "full tier"]
     failing_entry_does_not_fail_its_batch,
-    #[ignore = "full tier"]
-    renewals_are_not_delayed_by_requests,
     #[ignore = "full tier"]
     concurrent_releases_all_succeed,
     #[ignore = "full tier"]

@@ -6,7 +6,6 @@ mod access;
 mod contender;
 mod conversion;
 mod cost;
-mod crowd;
 mod curator;
 mod curator_shares;
 mod diagnosis;

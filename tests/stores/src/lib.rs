@@ -4,3 +4,5 @@
 #![allow(missing_docs, missing_debug_implementations, reason = "only tests use this crate")]
 
 pub mod fixture;
+pub mod servers;
+pub mod wait;

@@ -1,4 +1,4 @@
-//! [`Case`]: one scenario on one store, with its figures and complaints.
+//! [`Case`]: one scenario on one store, with its figures and failures.
 
 use std::time::{Duration, Instant};
 
@@ -19,19 +19,19 @@ pub(crate) struct Case {
     pub(crate) deployment: Deployment,
     workers: Vec<Worker>,
     figures: Vec<String>,
-    complaints: Vec<String>,
+    failures: Vec<String>,
 }
 
 impl Case {
-    /// Runs a scenario and prints its figures. It fails if there is a complaint.
+    /// Runs a scenario and prints its figures. It fails if any expectation was not met.
     pub(crate) fn run(deployment: Deployment, scenario: impl FnOnce(&mut Case)) -> Result<(), Failed> {
         let started = Instant::now();
         tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(deployment.init());
-        let mut case = Case { deployment, workers: Vec::new(), figures: Vec::new(), complaints: Vec::new() };
+        let mut case = Case { deployment, workers: Vec::new(), figures: Vec::new(), failures: Vec::new() };
         scenario(&mut case);
-        let (figures, complaints) = case.end();
-        println!("\n  {figures}; all of it in {:.0} s", started.elapsed().as_secs_f64());
-        if complaints.is_empty() { Ok(()) } else { Err(format!("{}\n{figures}", complaints.join("\n")).into()) }
+        let (figures, failures) = case.end();
+        println!("\n  {figures}; total {:.0} s", started.elapsed().as_secs_f64());
+        if failures.is_empty() { Ok(()) } else { Err(format!("{}\n{figures}", failures.join("\n")).into()) }
     }
 
     /// Starts another process and returns its index. The in-memory store has only one.
@@ -56,9 +56,9 @@ impl Case {
     /// Like [`answer`](Case::answer), but adds no figures.
     pub(crate) fn quiet_answer(&mut self, worker: usize, what: &str) -> Answer {
         let answer = self.workers[worker].answer();
-        let said = answer.most_frequent();
+        let messages = answer.most_frequent();
         for (count, how) in [(answer.lost, "lost"), (answer.failed, "failed"), (answer.starved, "never answered")] {
-            self.expect(count == 0, || format!("{what}: {count} {how}\n    {said}"));
+            self.expect(count == 0, || format!("{what}: {count} {how}\n    {messages}"));
         }
         answer
     }
@@ -67,19 +67,19 @@ impl Case {
         self.figures.push(figure);
     }
 
-    /// The answer to the oldest unanswered order of this worker. Failures and losses become
-    /// complaints.
+    /// The answer to the oldest unanswered order of this worker. Errors and lost leases are
+    /// recorded as failures.
     pub(crate) fn answer(&mut self, worker: usize, what: &str) -> Answer {
         let answer = self.quiet_answer(worker, what);
         self.figures.push(format!("{what}: {} in {:.1} s", answer.done, answer.took.as_secs_f64()));
-        if answer.turned_away > 0 {
-            self.figures.push(format!("told \"not now\": {}", answer.turned_away));
+        if answer.rejected > 0 {
+            self.figures.push(format!("rejected: {}", answer.rejected));
         }
         if answer.timed_out > 0 {
-            self.figures.push(format!("ended by their own limit: {}", answer.timed_out));
+            self.figures.push(format!("timed out: {}", answer.timed_out));
         }
         if answer.in_doubt > 0 {
-            self.figures.push(format!("releases to be repeated: {}", answer.in_doubt));
+            self.figures.push(format!("releases in doubt: {}", answer.in_doubt));
         }
         answer
     }
@@ -105,22 +105,22 @@ impl Case {
         self.expect(answer.latest < MAX_LATENESS, || format!("{what}: one ended {:?} after its limit", answer.latest));
     }
 
-    pub(crate) fn expect(&mut self, holds: bool, complaint: impl FnOnce() -> String) {
+    pub(crate) fn expect(&mut self, holds: bool, failure: impl FnOnce() -> String) {
         if !holds {
-            let complaint = complaint();
+            let failure = failure();
             // The harness shows failures only after the last case, which can be many minutes later.
-            println!("\n  {complaint}");
-            self.complaints.push(complaint);
+            println!("\n  {failure}");
+            self.failures.push(failure);
         }
     }
 
-    /// Counts the log lines; returns the figures and the complaints.
+    /// Counts the log lines; returns the figures and the failures.
     fn end(mut self) -> (String, Vec<String>) {
         let answers: Vec<_> = self.workers.iter_mut().map(|worker| worker.ask(&Order::Lines)).collect();
         let lines: usize = answers.iter().map(|answer| answer.lines).sum();
         self.figures.push(format!("lines: {lines}"));
         let most_frequent: Vec<_> = answers.iter().map(Answer::most_frequent).collect();
         self.expect(lines < MAX_LOG_LINES, || format!("it logged {lines} lines\n    {}", most_frequent.join("\n    ")));
-        (self.figures.join("; "), self.complaints)
+        (self.figures.join("; "), self.failures)
     }
 }

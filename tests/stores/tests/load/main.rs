@@ -2,15 +2,24 @@
 //! its turn or ends by its own limit, and the log stays short.
 //!
 //! `cargo test -p store-tests --all-features --test load`. Cases run one at a time, and print their figures.
+//!
+//! | clients | scenarios | harness |
+//! |---|---|---|
+//! | worker processes | `scenarios.rs`, `fairness.rs` | `case.rs`, `worker.rs`, `order.rs`, `work.rs` |
+//! | tasks of this process | `limits/`, `turns.rs`, `crowds.rs` | `in_process.rs` |
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot continue should panic")]
 
 mod case;
 mod contender;
+mod crowds;
 mod fairness;
+mod in_process;
+mod limits;
 mod log_lines;
 mod order;
 mod scenarios;
+mod turns;
 mod work;
 mod worker;
 
@@ -40,5 +49,11 @@ fn main() -> ExitCode {
             }));
         }
     }
+    for store in ["mysql", "postgres"] {
+        let title = format!("refusals on {store}: 50 locks stay held while 1,000 tasks try them, 20 ms away");
+        trials
+            .push(Trial::test(title, move || Case::run(Fixture::of(store).make(Needs::Nothing), scenarios::refusals)));
+    }
+    trials.extend([limits::trials(), turns::trials(), crowds::trials()].into_iter().flatten());
     libtest_mimic::run(&arguments, trials).exit_code()
 }

@@ -24,9 +24,8 @@ pub(crate) enum Order {
     Watch { group: String },
     /// Answers when each watched lock was renewed.
     Renewed { group: String },
-    /// Runs tasks, each of which tries to acquire its own lock and releases it, repeatedly for this
-    /// time.
-    Try { group: String, tasks: usize, time: Duration },
+    /// Runs tasks, each of which repeatedly tries one of the first `names` locks of a group, and releases any grant.
+    Try { group: String, names: usize, tasks: usize, time: Duration },
     /// Starts to acquire and release the first lock of a group, until `counter` shows that all processes together
     /// had this many grants. Answers when it waits for the first time.
     Contend { group: String, counter: PathBuf, grants: u64 },
@@ -52,9 +51,9 @@ pub(crate) struct Crowd {
     pub(crate) ttl: Duration,
     /// Wait limit of a waiter.
     pub(crate) limit: Duration,
-    /// Number of waiters whose limit is `patience`.
-    pub(crate) impatient: usize,
-    pub(crate) patience: Duration,
+    /// Number of waiters whose limit is `short_limit`.
+    pub(crate) short_waiters: usize,
+    pub(crate) short_limit: Duration,
     /// They keep the lock instead of releasing it at once.
     pub(crate) keeps: bool,
 }
@@ -65,14 +64,18 @@ pub(crate) struct Crowd {
 pub(crate) struct Answer {
     /// Number of locks acquired, waiting, served, dropped, released, renewed, answered, or held.
     pub(crate) done: usize,
-    /// Guards that were lost before.
+    /// Guards whose lease was lost.
     pub(crate) lost: usize,
-    /// Waiters and tries that ended by their own limit.
+    /// Waiters and tries that reached their wait limit.
     pub(crate) timed_out: usize,
     /// The longest time by which one of them ended after its limit.
     pub(crate) latest: Duration,
-    /// Tries that were turned away by an overloaded server, without effect.
-    pub(crate) turned_away: usize,
+    /// Tries that were granted.
+    pub(crate) granted: usize,
+    /// The duration of the slowest try.
+    pub(crate) slowest: Duration,
+    /// Tries that an overloaded server rejected, without effect.
+    pub(crate) rejected: usize,
     /// Other failures, and work that is not done in time.
     pub(crate) failed: usize,
     /// Releases without an answer, which are retried in the background.
@@ -87,7 +90,7 @@ pub(crate) struct Answer {
     pub(crate) lines: usize,
     /// Messages of errors or log lines, with their counts.
     pub(crate) messages: BTreeMap<String, usize>,
-    /// Duration.
+    /// The time that the order took.
     pub(crate) took: Duration,
 }
 

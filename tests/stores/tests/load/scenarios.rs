@@ -2,6 +2,8 @@
 
 use std::time::{Duration, Instant};
 
+use leasehold::Locks;
+
 use crate::case::Case;
 use crate::order::{Crowd, Order};
 
@@ -94,15 +96,15 @@ fn expect_released(case: &mut Case, workers: &[usize], group: &str) {
 
 fn crowd(case: &mut Case) {
     const WAITERS: usize = 1_500;
-    const IMPATIENT: usize = 150;
+    const SHORT_WAITERS: usize = 150;
     let crowd = Crowd {
         group: "job".to_owned(),
         names: 1,
         waiters: WAITERS,
         ttl: TTL,
         limit: LIMIT,
-        impatient: IMPATIENT,
-        patience: Duration::from_secs(5),
+        short_waiters: SHORT_WAITERS,
+        short_limit: Duration::from_secs(5),
         keeps: false,
     };
     let both = [case.worker(), case.worker()];
@@ -114,7 +116,7 @@ fn crowd(case: &mut Case) {
     std::thread::sleep((TTL + TTL / 5).saturating_sub(began.elapsed()));
     case.ask(both[0], &release("job"), "released", 1);
     both.iter().for_each(|worker| case.send(*worker, &serve("job")));
-    both.iter().for_each(|worker| case.expect_served(*worker, "served", WAITERS - IMPATIENT, IMPATIENT));
+    both.iter().for_each(|worker| case.expect_served(*worker, "served", WAITERS - SHORT_WAITERS, SHORT_WAITERS));
     expect_released(case, &both, "job");
 }
 
@@ -145,8 +147,8 @@ fn hand_over_during(case: &mut Case, event: Option<fn(&mut Case)>) {
         waiters: NAMES,
         ttl: TTL,
         limit: LIMIT,
-        impatient: 0,
-        patience: LIMIT,
+        short_waiters: 0,
+        short_limit: LIMIT,
         keeps: true,
     };
     let (first, second) = (case.worker(), case.worker());
@@ -171,8 +173,8 @@ fn hand_over_during(case: &mut Case, event: Option<fn(&mut Case)>) {
 
 fn list(case: &mut Case) {
     const HELD: usize = 10_000;
-    let (url, links) = case.deployment.proxied();
-    links.iter().for_each(|link| link.delay(DELAY));
+    let (url, proxies) = case.deployment.proxied();
+    proxies.iter().for_each(|proxy| proxy.delay(DELAY));
     let (near, far) = (case.worker(), case.worker_at(&url));
     case.ask(near, &hold("held", HELD, LONG_TTL), "held", HELD);
     case.ask(far, &Order::List { group: "held".to_owned() }, "listed", HELD);
@@ -196,14 +198,31 @@ fn pause(case: &mut Case) {
 fn tries(case: &mut Case) {
     const TASKS: usize = 4_000;
     const TTL: Duration = Duration::from_secs(3);
-    let (url, links) = case.deployment.proxied();
-    links.iter().for_each(|link| link.delay(DELAY));
+    let (url, proxies) = case.deployment.proxied();
+    proxies.iter().for_each(|proxy| proxy.delay(DELAY));
     // At this latency MySQL needs several connections, as documented.
     let worker = case.worker_at(&if url.starts_with("mysql") { format!("{url}?connections=8") } else { url });
     case.ask(worker, &hold("kept", KEPT, TTL), "kept", KEPT);
-    case.send(worker, &Order::Try { group: "tried".to_owned(), tasks: TASKS, time: TTL * 3 });
+    case.send(worker, &Order::Try { group: "tried".to_owned(), names: TASKS, tasks: TASKS, time: TTL * 3 });
     let tried = case.answer(worker, "tried");
-    case.expect(tried.done > 0, || "every try was turned away".to_owned());
+    case.expect(tried.done > 0, || "every try was rejected".to_owned());
     case.ask(worker, &release("kept"), "kept until released", KEPT);
     expect_released(case, &[worker], "tried");
+}
+
+/// Renewals are not delayed by tries of the held locks themselves, and each try is refused in time.
+pub(crate) fn refusals(case: &mut Case) {
+    const TTL: Duration = Duration::from_secs(3);
+    let (url, proxies) = case.deployment.proxied();
+    let worker = case.worker_at(&url);
+    case.ask(worker, &hold("kept", KEPT, TTL), "kept", KEPT);
+    proxies.iter().for_each(|proxy| proxy.delay(DELAY));
+    // In this time each lease is renewed at least once, or is lost.
+    case.send(worker, &Order::Try { group: "kept".to_owned(), names: KEPT, tasks: 1_000, time: TTL * 3 / 2 });
+    let tried = case.answer(worker, "tried");
+    case.expect(tried.granted == 0, || format!("a held lock was granted {} times", tried.granted));
+    case.expect(tried.rejected == 0, || format!("a healthy server rejected {} tries", tried.rejected));
+    // The URL's long timeouts raise the worker's call timeout.
+    case.expect(tried.slowest < Locks::DEFAULT_CALL_TIMEOUT, || format!("a try took {:?}", tried.slowest));
+    case.ask(worker, &release("kept"), "kept until released", KEPT);
 }

@@ -15,7 +15,7 @@ use crate::order::{Answer, Crowd, Order};
 use crate::worker::URL;
 
 /// Number of concurrent acquires while a load is set up.
-const AT_A_TIME: usize = 64;
+const CONCURRENCY: usize = 64;
 /// Time limit for steps that have no other limit.
 const WORK_TIMEOUT: Duration = Duration::from_secs(90);
 
@@ -36,7 +36,7 @@ pub(crate) fn child() -> ExitCode {
     for line in std::io::stdin().lines() {
         let order = serde_json::from_str(&line.unwrap()).unwrap();
         let started = Instant::now();
-        let mut answer = runtime.block_on(work.obey(order));
+        let mut answer = runtime.block_on(work.execute(order));
         answer.took = started.elapsed();
         println!("{}", serde_json::to_string(&answer).unwrap());
     }
@@ -68,7 +68,7 @@ enum Ended {
 }
 
 impl Work {
-    async fn obey(&mut self, order: Order) -> Answer {
+    async fn execute(&mut self, order: Order) -> Answer {
         match order {
             Order::Hold { group, count, ttl } => self.hold(group, count, ttl).await,
             Order::Wait(crowd) => self.wait(crowd).await,
@@ -77,7 +77,7 @@ impl Work {
             Order::Release { group } => self.release(&group).await,
             Order::Watch { group } => self.watch(group),
             Order::Renewed { group } => self.renewed(&group).await,
-            Order::Try { group, tasks, time } => self.try_for(&group, tasks, time).await,
+            Order::Try { group, names, tasks, time } => self.try_for(&group, names, tasks, time).await,
             Order::Contend { group, counter, grants } => {
                 self.contender = Some(contender::start(self.locks.lock(name(&group, 0)), counter, grants).await);
                 Answer::default()
@@ -98,9 +98,9 @@ impl Work {
 
     async fn hold(&mut self, group: String, count: usize, ttl: Duration) -> Answer {
         let mut tasks = JoinSet::new();
-        for task in 0..AT_A_TIME {
+        for task in 0..CONCURRENCY {
             let locks: Vec<_> =
-                (task..count).step_by(AT_A_TIME).map(|i| self.locks.lock(name(&group, i)).ttl(ttl)).collect();
+                (task..count).step_by(CONCURRENCY).map(|i| self.locks.lock(name(&group, i)).ttl(ttl)).collect();
             tasks.spawn(async move {
                 let mut guards = Vec::new();
                 for lock in locks {
@@ -126,10 +126,10 @@ impl Work {
         let waiting = Arc::new(AtomicUsize::new(0));
         let mut tasks = JoinSet::new();
         for number in 0..crowd.waiters {
-            let is_impatient =
-                number * crowd.impatient / crowd.waiters != (number + 1) * crowd.impatient / crowd.waiters;
-            let limit = if is_impatient { crowd.patience } else { crowd.limit };
-            let once = Once { counted: AtomicBool::new(false), waiting: waiting.clone() };
+            let is_short =
+                number * crowd.short_waiters / crowd.waiters != (number + 1) * crowd.short_waiters / crowd.waiters;
+            let limit = if is_short { crowd.short_limit } else { crowd.limit };
+            let once = CountOnce { counted: AtomicBool::new(false), waiting: waiting.clone() };
             let lock = self.locks.lock(name(&crowd.group, number % crowd.names)).ttl(crowd.ttl).wait(limit);
             let lock = lock.on_wait(move |_| once.count());
             tasks.spawn(wait_once(lock.acquire(), limit, crowd.keeps));
@@ -223,22 +223,26 @@ impl Work {
         answer
     }
 
-    async fn try_for(&self, group: &str, tasks: usize, time: Duration) -> Answer {
+    async fn try_for(&self, group: &str, names: usize, tasks: usize, time: Duration) -> Answer {
         let until = Instant::now() + time;
         let tries = (0..tasks).map(|number| {
-            let lock = self.locks.lock(name(group, number));
+            let lock = self.locks.lock(name(group, number % names));
             async move {
                 let mut answer = Answer::default();
                 while Instant::now() < until {
-                    match lock.try_acquire().await {
+                    let started = Instant::now();
+                    let tried = lock.try_acquire().await;
+                    answer.slowest = answer.slowest.max(started.elapsed());
+                    match tried {
                         Ok(Some(guard)) => {
+                            answer.granted += 1;
                             answer.done += 1;
                             answer.released(guard.release().await);
                         }
-                        // Held by this task, whose last release is in doubt.
+                        // Held by another guard, or by this task if its last release is in doubt.
                         Ok(None) => answer.done += 1,
                         // The server rejected the request because it is overloaded.
-                        Err(error) if error.is_retryable() && !error.may_have_taken_effect() => answer.turned_away += 1,
+                        Err(error) if error.is_retryable() && !error.may_have_taken_effect() => answer.rejected += 1,
                         Err(error) => answer.fail(&error),
                     }
                 }
@@ -248,7 +252,7 @@ impl Work {
         let tries: JoinSet<_> = tries.collect();
         let mut all = Answer::default();
         for answer in tries.join_all().await {
-            all.starved += usize::from(answer.done + answer.turned_away == 0);
+            all.starved += usize::from(answer.done + answer.rejected == 0);
             all.add(answer);
         }
         all
@@ -283,12 +287,12 @@ impl Work {
 }
 
 /// Counts a waiter once, when it starts to wait or ends.
-struct Once {
+struct CountOnce {
     counted: AtomicBool,
     waiting: Arc<AtomicUsize>,
 }
 
-impl Once {
+impl CountOnce {
     fn count(&self) {
         if !self.counted.swap(true, Ordering::AcqRel) {
             self.waiting.fetch_add(1, Ordering::AcqRel);
@@ -296,7 +300,7 @@ impl Once {
     }
 }
 
-impl Drop for Once {
+impl Drop for CountOnce {
     fn drop(&mut self) {
         self.count();
     }
@@ -332,9 +336,11 @@ impl Answer {
 
     fn add(&mut self, other: Answer) {
         self.done += other.done;
+        self.granted += other.granted;
+        self.slowest = self.slowest.max(other.slowest);
         self.lost += other.lost;
         self.failed += other.failed;
-        self.turned_away += other.turned_away;
+        self.rejected += other.rejected;
         self.timed_out += other.timed_out;
         self.in_doubt += other.in_doubt;
         for (what, times) in other.messages {

@@ -7,9 +7,8 @@ use leasehold::store::{Attempt, Claim, LockStore, ReleaseOutcome};
 use lock_conformance::steps::name;
 use lock_testkit::bounded;
 use store_tests::fixture::answered;
+use store_tests::servers::{Servers, open};
 use tokio::runtime::Builder;
-
-use crate::servers::{Servers, open};
 
 fn claim(text: &str) -> Claim {
     Claim::new(name(text), Duration::from_secs(60))

@@ -5,8 +5,7 @@ use std::time::Duration;
 use leasehold::{BreakMode, ErrorKind, Fence, Guarantees, LockGuard, Locks, WaitStyle};
 use lock_testkit::{Cluster, WAIT_TIMEOUT};
 use store_tests::fixture::answered;
-
-use crate::servers::Servers;
+use store_tests::servers::Servers;
 
 const TTL: Duration = Duration::from_secs(100);
 

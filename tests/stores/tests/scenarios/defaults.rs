@@ -5,8 +5,7 @@ use std::time::{Duration, Instant};
 use leasehold::Result;
 use lock_testkit::{Inconclusive, Proxy, bounded, conclude_async};
 use store_tests::fixture::{Fixture, Needs, answered};
-
-use crate::wait::assert_valid_during;
+use store_tests::wait::assert_valid_during;
 
 /// The shortest default timeout of any store, which is that of a Redlock member.
 const SHORTEST_TIMEOUT: Duration = Duration::from_millis(500);

@@ -6,8 +6,7 @@ use leasehold::store::LockStore;
 use leasehold::{Finding, Locks, Severity};
 use lock_testkit::bounded;
 use store_tests::fixture::answered;
-
-use crate::servers::{Servers, open};
+use store_tests::servers::{Servers, open};
 
 fn severities(findings: &[Finding], code: &str) -> Vec<Severity> {
     findings.iter().filter(|finding| finding.code == code).map(|finding| finding.severity).collect()

@@ -5,9 +5,8 @@ use std::time::Duration;
 use leasehold::LossReason;
 use lock_testkit::bounded;
 use store_tests::fixture::answered;
-
-use crate::servers::{Servers, locks};
-use crate::wait::assert_valid_during;
+use store_tests::servers::{Servers, locks};
+use store_tests::wait::assert_valid_during;
 
 per_store!(try_with_a_lost_reply_is_withdrawn_alone: consul, etcd);
 

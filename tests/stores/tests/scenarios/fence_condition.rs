@@ -11,9 +11,8 @@ use leasehold::zk::{self, ZkConfig, ZkStore};
 use leasehold::{BreakMode, Clock, Holder, LockName, Locks, StoreUrl};
 use lock_conformance::steps::name;
 use lock_testkit::bounded;
+use store_tests::servers::{RawClient, Servers};
 use zookeeper_client::{Acls, CreateMode};
-
-use crate::servers::{RawClient, Servers};
 
 enum Store {
     Consul(Arc<ConsulStore>),

@@ -27,7 +27,6 @@ macro_rules! per_store {
 mod blocking;
 mod callers;
 mod clusters;
-mod crowds;
 mod defaults;
 mod diagnosis;
 mod faults;
@@ -35,7 +34,4 @@ mod fence_condition;
 mod fencing;
 mod holders;
 mod redlock;
-mod servers;
-mod turns;
-mod wait;
 mod waiters;

@@ -5,27 +5,31 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use leasehold::Locks;
+use libtest_mimic::Trial;
 use lock_testkit::WAIT_TIMEOUT;
+use store_tests::fixture::{Fixture, Needs};
 use tokio::task::JoinSet;
 
-use store_tests::fixture::{Fixture, Needs};
+use crate::in_process::trial;
 
 const TASKS: usize = 8;
 /// Number of grants that each process must reach. It is more than one turn can give.
 const GRANTS: usize = 1_000;
 
-per_store!(
-    #[ignore = "full tier"]
-    two_processes_that_want_one_lock_take_turns: consul, etcd, mysql, postgres, redis, redlock, sqlite, zk
-);
+const STORES: [&str; 8] = ["consul", "etcd", "mysql", "postgres", "redis", "redlock", "sqlite", "zk"];
 
-async fn two_processes_that_want_one_lock_take_turns(store: &str) {
-    let (less, more) = share(Fixture::of(store)).await;
+pub(crate) fn trials() -> Vec<Trial> {
+    let title = |store: &str| format!("turns on {store}: neither of two handles starves the other");
+    STORES.into_iter().map(|store| trial(title(store), move || take_turns(store))).collect()
+}
+
+async fn take_turns(store: &str) {
+    let (less, more) = count_grants(Fixture::of(store)).await;
     assert!(more < 10 * less, "one has {less} grants, and the other {more}");
 }
 
 /// Returns the smaller and the larger grant count, once both processes have reached `GRANTS`.
-async fn share(fixture: &Fixture) -> (usize, usize) {
+async fn count_grants(fixture: &Fixture) -> (usize, usize) {
     let deployment = fixture.make(Needs::Nothing);
     deployment.init().await;
     let (counts, mut tasks) = ([(); 2].map(|()| Arc::new(AtomicUsize::new(0))), JoinSet::new());

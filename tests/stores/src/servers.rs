@@ -10,14 +10,14 @@ use leasehold::store::LockStore;
 use leasehold::{Clock, Locks, registry};
 use lock_testkit::{Cluster, Consul, ConsulServer, Etcd, Proxy, ZooKeeper, equal, eventually};
 
-pub(crate) enum Servers {
+pub enum Servers {
     Consul(Consul),
     Etcd(Etcd),
     Zk(ZooKeeper),
 }
 
 impl Servers {
-    pub(crate) fn start(store: &str, count: usize) -> Servers {
+    pub fn start(store: &str, count: usize) -> Servers {
         match store {
             "consul" => Servers::Consul(Consul::start(count)),
             "etcd" => Servers::Etcd(Etcd::start(count)),
@@ -27,7 +27,7 @@ impl Servers {
     }
 
     /// The proxy in front of the first server.
-    pub(crate) fn proxy(&self) -> &Proxy {
+    pub fn proxy(&self) -> &Proxy {
         match self {
             Servers::Consul(consul) => consul.server(0).proxy(),
             Servers::Etcd(etcd) => etcd.member(0).proxy(),
@@ -35,12 +35,12 @@ impl Servers {
         }
     }
 
-    pub(crate) fn url(&self) -> String {
+    pub fn url(&self) -> String {
         self.url_of(&self.endpoints())
     }
 
     /// The URL of the first server, through its [proxy](Servers::proxy).
-    pub(crate) fn proxy_url(&self) -> String {
+    pub fn proxy_url(&self) -> String {
         self.url_of(&[format!("127.0.0.1:{}", self.proxy().port())])
     }
 
@@ -55,7 +55,7 @@ impl Servers {
         }
     }
 
-    pub(crate) async fn client(&self) -> RawClient<'_> {
+    pub async fn client(&self) -> RawClient<'_> {
         match self {
             Servers::Consul(consul) => RawClient::Consul(consul.server(0)),
             Servers::Etcd(etcd) => {
@@ -91,16 +91,16 @@ impl DerefMut for Servers {
     }
 }
 
-pub(crate) async fn open(url: &str) -> Arc<dyn LockStore> {
+pub async fn open(url: &str) -> Arc<dyn LockStore> {
     registry().open(&url.parse().unwrap(), &Clock::system()).await.unwrap()
 }
 
-pub(crate) async fn locks(url: &str, ttl_seconds: u64) -> Locks {
+pub async fn locks(url: &str, ttl_seconds: u64) -> Locks {
     Locks::builder_of(open(url).await).ttl(Duration::from_secs(ttl_seconds)).build()
 }
 
 /// A client that knows nothing about locks.
-pub(crate) enum RawClient<'a> {
+pub enum RawClient<'a> {
     Consul(&'a ConsulServer),
     Etcd(Box<etcd_client::Client>),
     Zk(zookeeper_client::Client),
@@ -108,7 +108,7 @@ pub(crate) enum RawClient<'a> {
 
 impl RawClient<'_> {
     /// The keys or nodes of the holders and waiters of all locks whose names start with `prefix`.
-    pub(crate) async fn entries(&self, prefix: &str) -> Vec<String> {
+    pub async fn entries(&self, prefix: &str) -> Vec<String> {
         match self {
             RawClient::Consul(server) => {
                 let (_, list) = server.http("GET", &format!("/v1/kv/{prefix}?keys&consistent"), "").unwrap();
@@ -133,13 +133,13 @@ impl RawClient<'_> {
         }
     }
 
-    pub(crate) async fn wait_for_entries(&self, prefix: &str, count: usize) {
+    pub async fn wait_for_entries(&self, prefix: &str, count: usize) {
         eventually(&format!("{count} entries of {prefix}"), async || equal(self.entries(prefix).await.len(), count))
             .await;
     }
 
     /// Deletes all keys that start with `prefix`. On ZooKeeper, deletes only the node with that path.
-    pub(crate) async fn delete(&self, prefix: &str) {
+    pub async fn delete(&self, prefix: &str) {
         match self {
             RawClient::Consul(server) => {
                 assert_eq!(server.http("DELETE", &format!("/v1/kv/{prefix}?recurse"), "").unwrap().0, 200);

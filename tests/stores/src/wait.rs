@@ -7,7 +7,7 @@ use leasehold::LockGuard;
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Awaits `future`, and asserts that `guard` is valid throughout and afterwards.
-pub(crate) async fn assert_valid_during<T>(guard: &LockGuard, future: impl Future<Output = T>) -> T {
+pub async fn assert_valid_during<T>(guard: &LockGuard, future: impl Future<Output = T>) -> T {
     let mut future = std::pin::pin!(future);
     loop {
         let polled = tokio::time::timeout(POLL_INTERVAL, &mut future).await;
