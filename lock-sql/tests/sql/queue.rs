@@ -132,8 +132,8 @@ async fn evicted_waiter_is_refused_although_its_wait_saw_the_release<S: Server>(
 async fn eviction_during_the_first_request_is_not_lost<S: Server>() {
     let table = Table::<S>::new().await;
     let (store, job) = (table.open().await, name(Contention::LONG_ENTRY_MARKER));
-    grant(&*store, &Claim::new(job.clone(), LONG)).await;
-    let fresh = Claim::queueing(job.clone(), LONG);
+    grant(&*store, &Claim::new(job.clone(), LONG_TTL)).await;
+    let fresh = Claim::queueing(job.clone(), LONG_TTL);
     let reused = || locks(&store).lock(job.as_str()).as_holder(fresh.holder());
     // This wait is not polled again, so its entry and then the marker stay, as if its process had died.
     let (queued, mut is_queued) = tokio::sync::mpsc::unbounded_channel();
