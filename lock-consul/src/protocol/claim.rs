@@ -65,8 +65,19 @@ pub(super) enum Carrier {
     Dedicated(String),
 }
 
+#[derive(Default)]
+struct Attached {
+    state: Mutex<ClaimState>,
+    request: tokio::sync::Mutex<()>,
+}
+
 pub(super) fn state(claim: &Claim) -> MutexGuard<'_, ClaimState> {
-    locked(claim.store_state(Mutex::default))
+    locked(&claim.store_state(Attached::default).state)
+}
+
+/// Waits for the claim's other requests, because overlapping ones would each create a session.
+pub(super) async fn begin_request(claim: &Claim) -> tokio::sync::MutexGuard<'_, ()> {
+    claim.store_state(Attached::default).request.lock().await
 }
 
 pub(super) fn carrier_of(claim: &Claim) -> Option<Carrier> {

@@ -19,7 +19,7 @@ use crate::layout::record::{encode_candidate, encode_claim};
 #[derive(Default)]
 pub(crate) struct ClaimState {
     /// Held during a request, so that overlapping requests do not create two entries.
-    pub(crate) requesting: tokio::sync::Mutex<()>,
+    pub(crate) request: tokio::sync::Mutex<()>,
     entry: Mutex<Option<Entry>>,
     in_doubt: AtomicBool,
     released: AtomicBool,

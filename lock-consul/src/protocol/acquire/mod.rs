@@ -10,9 +10,10 @@ use lock_core::{Attempt, Claim, Error, ErrorKind, LossReason, Result, Share};
 
 use crate::error::with_effect;
 use crate::protocol::Context;
-use crate::protocol::claim::{Carrier, state};
+use crate::protocol::claim::{Carrier, begin_request, state};
 
 pub(crate) async fn request(cx: &Arc<Context>, claim: &Claim) -> Result<Attempt> {
+    let _only_request = begin_request(claim).await;
     state(claim).is_released = false;
     let is_denied = |attempt: &Result<Attempt>| attempt.as_ref().is_err_and(|error| error.kind() == ErrorKind::Denied);
     let attempt = try_sessions(cx, claim).await;

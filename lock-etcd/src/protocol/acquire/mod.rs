@@ -43,10 +43,7 @@ pub(crate) async fn request(cx: &Context, claim: &Claim) -> Result<Attempt> {
 
 async fn try_entries(cx: &Context, claim: &Claim) -> Result<Attempt> {
     let state = ClaimState::of(claim);
-    let _requesting = match state.requesting.try_lock() {
-        Ok(guard) => guard,
-        Err(_) => Box::pin(state.requesting.lock()).await,
-    };
+    let _only_request = state.request.lock().await;
     state.set_released(false);
     let mut must_queue = false;
     for _ in 0..MAX_ENTRIES {
