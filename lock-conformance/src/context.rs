@@ -267,6 +267,12 @@ impl GrantedLease {
     }
 }
 
+/// Cancels a task. One that finishes first keeps its guard in its handle, so that is dropped too.
+pub(crate) async fn cancel<T>(task: tokio::task::JoinHandle<T>) {
+    task.abort();
+    drop(task.await);
+}
+
 /// A lock name that every store accepts.
 pub(crate) fn name(text: &str) -> LockName {
     LockName::new(text).expect("BUG: the suite's own names are valid")

@@ -6,7 +6,7 @@ use std::time::Duration;
 use lock_core::{BreakMode, Claim, ErrorKind, LockStore, Locks, Offer, Share, Space};
 
 use crate::case::cases;
-use crate::context::{Context, name, until};
+use crate::context::{Context, cancel, name, until};
 use crate::ensure::{CaseResult, ensure};
 use crate::factory::Failure;
 use crate::faults::{Call, Disturbance, Faulty};
@@ -139,7 +139,7 @@ async fn to_a_reader_whose_reply_never_came_is_released(cx: Context) -> CaseResu
     let converting = tokio::spawn(writer.downgrade());
     until_converted(&b, Share::Read).await;
     // Cancellation releases the lease, whichever share it has.
-    converting.abort();
+    cancel(converting).await;
     cx.expect_free_soon(&b, &name("job")).await
 }
 
@@ -149,7 +149,7 @@ async fn to_a_writer_whose_reply_never_came_is_released(cx: Context) -> CaseResu
     let reader = locks.rw_lock("job").read().await?;
     let converting = tokio::spawn(reader.try_upgrade());
     until_converted(&b, Share::Write).await;
-    converting.abort();
+    cancel(converting).await;
     cx.expect_free_soon(&b, &name("job")).await
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use lock_core::{Offer, Share, Space};
 
 use crate::case::cases;
-use crate::context::{Context, name, until};
+use crate::context::{Context, cancel, name, until};
 use crate::ensure::{CaseResult, check, ensure};
 use crate::faults::{Call, Disturbance, Faulty};
 use crate::precondition::Missed;
@@ -158,7 +158,7 @@ async fn a_lost_reply_of_a_dropped_acquire_is_given_back_soon(cx: Context) -> Ca
     let locks = locks_with_short_timeout(&cx, &faulty);
     let acquire = tokio::spawn(locks.lock("job").acquire());
     until(|| async { b.inspect(&job, Space::Locks).await.is_ok_and(|by| by.into_iter().next().is_some()) }).await;
-    acquire.abort();
+    cancel(acquire).await;
     cx.expect_free_soon(&b, &job).await
 }
 
@@ -170,7 +170,7 @@ async fn a_lost_reply_to_a_waiter_leaves_no_place(cx: Context) -> CaseResult {
     let locks = locks_with_short_timeout(&cx, &faulty);
     let acquire = tokio::spawn(locks.lock("job").acquire());
     until(|| async { faulty.calls(Call::Request) >= 2 }).await;
-    acquire.abort();
+    cancel(acquire).await;
     cx.release_held(&b, &holder).await?;
     cx.expect_free_soon(&b, &job).await
 }

@@ -7,7 +7,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
 use crate::case::cases;
-use crate::context::{Context, name};
+use crate::context::{Context, cancel, name};
 use crate::ensure::{CaseResult, check, ensure};
 use crate::factory::Failure;
 use crate::requirement::Requirement;
@@ -217,7 +217,7 @@ async fn goes_on_when_the_one_ahead_gives_up(cx: Context) -> CaseResult {
     let ahead = start_waiter(&cx, &b, None).await?;
     let mut behind = start_waiter(&cx, &c, None).await?;
     let mut same = start_waiter(&cx, &b, None).await?;
-    ahead.abort();
+    cancel(ahead).await;
     holder.release().await?;
     // A polling store may need a whole interval for each waiter, so the second one's time starts when the first one
     // releases.

@@ -100,6 +100,7 @@ async fn conversion_with_lost_reply_is_recovered() {
     eventually("the new node", async || nodes(&client, "job").await[0].contains("__WRIT__")).await;
     // Dropping the future releases whichever share it has.
     converting.abort();
+    drop(converting.await);
     zookeeper.server(0).proxy().forward();
     eventually("the node's deletion", async || nodes(&client, "job").await.is_empty()).await;
 }

@@ -46,6 +46,7 @@ async fn create_with_lost_reply_is_deleted_on_cancellation() {
     let acquire = tokio::spawn(ours.lock("job").acquire());
     eventually("the node's creation", async || equal(nodes(&client, "job").await.len(), 1)).await;
     acquire.abort();
+    drop(acquire.await);
     zookeeper.server(0).proxy().forward();
     eventually("the node's deletion", async || nodes(&client, "job").await.is_empty()).await;
     assert!(other.is_valid());
@@ -105,6 +106,7 @@ async fn acquire_dropped_while_disconnected_leaves_no_node() {
     let acquire = tokio::spawn(ours.lock("job").acquire());
     tokio::time::sleep(Duration::from_millis(200)).await;
     acquire.abort();
+    drop(acquire.await);
     zookeeper.server(0).proxy().forward();
     // Older requests of this session have been served when this one is answered.
     bounded("a renewal", async { while other.renew().await.is_err() {} }).await;

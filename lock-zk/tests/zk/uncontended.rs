@@ -359,6 +359,7 @@ async fn foreign_entry_after_a_cancelled_acquire_is_seen() {
     let acquire = tokio::spawn(ours.lock(&name).acquire());
     eventually("the node's creation", async || equal(nodes(&client, name.as_str()).await.len(), 1)).await;
     acquire.abort();
+    drop(acquire.await);
     zookeeper.server(0).proxy().forward();
     eventually("the node's deletion", async || nodes(&client, name.as_str()).await.is_empty()).await;
     enter_queue(&client, &name).await;
