@@ -86,7 +86,7 @@ impl FenceMarks {
                 format!(
                     "the fence refuses token {token}: it has seen {self}, and tokens from different realms are not \
                      comparable; if the store was replaced, restored or upgraded, stop its old lock holders and clear \
-                     the stored fence marks (for an object, write it once without the fence)"
+                     the stored marks (an object's metadata \"leasehold\") by setting them to \"x.0.$(leasehold realm)\""
                 ),
             ));
         }

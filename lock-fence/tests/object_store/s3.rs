@@ -180,7 +180,7 @@ async fn stale_write_over_equal_content_does_not_reopen_the_fence() {
 
         let foreign = "x.1.test:two".parse().unwrap();
         let refusal = new.put(&object, &foreign, "foreign").await.unwrap_err();
-        assert!(refusal.to_string().contains("without the fence"), "{refusal}");
+        assert!(refusal.to_string().contains("metadata \"leasehold\""), "{refusal}");
         server.client().put(&object, "reset".into()).await.unwrap();
         for _ in 0..2 {
             new.put(&object, &foreign, "reset").await.unwrap();

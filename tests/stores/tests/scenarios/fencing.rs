@@ -9,12 +9,14 @@ use leasehold::testing::TestStore;
 use leasehold::{Error, ErrorKind, Fence, FenceMarks, FencedGuard, LockGuard, LossReason, Sequencer};
 use lock_testkit::{MariaDb, PostgresServer, RedisServer};
 use object_store::memory::InMemory;
-use object_store::{ObjectStore, ObjectStoreExt};
+use object_store::{Attribute, Attributes, ObjectStore, ObjectStoreExt};
 use redis::aio::MultiplexedConnection;
 use serde::{Deserialize, Serialize};
 use sqlx::{Connection, MySqlConnection, PgConnection};
 
 type Result<T = (), E = Box<dyn std::error::Error + Send + Sync>> = std::result::Result<T, E>;
+
+const GUIDE: &str = include_str!("../../../../docs/guides/fencing.md");
 
 async fn add_line(fence: &Fence, ledger: &Path, guard: &FencedGuard, line: &str) -> Result {
     let (ledger, line) = (ledger.to_owned(), line.to_owned());
@@ -93,6 +95,15 @@ async fn holders(name: &str) -> Result<(FencedGuard, FencedGuard)> {
     Ok((late, store.locks().lock(name).acquire().await?))
 }
 
+/// A holder in another store, and the guide's text that sets this kind of fence to its realm.
+async fn moved(name: &str, kind: &str) -> Result<(FencedGuard, String)> {
+    let guard = TestStore::new().locks().lock(name).acquire().await?;
+    let row = GUIDE.lines().find(|line| line.starts_with(&format!("| {kind} |")));
+    let text = row.and_then(|row| row.rsplit('`').nth(1)).ok_or("the guide has no row for this fence")?;
+    let text = text.replace("REALM", guard.token().realm().as_str());
+    Ok((guard, text))
+}
+
 fn assert_refused(written: Result) {
     let refusal = written.expect_err("a late holder wrote");
     assert_eq!(refusal.downcast_ref().map(Error::kind), Some(ErrorKind::Fenced), "{refusal}");
@@ -119,7 +130,11 @@ async fn postgres() -> Result {
     let refusal = pay(&mut database, &late).await.expect_err("a late holder wrote");
     assert!(refusal.to_string().contains("a later holder was here"), "{refusal}");
     assert_eq!(server.psql("select payments from invoice"), "1");
-    Ok(())
+
+    let (moved, adopt) = moved("invoice", "SQL").await?;
+    server.psql(&adopt);
+    pay(&mut database, &late).await.expect_err("a holder of the old realm wrote");
+    pay(&mut database, &moved).await
 }
 
 #[tokio::test]
@@ -153,11 +168,15 @@ async fn mariadb() -> Result {
     // The client recognizes `delimiter` only at the start of a line.
     server.sql(leasehold::mysql::FENCE_SQL);
     let mut database = MySqlConnection::connect(&server.url()).await?;
-    let enter = "call enter_fence(?, ?)";
-    for (guard, may_enter) in [(&next, true), (&late, false)] {
-        let enter = sqlx::query(enter).bind(guard.name().as_str()).bind(guard.token().to_string());
-        assert_eq!(enter.execute(&mut database).await.is_ok(), may_enter);
-    }
+    let mut enters = async |guard: &FencedGuard| {
+        let enter = sqlx::query("call enter_fence(?, ?)").bind(guard.name().as_str()).bind(guard.token().to_string());
+        enter.execute(&mut database).await.is_ok()
+    };
+    assert_eq!((enters(&next).await, enters(&late).await), (true, false));
+
+    let (moved, adopt) = moved("invoice", "SQL").await?;
+    server.sql(&adopt);
+    assert_eq!((enters(&late).await, enters(&moved).await), (false, true));
     Ok(())
 }
 
@@ -169,7 +188,11 @@ async fn redis_keys() -> Result {
     let refusal = set_stock(&mut redis, &late, 42).await.expect_err("a late holder wrote");
     assert!(refusal.to_string().contains("a later holder was here"), "{refusal}");
     assert_eq!(server.cli(&["GET", "stock"]), "41");
-    Ok(())
+
+    let (moved, adopt) = moved("stock", "Redis").await?;
+    server.cli(&adopt.split(' ').collect::<Vec<_>>());
+    set_stock(&mut redis, &late, 42).await.expect_err("a holder of the old realm wrote");
+    set_stock(&mut redis, &moved, 43).await
 }
 
 #[tokio::test]
@@ -179,7 +202,12 @@ async fn object_rejects_a_stale_holder() -> Result {
     assert_refused(publish(store.clone(), &late, 0).await);
     let report = store.get(&"report.json".into()).await?.bytes().await?;
     assert_eq!(serde_json::from_slice::<serde_json::Value>(&report)?["rows"], 1000);
-    Ok(())
+
+    let (moved, marks) = moved("report", "Object").await?;
+    let metadata = Attributes::from_iter([(Attribute::Metadata("leasehold".into()), marks)]);
+    store.put_opts(&"report.json".into(), report.into(), metadata.into()).await?;
+    assert_refused(publish(store.clone(), &late, 0).await);
+    publish(store, &moved, 2000).await
 }
 
 #[tokio::test]
@@ -204,7 +232,11 @@ async fn versioned_record_rejects_a_stale_holder() -> Result {
     let written = replace(&empty, &next, "10.0.0.2")?;
     assert_eq!((written.version, written.value.as_str()), (1, "10.0.0.2"));
     assert_refused(replace(&written, &late, "10.0.0.1").map(drop));
-    Ok(())
+
+    let (moved, fence) = moved("leader", "`FenceMarks`").await?;
+    let adopted = Record { fence, ..written };
+    assert_refused(replace(&adopted, &late, "10.0.0.1").map(drop));
+    replace(&adopted, &moved, "10.0.0.3").map(drop)
 }
 
 #[tokio::test]
@@ -217,9 +249,8 @@ async fn stateless_api_rejects_a_stale_holder() -> Result {
 
 #[test]
 fn fencing_guide_shows_only_tested_code() {
-    let page = include_str!("../../../../docs/guides/fencing.md");
     let run = concat!(include_str!("fencing.rs"), include_str!("../../../../examples/http_fence.rs"));
-    let blocks: Vec<_> = page.split("```rust\n").skip(1).filter_map(|rest| rest.split("```").next()).collect();
+    let blocks: Vec<_> = GUIDE.split("```rust\n").skip(1).filter_map(|rest| rest.split("```").next()).collect();
     assert!(blocks.len() > 5, "the page has few examples");
     for block in blocks {
         assert!(run.contains(block), "the page shows what no test runs:\n{block}");
