@@ -31,8 +31,8 @@ pub(crate) trait AnyGuard {
     /// Waives the minimum hold time.
     fn waive_minimum_hold(&self);
 
-    /// The previous holder, if it ended without a release and the lock detects that.
-    fn dead_holder(&self) -> Option<&HeldBy> {
+    /// Returns the guard of a plain lock, the only kind that detects abandonment.
+    fn as_lock(&self) -> Option<&LockGuard> {
         None
     }
 
@@ -46,10 +46,10 @@ pub(crate) trait AnyGuard {
 }
 
 macro_rules! any_guard {
-    ($($guard:ty: $release:ident $(and $abandoned_by:ident)?),*) => { $(
+    ($($guard:ty: $release:ident $(and $as_lock:ident)?),*) => { $(
         impl AnyGuard for $guard {
-            $(fn dead_holder(&self) -> Option<&HeldBy> {
-                self.$abandoned_by()
+            $(fn $as_lock(&self) -> Option<&LockGuard> {
+                Some(self)
             })?
 
             fn lease(&self) -> Validity {
@@ -71,7 +71,7 @@ macro_rules! any_guard {
     )* };
 }
 
-any_guard!(LockGuard: release and abandoned_by, ReadGuard: release, Permit: release, Leader: resign);
+any_guard!(LockGuard: release and as_lock, ReadGuard: release, Permit: release, Leader: resign);
 
 impl AnyGuard for Run {
     fn lease(&self) -> Validity {
@@ -86,8 +86,8 @@ impl AnyGuard for Run {
         self.guard().waive_minimum_hold();
     }
 
-    fn dead_holder(&self) -> Option<&HeldBy> {
-        self.guard().dead_holder()
+    fn as_lock(&self) -> Option<&LockGuard> {
+        Some(self.guard())
     }
 
     fn as_run(&self) -> Option<&Run> {
@@ -148,7 +148,13 @@ impl Holding {
 
     /// The names whose previous holder ended without a release, with that holder.
     pub(crate) fn abandoned(&self) -> Vec<(LockName, HeldBy)> {
-        self.guards().filter_map(|guard| Some((guard.lease().name().clone(), guard.dead_holder()?.clone()))).collect()
+        let locks = self.guards().filter_map(AnyGuard::as_lock);
+        locks.filter_map(|guard| Some((guard.name().clone(), guard.abandoned_by()?.clone()))).collect()
+    }
+
+    /// Keeps the abandonment marks after the release.
+    pub(crate) fn mark_abandoned(&self) {
+        self.guards().filter_map(AnyGuard::as_lock).for_each(LockGuard::mark_abandoned);
     }
 
     /// Waives the minimum hold time of all locks.

@@ -56,6 +56,29 @@ async fn lease_that_reaches_its_time_limit_counts_as_abandoned() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn panic_counts_as_abandoned_and_frees_the_lock() {
+    async fn crash<G>(_guard: G) -> Result<(), ()> {
+        panic!("half done")
+    }
+    let locks = Locks::new(MemoryStore::new());
+    for form in ["guard", "run", "run_to_completion", "job"] {
+        let lock = ledger(&locks);
+        let task = tokio::spawn(async move {
+            match form {
+                "guard" => crash(lock.acquire().await).await.is_ok(),
+                "run" => lock.run_owned(crash).await.is_ok(),
+                "run_to_completion" => lock.run_to_completion(crash).await.is_ok(),
+                _ => lock.once_for("monday").run_owned(crash).await.is_ok(),
+            }
+        });
+        assert!(task.await.unwrap_err().is_panic(), "{form}");
+        let next = ledger(&locks).try_acquire().await.unwrap().expect(form);
+        assert!(next.abandoned_by().is_some(), "{form}");
+        next.release().await.unwrap();
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn holder_whose_work_never_began_passes_the_report_on() {
     let locks = Locks::new(MemoryStore::new());
     let dead = abandon(&locks).await;

@@ -67,6 +67,9 @@ impl<'a> HeldCommand<'a> {
         if self.frees(&ending) {
             holding.waive_hold();
         }
+        if ending.as_ref().is_ok_and(Ending::is_abrupt) {
+            holding.mark_abandoned();
+        }
         let lease = Lease::new(leases.first_to_end().unwrap_or(&holding.first()));
         // The lease started slightly before `began`, and the command is stopped ahead of the limit.
         let used = began.elapsed() + policy.grace + 2 * policy.lead;
@@ -95,7 +98,7 @@ impl<'a> HeldCommand<'a> {
     /// Warns of previous holders that ended without a release, or refuses to start after them.
     fn check_abandoned(&self, holding: &Holding) -> Result<(), Failure> {
         for (name, by) in holding.abandoned() {
-            let text = format!("\"{name}\" was abandoned by {by}, which ended without a release");
+            let text = format!("\"{name}\" was abandoned by {by}, which did not finish its work");
             if self.on_abandoned == Some(OnAbandoned::Fail) {
                 let remedy = "check the protected data, then run `leasehold clear --abandoned` with this name";
                 return Err(Failure::new(status::ABANDONED, format!("{text}; {remedy}")));

@@ -5,6 +5,7 @@ use std::fmt;
 use std::process::{Command, ExitCode};
 
 use leasehold::Error;
+use rustix::process::Signal;
 
 use crate::failure::{Failure, status};
 
@@ -80,6 +81,16 @@ impl fmt::Display for StopReason {
 }
 
 impl Ending {
+    /// Returns true if the command crashed or was cut off, as opposed to exiting or obeying a request to stop.
+    pub(crate) fn is_abrupt(&self) -> bool {
+        let requests = [Signal::INT, Signal::TERM, Signal::HUP, Signal::QUIT].map(Signal::as_raw);
+        match self {
+            Ending::Killed(signal) => !requests.contains(signal),
+            Ending::Stopped(why) => !matches!(why, StopReason::TooLate),
+            Ending::Exited(_) | Ending::Interrupted { .. } | Ending::NotStarted(..) => false,
+        }
+    }
+
     /// Converts this into the exit code of `leasehold`.
     pub(crate) fn code(self) -> Result<ExitCode, Failure> {
         match self {

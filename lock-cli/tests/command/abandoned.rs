@@ -36,6 +36,24 @@ fn next_holder_is_told_on_sqlite() {
 }
 
 #[test]
+fn command_that_crashes_or_is_stopped_counts_as_abandoned() {
+    let sandbox = Sandbox::new();
+    for (options, script, code, is_abandoned) in [
+        (&["ledger"][..], "kill -KILL $$", 137, true),
+        (&["--on-failure", "free", "--hold-at-least", "1h", "ledger"], "ulimit -c 0; kill -SEGV $$", 139, true),
+        (&["--once-for", "monday", "--also", "ledger", "job"], "kill -KILL $$", 137, true),
+        (&["--at-most", "6s", "ledger"], UNTIL_GO, 76, true),
+        (&["ledger"], "kill -TERM $$", 143, false),
+        (&["ledger"], "exit 3", 3, false),
+    ] {
+        let ended = sandbox.run(&[&["--on-abandoned", "fail"], options].concat(), script).end();
+        assert_eq!(ended.code, Some(code), "{options:?} {script}: {ended:?}");
+        let next = sandbox.run(&["--try", "--on-abandoned", "warn", "ledger"], REPORT).end();
+        assert_eq!((next.code, next.out != "nobody\n"), (Some(0), is_abandoned), "{options:?} {script}: {next:?}");
+    }
+}
+
+#[test]
 fn fail_refuses_until_the_mark_is_cleared() {
     let sandbox = Sandbox::new();
     let pid = kill_holder(&sandbox, &["--once-for", "monday"]);

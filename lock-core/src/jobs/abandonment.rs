@@ -20,8 +20,10 @@ impl<G: Guard> Lock<G> {
     /// that the work can repair half-changed data first.
     ///
     /// The acquire stores a mark before it returns, and a release or drop of the guard removes it. The mark stays if
-    /// the process dies or the lease is lost. After [`waive_hold`](crate::LockGuard::waive_hold), which says that the
-    /// work failed, the next holder gets the same report as this one. Only locks with this option write or read marks.
+    /// the process dies, the work panics, the lease is lost, or the holder calls
+    /// [`mark_abandoned`](crate::LockGuard::mark_abandoned). After [`waive_hold`](crate::LockGuard::waive_hold), which
+    /// says that the work failed, the next holder gets the same report as this one. Only locks with this option write
+    /// or read marks.
     ///
     /// It costs a read and a write at the acquire and at the release. The store must keep
     /// [run records](crate::Guarantees::run_records), and the guard cannot be detached.

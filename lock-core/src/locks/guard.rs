@@ -124,6 +124,12 @@ impl LockGuard {
         self.0.marked.as_ref()?.abandoned_by.as_ref()
     }
 
+    /// Reports this holder to the next one even after a release, because its work has left the data half changed. It
+    /// has no effect unless the lock was acquired with [`detect_abandonment`](crate::Lock::detect_abandonment).
+    pub fn mark_abandoned(&self) {
+        self.0.mark_abandoned();
+    }
+
     /// Atomically downgrades the write lock to a read lock. No other writer can acquire it in between.
     ///
     /// # Errors

@@ -87,6 +87,11 @@ impl HeldLease {
         self.marked.iter().for_each(|marked| marked.set_restores_previous(true));
     }
 
+    /// Makes the release keep the abandonment mark, if there is one.
+    pub(crate) fn mark_abandoned(&self) {
+        self.marked.iter().for_each(|marked| marked.is_kept.store(true, Ordering::Release));
+    }
+
     pub(crate) async fn renew(&self) -> Result<()> {
         // Without this, a caller's loop over a lost lease would starve other tasks.
         tokio::task::coop::consume_budget().await;
@@ -259,6 +264,9 @@ impl HeldLease {
         if self.is_released.load(Ordering::Acquire) {
             return;
         }
+        if std::thread::panicking() {
+            self.mark_abandoned();
+        }
         let lost = self.end(self.engine.clock.now());
         if lost != Some(LossReason::NotHeld) || self.claim().is_in_doubt() {
             self.engine.withdraw(self.claim().clone(), None);
@@ -292,21 +300,26 @@ pub(crate) struct Marked {
     pub(crate) abandoned_by: Option<HeldBy>,
     /// True until the work can begin, and after it has failed: the previous holder's damage is then not repaired.
     restores_previous: AtomicBool,
+    /// True if this holder's work crashed, so that its mark outlives the release.
+    is_kept: AtomicBool,
     /// Removes this holder's mark, and puts the previous one back if its argument is true.
     remove: Arc<dyn Fn(bool) -> StoreCall<()> + Send + Sync>,
 }
 
 impl Marked {
     pub(crate) fn new(remove: impl Fn(bool) -> StoreCall<()> + Send + Sync + 'static) -> Marked {
-        Marked { abandoned_by: None, restores_previous: AtomicBool::new(true), remove: Arc::new(remove) }
+        Marked { abandoned_by: None, restores_previous: true.into(), is_kept: false.into(), remove: Arc::new(remove) }
     }
 
     pub(super) fn set_restores_previous(&self, restores: bool) {
         self.restores_previous.store(restores, Ordering::Release);
     }
 
-    /// Makes the release of this claim remove the mark first.
+    /// Makes the release of this claim remove the mark first, unless it is kept.
     pub(super) fn remove_at_release(&self, claim: &Claim) {
+        if self.is_kept.load(Ordering::Acquire) {
+            return;
+        }
         let (remove, restores) = (self.remove.clone(), self.restores_previous.load(Ordering::Acquire));
         claim.set_before_release(Arc::new(move || remove(restores)));
     }

@@ -88,6 +88,9 @@ impl Leases<'_> {
     }
 
     fn finished<T>(&self, output: thread::Result<T>, loss: Option<LossReason>) -> Ended<T> {
+        if output.is_err() {
+            self.0.iter().for_each(|lease| lease.mark_abandoned());
+        }
         match loss {
             Some(reason) if output.is_ok() => Err(self.loss_error(reason, WorkState::Finished)),
             _ => Ok(output),
