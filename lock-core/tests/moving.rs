@@ -288,6 +288,27 @@ async fn same_store_on_both_sides_is_refused_by_its_realm() {
 }
 
 #[tokio::test]
+async fn quorum_member_on_both_sides_is_refused() {
+    let text = r#"
+        [locks.grow]
+        members = ["memory:g1", "memory:g2", "memory:g3"]
+        move-from = "memory:g1"
+        [locks.shrink]
+        url = "memory:s1"
+        move-from = { members = ["memory:s1", "memory:s2", "memory:s3"] }
+        [locks.replace]
+        members = ["memory:r1", "memory:r2", "memory:r4"]
+        move-from = { members = ["memory:r1", "memory:r2", "memory:r3"] }
+    "#;
+    let (config, registry) = (toml::from_str::<Config>(text).unwrap(), Registry::new().with(MemoryDriver));
+    for profile in ["grow", "shrink", "replace"] {
+        let refusal = config.connect(&registry, profile).unwrap().await.expect_err(profile);
+        assert_eq!(refusal.kind(), ErrorKind::InvalidConfig, "{profile}: {refusal}");
+        assert!(refusal.to_string().contains("both have the realm"), "{profile}: {refusal}");
+    }
+}
+
+#[tokio::test]
 async fn profile_names_the_old_store_and_the_members_of_a_quorum() {
     let text = r#"
         [locks.a]

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use super::credentials::CredentialsProvider;
 use super::login::timeout_except_login;
+use super::move_side::MoveSide;
 use super::registry::Registry;
 use super::url::StoreUrl;
 use crate::contract::LockStore;
@@ -95,7 +96,8 @@ impl<G: Guard> Connect<G> {
     /// Connecting and closing copy the run records and minimum holds that only one store has, unless the connection is
     /// to [`existing`](Connect::existing) stores. The manual's guide to changing stores has the whole procedure.
     ///
-    /// Connecting fails with [`InvalidConfig`](crate::ErrorKind::InvalidConfig) if both stores have the same realm.
+    /// Connecting fails with [`InvalidConfig`](crate::ErrorKind::InvalidConfig) if both stores have the same realm,
+    /// or if a quorum on one side has a member that the other side also uses.
     pub fn move_from(mut self, old_url: impl AsRef<str>) -> Self {
         self.old_url = Some(old_url.as_ref().parse());
         self
@@ -116,30 +118,30 @@ impl<G: Guard> Connect<G> {
         let needed = default_call_timeout(&url).max(old_url.as_ref().map(default_call_timeout).unwrap_or_default());
         let limit = *self.settings.call_timeout.get_or_insert(needed);
         check_call_timeout(limit)?;
-        let mut store = self.open(&url, limit).await?;
-        if let Some(old_url) = old_url {
-            let old = self.open(&old_url, limit).await?;
-            if old.realm() == store.realm() {
-                return Err(Error::invalid_config(format!(
-                    "cannot move from {old_url} to {url} because both have the realm {}; remove move-from if they are \
-                     one store, or run `leasehold realm --new` on the new one if it is a copy",
-                    old.realm()
-                )));
+        let store = match old_url {
+            None => self.open(&url, limit, None).await?,
+            Some(old_url) => {
+                let [old_side, new_side] = MoveSide::pair();
+                let new = self.open(&url, limit, Some(new_side)).await?;
+                let old = self.open(&old_url, limit, Some(old_side.clone())).await;
+                old_side.check()?;
+                let moving = Moving::new(old?, new, self.settings.clock.clone(), limit, !self.existing);
+                moving.carry_over().await?;
+                Arc::new(moving)
             }
-            let moving = Moving::new(old, store, self.settings.clock.clone(), limit, !self.existing);
-            moving.carry_over().await?;
-            store = Arc::new(moving);
-        }
+        };
         let Connect { registry, mut settings, .. } = self;
         settings.alternatives = Some(Alternatives(Arc::new(move |least| registry.suitable_stores(least))));
         Ok(Locks::of(store, settings))
     }
 
-    async fn open(&self, url: &StoreUrl, limit: Duration) -> Result<Arc<dyn LockStore>> {
+    async fn open(&self, url: &StoreUrl, limit: Duration, side: Option<MoveSide>) -> Result<Arc<dyn LockStore>> {
+        let mut registry = self.registry.clone();
+        registry.move_side = side;
         let opening = async {
             match self.existing {
-                true => self.registry.open_existing(url, &self.settings.clock).await,
-                false => self.registry.open(url, &self.settings.clock).await,
+                true => registry.open_existing(url, &self.settings.clock).await,
+                false => registry.open(url, &self.settings.clock).await,
             }
         };
         let late = || Err(Error::no_answer(url, limit, Effect::None));

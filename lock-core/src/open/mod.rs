@@ -4,6 +4,7 @@ pub(crate) mod config;
 pub(crate) mod connect;
 pub(crate) mod credentials;
 pub(crate) mod login;
+mod move_side;
 #[cfg(test)]
 #[cfg(feature = "test-util")]
 mod properties;

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 
+use super::move_side::MoveSide;
 use super::url::{StoreUrl, most_similar};
 use crate::contract::{LockStore, refusal};
 use crate::quorum::{ListedMember, Member, Quorum};
@@ -94,6 +95,8 @@ pub struct StoreKind {
 pub struct Registry {
     drivers: Vec<Arc<dyn Driver>>,
     missing: Vec<MissingDriver>,
+    /// Set in the copy that opens one side of a move, including the members that join a quorum later.
+    pub(super) move_side: Option<MoveSide>,
 }
 
 /// A store that was not compiled in.
@@ -173,7 +176,10 @@ impl Registry {
 
     async fn open_one(&self, url: &StoreUrl, clock: &Clock, existing: bool) -> Result<Arc<dyn LockStore>> {
         let (driver, url) = self.driver(url)?;
-        if existing { driver.open_existing(&url, self, clock).await } else { driver.open(&url, self, clock).await }
+        let opening = if existing { driver.open_existing(&url, self, clock) } else { driver.open(&url, self, clock) };
+        let store = opening.await?;
+        self.move_side.iter().try_for_each(|side| side.add(&url, store.realm()))?;
+        Ok(store)
     }
 
     /// Opens the quorum of these members, with the parameters of `url`.
