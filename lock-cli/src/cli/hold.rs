@@ -85,7 +85,7 @@ pub(crate) struct Run {
     /// Stop the command and release the lock after this time
     #[arg(long, value_name = "TIME", value_parser = hold)]
     pub(crate) at_most: Option<Duration>,
-    /// Record this run, and react if the previous such run ended without a release, as after a crash
+    /// Record this run, and react if the previous such run crashed or lost its lease
     #[arg(long, value_name = "WHAT", value_enum, conflicts_with_all = ["read", "slots", "reentrant"])]
     pub(crate) on_abandoned: Option<OnAbandoned>,
     /// Run the command directly if an enclosing `leasehold run` already holds the lock

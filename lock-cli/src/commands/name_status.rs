@@ -84,7 +84,7 @@ impl NameStatus {
             parts.push(waiting.iter().cloned().map(describe_waiter).collect::<Vec<_>>().join("\n"));
         }
         if let Some(by) = &self.abandoned_by {
-            parts.push(format!("abandoned  by {}, which ended without a release", output::escape(&by.to_string())));
+            parts.push(format!("abandoned  by {}, which did not finish its work", output::escape(&by.to_string())));
         }
         if !self.runs.is_empty() {
             parts.push(runs::table(&self.runs));
