@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use clap::Parser as _;
+use clap::{CommandFactory as _, Parser as _};
 
 use super::{Cli, remove_second_dashes};
 
@@ -27,8 +27,9 @@ fn commands_in_yaml(text: &str) -> Vec<Vec<String>> {
     lists.map(|(list, _)| serde_json::from_str(&format!("[{list}]")).unwrap()).collect()
 }
 
-/// Returns the shell code blocks of a Markdown page.
+/// Returns the shell code blocks of a Markdown page, including indented ones.
 fn shell_blocks(page: &str) -> String {
+    let page = page.lines().map(str::trim_start).collect::<Vec<_>>().join("\n");
     let blocks = page.split("\n```").skip(1).step_by(2).filter_map(|block| block.split_once('\n'));
     blocks
         .filter(|(language, _)| ["", "console", "sh"].contains(language))
@@ -89,4 +90,17 @@ fn documentation_uses_valid_commands() {
         }
     }
     assert!(errors.is_empty() && commands > 40, "{commands} commands: {}", errors.join("\n"));
+}
+
+#[test]
+fn every_command_accepts_the_global_options() {
+    let mut cli = Cli::command().disable_help_subcommand(true);
+    cli.build();
+    let globals: Vec<_> = cli.get_arguments().filter(|arg| arg.is_global_set()).map(|arg| arg.get_long()).collect();
+    assert!(globals.contains(&Some("store")), "{globals:?}");
+    for command in cli.get_subcommands().flat_map(|command| command.get_subcommands().chain([command])) {
+        for option in &globals {
+            assert!(command.get_arguments().any(|arg| arg.get_long() == *option), "{command} lacks {option:?}");
+        }
+    }
 }

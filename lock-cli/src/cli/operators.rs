@@ -6,6 +6,7 @@ use std::time::Duration;
 use clap::Args;
 use leasehold::Holder;
 
+use super::store_args::{STORE_OPTIONS, URL_ARGUMENT};
 use super::time::duration;
 
 #[derive(Debug, Args)]
@@ -81,7 +82,7 @@ pub(crate) struct Stores {
 #[derive(Debug, Args)]
 pub(crate) struct Doctor {
     /// Store URL (default: --store or LEASEHOLD_STORE)
-    #[arg(value_name = "URL")]
+    #[arg(id = URL_ARGUMENT, conflicts_with_all = STORE_OPTIONS)]
     pub(crate) url: Option<String>,
     /// Lease TTL to check the round-trip time against
     #[arg(long, value_name = "TIME", default_value = "30s", value_parser = duration)]
@@ -97,7 +98,7 @@ pub(crate) struct Doctor {
 #[derive(Debug, Args)]
 pub(crate) struct Init {
     /// Store URL (default: --store or LEASEHOLD_STORE)
-    #[arg(value_name = "URL")]
+    #[arg(id = URL_ARGUMENT, conflicts_with_all = STORE_OPTIONS)]
     pub(crate) url: Option<String>,
     /// Print the SQL statements without connecting to the server
     #[arg(long)]
@@ -107,7 +108,7 @@ pub(crate) struct Init {
 #[derive(Debug, Args)]
 pub(crate) struct Prune {
     /// Store URL (default: --store or LEASEHOLD_STORE)
-    #[arg(value_name = "URL")]
+    #[arg(id = URL_ARGUMENT, conflicts_with_all = STORE_OPTIONS)]
     pub(crate) url: Option<String>,
     /// Delete records unused for this long (default: for locks the URL's prune_after or 7days, for jobs 90days)
     #[arg(long, value_name = "TIME", value_parser = duration)]

@@ -6,6 +6,10 @@ use clap::Args;
 
 /// The help heading of the global options.
 pub(super) const GLOBAL: &str = "Global options";
+/// The ID of a command's URL argument. With the ID `url`, it would replace `--store` in that command.
+pub(super) const URL_ARGUMENT: &str = "URL";
+/// The IDs of the options that select a store.
+pub(super) const STORE_OPTIONS: [&str; 3] = ["url", "config", "profile"];
 
 #[derive(Clone, Debug, Default, Args)]
 pub(crate) struct StoreArgs {

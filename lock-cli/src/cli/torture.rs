@@ -6,13 +6,14 @@ use std::time::Duration;
 use clap::Args;
 use lock_torture::ServedStore;
 
+use super::store_args::{STORE_OPTIONS, URL_ARGUMENT};
 use super::time::duration;
 
 #[derive(Debug, Args)]
 pub(crate) struct Torture {
     /// URL of a running store (default: --store or LEASEHOLD_STORE); faults are injected only into this
     /// command's workers
-    #[arg(value_name = "URL", conflicts_with = "serve")]
+    #[arg(id = URL_ARGUMENT, conflicts_with_all = STORE_OPTIONS, conflicts_with = "serve")]
     pub(crate) url: Option<String>,
     /// Start a temporary store and inject server and network faults too: azure, consul, etcd, kubernetes, mysql,
     /// postgres, redis, redlock, s3, sqlite or zk, with an optional server count (etcd:3). redis-replica adds

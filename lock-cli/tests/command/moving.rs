@@ -70,6 +70,24 @@ fn doctor_carries_over_idle_jobs_and_holds() {
 }
 
 #[test]
+fn procedure_of_the_guide_moves_a_job_and_a_fence() {
+    let (sandbox, old) = sandbox();
+    let new = format!("sqlite:{}", sandbox.path("new.db").display());
+    let run = |store: &str, id: &str| {
+        let write = r#""$LEASEHOLD" fence run --file ledger.fence true"#;
+        sandbox.run(&["--store", store, "--once-for", id, "ledger"], write).end().code
+    };
+    assert_eq!(run(&old, "monday"), Some(0));
+
+    let guide = include_str!("../../../docs/guides/changing-stores.md");
+    let lines = guide.split("```").find_map(|block| block.strip_prefix("sh\n")).unwrap();
+    let script = format!("leasehold() {{ \"$LEASEHOLD\" \"$@\"; }}; OLD='{old}' NEW='{new}'\n{lines}");
+    let moved = sandbox.run(&["operator"], &script).end();
+    assert!(moved.code == Some(0) && moved.out.contains("both stores have the same"), "{moved:?}");
+    assert_eq!([run(&new, "monday"), run(&new, "tuesday"), run(&old, "friday")], [75, 0, 77].map(Some));
+}
+
+#[test]
 fn same_file_under_another_name_is_refused() {
     let sandbox = Sandbox::initialized();
     let result = sandbox.exec(&["run", "--move-from", "sqlite:locks.db", "job", "true"]);
