@@ -32,9 +32,10 @@ pub(super) async fn retry<T>(
             }
         };
         tracing::debug!(error, "waiting for the store");
-        // A script gets one line, with the outcome.
+        // A script gets one line, with the outcome. An endless wait has none, so a wrong address would go unnoticed.
         if !std::mem::replace(&mut has_failed, true) {
-            output::print_advice(&format!("waiting for the store: {error}"));
+            let print = if *wait == Some(Duration::MAX) { output::print_warning } else { output::print_advice };
+            print(&format!("waiting for the store: {error}"));
         }
         let pause = if is_full { full.next_jittered() } else { outage.next_jittered() };
         tokio::time::sleep(pause.min(left)).await;

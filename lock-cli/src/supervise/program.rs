@@ -18,8 +18,15 @@ const MAX_INTERPRETER_LINE_BYTES: u64 = 256;
 /// Fails as starting the command would, if its program or that program's interpreter is missing or not executable.
 pub(crate) fn check_program(command: &[OsString]) -> Result<(), Failure> {
     let program = command.first().cloned().unwrap_or_default();
-    let checked = find(&program).and_then(|path| interpreter(&path).map_or(Ok(()), |path| check_executable(&path)));
-    checked.or_else(|errno| Ending::NotStarted(errno.raw_os_error(), program).code().map(drop))
+    let (errno, interpreter) = match find(&program).map(|path| interpreter(&path)) {
+        Ok(interpreter) => (interpreter.as_deref().and_then(|path| check_executable(path).err()), interpreter),
+        Err(errno) => (Some(errno), None),
+    };
+    let Some(errno) = errno else { return Ok(()) };
+    Ending::NotStarted(errno.raw_os_error(), program).code().map(drop).map_err(|failure| match interpreter {
+        Some(path) => Failure::new(failure.code(), format!("{}; check its #! line, {path:?}", failure.message())),
+        None => failure,
+    })
 }
 
 /// The path at which the system finds this program.
