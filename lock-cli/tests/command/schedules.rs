@@ -83,6 +83,20 @@ fn host_in_another_zone_warns_and_skips_the_run() {
 }
 
 #[test]
+fn monitor_in_another_zone_checks_a_host_whose_zone_has_no_name() {
+    let sandbox = Sandbox::new();
+    let (host, monitor) = (Host::new(&sandbox, "EST5EDT,M3.2.0,M11.1.0"), Host::new(&sandbox, "UTC"));
+    // The host's clocks change on March 14.
+    for (start, next) in [("12T14", "13T14"), ("13T14", "14T13"), ("14T13", "15T13")] {
+        assert_silent(host.at(&format!("2027-03-{start}:00:01Z")).run(&["--schedule", "0 9 * * *"], "true"));
+        assert_silent(monitor.at(&format!("2027-03-{start}:30:00Z")).exec(&["jobs", "--check"]));
+        assert_eq!(monitor.exec(&["jobs", "--json"]).json()[0]["next_run"], format!("2027-03-{next}:00:00Z"));
+        assert_silent(monitor.at(&format!("2027-03-{next}:01:00Z")).exec(&["jobs", "--check"]));
+        assert_message(monitor.at(&format!("2027-03-{next}:10:00Z")).exec(&["jobs", "--check"]), 1, "was missed");
+    }
+}
+
+#[test]
 fn default_store_fails_a_schedule_and_warns_other_jobs() {
     let sandbox = Sandbox::new();
     let exec = |args: &[&str]| {
@@ -161,7 +175,20 @@ fn unstartable_program_is_refused_before_connecting() {
     {
         assert_message(sandbox.exec(&["run", "--schedule", NIGHTLY, "job", program]), code, "cannot run");
     }
+    assert_message(sandbox.exec(&["run", "--schedule", NIGHTLY, "job", "./crlf"]), 127, r#"#! line, "/bin/sh\r""#);
     assert!(!sandbox.path("locks.db").exists());
+}
+
+#[test]
+#[cfg(feature = "redis")]
+fn repeat_reports_a_redis_that_is_down_at_startup() {
+    let sandbox = Sandbox::at(format!("redis://127.0.0.1:{}", lock_testkit::free_port()));
+    let mut command = sandbox.leasehold(&["run", "--schedule", NIGHTLY, "--repeat", "job", "true"]);
+    let mut host = lock_testkit::Process::start(command.stderr(std::fs::File::create(sandbox.path("errors")).unwrap()));
+    let line = sandbox.line("errors");
+    assert!(line.contains("waiting for the store"), "{line}");
+    host.terminate();
+    assert_eq!(host.wait().code(), Some(143));
 }
 
 #[test]

@@ -77,7 +77,7 @@ impl RunId {
         if let RunId::Planned(schedule, interval) = self {
             run.period_start_ms = Some(record::unix_millis(interval.start));
             run.period_end_ms = Some(record::unix_millis(interval.end));
-            (run.schedule, run.time_zone) = (Some(schedule.to_string()), schedule.time_zone());
+            schedule.describe(run);
         }
     }
 
@@ -96,7 +96,7 @@ impl RunId {
 /// Names `schedule` in the records of its intervals that name none, which version 0.1.0 wrote last.
 pub(super) fn adopt(schedule: &Schedule, runs: &mut [RunRecord]) {
     for run in runs.iter_mut().filter(|run| run.schedule.is_none() && is_interval_of(schedule, run)) {
-        (run.schedule, run.time_zone) = (Some(schedule.to_string()), schedule.time_zone());
+        schedule.describe(run);
     }
 }
 

@@ -41,6 +41,9 @@ pub struct RunRecord {
     /// The IANA name of the schedule's time zone, if it has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub time_zone: Option<String>,
+    /// That zone's offset at the end of the period, in seconds east of UTC.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) utc_offset_s: Option<i32>,
 }
 
 /// The state of a run.

@@ -279,6 +279,7 @@ impl<'a, G: Guard> Starter<'a, G> {
             period_start_ms: None,
             schedule: None,
             time_zone: None,
+            utc_offset_s: None,
         };
         self.id.describe(&mut record);
         record

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use jiff::civil::{Date, date};
-use jiff::tz::TimeZone;
+use jiff::tz::{Offset, TimeZone};
 use jiff::{Timestamp, ToSpan as _};
 use serde::{Deserialize, Deserializer};
 
@@ -15,7 +15,7 @@ use super::crontab::Crontab;
 use super::interval::{Interval, out_of_range};
 use super::period::{Length, Period};
 use super::zone;
-use crate::jobs::record::RunRecord;
+use crate::jobs::record::{self, RunRecord};
 use crate::types::{Error, Result};
 
 /// How early a start may be and still belong to the coming planned time.
@@ -138,10 +138,25 @@ impl Schedule {
         }
     }
 
+    /// Names this schedule and its zone in the record of one of its periods.
+    pub(in crate::jobs) fn describe(&self, run: &mut RunRecord) {
+        (run.schedule, run.time_zone) = (Some(self.to_string()), self.time_zone());
+        run.utc_offset_s = self.offset_at_end_of(run);
+    }
+
     /// The schedule that wrote this record, if the record names one.
     pub(in crate::jobs) fn of_run(run: &RunRecord) -> Option<Schedule> {
-        let schedule: Schedule = run.schedule.as_ref()?.parse().ok()?;
-        Some(Schedule { zone: run.time_zone.as_ref().and_then(|name| zone::named(name).ok()), ..schedule })
+        let mut schedule: Schedule = run.schedule.as_ref()?.parse().ok()?;
+        schedule.zone = run.time_zone.as_ref().and_then(|name| zone::named(name).ok());
+        // A zone from a copied or mounted /etc/localtime has no name, or one that means another zone here.
+        if let Some(offset) = run.utc_offset_s.filter(|offset| Some(*offset) != schedule.offset_at_end_of(run)) {
+            schedule.zone = Offset::from_seconds(offset).ok().map(TimeZone::fixed);
+        }
+        Some(schedule)
+    }
+
+    fn offset_at_end_of(&self, run: &RunRecord) -> Option<i32> {
+        self.offset_at(record::from_unix_millis(run.period_end_ms?))
     }
 
     /// Seconds east of UTC at this time.
