@@ -160,9 +160,20 @@ impl RedisServer {
     /// Starts it again after it has ended, on the same port and directory.
     #[track_caller]
     pub fn start_again(&mut self) {
+        self.repair_unsynced_log();
         self.process = spawn(&self.program, self.port, &self.folder, &self.settings, self.clock.as_ref());
         self.kill_on_exit = Some(KillOnExit::kill_and_remove(self.process.id(), self.folder.path()));
         self.wait_until_ready();
+    }
+
+    /// A power loss can leave a torn end in a log that is never synced. Redis then refuses to start, and tells the
+    /// operator to run this tool.
+    fn repair_unsynced_log(&self) {
+        let manifest = self.folder().join("appendonlydir/appendonly.aof.manifest");
+        if self.settings.windows(2).any(|pair| pair == ["--appendfsync", "no"]) && manifest.exists() {
+            // If the repair fails, so does the start, which shows the server's log.
+            drop(Command::new("sh").args(["-c", r#"echo y | redis-check-aof --fix "$0""#]).arg(manifest).output());
+        }
     }
 
     /// Suspends it (`SIGSTOP`).
@@ -237,4 +248,20 @@ pub fn redlock_url(servers: &[RedisServer]) -> String {
 pub fn unique_prefix() -> String {
     static PREFIXES: AtomicU32 = AtomicU32::new(0);
     format!("test{}:", PREFIXES.fetch_add(1, Ordering::Relaxed))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn unsynced_server_restarts_with_a_torn_log() {
+        let mut server = RedisServer::start(&["--appendonly", "yes", "--appendfsync", "no"]);
+        server.cli(&["SET", "kept", "1"]);
+        server.kill();
+        let log = server.folder().join("appendonlydir/appendonly.aof.1.incr.aof");
+        fs::write(&log, [fs::read(&log).unwrap(), vec![0; 100]].concat()).unwrap();
+        server.start_again();
+        assert_eq!(server.cli(&["GET", "kept"]), "1");
+    }
 }
