@@ -298,7 +298,7 @@ impl Engine {
     }
 
     pub(super) fn has_work(&self) -> bool {
-        !locked(&self.timers).is_empty() || self.withdrawing.load(Ordering::Acquire) > 0
+        !locked(&self.timers).is_idle() || self.withdrawing.load(Ordering::Acquire) > 0
     }
 }
 

@@ -115,8 +115,10 @@ impl Timers {
         self.wakes_at
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
-        self.unplanned.is_empty() && self.queue.is_empty()
+    /// Returns true if no session has a claim. A shared one without claims only waits for its expiry.
+    pub(crate) fn is_idle(&self) -> bool {
+        let has_claim = |session: &Session| session.only_claim().is_some() || session.is_renewed();
+        !self.unplanned.iter().chain(self.queue.values()).any(has_claim)
     }
 }
 
@@ -176,7 +178,7 @@ mod tests {
         assert_eq!(due.len(), stay.len());
         assert!(stay.iter().all(|session| due.contains(session)));
         stay.iter().for_each(|session| timers.remove(session));
-        assert!(timers.is_empty());
+        assert!(timers.is_idle());
     }
 
     #[test]

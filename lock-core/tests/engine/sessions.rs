@@ -1,5 +1,7 @@
 //! Leases on a shared session.
 
+use std::sync::Arc;
+
 use crate::watched::{SECOND, Watched};
 use lock_conformance::faults::{Call, Disturbance};
 use lock_core::*;
@@ -190,4 +192,20 @@ async fn loss_is_reported_before_the_session_is_extended() {
     assert_eq!(broken.check(), Err(LossReason::NotHeld), "there was a renewal");
     let remaining = noted.remaining.lock().unwrap().unwrap();
     assert!(remaining < 7 * SECOND, "the other lease had {remaining:?} left when the loss was reported");
+}
+
+#[tokio::test(start_paused = true)]
+async fn dropped_handle_keeps_its_store_only_while_a_lease_needs_it() {
+    let store = Arc::new(MemoryStore::with_sessions(Clock::system()));
+    let locks = || Locks::builder_of(store.clone()).build();
+    locks().lock("job").run(async |_| ()).await.unwrap();
+    sleep(SECOND).await;
+    assert_eq!(Arc::strong_count(&store), 1, "an unused session keeps the store and its connections");
+
+    let guard = locks().lock("job").acquire().await.unwrap();
+    sleep(90 * SECOND).await;
+    assert!(guard.is_valid());
+    drop(guard);
+    sleep(SECOND).await;
+    assert_eq!(Arc::strong_count(&store), 1);
 }
