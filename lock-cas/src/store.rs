@@ -1,6 +1,7 @@
 //! [`CasStore`].
 
 use std::fmt;
+use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -29,8 +30,8 @@ pub struct CasStore<B: Backend> {
     guarantees: Guarantees,
     /// What the tests of conditional writes have found.
     conditional_writes: Mutex<Option<Fact>>,
-    /// Set once the store may grant locks.
-    prepared: OnceCell<()>,
+    /// Set once the store may grant locks. A panic leaves it unset.
+    prepared: AssertUnwindSafe<OnceCell<()>>,
 }
 
 impl<B: Backend> CasStore<B> {
@@ -84,7 +85,7 @@ impl<B: Backend> CasStore<B> {
         CasStore {
             guarantees: guarantees::guarantees(&records.config, has_clock),
             records: Arc::new(records),
-            prepared: OnceCell::new_with(conditional_writes.is_some().then_some(())),
+            prepared: AssertUnwindSafe(OnceCell::new_with(conditional_writes.is_some().then_some(()))),
             conditional_writes: Mutex::new(conditional_writes),
         }
     }
