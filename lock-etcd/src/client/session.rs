@@ -30,9 +30,10 @@ pub(crate) async fn grant(client: &Client, ttl: Duration) -> Result<(i64, Durati
 /// A TTL below this one cannot spare that second.
 const MIN_PROXIED_TTL: Duration = Duration::from_secs(5);
 
-/// Grants a lease for a claim. Behind a proxy, a short one gets an extra second that the returned TTL omits.
-pub(crate) async fn grant_renewable(client: &Client, ttl: Duration) -> Result<(i64, Duration)> {
-    let margin = Duration::from_secs(u64::from(client.is_proxied() && ttl < MIN_PROXIED_TTL));
+/// Grants a lease for a claim. Behind a proxy, a short one gets an extra second that the returned TTL omits. So does
+/// one whose renewals must confirm the whole TTL.
+pub(crate) async fn grant_renewable(client: &Client, ttl: Duration, needs_whole: bool) -> Result<(i64, Duration)> {
+    let margin = Duration::from_secs(u64::from(client.is_proxied() && (needs_whole || ttl < MIN_PROXIED_TTL)));
     let (lease_id, granted) = grant(client, ttl + margin).await?;
     Ok((lease_id, granted.saturating_sub(margin)))
 }

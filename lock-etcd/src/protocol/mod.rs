@@ -76,7 +76,7 @@ impl Context {
     /// An etcd lease of the claim's TTL. Only a fixed claim gets a dedicated one.
     async fn lease_for(&self, claim: &Claim) -> Result<EtcdLease> {
         if claim.is_fixed() {
-            let (id, ttl) = Box::pin(grant_renewable(&self.client, claim.ttl())).await?;
+            let (id, ttl) = Box::pin(grant_renewable(&self.client, claim.ttl(), claim.queues())).await?;
             self.client.identity.register_claim(claim);
             return Ok(EtcdLease { id, ttl, shared: None });
         }

@@ -51,7 +51,7 @@ impl SessionBackend for Renewer {
 
     async fn open(&self, ttl: Duration) -> Result<Arc<SharedLease>> {
         let pending = Session::start(&self.clock);
-        let (id, granted) = grant_renewable(&self.client, ttl).await?;
+        let (id, granted) = grant_renewable(&self.client, ttl, false).await?;
         let session = pending.established(id as u64, granted);
         self.client.identity.register_session(&session);
         let (stream, key_bytes, departing) = Default::default();

@@ -47,3 +47,19 @@ async fn leases_are_renewed_behind_a_proxy_that_looks_like_a_member() {
         holder.renew().await.unwrap();
     }
 }
+
+/// Both kinds of proxy confirm less than the whole TTL, as a slow member does.
+#[tokio::test(flavor = "multi_thread")]
+async fn fixed_lease_has_its_whole_ttl_after_waiting_behind_a_proxy() {
+    for args in [&[][..], &["--advertise-client-url="]] {
+        let (proxy, name) = (shared_server().start_grpc_proxy(args), unique_name("fixed"));
+        let holder = locks(shared_server().endpoints(), secs(60)).await.lock(&name).acquire().await.unwrap();
+        let (waits, mut is_waiting) = tokio::sync::mpsc::unbounded_channel();
+        let lock = locks(vec![proxy.endpoint()], secs(60)).await.lock(&name).fixed();
+        let waiter = tokio::spawn(lock.on_wait(move |_| _ = waits.send(())).acquire());
+        bounded("the first refusal", is_waiting.recv()).await;
+        holder.release().await.unwrap();
+        let guard = bounded("the waiter's grant", waiter).await.unwrap().unwrap();
+        assert_eq!(guard.ttl(), secs(60), "{args:?}");
+    }
+}

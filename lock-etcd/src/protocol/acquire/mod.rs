@@ -83,6 +83,11 @@ async fn resume_entry(cx: &Context, claim: &Claim, mut entry: Entry) -> Result<O
         // The session has ended here, but its key may still exist.
         Some(_) => return Box::pin(withdraw(cx, claim, &entry, None)).await.map(|_| None),
         None => match cx.renewer.heartbeat.send(&cx.clock, entry.lease.id, &Mutex::default()).await? {
+            // A waiter must not be granted less than it asked for, so it starts again with a new lease.
+            Some((_, ttl)) if claim.queues() && ttl < claim.ttl().min(entry.lease.ttl) => {
+                claim.retire();
+                return Err(Error::refused(ErrorKind::Unavailable, "etcd confirmed a waiter's renewal too late"));
+            }
             Some((_, ttl)) => entry.lease.ttl = entry.lease.ttl.min(ttl),
             None => return Ok(abandon_promotion(cx, &entry).await.map(|()| None)?),
         },
