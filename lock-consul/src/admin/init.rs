@@ -26,6 +26,8 @@ pub(crate) async fn connect(config: &ConsulConfig, clock: &Clock) -> Result<(Con
     let probed = async { Ok(Probes { client: &client, deadline: None }.run().await) };
     // Without the realm, the remaining probes are not worth their timeouts.
     let ((facts, ttl_range), (mark, may_withdraw)) = try_join(probed, stored).await?;
+    // The probes' connections would fill the agent when many processes of a host start within seconds.
+    client.close_spare_connections();
     let ttl_range = match ttl_range {
         // A client agent opens no sessions in another datacenter, but locks can be inspected through it.
         Err(error) if error.kind() == ErrorKind::InvalidConfig => TtlRange::DEFAULT,

@@ -157,6 +157,16 @@ impl Client {
         }
     }
 
+    /// Closes all idle connections but one per agent, apart from those for renewals.
+    pub(crate) fn close_spare_connections(&self) {
+        for Idle { others, .. } in self.connections.all().iter().flat_map(|agents| agents.iter()) {
+            if let Some((kept, _)) = others.take() {
+                others.clear();
+                others.put_back(kept);
+            }
+        }
+    }
+
     /// Reads and parses a resource; `None` if it does not exist.
     pub(crate) async fn get<T: DeserializeOwned>(&self, call: Call) -> Result<Option<T>> {
         let reply = self.call(&call).await?;
