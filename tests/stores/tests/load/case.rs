@@ -10,6 +10,8 @@ use crate::worker::Worker;
 
 /// Limit of log lines of a program under a load.
 const MAX_LOG_LINES: usize = 100;
+/// The limit for each process of a large fleet. Each logs a few lines when it connects to ZooKeeper.
+const MAX_LOG_LINES_PER_WORKER: usize = 10;
 /// Time after its limit within which a waiter must end: a request in flight is awaited for 5
 /// seconds, and the machine is busy.
 const MAX_LATENESS: Duration = Duration::from_secs(15);
@@ -120,7 +122,8 @@ impl Case {
         let lines: usize = answers.iter().map(|answer| answer.lines).sum();
         self.figures.push(format!("lines: {lines}"));
         let most_frequent: Vec<_> = answers.iter().map(Answer::most_frequent).collect();
-        self.expect(lines < MAX_LOG_LINES, || format!("it logged {lines} lines\n    {}", most_frequent.join("\n    ")));
+        let limit = MAX_LOG_LINES.max(MAX_LOG_LINES_PER_WORKER * answers.len());
+        self.expect(lines < limit, || format!("it logged {lines} lines\n    {}", most_frequent.join("\n    ")));
         (self.figures.join("; "), self.failures)
     }
 }
