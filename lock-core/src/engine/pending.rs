@@ -99,7 +99,16 @@ impl<'e> Pending<'e> {
             self.engine.outage.store_answered();
         }
         match answer {
-            Some(Ok(Attempt::Granted(lease))) => self.granted(lease, sent),
+            Some(Ok(Attempt::Granted(lease))) => {
+                self.may_be_known = true;
+                self.claim.set_token(lease.token.as_ref().map(FencingToken::number));
+                self.check_ttl(lease.ttl)?;
+                if let Some(session) = lease.session.as_ref().filter(|session| self.has_aged(session, sent)) {
+                    // After a failure the lease keeps its deadline, and the background task tries again.
+                    let _ = Box::pin(self.engine.renew_now(session)).await;
+                }
+                Ok(self.granted(lease, sent))
+            }
             Some(Ok(Attempt::Held(held))) => {
                 self.may_be_known |= self.claim.queues() && self.leaves_trace(&held);
                 Ok(RequestOutcome::Held(Box::new(held)))
@@ -143,24 +152,28 @@ impl<'e> Pending<'e> {
         Ok(())
     }
 
-    fn granted(&mut self, lease: Lease, sent: Moment) -> Result<RequestOutcome> {
-        self.may_be_known = true;
-        self.claim.set_token(lease.token.as_ref().map(FencingToken::number));
-        self.check_ttl(lease.ttl)?;
+    /// True if the session had used half of its validity before the request. Some stores do not renew a waiter's
+    /// session, and its work would otherwise start with a lease that is about to expire.
+    fn has_aged(&self, session: &Session, sent: Moment) -> bool {
+        let age = sent.since(session.schedule().last_renewal());
+        !self.claim.is_fixed() && age > session.ttl().saturating_sub(self.claim.lock_delay()) / 2 && session.is_valid()
+    }
+
+    fn granted(&mut self, lease: Lease, sent: Moment) -> RequestOutcome {
         let clock = &self.engine.clock;
         let session = lease.session.unwrap_or_else(|| Session::single(self.claim.clone(), clock, sent, lease.ttl));
         session.delay_locks(self.claim.lock_delay());
         let now = clock.now();
         if session.loss_at(now).is_some() || self.claim.deadline().is_over() {
-            return Ok(RequestOutcome::TooLate);
+            return RequestOutcome::TooLate;
         }
         if self.engine.is_closed() {
-            return Ok(RequestOutcome::Closed);
+            return RequestOutcome::Closed;
         }
         self.may_be_known = false;
         self.engine.track(&session);
         let token = lease.token.map(|token| token.of_share(self.claim.share()));
-        Ok(RequestOutcome::Granted(Grant { claim: self.claim.clone(), session, token }, now))
+        RequestOutcome::Granted(Grant { claim: self.claim.clone(), session, token }, now)
     }
 }
 

@@ -209,3 +209,16 @@ async fn dropped_handle_keeps_its_store_only_while_a_lease_needs_it() {
     sleep(SECOND).await;
     assert_eq!(Arc::strong_count(&store), 1);
 }
+
+#[tokio::test(start_paused = true)]
+async fn session_that_aged_during_a_wait_is_renewed_before_the_guard_is_returned() {
+    let (memory, store) = sessions();
+    let holder = Locks::new(memory).lock("job").ttl(600 * SECOND).acquire().await.unwrap();
+    store.always(Call::Renew, Disturbance::Fail);
+    let waiter = tokio::spawn(store.locks().lock("job").run_owned(async |guard| guard.remaining()));
+    sleep(27 * SECOND).await;
+    store.heal();
+    holder.release().await.unwrap();
+    let remaining = waiter.await.unwrap().unwrap();
+    assert!(remaining > 29 * SECOND, "the work started with {remaining:?} left");
+}
