@@ -5,7 +5,7 @@ use lock_core::{HeldBy, Locks};
 use lock_testkit::{Etcd, GoProgram, bounded, equal, wait_until};
 use tokio::sync::watch;
 
-use crate::fixture::{keys, lease_of, locks, secs, shared_server, unique_name};
+use crate::fixture::{keys, lease_of, locks, locks_on, non_retrying_store, secs, shared_server, unique_name};
 use crate::go::start_program;
 
 fn observer(etcd: &Etcd, name: &str) -> GoProgram {
@@ -97,4 +97,18 @@ async fn only_the_leader_can_replace_its_value() {
     assert!(leader.proclaim("four").await.is_err());
     assert!(locks.election(&name).leader().await.unwrap().is_none());
     assert!(locks.lock(&name).try_acquire().await.unwrap().is_none(), "a revoked lock was free immediately");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn break_evicts_a_leader_that_publishes_meanwhile() {
+    let locks = locks_on(&non_retrying_store(shared_server().endpoints()).await, secs(60));
+    for _ in 0..5 {
+        let name = unique_name("busy");
+        let leader = locks.election(&name).campaign("one").await.unwrap();
+        let shown = locks.election(&name).leader().await.unwrap().unwrap();
+        // A break reads the key several calls before it writes.
+        let publish = async { (leader.proclaim("two").await, leader.proclaim("three").await) };
+        let (broken, _) = tokio::join!(locks.break_lock(&name, &shown, lock_core::BreakMode::Revoke), publish);
+        assert!(broken.unwrap().is_some(), "the leader was not evicted");
+    }
 }
