@@ -27,7 +27,8 @@ impl Host {
         // With the workspace's versions and target directory, most dependencies are already built.
         let target = root.join(env::var_os("CARGO_TARGET_DIR").map_or_else(|| "target".into(), PathBuf::from));
         fs::copy(root.join("Cargo.lock"), directory.join("Cargo.lock")).unwrap();
-        let mut cargo = Command::new(env!("CARGO"));
+        // Only the rustup proxy pins the toolchain. Otherwise the toolchain file that sqlx ships would select one.
+        let mut cargo = Command::new("cargo");
         cargo.args(["build", "--quiet"]).current_dir(directory).env("CARGO_TARGET_DIR", &target);
         // An application does not have this workspace's setting.
         cargo.env("K8S_OPENAPI_ENABLED_VERSION", "");
