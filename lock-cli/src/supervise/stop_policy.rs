@@ -34,8 +34,18 @@ pub(super) struct RunLimit {
 impl RunLimit {
     /// When to send SIGTERM.
     pub(super) fn term_at(&self, policy: StopPolicy) -> u64 {
-        let outer = self.outer.as_ref().map_or(u64::MAX, |outer| outer.until().saturating_sub(outer.lead()));
-        self.deadline.saturating_sub(nanos(policy.grace.max(policy.lead))).min(outer)
+        self.deadline.saturating_sub(nanos(policy.grace.max(policy.lead))).min(self.outer_term_at())
+    }
+
+    /// When the deadline of the enclosing `leasehold run` requires SIGTERM.
+    pub(super) fn outer_term_at(&self) -> u64 {
+        self.outer.as_ref().map_or(u64::MAX, |outer| outer.until().saturating_sub(outer.lead()))
+    }
+
+    /// The lead time of a nested run. It halves at each level, so that an outer deadline requires SIGTERM no earlier
+    /// at any depth than it does one level down.
+    pub(super) fn inner_lead(&self, policy: StopPolicy) -> u64 {
+        self.outer.as_ref().map_or(u64::MAX, |outer| outer.lead() / 2).min(nanos(policy.lead))
     }
 
     /// The latest time for SIGKILL.

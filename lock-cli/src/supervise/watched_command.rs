@@ -62,7 +62,8 @@ impl WatchedCommand {
         if boot_time::until(limit.kill_at(args.policy)).is_zero() {
             return Err(rustix::io::Errno::TIMEDOUT.into());
         }
-        let inner_deadline = if limit.deadline == u64::MAX { None } else { DeadlineFile::new(nanos(args.policy.lead)) };
+        let inner_deadline =
+            if limit.deadline == u64::MAX { None } else { DeadlineFile::new(limit.inner_lead(args.policy)) };
         let group = getpid();
         let mut watch = WatchedCommand {
             policy: args.policy,
@@ -121,12 +122,12 @@ impl WatchedCommand {
         self.publish_deadline();
     }
 
-    /// Writes the deadline for a nested `leasehold run`. It precedes our SIGKILL by the lead time, so that the nested
+    /// Writes the deadline for a nested `leasehold run`. It precedes our SIGKILL by its lead time, so that the nested
     /// run can release its lock.
     fn publish_deadline(&self) {
         if let Some(file) = &self.inner_deadline {
             let kill_at = self.last_kill_at().min(self.kill_at.unwrap_or(u64::MAX));
-            file.write(kill_at.saturating_sub(nanos(self.policy.lead)));
+            file.write(kill_at.saturating_sub(self.limit.inner_lead(self.policy)));
         }
     }
 
@@ -169,7 +170,11 @@ impl WatchedCommand {
 
     pub(super) fn poll_interval(&self) -> Duration {
         let is_draining = self.end.is_some() && !self.has_reported;
-        if is_draining && !descendants::are_visible() { GROUP_POLL_INTERVAL } else { POLL_INTERVAL }
+        if is_draining && !descendants::are_visible() {
+            return GROUP_POLL_INTERVAL;
+        }
+        // A poll passes an outer renewal one level down, and it must reach the last level before SIGTERM is due there.
+        (boot_time::until(self.limit.outer_term_at()) / 16).clamp(GROUP_POLL_INTERVAL, POLL_INTERVAL)
     }
 
     /// Polls the state of the command. It stays unreaped, so that the group ID is not reused.

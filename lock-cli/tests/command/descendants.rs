@@ -133,10 +133,11 @@ fn nested_run_enforces_the_outer_deadline_itself() {
 }
 
 #[test]
-fn nested_run_follows_outer_renewals() {
+fn nested_runs_follow_outer_renewals_at_any_depth() {
     let sandbox = Sandbox::new();
-    let script = "\"$LEASEHOLD\" run --ttl 1h inner -- sh -c 'echo > held; while ! test -e go; do sleep 0.02; done'";
-    let holder = sandbox.run(&["--ttl", "6s", "demo"], script);
+    let runs = (0..8).map(|depth| format!("\"$LEASEHOLD\" run --ttl 1h inner{depth} --")).collect::<Vec<_>>().join(" ");
+    let script = format!("{runs} sh -c 'echo > held; while ! test -e go; do sleep 0.02; done'");
+    let holder = sandbox.run(&["--ttl", "6s", "demo"], &script);
     sandbox.line("held");
     let began = crate::sandbox::now();
     until("more than a TTL", || (crate::sandbox::now() > began + 6.2).then_some(()));
