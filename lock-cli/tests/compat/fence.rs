@@ -129,7 +129,7 @@ fn a_writer_holds_the_locks_of_both_releases_and_creates_the_missing_one() {
     fs::set_permissions(&file, PermissionsExt::from_mode(0o660)).unwrap();
     let locks = [file.clone(), format!("{file}.lock")];
     let are_free = || locks.each_ref().map(|path| File::open(path).is_ok_and(|file| file.try_lock_shared().is_ok()));
-    let writer = Program::today("").hold(&[enter(&file, "a", 10, "test:one")]);
+    let writer = Program::today("").hold(&enter(&file, "a", 10, "test:one"));
     assert_eq!(fs::metadata(&locks[1]).unwrap().mode() & 0o777, 0o660);
     assert_eq!(are_free(), [false; 2]);
     drop(writer);
@@ -182,7 +182,7 @@ fn writers_of_each_release_and_this_version_exclude_each_other() {
         for (first, second) in [(&old, &today), (&today, &old)] {
             for write in ["run --name a --token 8 --realm test:one -- true", "raise a 8", "adopt test:two"] {
                 let ((_directory, file), (verb, args)) = (fence_path(), write.split_once(' ').unwrap());
-                let inside = first.hold(&[enter(&file, "a", 7, "test:one")]);
+                let inside = first.hold(&enter(&file, "a", 7, "test:one"));
                 let mut waiter = second.shell(&format!("exec leasehold fence {verb} --file {file} {args}"));
                 let mut waiter = waiter.stdout(std::process::Stdio::null()).spawn().unwrap();
                 until("a writer that waits", || {

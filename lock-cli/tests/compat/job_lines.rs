@@ -31,7 +31,7 @@ fn release_reads_records_with_a_missed_run() {
     let directory = tempfile::tempdir().unwrap();
     let store = format!("sqlite:{}", directory.path().join("locks.db").display());
     let (old, new) = (Program::released(RELEASE, &store), Program::today(&store));
-    let held = new.hold(&["run --once-for earlier job"]);
+    let held = new.hold("run --once-for earlier job");
     new.expect(75, &format!("{SCHEDULE} --try job -- true"));
     drop(held);
     old.expect(75, "run --once-for earlier job -- true");

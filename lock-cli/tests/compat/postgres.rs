@@ -114,7 +114,7 @@ fn upgrade_from_the_first_release() {
     for store in [Postgres::start(), Postgres::with_mode("advisory&key=sqlx")] {
         let (old, today) = after_first_release(&store);
         let (realm, token) = (old.ok("realm"), old.token("name"));
-        let held = old.hold(&["run name"]);
+        let held = old.hold("run name");
         today.expect(78, "run --try name -- true");
         today.ok("init");
         today.expect(75, "run --try name -- true");

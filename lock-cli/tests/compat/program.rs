@@ -69,11 +69,10 @@ impl Program {
         self.ok(&format!("run --wait 60s {name} -- printenv LEASEHOLD_TOKEN")).parse().unwrap()
     }
 
-    /// Runs each of these commands inside the one before it, until the result is dropped.
+    /// Holds a lock with this command until the result is dropped.
     #[track_caller]
-    pub(crate) fn hold(&self, commands: &[impl AsRef<str>]) -> Held {
-        let nested: Vec<_> = commands.iter().map(|args| format!("leasehold {} --", args.as_ref())).collect();
-        let script = format!("exec {} sh -c 'echo held; exec cat'", nested.join(" "));
+    pub(crate) fn hold(&self, args: &str) -> Held {
+        let script = format!("exec leasehold {args} -- sh -c 'echo held; exec cat'");
         let mut held = self.spawn(&script);
         let mut line = String::new();
         BufReader::new(held.0.stdout.as_mut().unwrap()).read_line(&mut line).unwrap();

@@ -37,7 +37,7 @@ fn record<S: Store>(program: impl Fn(&str) -> Program) -> String {
     store.init(&program);
     program.ok("run --once-for good job -- true");
     program.expect(1, "run --once-for bad job -- false");
-    let held = program.hold(&[format!("run {} busy", S::TTL)]);
+    let held = program.hold(&format!("run {} busy", S::TTL));
     let waiter = S::HAS_QUEUE.then(|| enqueue(&program, &program, "busy", "fixture", "true"));
     let dump = pinned(&(store.dump() + &store.dump_queue()));
     drop((held, waiter));
@@ -93,7 +93,7 @@ pub(crate) fn jobs_run_once(first: &Program, second: &Program, name: &str) {
 /// Checks that both versions use one queue.
 pub(crate) fn waiters_keep_their_order(first: &Program, second: &Program, name: &str) {
     let log = tempfile::NamedTempFile::new().unwrap();
-    let held = second.hold(&[format!("run {name}")]);
+    let held = second.hold(&format!("run {name}"));
     let waiters = [(first, second, "a"), (second, first, "b"), (first, second, "c")].map(|(waiter, observer, info)| {
         enqueue(waiter, observer, name, info, &format!("sh -c 'echo {info} >>{}'", log.path().display()))
     });

@@ -8,7 +8,7 @@ use crate::stored::Store;
 pub(crate) fn exclude_each_other(old: &Program, today: &Program, cases: &[(&str, &str)]) {
     for (holder, other) in [(old, today), (today, old)] {
         for (holds, tries) in cases {
-            let held = holder.hold(&[format!("run --wait 60s {holds} name")]);
+            let held = holder.hold(&format!("run --wait 60s {holds} name"));
             other.expect(75, &format!("run --try {tries} name -- true"));
             drop(held);
             other.ok(&format!("run --wait 60s {tries} name -- true"));
@@ -40,7 +40,7 @@ fn with_release<S: Store>(release: &str) {
         holder.ok(&format!("run --hold-at-least 1m job-{name} -- true"));
         other.expect(75, &format!("run --try job-{name} -- true"));
         if S::HAS_ELECTIONS {
-            let _leader = holder.hold(&[format!("elect --value {name} leader-{name}")]);
+            let _leader = holder.hold(&format!("elect --value {name} leader-{name}"));
             assert_eq!(other.ok(&format!("leader leader-{name}")), name);
         }
         if release == THIRD && S::HAS_RUNS {
@@ -69,7 +69,7 @@ pub(crate) fn after_first_release(store: &impl Store) -> (Program, Program) {
 /// Checks that readers, writers and lingering names of today's version keep the first release out.
 pub(crate) fn new_kinds_exclude(old: &Program, today: &Program) {
     for kind in ["--read", "--write"] {
-        let _held = today.hold(&[format!("run --wait 60s {kind} name")]);
+        let _held = today.hold(&format!("run --wait 60s {kind} name"));
         old.expect(75, "run --try name -- true");
     }
     today.ok("run --hold-at-least 1m job -- true");

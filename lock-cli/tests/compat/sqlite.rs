@@ -142,7 +142,7 @@ fn upgrade_from_the_first_release() {
     let store = Sqlite::start();
     let (old, today) = after_first_release(&store);
     let (realm, token) = (old.ok("realm"), old.token("name"));
-    let held = old.hold(&["run other"]);
+    let held = old.hold("run other");
     assert_ne!(today.ok("status other"), "free");
     drop(held);
     assert!(today.token("name") > token);

@@ -101,7 +101,7 @@ fn record<S: Store>(store: &S, program: &Program, release: &str) -> String {
     if let Some(id) = store.server_id() {
         realm = realm.replace(&id, "SERVER");
     }
-    let _held = program.hold(&commands.collect::<Vec<_>>());
+    let _held: Vec<_> = commands.map(|command| program.hold(&command)).collect();
     format!("-- realm {realm}\n-- token {token}\n{}", pinned(&store.dump()))
 }
 

@@ -33,8 +33,7 @@ impl Zk {
 
 impl Store for Zk {
     const NAME: &str = "zk";
-    // Each nested holder stops earlier than the one around it. With the default grace, the innermost is due at
-    // about the time of the first renewal.
+    // The TTL is part of the fixtures. A short grace leaves most of it for a slow renewal.
     const TTL: &str = "--ttl 10s --grace 100ms";
 
     fn start() -> Zk {
@@ -124,15 +123,15 @@ fn upgrade_from_the_first_release() {
     let (old, today) = after_first_release(&store);
     exclude_each_other(&old, &today, &[("", "")]);
     assert_eq!(old.ok("realm"), today.ok("realm"));
-    let leader = today.hold(&["elect --value here name"]);
+    let leader = today.hold("elect --value here name");
     old.expect(75, "run --try name -- true");
     drop(leader);
 
-    let held = old.hold(&["run name"]);
+    let held = old.hold("run name");
     today.expect(75, "run --try --read name -- true");
     today.expect(75, "run --try --write name -- true");
     drop(held);
     // The limit that docs/upgrading.md warns about.
-    let _writer = today.hold(&["run --write name"]);
+    let _writer = today.hold("run --write name");
     old.ok("run --try name -- true");
 }

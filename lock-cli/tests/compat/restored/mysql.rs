@@ -99,7 +99,7 @@ fn read_only_session_can_inspect_but_not_lock() {
     let store = MySql::start();
     let owner = Program::today(&store.url());
     owner.ok("init");
-    let _leader = owner.hold(&["elect --value here leader"]);
+    let _leader = owner.hold("elect --value here leader");
     let monitor = as_user(&store, "monitor", "select");
     assert_can_read(&monitor, &owner);
     // The server skips this for administrators.

@@ -32,7 +32,7 @@ fn url_of(servers: [&PostgresServer; 2]) -> String {
 fn read_only_session_can_inspect_but_not_lock() {
     let (server, owner) = start();
     let pooler = PgBouncer::start(&server);
-    let _leader = owner.hold(&["elect --value here leader"]);
+    let _leader = owner.hold("elect --value here leader");
     let monitor = as_role("monitor", &server.url());
     assert_can_read(&monitor, &owner);
     assert!(monitor.expect(69, "run --try free -- true").stderr.contains("read-only"));
