@@ -1,4 +1,4 @@
-//! More waiting commands than a SQL server with default settings has connections.
+//! More waiting commands than a server with default settings has connections.
 
 #![cfg(all(feature = "mysql", feature = "postgres"))]
 #![allow(clippy::unwrap_used, reason = "a test that cannot continue should panic")]
@@ -68,4 +68,12 @@ fn postgres_advisory_holder_survives_200_waiting_commands() {
 fn mysql_advisory_holder_survives_200_waiting_commands() {
     let server = MariaDb::start(&[MARIADB_DEFAULT]);
     no_holder_loses_its_lease(&format!("{}?mode=advisory", server.url()));
+}
+
+#[test]
+#[ignore = "full tier"]
+#[cfg(feature = "consul")]
+fn consul_holder_survives_200_waiting_commands() {
+    let consul = lock_testkit::Consul::start(1);
+    no_holder_loses_its_lease(&format!("consul://{}/app", consul.server(0).endpoint()));
 }

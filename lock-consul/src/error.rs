@@ -4,6 +4,7 @@ use std::error::Error as StdError;
 
 use hyper::body::Bytes;
 use hyper::{Response, StatusCode};
+use lock_core::internal::SERVER_FULL;
 use lock_core::kit::certificate_refusal;
 use lock_core::{Effect, Error, ErrorKind};
 
@@ -21,6 +22,11 @@ impl Failure {
     /// A failure that no other agent can avoid.
     pub(crate) fn permanent(error: Error) -> Failure {
         Failure { error, fail_over: false }
+    }
+
+    /// True for a transport failure in which a new connection ended before anything was sent.
+    pub(crate) fn is_refused_connection(&self) -> bool {
+        self.fail_over && self.error.kind() == ErrorKind::Unavailable && !self.error.may_have_taken_effect()
     }
 }
 
@@ -52,6 +58,12 @@ const SERVER_ERRORS: [(&str, ErrorKind, Effect); 15] = [
     ("timed out", ErrorKind::TimedOut, Effect::Unknown),
 ];
 
+/// True for the reply with which an agent closes a connection beyond its limit.
+pub(crate) fn is_full(reply: &Response<Bytes>) -> bool {
+    reply.status() == StatusCode::TOO_MANY_REQUESTS
+        && String::from_utf8_lossy(reply.body()).contains("too many concurrent connections")
+}
+
 /// Returns the failure that this reply reports, if any.
 pub(crate) fn classify_reply(action: &str, agent: &str, reply: &Response<Bytes>) -> Option<Failure> {
     let status = reply.status();
@@ -59,7 +71,10 @@ pub(crate) fn classify_reply(action: &str, agent: &str, reply: &Response<Bytes>)
         return None;
     }
     let body = String::from_utf8_lossy(reply.body());
-    let message = body.trim().lines().next().unwrap_or_default();
+    let message = match is_full(reply) {
+        true => &format!("{SERVER_FULL}; raise limits.http_max_conns_per_client"),
+        false => body.trim().lines().next().unwrap_or_default(),
+    };
     let unquoted = without_quoted(&body);
     let known = SERVER_ERRORS.iter().find(|(pattern, ..)| unquoted.contains(pattern));
     let (kind, effect) = match (known, status) {

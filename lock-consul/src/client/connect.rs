@@ -4,7 +4,9 @@
 //! it may be repeated. They also cannot tie an ACL token to a connection.
 
 use std::io;
-use std::sync::Arc;
+use std::pin::Pin;
+use std::sync::{Arc, Weak};
+use std::task::{Context, Poll};
 
 use http_body_util::{BodyExt as _, Full};
 use hyper::body::Bytes;
@@ -14,7 +16,7 @@ use hyper::{Request, Response};
 use hyper_util::rt::TokioIo;
 use lock_core::{Error, Result, Tls};
 use rustls::pki_types::ServerName;
-use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
 use tokio_rustls::TlsConnector;
@@ -26,6 +28,8 @@ pub(super) struct Connection {
     sender: SendRequest<Full<Bytes>>,
     token: Option<HeaderValue>,
     task: JoinHandle<hyper::Result<()>>,
+    /// Counts this connection as open in its pool.
+    pub(super) pool: Weak<()>,
 }
 
 pub(super) enum SendError {
@@ -45,7 +49,7 @@ impl Connection {
         let stream = TcpStream::connect((host, port)).await?;
         stream.set_nodelay(true)?;
         match tls {
-            None => Connection::over(stream, token).await,
+            None => Connection::over(WriteFirst { stream, has_written: false }, token).await,
             Some(tls) => Connection::over(tls.connect(host, stream).await?, token).await,
         }
     }
@@ -56,7 +60,7 @@ impl Connection {
     ) -> io::Result<Connection> {
         let (sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(io::Error::other)?;
         // The task ends with the sender, or with the runtime.
-        Ok(Connection { sender, token, task: tokio::spawn(connection) })
+        Ok(Connection { sender, token, task: tokio::spawn(connection), pool: Weak::new() })
     }
 
     /// The error that ended the connection. TLS 1.3 can reject a certificate after the handshake.
@@ -80,6 +84,36 @@ impl Connection {
         });
         let (head, body) = response?.into_parts();
         Ok(Response::from_parts(head, body.collect().await.map_err(SendError::Broken)?.to_bytes()))
+    }
+}
+
+/// Reads nothing until the first write. A full agent replies before it gets a request, and hyper would discard that.
+struct WriteFirst {
+    stream: TcpStream,
+    has_written: bool,
+}
+
+impl AsyncRead for WriteFirst {
+    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        if self.has_written { Pin::new(&mut self.stream).poll_read(cx, buffer) } else { Poll::Pending }
+    }
+}
+
+impl AsyncWrite for WriteFirst {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        if !std::mem::replace(&mut self.has_written, true) {
+            // The same task reads.
+            cx.waker().wake_by_ref();
+        }
+        Pin::new(&mut self.stream).poll_write(cx, bytes)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(cx)
     }
 }
 

@@ -3,6 +3,7 @@
 mod batch;
 mod connect;
 mod kv;
+mod pool;
 mod session;
 mod watch;
 
@@ -16,24 +17,21 @@ use http_body_util::Full;
 use hyper::body::Bytes;
 use hyper::header::{CONTENT_TYPE, HOST, HeaderValue};
 use hyper::{Method, Request, Response, StatusCode};
-use lock_core::kit::{ConcurrencyLimit, ConcurrencyPermit, IdleConnections, host_and_port, locked};
-use lock_core::runtime::{self, PerRuntime};
-use lock_core::{Effect, Error, ErrorKind, Result};
+use lock_core::kit::{ConcurrencyLimit, ConcurrencyPermit, host_and_port, locked};
+use lock_core::{Effect, Error, ErrorKind, Result, runtime};
 use serde::de::DeserializeOwned;
 
 pub(crate) use self::batch::Batches;
 use self::connect::{Connection, Connector, SendError};
+use self::pool::{IDLE_TIMEOUT, Pool, RENEWAL_IDLE_TIMEOUT};
 pub(crate) use self::session::{NODE, NewSession, REMEDY, SessionInfo};
 pub(crate) use self::watch::SeenKey;
 use crate::config::ConsulConfig;
-use crate::error::{Failure, classify_reply, classify_transport, with_effect};
+use crate::error::{Failure, classify_reply, classify_transport, is_full, with_effect};
 
 /// The most calls in flight for each [`CallKind`]. Each call needs a connection, and an agent accepts 200 from
 /// all processes of a host together.
 const MAX_IN_FLIGHT: [usize; 4] = [16, 16, 8, 8];
-/// Idle connections are closed, because they count against the same limit.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
-const RENEWAL_IDLE_TIMEOUT: Duration = Duration::from_secs(15);
 /// How many response timeouts a call may wait before it is sent.
 const PERMIT_TIMEOUTS: u32 = 4;
 
@@ -45,8 +43,6 @@ pub(crate) struct Client {
     /// The agent that answered last.
     preferred: AtomicUsize,
     lost_calls: AtomicU64,
-    /// Indexed by agent.
-    connections: PerRuntime<Vec<Idle>>,
     limits: [ConcurrencyLimit; 4],
     /// The handle that [`keep_alive`](Client::keep_alive) shares, while its task runs.
     kept_alive: Mutex<Option<Arc<()>>>,
@@ -54,16 +50,11 @@ pub(crate) struct Client {
     polled: Mutex<BTreeMap<String, tokio::sync::watch::Sender<u64>>>,
 }
 
-/// Renewals have separate connections, which no other call can occupy or break.
-struct Idle {
-    renewals: IdleConnections<Connection>,
-    others: IdleConnections<Connection>,
-}
-
 pub(crate) struct Agent {
     host: String,
     port: u16,
     pub(crate) address: String,
+    pool: Arc<Pool>,
 }
 
 /// The purpose of a call. Each has a separate limit, so that renewals and releases never wait for requests, nor
@@ -104,11 +95,6 @@ impl Client {
         if agents.is_empty() {
             return Err(Error::invalid_config("Consul needs the address of an agent, as host:port"));
         }
-        let count = agents.len();
-        let idle = |_| Idle {
-            renewals: IdleConnections::new(RENEWAL_IDLE_TIMEOUT),
-            others: IdleConnections::new(IDLE_TIMEOUT),
-        };
         Ok(Client {
             config: config.clone(),
             agents,
@@ -116,7 +102,6 @@ impl Client {
             tls: config.tls.as_ref().map(|tls| Connector::new(tls, config.tls_server_name.as_deref())).transpose()?,
             preferred: AtomicUsize::new(0),
             lost_calls: AtomicU64::new(0),
-            connections: PerRuntime::new(move || (0..count).map(idle).collect()),
             limits: MAX_IN_FLIGHT.map(ConcurrencyLimit::new),
             kept_alive: Mutex::default(),
             polled: Mutex::default(),
@@ -146,25 +131,19 @@ impl Client {
         let ping = Call::get(CallKind::Heartbeat, "keeping a connection open", "/v1/status/leader");
         while let Some(client) = client.upgrade() {
             if locked(&client.kept_alive).take_if(|handle| Arc::strong_count(handle) == 1).is_some() {
-                let connections = client.connections.all();
-                return connections.iter().flat_map(|agents| agents.iter()).for_each(|idle| idle.renewals.clear());
+                return client.agents.iter().for_each(|agent| agent.pool.close_renewal_connections());
             }
-            // Renewals report failures.
-            drop(client.call_preferred(&ping, Duration::ZERO).await);
+            // Renewals report failures. A retry comes before an idle connection that it could borrow is closed.
+            let is_answered = client.call_preferred(&ping, Duration::ZERO).await.is_ok();
             // Lets a dropped store close its connections at once.
             drop(client);
-            tokio::time::sleep(RENEWAL_IDLE_TIMEOUT / 3).await;
+            tokio::time::sleep(if is_answered { RENEWAL_IDLE_TIMEOUT } else { IDLE_TIMEOUT } / 3).await;
         }
     }
 
     /// Closes all idle connections but one per agent, apart from those for renewals.
     pub(crate) fn close_spare_connections(&self) {
-        for Idle { others, .. } in self.connections.all().iter().flat_map(|agents| agents.iter()) {
-            if let Some((kept, _)) = others.take() {
-                others.clear();
-                others.put_back(kept);
-            }
-        }
+        self.agents.iter().for_each(|agent| agent.pool.close_spare_connections());
     }
 
     /// Reads and parses a resource; `None` if it does not exist.
@@ -220,7 +199,7 @@ impl Client {
         self.call_agent(index, call, timeout).await.map_err(|failure| failure.error)
     }
 
-    /// Sends a call to one agent, over an idle connection or a new one.
+    /// Sends a call to one agent.
     pub(crate) async fn call_agent(
         &self,
         index: usize,
@@ -228,38 +207,17 @@ impl Client {
         timeout: Duration,
     ) -> Result<Response<Bytes>, Failure> {
         let agent = &self.agents[index];
-        let connections = self.connections.get().map_err(Failure::permanent)?;
-        let Idle { renewals, others } = &connections[index];
-        let pool = if call.kind == CallKind::Heartbeat { renewals } else { others };
         let send = async {
-            loop {
-                let idle = std::iter::from_fn(|| pool.take()).map(|(idle, _)| idle).find(Connection::is_open);
-                let (mut connection, is_new) = match idle {
-                    Some(connection) => (connection, false),
-                    None => (self.connect(agent, call.action).await?, true),
-                };
-                let may_be_stale = !is_new && self.config.credentials.is_some();
-                match connection.send(self.request(agent, call)).await {
-                    // The connection's token may have expired; a new connection fetches another.
-                    Ok(reply) if may_be_stale && reply.status() == StatusCode::FORBIDDEN => pool.clear(),
-                    Ok(reply) => {
-                        pool.put_back(connection);
-                        return Ok(reply);
-                    }
-                    Err(SendError::NotSent) if !is_new => {}
-                    Err(SendError::NotSent) => {
-                        let closed = match connection.failure().await {
-                            Some(error) => std::io::Error::other(error),
-                            None => std::io::Error::other("the agent closed the connection immediately"),
-                        };
-                        return Err(classify_transport(call.action, &agent.address, &closed, Effect::None));
-                    }
-                    Err(SendError::Broken(error)) => {
-                        let cause = if is_new && error.is_canceled() { connection.failure().await } else { None };
-                        let error = cause.unwrap_or(error);
-                        return Err(classify_transport(call.action, &agent.address, &error, Effect::Unknown));
-                    }
-                }
+            let reply = self.send(agent, call).await;
+            let is_refused = reply.as_ref().map_or_else(Failure::is_refused_connection, is_full);
+            // A blocking query would keep the connection from renewals.
+            if !is_refused || call.kind == CallKind::Wait {
+                return reply;
+            }
+            match Box::pin(agent.pool.clone().send_borrowed(call.kind, self.request(agent, call), timeout)).await {
+                Some(Ok(borrowed)) if !self.may_have_expired_token(&borrowed) => Ok(borrowed),
+                Some(Err(error)) => Err(classify_transport(call.action, &agent.address, &error, Effect::Unknown)),
+                _ => reply,
             }
         };
         let reply = tokio::time::timeout(timeout, send).await.unwrap_or_else(|_| {
@@ -270,6 +228,43 @@ impl Client {
             None => Ok(reply),
             Some(failure) => Err(Failure { error: self.explain_denial(failure.error), ..failure }),
         }
+    }
+
+    /// Sends a call over an idle connection or a new one.
+    async fn send(&self, agent: &Agent, call: &Call) -> Result<Response<Bytes>, Failure> {
+        let idle = agent.pool.local().map_err(Failure::permanent)?;
+        loop {
+            let (mut connection, is_new) = match idle.take(call.kind) {
+                Some(connection) => (connection, false),
+                None => (self.connect(agent, call.action).await?, true),
+            };
+            match connection.send(self.request(agent, call)).await {
+                // A new connection fetches another token.
+                Ok(reply) if !is_new && self.may_have_expired_token(&reply) => idle.clear(call.kind),
+                Ok(reply) if is_full(&reply) => return Ok(reply),
+                Ok(reply) => {
+                    idle.put_back(call.kind, connection);
+                    return Ok(reply);
+                }
+                Err(SendError::NotSent) if !is_new => {}
+                Err(SendError::NotSent) => {
+                    let closed = match connection.failure().await {
+                        Some(error) => std::io::Error::other(error),
+                        None => std::io::Error::other("the agent closed the connection immediately"),
+                    };
+                    return Err(classify_transport(call.action, &agent.address, &closed, Effect::None));
+                }
+                Err(SendError::Broken(error)) => {
+                    let cause = if is_new && error.is_canceled() { connection.failure().await } else { None };
+                    let error = cause.unwrap_or(error);
+                    return Err(classify_transport(call.action, &agent.address, &error, Effect::Unknown));
+                }
+            }
+        }
+    }
+
+    fn may_have_expired_token(&self, reply: &Response<Bytes>) -> bool {
+        self.config.credentials.is_some() && reply.status() == StatusCode::FORBIDDEN
     }
 
     /// Adds the likely cause to a denial by Consul's ACLs.
@@ -334,7 +329,7 @@ impl Agent {
             let port = port.parse().ok()?;
             let address = host_and_port(&host, port);
             HeaderValue::from_str(&address).ok().filter(|_| !host.is_empty())?;
-            Some(Agent { host, port, address })
+            Some(Agent { host, port, address, pool: Arc::new(Pool::new()) })
         };
         parse().ok_or_else(|| Error::invalid_config(format!("invalid address {address}: expected host:port")))
     }

@@ -6,10 +6,11 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use lock_core::internal::SERVER_FULL;
 use lock_core::{Attempt, Claim, LockStore as _};
 use lock_testkit::{Consul, ConsulServer, equal, until, wait_until};
 
-use crate::fixture::{locks, port, secs, shared_server, store, unique_name};
+use crate::fixture::{locks, open, port, secs, shared_server, store, unique_name};
 use crate::relay::Relay;
 
 /// Number of open connections to this server, from this machine.
@@ -22,6 +23,16 @@ fn count_connections(server: &ConsulServer) -> usize {
         fields[2].ends_with(&format!(":{port:04X}")) && fields[3] == "01"
     };
     connections.lines().filter(is_open).count()
+}
+
+/// Uses up the server's connections for this address.
+fn fill(server: &ConsulServer) -> Vec<TcpStream> {
+    let mut connections = Vec::new();
+    until("a refusal", || {
+        connections.extend((0..50).map(|_| TcpStream::connect(server.endpoint()).unwrap()));
+        server.http("GET", "/v1/status/leader", "").is_none_or(|(status, _)| status == 429).then_some(())
+    });
+    connections
 }
 
 /// The blocking queries at the server.
@@ -73,16 +84,56 @@ async fn abandoned_waits_share_a_few_queries() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "full tier"]
-async fn holder_renews_when_the_connection_limit_is_reached() {
+async fn holder_renews_and_releases_when_the_connection_limit_is_reached() {
     let consul = Consul::start(1);
     let server = consul.server(0);
     let guard = locks(consul.endpoints(), secs(24)).await.lock("job").acquire().await.unwrap();
     until("the closing of idle connections", || (count_connections(server) <= 1).then_some(()));
-    let _others: Vec<_> = (0..200).map(|_| TcpStream::connect(server.endpoint()).unwrap()).collect();
-    until("a refusal", || {
-        server.http("GET", "/v1/status/leader", "").is_none_or(|(status, _)| status == 429).then_some(())
-    });
+    let _others = fill(server);
     assert_eq!(guard.validity().renewed().await, Ok(()));
+    guard.release().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn one_connection_is_enough_to_acquire_renew_and_release() {
+    let consul = Consul::start(1);
+    let locks = locks(consul.endpoints(), secs(30)).await;
+    let mut others = fill(consul.server(0));
+    let guard = locks.lock("job").acquire().await.unwrap();
+    let take_free_places = async {
+        loop {
+            others.push(TcpStream::connect(consul.server(0).endpoint()).unwrap());
+            tokio::time::sleep(Duration::from_millis(200)).await;
+        }
+    };
+    let validity = guard.validity();
+    tokio::select! {
+        renewed = validity.renewed() => assert_eq!(renewed, Ok(())),
+        () = take_free_places => {}
+    }
+    guard.release().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn concurrent_calls_share_a_connection_to_a_full_agent() {
+    let consul = Consul::start(1);
+    let locks = locks(consul.endpoints(), secs(30)).await;
+    let _others = fill(consul.server(0));
+    let cycle = async |name| locks.lock(name).try_acquire().await?.unwrap().release().await;
+    for result in join_all(["a", "b", "c", "d"].map(cycle)).await {
+        result.unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn full_agent_is_reported_as_full() {
+    let consul = Consul::start(1);
+    let _others = fill(consul.server(0));
+    // The agent's reply races the request.
+    for _ in 0..10 {
+        let error = open(&format!("consul://{}", consul.server(0).endpoint())).await.err().unwrap();
+        assert!(error.is_retryable() && error.to_string().contains(SERVER_FULL), "{error}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
