@@ -176,7 +176,7 @@ pub(crate) fn classify_connect(server: &str, error: &RedisError) -> Error {
                 "invalid TLS settings or address; check the host name, ca, certificate and key".to_owned(),
             ),
             None if error.is_connection_dropped() && !error.is_connection_refusal() => {
-                let text = format!("the server closed the connection: {error}; if it requires TLS, use rediss:");
+                let text = format!("{CLOSED}: {error}; if it requires TLS, use rediss:");
                 (ErrorKind::Unavailable, text)
             }
             None => (ErrorKind::Unavailable, format!("cannot connect: {error}")),
@@ -185,6 +185,14 @@ pub(crate) fn classify_connect(server: &str, error: &RedisError) -> Error {
     };
     Error::refused(kind, format!("{server}: {what}"))
 }
+
+/// True if the server may have refused a new connection for its limit. With TLS it closes it without a reason.
+pub(crate) fn may_be_full(error: &Error) -> bool {
+    let text = error.to_string();
+    text.contains(lock_core::internal::SERVER_FULL) || text.contains(CLOSED)
+}
+
+const CLOSED: &str = "the server closed the connection";
 
 const TOO_OLD: &str = "Redis 6 or later is required";
 

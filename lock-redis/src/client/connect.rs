@@ -15,6 +15,7 @@ use redis::{
 use super::connection::{Handle, Multiplexed};
 use super::endpoint::Endpoint;
 use super::primary::Primary;
+use super::shared::SharedConnections;
 use super::tls::{self, TlsSettings};
 use super::watch::Subscriptions;
 use crate::config::{EnvPassword, RedisConfig, Topology};
@@ -28,6 +29,7 @@ pub(crate) struct Connector {
     pub(crate) tls: Option<TlsSettings>,
     /// Shared by all connectors of a store; `None` on a cluster.
     pub(super) primary: Option<Arc<Primary>>,
+    pub(super) shared: Arc<SharedConnections>,
     /// The application's connection, which is used instead of new ones.
     pub(super) own: Option<Handle>,
 }
@@ -50,7 +52,7 @@ impl Connector {
             Topology::OwnConnection => Endpoint::Own,
         };
         let (tls, primary) = (TlsSettings::load(&config)?, (!config.is_cluster()).then(Arc::default));
-        Ok(Connector { config, endpoint, tls, primary, own: None })
+        Ok(Connector { config, endpoint, tls, primary, shared: Arc::default(), own: None })
     }
 
     /// The same settings for another server.

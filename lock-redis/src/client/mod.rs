@@ -13,6 +13,7 @@ mod node;
 pub(crate) mod own_connection;
 mod primary;
 mod replicas;
+mod shared;
 mod slot_map;
 mod subscribe;
 mod tls;

@@ -96,9 +96,18 @@ impl Node {
             }
             let connected = node.connect().await;
             *last_failure = connected.as_ref().err().map(|error| (Instant::now(), error.clone()));
-            connected.inspect(|connection| *locked(&node.current) = Some(connection.clone()))
+            connected.inspect(|connection| {
+                *locked(&node.current) = Some(connection.clone());
+                node.connector.shared.add(&node.name, node.runs_scripts, connection);
+            })
         };
-        run_detached("connecting", None, connecting.boxed()).await
+        match run_detached("connecting", None, connecting.boxed()).await {
+            // It is not kept, because the runtime that drives it may stall.
+            Err(error) if error::may_be_full(&error) => {
+                self.connector.shared.find(&self.name, self.runs_scripts).ok_or(error)
+            }
+            connected => connected,
+        }
     }
 
     async fn connect(&self) -> Result<Arc<Connection>> {

@@ -5,7 +5,7 @@ use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
 use lock_core::{Attempt, Claim, ErrorKind, Fence, LockStore, Locks, ReleaseOutcome, Space};
-use lock_testkit::{Proxy, RedisServer, until};
+use lock_testkit::{Proxy, RedisCluster, RedisServer, until};
 
 use crate::fixture::{LONG_TTL, SYNCED, grant, is_held, locks, name, open, request, server, try_open};
 
@@ -216,4 +216,37 @@ async fn request_is_retried_at_the_connection_limit() {
     assert_eq!(operator.run("CONFIG SET maxclients 1000"), "+OK");
     let served = tokio::time::timeout(lock_testkit::WAIT_TIMEOUT, waiter).await.expect("the request should be retried");
     served.unwrap().unwrap().release().await.unwrap();
+}
+
+async fn renew_and_release_when_full(url: &str, servers: &[RedisServer]) {
+    // The store's only connections belong to this runtime, and renewals run on another.
+    let locks = locks(&open(url).await);
+    let mut operators: Vec<_> = servers.iter().map(Operator::of).collect();
+    locks.lock("job").fixed().acquire().await.unwrap().release().await.unwrap();
+    operators.iter_mut().for_each(|operator| assert_eq!(operator.run("CONFIG SET maxclients 1"), "+OK"));
+    let guard = locks.lock("job").ttl(Duration::from_secs(12)).acquire().await.unwrap();
+    assert_eq!(guard.validity().renewed().await, Ok(()));
+    // A dropped guard is released on the other runtime too.
+    drop(guard);
+    locks.lock("job").wait(SOON).acquire().await.unwrap().release().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn holder_renews_at_the_connection_limit() {
+    let server = server();
+    renew_and_release_when_full(&server.url(), &[server]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn holder_waits_for_replicas_at_the_connection_limit() {
+    let master = server();
+    let replica = RedisServer::replica_of(&master, &[]);
+    replica.wait_until_synced();
+    renew_and_release_when_full(&format!("{}?wait=1&wait_timeout=10s", master.url()), &[master]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn holder_renews_at_the_connection_limit_of_a_cluster() {
+    let mut cluster = RedisCluster::start_without_replicas(&[]);
+    renew_and_release_when_full(&cluster.url(), cluster.servers()).await;
 }
