@@ -4,10 +4,11 @@
 //! it may be repeated. They also cannot tie an ACL token to a connection.
 
 use std::io;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::{Arc, Weak};
 use std::task::{Context, Poll};
 
+use futures_util::future::{MaybeDone, maybe_done};
 use http_body_util::{BodyExt as _, Full};
 use hyper::body::Bytes;
 use hyper::client::conn::http1::{self, SendRequest};
@@ -25,9 +26,10 @@ use tokio_rustls::client::TlsStream;
 /// A connection for one request at a time. Dropping a request's future drops its connection, so a late reply is
 /// never mistaken for the next one.
 pub(super) struct Connection {
-    sender: SendRequest<Full<Bytes>>,
+    /// `None` once the task is known to have ended.
+    sender: Option<SendRequest<Full<Bytes>>>,
     token: Option<HeaderValue>,
-    task: JoinHandle<hyper::Result<()>>,
+    task: MaybeDone<JoinHandle<hyper::Result<()>>>,
     /// Counts this connection as open in its pool.
     pub(super) pool: Weak<()>,
 }
@@ -60,25 +62,42 @@ impl Connection {
     ) -> io::Result<Connection> {
         let (sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(io::Error::other)?;
         // The task ends with the sender, or with the runtime.
-        Ok(Connection { sender, token, task: tokio::spawn(connection), pool: Weak::new() })
+        Ok(Connection { sender: Some(sender), token, task: maybe_done(tokio::spawn(connection)), pool: Weak::new() })
     }
 
     /// The error that ended the connection. TLS 1.3 can reject a certificate after the handshake.
-    pub(super) async fn failure(self) -> Option<hyper::Error> {
+    pub(super) async fn failure(mut self) -> Option<hyper::Error> {
         drop(self.sender);
-        self.task.await.ok()?.err()
+        (&mut self.task).await;
+        Pin::new(&mut self.task).take_output()?.ok()?.err()
     }
 
     pub(super) fn is_open(&self) -> bool {
-        !self.sender.is_closed()
+        self.sender.as_ref().is_some_and(|sender| !sender.is_closed())
+    }
+
+    /// Waits until the connection can take a request. Returns false if it has ended.
+    pub(super) async fn is_ready(&mut self) -> bool {
+        let Some(sender) = &mut self.sender else { return false };
+        sender.ready().await.is_ok()
     }
 
     pub(super) async fn send(&mut self, mut request: Request<Full<Bytes>>) -> Result<Response<Bytes>, SendError> {
         if let Some(token) = &self.token {
             request.headers_mut().insert("x-consul-token", token.clone());
         }
-        self.sender.ready().await.map_err(|_| SendError::NotSent)?;
-        let response = self.sender.try_send_request(request).await.map_err(|mut failed| match failed.take_message() {
+        let sender = self.sender.as_mut().ok_or(SendError::NotSent)?;
+        sender.ready().await.map_err(|_| SendError::NotSent)?;
+        let mut pending = pin!(sender.try_send_request(request));
+        let response = tokio::select! {
+            response = &mut pending => response,
+            // hyper returns a request that was queued as the connection ended only when the sender is dropped.
+            () = &mut self.task => {
+                self.sender = None;
+                pending.await
+            }
+        };
+        let response = response.map_err(|mut failed| match failed.take_message() {
             Some(_) => SendError::NotSent,
             None => SendError::Broken(failed.into_error()),
         });

@@ -84,6 +84,11 @@ impl Call {
         Call { kind, action, method: Method::GET, path: path.into(), body: Bytes::new(), is_repeatable: true }
     }
 
+    /// A read that needs no privilege.
+    fn ping(kind: CallKind, action: &'static str) -> Call {
+        Call::get(kind, action, "/v1/status/leader")
+    }
+
     fn put(kind: CallKind, action: &'static str, path: impl Into<String>, body: Vec<u8>) -> Call {
         Call { method: Method::PUT, body: body.into(), ..Call::get(kind, action, path) }
     }
@@ -128,7 +133,7 @@ impl Client {
     }
 
     async fn ping_while_needed(client: Weak<Client>) {
-        let ping = Call::get(CallKind::Heartbeat, "keeping a connection open", "/v1/status/leader");
+        let ping = Call::ping(CallKind::Heartbeat, "keeping a connection open");
         while let Some(client) = client.upgrade() {
             if locked(&client.kept_alive).take_if(|handle| Arc::strong_count(handle) == 1).is_some() {
                 return client.agents.iter().for_each(|agent| agent.pool.close_renewal_connections());
@@ -238,7 +243,19 @@ impl Client {
                 Some(connection) => (connection, false),
                 None => (self.connect(agent, call.action).await?, true),
             };
-            match connection.send(self.request(agent, call)).await {
+            // A full agent can apply a request that arrives with the end of a TLS handshake, and still refuse it.
+            let mut is_probe = is_new && self.tls.is_some();
+            let first = if is_probe { &Call::ping(call.kind, call.action) } else { call };
+            let mut reply = connection.send(self.request(agent, first)).await;
+            if is_probe && reply.as_ref().is_ok_and(|reply| !is_full(reply)) {
+                is_probe = false;
+                // A proxy may close the connection after each reply.
+                if !connection.is_ready().await {
+                    connection = self.connect(agent, call.action).await?;
+                }
+                reply = connection.send(self.request(agent, call)).await;
+            }
+            match reply {
                 // A new connection fetches another token.
                 Ok(reply) if !is_new && self.may_have_expired_token(&reply) => idle.clear(call.kind),
                 Ok(reply) if is_full(&reply) => return Ok(reply),
@@ -257,7 +274,8 @@ impl Client {
                 Err(SendError::Broken(error)) => {
                     let cause = if is_new && error.is_canceled() { connection.failure().await } else { None };
                     let error = cause.unwrap_or(error);
-                    return Err(classify_transport(call.action, &agent.address, &error, Effect::Unknown));
+                    let effect = if is_probe { Effect::None } else { Effect::Unknown };
+                    return Err(classify_transport(call.action, &agent.address, &error, effect));
                 }
             }
         }

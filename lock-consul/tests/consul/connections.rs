@@ -7,15 +7,19 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use lock_core::internal::SERVER_FULL;
-use lock_core::{Attempt, Claim, LockStore as _};
-use lock_testkit::{Consul, ConsulServer, equal, until, wait_until};
+use lock_core::{Attempt, Claim, LockStore as _, Locks};
+use lock_testkit::fixture::create_ca;
+use lock_testkit::{Consul, ConsulServer, equal, free_port, until, wait_until};
 
 use crate::fixture::{locks, open, port, secs, shared_server, store, unique_name};
 use crate::relay::Relay;
 
 /// Number of open connections to this server, from this machine.
 fn count_connections(server: &ConsulServer) -> usize {
-    let port = port(&server.endpoint());
+    count_connections_to(port(&server.endpoint()))
+}
+
+fn count_connections_to(port: u16) -> usize {
     let connections = std::fs::read_to_string("/proc/net/tcp").unwrap();
     // The third field is the remote address, and the fourth the state: 01 is established.
     let is_open = |line: &&str| {
@@ -122,6 +126,29 @@ async fn concurrent_calls_share_a_connection_to_a_full_agent() {
     let cycle = async |name| locks.lock(name).try_acquire().await?.unwrap().release().await;
     for result in join_all(["a", "b", "c", "d"].map(cycle)).await {
         result.unwrap();
+    }
+}
+
+/// A full agent can apply a request that arrives with the end of the handshake, and still refuse the connection.
+#[tokio::test(flavor = "multi_thread")]
+async fn releases_over_tls_are_confirmed_at_a_full_agent() {
+    let (dir, port) = (tempfile::tempdir().unwrap(), free_port());
+    create_ca(dir.path(), "ca", "IP:127.0.0.1", &["server"]);
+    let ca = dir.path().join("ca").display().to_string();
+    let settings =
+        format!(r#""tls": {{ "https": {{ "cert_file": "{ca}-server.pem", "key_file": "{ca}-server.key" }} }},"#);
+    let consul = Consul::start_with_tls(port, &settings);
+    let url = format!("consuls://127.0.0.1:{port}/app?ca={ca}.pem&response_timeout=10s&connect_timeout=10s");
+    // A renewal of this many locks would open more connections.
+    let locks = Locks::builder_of(open(&url).await.unwrap()).ttl(secs(3600)).build();
+    let mut guards = Vec::new();
+    for name in 0..300 {
+        guards.push(locks.lock(name.to_string()).acquire().await.unwrap());
+    }
+    wait_until("only the connection for renewals", || equal(count_connections_to(port), 1));
+    let _others = fill(consul.server(0));
+    for guard in guards {
+        guard.release().await.unwrap();
     }
 }
 
