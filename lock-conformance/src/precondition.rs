@@ -63,7 +63,10 @@ impl QueueOrder {
 /// Passes on the result of a step that needs a guard, which is renewed in the background.
 pub(crate) fn while_renewed<T>(guard: &Validity, result: Result<T, Failure>) -> Result<T, Failure> {
     result.map_err(|failure| match guard.check() {
-        Err(LossReason::Expired) => Missed::Late(failure.to_string()).into(),
+        Err(LossReason::Expired) => {
+            let cause = guard.renewal_failure().map(|error| format!("; the last renewal failed: {error}"));
+            Missed::Late(format!("{failure}{}", cause.unwrap_or_default())).into()
+        }
         _ => failure,
     })
 }

@@ -156,7 +156,10 @@ impl Suite {
                 Some(Missed::Late(reason)) if longest_stall >= ttl / 4 => {
                     inconclusive.push(format!("{reason}; the machine was overloaded for {longest_stall:.0?}"));
                 }
-                _ => break Verdict::Failed(failure.to_string()),
+                Some(Missed::Late(reason)) => {
+                    break Verdict::Failed(format!("{reason}; the longest overload lasted only {longest_stall:.0?}"));
+                }
+                None => break Verdict::Failed(failure.to_string()),
             }
             if inconclusive.len() == MAX_ATTEMPTS {
                 break Verdict::Failed(format!("no conclusion in {MAX_ATTEMPTS} attempts; the last: {failure}"));

@@ -13,7 +13,7 @@ const TTL: Duration = Duration::from_millis(100);
 type Open = fn(attempt: u32, data: MemoryStore) -> Arc<dyn LockStore>;
 
 /// Deploys a store that depends on the attempt. Attempt 0 is the suite's probe.
-struct Attempts(Arc<AtomicU32>, Open);
+struct Attempts(Arc<AtomicU32>, Open, Duration);
 struct Attempt(u32, MemoryStore, Open);
 
 #[async_trait]
@@ -23,7 +23,7 @@ impl Factory for Attempts {
     }
 
     fn ttl(&self) -> Duration {
-        TTL
+        self.2
     }
 }
 
@@ -36,8 +36,12 @@ impl Deployment for Attempt {
 
 /// Returns the case's outcome and the number of its attempts.
 fn run(case: &str, open: Open) -> (Outcome, u32) {
+    run_with_ttl(case, TTL, open)
+}
+
+fn run_with_ttl(case: &str, ttl: Duration, open: Open) -> (Outcome, u32) {
     let deployments = Arc::new(AtomicU32::new(0));
-    let report = Suite::new(Attempts(deployments.clone(), open)).only(case).run().expect("a deployment");
+    let report = Suite::new(Attempts(deployments.clone(), open, ttl)).only(case).run().expect("a deployment");
     (report.outcomes()[0].clone(), deployments.load(Ordering::SeqCst) - 1)
 }
 
@@ -86,4 +90,16 @@ fn delayed_renewals_fail() {
     let (outcome, _) =
         run("renewal::keeps_a_guard_beyond_its_ttl", |_, data| disturbed(data, Call::Renew, Disturbance::Delay(TTL)));
     assert!(matches!(outcome.verdict, Verdict::Failed(_)), "{outcome:?}");
+}
+
+/// The failed conversion drops its guard, which must not hide that a renewal was late.
+#[test]
+fn expiry_during_a_conversion_is_judged_as_a_late_renewal() {
+    for to in ["reader", "writer"] {
+        let case = format!("conversion::to_a_{to}_whose_reply_never_came_is_renewed");
+        let (outcome, _) =
+            run_with_ttl(&case, TTL * 5, |_, data| disturbed(data, Call::Renew, Disturbance::Delay(TTL * 5)));
+        let is_late = has_failed_with(&outcome, "the longest overload") || has_failed_with(&outcome, "no conclusion");
+        assert!(is_late, "{outcome:?}");
+    }
 }

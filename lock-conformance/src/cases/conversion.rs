@@ -3,7 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use lock_core::{BreakMode, Claim, ErrorKind, LockStore, Locks, Offer, Share, Space};
+use lock_core::{BreakMode, Claim, ErrorKind, LockStore, Locks, LossReason, Offer, Share, Space};
+use tokio::task::JoinHandle;
 
 use crate::case::cases;
 use crate::context::{Context, cancel, name, until};
@@ -158,8 +159,8 @@ async fn to_a_reader_whose_reply_never_came_is_renewed(cx: Context) -> CaseResul
     let b = cx.open().await?;
     let writer = locks.rw_lock("job").write().await?;
     let validity = writer.validity();
-    let converting = tokio::spawn(writer.downgrade());
-    expect_renewed(&cx, &b, Share::Read, &validity).await?;
+    let mut converting = tokio::spawn(writer.downgrade());
+    expect_renewed(&cx, &b, Share::Read, &validity, &mut converting).await?;
     faulty.heal();
     converting.await??.release().await?;
     cx.expect_free(&b, &name("job")).await
@@ -170,23 +171,28 @@ async fn to_a_writer_whose_reply_never_came_is_renewed(cx: Context) -> CaseResul
     let b = cx.open().await?;
     let reader = locks.rw_lock("job").read().await?;
     let validity = reader.validity();
-    let converting = tokio::spawn(reader.try_upgrade());
-    expect_renewed(&cx, &b, Share::Write, &validity).await?;
+    let mut converting = tokio::spawn(reader.try_upgrade());
+    expect_renewed(&cx, &b, Share::Write, &validity, &mut converting).await?;
     faulty.heal();
     converting.await??.map_err(|_| "the retried upgrade was refused")?.release().await?;
     cx.expect_free(&b, &name("job")).await
 }
 
 /// Checks that a lease is kept beyond its TTL after the store has converted it.
-async fn expect_renewed(
+async fn expect_renewed<T>(
     cx: &Context,
     store: &Arc<dyn LockStore>,
     to: Share,
     validity: &lock_core::Validity,
+    converting: &mut JoinHandle<lock_core::Result<T>>,
 ) -> CaseResult {
     tokio::select! {
         () = until_converted(store, to) => tokio::time::sleep(cx.ttl * 2).await,
         _ = validity.lost() => {}
+    }
+    // A failed conversion releases its guard, and only its error has the cause.
+    if validity.check() == Err(LossReason::Released) {
+        converting.await??;
     }
     expect_valid(validity, "a guard whose share is unknown")
 }
