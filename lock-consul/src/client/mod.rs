@@ -1,6 +1,7 @@
 //! The Consul HTTP API: agents, failover between them, and limits on concurrent calls.
 
 mod batch;
+mod call;
 mod connect;
 mod kv;
 mod pool;
@@ -16,12 +17,13 @@ use std::time::Duration;
 use http_body_util::Full;
 use hyper::body::Bytes;
 use hyper::header::{CONTENT_TYPE, HOST, HeaderValue};
-use hyper::{Method, Request, Response, StatusCode};
+use hyper::{Request, Response, StatusCode};
 use lock_core::kit::{ConcurrencyLimit, ConcurrencyPermit, host_and_port, locked};
 use lock_core::{Effect, Error, ErrorKind, Result, runtime};
 use serde::de::DeserializeOwned;
 
 pub(crate) use self::batch::Batches;
+pub(crate) use self::call::{Call, CallKind};
 use self::connect::{Connection, Connector, SendError};
 use self::pool::{IDLE_TIMEOUT, Pool, RENEWAL_IDLE_TIMEOUT};
 pub(crate) use self::session::{NODE, NewSession, REMEDY, SessionInfo};
@@ -55,43 +57,6 @@ pub(crate) struct Agent {
     port: u16,
     pub(crate) address: String,
     pool: Arc<Pool>,
-}
-
-/// The purpose of a call. Each has a separate limit, so that renewals and releases never wait for requests, nor
-/// any of them for blocking queries.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum CallKind {
-    Request,
-    Release,
-    Heartbeat,
-    Wait,
-}
-
-pub(crate) struct Call {
-    kind: CallKind,
-    /// What the call does, for error messages.
-    action: &'static str,
-    method: Method,
-    /// The encoded path and query.
-    path: String,
-    body: Bytes,
-    /// It may be sent again after its reply was lost.
-    is_repeatable: bool,
-}
-
-impl Call {
-    pub(crate) fn get(kind: CallKind, action: &'static str, path: impl Into<String>) -> Call {
-        Call { kind, action, method: Method::GET, path: path.into(), body: Bytes::new(), is_repeatable: true }
-    }
-
-    /// A read that needs no privilege.
-    fn ping(kind: CallKind, action: &'static str) -> Call {
-        Call::get(kind, action, "/v1/status/leader")
-    }
-
-    fn put(kind: CallKind, action: &'static str, path: impl Into<String>, body: Vec<u8>) -> Call {
-        Call { method: Method::PUT, body: body.into(), ..Call::get(kind, action, path) }
-    }
 }
 
 impl Client {

@@ -13,7 +13,7 @@ use lock_core::runtime::{self, PerRuntime};
 use tokio::sync::{Mutex, oneshot};
 use tokio::time::{sleep, timeout};
 
-use super::CallKind;
+use super::call::CallKind;
 use super::connect::{Connection, SendError};
 
 /// Idle connections are closed, because they count against the agent's connection limit.
