@@ -66,7 +66,9 @@ impl Dialer {
             let why = match self.config.tls {
                 _ if failed.error.kind() != ErrorKind::Unavailable => return Err(failed),
                 None => "the servers are unreachable or refused this client; check the address and maxClientCnxns",
-                Some(_) => "the servers are unreachable, or a server or client certificate was rejected",
+                Some(_) => {
+                    "the servers are unreachable or at maxClientCnxns, or a server or client certificate was rejected"
+                }
             };
             return Err(self.cannot_open(why, &resolved.failures));
         }
