@@ -188,8 +188,7 @@ pub(crate) fn classify_connect(server: &str, error: &RedisError) -> Error {
 
 /// True if the server may have refused a new connection for its limit. With TLS it closes it without a reason.
 pub(crate) fn may_be_full(error: &Error) -> bool {
-    let text = error.to_string();
-    text.contains(lock_core::internal::SERVER_FULL) || text.contains(CLOSED)
+    lock_core::internal::is_server_full(error) || error.to_string().contains(CLOSED)
 }
 
 const CLOSED: &str = "the server closed the connection";

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use leasehold::Error;
-use leasehold::internal::{Backoff, SERVER_FULL};
+use leasehold::internal::{Backoff, is_server_full};
 
 use crate::{failure, output};
 
@@ -19,7 +19,7 @@ pub(super) async fn retry<T>(
     let mut full = Backoff::new(Duration::from_millis(250), Duration::from_secs(4));
     loop {
         let result = attempt().await;
-        let is_full = result.as_ref().is_err_and(|error| error.to_string().contains(SERVER_FULL));
+        let is_full = result.as_ref().is_err_and(is_server_full);
         let unlimited = if is_full { Duration::MAX } else { Duration::ZERO };
         let left = wait.unwrap_or(unlimited).saturating_sub(started.elapsed());
         let error = match result {
@@ -47,6 +47,7 @@ mod tests {
     use std::cell::Cell;
 
     use leasehold::ErrorKind;
+    use leasehold::internal::SERVER_FULL;
 
     use super::*;
 

@@ -76,18 +76,17 @@ impl Connection {
         self.sender.as_ref().is_some_and(|sender| !sender.is_closed())
     }
 
-    /// Waits until the connection can take a request. Returns false if it has ended.
-    pub(super) async fn is_ready(&mut self) -> bool {
-        let Some(sender) = &mut self.sender else { return false };
-        sender.ready().await.is_ok()
+    /// Waits until the connection can take a request. Returns `None` if it has ended.
+    pub(super) async fn ready(&mut self) -> Option<&mut SendRequest<Full<Bytes>>> {
+        let sender = self.sender.as_mut()?;
+        sender.ready().await.is_ok().then_some(sender)
     }
 
     pub(super) async fn send(&mut self, mut request: Request<Full<Bytes>>) -> Result<Response<Bytes>, SendError> {
         if let Some(token) = &self.token {
             request.headers_mut().insert("x-consul-token", token.clone());
         }
-        let sender = self.sender.as_mut().ok_or(SendError::NotSent)?;
-        sender.ready().await.map_err(|_| SendError::NotSent)?;
+        let sender = self.ready().await.ok_or(SendError::NotSent)?;
         let mut pending = pin!(sender.try_send_request(request));
         let response = tokio::select! {
             response = &mut pending => response,

@@ -215,7 +215,7 @@ impl Client {
             if is_probe && reply.as_ref().is_ok_and(|reply| !is_full(reply)) {
                 is_probe = false;
                 // A proxy may close the connection after each reply.
-                if !connection.is_ready().await {
+                if connection.ready().await.is_none() {
                     connection = self.connect(agent, call.action).await?;
                 }
                 reply = connection.send(self.request(agent, call)).await;

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use lock_core::internal::SERVER_FULL;
+use lock_core::internal::is_server_full;
 use lock_core::{Attempt, Claim, LockStore as _, Locks};
 use lock_testkit::fixture::create_ca;
 use lock_testkit::{Consul, ConsulServer, equal, free_port, until, wait_until};
@@ -159,7 +159,7 @@ async fn full_agent_is_reported_as_full() {
     // The agent's reply races the request.
     for _ in 0..10 {
         let error = open(&format!("consul://{}", consul.server(0).endpoint())).await.err().unwrap();
-        assert!(error.is_retryable() && error.to_string().contains(SERVER_FULL), "{error}");
+        assert!(is_server_full(&error), "{error}");
     }
 }
 

@@ -6,6 +6,6 @@ use crate::types::{Error, ErrorKind};
 pub const SERVER_FULL: &str = "the server's connection limit is reached";
 
 /// Returns true for that error, after which a waiter retries slowly and for as long as it would wait for the lock.
-pub(crate) fn is_server_full(error: &Error) -> bool {
+pub fn is_server_full(error: &Error) -> bool {
     error.kind() == ErrorKind::Unavailable && error.to_string().contains(SERVER_FULL)
 }
