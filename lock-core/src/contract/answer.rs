@@ -96,18 +96,36 @@ impl Contention {
     /// that a dead or paused waiter causes.
     pub const ENTRY_TTL: Duration = Duration::from_secs(2);
 
-    /// For this workspace's tests: the queue entries of a name that contains this text last for a minute, so that a
-    /// test of their order does not race their expiry. It is part of the name because all clients must agree on it.
+    /// Selects the names that have long queue entries in this workspace's tests. It has no effect elsewhere.
     #[doc(hidden)]
     pub const LONG_ENTRY_MARKER: &str = "leasehold-test-long-entries";
 
     /// The TTL of this name's queue entries: [`ENTRY_TTL`](Contention::ENTRY_TTL), except in tests.
     #[doc(hidden)]
     pub fn entry_ttl(name: &LockName) -> Duration {
-        match name.as_str().contains(Contention::LONG_ENTRY_MARKER) {
-            true => Duration::from_secs(60),
-            false => Contention::ENTRY_TTL,
+        match Contention::long_entry_ttl() {
+            Some(ttl) if name.as_str().contains(Contention::LONG_ENTRY_MARKER) => ttl,
+            _ => Contention::ENTRY_TTL,
         }
+    }
+
+    /// The entry TTL that this workspace's tests have set for marked names, so that a test of the queue's order does
+    /// not race the expiry of its entries. It is a variable because all processes of a test must agree on it.
+    #[doc(hidden)]
+    #[cfg(feature = "test-util")]
+    pub fn long_entry_ttl() -> Option<Duration> {
+        static TTL: std::sync::LazyLock<Option<Duration>> = std::sync::LazyLock::new(|| {
+            let seconds = std::env::var("LEASEHOLD_TEST_LONG_ENTRY_SECONDS").ok()?;
+            seconds.parse().ok().map(Duration::from_secs)
+        });
+        *TTL
+    }
+
+    /// Without `test-util`, nothing changes the entry TTL.
+    #[doc(hidden)]
+    #[cfg(not(feature = "test-util"))]
+    pub fn long_entry_ttl() -> Option<Duration> {
+        None
     }
 
     /// The lock is held by `by`; retry after `retry_after` at the latest.

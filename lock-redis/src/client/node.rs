@@ -134,7 +134,7 @@ impl Node {
         let (mut pipeline, config) = (ServerInfo::queries(), &self.connector.config);
         let query_count = pipeline.len();
         for script in AT_CONNECT {
-            pipeline.cmd("SCRIPT").arg("LOAD").arg(script.text);
+            pipeline.cmd("SCRIPT").arg("LOAD").arg(&*script.text());
         }
         let answers = self.within(ACTION, connection, connection.send_pipeline(&pipeline)).await;
         let mut answers = answers.map_err(|failure| self.error(ACTION, failure))?;

@@ -54,10 +54,7 @@ mod tests {
 
     #[test]
     fn script_entry_ttl_matches_the_core() {
-        let marker = Contention::LONG_ENTRY_MARKER;
-        let [long, usual] =
-            [marker, "job"].map(|name| Contention::entry_ttl(&LockName::new(name).unwrap()).as_millis());
-        let definition = format!("local ENTRY_TTL = string.find(key, '{marker}', 1, true) and {long} or {usual}\n");
+        let definition = format!("local ENTRY_TTL = {}\n", Contention::ENTRY_TTL.as_millis());
         assert!(include_str!("scripts/queue.lua").contains(&definition));
     }
 }

@@ -3,15 +3,30 @@
 //! Each protocol step is one script, which makes its check and its write atomic. Names are passed as keys and
 //! everything else as arguments, so user input is never part of a script.
 
+use std::borrow::Cow;
 use std::sync::OnceLock;
 
+use lock_core::Contention;
 use redis::{Arg, Cmd, ToRedisArgs};
 
 pub(crate) struct Script {
     /// What the script does, for error messages.
     pub(crate) action: &'static str,
-    pub(crate) text: &'static str,
+    source: &'static str,
     hash: OnceLock<String>,
+}
+
+impl Script {
+    /// The text that is sent to the server. It differs from the source only in this workspace's tests.
+    pub(crate) fn text(&self) -> Cow<'static, str> {
+        let Some(long) = Contention::long_entry_ttl() else {
+            return Cow::Borrowed(self.source);
+        };
+        let usual = Contention::ENTRY_TTL.as_millis();
+        let is_marked = format!("string.find(key, '{}', 1, true)", Contention::LONG_ENTRY_MARKER);
+        let definition = format!("local ENTRY_TTL = {is_marked} and {} or {usual}", long.as_millis());
+        Cow::Owned(self.source.replace(&format!("local ENTRY_TTL = {usual}"), &definition))
+    }
 }
 
 /// A piece of Lua: a literal, or the name of a file in `scripts/`.
@@ -34,7 +49,7 @@ macro_rules! lua {
 macro_rules! scripts {
     ($($name:ident, $action:literal: [$($piece:tt)+])+) => {
         $(pub(crate) static $name: Script =
-            Script { action: $action, text: concat!($(lua!($piece)),+), hash: OnceLock::new() };)+
+            Script { action: $action, source: concat!($(lua!($piece)),+), hash: OnceLock::new() };)+
     };
 }
 
@@ -99,7 +114,7 @@ impl Call {
         keys: &[impl ToRedisArgs],
         arguments: impl ToRedisArgs,
     ) -> Call {
-        let hash = script.hash.get_or_init(|| sha1_smol::Sha1::from(script.text).digest().to_string());
+        let hash = script.hash.get_or_init(|| sha1_smol::Sha1::from(&*script.text()).digest().to_string());
         // Large enough that a typical request does not reallocate.
         let mut command = Cmd::with_capacity(16, 640);
         command.arg("EVALSHA").arg(hash).arg(keys.len()).arg(keys).arg(arguments);
@@ -113,7 +128,7 @@ impl Call {
     /// The same call with the script's text instead of its hash, which also loads the script.
     pub(crate) fn to_eval(&self) -> Cmd {
         let mut command = redis::cmd("EVAL");
-        command.arg(self.script.text);
+        command.arg(&*self.script.text());
         for argument in self.command.args_iter().skip(2) {
             if let Arg::Simple(word) = argument {
                 command.arg(word);

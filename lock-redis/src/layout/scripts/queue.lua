@@ -6,8 +6,8 @@
 -- Returns the steps for the claim with this entry, which is empty if the claim does not queue. Only
 -- the operator's steps raise errors: without privileges or memory, locks work as if there were no queue.
 local function open_queue(key, entry)
-  -- The same as `Contention::entry_ttl`.
-  local ENTRY_TTL = string.find(key, 'leasehold-test-long-entries', 1, true) and 60000 or 2000
+  -- The same as `Contention::ENTRY_TTL`.
+  local ENTRY_TTL = 2000
   -- A waiter with an inbox and `NEAR` entries ahead repeats its request only every four seconds.
   local NEAR, FAR_TTL = 8, ENTRY_TTL + 3000
   local EVICTION_TTL = 60000
