@@ -25,7 +25,7 @@ async fn transfer(locks: Locks, from: usize, to: usize) -> Result<()> {
 }
 
 #[tokio::main]
-async fn main() -> Result<()> {
+pub(crate) async fn main() -> Result<()> {
     let locks = leasehold::connect("memory:").await?;
     let mut transfers = JoinSet::new();
     for _ in 0..20 {

@@ -28,7 +28,7 @@ async fn export_excludes_others(url: &str, call: Call, fault: Disturbance) -> Re
 }
 
 #[tokio::main] // in your project: #[tokio::test]
-async fn main() -> Result<()> {
+pub(crate) async fn main() -> Result<()> {
     let mut urls: Vec<String> = std::env::args().skip(1).collect();
     if urls.is_empty() {
         urls = vec!["memory:one".into(), "memory:two".into()];

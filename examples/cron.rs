@@ -24,7 +24,7 @@ async fn build_report(host: &str, run: &Run) -> std::io::Result<()> {
 }
 
 #[tokio::main]
-async fn main() -> Result<()> {
+pub(crate) async fn main() -> Result<()> {
     let locks = leasehold::connect("memory:").await?;
     for host in ["berlin", "lagos", "quito"] {
         start(&locks, host).await?;

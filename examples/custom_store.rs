@@ -195,7 +195,7 @@ impl LockStore for JsonStore {
 }
 
 #[tokio::main]
-async fn main() -> Result<(), Box<dyn std::error::Error>> {
+pub(crate) async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let directory = tempfile::tempdir()?;
     let path = directory.path().join("locks.json");
     // Two programs that share nothing but the file.

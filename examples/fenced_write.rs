@@ -44,7 +44,7 @@ async fn race(locks: &FencedLocks, orders: &mut Orders) -> Result<()> {
 }
 
 #[tokio::main]
-async fn main() -> Result<(), Box<dyn std::error::Error>> {
+pub(crate) async fn main() -> Result<(), Box<dyn std::error::Error>> {
     // Next to the executable, because `for_correctness` refuses a temporary directory that is in memory.
     let directory = tempfile::tempdir_in(std::env::current_exe()?.with_file_name(""))?;
     let locks = leasehold::connect(format!("sqlite:{}/locks.db", directory.path().display())).for_correctness().await?;

@@ -35,7 +35,7 @@ fn request(guard: &FencedGuard, url: &str, text: &'static str) -> reqwest::Reque
 }
 
 #[tokio::main]
-async fn main() -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+pub(crate) async fn main() -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
     // Next to the executable, because `for_correctness` refuses a temporary directory that is in memory.
     let program = std::env::current_exe()?;
     let directory = tempfile::tempdir_in(program.parent().ok_or("the executable has no parent directory")?)?;

@@ -32,7 +32,7 @@ async fn handle(locks: Locks, order: usize) -> Result<()> {
 }
 
 #[tokio::main]
-async fn main() -> Result<()> {
+pub(crate) async fn main() -> Result<()> {
     let locks = leasehold::connect("memory:").await?;
     let mut deliveries = JoinSet::new();
     for order in (0..ORDERS).chain(0..ORDERS).chain(0..ORDERS) {

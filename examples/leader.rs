@@ -28,7 +28,7 @@ fn address(leader: Option<&HeldBy>) -> Option<String> {
 }
 
 #[tokio::main]
-async fn main() -> Result<(), Box<dyn std::error::Error>> {
+pub(crate) async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let locks = leasehold::connect("memory:").await?;
     let schedulers = ["10.0.0.7:80", "10.0.0.8:80"].map(|at| tokio::spawn(scheduler(locks.clone(), at)));
 

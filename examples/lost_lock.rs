@@ -17,7 +17,7 @@ async fn import(rows: &mut u32) {
 }
 
 #[tokio::main]
-async fn main() -> Result<(), Box<dyn std::error::Error>> {
+pub(crate) async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let locks = leasehold::connect("memory:").holder_info("importer").await?;
     let guard = locks.lock("import").ttl(Duration::from_secs(3)).acquire().await?;
 

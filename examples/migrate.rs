@@ -24,7 +24,7 @@ async fn work(locks: Locks) -> Result<()> {
 }
 
 #[tokio::main]
-async fn main() -> Result<()> {
+pub(crate) async fn main() -> Result<()> {
     // Adjacent deployments exclude each other, but the first and the last do not.
     let deployments = [
         ("old", leasehold::connect("memory:old").await?),

@@ -24,7 +24,7 @@ async fn pay(pool: &PgPool, fence: &FenceCondition, holder: impl Into<Sequencer>
 }
 
 #[tokio::main]
-async fn main() -> Result<()> {
+pub(crate) async fn main() -> Result<()> {
     let server = env::var_os("DATABASE_URL").is_none().then(|| PostgresServer::start(&[]));
     let url = server.as_ref().map_or_else(|| env::var("DATABASE_URL"), |server| Ok(server.url()))?;
     // Create the lock tables once per database. `leasehold init URL` does the same.

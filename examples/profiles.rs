@@ -37,7 +37,7 @@ fn book(guard: &FencedGuard) {
 }
 
 #[tokio::main]
-async fn main() -> Result<(), Box<dyn std::error::Error>> {
+pub(crate) async fn main() -> Result<(), Box<dyn std::error::Error>> {
     // Next to the executable, because `for_correctness` refuses a temporary directory that is in memory.
     let directory = tempfile::tempdir_in(std::env::current_exe()?.with_file_name(""))?;
     let Settings { port, stores } = toml::from_str(&FILE.replace("DIRECTORY", &directory.path().to_string_lossy()))?;

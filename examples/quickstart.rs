@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 #[tokio::main]
-async fn main() -> Result<(), Box<dyn std::error::Error>> {
+pub(crate) async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let url = std::env::args().nth(1).unwrap_or("memory:".to_owned());
     let locks = leasehold::connect(&url).holder_info("quickstart").await?;
 

@@ -38,7 +38,7 @@ async fn reader(locks: Locks) -> Result<()> {
 }
 
 #[tokio::main]
-async fn main() -> Result<()> {
+pub(crate) async fn main() -> Result<()> {
     let locks = leasehold::connect("memory:").await?;
     let mut readers = JoinSet::new();
     for _ in 0..8 {

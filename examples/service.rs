@@ -40,7 +40,7 @@ async fn serve(locks: Locks, mut jobs: Receiver<(&'static str, Duration)>) -> st
 }
 
 #[tokio::main]
-async fn main() -> Result<(), Box<dyn std::error::Error>> {
+pub(crate) async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let store = MemoryStore::new();
     let locks = Locks::new(store.clone());
     let (sender, receiver) = mpsc::channel(8);

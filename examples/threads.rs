@@ -21,7 +21,7 @@ fn compute(lease: &Validity) -> Result<u64> {
     Ok(sum)
 }
 
-fn main() -> Result<()> {
+pub(crate) fn main() -> Result<()> {
     let locks = blocking::connect(std::env::args().nth(1).unwrap_or("memory:".to_owned()))?;
     thread::scope(|scope| {
         let workers = ["Ada", "Ben"].map(|name| {

@@ -34,7 +34,7 @@ async fn train(locks: Locks) -> Result<()> {
 }
 
 #[tokio::main]
-async fn main() -> Result<()> {
+pub(crate) async fn main() -> Result<()> {
     let locks = leasehold::connect("memory:").await?;
     let mut jobs = JoinSet::new();
     for _ in 0..10 {

@@ -4,7 +4,6 @@
 
 use std::collections::BTreeSet;
 
-use leasehold::consul::ConsulStore;
 use leasehold::etcd::EtcdStore;
 use leasehold::mysql::MySqlStore;
 use leasehold::postgres::{AdvisoryStore, PostgresStore};
@@ -20,7 +19,8 @@ const PAGES: &[(&str, &str, &[&str])] = &[
     ("docs/stores/postgres.md", include_str!("../docs/stores/postgres.md"), PostgresStore::FINDING_CODES),
     ("docs/stores/mysql.md", include_str!("../docs/stores/mysql.md"), MySqlStore::FINDING_CODES),
     ("docs/stores/etcd.md", include_str!("../docs/stores/etcd.md"), EtcdStore::FINDING_CODES),
-    ("docs/stores/consul.md", include_str!("../docs/stores/consul.md"), ConsulStore::FINDING_CODES),
+    #[cfg(feature = "consul")]
+    ("docs/stores/consul.md", include_str!("../docs/stores/consul.md"), leasehold::consul::ConsulStore::FINDING_CODES),
     ("docs/stores/zk.md", include_str!("../docs/stores/zk.md"), ZkStore::FINDING_CODES),
     ("docs/stores/redlock.md", include_str!("../docs/stores/redlock.md"), Quorum::FINDING_CODES),
     #[cfg(feature = "kubernetes")]

@@ -20,7 +20,7 @@ use tokio::sync::oneshot;
 use self::service::{App, Result};
 
 #[tokio::main]
-async fn main() -> Result {
+pub(crate) async fn main() -> Result {
     let server = env::var_os("DATABASE_URL").is_none().then(|| PostgresServer::start(&[]));
     let url = server.as_ref().map_or_else(|| env::var("DATABASE_URL"), |server| Ok(server.url()))?;
     let app = App::connect(&url).await?;

@@ -1,10 +1,5 @@
 //! The protocol under lost, late and duplicated writes, and with damaged or foreign records.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot continue should panic")]
-
-#[allow(dead_code, reason = "other test programs use the rest")]
-mod memory;
-
 use std::num::NonZeroU32;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -15,7 +10,7 @@ use lock_conformance::steps::{grant, grant_eventually, name};
 use lock_core::{Attempt, BreakMode, Claim, ErrorKind, Guarantees, LockStore, Locks, ReleaseOutcome, Share, Space};
 use tokio::task::JoinSet;
 
-use self::memory::{Memory, WriteFault};
+use crate::memory::{Memory, WriteFault};
 
 const LONG: Duration = Duration::from_secs(600);
 

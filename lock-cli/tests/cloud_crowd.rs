@@ -1,8 +1,5 @@
 //! Eighty commands with default settings share one record in a bucket, and no holder loses its lease.
 
-#![cfg(feature = "s3")]
-#![allow(clippy::unwrap_used, reason = "a test that cannot continue should panic")]
-
 use std::fs::{self, File};
 use std::path::PathBuf;
 use std::process::{Command, Stdio};

@@ -1,8 +1,5 @@
 //! More waiting commands than a server with default settings has connections.
 
-#![cfg(all(feature = "mysql", feature = "postgres"))]
-#![allow(clippy::unwrap_used, reason = "a test that cannot continue should panic")]
-
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 

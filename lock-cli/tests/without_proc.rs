@@ -1,5 +1,4 @@
 //! Runs the command as it runs on macOS: without `/proc`, so that it knows only process groups.
-#![cfg(all(target_os = "linux", feature = "sqlite"))]
 
 use std::process::Command;
 

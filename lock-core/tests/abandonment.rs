@@ -1,7 +1,5 @@
 //! The next holder learns of one that ended without a release.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot continue should panic")]
-
 use std::sync::Arc;
 use std::time::Duration;
 

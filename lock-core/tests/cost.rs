@@ -1,17 +1,10 @@
-//! The cost of an uncontended lock. The tests use counts instead of times, so that load does not affect them.
-
-use std::process::Command;
+//! The allocations of an uncontended lock. `benches/cycle` counts its instructions.
 
 use lock_core::*;
 use tokio::runtime::Runtime;
 
 /// An acquire and a release in the memory store: the claim, its session, and the two calls.
 const MAX_ALLOCATIONS: u64 = 4;
-/// The same in instructions of an unoptimised test build with all features, plus a tenth for other machines.
-const MAX_INSTRUCTIONS: u64 = 48_000;
-
-/// Set for the process whose instructions are counted: the number of cycles that it runs.
-const CYCLES_VARIABLE: &str = "LEASEHOLD_TEST_CYCLES";
 
 /// Acquires and releases one lock in the memory store, again and again.
 struct Cycles {
@@ -49,36 +42,4 @@ fn uncontended_lock_needs_four_allocations() {
         allocations <= MAX_ALLOCATIONS,
         "an acquire and a release make {allocations} allocations; {MAX_ALLOCATIONS} are accepted"
     );
-}
-
-#[test]
-#[ignore = "full tier"]
-fn uncontended_lock_needs_few_instructions() {
-    if let Ok(count) = std::env::var(CYCLES_VARIABLE) {
-        return Cycles::new().run(count.parse().unwrap());
-    }
-    const COUNT: u64 = 3_000;
-    // Background startup can only add instructions, so take the minimum.
-    let least = |cycles| (0..3).map(|_| instructions_of(cycles)).min().expect("three runs");
-    let instructions = (least(2 * COUNT) - least(COUNT)) / COUNT;
-    println!("{instructions} instructions");
-    assert!(instructions > 1_000, "the counted process ran no cycles");
-    assert!(
-        instructions <= MAX_INSTRUCTIONS,
-        "an acquire and a release take {instructions} instructions; {MAX_INSTRUCTIONS} are accepted"
-    );
-}
-
-/// Counts the instructions of a process that runs this many cycles. Subtracting two counts leaves only the cycles.
-fn instructions_of(cycles: u64) -> u64 {
-    let output = Command::new("valgrind")
-        .args(["--tool=callgrind", "--callgrind-out-file=/dev/null"])
-        .arg(std::env::current_exe().expect("this program has a path"))
-        .args(["--include-ignored", "--exact", "uncontended_lock_needs_few_instructions", "--test-threads=1"])
-        .env(CYCLES_VARIABLE, cycles.to_string())
-        .output()
-        .expect("valgrind counts instructions; ./test.sh --install installs it");
-    let report = String::from_utf8_lossy(&output.stderr);
-    let collected = report.lines().find_map(|line| line.split_once("Collected :")?.1.trim().parse().ok());
-    collected.filter(|_| output.status.success()).unwrap_or_else(|| panic!("valgrind gave no count:\n{report}"))
 }

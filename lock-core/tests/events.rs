@@ -1,8 +1,6 @@
 //! Tracing events and spans. This is a separate test binary because `tracing` caches disabled events for the whole
 //! process.
 
-#![allow(clippy::unwrap_used, reason = "tests fail by panicking")]
-
 use std::collections::BTreeSet;
 use std::io::Write;
 use std::sync::{Arc, Mutex};

@@ -1,7 +1,5 @@
 //! Processes on the old store, on both and on the new one, and what they leave for each other.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot continue should panic")]
-
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -1,7 +1,5 @@
 //! Tests which requests the HTTP layer admits, how long it holds the pass, and its error responses.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot continue should panic")]
-
 use std::convert::Infallible;
 use std::future::{Future, poll_fn};
 use std::pin::{Pin, pin};

@@ -1,7 +1,5 @@
 //! A holder that stalls in its upload to an axum service delays later holders for a bounded time.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot continue should panic")]
-
 use std::convert::Infallible;
 use std::pin::Pin;
 use std::task::{Context, Poll};

@@ -1,9 +1,5 @@
 //! The diagnosis of a lock file.
 
-#![allow(clippy::unwrap_used, reason = "tests fail by panicking")]
-
-mod fixture;
-
 use std::time::Duration;
 
 use lock_core::{Evidence, Finding, LockStore, Locks, Severity};

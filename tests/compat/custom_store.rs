@@ -12,7 +12,7 @@ use leasehold::store::{
 };
 use tokio::time::Instant;
 
-use crate::{Outcome, SECOND};
+use crate::compat::{Outcome, SECOND};
 
 #[derive(Debug)]
 struct MapStore {

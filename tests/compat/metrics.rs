@@ -4,7 +4,7 @@ use leasehold::testing::{Call, Disturbance, TestStore};
 use leasehold::{Fence, LossReason};
 use metrics_exporter_prometheus::PrometheusBuilder;
 
-use crate::Outcome;
+use crate::compat::Outcome;
 
 const SERIES: &str = r#"
 leasehold_acquired_total

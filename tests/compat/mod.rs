@@ -4,7 +4,6 @@
 //! that crate's `compat` module, and leave the test as it is. None of them needs a server.
 
 #![allow(deprecated, reason = "released programs may use what was deprecated since")]
-#![allow(clippy::unwrap_used, reason = "tests panic on failure")]
 
 mod custom_store;
 mod metrics;

@@ -10,7 +10,7 @@ use leasehold::{
     Result, Sequencer, Share, Tls, Validity, blocking, consul, etcd, mysql, postgres, redis, sqlite, zk,
 };
 
-use crate::{Outcome, SECOND, directory};
+use crate::compat::{Outcome, SECOND, directory};
 
 #[tokio::test(start_paused = true)]
 async fn acquire_wait_inspect_and_release() -> Outcome {

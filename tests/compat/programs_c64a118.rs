@@ -4,7 +4,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use leasehold::{ErrorKind, Guard, Locks, Period, Result, RunOutcome, Start, blocking};
 
-use crate::{Outcome, SECOND, directory};
+use crate::compat::{Outcome, SECOND, directory};
 
 #[tokio::test(start_paused = true)]
 async fn scoped_work_and_generic_guards() -> Outcome {

@@ -14,7 +14,7 @@ use leasehold::{
 };
 use leasehold::{etcd, postgres, redis, zk};
 
-use crate::{Outcome, SECOND, directory};
+use crate::compat::{Outcome, SECOND, directory};
 
 #[tokio::test]
 async fn profiles_and_a_fence() -> Outcome {

@@ -11,7 +11,7 @@ use leasehold::sqlite::SqliteConfig;
 use leasehold::zk::{Login, ZkConfig};
 use leasehold::{ErrorKind, Tls};
 
-use crate::{Outcome, SECOND, custom_store};
+use crate::compat::{Outcome, SECOND, custom_store};
 
 const FILES: &str = "ca=ca.pem&certificate=c.pem&key=k.pem";
 const OLD_FILES: &str = "ca=ca.pem&cert=c.pem&key=k.pem";

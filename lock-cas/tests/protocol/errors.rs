@@ -8,7 +8,7 @@ use lock_core::{Claim, Clock, Error, ErrorKind, LockStore, ReleaseOutcome, Renew
 use lock_testkit::{bounded, eventually};
 
 use crate::memory::{Memory, WriteFault};
-use crate::{LONG, claim};
+use crate::protocol::{LONG, claim};
 
 async fn open(memory: &Memory, timeout: Duration) -> CasStore<Memory> {
     let mut config = memory.config();

@@ -7,7 +7,7 @@ use lock_core::{Claim, Clock, LockStore, Locks, RenewalBatch, RenewalOutcome, Sp
 use serde_json::Value;
 
 use crate::memory::Memory;
-use crate::{LONG, claim, refusal};
+use crate::protocol::{LONG, claim, refusal};
 
 fn lease(memory: &Memory) -> Value {
     serde_json::from_str::<Value>(&memory.state().records["job"].1).unwrap()["entries"][0].clone()

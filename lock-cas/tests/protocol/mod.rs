@@ -1,11 +1,5 @@
 //! The queue, the error policy, expiry and the server probes, on an in-memory backend.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot continue should panic")]
-
-#[allow(dead_code, reason = "other test programs use the rest")]
-#[path = "../memory/mod.rs"]
-mod memory;
-
 mod errors;
 mod expiry;
 mod probe;

@@ -10,7 +10,7 @@ use lock_conformance::{Deployment, Factory, Failure, Suite, async_trait};
 use lock_core::{Clock, ErrorKind, Fact, Fault, Faults, LockStore, Locks, Result, Severity, Space};
 
 use crate::memory::Memory;
-use crate::{LONG, claim};
+use crate::protocol::{LONG, claim};
 
 fn durable(memory: &Memory) -> CasConfig {
     let mut config = memory.config();

@@ -9,7 +9,7 @@ use serde_json::Value;
 use tokio::task::JoinSet;
 
 use crate::memory::Memory;
-use crate::{LONG, claim, refusal};
+use crate::protocol::{LONG, claim, refusal};
 
 /// A name whose tickets last long enough for a slow machine.
 fn long_entry_name() -> LockName {

@@ -2,7 +2,7 @@
 
 use rustix::process::Signal;
 
-use crate::sandbox::{Sandbox, UNTIL_GO, until};
+use crate::command::sandbox::{Sandbox, UNTIL_GO, until};
 
 const REPORT: &str = "echo \"${LEASEHOLD_ABANDONED_BY-nobody}\"";
 
@@ -99,15 +99,15 @@ on_server! {
     "consul" next_holder_is_told_on_consul: server = lock_testkit::Consul::start(1) =>
         format!("consul://{}/app?response_timeout=10s", server.endpoints()[0]);
     "etcd" next_holder_is_told_on_etcd: server = lock_testkit::Etcd::start(1) =>
-        crate::sandbox::with_long_timeouts(format!("etcd://{}", server.endpoints()[0]));
+        crate::command::sandbox::with_long_timeouts(format!("etcd://{}", server.endpoints()[0]));
     "kubernetes" next_holder_is_told_on_kubernetes: server = lock_testkit::Kubernetes::start() =>
         server.deploy("locks", include_str!("../../../docs/deploy/kubernetes-role.yaml")).0 + "&response_timeout=30s";
     "mysql" next_holder_is_told_on_mysql: server = lock_testkit::MariaDb::start(&[]) =>
-        crate::sandbox::with_long_timeouts(server.url());
+        crate::command::sandbox::with_long_timeouts(server.url());
     "postgres" next_holder_is_told_on_postgres: server = lock_testkit::PostgresServer::start(&[]) =>
-        crate::sandbox::with_long_timeouts(server.url());
+        crate::command::sandbox::with_long_timeouts(server.url());
     "redis" next_holder_is_told_on_redis: server = lock_testkit::RedisServer::start(&[]) =>
-        crate::sandbox::with_long_timeouts(server.url());
+        crate::command::sandbox::with_long_timeouts(server.url());
     "s3" next_holder_is_told_on_s3: server = lock_testkit::Minio::start() =>
         server.url("app") + "&connect_timeout=30s&response_timeout=30s";
     "zk" next_holder_is_told_on_zk: server = lock_testkit::ZooKeeper::start(1) =>

@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use crate::sandbox::{CommandOutput, Sandbox};
+use crate::command::sandbox::{CommandOutput, Sandbox};
 
 /// Builds a command whose environment selects no store.
 fn leasehold(sandbox: &Sandbox, args: &[&str]) -> Command {

@@ -2,8 +2,8 @@
 
 use lock_testkit::{Consul, free_port};
 
-use crate::sandbox::Sandbox;
-use crate::servers;
+use crate::command::sandbox::Sandbox;
+use crate::command::servers;
 
 fn url(consul: &Consul) -> String {
     format!("consul://{}/app", consul.endpoints().join(","))

@@ -1,6 +1,6 @@
 //! Tests mutual exclusion with a shared counter.
 
-use crate::sandbox::Sandbox;
+use crate::command::sandbox::Sandbox;
 
 #[test]
 fn concurrent_processes_lose_no_increment() {

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use lock_testkit::{Process, RedisServer, wait_at_most};
 
-use crate::sandbox::Sandbox;
+use crate::command::sandbox::Sandbox;
 
 /// Gives cron a host name, a user `report`, a crontab and programs that only this namespace sees.
 const HOST: &str = r#"

@@ -2,7 +2,7 @@
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::sandbox::{Running, Sandbox, is_running, until};
+use crate::command::sandbox::{Running, Sandbox, is_running, until};
 
 /// Repeatedly appends the time to a file, and ignores SIGTERM and SIGHUP.
 const TICK: &str =
@@ -139,8 +139,8 @@ fn nested_runs_follow_outer_renewals_at_any_depth() {
     let script = format!("{runs} sh -c 'echo > held; while ! test -e go; do sleep 0.02; done'");
     let holder = sandbox.run(&["--ttl", "6s", "demo"], &script);
     sandbox.line("held");
-    let began = crate::sandbox::now();
-    until("more than a TTL", || (crate::sandbox::now() > began + 6.2).then_some(()));
+    let began = crate::command::sandbox::now();
+    until("more than a TTL", || (crate::command::sandbox::now() > began + 6.2).then_some(()));
     std::fs::write(sandbox.path("go"), "").unwrap();
     let result = holder.end();
     assert_eq!((result.code, result.err.as_str()), (Some(0), ""));
@@ -152,8 +152,8 @@ fn detached_nested_run_outlives_the_outer_run() {
     let script = "setsid \"$LEASEHOLD\" run --ttl 1h inner -- sh -c 'echo > held; while ! test -e go; do sleep 0.02; done; echo > left' >/dev/null 2>&1 &
         while ! test -e held; do sleep 0.01; done";
     assert_eq!(sandbox.run(&["--ttl", "3s", "demo"], script).end().code, Some(0));
-    let ended = crate::sandbox::now();
-    until("more than a TTL", || (crate::sandbox::now() > ended + 3.2).then_some(()));
+    let ended = crate::command::sandbox::now();
+    until("more than a TTL", || (crate::command::sandbox::now() > ended + 3.2).then_some(()));
     let held = sandbox.exec(&["status", "inner", "--json"]).json();
     assert_eq!(held["held"], true);
     std::fs::write(sandbox.path("go"), "").unwrap();

@@ -7,7 +7,7 @@ use lock_testkit::{
 };
 use serde_json::Value;
 
-use crate::sandbox::{Sandbox, with_long_timeouts};
+use crate::command::sandbox::{Sandbox, with_long_timeouts};
 
 const SOUND_REDIS: &[&str] = &["--appendonly", "yes", "--appendfsync", "always"];
 /// Long enough for a busy machine, and short enough for every store.
@@ -255,6 +255,7 @@ fn postgres_advisory_mode_gets_a_test_lock() {
 }
 
 #[test]
+#[cfg(feature = "consul")]
 fn consul_is_sound_except_in_memory_or_with_a_short_ttl() {
     let consul = Consul::start_steady(1);
     let url = with_long_timeouts(url_of("consul", &consul.endpoints()));

@@ -5,7 +5,7 @@ use std::process::{ChildStdout, Stdio};
 
 use rustix::process::Signal;
 
-use crate::sandbox::{Running, Sandbox, WAIT_TIMEOUT, is_running, until};
+use crate::command::sandbox::{Running, Sandbox, WAIT_TIMEOUT, is_running, until};
 
 /// Starts a candidate that publishes `value`, and appends a line to the file `value` each time it is elected.
 fn candidate(sandbox: &Sandbox, value: &str, ttl: &str, script: &str) -> Running {

@@ -2,8 +2,8 @@
 
 use lock_testkit::{Etcd, free_port, until};
 
-use crate::sandbox::{self, Sandbox};
-use crate::servers;
+use crate::command::sandbox::{self, Sandbox};
+use crate::command::servers;
 
 fn url(etcd: &Etcd) -> String {
     format!("etcd://{}/app", etcd.endpoints().join(","))
@@ -84,7 +84,8 @@ fn holder_survives_the_loss_of_one_etcd_member() {
 #[test]
 fn timed_out_acquire_leaves_the_queue() {
     let etcd = Etcd::start(1);
-    let sandbox = Sandbox::at(crate::sandbox::with_long_timeouts(format!("etcd://{}", etcd.endpoints().join(","))));
+    let sandbox =
+        Sandbox::at(crate::command::sandbox::with_long_timeouts(format!("etcd://{}", etcd.endpoints().join(","))));
     assert_eq!(sandbox.exec(&["acquire", "p", "--ttl", "30m"]).code, Some(0));
     for _ in 0..5 {
         assert_eq!(sandbox.exec(&["acquire", "p", "--ttl", "30m", "--wait", "100ms"]).code, Some(75));

@@ -1,6 +1,6 @@
 //! The fence on the command line.
 
-use crate::sandbox::Sandbox;
+use crate::command::sandbox::Sandbox;
 
 #[test]
 fn fence_admits_the_newest_holder_only() {

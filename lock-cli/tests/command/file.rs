@@ -1,6 +1,6 @@
 //! The command's handling of SQLite files.
 
-use crate::sandbox::Sandbox;
+use crate::command::sandbox::Sandbox;
 
 #[test]
 fn finished_command_leaves_no_wal_files() {

@@ -7,7 +7,7 @@ use std::thread;
 use lock_testkit::{Etcd, PostgresServer, RedisServer};
 use rustix::process::Signal;
 
-use crate::sandbox::{CommandOutput, Sandbox, UNTIL_GO, until, with_long_timeouts};
+use crate::command::sandbox::{CommandOutput, Sandbox, UNTIL_GO, until, with_long_timeouts};
 
 const HOSTS: usize = 2;
 const STEPS: usize = 5;

@@ -1,6 +1,6 @@
 //! The options of flock(1).
 
-use crate::sandbox::Sandbox;
+use crate::command::sandbox::Sandbox;
 
 #[test]
 fn options_behave_as_in_flock() {

@@ -1,9 +1,9 @@
 //! Two hosts share jobs and elections through each store.
 
-use lock_testkit::{Consul, Etcd, MariaDb, PostgresServer, RedisServer, ZooKeeper};
+use lock_testkit::{Etcd, MariaDb, PostgresServer, RedisServer, ZooKeeper};
 use rustix::process::Signal;
 
-use crate::sandbox::{Sandbox, is_running, with_long_timeouts};
+use crate::command::sandbox::{Sandbox, is_running, with_long_timeouts};
 
 /// A script that counts its starts and then runs until it is stopped.
 const LEAD: &str = "echo $$ >> terms; exec sleep 600";
@@ -57,8 +57,9 @@ fn hosts_share_jobs_and_leaders_in_etcd() {
 }
 
 #[test]
+#[cfg(feature = "consul")]
 fn hosts_share_jobs_and_leaders_in_consul() {
-    let consul = Consul::start(1);
+    let consul = lock_testkit::Consul::start(1);
     check(&format!("consul://{}/app?connect_timeout=30s&response_timeout=30s", consul.endpoints().join(",")));
 }
 

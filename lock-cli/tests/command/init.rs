@@ -1,8 +1,8 @@
 //! `leasehold init` and `prune`.
 
-use crate::sandbox::Sandbox;
+use crate::command::sandbox::Sandbox;
 #[cfg(feature = "postgres")]
-use crate::sandbox::with_long_timeouts;
+use crate::command::sandbox::with_long_timeouts;
 
 #[test]
 fn init_prints_only_a_notice_if_not_needed() {

@@ -4,7 +4,7 @@ use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt as _;
 use std::process::Stdio;
 
-use crate::sandbox::{CommandOutput, Sandbox};
+use crate::command::sandbox::{CommandOutput, Sandbox};
 
 fn assert_refused(result: &CommandOutput, code: i32, expected: &str) {
     assert_eq!(result.code, Some(code), "{result:?}");
@@ -67,7 +67,7 @@ fn inaccessible_file_is_a_configuration_error() {
             let mut command = std::process::Command::new("setpriv");
             command.args(["--reuid=65534", "--regid=65534", "--clear-groups"]).arg(leasehold.get_program()).args(args);
             let envs = leasehold.get_envs().filter_map(|(name, value)| Some((name, value?)));
-            let result = crate::sandbox::Running::spawn(command.envs(envs).current_dir("/")).end();
+            let result = crate::command::sandbox::Running::spawn(command.envs(envs).current_dir("/")).end();
             assert_refused(&result, 78, "locks.db");
         }
     }

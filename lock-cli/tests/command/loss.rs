@@ -3,7 +3,7 @@
 
 use rustix::process::Signal;
 
-use crate::sandbox::{Running, Sandbox, is_running, now, state, until};
+use crate::command::sandbox::{Running, Sandbox, is_running, now, state, until};
 
 /// The command and its child repeatedly append the time to `old` and `grand`. Both ignore SIGTERM.
 const STUBBORN: &str = "trap '' TERM

@@ -2,7 +2,7 @@
 
 use leasehold::Registry;
 
-use crate::sandbox::Sandbox;
+use crate::command::sandbox::Sandbox;
 
 /// The arguments, the exit code and the expected message, in which `…` matches any text.
 type Mistake<'a> = (&'a [&'a str], i32, &'a str);

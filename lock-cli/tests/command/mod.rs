@@ -1,7 +1,5 @@
 //! End-to-end tests that run the `leasehold` executable.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot continue should panic")]
-
 mod abandoned;
 mod configuration;
 #[cfg(feature = "consul")]
@@ -10,14 +8,7 @@ mod counter;
 mod cron;
 mod deploy;
 mod descendants;
-#[cfg(all(
-    feature = "consul",
-    feature = "etcd",
-    feature = "mysql",
-    feature = "postgres",
-    feature = "redis",
-    feature = "zk"
-))]
+#[cfg(all(feature = "etcd", feature = "mysql", feature = "postgres", feature = "redis", feature = "zk"))]
 mod doctor;
 mod election;
 #[cfg(feature = "etcd")]
@@ -27,14 +18,7 @@ mod file;
 #[cfg(all(feature = "etcd", feature = "postgres", feature = "redis"))]
 mod fleet_move;
 mod flock;
-#[cfg(all(
-    feature = "consul",
-    feature = "etcd",
-    feature = "mysql",
-    feature = "postgres",
-    feature = "redis",
-    feature = "zk"
-))]
+#[cfg(all(feature = "etcd", feature = "mysql", feature = "postgres", feature = "redis", feature = "zk"))]
 mod hosts;
 mod init;
 mod input;
@@ -44,14 +28,7 @@ mod moving;
 mod once;
 mod operators;
 mod outages;
-#[cfg(all(
-    feature = "consul",
-    feature = "etcd",
-    feature = "mysql",
-    feature = "postgres",
-    feature = "redis",
-    feature = "zk"
-))]
+#[cfg(all(feature = "etcd", feature = "mysql", feature = "postgres", feature = "redis", feature = "zk"))]
 mod periods;
 mod phases;
 mod quorum;

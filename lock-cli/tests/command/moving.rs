@@ -1,6 +1,6 @@
 //! `--move-from`, between two SQLite files.
 
-use crate::sandbox::{CommandOutput, Sandbox, UNTIL_GO};
+use crate::command::sandbox::{CommandOutput, Sandbox, UNTIL_GO};
 
 /// Returns a sandbox that uses the new store, and the URL of the old store.
 fn sandbox() -> (Sandbox, String) {

@@ -3,7 +3,7 @@
 use rustix::process::Signal;
 use serde_json::Value;
 
-use crate::sandbox::{Sandbox, until};
+use crate::command::sandbox::{Sandbox, until};
 
 fn last_run(sandbox: &Sandbox) -> Value {
     sandbox.exec(&["status", "--json", "job"]).json()["runs"][0].clone()

@@ -2,7 +2,7 @@
 
 use rustix::process::Signal;
 
-use crate::sandbox::{Running, Sandbox};
+use crate::command::sandbox::{Running, Sandbox};
 
 fn holder(sandbox: &Sandbox, name: &str) -> Running {
     let file = format!("held {name}");

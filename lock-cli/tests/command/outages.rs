@@ -2,7 +2,7 @@
 
 use rustix::process::Signal;
 
-use crate::sandbox::{Running, Sandbox, UNTIL_GO, until};
+use crate::command::sandbox::{Running, Sandbox, UNTIL_GO, until};
 
 /// Starts `leasehold` with a store that fails at once while it is blocked. Standard error goes to the file `log`.
 fn start(sandbox: &Sandbox, log: &str, args: &[&str]) -> Running {

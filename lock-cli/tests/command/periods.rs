@@ -3,10 +3,10 @@
 use std::collections::HashSet;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use lock_testkit::{Consul, Etcd, MariaDb, PostgresServer, RedisServer, Server, ZooKeeper};
+use lock_testkit::{Etcd, MariaDb, PostgresServer, RedisServer, Server, ZooKeeper};
 use rustix::process::Signal;
 
-use crate::sandbox::{Running, Sandbox, until, with_long_timeouts};
+use crate::command::sandbox::{Running, Sandbox, until, with_long_timeouts};
 
 #[path = "repeating.rs"]
 mod repeating;
@@ -110,8 +110,9 @@ fn no_period_runs_twice_on_zk() {
 
 #[test]
 #[ignore = "full tier"]
+#[cfg(feature = "consul")]
 fn no_period_runs_twice_on_consul() {
-    let mut consul = Consul::start(1);
+    let mut consul = lock_testkit::Consul::start(1);
     check(
         &Sandbox::at(with_long_timeouts(format!("consul://{}/app", consul.endpoints().join(",")))),
         Some(&mut consul),

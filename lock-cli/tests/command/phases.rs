@@ -4,7 +4,7 @@ use std::os::unix::process::CommandExt as _;
 
 use rustix::process::{Signal, kill_process_group};
 
-use crate::sandbox::{Running, Sandbox, UNTIL_GO, is_ignored, is_running, until};
+use crate::command::sandbox::{Running, Sandbox, UNTIL_GO, is_ignored, is_running, until};
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Phase {

@@ -1,6 +1,6 @@
 //! A quorum whose members a profile lists.
 
-use crate::sandbox::Sandbox;
+use crate::command::sandbox::Sandbox;
 
 #[test]
 fn sqlite_membership_record_is_not_listed_or_pruned() {
@@ -26,13 +26,13 @@ fn sqlite_membership_record_is_not_listed_or_pruned() {
 #[ignore = "full tier"]
 fn postgres_quorum_of_three_tolerates_one_failure() {
     let (sandbox, mut servers) = (Sandbox::new(), [(); 3].map(|()| lock_testkit::PostgresServer::start(&[])));
-    let members = servers.each_ref().map(|server| crate::sandbox::with_long_timeouts(server.url()));
+    let members = servers.each_ref().map(|server| crate::command::sandbox::with_long_timeouts(server.url()));
     let profile = format!("members = {members:?}\nurl = \"quorum:?member_timeout=20s\"\npurpose = \"correctness\"");
     std::fs::write(sandbox.path("locks.toml"), format!("[locks.ledger]\n{profile}")).unwrap();
     assert_eq!(sandbox.exec(&["--config", "locks.toml", "init"]).code, Some(0));
     // A member that is slow during the first connection joins during a later one.
     let record = "select count(*) from leasehold_shares where info like '%roll%'";
-    crate::sandbox::until("a seat for every member", || {
+    crate::command::sandbox::until("a seat for every member", || {
         sandbox.exec(&["--config", "locks.toml", "doctor"]);
         servers.iter().all(|server| server.psql(record) == "1").then_some(())
     });

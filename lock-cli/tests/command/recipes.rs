@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
 
-use crate::sandbox::{Running, Sandbox, UNTIL_GO, until};
+use crate::command::sandbox::{Running, Sandbox, UNTIL_GO, until};
 
 /// Starts a holder that writes its ID to `file`, and exits once the file `go` exists.
 fn held(sandbox: &Sandbox, args: &[&str], file: &str) -> Running {

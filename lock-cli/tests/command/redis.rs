@@ -2,8 +2,8 @@
 
 use lock_testkit::{Proxy, RedisServer, free_port, redlock_url, until};
 
-use crate::sandbox::{Running, Sandbox, with_long_timeouts};
-use crate::servers;
+use crate::command::sandbox::{Running, Sandbox, with_long_timeouts};
+use crate::command::servers;
 
 fn url(redis: &RedisServer) -> String {
     with_long_timeouts(redis.url())

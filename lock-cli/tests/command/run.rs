@@ -1,6 +1,6 @@
 //! What `leasehold run` passes to its command, and what it returns.
 
-use crate::sandbox::Sandbox;
+use crate::command::sandbox::Sandbox;
 
 #[test]
 fn exit_code_of_the_command_is_returned() {
@@ -40,7 +40,7 @@ fn script_without_a_shebang_runs_in_the_shell() {
     let path = format!("/nowhere:{}:{}", sandbox.path("bin").display(), std::env::var("PATH").unwrap());
     for name in ["./script", "in-path"] {
         let args = ["run", "demo", "--", name, "one arg", "two"];
-        let result = crate::sandbox::Running::spawn(sandbox.leasehold(&args).env("PATH", &path)).end();
+        let result = crate::command::sandbox::Running::spawn(sandbox.leasehold(&args).env("PATH", &path)).end();
         assert_eq!((result.code, result.out.as_str(), result.err.as_str()), (Some(6), "one arg of 2\n", ""), "{name}");
     }
 }

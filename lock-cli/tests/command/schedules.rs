@@ -7,7 +7,7 @@ use lock_testkit::WallClock;
 use rustix::process::Signal;
 use serde_json::json;
 
-use crate::sandbox::{CommandOutput, Running, Sandbox, until};
+use crate::command::sandbox::{CommandOutput, Running, Sandbox, until};
 
 const NIGHTLY: &str = "0 3 * * *";
 const LOG_START: &str = "echo $LEASEHOLD_SCHEDULED_TIME $LEASEHOLD_ATTEMPT >> log";

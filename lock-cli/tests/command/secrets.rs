@@ -1,6 +1,6 @@
 //! No output shows a password, wherever the user has put it.
 
-use crate::sandbox::{CommandOutput, Sandbox};
+use crate::command::sandbox::{CommandOutput, Sandbox};
 
 /// Positions of `URL` on a command line or in a variable.
 const LINES: [&str; 22] = [

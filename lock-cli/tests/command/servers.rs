@@ -2,7 +2,7 @@
 
 use std::fs::File;
 
-use crate::sandbox::{Running, Sandbox, is_running};
+use crate::command::sandbox::{Running, Sandbox, is_running};
 
 /// Starts a holder that writes its process ID, token and holder ID, and waits for the file `go`.
 fn holder(sandbox: &Sandbox, args: &[&str]) -> Running {

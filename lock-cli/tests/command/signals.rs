@@ -2,7 +2,7 @@
 
 use rustix::process::Signal;
 
-use crate::sandbox::{Sandbox, UNTIL_GO, is_ignored, is_running, state, until};
+use crate::command::sandbox::{Sandbox, UNTIL_GO, is_ignored, is_running, state, until};
 
 #[test]
 fn signals_reach_the_command() {

@@ -4,7 +4,7 @@ use std::process::{Command, Stdio};
 
 use rustix::process::Signal;
 
-use crate::sandbox::{Running, Sandbox, children, state, until};
+use crate::command::sandbox::{Running, Sandbox, children, state, until};
 
 /// Builds a command that starts `leasehold` through the wrapper `words`.
 fn through(sandbox: &Sandbox, words: &[&str], args: &[&str]) -> Command {

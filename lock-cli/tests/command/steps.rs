@@ -4,7 +4,7 @@ use std::fs::File;
 
 use lock_testkit::Process;
 
-use crate::sandbox::{Sandbox, until};
+use crate::command::sandbox::{Sandbox, until};
 
 #[test]
 fn acquire_and_release_work_across_processes() {

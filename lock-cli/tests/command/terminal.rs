@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use portable_pty::{CommandBuilder, PtySize, native_pty_system};
 use rustix::process::Signal;
 
-use crate::sandbox::{Sandbox, is_running, state, until};
+use crate::command::sandbox::{Sandbox, is_running, state, until};
 
 /// A pseudo-terminal with a process attached.
 pub(crate) struct Screen {

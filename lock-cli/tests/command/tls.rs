@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 use lock_testkit::{MariaDb, PostgresServer, Process, RedisServer, ZooKeeper, free_port, until};
 
 use self::Outcome::{Locked, Refused, Suspected, Unavailable};
-use crate::sandbox::{Sandbox, with_long_timeouts};
+use crate::command::sandbox::{Sandbox, with_long_timeouts};
 
 /// A CA and its certificates, in a temporary directory.
 struct Authority(tempfile::TempDir);

@@ -2,7 +2,7 @@
 
 use lock_testkit::{Inconclusive, RedisServer, Release, conclude};
 
-use crate::sandbox::{CommandOutput, Sandbox};
+use crate::command::sandbox::{CommandOutput, Sandbox};
 
 /// A run with too few leases or faults has no verdict. A run that found a violation has one.
 fn verdict(command: &mut std::process::Command) -> Result<CommandOutput, Inconclusive> {

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use crate::sandbox::{Running, Sandbox, UNTIL_GO, until};
+use crate::command::sandbox::{Running, Sandbox, UNTIL_GO, until};
 
 /// The queue entries of this name last for a minute, so that a suspended waiter keeps its place.
 const NAME: &str = "leasehold-test-long-entries";
@@ -134,7 +134,7 @@ fn nested_run_is_warned_only_if_it_must_wait() {
 fn unreadable_redis_queue_is_not_shown_as_empty() {
     let user = ["--user", "watcher", "on", ">secret", "~*", "&*", "+@all", "-@sortedset"];
     let redis = lock_testkit::RedisServer::start(&user);
-    let sandbox = Sandbox::at(crate::sandbox::with_long_timeouts(redis.url()));
+    let sandbox = Sandbox::at(crate::command::sandbox::with_long_timeouts(redis.url()));
     let _holder = hold(&sandbox, &[], NAME);
     let _first = sandbox.run(&[NAME], "true");
     waiter(&sandbox, NAME);

@@ -3,8 +3,8 @@
 
 use std::process::Command;
 
-use crate::sandbox::{CommandOutput, Sandbox};
-use crate::terminal::Screen;
+use crate::command::sandbox::{CommandOutput, Sandbox};
+use crate::command::terminal::Screen;
 
 /// The command with the words of this line, and only the default store.
 fn leasehold(sandbox: &Sandbox, line: &str) -> Command {

@@ -1,6 +1,6 @@
 //! Kubernetes and S3: record format 1 (c64a118). Only the full tier installs their servers.
 
-use crate::text::replace;
+use crate::compat::text::replace;
 
 /// Hides tokens, random write IDs, and times that the server's clock rounds either way.
 fn mask_record(dump: &str) -> String {
@@ -13,9 +13,9 @@ mod kubernetes {
     use lock_testkit::Kubernetes;
     use serde_json::{Value, json};
 
-    use crate::program::THIRD;
-    use crate::stored::{Store, store_tests};
-    use crate::text::{GUID, replace};
+    use crate::compat::program::THIRD;
+    use crate::compat::stored::{Store, store_tests};
+    use crate::compat::text::{GUID, replace};
 
     const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/locks/leases";
 
@@ -78,8 +78,8 @@ mod kubernetes {
 mod s3 {
     use lock_testkit::Minio;
 
-    use crate::program::THIRD;
-    use crate::stored::{Store, store_tests};
+    use crate::compat::program::THIRD;
+    use crate::compat::stored::{Store, store_tests};
 
     fn call(server: &Minio, method: &str, path: &str, body: &str) -> String {
         let (status, reply) = server.request(method, &format!("/locks{path}"), body).unwrap();

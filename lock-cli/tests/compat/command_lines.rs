@@ -5,8 +5,8 @@
 
 use serde_json::Value;
 
-use crate::program::{Program, SECOND, THIRD, output};
-use crate::text::{fixture, replace, without_ids};
+use crate::compat::program::{Program, SECOND, THIRD, output};
+use crate::compat::text::{fixture, replace, without_ids};
 
 fn masked(text: &str) -> String {
     let text = replace(&without_ids(text), r#"("host":|"pid":|_ms":)("[^"]*"|\d+)"#, |field| {

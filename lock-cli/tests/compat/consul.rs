@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use lock_testkit::Consul;
 use serde_json::{Value, json};
 
-use crate::program::{SECOND, THIRD};
-use crate::stored::{Store, assert_taken, store_tests};
-use crate::text::pinned;
+use crate::compat::program::{SECOND, THIRD};
+use crate::compat::stored::{Store, assert_taken, store_tests};
+use crate::compat::text::pinned;
 
 fn call(consul: &Consul, method: &str, path: &str, body: &str) -> String {
     let (status, reply) = consul.server(0).http(method, &format!("/v1/{}", path.replace('%', "%25")), body).unwrap();

@@ -3,10 +3,12 @@
 use lock_testkit::Etcd;
 use serde_json::{Value, json};
 
-use crate::program::{FIRST, SECOND, THIRD, stdout};
-use crate::side_by_side::{after_first_release, exclude_each_other, fences_adopt_the_new_realm, new_kinds_exclude};
-use crate::stored::{Store, assert_taken, store_tests};
-use crate::text::{pinned, replace};
+use crate::compat::program::{FIRST, SECOND, THIRD, stdout};
+use crate::compat::side_by_side::{
+    after_first_release, exclude_each_other, fences_adopt_the_new_realm, new_kinds_exclude,
+};
+use crate::compat::stored::{Store, assert_taken, store_tests};
+use crate::compat::text::{pinned, replace};
 
 fn etcdctl(etcd: &Etcd, args: &[&str]) -> String {
     stdout(etcd.etcdctl().arg("--command-timeout=30s").args(args))

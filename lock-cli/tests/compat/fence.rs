@@ -8,8 +8,8 @@ use std::thread;
 use leasehold::{Fence, FenceMarks, FencingToken, LockName, Realm, Sequencer};
 use lock_testkit::until;
 
-use crate::program::{FIRST, Program, SECOND, THIRD, output};
-use crate::text::{fixture, fixture_path};
+use crate::compat::program::{FIRST, Program, SECOND, THIRD, output};
+use crate::compat::text::{fixture, fixture_path};
 
 /// A directory, and the path of a fence file in it.
 fn fence_path() -> (tempfile::TempDir, String) {
@@ -227,7 +227,7 @@ fn the_lock_of_the_first_release_is_fenced_inside_one_of_this_version() {
     let store = |name| format!("sqlite:{}/{name}.db", directory.path().display());
     let (old, today) = (Program::released(FIRST, &store("old")), Program::today(&store("new")));
     let [old_path, today_path] =
-        [&old, &today].map(|program| crate::program::stdout(&mut program.shell("command -v leasehold")));
+        [&old, &today].map(|program| crate::compat::program::stdout(&mut program.shell("command -v leasehold")));
     let (old_path, today_path) = (old_path.trim(), today_path.trim());
     let inner =
         format!("{old_path} --store {} run ledger -- {today_path} fence run --file {file} -- true", store("old"));

@@ -1,6 +1,6 @@
 //! Scheduled jobs beside the released commands, and the upgrade guide's way to change their lines.
 
-use crate::program::Program;
+use crate::compat::program::Program;
 
 const RELEASE: &str = "c64a118";
 const SCHEDULE: &str = "run --schedule 100y --time-zone UTC";

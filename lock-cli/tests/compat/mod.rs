@@ -9,8 +9,6 @@
 //! LEASEHOLD_RELEASES=$(scripts/build-releases.sh) cargo test --all-features -p lock-cli --test compat -- --ignored
 //! ```
 
-#![allow(clippy::unwrap_used, reason = "helpers of tests fail as tests do")]
-
 #[cfg(any(feature = "kubernetes", feature = "s3"))]
 mod cloud;
 mod command_lines;

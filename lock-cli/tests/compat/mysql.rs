@@ -4,10 +4,10 @@ use std::fmt::Write as _;
 
 use lock_testkit::MariaDb;
 
-use crate::program::{Program, SECOND, THIRD, stdout};
-use crate::side_by_side::exclude_each_other;
-use crate::stored::{Store, assert_taken, load, store_tests};
-use crate::text::fixture;
+use crate::compat::program::{Program, SECOND, THIRD, stdout};
+use crate::compat::side_by_side::exclude_each_other;
+use crate::compat::stored::{Store, assert_taken, load, store_tests};
+use crate::compat::text::fixture;
 
 pub(crate) struct MySql(pub(crate) MariaDb);
 
@@ -87,7 +87,7 @@ fn fence_marks_are_kept() {
     let enter = |token: &str| store.0.try_sql(&format!("call locks.enter_fence('a', '{token}')")).is_ok();
     store.load(&fixture("fence-marks-mysql-13a0f63.txt"));
     store.query(leasehold::mysql::FENCE_SQL);
-    crate::fence::check_marks(
+    crate::compat::fence::check_marks(
         enter,
         || store.query("select * from fence_marks"),
         || {

@@ -5,10 +5,10 @@ use std::process::Command;
 
 use lock_testkit::PostgresServer;
 
-use crate::program::{FIRST, Program, SECOND, THIRD, stdout};
-use crate::side_by_side::{after_first_release, exclude_each_other};
-use crate::stored::{Store, assert_taken, load, store_tests};
-use crate::text::fixture;
+use crate::compat::program::{FIRST, Program, SECOND, THIRD, stdout};
+use crate::compat::side_by_side::{after_first_release, exclude_each_other};
+use crate::compat::stored::{Store, assert_taken, load, store_tests};
+use crate::compat::text::fixture;
 
 struct Postgres {
     server: PostgresServer,
@@ -88,7 +88,7 @@ fn fence_marks_are_kept() {
     let enter = |token: &str| server.try_psql(&format!("select enter_fence('a', '{token}')")).is_ok();
     server.psql(&fixture("fence-marks-postgres-13a0f63.txt"));
     server.psql(leasehold::postgres::FENCE_SQL);
-    crate::fence::check_marks(
+    crate::compat::fence::check_marks(
         enter,
         || server.psql("select * from fence_marks"),
         || {

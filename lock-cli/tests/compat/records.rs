@@ -8,9 +8,9 @@ use std::fs;
 use lock_testkit::until;
 use serde_json::Value;
 
-use crate::program::{Held, Program, THIRD};
-use crate::stored::Store;
-use crate::text::{fixture, fixture_path, pinned};
+use crate::compat::program::{Held, Program, THIRD};
+use crate::compat::stored::Store;
+use crate::compat::text::{fixture, fixture_path, pinned};
 
 /// Returns a field of each entry in one of the lists of `status`.
 fn shown(program: &Program, name: &str, list: &str, field: &str) -> Vec<Value> {

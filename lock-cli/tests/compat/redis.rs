@@ -3,10 +3,10 @@
 use lock_testkit::RedisServer;
 use serde_json::json;
 
-use crate::program::{FIRST, SECOND, THIRD};
-use crate::side_by_side::{after_first_release, exclude_each_other, new_kinds_exclude};
-use crate::stored::{Store, assert_taken, store_tests};
-use crate::text::{fixture, pinned};
+use crate::compat::program::{FIRST, SECOND, THIRD};
+use crate::compat::side_by_side::{after_first_release, exclude_each_other, new_kinds_exclude};
+use crate::compat::stored::{Store, assert_taken, store_tests};
+use crate::compat::text::{fixture, pinned};
 
 pub(crate) struct Redis(pub(crate) RedisServer);
 
@@ -84,7 +84,7 @@ fn fence_marks_are_kept() {
     let script = leasehold::redis::FENCE_SCRIPT;
     let enter = |token: &str| store.0.cli(&["EVAL", script, "2", "a", "a:fence", token, "SET", "1"]) == "OK";
     store.load(&fixture("fence-marks-redis-13a0f63.txt"));
-    crate::fence::check_marks(enter, || store.dump(), || store.load(""));
+    crate::compat::fence::check_marks(enter, || store.dump(), || store.load(""));
 
     store.0.cli(&["SET", "a:fence", "f.900.test:one"]);
     assert!(!enter("x.9.test:one"), "an unknown mark counts as no mark");

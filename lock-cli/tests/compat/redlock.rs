@@ -2,11 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use crate::program::{FIRST, SECOND, THIRD};
-use crate::redis::Redis;
-use crate::side_by_side::{after_first_release, exclude_each_other, fences_adopt_the_new_realm, new_kinds_exclude};
-use crate::stored::{Store, assert_taken, store_tests};
-use crate::text::replace;
+use crate::compat::program::{FIRST, SECOND, THIRD};
+use crate::compat::redis::Redis;
+use crate::compat::side_by_side::{
+    after_first_release, exclude_each_other, fences_adopt_the_new_realm, new_kinds_exclude,
+};
+use crate::compat::stored::{Store, assert_taken, store_tests};
+use crate::compat::text::replace;
 
 struct Redlock([Redis; 3]);
 

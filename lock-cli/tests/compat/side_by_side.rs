@@ -1,8 +1,8 @@
 //! A released command beside today's, on one store.
 
-use crate::program::{FIRST, Program, THIRD};
-use crate::records;
-use crate::stored::Store;
+use crate::compat::program::{FIRST, Program, THIRD};
+use crate::compat::records;
+use crate::compat::stored::Store;
 
 /// Checks, in both directions, that a holder with the first options excludes one with the second.
 pub(crate) fn exclude_each_other(old: &Program, today: &Program, cases: &[(&str, &str)]) {

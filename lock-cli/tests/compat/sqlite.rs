@@ -7,9 +7,9 @@ use std::path::PathBuf;
 use rusqlite::Connection;
 use rusqlite::types::Value;
 
-use crate::program::{FIRST, Program, SECOND, THIRD};
-use crate::side_by_side::after_first_release;
-use crate::stored::{Store, assert_taken, load, store_tests};
+use crate::compat::program::{FIRST, Program, SECOND, THIRD};
+use crate::compat::side_by_side::after_first_release;
+use crate::compat::stored::{Store, assert_taken, load, store_tests};
 
 struct Sqlite(tempfile::TempDir);
 
@@ -107,7 +107,7 @@ fn read_only_commands_show_layout_1_and_leave_it_unchanged() {
     today.expect(1, "leader released");
     assert!(today.run("doctor").stdout.contains(&realm));
     let mut default_store = today.shell("unset LEASEHOLD_STORE; leasehold realm");
-    assert_eq!(crate::program::stdout(default_store.env("XDG_STATE_HOME", store.0.path())).trim(), realm);
+    assert_eq!(crate::compat::program::stdout(default_store.env("XDG_STATE_HOME", store.0.path())).trim(), realm);
     assert!(fs::read(store.path()).unwrap() == before, "the file was changed:\n{}", store.dump());
 
     today.token("released");

@@ -2,8 +2,8 @@
 
 use serde_json::Value;
 
-use crate::program::{FIRST, Program};
-use crate::text::{fixture, fixture_path, pinned, without_ids};
+use crate::compat::program::{FIRST, Program};
+use crate::compat::text::{fixture, fixture_path, pinned, without_ids};
 
 /// A store whose data can be dumped as text and loaded again.
 pub(crate) trait Store {
@@ -212,31 +212,31 @@ macro_rules! store_tests {
         #[test]
         $(#[$tier])?
         fn stored_formats_are_kept() {
-            $crate::stored::formats_are_kept::<$store>($releases);
+            $crate::compat::stored::formats_are_kept::<$store>($releases);
         }
 
         #[test]
         $(#[$tier])?
         fn run_records_and_waiters_are_kept() {
-            $crate::records::check_reader::<$store>($crate::program::Program::today);
+            $crate::compat::records::check_reader::<$store>($crate::compat::program::Program::today);
         }
 
         #[test]
         #[ignore = "full tier"]
         fn fixtures_are_what_the_releases_write() {
-            $crate::stored::fixtures_are_genuine::<$store>($releases);
+            $crate::compat::stored::fixtures_are_genuine::<$store>($releases);
         }
 
         #[test]
         #[ignore = "full tier"]
         fn the_release_reads_its_records_fixture() {
-            $crate::records::fixture_is_genuine::<$store>();
+            $crate::compat::records::fixture_is_genuine::<$store>();
         }
 
         #[test]
         #[ignore = "full tier"]
         fn the_releases_and_this_version_exclude_each_other() {
-            $crate::side_by_side::with_releases::<$store>($releases);
+            $crate::compat::side_by_side::with_releases::<$store>($releases);
         }
     };
 }

@@ -5,10 +5,10 @@ use serde_json::json;
 use tokio::runtime::Runtime;
 use zookeeper_client::{Acls, Client, CreateMode, Stat};
 
-use crate::program::{FIRST, Program, SECOND, THIRD};
-use crate::side_by_side::{after_first_release, exclude_each_other};
-use crate::stored::{Store, assert_taken, store_tests};
-use crate::text::pinned;
+use crate::compat::program::{FIRST, Program, SECOND, THIRD};
+use crate::compat::side_by_side::{after_first_release, exclude_each_other};
+use crate::compat::stored::{Store, assert_taken, store_tests};
+use crate::compat::text::pinned;
 
 struct Zk {
     client: Client,

@@ -4,7 +4,7 @@ use std::fs;
 
 use lock_testkit::RedisServer;
 
-use crate::fixture::{QUEUED_NAME, Store, sample};
+use crate::serve::fixture::{QUEUED_NAME, Store, sample};
 
 const PATHS: [&str; 7] = ["/", "/page.json", "/metrics", "/api/list", "/api/jobs", "/api/doctor", "/leader/a"];
 

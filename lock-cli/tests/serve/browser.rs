@@ -6,7 +6,7 @@ use lock_testkit::{Process, free_port, wait_until};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::http;
+use crate::serve::http;
 
 /// Most of these keep Chromium off the network.
 const FLAGS: [&str; 8] = [

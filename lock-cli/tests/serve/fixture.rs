@@ -8,7 +8,7 @@ use lock_testkit::{Process, RedisServer, wait_until};
 use serde_json::Value;
 use tempfile::{NamedTempFile, TempDir};
 
-use crate::http::{self, Response};
+use crate::serve::http::{self, Response};
 
 /// The queue entries of this name last for a minute, so that a starved waiter keeps its place.
 pub(crate) const QUEUED_NAME: &str = "queued/leasehold-test-long-entries";

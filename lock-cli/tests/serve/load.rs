@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use lock_testkit::RedisServer;
 
-use crate::fixture::{QUEUED_NAME, Server, Store, hold_many, sample};
+use crate::serve::fixture::{QUEUED_NAME, Server, Store, hold_many, sample};
 
 const VIEWERS: usize = 20;
 

@@ -1,7 +1,5 @@
 //! `leasehold serve` on real stores: its routes, its load on the store, and its page in a browser.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot continue should panic")]
-
 mod access;
 mod browser;
 mod fixture;

@@ -3,8 +3,8 @@
 use lock_testkit::RedisServer;
 use serde_json::json;
 
-use crate::browser::{Browser, ENTER, TAB};
-use crate::fixture::{MARKUP, QUEUED_NAME, Store, hold_many};
+use crate::serve::browser::{Browser, ENTER, TAB};
+use crate::serve::fixture::{MARKUP, QUEUED_NAME, Store, hold_many};
 
 #[test]
 #[ignore = "full tier"]

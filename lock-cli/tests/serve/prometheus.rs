@@ -3,7 +3,7 @@
 use std::fs::{self, File};
 use std::process::{Command, Stdio};
 
-use crate::fixture::{MARKUP, Store, sample};
+use crate::serve::fixture::{MARKUP, Store, sample};
 
 fn promtool(args: &[&str], input: impl Into<Stdio>) {
     let mut command = Command::new("promtool");

@@ -3,7 +3,7 @@
 use lock_testkit::{RedisServer, free_port};
 use serde_json::{Value, json};
 
-use crate::fixture::{MARKUP, QUEUED_NAME, Store, sample};
+use crate::serve::fixture::{MARKUP, QUEUED_NAME, Store, sample};
 
 /// Removes the fields that change between two reads.
 fn without_times(value: &Value) -> Value {

@@ -11,7 +11,7 @@ use lock_core::testing::TestStore;
 use lock_core::*;
 use tokio::task::yield_now;
 
-use crate::{SECOND, is_free, processes};
+use crate::application::{SECOND, is_free, processes};
 
 async fn work() -> u32 {
     yield_now().await;

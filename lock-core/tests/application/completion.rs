@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
-use crate::{SECOND, is_free, processes};
+use crate::application::{SECOND, is_free, processes};
 
 /// Blocking work, a signal that it has started, and a sender that ends it when dropped.
 fn blocking_work() -> (impl FnOnce() + Send, oneshot::Receiver<()>, mpsc::Sender<()>) {

@@ -4,7 +4,7 @@ use std::hint::black_box;
 
 use lock_core::*;
 
-use crate::processes;
+use crate::application::processes;
 
 const SMALL: usize = 16 << 10;
 const LARGE: usize = 64 << 10;

@@ -6,7 +6,7 @@ use lock_core::*;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
 
-use crate::{SECOND, is_free, processes};
+use crate::application::{SECOND, is_free, processes};
 
 #[tokio::test(start_paused = true)]
 async fn default_wait_does_not_end_a_standby_but_its_own_does() {

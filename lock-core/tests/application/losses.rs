@@ -4,7 +4,7 @@ use std::future::pending;
 
 use lock_core::*;
 
-use crate::{SECOND, is_free, processes};
+use crate::application::{SECOND, is_free, processes};
 
 async fn break_lock(locks: &FencedLocks, name: &str) {
     let holder = locks.inspect(name).await.unwrap().remove(0);

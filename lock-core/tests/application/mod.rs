@@ -1,8 +1,5 @@
 //! The API as an ordinary tokio application uses it: spawned, nested, cancelled and shut down.
 
-#![allow(clippy::unwrap_used, reason = "tests fail by panicking")]
-#![cfg(feature = "test-util")]
-
 mod call_forms;
 mod completion;
 mod future_size;

@@ -4,7 +4,7 @@ use std::thread;
 
 use lock_core::{ErrorKind, Space};
 
-use crate::{TTL, locks};
+use crate::blocking::{TTL, locks};
 
 #[test]
 fn readers_share_and_writers_exclude() {

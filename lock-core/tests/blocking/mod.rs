@@ -1,7 +1,5 @@
 //! The blocking API, used without a runtime and from inside one.
 
-#![allow(clippy::unwrap_used, reason = "tests fail by panicking")]
-
 mod kinds;
 mod runtimes;
 mod threads;

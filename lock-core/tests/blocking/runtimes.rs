@@ -5,7 +5,7 @@ use std::sync::mpsc;
 use lock_core::{ErrorKind, MemoryDriver, Registry};
 use tokio::runtime::{Builder, Runtime};
 
-use crate::{WAIT_TIMEOUT, locks, until_waiting};
+use crate::blocking::{WAIT_TIMEOUT, locks, until_waiting};
 
 fn current_thread() -> Runtime {
     Builder::new_current_thread().enable_all().build().unwrap()

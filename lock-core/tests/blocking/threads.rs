@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use lock_core::blocking::Cancellation;
 use lock_core::{BreakMode, ErrorKind, LossReason};
 
-use crate::{TTL, WAIT_TIMEOUT, locks, until_waiting};
+use crate::blocking::{TTL, WAIT_TIMEOUT, locks, until_waiting};
 
 #[test]
 fn busy_thread_keeps_its_lock_for_ten_ttls() {

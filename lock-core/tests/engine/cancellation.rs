@@ -1,6 +1,6 @@
 //! P5 and P6: unknown outcomes are resolved, and a cancelled acquire leaves nothing behind.
 
-use crate::watched::{SECOND, Watched};
+use crate::engine::watched::{SECOND, Watched};
 use lock_conformance::faults::{Call, Disturbance};
 use lock_core::*;
 use tokio::time::{Instant, sleep, timeout};

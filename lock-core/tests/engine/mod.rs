@@ -1,7 +1,5 @@
 //! The core's public API, in paused time, on a store that can inject faults and count calls.
 
-#![allow(clippy::unwrap_used, reason = "tests fail by panicking")]
-
 mod cancellation;
 mod obstacles;
 mod panics;

@@ -3,7 +3,7 @@
 use lock_core::*;
 use tokio::time::sleep;
 
-use crate::watched::{SECOND, Watched};
+use crate::engine::watched::{SECOND, Watched};
 
 #[tokio::test(start_paused = true)]
 async fn refusal_of_a_reader_names_the_waiting_writer() {

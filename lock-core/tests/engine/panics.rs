@@ -3,7 +3,7 @@
 use lock_core::*;
 use tokio::time::{Instant, sleep};
 
-use crate::watched::{SECOND, Watched};
+use crate::engine::watched::{SECOND, Watched};
 
 /// Closes, and expects that "a" has neither a holder nor a waiter, long before a TTL has passed.
 async fn expect_released(store: &Watched, locks: &Locks) {

@@ -12,7 +12,7 @@ use lock_conformance::faults::{Call, Disturbance, Faulty};
 use lock_core::*;
 use tokio::runtime::{Builder, Runtime};
 
-use crate::watched::SECOND;
+use crate::engine::watched::SECOND;
 
 /// Long enough for a busy machine, and short enough to wait for several TTLs.
 const TTL: Duration = Duration::from_secs(3);

@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use crate::watched::{SECOND, Watched};
+use crate::engine::watched::{SECOND, Watched};
 use lock_conformance::faults::{Call, Disturbance};
 use lock_core::*;
 use tokio::time::sleep;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::watched::{SECOND, Watched};
+use crate::engine::watched::{SECOND, Watched};
 use lock_conformance::faults::{Call, Disturbance};
 use lock_core::*;
 use tokio::time::{Instant, sleep, timeout};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::watched::{SECOND, Watched};
+use crate::engine::watched::{SECOND, Watched};
 use lock_conformance::faults::{Call, Disturbance};
 use lock_core::*;
 use tokio::time::{Instant, advance, sleep};

@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 
-use crate::watched::{SECOND, Watched};
+use crate::engine::watched::{SECOND, Watched};
 use lock_conformance::faults::Call;
 use lock_core::*;
 use tokio::time::{Instant, sleep};

@@ -6,8 +6,8 @@ use lock_core::testing::{Call, Disturbance, Faulty};
 use lock_core::*;
 use tokio::time::sleep;
 
-use crate::SECOND;
-use crate::scraped::scraping;
+use crate::metrics::SECOND;
+use crate::metrics::scraped::scraping;
 
 #[test]
 fn labels_have_the_class_but_never_the_name() {

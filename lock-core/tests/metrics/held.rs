@@ -4,8 +4,8 @@ use lock_core::testing::{Call, Disturbance, Faulty};
 use lock_core::*;
 use tokio::time::sleep;
 
-use crate::SECOND;
-use crate::scraped::scraping;
+use crate::metrics::SECOND;
+use crate::metrics::scraped::scraping;
 
 /// A memory store with sessions and fault injection.
 struct Fixture {

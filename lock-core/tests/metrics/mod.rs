@@ -1,7 +1,5 @@
 //! Metrics of leases, as Prometheus reads them.
 
-#![allow(clippy::unwrap_used, reason = "tests fail by panicking")]
-
 mod cost;
 mod counts;
 mod held;

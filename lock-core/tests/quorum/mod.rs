@@ -1,7 +1,5 @@
 //! A quorum whose members fail, hang, split their votes, lose data and return.
 
-#![allow(clippy::unwrap_used, reason = "tests fail by panicking")]
-
 mod diagnosis;
 mod membership;
 mod opening;
@@ -16,7 +14,7 @@ use std::time::Duration;
 use lock_conformance::faults::{Call, Disturbance, Faulty};
 use lock_core::*;
 
-use crate::with_guarantees::WithGuarantees;
+use crate::quorum::with_guarantees::WithGuarantees;
 
 const SECOND: Duration = Duration::from_secs(1);
 /// The timeout of one call to one member.

@@ -1,6 +1,6 @@
 //! Which members a quorum accepts, and its guarantees.
 
-use crate::*;
+use crate::quorum::*;
 
 #[tokio::test]
 async fn members_must_be_distinct_with_individual_ttls() {

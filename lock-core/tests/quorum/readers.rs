@@ -6,7 +6,7 @@ use lock_conformance::faults::{Call, Disturbance};
 use lock_core::*;
 use tokio::time::{sleep, timeout};
 
-use crate::{ALL, Fixture, SECOND, granted, job};
+use crate::quorum::{ALL, Fixture, SECOND, granted, job};
 
 #[tokio::test(start_paused = true)]
 async fn readers_exclude_a_writer_with_a_minority_down() {

@@ -1,6 +1,6 @@
 //! Renewals extend a held lease to members that did not grant it.
 
-use crate::*;
+use crate::quorum::*;
 
 /// Long enough for one renewal.
 const RENEWED: Duration = Duration::from_secs(8);

@@ -2,7 +2,7 @@
 
 use futures_util::FutureExt;
 
-use crate::*;
+use crate::quorum::*;
 
 #[tokio::test(start_paused = true)]
 async fn token_is_the_majority_maximum_and_is_written_back() {

@@ -1,7 +1,5 @@
 //! Shared locks, hold times, elections and jobs, in paused time, on the memory store with and without a queue.
 
-#![allow(clippy::unwrap_used, reason = "tests fail by panicking")]
-
 mod combinations;
 #[cfg(feature = "test-util")]
 mod detached;

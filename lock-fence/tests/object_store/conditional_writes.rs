@@ -9,7 +9,7 @@ use object_store::memory::InMemory;
 use object_store::path::Path;
 use object_store::{Attribute, ObjectStore, ObjectStoreExt, PutOptions};
 
-use crate::s3::S3;
+use crate::object_store::s3::S3;
 
 pub(crate) fn token(number: u64) -> FencingToken {
     format!("x.{number}.test:one").parse().unwrap()

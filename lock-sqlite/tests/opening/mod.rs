@@ -1,16 +1,12 @@
 //! Opening: accepted files, refused files, and the texts of the refusals.
 
-#![allow(clippy::unwrap_used, reason = "tests fail by panicking")]
-
-#[path = "../fixture/mod.rs"]
-mod fixture;
 mod migration;
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::time::Duration;
 
-use fixture::{TTL, TestDir, acquire, claim, connect, expect_held, free, reader, token, waiting_writer};
+use crate::fixture::{TTL, TestDir, acquire, claim, connect, expect_held, free, reader, token, waiting_writer};
 use lock_core::{Error, ErrorKind, LockStore, Registry, ReleaseOutcome, Space};
 use lock_sqlite::{SqliteConfig, SqliteDriver, SqliteStore};
 use lock_testkit::eventually;

@@ -8,7 +8,7 @@ use lock_sqlite::SqliteStore;
 use crate::fixture::{
     TTL, TestDir, acquire, claim, expect_held, holders, is_renewed, permit, reader, share, token, waiting_writer,
 };
-use crate::within;
+use crate::steps::within;
 
 /// Returns the token after the conversion, or `None` if it is refused.
 async fn convert(store: &SqliteStore, claim: &Claim, to: Share) -> Option<u64> {

@@ -7,7 +7,7 @@ use lock_core::{Claim, LockStore, Locks, ReleaseOutcome};
 use lock_testkit::{equal, eventually};
 
 use crate::fixture::{TTL, TestDir, acquire, claim, expect_held, is_renewed, permit, reader, token};
-use crate::within;
+use crate::steps::within;
 
 /// A writer with a mark and no queue entry, like that of a quorum or an earlier version.
 fn waiting_writer(name: &str, ttl: Duration) -> Claim {

@@ -1,12 +1,8 @@
 //! The operations on one file, through stores of one process.
 
-#![allow(clippy::unwrap_used, reason = "tests fail by panicking")]
-
 mod conversion;
 mod edits;
 mod file;
-#[path = "../fixture/mod.rs"]
-mod fixture;
 mod maintenance;
 mod marks;
 mod queue;
@@ -17,7 +13,7 @@ mod waiting;
 
 use std::time::{Duration, Instant};
 
-use fixture::{TTL, TestDir, acquire, claim, expect_held, free, token};
+use crate::fixture::{TTL, TestDir, acquire, claim, expect_held, free, token};
 use lock_core::{
     Attempt, BreakMode, Claim, Clock, Holder, LockName, LockStore, ReleaseOutcome, RenewalBatch, RenewalOutcome, Space,
 };

@@ -10,7 +10,7 @@ use lock_sqlite::SqliteStore;
 use tokio::task::JoinSet;
 
 use crate::fixture::{TTL, TestDir, acquire, claim, expect_held, is_renewed, reader, waiting_writer};
-use crate::within;
+use crate::steps::within;
 
 const TABLES: &str = "select count(*) from sqlite_schema where name = 'queue'";
 const ENTRIES: &str = "select count(*) from queue";

@@ -7,7 +7,7 @@ use std::time::Duration;
 use lock_core::{HeldBy, Locks};
 
 use crate::fixture::TestDir;
-use crate::within;
+use crate::steps::within;
 
 async fn pair(dir: &TestDir) -> (Locks, Locks) {
     (Locks::new(dir.open().await), Locks::new(dir.open().await))

@@ -7,7 +7,7 @@ use lock_core::{BreakMode, Claim, LockName, LockStore, ReleaseOutcome, Share, Sp
 use lock_testkit::eventually;
 
 use crate::fixture::{TTL, TestDir, acquire, claim, expect_held, holders, is_renewed, permit, reader, share, token};
-use crate::within;
+use crate::steps::within;
 
 const MOMENT: Duration = Duration::from_millis(20);
 

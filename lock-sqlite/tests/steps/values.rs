@@ -5,7 +5,7 @@ use std::time::Duration;
 use lock_core::{BreakMode, HeldBy, LockStore};
 
 use crate::fixture::{TestDir, acquire, claim, holders, is_renewed, reader};
-use crate::within;
+use crate::steps::within;
 
 #[tokio::test]
 async fn value_is_visible_from_grant_to_release() {

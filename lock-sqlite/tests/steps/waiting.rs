@@ -5,7 +5,7 @@ use std::time::Duration;
 use lock_core::{Attempt, BreakMode, ErrorKind, LockStore, ReleaseOutcome};
 
 use crate::fixture::{TTL, TestDir, acquire, claim, expect_held};
-use crate::within;
+use crate::steps::within;
 
 #[tokio::test]
 async fn a_request_for_a_held_lock_writes_nothing() {

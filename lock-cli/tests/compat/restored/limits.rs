@@ -3,9 +3,9 @@
 use lock_testkit::{Consul, ZooKeeper};
 use serde_json::Value;
 
-use crate::mysql::MySql;
-use crate::program::Program;
-use crate::stored::Store;
+use crate::compat::mysql::MySql;
+use crate::compat::program::Program;
+use crate::compat::stored::Store;
 
 fn limits(program: &Program) -> String {
     let report: Value = serde_json::from_str(&program.run("doctor --read-only --json").stdout).unwrap();

@@ -5,7 +5,7 @@ mod mysql;
 mod postgres;
 mod redis;
 
-use crate::program::Program;
+use crate::compat::program::Program;
 
 /// Checks every command that only reads. `leader` must be held with the value `here`.
 fn assert_can_read(reader: &Program, owner: &Program) {

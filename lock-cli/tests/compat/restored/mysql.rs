@@ -1,9 +1,9 @@
 //! Empty lease tables, restricted users and long table names.
 
 use super::assert_can_read;
-use crate::mysql::MySql;
-use crate::program::{Program, SECOND, THIRD};
-use crate::stored::{Store as _, load};
+use crate::compat::mysql::MySql;
+use crate::compat::program::{Program, SECOND, THIRD};
+use crate::compat::stored::{Store as _, load};
 
 const JUMP: u64 = 1_000_000_000_000;
 const EXPIRE: &str = "update leasehold set expires_at = '2000-01-01'";

@@ -3,7 +3,7 @@
 use lock_testkit::{PgBouncer, PostgresServer, until};
 
 use super::assert_can_read;
-use crate::program::{Program, SECOND, output};
+use crate::compat::program::{Program, SECOND, output};
 
 const TIMEOUTS: &str = "connect_timeout=30s&response_timeout=30s";
 

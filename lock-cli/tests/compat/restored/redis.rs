@@ -2,7 +2,7 @@
 
 use lock_testkit::{RedisServer, until};
 
-use crate::program::Program;
+use crate::compat::program::Program;
 
 #[test]
 fn demoted_master_is_an_outage_that_a_wait_covers() {

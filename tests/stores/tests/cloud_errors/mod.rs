@@ -1,7 +1,5 @@
 //! Every operation on Kubernetes and object stores survives each ordinary error of a server or its front end.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot continue should panic")]
-
 mod front_end;
 
 use std::fmt::Debug;

@@ -167,7 +167,7 @@ impl Row<'_> {
             return;
         }
         let mut holder = Command::new(std::env::current_exe().unwrap());
-        holder.args(["--exact", "differences::a_minimum_hold_is_written_before_the_process_ends"]);
+        holder.args(["--exact", "portability::differences::a_minimum_hold_is_written_before_the_process_ends"]);
         holder.env(HOLDER_VARIABLE, self.url);
         let started = Instant::now();
         let output = tokio::task::spawn_blocking(move || holder.output()).await.unwrap().unwrap();

@@ -3,8 +3,6 @@
 //! `differences` compares the operations in which stores are known to differ. `model` runs random programs and
 //! compares each result with `spec`. Both share one server per store.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot continue should panic")]
-
 mod differences;
 mod model;
 mod spec;
@@ -16,7 +14,7 @@ use leasehold::{Clock, MemoryStore, registry};
 use lock_testkit::is_full_tier;
 use store_tests::fixture::{Fixture, Needs, answered};
 
-use crate::model::Time;
+use crate::portability::model::Time;
 
 /// The seeds to run: the one in `LEASEHOLD_SEED`, or else the first `count`.
 fn seeds(count: u64) -> std::ops::Range<u64> {

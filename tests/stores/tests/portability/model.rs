@@ -20,7 +20,7 @@ use lock_testkit::WAIT_TIMEOUT;
 use store_tests::fixture::answered;
 use tokio::time::{Instant, sleep};
 
-use crate::spec::{Lease, Mode, Spec};
+use crate::portability::spec::{Lease, Mode, Spec};
 
 const STEPS: usize = 12;
 const SHORT: Duration = Duration::from_millis(20);

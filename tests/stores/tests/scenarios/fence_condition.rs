@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use etcd_client::{Compare, CompareOp, Txn, TxnOp};
+#[cfg(feature = "consul")]
 use leasehold::consul::{self, ConsulConfig, ConsulStore};
 use leasehold::etcd::{self, EtcdConfig, EtcdStore};
 use leasehold::store::LockStore;
@@ -15,12 +16,14 @@ use store_tests::servers::{RawClient, Servers};
 use zookeeper_client::{Acls, CreateMode};
 
 enum Store {
+    #[cfg(feature = "consul")]
     Consul(Arc<ConsulStore>),
     Etcd(Arc<EtcdStore>),
     Zk(Arc<ZkStore>),
 }
 
 enum Condition {
+    #[cfg(feature = "consul")]
     Consul(consul::FenceCondition),
     Etcd(etcd::FenceCondition),
     Zk(zk::FenceCondition),
@@ -30,6 +33,9 @@ impl Store {
     async fn connect(servers: &Servers) -> leasehold::Result<Store> {
         let (url, clock) = (servers.url().parse::<StoreUrl>()?, Clock::system());
         Ok(match servers {
+            #[cfg(not(feature = "consul"))]
+            Servers::Consul(_) => unreachable!("Consul is not built"),
+            #[cfg(feature = "consul")]
             Servers::Consul(_) => {
                 Store::Consul(ConsulStore::connect(ConsulConfig::from_url(&url)?, &clock).await?.into())
             }
@@ -40,6 +46,7 @@ impl Store {
 
     fn locks(&self) -> Locks {
         let store: Arc<dyn LockStore> = match self {
+            #[cfg(feature = "consul")]
             Store::Consul(store) => store.clone(),
             Store::Etcd(store) => store.clone(),
             Store::Zk(store) => store.clone(),
@@ -49,6 +56,7 @@ impl Store {
 
     async fn condition(&self, name: &LockName, holder: Holder) -> Option<Condition> {
         match self {
+            #[cfg(feature = "consul")]
             Store::Consul(store) => store.fence_condition(name, holder).await.unwrap().map(Condition::Consul),
             Store::Etcd(store) => store.fence_condition(name, holder).await.unwrap().map(Condition::Etcd),
             Store::Zk(store) => store.fence_condition(name, holder).await.unwrap().map(Condition::Zk),
@@ -59,6 +67,7 @@ impl Store {
 /// Writes a key under `condition`, and returns true if the write was committed.
 async fn write(client: &RawClient<'_>, condition: &Condition) -> bool {
     match (client, condition) {
+        #[cfg(feature = "consul")]
         (RawClient::Consul(server), Condition::Consul(consul::FenceCondition { key, session, index, .. })) => {
             let body = serde_json::json!([
                 {"KV": {"Verb": "check-session", "Key": key, "Session": session}},
@@ -89,7 +98,7 @@ async fn write(client: &RawClient<'_>, condition: &Condition) -> bool {
     }
 }
 
-per_store!(conditional_write_commits_only_while_held: consul, etcd, zk);
+per_store!(conditional_write_commits_only_while_held: #[cfg(feature = "consul")] consul, etcd, zk);
 
 async fn conditional_write_commits_only_while_held(store: &str) {
     let servers = Servers::start(store, 1);

@@ -1,7 +1,5 @@
 //! Scenarios that run through the facade on several stores.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot continue should panic")]
-
 /// Makes one test per store from a function that takes the store's name, so that a name filter
 /// selects a store. Attributes, such as `#[ignore]`, apply to all stores before the function's name,
 /// and to one store before that store's name.

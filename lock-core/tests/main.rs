@@ -1,0 +1,17 @@
+//! The core's behaviour through its public API, on in-memory stores.
+
+#![allow(clippy::unwrap_used, reason = "tests fail by panicking")]
+
+mod abandonment;
+#[cfg(feature = "test-util")]
+mod application;
+#[cfg(feature = "blocking")]
+mod blocking;
+mod cost;
+mod engine;
+mod events;
+#[cfg(all(feature = "metrics", feature = "test-util"))]
+mod metrics;
+mod moving;
+mod quorum;
+mod shares;

@@ -1,0 +1,36 @@
+//! The facade, as an application uses it.
+
+#![allow(clippy::unwrap_used, reason = "tests fail by panicking")]
+
+#[cfg(all(feature = "postgres", feature = "sqlx-pool"))]
+mod axum_service;
+#[cfg(all(
+    feature = "blocking",
+    feature = "consul",
+    feature = "etcd",
+    feature = "etcd-client",
+    feature = "http",
+    feature = "metrics",
+    feature = "mysql",
+    feature = "object-store",
+    feature = "postgres",
+    feature = "redis",
+    feature = "redis-connection",
+    feature = "sqlite",
+    feature = "sqlx-pool",
+    feature = "test-util",
+    feature = "zk"
+))]
+mod compat;
+mod facade;
+#[cfg(all(
+    feature = "etcd",
+    feature = "mysql",
+    feature = "postgres",
+    feature = "redis",
+    feature = "sqlite",
+    feature = "zk"
+))]
+mod findings;
+#[cfg(feature = "test-util")]
+mod testing;
