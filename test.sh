@@ -2,10 +2,10 @@
 # Installs what the tests need (on Debian and Ubuntu) and runs them. CONTRIBUTING.md describes the tiers.
 #
 #   ./test.sh [STORE]             the standard tier, for one store or for all but Consul, Kubernetes and S3
-#   ./test.sh --all-stores        also Consul, and the conformance suite on Kubernetes and S3
+#   ./test.sh --all-stores        also Consul, the doctests, and the conformance suite on Kubernetes and S3
 #   ./test.sh --full [STORE]      also load tests, histories, models, mutants and every deployment variant
 #   ./test.sh --install [--full]  only install
-#   ./test.sh -p CRATE ...        pass the arguments to `cargo test`
+#   ./test.sh -p CRATE [FILTER]   only the tests of this crate that have FILTER in their name
 set -euo pipefail
 cd "$(dirname "$0")"
 
@@ -22,26 +22,25 @@ command -v cargo >/dev/null || fail "Rust is missing; install it from https://ru
 unset LEASEHOLD_STORE LEASEHOLD_CONFIG LEASEHOLD_PROFILE LEASEHOLD_MOVE_FROM LEASEHOLD_LOG LEASEHOLD_DEADLINE
 unset LEASEHOLD_NAME LEASEHOLD_HOLDER LEASEHOLD_TOKEN LEASEHOLD_REALM LEASEHOLD_SEQUENCER LEASEHOLD_HELD LEASEHOLD_PERIOD
 
-case ${1:-} in
-  --full)
+# As in .cargo/config.toml, because the runner starts the programs without cargo.
+export LEASEHOLD_TEST_LONG_ENTRY_SECONDS=60
+# Incremental data slows a first build and takes gigabytes. Set CARGO_INCREMENTAL=1 while you edit and test.
+export CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0}
+
+case " $* " in
+  *" --full "*)
     scripts/install-test-tools.sh --full
     LEASEHOLD_RELEASES=$(scripts/build-releases.sh)
     export LEASEHOLD_RELEASES
     ;;
-  --all-stores)
+  *" --all-stores "* | *" lock-kubernetes "* | *" lock-object-store "*)
     scripts/install-test-tools.sh
     scripts/install-test-tools.sh --consul
     scripts/install-test-tools.sh --cloud
     ;;
-  consul)
+  *" consul "* | *" lock-consul "*)
     scripts/install-test-tools.sh
     scripts/install-test-tools.sh --consul
-    ;;
-  -*)
-    scripts/install-test-tools.sh
-    # Consul takes minutes to build, so it is installed only for packages that have tests on it.
-    if [[ " $* " =~ consul|lock-cli|store-tests|--workspace|\ --all\  ]]; then scripts/install-test-tools.sh --consul; fi
-    exec cargo test --all-features --locked "$@"
     ;;
   *) scripts/install-test-tools.sh ;;
 esac

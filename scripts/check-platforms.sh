@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Type-checks each crate with its own rust-version, and the core for Windows and macOS. Installs missing
+# Type-checks each crate with its own rust-version, or with --targets the core for Windows and macOS. Installs missing
 # toolchains, and exits with 77 if one cannot be installed and no check failed. check-cross.sh covers the stores.
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -64,11 +64,13 @@ check() {
 }
 
 scripts/install-test-tools.sh --build
-selected=$(selections)
-while read -ra selection; do
-  check with_rust "${selection[@]}" </dev/null
-done <<<"$selected"
-check core_for x86_64-pc-windows-gnu
-check core_for aarch64-apple-darwin
-echo "the command and the stores are compiled for other systems only by ./test.sh --full"
+if [ "${1:-}" = --targets ]; then
+  check core_for x86_64-pc-windows-gnu
+  check core_for aarch64-apple-darwin
+else
+  selected=$(selections)
+  while read -ra selection; do
+    check with_rust "${selection[@]}" </dev/null
+  done <<<"$selected"
+fi
 exit "$result"

@@ -9,10 +9,12 @@ names in `lib.rs` hides nothing. Declaring a module is no dependency, and neithe
 """
 
 import collections
+import glob
 import os
 import re
 import sys
 from collections.abc import Iterator
+from pathlib import Path
 
 # What each folder of a store must not import; ARCHITECTURE.md describes the layers.
 FORBIDDEN = {
@@ -196,10 +198,24 @@ class Crate:
                     yield f"{self.source}: {shown(module)} has an impl of {store}, which belongs beside the type"
 
 
+def undeclared_tests() -> Iterator[str]:
+    """The test files that Cargo would skip in silence, in the crates that have one integration program."""
+    for program in sorted(glob.glob("tests/main.rs") + glob.glob("*/tests/main.rs") + glob.glob("tests/*/tests/main.rs")):
+        directory = Path(program).parent
+        modules = Path(program).read_text()
+        manifest = (directory.parent / "Cargo.toml").read_text()
+        names = [path.stem for path in directory.glob("*.rs") if path.stem != "main"]
+        names += [path.parent.name for root in ("mod", "main") for path in directory.glob(f"*/{root}.rs")]
+        for name in sorted(names):
+            if f"mod {name};" not in modules and f'[[test]]\nname = "{name}"' not in manifest:
+                yield f"{directory}/{name} is never compiled; add it to {program}"
+
+
 def main():
     os.chdir(os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
     folders = sys.argv[1:] or sorted(name for name in os.listdir(".") if os.path.exists(f"{name}/src/lib.rs") or os.path.exists(f"{name}/src/main.rs"))
     problems = [problem for folder in folders for problem in Crate(folder).problems()]
+    problems.extend(undeclared_tests())
     print("\n".join(problems) or f"{len(folders)} crates: no import cycles, and no import against the layers")
     sys.exit(1 if problems else 0)
 

@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
 """Builds the test programs and runs several at a time. `./test.sh` calls this after installing the servers.
 
-cargo-nextest would start a process for each test, and so a server for each conformance case; the cases of one
-program share their server.
+cargo-nextest would start a process for each test, and so a server for each test; here the tests of one program
+share their servers.
 """
 
 import argparse
@@ -11,6 +11,7 @@ import functools
 import json
 import os
 import re
+import resource
 import signal
 import subprocess
 import sys
@@ -18,25 +19,29 @@ import time
 import uuid
 from collections.abc import Iterator
 from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
+from typing import Any
 
 ROOT = Path(__file__).resolve().parent.parent
 LOGS = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")).resolve() / "test-logs"
 STORES = ["consul", "etcd", "mysql", "postgres", "redis", "sqlite", "zk"]
 # Only the full tier installs their servers.
 FULL_TIER_STORES = ["azure", "kubernetes", "s3"]
+# The plain tier compiles neither these features nor these packages. The tests of `lock-fence` embed an S3 server.
+ALL_STORES_FEATURES = {"all-stores", "azure", "consul", "kubernetes", "s3"}
+ALL_STORES_PACKAGES = {"lock-consul", "lock-fence", "lock-kubernetes", "lock-object-store", "store-benches"}
 
 # Packages whose tests name the store that they use.
 CROSS_STORE = {"leasehold", "lock-cli", "lock-sql", "stores"}
 # The slowest programs start first, so that none is left running alone at the end.
-SLOWEST_FIRST = ["lock-zk", "stores", "lock-etcd", "lock-cli", "lock-consul", "lock-sql", "lock-postgres", "doctests"]
+SLOWEST_FIRST = ["lock-cli", "lock-zk", "stores", "lock-etcd", "lock-consul", "lock-sql", "lock-postgres", "doctests"]
 # These load the whole machine, and run alone.
 EXCLUSIVE = {
     "stores/load", "stores/histories", "models/search", "models/places", "leasehold/hosts",
     "lock-kubernetes/cloud-conformance", "lock-object-store/cloud-conformance", "lock-object-store/azure-conformance",
     "lock-cli/crowd", "lock-cli/cloud_crowd",
-    "semver", "install", "macos", "windows",
+    "semver", "install", "macos", "windows", "features", "targets", "cost",
 }
 # The real-time group: programs whose short leases race the machine. At most one per CPU runs at a time.
 REAL_TIME = re.compile(r".*/(azure-|cloud-)?conformance|lock-conformance/(memory|quorum|mutants)|stores/semantics")
@@ -66,11 +71,18 @@ class Job:
     name: str
     command: list[str]
     directory: Path = ROOT
+    # The tests of one module, if the job is only a part of its program.
+    tests: list[str] | None = None
     # Runs only the tests that have this word in their name.
     word: str = ""
+    # Skips the tests that have one of these words in their name.
+    skipped: list[str] = field(default_factory=list)
     # The server release to use instead of Debian's.
     release: str = ""
-    marker: str = field(default_factory=lambda: uuid.uuid4().hex)
+    marker: str = field(init=False, default_factory=lambda: uuid.uuid4().hex)
+    seconds: float = 0
+    # Includes its servers and other child processes, if it has waited for them.
+    cpu_seconds: float = 0
     ok: bool = False
     passed: int = 0
     failed: int = 0
@@ -113,25 +125,36 @@ class Job:
     def log(self) -> Path:
         return LOGS / re.sub("[/ ]", "-", self.title)
 
+    def selection(self) -> list[str] | None:
+        """The arguments that select its tests, or None if it is known to have none."""
+        if self.tests is None:
+            return [*self.word.split(), *(f"--skip={word}" for word in self.skipped)]
+        names = [name for name in self.tests if self.word in name and not any(word in name for word in self.skipped)]
+        return ["--exact", *names] if names else None
+
     def execute(self, *arguments: str) -> tuple[bool, str]:
         """Runs the command with more arguments. Returns whether it succeeded, and the whole log."""
         limit = ["timeout", "--foreground", "--verbose", "--kill-after=5", str(TIMEOUT_SECONDS)]
         release = {"LEASEHOLD_SERVER": self.release} if self.release else {}
+        threads = {"RUST_TEST_THREADS": str(self.threads)}
         with self.log.open("a") as log:
-            status = subprocess.call(
+            process = subprocess.Popen(
                 [*limit, *self.command, *arguments],
                 cwd=self.directory,
-                env={"RUST_TEST_THREADS": str(self.threads), **os.environ, MARKER: self.marker} | release,
+                env={**threads, **os.environ, **release, MARKER: self.marker},
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,
             )
-        return status == 0, self.log.read_text(errors="replace")
+        _, status, usage = os.wait4(process.pid, 0)
+        process.returncode = os.waitstatus_to_exitcode(status)
+        self.cpu_seconds += usage.ru_utime + usage.ru_stime
+        return process.returncode == 0, self.log.read_text(errors="replace")
 
     def run(self) -> None:
         started = time.monotonic()
         self.log.unlink(missing_ok=True)
-        self.ok, output = self.execute(*self.word.split())
+        self.ok, output = self.execute(*self.selection() or [])
         privileged = re.findall(r"^test (\S+) \.\.\. ignored, needs root$", output, re.MULTILINE)
         if privileged and os.geteuid() == 0:
             ok, output = self.execute("--ignored", "--exact", *privileged)
@@ -139,14 +162,18 @@ class Job:
             self.ignored -= len(privileged)
         self.inconclusive = re.findall(r"INCONCLUSIVE (.*)", output)
         results = re.findall(r"^test result: \S+ (\d+) passed; (\d+) failed; (\d+) ignored", output, re.MULTILINE)
-        # An example or a script counts as one test.
+        # A script counts as one test.
         for passed, failed, ignored in results or [(self.ok, not self.ok, 0)]:
             self.passed += int(passed)
             self.failed += int(failed)
             self.ignored += int(ignored)
         self.failed = max(self.failed, not self.ok)
-        verdict, seconds = "ok" if self.ok else "FAILED", time.monotonic() - started
-        print(f"{verdict:6} {self.title:34} {self.passed:5} passed {seconds:5.0f} s", flush=True)
+        self.seconds = time.monotonic() - started
+        print(self.summary(), flush=True)
+
+    def summary(self) -> str:
+        verdict = "ok" if self.ok else "FAILED"
+        return f"{verdict:6} {self.title:34} {self.passed:5} passed {self.seconds:5.0f} s {self.cpu_seconds:5.0f} s of CPU"
 
     def failures(self) -> str:
         """What the failed tests printed, or else the end of the output."""
@@ -156,41 +183,53 @@ class Job:
 
 
 @functools.cache
-def cargo_test(cloud: bool) -> list[str]:
-    """The cargo command. Without `cloud` it leaves out the Kubernetes client, which is slow to compile."""
-    command = ["cargo", "test", "--workspace", "--locked"]
-    if cloud:
-        return [*command, "--all-features"]
+def packages() -> dict[str, dict[str, Any]]:
+    """Cargo's description of each package of the workspace, by name."""
     metadata = subprocess.check_output(["cargo", "metadata", "--no-deps", "--format-version=1"], cwd=ROOT)
+    return {package["name"]: package for package in json.loads(metadata)["packages"]}
+
+
+def cargo_test(all_stores: bool) -> list[str]:
+    """The cargo command. There are only two selections of features, because each compiles the dependencies again."""
+    command = ["cargo", "test", "--workspace", "--locked"]
+    if all_stores:
+        return [*command, "--all-features"]
     features = [
-        f"{package['name']}/{feature}"
-        for package in json.loads(metadata)["packages"]
+        f"{name}/{feature}"
+        for name, package in packages().items()
         for feature in package["features"]
-        if feature != "all-stores" and "kubernetes" not in package["name"] + feature
+        if name not in ALL_STORES_PACKAGES and feature.removesuffix("-base") not in ALL_STORES_FEATURES
     ]
-    return [*command, "--exclude=lock-kubernetes", f"--features={','.join(features)}"]
+    excluded = [f"--exclude={name}" for name in sorted(ALL_STORES_PACKAGES)]
+    return [*command, *excluded, f"--features={','.join(features)}"]
 
 
-def build(cloud: bool, *targets: str) -> dict[str, Job]:
-    """Builds the tests, with cargo's progress on the terminal, and returns the programs by name."""
-    command = [*cargo_test(cloud), "--no-run", "--message-format=json-render-diagnostics", *targets]
+def build(all_stores: bool, *targets: str) -> dict[str, Job]:
+    """Builds the tests, with cargo's progress on the terminal, and returns their jobs by name."""
+    command = [*cargo_test(all_stores), "--no-run", "--message-format=json-render-diagnostics", *targets]
     built = subprocess.run(command, cwd=ROOT, stdout=subprocess.PIPE, text=True, check=False)
     if built.returncode != 0:
         sys.exit("test.sh: the tests do not compile")
-    jobs = {}
+    jobs: list[Job] = []
     for message in map(json.loads, built.stdout.splitlines()):
-        if not message.get("executable"):
+        if not message.get("executable") or not message["profile"]["test"]:
             continue
-        directory, target = Path(message["manifest_path"]).parent, message["target"]
+        directory = Path(message["manifest_path"]).parent
         package = "leasehold" if directory == ROOT else directory.name
-        if target["kind"] == ["example"]:
-            name = f"examples/{target['name']}"
-        elif message["profile"]["test"]:
-            name = f"{package}/{target['name'] if target['kind'] == ['test'] else 'unit'}"
-        else:
-            continue
-        jobs[name] = Job(name, [message["executable"]], directory)
-    return jobs
+        target = message["target"]["name"] if message["target"]["kind"] == ["test"] else "unit"
+        program = Job(f"{package}/{target}", [message["executable"]], directory)
+        jobs.extend(modules_of(program) if target == "integration" else [program])
+    return {job.name: job for job in jobs}
+
+
+def modules_of(program: Job) -> Iterator[Job]:
+    """A job for each top-level module, so that the modules of a program are scheduled and measured separately."""
+    listing = subprocess.check_output([*program.command, "--list", "--format=terse"], text=True)
+    modules: dict[str, list[str]] = {}
+    for test in re.findall(r"^(\S+): test$", listing, re.MULTILINE):
+        modules.setdefault(test.split("::")[0], []).append(test)
+    for module, tests in modules.items():
+        yield Job(f"{program.package}/{module}", list(program.command), program.directory, tests)
 
 
 def on_releases(programs: dict[str, Job], store: str) -> Iterator[Job]:
@@ -200,37 +239,58 @@ def on_releases(programs: dict[str, Job], store: str) -> Iterator[Job]:
         yield Job(suite.name, suite.command[:1], suite.directory, release=release)
 
 
-def plan(full: bool, all_stores: bool, store: str | None) -> list[Job]:
-    """The jobs of this tier and store, in the order in which they start."""
-    cloud = full or all_stores
-    programs = build(cloud) | (build(cloud, "--test", "*" if full else "cloud-conformance") if cloud else {})
-    jobs = []
+def checks(full: bool, all_stores: bool) -> Iterator[Job]:
+    """The jobs of a tier that are not test programs."""
+    yield Job("links", ["scripts/check-links.py"])
+    if all_stores:
+        yield Job("doctests", [*cargo_test(all_stores), "--doc"])
+    if full:
+        yield Job("cost", ["cargo", "run", "--release", "--locked", "--package=cycle-cost"])
+        yield Job("features", ["scripts/check-each-feature.sh"])
+        yield Job("targets", ["scripts/check-platforms.sh", "--targets"])
+        yield Job("semver", ["scripts/check-semver.sh"])
+        yield Job("install", ["scripts/check-install.sh"])
+        yield from (Job(system, ["scripts/check-cross.sh", system]) for system in ["macos", "windows"])
+
+
+def jobs_of_store(programs: dict[str, Job], store: str) -> Iterator[Job]:
+    """The programs of the store's crate, and the tests of other crates that name the store."""
     for job in programs.values():
-        if job.package != "examples" and full:
+        if job.store == store:
+            yield job
+        elif job.package in CROSS_STORE:
+            for word in [store, "redlock"] if store == "redis" else [store]:
+                yield replace(job, word=word)
+
+
+def plan(full: bool, all_stores: bool, store: str | None, package: str | None, word: str) -> list[Job]:
+    """The jobs of this tier and selection, in the order in which they start."""
+    all_stores = all_stores or full or store == "consul" or package in ALL_STORES_PACKAGES
+    programs = build(all_stores, "--tests")
+    # Programs with `test = false` must be named, and cargo ignores names beside `--tests`.
+    if full:
+        programs |= build(all_stores, "--test", "*")
+    elif all_stores and not store:
+        programs |= build(all_stores, "--test", "cloud-conformance")
+    for job in programs.values():
+        if full:
             job.command.append("--include-ignored")
         if job.name.endswith("/cloud-conformance") and not full:
-            job.command.extend(f"--skip={case}" for case in SLOW_CLOUD_CASES)
-        # Only the unit tests of Consul's crate need no server.
-        if not cloud and not store:
-            if job.package == "lock-consul" and job.name != "lock-consul/unit":
-                continue
-            if job.package in CROSS_STORE and not job.name.endswith("/unit"):
-                job.command.append("--skip=consul")
-        if store in (None, job.store):
-            jobs.append(job)
-        elif store and job.package in CROSS_STORE:
-            for word in [store, "redlock"] if store == "redis" else [store]:
-                jobs.append(Job(job.name, job.command, job.directory, word))
+            job.skipped.extend(SLOW_CLOUD_CASES)
+        if job.package in CROSS_STORE and not job.name.endswith("/unit") and not all_stores:
+            job.skipped.append("consul")
+
+    if package:
+        directory = Path(packages()[package]["manifest_path"]).parent
+        jobs = [replace(job, word=word) for job in programs.values() if job.directory == directory]
+    elif store:
+        jobs = list(jobs_of_store(programs, store))
+    else:
+        jobs = [*programs.values(), *checks(full, all_stores)]
     for name in STORES:
-        if full and store in (None, name):
+        if full and not package and store in (None, name):
             jobs.extend(on_releases(programs, name))
-    if not store:
-        jobs.append(Job("doctests", [*cargo_test(cloud), "--doc"]))
-        jobs.append(Job("links", ["scripts/check-links.py"]))
-    if full and not store:
-        jobs.append(Job("semver", ["scripts/check-semver.sh"]))
-        jobs.append(Job("install", ["scripts/check-install.sh"]))
-        jobs.extend(Job(system, ["scripts/check-cross.sh", system]) for system in ["macos", "windows"])
+    jobs = [job for job in jobs if job.selection() is not None]
     rank = {package: at for at, package in enumerate(SLOWEST_FIRST)}
     # The real-time group has the fewest places, so it starts first.
     return sorted(jobs, key=lambda job: (not job.is_real_time, rank.get(job.package, len(rank)), job.name))
@@ -281,16 +341,21 @@ def main() -> int:
     parser = argparse.ArgumentParser(prog="./test.sh")
     parser.add_argument("--full", action="store_true")
     parser.add_argument("--all-stores", action="store_true")
-    parser.add_argument("store", nargs="?", choices=STORES + FULL_TIER_STORES)
+    parser.add_argument("-p", "--package", choices=sorted(packages()), metavar="CRATE")
+    parser.add_argument("word", nargs="?", default="", metavar="STORE or FILTER")
     arguments = parser.parse_args()
-    if arguments.store in FULL_TIER_STORES and not arguments.full:
-        parser.error(f"{arguments.store} is tested only with --full")
+    store = None if arguments.package else arguments.word or None
+    if store and store not in STORES + FULL_TIER_STORES:
+        parser.error(f'unknown store "{store}"; give one of {", ".join(STORES + FULL_TIER_STORES)}')
+    if store in FULL_TIER_STORES and not arguments.full:
+        parser.error(f"{store} is tested only with --full")
     started = time.monotonic()
-    jobs = plan(arguments.full, arguments.all_stores, arguments.store)
+    jobs = plan(arguments.full, arguments.all_stores, store, arguments.package, arguments.word)
     built = time.monotonic()
+    compilers = resource.getrusage(resource.RUSAGE_CHILDREN)
     LOGS.mkdir(parents=True, exist_ok=True)
     try:
-        # Most tests wait for a server or a TTL, so more programs run than there are CPUs.
+        # The run is limited by CPU. A few more programs than CPUs use the time in which one waits for a TTL.
         run([job for job in jobs if job.name not in EXCLUSIVE], CPUS + (1 if arguments.full or arguments.all_stores else 2))
         run([job for job in jobs if job.name in EXCLUSIVE], 1)
     finally:
@@ -304,10 +369,14 @@ def main() -> int:
             print(f"inconclusive: {job.title} {attempt}")
     print(*leftovers, sep="\n")
     passed, failed = sum(job.passed for job in jobs), sum(job.failed for job in jobs) + len(leftovers)
-    print(f"built in {built - started:.0f} s, tested in {time.monotonic() - built:.0f} s")
+    print("the five programs that used the most CPU:")
+    for job in sorted(jobs, key=lambda job: job.cpu_seconds, reverse=True)[:5]:
+        print(job.summary())
+    print(f"built in {built - started:.0f} s, with {compilers.ru_utime + compilers.ru_stime:.0f} s of CPU")
+    print(f"tested in {time.monotonic() - built:.0f} s, with {sum(job.cpu_seconds for job in jobs):.0f} s of CPU")
     if ignored := sum(job.ignored for job in jobs):
         print(f"{ignored} more tests run with --full" + (", or as root" if os.geteuid() else ""))
-    if not (arguments.full or arguments.all_stores or arguments.store):
+    if not (arguments.full or arguments.all_stores or arguments.word or arguments.package):
         print("Consul is tested by ./test.sh consul, and every store by ./test.sh --all-stores")
     print(f"{sum(len(job.inconclusive) for job in jobs)} inconclusive attempts")
     print(f"{passed} passed, {failed} failed")

@@ -24,6 +24,10 @@ jobs:
         with:
           init-shell: none
       - run: rustup update stable && rustup default stable
+      - uses: Swatinem/rust-cache@v2
+        with:
+          # Consul, the other servers, old toolchains and the released commands.
+          cache-directories: ~/.cache/leasehold
       - run: .ci/run
 
   macos:
@@ -34,4 +38,5 @@ jobs:
         with:
           persist-credentials: false
       - run: rustup update stable && rustup default stable
+      - uses: Swatinem/rust-cache@v2
       - run: cargo test --locked
