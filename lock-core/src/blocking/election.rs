@@ -40,7 +40,7 @@ impl<G: Guard> Description<crate::Election<G>> {
     /// Runs `work` each time this caller is elected. When `work` completes while the caller is still the
     /// leader, resigns and returns its output. If leadership was lost first, `work` runs again after the
     /// next election win. The work is not interrupted: it should [check](crate::Validity::check) its lease
-    /// between steps.
+    /// between steps, and return once the handle [is shutting down](super::Locks::is_shutting_down).
     ///
     /// # Errors
     ///

@@ -98,7 +98,8 @@ impl<G: Guard> Description<crate::Job<G>> {
     }
 
     /// Runs `work` on this thread at each planned time that no other host runs, like [`crate::Job::repeat`]. Returns
-    /// `Ok` once the job is [cancelled](Description::cancelled_by) or the handle is closed, after any run in progress.
+    /// `Ok` once the job is [cancelled](Description::cancelled_by) or the handle is closed or shut down, after any run
+    /// in progress.
     ///
     /// # Errors
     ///

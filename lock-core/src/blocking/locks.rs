@@ -1,5 +1,7 @@
 //! The blocking [`Locks`].
 
+use std::time::Duration;
+
 use super::description::Description;
 use super::election::Election;
 use super::lock::{Lock, RwLock, Semaphore};
@@ -199,7 +201,7 @@ impl<G: Guard> Locks<G> {
     /// # Errors
     ///
     /// As [`crate::Locks::extend_holder`].
-    pub fn extend_holder(&self, name: impl AsRef<str>, holder: Holder, ttl: std::time::Duration) -> Result<()> {
+    pub fn extend_holder(&self, name: impl AsRef<str>, holder: Holder, ttl: Duration) -> Result<()> {
         wait_for(self.0.extend_holder(name, holder, ttl))
     }
 
@@ -244,7 +246,7 @@ impl<G: Guard> Locks<G> {
     /// # Errors
     ///
     /// As [`crate::Locks::job_status`].
-    pub fn job_status(&self, name: impl AsRef<str>, grace: std::time::Duration) -> Result<Vec<crate::JobStatus>> {
+    pub fn job_status(&self, name: impl AsRef<str>, grace: Duration) -> Result<Vec<crate::JobStatus>> {
         wait_for(self.0.job_status(name, grace))
     }
 
@@ -271,7 +273,7 @@ impl<G: Guard> Locks<G> {
     /// # Errors
     ///
     /// As [`crate::Locks::prune_runs`].
-    pub fn prune_runs(&self, idle: std::time::Duration) -> Result<u64> {
+    pub fn prune_runs(&self, idle: Duration) -> Result<u64> {
         wait_for(self.0.prune_runs(idle))
     }
 
@@ -293,9 +295,41 @@ impl<G: Guard> Locks<G> {
         wait_for(self.0.diagnose())
     }
 
+    /// Lets running work finish for up to `grace`, and closes the handle, like [`crate::Locks::shutdown`]. Call it
+    /// before the process exits.
+    ///
+    /// A thread cannot be cancelled. After `grace`, its [`check`](crate::Validity::check) and
+    /// [`sleep_blocking`](crate::Validity::sleep_blocking) fail, and it keeps its lock until its work returns.
+    ///
+    /// # Errors
+    ///
+    /// As [`close`](Locks::close).
+    pub fn shutdown(&self, grace: Duration) -> Result<()> {
+        wait_for(async {
+            self.0.shutdown(grace).await;
+            Ok(())
+        })
+    }
+
+    /// Returns true once [`shutdown`](Locks::shutdown) or [`close`](Locks::close) has begun. Check it between the
+    /// steps of long work.
+    pub fn is_shutting_down(&self) -> bool {
+        self.0.is_shutting_down()
+    }
+
+    /// Blocks until [`shutdown`](Locks::shutdown) or [`close`](Locks::close) has begun, for at most `limit`, and
+    /// returns true if it has. Use it to pause between the steps of long work.
+    ///
+    /// # Errors
+    ///
+    /// [`InvalidConfig`](crate::ErrorKind::InvalidConfig) [in async code](super#in-async-code) that cannot block.
+    pub fn shutting_down_within(&self, limit: Duration) -> Result<bool> {
+        wait_for(async { Ok(tokio::time::timeout(limit, self.0.shutting_down()).await.is_ok()) })
+    }
+
     /// Rejects new acquisitions, ends waits on other threads with [`Closed`](crate::ErrorKind::Closed), and
-    /// waits until all dropped guards are released, like [`crate::Locks::close`]. Call it before the process
-    /// exits.
+    /// waits until all dropped guards are released, like [`crate::Locks::close`]. It neither interrupts nor waits
+    /// for work on other threads; [`shutdown`](Locks::shutdown) does.
     ///
     /// # Errors
     ///

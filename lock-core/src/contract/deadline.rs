@@ -16,8 +16,8 @@ pub(crate) struct Deadline {
 }
 
 const LOST: u64 = 1 << 63;
-const REASONS: [LossReason; 4] =
-    [LossReason::Expired, LossReason::NotHeld, LossReason::SessionEnded, LossReason::Released];
+const REASONS: [LossReason; 5] =
+    [LossReason::Expired, LossReason::NotHeld, LossReason::SessionEnded, LossReason::Released, LossReason::ShutDown];
 
 impl Deadline {
     pub(crate) const NEVER: Moment = Moment::from_nanos(LOST - 1);

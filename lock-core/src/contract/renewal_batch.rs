@@ -178,7 +178,7 @@ mod tests {
         let claim = Claim::new(LockName::new("job").expect("a name"), Duration::from_secs(30));
         let batch = RenewalBatch::new(&clock, [claim.clone()]);
         let entry = batch.iter().next().expect("one");
-        let validity = Validity::new(claim, entry.session().clone());
+        let validity = Validity::new(claim, entry.session().clone(), Default::default());
         assert!(validity.renewal_failure().is_none());
         batch.note_failure(Error::refused(ErrorKind::Unavailable, "the disk is full"));
         assert_eq!(validity.renewal_failure().expect("it failed").to_string(), "the disk is full");

@@ -5,6 +5,7 @@
 //! | file | contents |
 //! |---|---|
 //! | `shared` | [`Engine`]: state that all locks of one `Locks` share |
+//! | `lifecycle` | the phases of closing and shutting down |
 //! | `acquire` | the loop of requests and waits |
 //! | `pending` | one claim while it is requested |
 //! | `wait_queue` | the waiting modes, and this process's own queue |
@@ -20,6 +21,7 @@
 
 mod acquire;
 mod call;
+mod lifecycle;
 mod limits;
 mod local_turn;
 mod pending;
@@ -37,6 +39,7 @@ use std::time::Duration;
 
 pub(crate) use self::acquire::{AcquireRequest, OnWait, WaitLimit, acquire};
 pub(crate) use self::call::{catch_panic, is_temporary};
+pub(crate) use self::lifecycle::{Lifecycle, Phase};
 pub(crate) use self::pending::Grant;
 pub(crate) use self::shared::{Engine, check_call_timeout};
 pub(crate) use self::withdrawal::Withdrawal;

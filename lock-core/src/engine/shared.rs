@@ -11,6 +11,7 @@ use tokio::sync::{Notify, Semaphore};
 use tracing::instrument::WithSubscriber as _;
 
 use super::call::Progress;
+use super::lifecycle::{Lifecycle, Phase};
 use super::limits::Limits;
 use super::reused_holders::ReusedHolders;
 use super::timers::Timers;
@@ -69,15 +70,20 @@ pub(crate) struct Engine {
     /// Wakes the task: there is new work.
     pub(super) work: Notify,
     pub(super) runs: AtomicBool,
-    closed: AtomicBool,
-    /// Notified when the engine is closed.
-    closing: Notify,
+    pub(crate) lifecycle: Arc<Lifecycle>,
+    left_behind: Mutex<Vec<LeftBehind>>,
     pub(super) abandoned: AtomicBool,
     task: Task,
 }
 
 /// An engine's background task. It is passed in to avoid an import cycle.
 pub(super) type Task = fn(Arc<Engine>) -> Pin<Box<dyn Future<Output = ()> + Send>>;
+
+/// A lease whose task was dropped with its runtime. It has no guard, but its blocking work may still run.
+struct LeftBehind {
+    claim: Claim,
+    session: Session,
+}
 
 /// Counts one acquisition: closing waits until it is dropped.
 pub(crate) struct AcquireCount<'e>(&'e Engine);
@@ -115,8 +121,8 @@ impl Engine {
             turns: Semaphore::new(MAX_BACKGROUND_RELEASES),
             work: Notify::new(),
             runs: AtomicBool::new(false),
-            closed: AtomicBool::new(false),
-            closing: Notify::new(),
+            lifecycle: Arc::default(),
+            left_behind: Mutex::default(),
             abandoned: AtomicBool::new(false),
             task,
         })
@@ -139,26 +145,32 @@ impl Engine {
     }
 
     pub(crate) fn is_closed(&self) -> bool {
-        self.closed.load(Ordering::SeqCst)
+        self.lifecycle.has_reached(Phase::Closed)
     }
 
     /// Completes when the engine is closed.
-    pub(crate) async fn closing(&self) {
-        let closing = self.closing.notified();
-        if !self.is_closed() {
-            closing.await;
-        }
+    pub(crate) fn closing(&self) -> impl Future<Output = ()> {
+        self.lifecycle.reached(Phase::Closed)
     }
 
     /// Refuses new acquisitions, cancels waiting ones, waits until all dropped guards are released, and closes
     /// the store.
     pub(crate) async fn close(self: &Arc<Self>) {
-        self.closed.store(true, Ordering::SeqCst);
-        self.closing.notify_waiters();
+        self.end_acquisitions().await;
+        self.close_store().await;
+    }
+
+    /// Refuses new acquisitions, and waits up to the call timeout for the others to end.
+    pub(crate) async fn end_acquisitions(self: &Arc<Self>) {
+        self.lifecycle.advance(Phase::Closed);
         let ended = self.drained(&self.acquiring);
         if tokio::time::timeout(self.call_timeout, ended).await.is_err() {
             self.withdraw_waiters();
         }
+    }
+
+    /// Waits until all dropped guards are released, and closes the store.
+    pub(crate) async fn close_store(self: &Arc<Self>) {
         self.drained(&self.withdrawing).await;
         // A store that cannot close in time loses nothing.
         let _ = tokio::time::timeout(self.call_timeout.min(STORE_CLOSE_TIMEOUT), self.store.close()).await;
@@ -182,6 +194,22 @@ impl Engine {
             claim.deadline().end(LossReason::Released);
             claim.set_in_doubt();
             self.withdraw(claim, None);
+        }
+    }
+
+    /// Keeps renewing a lease without a guard, until [`expire_left_behind`](Engine::expire_left_behind).
+    pub(crate) fn leave_behind(&self, claim: Claim, session: Session) {
+        locked(&self.left_behind).push(LeftBehind { claim, session });
+    }
+
+    /// Lets the leases that were left behind expire. A release would take their remaining validity from their work.
+    pub(crate) fn expire_left_behind(self: &Arc<Self>) {
+        let leases = std::mem::take(&mut *locked(&self.left_behind));
+        for LeftBehind { claim, session } in leases {
+            self.forget(&session);
+            // A shared session is still renewed for its other leases, so this one needs its own limit.
+            self.unlimit(&claim);
+            self.limit(&claim, session.deadline().moment());
         }
     }
 

@@ -18,6 +18,7 @@ pub use self::marks::FenceMarks;
 use crate::block_on::block_on;
 use crate::filesystem::Filesystem;
 use crate::locks::Sequencer;
+use crate::locks::fenced_writes::FencedWrite;
 use crate::sync::locked;
 use crate::types::{FencingToken, LockName, Realm, Result};
 use crate::{observe, runtime};
@@ -292,7 +293,9 @@ impl Fence {
         async move {
             let runtime = runtime::for_work()?;
             let (pass, span) = (self.enter(name, token).await?, Span::current());
+            let write = FencedWrite::begin(token);
             let task = runtime.spawn_blocking(move || {
+                let _write = write;
                 let _pass = pass;
                 span.in_scope(work)
             });
@@ -305,6 +308,9 @@ impl Fence {
     /// `work` must start nothing before it is polled, and must await whatever it starts. So pass an `async` block,
     /// not the handle of a running task. If the runtime shuts down first, blocking work may still be running, so
     /// the pass stays held until the process exits.
+    ///
+    /// [`Locks::shutdown`](crate::Locks::shutdown) waits for the write if the token is from its store, and likewise for
+    /// [`write_blocking`](Fence::write_blocking).
     ///
     /// # Errors
     ///
@@ -327,7 +333,9 @@ impl Fence {
         async move {
             let runtime = runtime::for_work()?;
             let pass = self.enter(name, token).await?;
+            let write = FencedWrite::begin(token);
             let task = async move {
+                let _write = write;
                 // Not dropped with the task at a runtime's shutdown.
                 let pass = ManuallyDrop::new(pass);
                 let output = AssertUnwindSafe(work).catch_unwind().await;

@@ -9,6 +9,7 @@ use super::calendar::Schedule;
 use super::job::{Job, Plan};
 use super::run::Run;
 use super::work::OnLoss;
+use crate::engine::Phase;
 use crate::locks::{Guard, MaybeRan};
 use crate::runtime;
 use crate::types::{Error, ErrorKind, Result};
@@ -100,6 +101,7 @@ impl<G: Guard> Job<G> {
         latest = latest.max(self.started_at.unwrap_or(latest));
         loop {
             drop(engine.admit()?);
+            engine.lifecycle.refuse_from(Phase::Draining)?;
             let now = engine.clock.wall_time();
             if now >= next {
                 break;
@@ -109,7 +111,7 @@ impl<G: Guard> Job<G> {
             }
             tokio::select! {
                 () = runtime::on_any_runtime(engine.clock.sleep_towards(next)) => {}
-                () = engine.closing() => {}
+                () = engine.lifecycle.reached(Phase::Draining) => {}
             }
         }
         self.lock.ignore_default_wait();

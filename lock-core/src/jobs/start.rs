@@ -7,6 +7,7 @@ use super::identity::{self, RunId};
 use super::log::RunLog;
 use super::record::{self, RunOutcome, RunRecord};
 use super::run::{Run, Start};
+use crate::engine::Phase;
 use crate::input::likely_mistake::MISTAKE_TARGET;
 use crate::locks::{AllOf, Guard, Lock, MultiGuard};
 use crate::runtime;
@@ -103,6 +104,7 @@ impl<'a, G: Guard> Starter<'a, G> {
         if let Some(run) = self.find_done().await? {
             return Ok(Some(Start::Skipped(run)));
         }
+        self.log.engine.lifecycle.refuse_from(self.final_phase())?;
         let guards = match self.also {
             [] => self.lock.try_acquire().await?.map(|guard| vec![guard]),
             _ => self.all().try_acquire().await?.map(MultiGuard::into_guards),
@@ -132,8 +134,10 @@ impl<'a, G: Guard> Starter<'a, G> {
                     }
                 }
             };
+            let lifecycle = &self.log.engine.lifecycle;
             tokio::select! {
                 biased;
+                () = lifecycle.reached(self.final_phase()) => return Err(lifecycle.refusal()),
                 guards = self.acquire() => guards?,
                 run = watch => return Ok(Err(Verdict::Done(run?))),
             }
@@ -214,7 +218,7 @@ impl<'a, G: Guard> Starter<'a, G> {
         // A holder without a record may be a host that started at the same moment.
         while cause.kind() == ErrorKind::Contended
             && self.log.engine.clock.now() < until
-            && !self.log.engine.is_closed()
+            && !self.log.engine.lifecycle.has_reached(self.final_phase())
         {
             let Ok(runs) = self.log.read().await else { break };
             if self.latest(&runs).is_some() || runs.iter().any(|run| Some(run.holder) == holder) {
@@ -347,10 +351,17 @@ impl<'a, G: Guard> Starter<'a, G> {
         limit.into_iter().chain(self.time_to_next_run()).min()
     }
 
-    /// Sleeps, but not past the closing of the handle, which the next acquisition reports.
+    /// The phase of the handle that ends this start. A shutdown ends schedules at once, but running work may still
+    /// start a job for a period or an ID.
+    fn final_phase(&self) -> Phase {
+        if self.ends_at.is_some() { Phase::Draining } else { Phase::Closed }
+    }
+
+    /// Sleeps, but not past the [final phase](Starter::final_phase), which the next attempt reports.
     async fn sleep(&self, time: Duration) {
         let engine = &self.log.engine;
-        let (sleep, closing) = (pin!(engine.clock.sleep_until(engine.clock.now().after(time))), pin!(engine.closing()));
-        runtime::on_any_runtime(futures_util::future::select(sleep, closing)).await;
+        let sleep = pin!(engine.clock.sleep_until(engine.clock.now().after(time)));
+        let ended = pin!(engine.lifecycle.reached(self.final_phase()));
+        runtime::on_any_runtime(futures_util::future::select(sleep, ended)).await;
     }
 }

@@ -3,7 +3,6 @@
 //! As for locks, the work's future is stored once and its closure is boxed, so a job adds a constant to its size.
 
 use std::future::Future;
-use std::mem::ManuallyDrop;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 
@@ -14,11 +13,11 @@ use tracing::Instrument as _;
 
 use super::job::Job;
 use super::run::{Run, Start};
-use crate::locks::leases::{Ended, HasLeases as _};
+use crate::locks::leases::{Ended, HasLeases as _, KeepHeld};
 use crate::locks::scoped::{SharedGuard, conclude};
 use crate::locks::{Guard, MaybeRan};
 use crate::runtime;
-use crate::types::Result;
+use crate::types::{LossReason, Result};
 
 /// What happens to work whose lease is lost.
 #[derive(Clone, Copy)]
@@ -165,11 +164,11 @@ impl<G: Guard> Job<G> {
         on_loss: OnLoss,
     ) -> JoinHandle<Result<Result<T, E>>> {
         let task = async move {
-            // A runtime that shuts down drops this task but not its blocking work, so the lock must stay held.
-            let run = ManuallyDrop::new(run);
+            let keep_held = KeepHeld::new(run.0.leases());
             let ended = run.0.supervise(work.as_mut(), on_loss).await;
+            keep_held.disarm();
             drop(work);
-            ManuallyDrop::into_inner(run).0.conclude(ended).await
+            run.0.conclude(ended).await
         };
         self.lock.owner().spawn(runtime, task.in_current_span())
     }
@@ -223,8 +222,11 @@ impl<G: Guard> Run<G> {
             (Some(true), _) => Some(self.succeeded()),
             (Some(false), _) => Some(self.failed("the work returned an error")),
             (None, Ok(_)) => Some(self.failed("the work panicked")),
-            (None, Err(lost)) if lost.may_have_taken_effect() => Some(self.failed("the lease was lost")),
-            (None, Err(_)) => self.replaced.clone(),
+            (None, Err(lost)) if !lost.may_have_taken_effect() => self.replaced.clone(),
+            (None, Err(lost)) if lost.loss() == Some(LossReason::ShutDown) => {
+                Some(self.failed("a shutdown cancelled the work"))
+            }
+            (None, Err(_)) => Some(self.failed("the lease was lost")),
         };
         conclude(ended, Box::pin(self.end(record)).await)
     }

@@ -11,7 +11,7 @@ use super::guard::sealed::Held;
 use super::handle::EngineHandle;
 use super::held_lease::{HeldLease, check_value};
 use super::options::LockOptions;
-use crate::engine::{AcquireRequest, WaitLimit, acquire};
+use crate::engine::{AcquireRequest, Phase, WaitLimit, acquire};
 use crate::types::{Error, Expiry, Guarantees, LockName, Offer, Offers, Result, Share};
 use crate::{observe, runtime};
 
@@ -63,6 +63,8 @@ impl Acquisition<'_> {
             let Some(grant) = grant? else { return Ok(None) };
             observe::note_grant(&span, grant.claim.holder(), grant.token.as_ref());
             let lease = HeldLease::granted(owner.engine(), grant);
+            // A shutdown on another thread may have found no lease just before this one was counted.
+            owner.engine().lifecycle.refuse_from(Phase::Closed)?;
             let lease = match write_mark {
                 Some(write_mark) => runtime::on_any_runtime(write_mark(lease)).await?,
                 None => lease,

@@ -10,6 +10,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 use super::acquisition::Acquisition;
+use super::candidates::Candidate;
 use super::description::description;
 use super::fenced::FencedGuard;
 use super::guard::sealed::Held;
@@ -19,6 +20,7 @@ use super::held_lease::HeldLease;
 use super::observer::{Observer, leader_of};
 use super::scoped::SharedGuard;
 use super::sequencer::Sequencer;
+use crate::engine::{Lifecycle, Phase};
 use crate::runtime;
 use crate::types::error::WorkState;
 use crate::types::{Error, ErrorKind, FencingToken, HeldBy, LockName, Offer, Result, Share};
@@ -67,14 +69,17 @@ impl<G: Guard> Election<G> {
     ///
     /// # Errors
     ///
-    /// As [`Lock::acquire`](crate::Lock::acquire).
+    /// As [`Lock::acquire`](crate::Lock::acquire); [`Closed`](ErrorKind::Closed) as soon as a
+    /// [shutdown](crate::Locks::shutdown) begins.
     ///
     /// # Cancel safety
     ///
     /// Dropping the future withdraws the candidacy.
     pub fn campaign(&self, value: impl AsRef<[u8]>) -> Pin<Box<dyn Future<Output = Result<Leader<G>>> + Send>> {
+        let lifecycle = self.lifecycle().clone();
+        let elected = Box::pin(self.candidacy(value.as_ref()).acquire());
         // Boxed, because an opaque type would capture the type of `value`, and so could not be spawned.
-        Box::pin(self.candidacy(value.as_ref()).acquire())
+        Box::pin(async move { lifecycle.while_open(elected).await })
     }
 
     /// Like [`campaign`](Election::campaign), but returns `None` without waiting if there is a leader.
@@ -87,6 +92,7 @@ impl<G: Guard> Election<G> {
     ///
     /// Dropping the future withdraws the candidacy.
     pub async fn try_campaign(&self, value: impl AsRef<[u8]>) -> Result<Option<Leader<G>>> {
+        self.lifecycle().refuse_from(Phase::Draining)?;
         self.candidacy(value.as_ref()).try_acquire().await
     }
 
@@ -99,7 +105,10 @@ impl<G: Guard> Election<G> {
         loop {
             match self.campaign(value).await {
                 Err(error) if error.is_retryable() && self.options.wait.is_none() => {
-                    runtime::on_any_runtime(async { tokio::time::sleep(RETRY_DELAY).await }).await;
+                    // A shutdown ends the delay, and the next campaign reports it.
+                    let delay =
+                        async { tokio::time::timeout(RETRY_DELAY, self.lifecycle().reached(Phase::Draining)).await };
+                    let _ = runtime::on_any_runtime(delay).await;
                 }
                 answer => return answer,
             }
@@ -111,7 +120,9 @@ impl<G: Guard> Election<G> {
     /// point and the caller campaigns again. Store outages are waited out, up to the election's own
     /// [`wait`](Election::wait) limit.
     ///
-    /// [`Locks::close`](crate::Locks::close) drops `work` and resigns, so that a standby takes over immediately.
+    /// [`Locks::shutdown`](crate::Locks::shutdown) ends a standby at once, and gives a leader's work a grace period in
+    /// which to [notice](crate::Locks::shutting_down) and return. [`Locks::close`](crate::Locks::close) drops `work`
+    /// without one. Both resign, so that a standby takes over immediately.
     ///
     /// `work` is called once per term, so it must clone whatever its future takes ownership of.
     ///
@@ -130,7 +141,8 @@ impl<G: Guard> Election<G> {
     /// # Errors
     ///
     /// As [`campaign`](Election::campaign), if the error is not retryable or the [`wait`](Election::wait)
-    /// limit is reached; [`Closed`](ErrorKind::Closed) if the handle was closed.
+    /// limit is reached; [`Closed`](ErrorKind::Closed) if the handle was closed or shut down before the work
+    /// returned.
     ///
     /// # Cancel safety
     ///
@@ -175,10 +187,10 @@ impl<G: Guard> Election<G> {
         let (election, value, mut work) = (self.clone(), value.as_ref().to_vec(), Box::new(work));
         async move {
             // Makes `close` wait for the resignation.
-            let _admitted = election.owner.engine().admit()?;
+            let candidate = election.owner.candidates().enter();
             loop {
-                let term = SharedGuard::new(election.campaign_through_outages(&value).await?);
-                let ended = election.serve(&term.0, pin!(work(term.0.clone()))).await;
+                let term = SharedGuard::new(election.win(&candidate, &value).await?);
+                let ended = election.serve(&candidate, &term.0, pin!(work(term.0.clone()))).await;
                 if let Some(result) = ended {
                     // The work is over, so an unconfirmed resignation changes nothing.
                     let _ = term.0.lease().release_in_place().await;
@@ -207,10 +219,10 @@ impl<G: Guard> Election<G> {
     ) -> impl Future<Output = Result<T>> {
         let (value, mut work) = (value.as_ref().to_vec(), Box::new(work));
         async move {
-            let _admitted = self.owner.engine().admit()?;
+            let candidate = self.owner.candidates().enter();
             loop {
-                let term = SharedGuard::new(self.campaign_through_outages(&value).await?);
-                let ended = self.serve(&term.0, pin!((*work)(&term.0))).await;
+                let term = SharedGuard::new(self.win(&candidate, &value).await?);
+                let ended = self.serve(&candidate, &term.0, pin!((*work)(&term.0))).await;
                 if let Some(result) = ended {
                     let _ = term.0.lease().release_in_place().await;
                     return result;
@@ -219,17 +231,42 @@ impl<G: Guard> Election<G> {
         }
     }
 
+    /// Campaigns through outages, in a way that the handle can withdraw even if this future is no longer polled.
+    async fn win(&self, candidate: &Candidate<'_>, value: &[u8]) -> Result<Leader<G>> {
+        let election = self.clone();
+        let value = value.to_vec();
+        let campaign = Box::pin(async move { election.campaign_through_outages(&value).await.map(Held::into_lease) });
+        let lease = self.lifecycle().while_open(candidate.campaign(campaign)).await?;
+        Leader::of(lease)
+    }
+
     /// Polls `work` for one term, or until the handle is closed. Returns `None` if leadership was lost first.
-    async fn serve<W: Future>(&self, leader: &Leader<G>, work: Pin<&mut W>) -> Option<Result<W::Output>> {
+    async fn serve<W: Future>(
+        &self,
+        candidate: &Candidate<'_>,
+        leader: &Arc<Leader<G>>,
+        work: Pin<&mut W>,
+    ) -> Option<Result<W::Output>> {
         let validity = leader.lease().validity();
+        let term = pin!(validity.while_held(work));
         tokio::select! {
             biased;
-            output = validity.while_held(work) => output.ok().map(Ok),
-            () = self.owner.engine().closing() => {
-                let text = format!("resigned from {:?} because the lock handle was closed", validity.name().as_str());
-                Some(Err(Error::refused(ErrorKind::Closed, text).with_work(WorkState::Cancelled)))
+            ended = candidate.serve(leader.clone(), term) => {
+                if let Ok(output) = ended {
+                    return Some(Ok(output));
+                }
             }
+            () = self.lifecycle().reached(Phase::Closed) => {}
         }
+        if !self.lifecycle().has_reached(Phase::Closed) {
+            return None;
+        }
+        let text = format!("resigned from {:?} because the lock handle was closed", validity.name().as_str());
+        Some(Err(Error::refused(ErrorKind::Closed, text).with_work(WorkState::Cancelled)))
+    }
+
+    fn lifecycle(&self) -> &Arc<Lifecycle> {
+        &self.owner.engine().lifecycle
     }
 
     /// Returns the current leader and its value, or `None` if there is no leader.

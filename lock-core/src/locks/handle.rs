@@ -7,9 +7,10 @@ use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
+use super::candidates::Candidates;
 use super::settings::{Alternatives, Defaults};
 use crate::contract::refusal;
-use crate::engine::Engine;
+use crate::engine::{Engine, Phase};
 use crate::types::{Guarantees, Offers, Result};
 
 /// Keeps an engine open for acquisitions. The engine's task ends after the last handle has gone.
@@ -19,11 +20,18 @@ pub(crate) struct EngineHandle {
     alternatives: Option<Alternatives>,
     /// Each task that runs work to completion holds a receiver.
     tasks: watch::Sender<()>,
+    candidates: Candidates,
 }
 
 impl EngineHandle {
     pub(crate) fn new(engine: Arc<Engine>, defaults: Defaults, alternatives: Option<Alternatives>) -> EngineHandle {
-        EngineHandle { engine, defaults, alternatives, tasks: watch::Sender::new(()) }
+        EngineHandle {
+            engine,
+            defaults,
+            alternatives,
+            tasks: watch::Sender::new(()),
+            candidates: Candidates::default(),
+        }
     }
 
     pub(crate) fn engine(&self) -> &Arc<Engine> {
@@ -32,6 +40,10 @@ impl EngineHandle {
 
     pub(crate) fn defaults(&self) -> Defaults {
         self.defaults
+    }
+
+    pub(super) fn candidates(&self) -> &Candidates {
+        &self.candidates
     }
 
     /// Spawns a task that [`close`](EngineHandle::close) waits for.
@@ -49,9 +61,16 @@ impl EngineHandle {
     /// Closes the engine, and waits for the spawned tasks and their releases.
     pub(crate) async fn close(&self) {
         let had_tasks = !self.tasks.is_closed();
+        self.engine.lifecycle.advance(Phase::Closed);
+        // Before any wait, because a caller may drop this future at a time limit.
+        self.engine.expire_left_behind();
+        // Before the engine closes, so that it waits for their resignations.
+        self.candidates.end(self.engine.call_timeout).await;
         self.engine.close().await;
         if had_tasks || !self.tasks.is_closed() {
             self.tasks.closed().await;
+            // A task may have ended because its runtime did.
+            self.engine.expire_left_behind();
             self.engine.close().await;
         }
     }

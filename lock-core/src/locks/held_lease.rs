@@ -27,18 +27,22 @@ pub struct HeldLease {
     /// Set by the first conversion or publication.
     corrections: OnceLock<Arc<Corrections>>,
     is_released: AtomicBool,
+    /// True while a shutdown waits for this lease.
+    is_counted: AtomicBool,
     pub(crate) marked: Option<Box<Marked>>,
 }
 
 impl HeldLease {
     pub(crate) fn granted(engine: &Arc<Engine>, grant: Grant) -> HeldLease {
-        let validity = Validity::new(grant.claim, grant.session);
+        engine.lifecycle.add_lease();
+        let validity = Validity::new(grant.claim, grant.session, engine.lifecycle.clone());
         HeldLease {
             engine: engine.clone(),
             validity,
             token: grant.token,
             corrections: OnceLock::new(),
             is_released: AtomicBool::new(false),
+            is_counted: AtomicBool::new(true),
             marked: None,
         }
     }
@@ -250,7 +254,11 @@ impl HeldLease {
         let lost = self.validity.loss_at(now);
         observe::guard_released(self.claim().observed(), now, lost, || self.validity.remaining_at(now));
         self.is_released.store(true, Ordering::Release);
-        if let Some(marked) = self.marked.as_ref().filter(|_| lost.is_none()) {
+        // After a loss or a shutdown's grace period, the work may have been cut short, so its mark stays.
+        if let Some(marked) = &self.marked
+            && lost.is_none()
+            && !self.validity.is_revoked()
+        {
             marked.remove_at_release(self.claim());
         }
         self.engine.unlimit(self.claim());
@@ -259,11 +267,31 @@ impl HeldLease {
         lost
     }
 
-    /// Releases the lease in the background, unless it was released before.
-    pub(crate) fn abandon(&self) {
-        if self.is_released.load(Ordering::Acquire) {
+    /// Hands the lease to the engine, which renews it until the handle is closed. The guard no longer releases it.
+    pub(super) fn leave_behind(&self) {
+        if self.is_released.swap(true, Ordering::AcqRel) {
             return;
         }
+        tracing::warn!(
+            name = %self.claim().name(),
+            "a runtime shut down during work that may still be running; its lock stays held until Locks::close is \
+             called or the process exits"
+        );
+        self.engine.leave_behind(self.claim().clone(), self.validity.session().clone());
+    }
+
+    /// Notes that the work is over, and releases the lease in the background unless it was released before.
+    pub(crate) fn abandon(&self) {
+        if !self.is_released.load(Ordering::Acquire) {
+            self.release_in_background();
+        }
+        // After the release has begun, so that a shutdown that sees no lease also waits for the release.
+        if self.is_counted.swap(false, Ordering::AcqRel) {
+            self.engine.lifecycle.remove_lease();
+        }
+    }
+
+    fn release_in_background(&self) {
         if std::thread::panicking() {
             self.mark_abandoned();
         }

@@ -92,6 +92,8 @@ impl Leases<'_> {
             self.0.iter().for_each(|lease| lease.mark_abandoned());
         }
         match loss {
+            // The lock was held to the end of the work. If another of the leases was lost, its release reports that.
+            Some(LossReason::ShutDown) => Ok(output),
             Some(reason) if output.is_ok() => Err(self.loss_error(reason, WorkState::Finished)),
             _ => Ok(output),
         }
@@ -142,5 +144,29 @@ impl Leases<'_> {
     /// Releases in the background whatever has not been released.
     pub(super) fn abandon(&self) {
         self.0.iter().for_each(|lease| lease.abandon());
+    }
+}
+
+/// Keeps the leases of a task held if the task is dropped during its work. A runtime that shuts down drops its tasks,
+/// but not their blocking work.
+pub(crate) struct KeepHeld<'a>(Leases<'a>);
+
+impl<'a> KeepHeld<'a> {
+    pub(crate) fn new(leases: Leases<'a>) -> KeepHeld<'a> {
+        KeepHeld(leases)
+    }
+
+    /// Notes that the work has ended.
+    pub(crate) fn disarm(mut self) {
+        self.0 = Leases(Vec::new());
+    }
+}
+
+impl Drop for KeepHeld<'_> {
+    fn drop(&mut self) {
+        let Leases(leases) = &self.0;
+        for lease in leases {
+            lease.leave_behind();
+        }
     }
 }

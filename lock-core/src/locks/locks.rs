@@ -16,10 +16,10 @@ use super::multi::AnyOf;
 use super::rw_lock::RwLock;
 use super::semaphore::Semaphore;
 use super::sequencer::Sequencer;
-use super::settings;
 use super::settings::{Settings, settings_methods};
+use super::{settings, shutdown};
 use crate::contract::{BreakMode, Eviction, Finding, LockStore};
-use crate::engine::Engine;
+use crate::engine::{Engine, Phase};
 use crate::observe::Verb;
 use crate::types::{
     Error, ErrorKind, FencingToken, Guarantees, HeldBy, HolderInfo, LockName, Offer, Realm, Result, Space,
@@ -360,14 +360,77 @@ impl<G: Guard> Locks<G> {
         self.engine().bounded(Verb::Diagnose, self.engine().store.diagnose()).await
     }
 
-    /// Shuts this handle down. Call it before the process exits.
+    /// Lets running work finish for up to `grace`, cancels the rest, and closes the handle and its clones. Call it
+    /// before the process exits, on leaders and standbys alike.
+    ///
+    /// 1. Campaigns and schedules end, and [`shutting_down`](Locks::shutting_down) completes. Locks can still be
+    ///    acquired, because running work may need them.
+    /// 2. It waits until no guard is left, and for the writes of
+    ///    [`Fence::write_to_completion`](crate::Fence::write_to_completion). Callers that still wait for a lock then
+    ///    fail with [`Closed`](ErrorKind::Closed).
+    /// 3. After `grace`, the remaining guards report the loss [`ShutDown`](crate::LossReason::ShutDown). That cancels
+    ///    the work of `run`, `lead`, `repeat` and `while_held`, and makes `check` fail.
+    /// 4. It waits for the releases, and closes the store.
+    ///
+    /// It returns within `grace` plus two call timeouts, even if the store is unreachable. It never takes a lock
+    /// from its guard: [`Lock::run_to_completion`], a thread and a guard that is not dropped keep theirs until they
+    /// end. If they outlast this call, it logs a warning.
+    ///
+    /// If it is called several times, the grace period that ends first applies. Work that awaits it under a lock waits
+    /// for itself until the grace period ends, so spawn the call there.
+    ///
+    /// ```
+    /// # use lock_core as leasehold;
+    /// # use std::time::Duration;
+    /// # #[tokio::main(flavor = "current_thread")] async fn main() {
+    /// # let locks = leasehold::Locks::new(leasehold::MemoryStore::new());
+    /// async fn schedule(locks: leasehold::Locks) {
+    ///     while !locks.is_shutting_down() {
+    ///         tokio::time::sleep(Duration::from_millis(10)).await; // one step
+    ///     }
+    /// }
+    ///
+    /// let shared = locks.clone();
+    /// tokio::spawn(locks.election("scheduler").lead_owned("10.0.0.7", move |_| schedule(shared.clone())));
+    /// // On SIGTERM:
+    /// locks.shutdown(Duration::from_secs(10)).await;
+    /// # }
+    /// ```
+    ///
+    /// # Cancel safety
+    ///
+    /// Once the future has been polled, the shutdown continues in the background if it is dropped.
+    pub async fn shutdown(&self, grace: Duration) {
+        shutdown::shut_down(&self.owner, grace).await;
+    }
+
+    /// Returns true once [`shutdown`](Locks::shutdown) or [`close`](Locks::close) has begun. Check it between the
+    /// steps of long work.
+    pub fn is_shutting_down(&self) -> bool {
+        self.engine().lifecycle.has_reached(Phase::Draining)
+    }
+
+    /// Waits until [`shutdown`](Locks::shutdown) or [`close`](Locks::close) has begun. The future owns its data and
+    /// can be spawned.
+    ///
+    /// # Cancel safety
+    ///
+    /// This method is cancel safe.
+    pub fn shutting_down(&self) -> impl Future<Output = ()> + Send + 'static + use<G> {
+        let lifecycle = self.engine().lifecycle.clone();
+        async move { lifecycle.reached(Phase::Draining).await }
+    }
+
+    /// Closes this handle without a grace period. To let running work finish, use [`shutdown`](Locks::shutdown).
     ///
     /// It rejects new acquisitions, ends pending ones with [`Closed`](ErrorKind::Closed), and makes
-    /// [`Election::lead`] cancel its work and resign. It then waits until queue entries and dropped guards are
-    /// released, which takes at most one TTL if the store is unreachable. Other guards stay held and are still
+    /// [`Election::lead`] cancel its work and resign. A leader whose future is not polled for half a second is resigned
+    /// before its work is dropped, and that work never continues. It then waits until queue entries and dropped guards
+    /// are released, which takes at most one TTL if the store is unreachable. Other guards stay held and are still
     /// renewed.
     ///
-    /// It also waits for the work of [`Lock::run_to_completion`], so that work must not call it.
+    /// It also waits for the work of [`Lock::run_to_completion`] and [`Job::repeat`](crate::Job::repeat), so that work
+    /// must not call it. If the runtime of such work has shut down, its lock expires within one TTL.
     ///
     /// # Cancel safety
     ///

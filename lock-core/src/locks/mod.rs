@@ -14,13 +14,19 @@
 //! | `leases`, `scoped`, `lock_run`, `maybe_ran` | the forms of `run`: a lock around some work |
 //! | `observer` | the current leader and its published value |
 //! | `handle`, `settings` | what the locks of one store share |
+//! | `shutdown` | draining a handle before it closes |
+//! | `candidates`, `fenced_writes` | leaders and writes that a handle ends or waits for |
+//!
+//! Each `select!` is biased, so that a seeded test repeats exactly.
 
 mod acquisition;
 mod all_of;
+mod candidates;
 mod description;
 mod detached;
 pub(crate) mod election;
 pub(crate) mod fenced;
+pub(crate) mod fenced_writes;
 pub(crate) mod guard;
 pub(crate) mod handle;
 mod held_lease;
@@ -39,6 +45,7 @@ pub(crate) mod scoped;
 pub(crate) mod semaphore;
 pub(crate) mod sequencer;
 pub(crate) mod settings;
+mod shutdown;
 mod upkeep;
 pub(crate) mod validity;
 

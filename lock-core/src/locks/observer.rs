@@ -39,9 +39,10 @@ impl Observer {
     pub(super) async fn run(self, mut seen: Vec<HeldBy>, sender: watch::Sender<Option<HeldBy>>) {
         loop {
             tokio::select! {
-                () = self.hint(&seen) => {}
+                biased;
                 () = sender.closed() => return,
                 () = self.owner.engine().closing() => return,
+                () = self.hint(&seen) => {}
             }
             // After an error, the last known leader is kept.
             let Ok(found) = self.holders().await else { continue };

@@ -3,7 +3,6 @@
 //! The work's future is stored once, and its closure is boxed, so wrapping work adds a constant to its size.
 
 use std::future::Future;
-use std::mem::ManuallyDrop;
 use std::panic::resume_unwind;
 use std::pin::pin;
 use std::sync::Arc;
@@ -11,7 +10,7 @@ use std::sync::Arc;
 use tracing::Instrument as _;
 
 use super::handle::EngineHandle;
-use super::leases::{Ended, HasLeases};
+use super::leases::{Ended, HasLeases, KeepHeld};
 use super::maybe_ran::MaybeRan;
 use crate::runtime;
 use crate::types::error::WorkState;
@@ -68,10 +67,9 @@ where
     let task = owner.spawn(
         &runtime,
         async move {
-            // A runtime that shuts down drops this task but not its blocking work, so the lock must stay held.
-            let guard = ManuallyDrop::new(guard);
+            let keep_held = KeepHeld::new(guard.0.leases());
             let ended = guard.0.leases().run_to_completion(pin!(async { (*work)(guard.0.clone()).await })).await;
-            let guard = ManuallyDrop::into_inner(guard);
+            keep_held.disarm();
             let released = guard.0.leases().release().await;
             conclude(ended, released)
         }

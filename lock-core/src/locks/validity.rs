@@ -3,6 +3,7 @@
 use std::fmt;
 use std::future::{Future, poll_fn};
 use std::pin::{Pin, pin};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::Poll;
 use std::time::Duration;
@@ -11,6 +12,7 @@ use tracing::Span;
 use tracing::field::Empty;
 
 use crate::contract::{Claim, Session};
+use crate::engine::{Lifecycle, Phase};
 use crate::types::{Effect, Error, ErrorKind, Holder, LockName, LossReason, Moment};
 use crate::{observe, runtime};
 
@@ -37,13 +39,14 @@ use crate::{observe, runtime};
 pub struct Validity {
     claim: Claim,
     session: Session,
+    lifecycle: Arc<Lifecycle>,
     /// Whether the lease has a maximum hold time, which the claim no longer shows once it is lost.
     has_limit: AtomicBool,
 }
 
 impl Validity {
-    pub(crate) fn new(claim: Claim, session: Session) -> Validity {
-        Validity { claim, session, has_limit: AtomicBool::new(false) }
+    pub(crate) fn new(claim: Claim, session: Session, lifecycle: Arc<Lifecycle>) -> Validity {
+        Validity { claim, session, lifecycle, has_limit: AtomicBool::new(false) }
     }
 
     pub(super) fn note_limit(&self) {
@@ -64,7 +67,12 @@ impl Validity {
 
     /// Returns another view of the same lease, for example to pass to a worker.
     pub fn validity(&self) -> Validity {
-        Validity { claim: self.claim.clone(), session: self.session.clone(), has_limit: self.has_limit().into() }
+        Validity {
+            claim: self.claim.clone(),
+            session: self.session.clone(),
+            lifecycle: self.lifecycle.clone(),
+            has_limit: self.has_limit().into(),
+        }
     }
 
     /// The lock's name.
@@ -86,7 +94,7 @@ impl Validity {
     /// Returns the time until the lease expires unless renewed, or zero if it is lost.
     pub fn remaining(&self) -> Duration {
         let now = self.session.now();
-        if self.loss_at(now).is_some() { Duration::ZERO } else { self.remaining_at(now) }
+        if self.loss_at(now).is_some() || self.is_revoked() { Duration::ZERO } else { self.remaining_at(now) }
     }
 
     /// Time from `now` until the validity ends.
@@ -129,10 +137,18 @@ impl Validity {
     }
 
     fn loss(&self) -> Option<LossReason> {
-        self.loss_at(self.session.now())
+        match self.loss_at(self.session.now()) {
+            None if self.is_revoked() => Some(LossReason::ShutDown),
+            loss => loss,
+        }
     }
 
-    /// Returns the reason if the lease is lost at `now`.
+    /// Returns true if a shutdown has told the work to stop. The store still has the lease, and it is still renewed.
+    pub(super) fn is_revoked(&self) -> bool {
+        self.lifecycle.has_reached(Phase::Revoked)
+    }
+
+    /// Returns the reason if the lease is lost at `now`. A [revoked](Validity::is_revoked) lease is not.
     pub(super) fn loss_at(&self, now: Moment) -> Option<LossReason> {
         self.claim.loss_at(now).or_else(|| self.session.loss_at(now))
     }
@@ -164,6 +180,7 @@ impl Validity {
             tokio::select! {
                 biased;
                 () = own => {}
+                () = self.lifecycle.reached(Phase::Revoked) => {}
                 _ = self.session.lost() => {}
                 () = self.session.sleep_until(self.claim.deadline().moment()) => {}
             }

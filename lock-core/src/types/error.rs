@@ -92,6 +92,9 @@ pub enum LossReason {
     SessionEnded,
     /// Its guard was released or dropped.
     Released,
+    /// The grace period of [`Locks::shutdown`](crate::Locks::shutdown) has ended. The lock stays held until its guard
+    /// is released or dropped.
+    ShutDown,
 }
 
 impl Error {
@@ -277,6 +280,7 @@ impl fmt::Display for LossReason {
             LossReason::NotHeld => "the lock was broken or has expired",
             LossReason::SessionEnded => "the store session ended",
             LossReason::Released => "it was released",
+            LossReason::ShutDown => "the grace period of the shutdown ended",
         })
     }
 }

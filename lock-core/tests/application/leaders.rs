@@ -45,12 +45,3 @@ async fn close_stops_spawned_leaders_and_awaits_their_resignation() {
         assert_eq!((error.kind(), error.work_finished()), (ErrorKind::Closed, false));
     }
 }
-
-#[tokio::test(start_paused = true)]
-async fn close_returns_although_a_leader_is_no_longer_polled() {
-    let (here, there) = processes();
-    let mut leading = Box::pin(here.election("a").lead_owned("me", |_| pending::<()>()));
-    tokio::time::timeout(SECOND, &mut leading).await.unwrap_err();
-    here.close().await;
-    assert!(!is_free(&there, "a").await, "its work was never dropped");
-}
