@@ -5,13 +5,15 @@
 
 use std::collections::HashSet;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use futures_util::future::{join_all, try_join_all};
+use lock_core::internal::is_time_simulated;
 use lock_core::{
     ClockKind, Effect, Error, ErrorKind, Expiry, Fact, Fault, Faults, Guarantees, Offers, Result, WaitStyle, runtime,
 };
 use tokio::sync::oneshot;
+use tokio::time::Instant;
 
 use crate::backend::Backend;
 use crate::client::{Client, Policy};
@@ -156,6 +158,10 @@ async fn race_in_rounds<B: Backend>(client: &Client<B>, config: &CasConfig, roun
 ///
 /// The calls of a backend that blocks never overlap on the background runtime, but they do between processes.
 async fn race_on_threads<B: Backend>(client: &Client<B>, config: &CasConfig) -> Result<bool> {
+    // Other threads cannot follow a paused clock.
+    if is_time_simulated() {
+        return Ok(true);
+    }
     let mut results = Vec::new();
     for _ in 0..WRITERS {
         let (runtime, (sender, receiver)) = (runtime::background()?, oneshot::channel());

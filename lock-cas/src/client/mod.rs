@@ -3,11 +3,13 @@
 mod retry;
 
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use lock_core::internal::background_runtime;
 use lock_core::kit::locked;
-use lock_core::{Effect, Error, ErrorKind, Finding, Result, runtime};
+use lock_core::{Effect, Error, ErrorKind, Finding, Result};
 use tokio::task::JoinSet;
+use tokio::time::Instant;
 
 pub use self::retry::with_retry_after;
 use self::retry::{Call, Health};
@@ -20,6 +22,7 @@ const WATCH_RETRY_DELAY: Duration = Duration::from_secs(10);
 /// Runs a future on leasehold's background runtime, where a [`CasStore`](crate::CasStore) calls its backend.
 ///
 /// Use it to build a client that spawns tasks. They then keep running when the caller's runtime is blocked or ends.
+/// In a test that has paused tokio's clock, the future runs on the test's runtime.
 ///
 /// # Errors
 ///
@@ -30,7 +33,7 @@ const WATCH_RETRY_DELAY: Duration = Duration::from_secs(10);
 /// Dropping the returned future aborts the task.
 pub async fn on_background<T: Send + 'static>(work: impl Future<Output = Result<T>> + Send + 'static) -> Result<T> {
     let mut task = JoinSet::new();
-    task.spawn_on(work, &runtime::background()?);
+    task.spawn_on(work, &background_runtime()?);
     task.join_next().await.and_then(Result::ok).unwrap_or_else(|| Err(interrupted()))
 }
 

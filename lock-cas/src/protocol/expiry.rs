@@ -6,7 +6,7 @@
 //!   the start of another. It is exact, but a process that has just started cannot use it.
 //! - **The server's clock** has passed the entry's end by the allowed skew.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use lock_core::Moment;
@@ -17,7 +17,7 @@ use crate::layout::record::{Term, millis, random_id};
 pub(crate) struct Times<'a> {
     pub(crate) config: &'a CasConfig,
     /// When this process first saw each beat.
-    pub(crate) first_seen: &'a HashMap<u64, Moment>,
+    pub(crate) first_seen: &'a BTreeMap<u64, Moment>,
     /// A moment at which the record is known to have had these beats.
     pub(crate) as_of: Moment,
     /// The server's clock in its last reply, and the time since that call was sent.

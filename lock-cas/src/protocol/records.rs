@@ -3,11 +3,12 @@
 //! The steps that one handle has pending for a name share one write, so its tasks never conflict with each other.
 //! A background task runs them, because a caller's future may stop being polled.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
+use lock_core::internal::background_runtime;
 use lock_core::kit::locked;
-use lock_core::{Claim, Clock, LockName, Realm, Result, Space, runtime};
+use lock_core::{Claim, Clock, LockName, Realm, Result, Space};
 use tokio::sync::Semaphore;
 
 use super::claim::Seen;
@@ -32,13 +33,13 @@ pub(crate) struct Records<B: Backend> {
 }
 
 struct Slots<V> {
-    by_name: HashMap<(Space, LockName), Arc<Slot<V>>>,
+    by_name: BTreeMap<(Space, LockName), Arc<Slot<V>>>,
     sweep_at: usize,
 }
 
 impl<B: Backend> Records<B> {
     pub(crate) fn new(client: Client<B>, config: CasConfig, clock: Clock, realm: Realm) -> Records<B> {
-        let slots = Mutex::new(Slots { by_name: HashMap::new(), sweep_at: 0 });
+        let slots = Mutex::new(Slots { by_name: BTreeMap::new(), sweep_at: 0 });
         let (transactions, renewals) = (Semaphore::new(MAX_TRANSACTIONS), Semaphore::new(MAX_TRANSACTIONS));
         Records { client, config, clock, realm: Mutex::new(realm), slots, transactions, renewals }
     }
@@ -51,7 +52,7 @@ impl<B: Backend> Records<B> {
         access: Access,
         step: impl Fn(&mut Draft<'_>) -> Result<T> + Send + Sync + 'static,
     ) -> Result<(T, Seen<B::Version>)> {
-        let (runtime, slot) = (runtime::background()?, self.slot(name, space));
+        let (runtime, slot) = (background_runtime()?, self.slot(name, space));
         let answer = slot.add(access, step);
         runtime.spawn(self.clone().run_pending(slot));
         answer.await.unwrap_or_else(|_| Err(interrupted()))
@@ -90,6 +91,7 @@ impl<B: Backend> Records<B> {
                 break self.renewals.acquire().await;
             }
             tokio::select! {
+                biased;
                 permit = self.transactions.acquire() => break permit,
                 () = hurry => {}
             }

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 
 use lock_core::kit::locked;
 use lock_core::{Holder, LockName, Moment, Result, Space};
-use tokio::sync::{Notify, oneshot, watch};
+use tokio::sync::{Notify, oneshot};
 
 use super::claim::Seen;
 use super::draft::Draft;
@@ -46,21 +46,24 @@ pub(super) struct Slot<V> {
     /// Notified when a holder's step is added.
     pub(super) hurry: Arc<Notify>,
     /// The waiters whose turn has come, as of the last transaction. Those of this handle need not poll to learn it.
-    pub(super) turns: watch::Sender<Vec<Holder>>,
+    turns: Mutex<Vec<Holder>>,
+    /// A watch channel would wake its receivers in a random order, which no seed controls.
+    turns_changed: Notify,
 }
 
 impl<V: Clone + Send + 'static> Slot<V> {
     pub(super) fn new(name: LockName, space: Space, now: Moment) -> Slot<V> {
-        let (key, memory, turns) = (key(&name, space), Memory::new(now).into(), watch::Sender::new(Vec::new()));
+        let key = key(&name, space);
         Slot {
             name,
             space,
             key,
             pending: Mutex::default(),
-            memory,
+            memory: Memory::new(now).into(),
             is_writable: AtomicBool::new(false),
             hurry: Arc::default(),
-            turns,
+            turns: Mutex::default(),
+            turns_changed: Notify::new(),
         }
     }
 
@@ -82,9 +85,19 @@ impl<V: Clone + Send + 'static> Slot<V> {
         locked(&self.pending).iter().any(|step| is_wanted(step.access()))
     }
 
+    pub(super) fn set_turns(&self, turns: Vec<Holder>) {
+        *locked(&self.turns) = turns;
+        self.turns_changed.notify_waiters();
+    }
+
     pub(super) async fn turn_of(&self, holder: Holder) {
-        // The sender lives as long as `self`.
-        let _ = self.turns.subscribe().wait_for(|turns| turns.contains(&holder)).await;
+        loop {
+            let changed = self.turns_changed.notified();
+            if locked(&self.turns).contains(&holder) {
+                return;
+            }
+            changed.await;
+        }
     }
 }
 

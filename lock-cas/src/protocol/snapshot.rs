@@ -1,6 +1,6 @@
 //! [`Snapshot`]: a record as one reply showed it. [`Memory`]: what a handle remembers about a name.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use lock_core::internal::Backoff;
@@ -76,7 +76,7 @@ pub(super) struct Memory<V> {
     /// The result of the last transaction, if it succeeded.
     pub(super) last: Option<Snapshot<V>>,
     /// When each current beat was first seen.
-    pub(super) first_seen: HashMap<u64, Moment>,
+    pub(super) first_seen: BTreeMap<u64, Moment>,
     /// The pauses of steps that yield to holders. It lasts until such a step gets through.
     pub(super) backoff: Option<Backoff>,
     /// The last token, and when it was first seen.
@@ -85,7 +85,7 @@ pub(super) struct Memory<V> {
 
 impl<V: Clone> Memory<V> {
     pub(super) fn new(now: Moment) -> Memory<V> {
-        Memory { last: None, first_seen: HashMap::new(), backoff: None, counter: (0, now) }
+        Memory { last: None, first_seen: BTreeMap::new(), backoff: None, counter: (0, now) }
     }
 
     /// Notes the beats of a record whose reply arrived before `now`.

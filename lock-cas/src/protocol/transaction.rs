@@ -68,7 +68,7 @@ impl<'a, B: Backend> Transaction<'a, B> {
             Ok(snapshot) => {
                 let now = self.clock.now();
                 let draft = self.draft(&snapshot, memory, snapshot.sent, now);
-                self.slot.turns.send_replace(queue::turns(&draft).iter().map(|ticket| ticket.holder).collect());
+                self.slot.set_turns(queue::turns(&draft).iter().map(|ticket| ticket.holder).collect());
                 Ok(memory.keep(snapshot, now))
             }
             Err(mut error) => {

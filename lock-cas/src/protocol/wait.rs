@@ -33,6 +33,7 @@ pub(crate) async fn wait<B: Backend>(records: &Records<B>, claim: &Claim) {
         Some(Plan::Await(version, pause)) => {
             let slot = records.slot(name, space);
             tokio::select! {
+                biased;
                 () = slot.turn_of(claim.holder()) => {}
                 () = changed(records, name, space, version, pause) => {}
             }

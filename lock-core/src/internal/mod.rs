@@ -4,11 +4,13 @@ mod backoff;
 mod parameter_table;
 mod queue_poll;
 mod server_full;
+mod simulated_time;
 
 pub use self::backoff::Backoff;
 pub use self::parameter_table::{Meaning, ParameterTable};
 pub use self::queue_poll::QueuePoll;
 pub use self::server_full::{SERVER_FULL, is_server_full};
+pub use self::simulated_time::{background_runtime, is_time_simulated};
 use crate::contract::Claim;
 pub use crate::kit::sql::pools::shared_pools;
 pub use crate::moving::moving_store;
