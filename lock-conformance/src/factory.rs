@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use lock_core::{Fault, Faults, LockStore};
+use tokio::runtime::{Builder, Runtime};
 
 /// The reason why a case failed, or why a deployment could not be created.
 pub type Failure = Box<dyn std::error::Error + Send + Sync>;
@@ -49,6 +50,28 @@ pub trait Factory: Send + Sync + 'static {
     /// Whether its deployments can [end sessions](Deployment::end_sessions).
     fn ends_sessions(&self) -> bool {
         false
+    }
+
+    /// Builds the runtime of one case. The default has two worker threads and the real clock.
+    ///
+    /// A store that uses neither I/O nor other threads can run in paused time, where no case waits for a TTL. This
+    /// needs tokio's `test-util` feature. One thread finds fewer races, so run the suite with the default too.
+    ///
+    /// ```
+    /// # use tokio::runtime::{Builder, Runtime};
+    /// # struct Memory;
+    /// # impl Memory {
+    /// fn runtime(&self) -> std::io::Result<Runtime> {
+    ///     Builder::new_current_thread().enable_all().start_paused(true).build()
+    /// }
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// Any error fails the case.
+    fn runtime(&self) -> std::io::Result<Runtime> {
+        Builder::new_multi_thread().worker_threads(2).enable_all().build()
     }
 }
 

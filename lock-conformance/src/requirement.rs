@@ -49,6 +49,8 @@ pub(crate) struct Capabilities {
     pub(crate) has_record_store: bool,
     pub(crate) has_run_store: bool,
     pub(crate) queue: QueueTraits,
+    /// The cases run on tokio's paused clock.
+    pub(crate) is_time_paused: bool,
 }
 
 impl Requirement {

@@ -6,7 +6,6 @@ use std::sync::{Arc, Mutex, PoisonError, RwLock, mpsc};
 use std::time::{Duration, Instant};
 
 use lock_core::TokenRaiser;
-use tokio::runtime::{Builder, Runtime};
 
 use crate::case::Case;
 use crate::cases;
@@ -108,7 +107,7 @@ impl Suite {
 
     /// Opens the store once and reads its guarantees.
     pub(crate) fn probe(&self) -> Result<Capabilities, Failure> {
-        let runtime = runtime()?;
+        let runtime = self.factory.runtime()?;
         let probed: Result<_, Failure> = runtime.block_on(async {
             let deployment = self.factory.deploy().await?;
             let opened = tokio::time::timeout(self.deadline, deployment.open()).await;
@@ -121,6 +120,7 @@ impl Suite {
                 has_record_store: store.token_raiser().and_then(TokenRaiser::record_store).is_some(),
                 has_run_store: store.run_store().is_some(),
                 queue: QueueTraits::probe(&*store, self.deadline).await,
+                is_time_paused: is_time_paused(),
             })
         });
         runtime.shutdown_background();
@@ -143,9 +143,10 @@ impl Suite {
             // case also runs alone, because the other cases may be the cause.
             let runs_alone = case.name == "renewal::of_a_thousand_entries_answers_all" || inconclusive.len() >= 2;
             let _turn = if runs_alone { (Some(SERVERS.write()), None) } else { (None, Some(SERVERS.read())) };
-            let monitor = StallMonitor::start();
+            // An overloaded machine delays nothing in paused time, so it excuses nothing.
+            let monitor = if capabilities.is_time_paused { None } else { Some(StallMonitor::start()) };
             let result = self.run_once(case, capabilities, ttl, stop)?;
-            longest_stall = monitor.longest();
+            longest_stall = monitor.map_or(Duration::ZERO, |monitor| monitor.longest());
             let Err(failure) = result else { break Verdict::Passed };
             match Missed::of(&failure) {
                 Some(Missed::Expired(reason)) => {
@@ -181,7 +182,7 @@ impl Suite {
         let (factory, case, capabilities, deadline) = (self.factory.clone(), *case, *capabilities, self.deadline);
         std::thread::spawn(move || {
             let result = catch_unwind(AssertUnwindSafe(|| {
-                let runtime = runtime()?;
+                let runtime = factory.runtime()?;
                 let result = runtime.block_on(async {
                     let result = async {
                         let deployment = match case.fault() {
@@ -225,8 +226,11 @@ impl std::fmt::Debug for Suite {
     }
 }
 
-fn runtime() -> Result<Runtime, Failure> {
-    Ok(Builder::new_multi_thread().worker_threads(2).enable_all().build()?)
+/// Returns true if the current runtime's clock stands still while its thread is blocked.
+fn is_time_paused() -> bool {
+    let before = tokio::time::Instant::now();
+    std::thread::sleep(Duration::from_millis(1));
+    before.elapsed().is_zero()
 }
 
 fn panic_message(panic: &(dyn std::any::Any + Send)) -> String {

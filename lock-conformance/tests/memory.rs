@@ -1,11 +1,13 @@
 //! Runs the suite on the memory store: with per-lease TTLs, with sessions, and without a queue.
 
+use std::io;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
 use lock_conformance::{Deployment, Factory, Failure, async_trait};
 use lock_core::{Clock, Expiry, LockStore, MemoryStore};
+use tokio::runtime::{Builder, Runtime};
 
 /// Makes the store of a deployment.
 struct Memory(fn() -> MemoryStore);
@@ -27,6 +29,15 @@ impl Factory for Memory {
 
     fn ends_sessions(&self) -> bool {
         matches!(self.0().guarantees().expiry, Some(Expiry::Session(_)))
+    }
+
+    /// Paused time. The full tier uses threads and the real clock instead, to find races.
+    fn runtime(&self) -> io::Result<Runtime> {
+        if lock_testkit::is_full_tier() {
+            Builder::new_multi_thread().worker_threads(2).enable_all().build()
+        } else {
+            Builder::new_current_thread().enable_all().start_paused(true).build()
+        }
     }
 }
 

@@ -1,11 +1,13 @@
 //! Runs the suite on quorums of three and five memory stores. Like real members, they have no queue.
 
+use std::io;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
 use lock_conformance::{Deployment, Factory, Failure, async_trait};
 use lock_core::{LockStore, MemoryStore, Quorum};
+use tokio::runtime::{Builder, Runtime};
 
 struct Of(usize);
 struct Members(Vec<MemoryStore>);
@@ -18,6 +20,15 @@ impl Factory for Of {
 
     fn ttl(&self) -> Duration {
         Duration::from_millis(400)
+    }
+
+    /// Paused time. The full tier uses threads and the real clock instead, to find races.
+    fn runtime(&self) -> io::Result<Runtime> {
+        if lock_testkit::is_full_tier() {
+            Builder::new_multi_thread().worker_threads(2).enable_all().build()
+        } else {
+            Builder::new_current_thread().enable_all().start_paused(true).build()
+        }
     }
 }
 

@@ -1,10 +1,12 @@
-//! [`Mutants`] and [`SessionMutants`]: factories of stores with one flaw.
+//! [`Mutants`] and [`SessionMutants`]: factories of stores with one flaw, which run in paused time.
 
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use lock_conformance::{Deployment, Factory, Failure, async_trait};
 use lock_core::{LockStore, MemoryStore};
+use tokio::runtime::{Builder, Runtime};
 
 use super::flaw::Flaw;
 use super::mutant::Mutant;
@@ -28,6 +30,10 @@ impl Factory for Mutants {
     fn finding_codes(&self) -> &'static [&'static str] {
         MemoryStore::FINDING_CODES
     }
+
+    fn runtime(&self) -> io::Result<Runtime> {
+        Builder::new_current_thread().enable_all().start_paused(true).build()
+    }
 }
 
 #[async_trait]
@@ -49,6 +55,10 @@ impl Factory for SessionMutants {
 
     fn ttl(&self) -> Duration {
         Duration::from_millis(600)
+    }
+
+    fn runtime(&self) -> io::Result<Runtime> {
+        Builder::new_current_thread().enable_all().start_paused(true).build()
     }
 }
 

@@ -144,10 +144,13 @@ impl Mutant {
 
     /// The inverse of [`outer_view`](Mutant::outer_view).
     pub(super) fn inner_view(&self, seen: &HeldBy) -> HeldBy {
-        let claims = locked(&self.state.claims);
-        let shadow = claims.iter().find(|(_, claim)| Some(claim.holder()) == seen.holder).map(|(shadow, _)| *shadow);
+        let claim = locked(&self.state.claims).values().find(|claim| Some(claim.holder()) == seen.holder).cloned();
         let mut inner = seen.clone();
-        inner.holder = shadow.or(inner.holder);
+        if let Some(claim) = claim {
+            let shadow = self.shadow(&claim);
+            inner.holder = Some(shadow.holder());
+            inner.info = Some(shadow.info().clone());
+        }
         inner
     }
 

@@ -45,6 +45,8 @@ impl Publisher for Mutant {
     }
 
     async fn changed(&self, name: &LockName, seen: &[HeldBy]) -> Result<()> {
+        // A flaw that falsifies what is shown makes this return at once, and the observer must not block the thread.
+        tokio::task::yield_now().await;
         let seen = match self.flaw {
             Flaw::WatchMissesEarlierChange => self.inner.inspect(&self.name(name), Space::Locks).await?,
             _ => seen.iter().map(|by| self.inner_view(by)).collect(),

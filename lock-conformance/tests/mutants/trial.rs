@@ -5,17 +5,14 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use lock_conformance::Suite;
-use lock_testkit::{Inconclusive, conclude};
 
 use super::factory::{Mutants, SessionMutants};
 use super::flaw::FLAWS;
 use super::session_flaw::SESSION_FLAWS;
 use super::under_load::GrantsTwiceUnderLoad;
 
-/// Number of mutants that run at the same time: they mostly wait.
+/// Number of mutants that run at the same time.
 const MAX_CONCURRENT: usize = 6;
-/// Half of the mutants' TTL.
-const MIN_STALL: Duration = Duration::from_millis(150);
 
 /// A mutant, and the case that must find it.
 pub(crate) struct Trial {
@@ -48,16 +45,9 @@ impl Trial {
     /// Runs the case that must find the mutant, or every case; returns the names of those that
     /// failed.
     fn run(&self, every_case: bool) -> Vec<&'static str> {
-        conclude(|| {
-            let suite = (self.suite)().deadline(Duration::from_secs(20));
-            let report = if every_case { suite } else { suite.only(self.case) }.run().unwrap();
-            let stall = report.outcomes().iter().find(|outcome| outcome.case == self.case).unwrap().longest_stall;
-            // During a stall, a lease can expire that only the flaw would have kept.
-            if !report.failed().contains(&self.case) && stall >= MIN_STALL {
-                return Err(Inconclusive(format!("{} survived, and the machine stalled for {stall:.0?}", self.name)));
-            }
-            Ok(report.failed())
-        })
+        let suite = (self.suite)().deadline(Duration::from_secs(20));
+        let suite = if every_case { suite } else { suite.only(self.case) };
+        suite.run().unwrap().failed()
     }
 }
 
