@@ -3,15 +3,15 @@
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant};
 
-use lock_core::kit::locked;
 use lock_core::{HeldBy, LockGuard, LockName, Locks, Result};
 use tokio::task::JoinHandle;
 
-use crate::mariadb::MariaDb;
-use crate::postgres::PostgresServer;
+pub use crate::shared::{
+    shared_etcd, shared_mariadb, shared_postgres, shared_zookeeper, unique_etcd_url, unique_mariadb_url,
+    unique_postgres_url, unique_zookeeper_url,
+};
 use crate::until::{WAIT_TIMEOUT, bounded};
 
 /// Far longer than any test, so that no test can pass by waiting for a lease to expire.
@@ -28,27 +28,6 @@ pub const fn secs(seconds: u64) -> Duration {
 pub fn unique_name(prefix: &str) -> LockName {
     static LAST: AtomicU32 = AtomicU32::new(0);
     LockName::new(format!("{prefix}-{}", LAST.fetch_add(1, Ordering::Relaxed))).expect("a valid name")
-}
-
-/// Returns the PostgreSQL server that non-destructive tests share. It stops when the last of them ends.
-pub fn shared_postgres() -> Arc<PostgresServer> {
-    static SHARED: Mutex<Weak<PostgresServer>> = Mutex::new(Weak::new());
-    get_or_start(&SHARED, || PostgresServer::start(&[]))
-}
-
-/// Returns the MariaDB server that non-destructive tests share. It stops when the last of them ends.
-pub fn shared_mariadb() -> Arc<MariaDb> {
-    static SHARED: Mutex<Weak<MariaDb>> = Mutex::new(Weak::new());
-    get_or_start(&SHARED, || MariaDb::start(&[]))
-}
-
-fn get_or_start<S>(shared: &Mutex<Weak<S>>, start: impl FnOnce() -> S) -> Arc<S> {
-    let mut shared = locked(shared);
-    shared.upgrade().unwrap_or_else(|| {
-        let server = Arc::new(start());
-        *shared = Arc::downgrade(&server);
-        server
-    })
 }
 
 /// Repeats a call while it fails with a retryable error.

@@ -1,5 +1,6 @@
 //! [`KillOnExit`]: kills a server that outlives its test.
 
+use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
@@ -44,10 +45,10 @@ impl KillOnExit {
         KillOnExit::start(&[script, "kill-on-exit", &pid.to_string()], Some(folder))
     }
 
-    /// Removes a directory.
+    /// Removes a directory a second later, when the servers that write to it have been killed.
     #[track_caller]
     pub(crate) fn remove(folder: &Path) -> KillOnExit {
-        KillOnExit::start(&["read -r _; rm -rf \"$1\"", "kill-on-exit"], Some(folder))
+        KillOnExit::start(&["read -r _; sleep 1; rm -rf \"$1\"", "kill-on-exit"], Some(folder))
     }
 
     /// Unmounts this mount point.
@@ -60,6 +61,8 @@ impl KillOnExit {
     fn start(script: &[&str], folder: Option<&Path>) -> KillOnExit {
         let mut command = Command::new("sh");
         command.arg("-c").args(script).args(folder);
+        // Ctrl-C signals the whole foreground process group, and the shell must survive it to clean up.
+        command.process_group(0);
         command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
         KillOnExit { _shell: Process::start(&mut command) }
     }

@@ -9,6 +9,7 @@
 //! | `conclude.rs` | repeating a test whose precondition was missed |
 //! | `tier.rs` | the test tier that is running |
 //! | `fixture.rs` | helpers that the fixtures of the store crates share |
+//! | `shared.rs` | the servers that the tests of one program share |
 //! | `port.rs` | private ports |
 //! | `process.rs`, `kill_on_exit.rs` | child processes, and their cleanup when the test program exits early |
 //! | `go.rs` | Go programs that use other client libraries |
@@ -49,6 +50,7 @@ mod proxy;
 mod redis;
 mod release;
 mod server;
+mod shared;
 mod tier;
 mod until;
 mod zookeeper;

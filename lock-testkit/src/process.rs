@@ -108,7 +108,7 @@ fn install_advice(program: &str) -> String {
         "redis-server" | "redis-cli" => "redis-server",
         "redis-sentinel" => "redis-sentinel",
         "etcd" | "etcdctl" => "etcd-server etcd-client",
-        "postgres" | "initdb" | "psql" | "pg_isready" | "pg_basebackup" | "pg_ctl" => "postgresql",
+        "postgres" | "initdb" | "psql" | "pg_resetwal" | "pg_basebackup" | "pg_ctl" => "postgresql",
         "pgbouncer" => "pgbouncer",
         "mariadbd" | "mariadb" | "mariadb-install-db" => "mariadb-server-core mariadb-client-core",
         "java" | "zookeeper.jar" => "default-jre-headless libzookeeper-java libnetty-java",

@@ -9,6 +9,7 @@ use tempfile::TempDir;
 use super::member::{ELECTION_TIMEOUT, EtcdMember, program};
 use crate::cluster::cluster;
 use crate::folder::new_folder;
+use crate::kill_on_exit::KillOnExit;
 use crate::{Proxy, free_port, until};
 
 /// An etcd cluster on private ports. Dropping it kills the members and removes their temporary data directory.
@@ -18,6 +19,8 @@ use crate::{Proxy, free_port, until};
 pub struct Etcd {
     pub(super) members: Vec<EtcdMember>,
     pub(super) folder: TempDir,
+    /// Removes the directory if the program exits without dropping the cluster.
+    _removal: KillOnExit,
 }
 
 impl Etcd {
@@ -37,7 +40,7 @@ impl Etcd {
         Etcd::start_cluster(count, false, &[])
     }
 
-    /// Like [`start`](Etcd::start), with additional arguments forevery member.
+    /// Like [`start`](Etcd::start), with additional arguments for every member.
     pub fn start_with(count: usize, args: &[&str]) -> Etcd {
         Etcd::start_cluster(count, false, args)
     }
@@ -50,6 +53,7 @@ impl Etcd {
 
     fn start_cluster(count: usize, linked: bool, args: &[&str]) -> Etcd {
         let folder = new_folder();
+        let removal = KillOnExit::remove(folder.path());
         let ports: Vec<_> = (0..count).map(|_| (free_port(), free_port())).collect();
         let peer_proxies: Vec<_> = ports.iter().map(|(_, port)| linked.then(|| Proxy::to(*port))).collect();
         let peer = |(i, ((_, port), link)): (usize, (&(u16, u16), &Option<Proxy>))| {
@@ -73,7 +77,7 @@ impl Etcd {
             kill_on_exit: None,
         };
         let members = ports.into_iter().zip(peer_proxies).enumerate().map(member).collect();
-        let mut etcd = Etcd { members, folder };
+        let mut etcd = Etcd { members, folder, _removal: removal };
         etcd.start_all();
         etcd
     }

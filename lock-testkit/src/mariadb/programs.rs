@@ -2,14 +2,11 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
-use std::sync::OnceLock;
 
 use tempfile::TempDir;
 
 use crate::Release;
-use crate::kill_on_exit::KillOnExit;
-use crate::postgres::{new_folder, new_folder_in_memory, run, unprivileged};
+use crate::postgres::{Template, run, unprivileged};
 
 /// Debian's MariaDB, or a MySQL release.
 #[derive(Clone, Copy, Debug)]
@@ -52,26 +49,18 @@ impl Programs {
         ["--no-defaults".to_owned()].into_iter().chain(paths).chain(others.map(str::to_owned)).collect()
     }
 
-    /// A directory with the data of a new server. Initialising takes seconds, so a process does it once and
-    /// copies the result.
+    /// Returns a directory with the data of a new server, copied from a template.
     #[track_caller]
     pub(super) fn new_data(self) -> TempDir {
-        static TEMPLATES: [OnceLock<(TempDir, KillOnExit)>; 3] = [const { OnceLock::new() }; 3];
-        let index = match self.0 {
-            None => 0,
-            Some(Release::MySql84) => 1,
-            Some(_) => 2,
+        static MARIADB: Template = Template::new();
+        static MYSQL_84: Template = Template::new();
+        static MYSQL_9: Template = Template::new();
+        let template = match self.0 {
+            None => &MARIADB,
+            Some(Release::MySql84) => &MYSQL_84,
+            Some(_) => &MYSQL_9,
         };
-        let (template, _) = TEMPLATES[index].get_or_init(|| {
-            let folder = new_folder_in_memory();
-            // A static is never dropped.
-            let remove = KillOnExit::remove(folder.path());
-            self.initialize(folder.path());
-            (folder, remove)
-        });
-        let folder = new_folder();
-        run(Command::new("cp").arg("-a").arg(template.path().join("data")).arg(folder.path()));
-        folder
+        template.copy(|folder| self.initialize(folder.path()))
     }
 
     /// The option that runs [`INIT`] at each start of MariaDB, whose installer cannot create users. MySQL runs

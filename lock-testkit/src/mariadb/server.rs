@@ -211,6 +211,8 @@ fn spawn(programs: Programs, port: u16, folder: &TempDir, options: &[String]) ->
         "--skip-name-resolve",
         "--max-connections=400",
     ]);
+    // A killed server leaves its socket behind, which would look like the new server's.
+    drop(fs::remove_file(path("socket")));
     Process::start(command.args(options).stdin(Stdio::null()).stdout(Stdio::null()).stderr(log))
 }
 
@@ -229,6 +231,10 @@ fn wait_until_ready(programs: Programs, folder: &TempDir, process: &mut Process)
     until("MariaDB to be ready", || {
         if process.try_wait().is_some() {
             return Some(false);
+        }
+        // Starting a client for each check would cost more than starting the server.
+        if !folder.path().join("socket").exists() {
+            return None;
         }
         let probe = client(programs, folder).args(["-e", "select 1"]).stdin(Stdio::null()).output();
         probe.unwrap_or_else(|error| not_installed("mariadb", &error)).status.success().then_some(true)

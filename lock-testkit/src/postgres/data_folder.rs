@@ -1,22 +1,23 @@
 //! Data directories for SQL servers.
 
 use std::process::Command;
+use std::sync::OnceLock;
 
 use tempfile::TempDir;
 
-use crate::Release;
 use crate::folder::folder_on_disk;
+use crate::kill_on_exit::KillOnExit;
 
-use super::programs::{run, server_program, server_user};
+use super::programs::{run, server_user};
 
 /// Creates a directory owned by the server user, on this thread's dedicated disk if it has one.
-pub(crate) fn new_folder() -> TempDir {
+pub(super) fn new_folder() -> TempDir {
     folder_on_disk().map_or_else(new_folder_in_memory, owned)
 }
 
 /// Creates a directory owned by the server user, in memory if there is room. On disk, commits would wait for the writes
 /// of other tests.
-pub(crate) fn new_folder_in_memory() -> TempDir {
+fn new_folder_in_memory() -> TempDir {
     let folder = match has_room("/dev/shm") {
         true => tempfile::tempdir_in("/dev/shm"),
         false => tempfile::tempdir(),
@@ -39,15 +40,29 @@ fn has_room(folder: &str) -> bool {
     rustix::fs::statvfs(folder).is_ok_and(|found| found.f_bavail * found.f_frsize > MIN_FREE_BYTES)
 }
 
-/// A directory with the initial data of a server (`initdb`).
-#[track_caller]
-pub(super) fn new_database(release: Option<Release>, options: &[&str]) -> TempDir {
-    let folder = new_folder();
-    let mut initdb = server_program(release, "initdb");
-    initdb.args(["-D", &data_path(&folder), "-U", "postgres", "-A", "trust", "-E", "UTF8", "--locale", "C"]);
-    // Small WAL segments, because many servers are in memory at once.
-    run(initdb.args(["--no-sync", "--wal-segsize", "1"]).args(options));
-    folder
+/// The initial data of a server. Creating it costs far more than starting the server, so a process does it once.
+pub(crate) struct Template(OnceLock<(TempDir, KillOnExit)>);
+
+impl Template {
+    pub(crate) const fn new() -> Template {
+        Template(OnceLock::new())
+    }
+
+    /// Returns a new directory with a copy of `data`. The first call runs `initialize`, which must create `data` in the
+    /// directory that it is given.
+    #[track_caller]
+    pub(crate) fn copy(&self, initialize: impl FnOnce(&TempDir)) -> TempDir {
+        let (template, _) = self.0.get_or_init(|| {
+            let folder = new_folder_in_memory();
+            // A static is never dropped.
+            let removal = KillOnExit::remove(folder.path());
+            initialize(&folder);
+            (folder, removal)
+        });
+        let folder = new_folder();
+        run(Command::new("cp").arg("-a").arg(data_path(template)).arg(folder.path()));
+        folder
+    }
 }
 
 pub(super) fn data_path(folder: &TempDir) -> String {

@@ -1,6 +1,7 @@
 //! PostgreSQL on private ports.
 
 mod data_folder;
+mod initial_data;
 mod operations;
 mod pgbouncer;
 mod pooled;
@@ -9,7 +10,7 @@ mod programs;
 mod replicated;
 mod server;
 
-pub(crate) use self::data_folder::{new_folder, new_folder_in_memory};
+pub(crate) use self::data_folder::Template;
 pub use self::pgbouncer::PgBouncer;
 pub use self::pooled::PooledPostgres;
 pub(crate) use self::programs::{faketime_library, run, unprivileged};

@@ -6,7 +6,8 @@ use std::process::Command;
 
 use rustix::process::Signal;
 
-use super::data_folder::{data_path, new_database};
+use super::data_folder::{data_path, new_folder};
+use super::initial_data::initdb;
 use super::programs::{path_in, run, server_program};
 use super::server::PostgresServer;
 use crate::{Release, free_port, until};
@@ -61,7 +62,8 @@ impl PostgresServer {
     pub fn upgrade_to(&mut self, release: Release) {
         // The checksum setting must match the old cluster's, and its default changed in version 18.
         let has_checksums = self.psql("show data_checksums") == "on";
-        let new = new_database(Some(release), if has_checksums { &[] } else { &["--no-data-checksums"] });
+        let new = new_folder();
+        initdb(Some(release), &new, if has_checksums { &[] } else { &["--no-data-checksums"] });
         self.stop();
         let old_programs = path_in(self.release, "postgres");
         let port = free_port().to_string();

@@ -8,7 +8,8 @@ use std::time::{Duration, Instant};
 use rustix::process::Signal;
 use tempfile::TempDir;
 
-use super::data_folder::{data_path, new_database, new_folder};
+use super::data_folder::{data_path, new_folder};
+use super::initial_data::new_cluster;
 use super::process_tree::{children_of, is_gone, signal_all};
 use super::programs::{
     faketime_library, path_in, path_of, run, selected_release, server_program, server_user, unprivileged,
@@ -39,7 +40,7 @@ impl PostgresServer {
     #[track_caller]
     pub fn start(settings: &[&str]) -> PostgresServer {
         let release = selected_release();
-        PostgresServer::launch(release, new_database(release, &[]), settings)
+        PostgresServer::launch(release, new_cluster(release), settings)
     }
 
     /// Starts a server with an adjustable wall clock; see [`set_clock`](PostgresServer::set_clock).
@@ -50,7 +51,7 @@ impl PostgresServer {
     #[track_caller]
     pub fn start_with_clock() -> PostgresServer {
         let release = selected_release();
-        let folder = new_database(release, &[]);
+        let folder = new_cluster(release);
         fs::write(folder.path().join(CLOCK_FILE), "+0\n").expect("a clock");
         PostgresServer::launch(release, folder, &[])
     }
@@ -123,7 +124,7 @@ impl PostgresServer {
         for _ in 0..4 {
             let port = free_port();
             let mut process = spawn(release, port, &folder, &settings);
-            if wait_until_ready(port, &mut process) {
+            if wait_until_ready(&folder, &mut process) {
                 let kill_on_exit = KillOnExit::quit_and_remove(process.id(), folder.path());
                 return PostgresServer { port, folder, release, settings, process, kill_on_exit };
             }
@@ -197,7 +198,7 @@ impl PostgresServer {
     #[track_caller]
     pub fn start_again(&mut self) {
         self.process = spawn(self.release, self.port, &self.folder, &self.settings);
-        assert!(wait_until_ready(self.port, &mut self.process), "PostgreSQL does not start again: {}", self.log());
+        assert!(wait_until_ready(&self.folder, &mut self.process), "PostgreSQL does not start again: {}", self.log());
         self.kill_on_exit = KillOnExit::quit_and_remove(self.process.id(), self.folder.path());
     }
 
@@ -285,17 +286,22 @@ fn spawn(release: Option<Release>, port: u16, folder: &TempDir, settings: &[Stri
     Process::start(command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log))
 }
 
-/// Waits until a server answers; returns false if it has exited.
+/// Waits until a server accepts connections; returns false if it has exited.
+///
+/// Like `pg_ctl`, it reads the server's status file. Starting a client for each check would cost more than the server.
 #[track_caller]
-fn wait_until_ready(port: u16, process: &mut Process) -> bool {
-    let port = port.to_string();
+fn wait_until_ready(folder: &TempDir, process: &mut Process) -> bool {
+    const STATUS_LINE: usize = 7;
+    let path = Path::new(&data_path(folder)).join("postmaster.pid");
+    let pid = process.id().to_string();
     until("PostgreSQL to be ready", || {
         if process.try_wait().is_some() {
             return Some(false);
         }
-        let mut probe = Command::new(path_of("pg_isready"));
-        probe.args(["-q", "-h", "127.0.0.1", "-p", &port, "-d", "postgres", "-U", "postgres"]);
-        let status = probe.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).status();
-        status.unwrap_or_else(|error| not_installed("pg_isready", &error)).success().then_some(true)
+        let text = fs::read_to_string(&path).ok()?;
+        let lines: Vec<_> = text.lines().map(str::trim).collect();
+        // A killed server leaves its file behind, so the process ID must match.
+        let is_ready = *lines.first()? == pid && *lines.get(STATUS_LINE)? == "ready";
+        is_ready.then_some(true)
     })
 }

@@ -10,6 +10,7 @@ use super::server::ZooKeeperServer;
 use super::session::end_session;
 use crate::cluster::cluster;
 use crate::folder::new_folder;
+use crate::kill_on_exit::KillOnExit;
 use crate::{Proxy, Release, WallClock, free_port, until};
 
 /// A ZooKeeper ensemble on private ports. Dropping it kills the servers and removes their temporary data directory.
@@ -24,6 +25,8 @@ pub struct ZooKeeper {
     /// The configuration line of each server as a member, in the order of the servers.
     members: Vec<String>,
     _folder: TempDir,
+    /// Removes the directory if the program exits without dropping the ensemble.
+    _removal: KillOnExit,
 }
 
 /// The proxies by which one server reaches another: the leader's port and the election port.
@@ -79,6 +82,7 @@ impl ZooKeeper {
         clock: Option<&Arc<WallClock>>,
     ) -> ZooKeeper {
         let folder = new_folder();
+        let removal = KillOnExit::remove(folder.path());
         let ports: Vec<_> = (0..count).map(|_| (free_port(), free_port(), free_port())).collect();
         let link = |from: usize, to: usize| {
             let (_, leader, votes) = ports[to];
@@ -113,7 +117,7 @@ impl ZooKeeper {
                 kill_on_exit: None,
             });
         }
-        let mut zookeeper = ZooKeeper { servers, links, members, _folder: folder };
+        let mut zookeeper = ZooKeeper { servers, links, members, _folder: folder, _removal: removal };
         zookeeper.start_all();
         zookeeper
     }

@@ -103,7 +103,9 @@ impl ZooKeeperServer {
         }
         let mut command = Command::new("java");
         // Optimize for startup time, since the server runs only for seconds.
-        command.args(["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xshare:auto", "-Xmx256m", "-cp"]);
+        command.args(["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xshare:auto", "-Xmx256m"]);
+        // The counters are a file in /tmp, which a killed server leaves behind.
+        command.args(["-XX:-UsePerfData", "-cp"]);
         command.arg(self.release.map_or_else(|| CLASS_PATH.into(), |release| release.directory().join("jars/*")));
         command
     }
