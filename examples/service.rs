@@ -10,21 +10,21 @@ use leasehold::{Locks, Result};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc::{self, Receiver};
 use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
-/// The grace period for running jobs. The service manager must wait longer before it kills the process.
+/// The grace period for running jobs. The service manager must wait 10 s longer before it kills the process.
 const GRACE: Duration = Duration::from_secs(2);
 
 async fn work(locks: Locks, job: &'static str, time: Duration) -> Result<()> {
-    let guard = locks.lock(job).acquire().await?;
-    guard.while_held(sleep(time)).await?;
+    locks.lock(job).run(async |_guard| sleep(time).await).await?;
     println!("Done: {job}."); // dequeue the job only now, so that a cancelled job stays queued
-    guard.release().await
+    Ok(())
 }
 
 /// Runs jobs until SIGTERM, and returns the number left for the next start.
 async fn serve(locks: Locks, mut jobs: Receiver<(&'static str, Duration)>) -> std::io::Result<usize> {
-    let (mut stop, mut at_work) = (signal(SignalKind::terminate())?, JoinSet::new());
+    let mut stop = signal(SignalKind::terminate())?;
+    let mut at_work = JoinSet::new();
     loop {
         tokio::select! {
             Some((job, time)) = jobs.recv() => { at_work.spawn(work(locks.clone(), job, time)); }
@@ -32,11 +32,9 @@ async fn serve(locks: Locks, mut jobs: Receiver<(&'static str, Duration)>) -> st
             _ = stop.recv() => break, // no new work
         }
     }
-    let _ = timeout(GRACE, async { while at_work.join_next().await.is_some() {} }).await;
-    let left = at_work.len();
-    at_work.shutdown().await; // cancels the remaining jobs and drops their guards
-    locks.close().await; // waits until the locks of dropped guards are released
-    Ok(left)
+    locks.shutdown(GRACE).await; // waits for the jobs, cancels the rest and releases their locks
+    let results = at_work.join_all().await;
+    Ok(results.iter().filter(|result| result.is_err()).count())
 }
 
 #[tokio::main]

@@ -21,6 +21,9 @@ const SCHEMA: &str = "
     create table if not exists deposits (account text, id text, amount bigint not null, primary key (account, id));
     create table if not exists totals (taken_at timestamptz not null default now(), total bigint not null)";
 
+/// How long running work may continue at shutdown.
+const GRACE: Duration = Duration::from_secs(20);
+
 #[derive(Clone)]
 pub(crate) struct App {
     pool: PgPool,
@@ -59,8 +62,8 @@ impl App {
         let routes = Router::new().route("/accounts/{account}/deposits/{id}", put(deposit)).with_state(self.clone());
         let served = axum::serve(listener, routes).with_graceful_shutdown(shutdown).await;
 
-        // The leader resigns, and the deposits of clients that hung up finish. Both still need the pool.
-        self.locks.close().await;
+        // The leader finishes its step, and the deposits of clients that hung up finish. Both still need the pool.
+        self.locks.shutdown(GRACE).await;
         leader.await?;
         self.pool.close().await;
         Ok(served?)
@@ -85,11 +88,15 @@ impl App {
         Ok(balance)
     }
 
-    /// The leader's work. It is cancelled when leadership is lost, and at shutdown.
+    /// The leader's work. It is cancelled when leadership is lost, and returns between two totals at shutdown.
     async fn record_totals(&self, leader: Arc<FencedLeader>) {
         let mut minutes = tokio::time::interval(Duration::from_secs(60));
         loop {
-            minutes.tick().await;
+            tokio::select! {
+                biased;
+                () = self.locks.shutting_down() => return,
+                _ = minutes.tick() => {}
+            }
             if let Err(error) = self.record_total(&leader).await {
                 eprintln!("cannot record the total: {error}");
             }
