@@ -6,9 +6,15 @@
 //! |---|---|
 //! | `shared` | [`Engine`]: state that all locks of one `Locks` share |
 //! | `lifecycle` | the phases of closing and shutting down |
-//! | `acquire` | the loop of requests and waits |
+//! | `request` | the caller's parameters |
+//! | `acquire` | the first request |
+//! | `waiting` | the loop of requests and waits |
+//! | `place` | a waiter's claim and ticket, which it gives up together |
 //! | `pending` | one claim while it is requested |
 //! | `wait_queue` | the waiting modes, and this process's own queue |
+//! | `admission` | which waiters of that queue send requests |
+//! | `overload` | detecting that a name has more callers than it can serve |
+//! | `handover` | a claim that passes to another waiter |
 //! | `local_turn` | fairness between processes, on a store without a queue |
 //! | `task` | the background task: renewals, losses, withdrawals |
 //! | `timers` | the order in which sessions are due |
@@ -20,27 +26,34 @@
 //! | `call` | timeouts and panic handling for store calls |
 
 mod acquire;
+mod admission;
 mod call;
+mod handover;
 mod lifecycle;
 mod limits;
 mod local_turn;
+mod overload;
 mod pending;
+mod place;
 mod renewal_round;
+mod request;
 mod reused_holders;
 mod shared;
 mod task;
 mod timers;
 mod wait_queue;
+mod waiting;
 mod withdrawal;
 mod withdrawal_state;
 
 use std::sync::Arc;
 use std::time::Duration;
 
-pub(crate) use self::acquire::{AcquireRequest, OnWait, WaitLimit, acquire};
+pub(crate) use self::acquire::acquire;
 pub(crate) use self::call::{catch_panic, is_temporary};
 pub(crate) use self::lifecycle::{Lifecycle, Phase};
 pub(crate) use self::pending::Grant;
+pub(crate) use self::request::{AcquireRequest, OnWait, WaitLimit};
 pub(crate) use self::shared::{Engine, check_call_timeout};
 pub(crate) use self::withdrawal::Withdrawal;
 use crate::contract::LockStore;

@@ -5,8 +5,9 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use super::call::answer_within;
+use super::handover::{Handover, SentRequest};
 use super::shared::{Engine, closed};
-use crate::contract::{Attempt, Claim, Contention, Lease, Session, StoreCall};
+use crate::contract::{Attempt, Claim, Contention, Lease, Session};
 use crate::observe::{self, Verb};
 use crate::sync::locked;
 use crate::types::{Effect, Error, ErrorKind, FencingToken, Moment, Result, WaitStyle};
@@ -30,23 +31,54 @@ pub(super) enum RequestOutcome {
 }
 
 /// A claim that is being requested. If it is dropped before it is granted, it is withdrawn.
+///
+/// It alternates between [`send`](Pending::send) and [`answer`](Pending::answer), so at most one request is in
+/// flight. Whatever the store may have of the claim has exactly one owner: this value, the [`Grant`] or [`Handover`]
+/// that it returns, or the withdrawal that its drop starts.
 pub(super) struct Pending<'e> {
     engine: &'e Arc<Engine>,
     pub(super) claim: Claim,
     /// The request in flight.
-    request: Option<StoreCall<Attempt>>,
+    request: Option<SentRequest>,
     /// True if the store may have a lease or a queue entry of this claim.
     may_be_known: bool,
     /// True if it is registered among the engine's waiters.
     waits: bool,
     /// True if it may be requested: its holder is fresh, or has no release under way.
     is_ready: bool,
+    /// True if the store has granted or evicted it, so that no other waiter may continue it.
+    is_decided: bool,
 }
 
 impl<'e> Pending<'e> {
     pub(super) fn new(engine: &'e Arc<Engine>, claim: Claim) -> Pending<'e> {
         let is_ready = !claim.reuses_holder();
-        Pending { engine, claim, request: None, may_be_known: false, waits: false, is_ready }
+        Pending { engine, claim, request: None, may_be_known: false, waits: false, is_ready, is_decided: false }
+    }
+
+    /// Continues the claim of another waiter.
+    pub(super) fn resume(engine: &'e Arc<Engine>, handover: Handover) -> Pending<'e> {
+        let Handover { claim, request } = handover;
+        debug_assert!(!claim.reuses_holder(), "a caller-supplied holder is never passed on");
+        Pending { engine, claim, request, may_be_known: true, waits: true, is_ready: true, is_decided: false }
+    }
+
+    /// Gives up the claim without withdrawing it. Returns `None` and keeps it if no other waiter could use it.
+    pub(super) fn hand_over(&mut self) -> Option<Handover> {
+        let has_place = self.may_be_known || self.request.is_some();
+        if !has_place || self.is_decided || self.claim.reuses_holder() || self.engine.is_closed() {
+            return None;
+        }
+        // The registration passes to the handover.
+        self.register_waiter();
+        self.waits = false;
+        self.may_be_known = false;
+        Some(Handover { claim: self.claim.clone(), request: self.request.take() })
+    }
+
+    /// When the request in flight was sent, if there is one.
+    pub(super) fn in_flight_since(&self) -> Option<Moment> {
+        self.request.as_ref().map(|request| request.sent)
     }
 
     pub(super) fn is_ready(&self) -> bool {
@@ -82,17 +114,27 @@ impl<'e> Pending<'e> {
 
     /// Registers the claim, so that closing withdraws it even if its future is neither polled nor dropped.
     pub(super) fn register_waiter(&mut self) {
-        if !std::mem::replace(&mut self.waits, true) {
+        if !self.waits {
+            self.waits = true;
             locked(&self.engine.waiters).insert(self.claim.holder(), self.claim.clone());
         }
     }
 
-    /// Sends one request. The caller reads `sent` from the clock beforehand, so it is never later than the
+    /// Starts one request. The caller reads `sent` from the clock beforehand, so it is never later than the
     /// actual send.
-    pub(super) async fn request(&mut self, sent: Moment) -> Result<RequestOutcome> {
-        let request = self.request.insert(self.engine.store.clone().request_owned(self.claim.clone()));
+    pub(super) fn send(&mut self, sent: Moment) {
+        debug_assert!(self.request.is_none(), "a claim has one request in flight at a time");
+        debug_assert!(self.is_ready, "an earlier release of this holder could end the lease");
+        let call = self.engine.store.clone().request_owned(self.claim.clone());
+        self.request = Some(SentRequest { call, sent });
+    }
+
+    /// Awaits the request in flight for at most `timeout`.
+    pub(super) async fn answer(&mut self, timeout: Duration) -> Result<RequestOutcome> {
+        let request = self.request.as_mut().expect("BUG: a request must be sent before it is awaited");
+        let sent = request.sent;
         let call = self.claim.meter().call(Verb::Request);
-        let answer = answer_within(self.engine.call_timeout, "a request", request).await;
+        let answer = answer_within(timeout, "a request", &mut request.call).await;
         call.ended(answer.as_ref());
         self.request = None;
         if matches!(answer, Some(Ok(_))) {
@@ -101,6 +143,7 @@ impl<'e> Pending<'e> {
         match answer {
             Some(Ok(Attempt::Granted(lease))) => {
                 self.may_be_known = true;
+                self.is_decided = true;
                 self.claim.set_token(lease.token.as_ref().map(FencingToken::number));
                 self.check_ttl(lease.ttl)?;
                 if let Some(session) = lease.session.as_ref().filter(|session| self.has_aged(session, sent)) {
@@ -114,6 +157,7 @@ impl<'e> Pending<'e> {
                 Ok(RequestOutcome::Held(Box::new(held)))
             }
             Some(Err(error)) => {
+                self.is_decided |= error.is_eviction();
                 if error.may_have_taken_effect() {
                     self.mark_in_doubt();
                 }
@@ -170,6 +214,7 @@ impl<'e> Pending<'e> {
         if self.engine.is_closed() {
             return RequestOutcome::Closed;
         }
+        debug_assert!(!self.claim.is_settled(), "a claim that was withdrawn must not become a lease");
         self.may_be_known = false;
         self.engine.track(&session);
         let token = lease.token.map(|token| token.of_share(self.claim.share()));
@@ -183,7 +228,8 @@ impl Drop for Pending<'_> {
             locked(&self.engine.waiters).remove(&self.claim.holder());
         }
         if self.request.is_some() || self.may_be_known || self.claim.reuses_holder() && self.claim.is_retired() {
-            self.engine.withdraw(self.claim.clone(), self.request.take());
+            let call = self.request.take().map(|request| request.call);
+            self.engine.withdraw(self.claim.clone(), call);
         }
     }
 }

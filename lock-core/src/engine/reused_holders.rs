@@ -104,6 +104,7 @@ impl Drop for Releasing {
     fn drop(&mut self) {
         let mut uses = locked(&self.0.uses);
         let Some(entry) = uses.by_key.get_mut(&self.1) else { return };
+        debug_assert!(entry.releases > 0, "each release is counted until it has ended");
         entry.releases -= 1;
         if entry.is_unused() {
             uses.by_key.remove(&self.1);

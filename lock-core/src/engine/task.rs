@@ -93,6 +93,7 @@ impl EngineTask {
             let failures = due[0].schedule().failures();
             let size = (MAX_BATCH_ENTRIES >> (3 * failures).min(usize::BITS - 1)).max(min_entries);
             let entries = due.iter().take(size).take_while(|session| session.schedule().failures() == failures).count();
+            debug_assert!((1..=MAX_BATCH_ENTRIES).contains(&entries), "a batch has {entries} entries");
             let mut round = RenewalRound::begin(engine, due.drain(..entries).collect());
             let span = tracing::debug_span!("renew", leasehold.sessions = entries);
             tasks.spawn(async move { round.run().await }.instrument(span).with_current_subscriber());

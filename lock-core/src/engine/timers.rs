@@ -53,6 +53,7 @@ impl Timers {
         let tick = (at, self.added);
         self.ticks.insert(session.clone(), tick);
         self.queue.insert(tick, session.clone());
+        debug_assert_eq!(self.ticks.len(), self.queue.len(), "each planned session has exactly one tick");
         let must_wake = self.wakes_at.is_none_or(|wakes_at| at < wakes_at);
         if must_wake {
             self.wakes_at = Some(at);
@@ -112,6 +113,7 @@ impl Timers {
         self.plan_all();
         let first = self.queue.first_key_value().map(|((at, _), _)| *at);
         self.wakes_at = first.or(self.wakes_at.filter(|at| *at > now));
+        debug_assert!(self.unplanned.is_empty(), "the next wake-up accounts for every session");
         self.wakes_at
     }
 

@@ -18,6 +18,9 @@ use crate::types::{Error, Moment, Result};
 /// It owns its data. If it is dropped before its end, its state goes back to the engine, which
 /// continues the withdrawal. If the engine's runtime has ended, the state waits there for the next
 /// one.
+///
+/// It passes through three states, and never goes back: it finishes the request in flight, it releases while
+/// closing waits for it, and once *settled* it only repeats the release against late requests.
 pub(crate) struct Withdrawal {
     engine: Arc<Engine>,
     state: WithdrawalState,
@@ -155,6 +158,7 @@ impl Withdrawal {
     }
 
     async fn release(&mut self) -> Result<ReleaseOutcome> {
+        debug_assert!(self.state.calls.request.is_none(), "a release could overtake the request in flight");
         let (engine, claim) = (&self.engine, &self.state.claim);
         let release = self.state.calls.release.get_or_insert_with(|| {
             let linger = claim.linger(&engine.clock);
@@ -196,9 +200,13 @@ impl Withdrawal {
 
     /// Stops counting this withdrawal among those that closing waits for.
     fn settle(&mut self) {
-        if !std::mem::replace(&mut self.state.settled, true)
-            && self.engine.withdrawing.fetch_sub(1, Ordering::AcqRel) == 1
-        {
+        if self.state.settled {
+            return;
+        }
+        self.state.settled = true;
+        let unsettled = self.engine.withdrawing.fetch_sub(1, Ordering::AcqRel);
+        debug_assert!(unsettled > 0, "each withdrawal is counted once, until it is settled");
+        if unsettled == 1 {
             self.engine.settled.notify_waiters();
         }
     }

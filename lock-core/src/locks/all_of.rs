@@ -8,6 +8,7 @@ use tokio::time::Instant;
 
 use super::guard::{Guard, LockGuard};
 use super::handle::EngineHandle;
+use super::interruption::Interruption;
 use super::lock::Lock;
 use super::multi::{MultiGuard, non_empty};
 use super::scoped::run_methods;
@@ -66,13 +67,16 @@ impl<G: Guard> AllOf<G> {
         async move {
             let started = Instant::now();
             loop {
-                let mut guards = Vec::with_capacity(all.0.len());
+                let mut guards: Vec<G> = Vec::with_capacity(all.0.len());
                 for lock in non_empty(&all.0)? {
                     let lock = match lock.wait_limit() {
                         Some(limit) => lock.untimed().wait(limit.saturating_sub(started.elapsed())),
                         None => lock.untimed(),
                     };
-                    guards.push(lock.acquire().await?);
+                    let interruption = Interruption::of(guards.first().map(|guard| guard.lease()));
+                    let guard = lock.acquire().await?;
+                    interruption.disarm();
+                    guards.push(guard);
                 }
                 if let Some(guard) = all.complete(guards.into_iter().map(Some).collect()).await? {
                     return Ok(guard);

@@ -13,6 +13,7 @@ use tracing::field::Empty;
 
 use super::guard::sealed::Held;
 use super::held_lease::HeldLease;
+use super::interruption::Interruption;
 use super::validity::run_while;
 use crate::types::error::WorkState;
 use crate::types::{Error, ErrorKind, LossReason, Result};
@@ -40,6 +41,7 @@ impl Leases<'_> {
     /// Polls `work` until it ends or a lease is lost. The caller must drop it before releasing.
     pub(crate) async fn run<W: Future>(&self, mut work: Pin<&mut W>) -> Ended<W::Output> {
         let (mut state, mut output) = (WorkState::NotStarted, None);
+        let interruption = Interruption::of(self.0.first().copied());
         let held = {
             let step = pin!(poll_fn(|context| {
                 state = WorkState::Cancelled;
@@ -53,6 +55,7 @@ impl Leases<'_> {
             }));
             run_while(|| self.loss(), self.lost(), step, self.span()).await
         };
+        interruption.disarm();
         match output {
             Some(output) => self.finished(output, held.err()),
             None => Err(self.loss_error(held.expect_err("BUG: work without an output was cancelled"), state)),

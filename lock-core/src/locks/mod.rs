@@ -30,6 +30,7 @@ pub(crate) mod fenced_writes;
 pub(crate) mod guard;
 pub(crate) mod handle;
 mod held_lease;
+mod interruption;
 pub(crate) mod leases;
 pub(crate) mod lock;
 mod lock_run;

@@ -291,6 +291,12 @@ impl ClassMeter {
     }
 }
 
+impl PartialEq for ClassMeter {
+    fn eq(&self, other: &ClassMeter) -> bool {
+        self.0.as_ref().map(Arc::as_ptr) == other.0.as_ref().map(Arc::as_ptr)
+    }
+}
+
 /// One waiter in the gauge.
 pub(crate) struct Waiter(ClassMeter);
 

@@ -8,7 +8,7 @@ use crate::types::{LossReason, Moment, Result};
 #[derive(Clone)]
 pub(crate) struct Meter;
 
-#[derive(Clone)]
+#[derive(Clone, PartialEq)]
 pub(crate) struct ClassMeter;
 
 pub(crate) struct CallTimer;

@@ -2,6 +2,7 @@
 
 mod cancellation;
 mod obstacles;
+mod overload;
 mod panics;
 mod runtimes;
 mod scale;

@@ -6,7 +6,7 @@
 //! | clients | scenarios | harness |
 //! |---|---|---|
 //! | worker processes | `scenarios.rs`, `fairness.rs` | `case.rs`, `worker.rs`, `order.rs`, `work.rs` |
-//! | tasks of this process | `limits/`, `turns.rs`, `crowds.rs` | `in_process.rs` |
+//! | tasks of this process | `limits/`, `turns.rs`, `crowds.rs`, `overload.rs` | `in_process.rs` |
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot continue should panic")]
 
@@ -18,6 +18,7 @@ mod in_process;
 mod limits;
 mod log_lines;
 mod order;
+mod overload;
 mod scenarios;
 mod turns;
 mod work;
@@ -54,6 +55,6 @@ fn main() -> ExitCode {
         trials
             .push(Trial::test(title, move || Case::run(Fixture::of(store).make(Needs::Nothing), scenarios::refusals)));
     }
-    trials.extend([limits::trials(), turns::trials(), crowds::trials()].into_iter().flatten());
+    trials.extend([limits::trials(), turns::trials(), crowds::trials(), overload::trials()].into_iter().flatten());
     libtest_mimic::run(&arguments, trials).exit_code()
 }

@@ -1,0 +1,75 @@
+//! [`AcquireRequest`]: the caller's parameters for an acquisition.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::handover::Terms;
+use crate::contract::Claim;
+use crate::observe::ClassMeter;
+use crate::types::{HeldBy, Holder, HolderInfo, LockName, Share};
+
+/// The caller's parameters for an acquisition.
+pub(crate) struct AcquireRequest {
+    pub(crate) name: LockName,
+    pub(crate) share: Share,
+    /// The caller-supplied holder; `None` for a fresh one.
+    pub(crate) holder: Option<Holder>,
+    /// The value to publish.
+    pub(crate) value: Option<Arc<[u8]>>,
+    pub(crate) ttl: Duration,
+    pub(crate) lock_delay: Duration,
+    pub(crate) fixed: bool,
+    pub(crate) wait_limit: WaitLimit,
+    pub(crate) on_wait: Option<OnWait>,
+    pub(crate) meter: ClassMeter,
+}
+
+/// How long an acquire waits for a lock that is held.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum WaitLimit {
+    None,
+    For(Duration),
+    Unlimited,
+}
+
+impl AcquireRequest {
+    /// A new claim, with a fresh holder unless the caller supplied one.
+    pub(super) fn claim(&self, info: &Arc<HolderInfo>) -> Claim {
+        let ttl = self.ttl + self.lock_delay;
+        let waits = self.wait_limit != WaitLimit::None;
+        let meter = self.meter.clone();
+        let mut claim = Claim::of(Holder::fresh(), self.name.clone(), ttl, self.fixed, waits, info.clone(), meter);
+        // Skip the optional fields on the common path.
+        if self.share != Share::Lock {
+            claim = claim.with_share(self.share);
+        }
+        if !self.lock_delay.is_zero() {
+            claim = claim.with_lock_delay(self.lock_delay);
+        }
+        if let Some(value) = &self.value {
+            claim = claim.with_value(value.clone());
+        }
+        if let Some(holder) = self.holder {
+            claim = claim.with_holder(holder);
+        }
+        claim
+    }
+
+    /// The terms of its claims; `None` if the caller supplied the holder, so that no other caller's claim will do.
+    pub(super) fn terms(&self) -> Option<Terms> {
+        if self.holder.is_some() {
+            return None;
+        }
+        Some(Terms {
+            share: self.share,
+            value: self.value.clone(),
+            ttl: self.ttl,
+            lock_delay: self.lock_delay,
+            fixed: self.fixed,
+            meter: self.meter.clone(),
+        })
+    }
+}
+
+/// Callback of [`Lock::on_wait`](crate::Lock::on_wait).
+pub(crate) type OnWait = Arc<dyn Fn(&HeldBy) + Send + Sync>;

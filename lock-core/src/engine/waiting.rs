@@ -1,0 +1,314 @@
+//! [`WaitingAcquire`]: the request-and-wait loop that all stores share.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::admission::ClaimChange;
+use super::call::{catch_panic, is_temporary};
+use super::pending::{Grant, Pending, RequestOutcome, too_late};
+use super::place::Place;
+use super::request::AcquireRequest;
+use super::shared::{Engine, closed};
+use super::wait_queue::{Ticket, WaitMode};
+use crate::contract::{Claim, Contention, Session};
+use crate::internal::{Backoff, is_server_full};
+use crate::observe::{self, Waiter};
+use crate::types::{Error, HeldBy, Moment, Result};
+
+/// An acquire that waits.
+///
+/// It repeats three steps until it is granted or fails: wait for its turn in this process, send a request, and wait
+/// for a hint or back off. It can be dropped at each of them, and its [`Place`] then gives up the claim.
+pub(super) struct WaitingAcquire<'e> {
+    engine: &'e Arc<Engine>,
+    wanted: AcquireRequest,
+    started: Moment,
+    until: Option<Moment>,
+    _counted: Waiter,
+}
+
+/// One waiter's backoff state.
+struct Retries {
+    /// The store has answered a request for this name, so a refusal of access may be temporary.
+    had_access: bool,
+    /// When requests began to fail, and their backoff.
+    outage: Option<(Moment, Backoff)>,
+    /// For a failed `wait` and a full server, where each attempt may take a connection that a holder needs.
+    slow: Backoff,
+    /// The store's `wait` is not called before this moment.
+    waits_from: Moment,
+}
+
+fn slow_backoff() -> Backoff {
+    Backoff::new(Duration::from_millis(250), Duration::from_secs(4))
+}
+
+impl<'e> WaitingAcquire<'e> {
+    pub(super) fn new(
+        engine: &'e Arc<Engine>,
+        wanted: AcquireRequest,
+        started: Moment,
+        until: Option<Moment>,
+    ) -> WaitingAcquire<'e> {
+        WaitingAcquire { _counted: wanted.meter.waiter(), engine, wanted, started, until }
+    }
+
+    /// Continues after the `first` answer, or with the ticket that `place` has in this process's queue.
+    pub(super) async fn acquire(
+        &self,
+        mut place: Place<'e>,
+        mut first: Option<Result<RequestOutcome>>,
+    ) -> Result<Grant> {
+        let mut retries = Retries { had_access: false, outage: None, slow: slow_backoff(), waits_from: self.started };
+        loop {
+            let answer = match first.take() {
+                Some(answer) => answer,
+                None => {
+                    self.wait_for_turn(&mut place).await?;
+                    match self.finish_inherited_request(&mut place.pending).await {
+                        Some(outcome) => Ok(outcome),
+                        None => {
+                            self.send_request(&mut place.pending).await?;
+                            place.pending.answer(self.engine.call_timeout).await
+                        }
+                    }
+                }
+            };
+            match answer {
+                Ok(RequestOutcome::Granted(grant, now)) => {
+                    place.leave_served(&grant, now);
+                    observe::acquired(grant.claim.observed(), now, now.since(self.started));
+                    return Ok(grant);
+                }
+                Ok(RequestOutcome::TooLate) => {
+                    self.back_off(&mut retries, &place.pending.claim, too_late(&place.pending.claim)).await?;
+                    place.pending = self.fresh_request();
+                }
+                Ok(RequestOutcome::Closed) => return Err(closed()),
+                Ok(RequestOutcome::Held(held)) => {
+                    retries.had_access = true;
+                    retries.outage = None;
+                    self.wait_after_refusal(&mut place, &held, &mut retries).await?;
+                }
+                Err(error) if error.is_eviction() => {
+                    // A request that raced with the eviction may have left an entry or a mark that blocks others.
+                    drop(place);
+                    self.engine.finish_dropped(&self.wanted.name).await;
+                    return Err(error);
+                }
+                Err(error) => {
+                    if let Some(ticket) = &place.ticket {
+                        let since = ticket.note_failure(self.engine.clock.now(), &error);
+                        if ticket.takes_turns() {
+                            // The outage began when an earlier head of the queue first saw it.
+                            retries.had_access = true;
+                            retries.outage.get_or_insert((since.max(self.started), Backoff::default()));
+                        }
+                    }
+                    self.back_off(&mut retries, &place.pending.claim, error).await?;
+                }
+            }
+        }
+    }
+
+    /// Awaits the request that the claim's previous caller had sent, if there is one. An error is discarded, because it
+    /// may concern only that caller, whose runtime may have ended.
+    async fn finish_inherited_request(&self, pending: &mut Pending<'e>) -> Option<RequestOutcome> {
+        let sent = pending.in_flight_since()?;
+        // The timeout counts from the send, or a request that hangs could be passed on for ever.
+        let timeout = self.engine.call_timeout.saturating_sub(self.engine.clock.now().since(sent));
+        pending.answer(timeout).await.ok()
+    }
+
+    async fn send_request(&self, pending: &mut Pending<'e>) -> Result<()> {
+        if pending.claim.is_retired() {
+            *pending = self.fresh_request();
+        }
+        if !pending.is_ready() {
+            pending.get_ready(self.until).await?;
+        }
+        pending.send(self.engine.clock.now());
+        Ok(())
+    }
+
+    /// Joins this process's queue after the first refusal. A head then waits until another request may succeed.
+    async fn wait_after_refusal(&self, place: &mut Place<'e>, held: &Contention, retries: &mut Retries) -> Result<()> {
+        place.pending.register_waiter();
+        let style = self.engine.store.guarantees().waiting;
+        let mode = WaitMode::choose(style, held);
+        // The ticket is taken before the refusal is reported, so that a waiter that starts in response is behind it.
+        let ticket = place.ticket.get_or_insert_with(|| self.engine.queues.join(&self.wanted, self.started, mode));
+        let claim = &place.pending.claim;
+        ticket.note_refusal(claim, held, style);
+        self.note_refusal(claim, held)?;
+        let keeps_claim = if ticket.is_head() {
+            self.wait(claim, held, ticket, retries).await?
+        } else {
+            // Only a head may keep an entry in the store's queue.
+            mode == WaitMode::Local
+        };
+        if !keeps_claim {
+            // Dropping the old claim withdraws its queue entry.
+            place.pending = self.fresh_request();
+        }
+        Ok(())
+    }
+
+    fn fresh_request(&self) -> Pending<'e> {
+        Pending::new(self.engine, self.wanted.claim(&self.engine.info))
+    }
+
+    fn is_wait_over(&self) -> bool {
+        self.until.is_some_and(|until| self.engine.clock.now() >= until)
+    }
+
+    async fn wait_over(&self) {
+        self.sleep_until(self.until).await;
+    }
+
+    async fn sleep_until(&self, moment: Option<Moment>) {
+        match moment {
+            Some(moment) => self.engine.clock.sleep_until(moment).await,
+            None => std::future::pending().await,
+        }
+    }
+
+    /// Waits until the ticket, if there is one, is a head of this process's queue, and the previous local holder has
+    /// lost or released the lock.
+    async fn wait_for_turn(&self, place: &mut Place<'e>) -> Result<()> {
+        let Some(ticket) = &place.ticket else { return Ok(()) };
+        let mut is_reported = false;
+        loop {
+            // Read first: a waiter is promoted and inherits in one step, so a head then finds its claim below.
+            let is_head = ticket.is_head();
+            match ticket.take_change() {
+                ClaimChange::Keep => {}
+                ClaimChange::Withdraw => {
+                    place.pending = self.fresh_request();
+                    continue;
+                }
+                ClaimChange::Replace(handover) => {
+                    place.pending = Pending::resume(self.engine, handover);
+                    continue;
+                }
+            }
+            // A request in flight may have been granted, so nothing may delay its response.
+            if place.pending.in_flight_since().is_some() {
+                return Ok(());
+            }
+            let claim = &place.pending.claim;
+            let holder = ticket.local_holder();
+            let held_back = ticket.held_back_until(self.engine.clock.now());
+            if holder.is_none() && held_back.is_none() && is_head {
+                return Ok(());
+            }
+            // Lazy, because it counts the waiters ahead.
+            let by = || ticket.obstacle(claim, holder.as_ref().map(|(holder, _)| holder));
+            if !is_reported {
+                is_reported = true;
+                self.report_wait(by);
+            }
+            tokio::select! {
+                biased;
+                () = self.engine.closing() => return Err(closed()),
+                () = self.wait_over() => {
+                    // A store that cannot answer does not mean that the lock is held.
+                    if holder.is_none() && let Some(failure) = ticket.failure() {
+                        return Err(failure);
+                    }
+                    return Err(self.contended(claim, by()));
+                }
+                () = ticket.woken() => {}
+                () = session_lost(holder.as_ref().map(|(_, session)| session)) => {}
+                () = self.sleep_until(held_back) => {}
+            }
+        }
+    }
+
+    /// Reports a refusal, and fails if the wait is over.
+    fn note_refusal(&self, claim: &Claim, held: &Contention) -> Result<()> {
+        observe::waiting(claim.observed(), &held.by);
+        self.report_wait(|| held.by.clone());
+        if self.is_wait_over() {
+            return Err(self.contended(claim, held.by.clone()));
+        }
+        if let Some(session) = &held.session {
+            self.engine.track(session);
+        }
+        Ok(())
+    }
+
+    /// Waits for a hint, or until the current lease can have ended. Returns false if the claim's session has ended.
+    async fn wait(&self, claim: &Claim, held: &Contention, ticket: &Ticket, retries: &mut Retries) -> Result<bool> {
+        let clock = &self.engine.clock;
+        let hint = async {
+            if clock.now() >= retries.waits_from {
+                if catch_panic("a wait", self.engine.store.wait(claim, held)).await.is_ok() {
+                    retries.slow = slow_backoff();
+                    return;
+                }
+                retries.waits_from = clock.now().after(retries.slow.next_jittered());
+            }
+            clock.sleep_until(retries.waits_from).await;
+        };
+        // A store that always answers "retry at once" must not keep a CPU busy.
+        let retry_at = clock.now().after(held.retry_after.max(Duration::from_millis(1)));
+        tokio::select! {
+            biased;
+            () = self.engine.closing() => return Err(closed()),
+            () = self.wait_over() => return Err(self.contended(claim, held.by.clone())),
+            () = hint => {}
+            () = ticket.woken() => {}
+            () = self.engine.clock.sleep_until(retry_at) => {}
+            () = session_lost(held.session.as_ref()) => {}
+        }
+        Ok(held.session.as_ref().is_none_or(Session::is_valid))
+    }
+
+    /// Pauses after a retryable failure. Returns the error if it is permanent or has lasted too long.
+    async fn back_off(&self, retries: &mut Retries, claim: &Claim, error: Error) -> Result<()> {
+        let now = self.engine.clock.now();
+        // An unlimited wait must still fail if the store is unreachable. A full server counts as reachable.
+        let (pause, deadline) = if is_server_full(&error) {
+            retries.outage = None;
+            (retries.slow.next_jittered(), self.until)
+        } else {
+            let (since, backoff) = retries.outage.get_or_insert((now, Backoff::default()));
+            (backoff.next_jittered(), self.until.or(Some(since.after(claim.ttl()))))
+        };
+        if !is_temporary(&error, retries.had_access) || deadline.is_some_and(|deadline| now >= deadline) {
+            return Err(error);
+        }
+        self.engine.outage.retrying(claim.observed(), &error);
+        let retry_at = now.after(pause);
+        tokio::select! {
+            biased;
+            () = self.engine.closing() => Err(closed()),
+            () = self.engine.clock.sleep_until(deadline.map_or(retry_at, |end| end.min(retry_at))) => Ok(()),
+        }
+    }
+
+    fn report_wait(&self, by: impl FnOnce() -> HeldBy) {
+        if let Some(on_wait) = &self.wanted.on_wait {
+            on_wait(&by());
+        }
+    }
+
+    fn contended(&self, claim: &Claim, by: HeldBy) -> Error {
+        observe::contended(claim.observed());
+        let waited = self.until.map(|until| until.since(self.started)).unwrap_or_default();
+        let waited = if waited.is_zero() {
+            "no wait was requested".to_owned()
+        } else {
+            format!("was not free within {waited:?}")
+        };
+        Error::contended(format!("\"{}\" {}, and {waited}", claim.name(), by.obstacle()), Some(by))
+    }
+}
+
+async fn session_lost(session: Option<&Session>) {
+    match session {
+        Some(session) => drop(session.lost().await),
+        None => std::future::pending().await,
+    }
+}
