@@ -3,9 +3,9 @@
 //! Implement [`Backend`] and pass it to [`CasStore::open`]. The store provides fencing tokens, readers,
 //! permits, conversions, elections, minimum holds and run records.
 //!
-//! Each name has one record. A step reads it, drops the entries that have ended, applies its change and writes it
-//! back if the version is unchanged. An uncontended cycle costs one read and two writes. Waiters take a ticket
-//! in the same record, and are served in order.
+//! One record per name lists its holders. A step reads it, drops the entries that have ended, applies its change and
+//! writes it back if the version is unchanged. Waiters take a ticket in a second record, and are served in order. An
+//! uncontended cycle costs two concurrent reads and two writes.
 
 mod admin;
 mod backend;

@@ -31,13 +31,13 @@ fn deliver_late_write(memory: &Memory) -> bool {
     state.late.pop_front().is_some_and(|(key, before, body)| state.apply(&key, before, &body).is_some())
 }
 
-#[tokio::test]
-async fn uncontended_cycle_costs_one_read_and_two_writes() {
+#[tokio::test(start_paused = true)]
+async fn uncontended_cycle_costs_two_reads_and_two_writes() {
     let (memory, locks) = with_existing_record().await;
     let calls = || Some(memory.state()).map(|state| (state.reads, state.writes)).unwrap();
     let before = calls();
     locks.lock("job").run(async |_| ()).await.unwrap();
-    assert_eq!(calls(), (before.0 + 1, before.1 + 2));
+    assert_eq!(calls(), (before.0 + 2, before.1 + 2));
 }
 
 #[tokio::test]

@@ -8,9 +8,9 @@ use lock_core::{BreakMode, Error, Eviction, HeldBy, LockName, Result};
 use crate::backend::Backend;
 use crate::layout::record::Kind;
 use crate::protocol::draft::{Draft, vacate};
-use crate::protocol::queue;
 use crate::protocol::records::Records;
 use crate::protocol::slot::Access;
+use crate::protocol::tickets;
 
 pub(crate) async fn break_lock<B: Backend>(
     records: &Arc<Records<B>>,
@@ -18,13 +18,12 @@ pub(crate) async fn break_lock<B: Backend>(
     seen: &HeldBy,
     how: BreakMode,
 ) -> Result<Option<Eviction>> {
-    let (holder, token) = (seen.holder, seen.token.as_ref().map(|token| token.number()));
-    let is_waiter = seen.waiting;
+    if seen.waiting {
+        return evict_waiter(records, name, seen).await;
+    }
+    let holder = seen.holder;
+    let token = seen.token.as_ref().map(|token| token.number());
     let step = move |draft: &mut Draft<'_>| {
-        if is_waiter {
-            let evicted = holder.and_then(|holder| queue::evict(draft, holder));
-            return Ok(evicted.map(|evicted| Eviction::new(evicted, None, Duration::ZERO)));
-        }
         let Some(holder) = holder else {
             return match draft.holders().any(|entry| entry.kind == Kind::Rival) {
                 true => Err(Error::invalid_config(format!(
@@ -39,6 +38,7 @@ pub(crate) async fn break_lock<B: Backend>(
         let Some(at) = at.filter(|at| token.is_none() || entries[*at].token == token) else { return Ok(None) };
         let evicted = draft.held_by(&entries[at]);
         let token = draft.next_token()?;
+        draft.is_urgent = true;
         let free_in = match how {
             BreakMode::Revoke => {
                 vacate(&mut draft.record.entries[at]);
@@ -52,4 +52,18 @@ pub(crate) async fn break_lock<B: Backend>(
         Ok(Some(Eviction::new(evicted, Some(draft.token(token)), free_in)))
     };
     Ok(records.run(name, seen.share.space(), Access::Fresh, step).await?.0)
+}
+
+async fn evict_waiter<B: Backend>(
+    records: &Arc<Records<B>>,
+    name: &LockName,
+    seen: &HeldBy,
+) -> Result<Option<Eviction>> {
+    let Some(holder) = seen.holder else { return Ok(None) };
+    let space = seen.share.space();
+    // The queue record alone does not show whether a ticket is spent.
+    let find = move |draft: &mut Draft<'_>| Ok(draft.queue.live.find(holder).map(|position| draft.waiter_at(position)));
+    let Some(waiter) = records.run(name, space, Access::Waiters, find).await?.0 else { return Ok(None) };
+    let is_evicted = tickets::evict(records, name, space, holder).await?;
+    Ok(is_evicted.then(|| Eviction::new(waiter, None, Duration::ZERO)))
 }

@@ -6,10 +6,11 @@ use lock_core::kit::has_news;
 use lock_core::{HeldBy, LockName, Result, Space};
 
 use crate::backend::Backend;
+use crate::protocol::claim::Versions;
 use crate::protocol::draft::Draft;
 use crate::protocol::records::Records;
 use crate::protocol::slot::Access;
-use crate::protocol::{queue, wait};
+use crate::protocol::wait;
 
 pub(super) fn holders(draft: &Draft<'_>) -> Vec<HeldBy> {
     draft.holders().map(|entry| draft.held_by(entry)).collect()
@@ -29,9 +30,9 @@ pub(crate) async fn waiters<B: Backend>(
     space: Space,
 ) -> Result<Vec<HeldBy>> {
     let step = |draft: &mut Draft<'_>| {
-        Ok((0..draft.record.queue.tickets.len()).map(|at| queue::describe(draft, at)).collect())
+        Ok((0..draft.queue.live.tickets.len()).map(|position| draft.waiter_at(position)).collect())
     };
-    Ok(records.run(name, space, Access::Fresh, step).await?.0)
+    Ok(records.run(name, space, Access::Waiters, step).await?.0)
 }
 
 /// Waits for a hint that the holders of a lock differ from `known`.
@@ -42,6 +43,7 @@ pub(crate) async fn changed<B: Backend>(records: &Arc<Records<B>>, name: &LockNa
             return Ok(());
         }
         let pause = records.config.poll_interval.after(seen.quiet_for);
-        wait::changed(records, name, Space::Locks, seen.version, pause).await;
+        let versions = Versions { holders: seen.versions.holders, queue: None };
+        wait::changed(records, name, Space::Locks, versions, pause).await;
     }
 }

@@ -38,7 +38,7 @@ pub(crate) async fn list<B: Backend>(
     limit: usize,
 ) -> Result<Vec<(LockName, Vec<HeldBy>)>> {
     let step = |draft: &mut Draft<'_>| Some(holders(draft)).filter(|holders| !holders.is_empty());
-    let found = scan(records, Range { space, after, limit }, step).await?;
+    let found = scan(records, Range { space, after, limit }, Access::Fresh, step).await?;
     Ok(found.into_iter().map(|(name, holders, _)| (name, holders)).collect())
 }
 
@@ -48,7 +48,7 @@ pub(crate) async fn list_runs<B: Backend>(
     limit: usize,
 ) -> Result<Vec<LockName>> {
     let range = Range { space: Space::Locks, after, limit };
-    let found = scan(records, range, |draft| draft.record.runs.as_ref().map(drop)).await?;
+    let found = scan(records, range, Access::Fresh, |draft| draft.record.runs.as_ref().map(drop)).await?;
     Ok(found.into_iter().map(|(name, ..)| name).collect())
 }
 
@@ -56,6 +56,7 @@ pub(crate) async fn list_runs<B: Backend>(
 pub(super) async fn scan<B: Backend, T: Send + Sync + 'static>(
     records: &Arc<Records<B>>,
     range: Range<'_>,
+    access: Access,
     step: impl Fn(&mut Draft<'_>) -> Option<T> + Copy + Send + Sync + 'static,
 ) -> Result<Vec<(LockName, T, Seen<B::Version>)>> {
     let Range { space, after, limit } = range;
@@ -64,7 +65,7 @@ pub(super) async fn scan<B: Backend, T: Send + Sync + 'static>(
     names.retain(|name| Some(name) > after);
     names.sort();
     let visit = |name: LockName| async move {
-        let (found, seen) = records.run(&name, space, Access::Fresh, move |draft| Ok(step(draft))).await?;
+        let (found, seen) = records.run(&name, space, access, move |draft| Ok(step(draft))).await?;
         Ok(found.map(|found| (name, found, seen)))
     };
     stream::iter(names).map(visit).buffered(CONCURRENT_READS).try_filter_map(future::ok).take(limit).try_collect().await

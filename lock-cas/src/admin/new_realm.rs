@@ -11,6 +11,7 @@ use crate::client::Policy;
 use crate::protocol::draft::Draft;
 use crate::protocol::realm;
 use crate::protocol::records::Records;
+use crate::protocol::slot::Access;
 
 pub(crate) async fn new_realm<B: Backend>(records: &Arc<Records<B>>) -> Result<Realm> {
     realm::replace(&records.client, records.config.kind).await?;
@@ -22,7 +23,7 @@ pub(crate) async fn new_realm<B: Backend>(records: &Arc<Records<B>>) -> Result<R
         None::<()>
     };
     for range in Range::ALL {
-        scan(records, range, rewrite).await?;
+        scan(records, range, Access::Fresh, rewrite).await?;
     }
     Ok(realm)
 }

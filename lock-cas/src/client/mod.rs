@@ -2,6 +2,7 @@
 
 mod retry;
 
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -41,6 +42,12 @@ pub(crate) fn interrupted() -> Error {
     Error::new(ErrorKind::Unavailable, Effect::Unknown, "a call to the store was interrupted")
 }
 
+pub(crate) struct WriteReply<V> {
+    /// `None` after a conflict.
+    pub(crate) written: Option<(V, Stamp)>,
+    pub(crate) attempts: u32,
+}
+
 #[derive(Debug)]
 pub(crate) struct Client<B> {
     pub(crate) backend: Arc<B>,
@@ -52,6 +59,11 @@ pub(crate) struct Client<B> {
 impl<B: Backend> Client<B> {
     pub(crate) fn new(backend: B, timeout: Duration) -> Client<B> {
         Client { backend: Arc::new(backend), timeout, health: Arc::default(), watch_failed: Mutex::default() }
+    }
+
+    /// The usual duration of a call.
+    pub(crate) fn latency(&self) -> Duration {
+        locked(&self.health).latency
     }
 
     async fn call<T, F>(
@@ -84,12 +96,28 @@ impl<B: Backend> Client<B> {
         update: Update,
         policy: &Policy,
     ) -> Result<Option<(B::Version, Stamp)>> {
+        Ok(self.write_counted(key, before, update, policy).await?.written)
+    }
+
+    /// As [`write`](Client::write), and counts the attempts.
+    pub(crate) async fn write_counted(
+        &self,
+        key: &str,
+        before: Option<B::Version>,
+        update: Update,
+        policy: &Policy,
+    ) -> Result<WriteReply<B::Version>> {
         let update = Arc::new(update);
+        let attempts = Arc::new(AtomicU32::new(0));
+        let counter = attempts.clone();
         let write = move |backend: Arc<B>, key: String| {
-            let (before, update) = (before.clone(), update.clone());
+            counter.fetch_add(1, Ordering::Relaxed);
+            let before = before.clone();
+            let update = update.clone();
             async move { backend.write(&key, before.as_ref(), &update).await }
         };
-        self.call("writing", key, Effect::Unknown, policy, write).await
+        let written = self.call("writing", key, Effect::Unknown, policy, write).await?;
+        Ok(WriteReply { written, attempts: attempts.load(Ordering::Relaxed) })
     }
 
     pub(crate) async fn keys(&self) -> Result<Vec<String>> {

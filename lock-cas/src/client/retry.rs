@@ -54,8 +54,10 @@ impl std::error::Error for RetryAfter {}
 /// How a call is retried.
 #[derive(Clone)]
 pub(crate) struct Policy {
-    /// The handle has worked, so a refusal may come from a server that is starting or a front end without a route.
-    pub(crate) retries_refusals: bool,
+    /// The handle has worked, so a sign of a wrong configuration may come from a front end without a route.
+    pub(crate) has_worked: bool,
+    /// A refusal of access may come from a server that is starting.
+    pub(crate) retries_denials: bool,
     /// The call is a holder's, and does not wait for the `Retry-After` of another call.
     pub(crate) is_for_holder: bool,
     /// Notified when a holder's step is waiting behind the call.
@@ -64,17 +66,22 @@ pub(crate) struct Policy {
 
 impl Policy {
     /// For the calls that find out whether the server and the privileges are usable.
-    pub(crate) const SETUP: Policy = Policy { retries_refusals: false, is_for_holder: false, hurry: None };
+    pub(crate) const SETUP: Policy =
+        Policy { has_worked: false, retries_denials: false, is_for_holder: false, hurry: None };
     /// For a scan of an open store.
-    pub(crate) const SCAN: Policy = Policy { retries_refusals: true, is_for_holder: false, hurry: None };
+    pub(crate) const SCAN: Policy =
+        Policy { has_worked: true, retries_denials: true, is_for_holder: false, hurry: None };
+    /// For a call whose failure is ignored.
+    pub(crate) const ADVISORY: Policy =
+        Policy { has_worked: false, retries_denials: false, is_for_holder: true, hurry: None };
 
     /// Returns the error to report if it is temporary.
     fn temporary(&self, error: &Error) -> Option<Error> {
         match error.kind() {
             ErrorKind::Unavailable => Some(error.clone()),
-            ErrorKind::Denied if self.retries_refusals => Some(error.clone()),
+            ErrorKind::Denied if self.retries_denials => Some(error.clone()),
             // The configuration has worked, so the caller should treat this as an outage.
-            ErrorKind::InvalidConfig if self.retries_refusals => Some(as_outage(error)),
+            ErrorKind::InvalidConfig if self.has_worked => Some(as_outage(error)),
             _ => None,
         }
     }
@@ -90,7 +97,7 @@ impl Policy {
 #[derive(Debug, Default)]
 pub(super) struct Health {
     /// A moving average of the successful attempts.
-    latency: Duration,
+    pub(super) latency: Duration,
     /// The end of the last `Retry-After`, and its error.
     throttled: Option<(Instant, Error)>,
 }
@@ -148,7 +155,7 @@ impl<B: Backend> Call<B> {
             let error = match reply {
                 Ok(answer) => {
                     let mut health = locked(&self.health);
-                    health.latency = (health.latency * 3 + took) / 4;
+                    health.latency = if health.latency.is_zero() { took } else { (health.latency * 3 + took) / 4 };
                     return Ok(answer);
                 }
                 Err(error) => error,

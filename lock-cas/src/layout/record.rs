@@ -6,9 +6,12 @@ use lock_core::{Error, ErrorKind, Holder, HolderInfo, LockName, Realm, Result, S
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use super::queue::Queue;
+use super::term::Term;
+
 const FORMAT: u32 = 1;
 
-/// Everything that is stored about one name. Times ending in `_at` are milliseconds on the server's clock.
+/// The holders' record or the queue record of a name. Times ending in `_at` are milliseconds on the server's clock.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Record {
     pub(crate) name: LockName,
@@ -23,58 +26,31 @@ pub(crate) struct Record {
     pub(crate) entries: Vec<Entry>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) runs: Option<String>,
-    /// Versions without a queue ignore this field, and drop it when they write.
+    /// The IDs of tickets that have been granted or passed, and may still be in the queue record.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) spent_tickets: Vec<u64>,
+    /// The beats of the latest priority requests whose writers have got through.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) served_requests: Vec<u64>,
+    /// The tickets. Only a queue record has any.
     #[serde(default, skip_serializing_if = "Queue::is_empty")]
-    pub(crate) queue: Queue,
+    pub(crate) waiting: Queue,
+    /// The tickets of versions that queue in the holders' record. Their waiters would write them again, so renewals
+    /// and releases keep them. The next grant drops them.
+    #[serde(rename = "queue", default, skip_serializing_if = "Option::is_none")]
+    pub(crate) embedded_queue: Option<serde_json::Value>,
 }
 
 impl Record {
+    /// The entries that count against the limits of shares.
+    pub(crate) fn holders(&self) -> impl Iterator<Item = &Entry> {
+        self.entries.iter().filter(|entry| entry.kind != Kind::Mark)
+    }
+
     /// The terms of everything in the record that can end.
     pub(crate) fn terms(&self) -> impl Iterator<Item = &Term> {
-        let tickets = self.queue.tickets.iter().filter_map(|ticket| ticket.term.as_ref());
-        let evicted = self.queue.evicted.iter().map(|evicted| &evicted.term);
-        self.entries.iter().map(|entry| &entry.term).chain(tickets).chain(evicted)
+        self.entries.iter().map(|entry| &entry.term).chain(self.waiting.terms())
     }
-}
-
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Queue {
-    /// Sorted by `since`.
-    pub(crate) tickets: Vec<Ticket>,
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(crate) evicted: Vec<Evicted>,
-}
-
-impl Queue {
-    pub(crate) fn is_empty(&self) -> bool {
-        self.tickets.is_empty() && self.evicted.is_empty()
-    }
-}
-
-/// A waiter's entry in the queue.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Ticket {
-    pub(crate) holder: Holder,
-    pub(crate) info: HolderInfo,
-    pub(crate) share: Share,
-    /// When the waiter arrived, raised so that it sorts after the existing tickets.
-    pub(crate) since: u64,
-    /// The TTL of its claim.
-    pub(crate) ttl_ms: u64,
-    /// The ticket lapses at the end of this term. It has none while it blocks no other claim.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) term: Option<Term>,
-    /// The term is that of a roll call, which the waiter answers by removing it.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) is_called: bool,
-}
-
-/// Tells the owner of a ticket that an operator has removed it.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Evicted {
-    pub(crate) holder: Holder,
-    pub(crate) since: u64,
-    pub(crate) term: Term,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -105,14 +81,13 @@ pub(crate) enum Kind {
     Rival,
 }
 
-/// How long an entry lasts.
-#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Term {
-    /// A random value that each renewal replaces.
-    pub(crate) beat: u64,
-    pub(crate) ttl_ms: u64,
-    /// An upper bound on its end.
-    pub(crate) ends_at: Option<u64>,
+/// The requests of writers that keep losing races on another record.
+#[derive(Default, Serialize, Deserialize)]
+pub(crate) struct PriorityRecord {
+    /// A random ID, which makes each body unique.
+    pub(crate) write: u64,
+    pub(crate) written_at: Option<u64>,
+    pub(crate) requests: Vec<Term>,
 }
 
 /// The record under the realm's key, and the body of a probe.

@@ -4,12 +4,14 @@ use std::sync::Mutex;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use lock_core::Claim;
 use lock_core::internal::QueuePoll;
+use lock_core::{Claim, Moment};
 
 pub(crate) struct ClaimState<V> {
     /// Set by the release of a claim in doubt, so that an unfinished request cannot grant it afterwards.
     pub(crate) is_withdrawn: AtomicBool,
+    /// A grant has been drafted, so its write may be in flight.
+    pub(crate) may_be_granted: AtomicBool,
     pub(crate) waiter: Mutex<Waiter<V>>,
 }
 
@@ -17,36 +19,69 @@ pub(crate) struct ClaimState<V> {
 pub(crate) struct Waiter<V> {
     /// Its ticket's sort key, which restores its position if the ticket is lost.
     pub(crate) since: Option<u64>,
+    pub(crate) ticket: TicketState,
+    pub(crate) blocker: Option<Blocker>,
     pub(crate) poll: QueuePoll,
     /// How to wait after its last refused request.
     pub(crate) plan: Option<Plan<V>>,
 }
 
-impl<V> Default for Waiter<V> {
-    fn default() -> Waiter<V> {
-        Waiter { since: None, poll: QueuePoll::default(), plan: None }
+impl<V> Waiter<V> {
+    pub(crate) fn new(ticket: TicketState) -> Waiter<V> {
+        Waiter { since: None, ticket, blocker: None, poll: QueuePoll::default(), plan: None }
     }
+}
+
+/// What a release has to do about the claim's ticket.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum TicketState {
+    None,
+    /// The queue record may have a ticket or an eviction marker.
+    Queued,
+    /// As `Queued`, and a write of the ticket may still be in flight.
+    InDoubt,
+    /// A grant has spent the ticket with this ID.
+    Spent(u64),
+}
+
+/// The first of the tickets that a waiter is held up by.
+#[derive(Clone, Copy)]
+pub(crate) struct Blocker {
+    pub(crate) ticket: u64,
+    pub(crate) has_turn: bool,
+    pub(crate) since: Moment,
+    pub(crate) next_call: Moment,
 }
 
 #[derive(Clone)]
 pub(crate) enum Plan<V> {
     /// Back off from a congested record.
     Yield(Duration),
-    /// Watch this version if there is one, and otherwise pause.
-    Await(Option<V>, Duration),
+    /// Watch these versions if there are any, and otherwise pause.
+    Await(Versions<V>, Duration),
 }
 
-/// The state of a record after a step, from which a waiter continues.
+/// The versions of a name's records. One is `None` if the record does not exist, or was not read.
+#[derive(Clone)]
+pub(crate) struct Versions<V> {
+    pub(crate) holders: Option<V>,
+    pub(crate) queue: Option<V>,
+}
+
+/// The state of a name after a step, from which a waiter continues.
 #[derive(Clone)]
 pub(crate) struct Seen<V> {
-    /// `None` if the record does not exist.
-    pub(crate) version: Option<V>,
+    pub(crate) versions: Versions<V>,
     /// How long this process has seen no new token.
     pub(crate) quiet_for: Duration,
 }
 
 impl<V: Send + 'static> ClaimState<V> {
     pub(crate) fn of(claim: &Claim) -> &ClaimState<V> {
-        claim.store_state(|| ClaimState { is_withdrawn: AtomicBool::new(false), waiter: Mutex::default() })
+        claim.store_state(|| ClaimState {
+            is_withdrawn: AtomicBool::new(false),
+            may_be_granted: AtomicBool::new(false),
+            waiter: Mutex::new(Waiter::new(TicketState::None)),
+        })
     }
 }

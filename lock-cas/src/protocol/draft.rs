@@ -7,10 +7,11 @@ use base64::prelude::BASE64_STANDARD;
 use lock_core::{Claim, Error, ErrorKind, Fault, FencingToken, HeldBy, Holder, HolderInfo, Lease, Result, Retention};
 
 use super::expiry::Times;
+use super::queue::QueueView;
 use crate::backend::Occupancy;
 use crate::layout::record::{Entry, Kind, Record};
 
-/// The room for entries and tickets. With escaped run records, a record then stays below 256 KiB.
+/// The room for entries, or for tickets. With escaped run records, a record then stays below 256 KiB.
 pub(super) const MAX_ENTRY_BYTES: usize = 120 * 1024;
 /// The size of the fixed fields of an entry or a ticket in JSON, rounded up.
 const ENTRY_OVERHEAD: usize = 320;
@@ -18,24 +19,35 @@ const ENTRY_OVERHEAD: usize = 320;
 /// A record without the entries that have ended.
 pub(crate) struct Draft<'a> {
     pub(crate) record: Record,
+    /// The queue beside a holders' record. It is empty unless the step's access reads it, and is never written.
+    pub(crate) queue: QueueView,
     pub(crate) times: Times<'a>,
     pub(crate) token_floor: u64,
+    /// How long this process has seen no grant.
+    pub(crate) quiet_for: Duration,
+    /// The transaction has lost a race, or is waiting for a writer with priority.
+    pub(crate) is_contended: bool,
+    /// After repeated conflicts: a waiter should change nothing, and return after this pause.
+    pub(crate) yield_for: Option<Duration>,
+    /// An earlier write of the transaction may have been applied, and the record no longer shows whether it was.
+    pub(crate) may_be_applied: bool,
     /// Makes the transaction write an existing record even if nothing has changed.
     pub(crate) must_write: bool,
     /// The write is a holder's or the first waiter's, so it is retried sooner than others after a conflict.
     pub(crate) is_urgent: bool,
     /// The shortest remaining time of the leases that the write renews.
     pub(crate) renews_within: Option<Duration>,
-    /// After repeated conflicts: a waiter should change nothing, and return after this pause.
-    pub(crate) yield_for: Option<Duration>,
-    /// Expiry has changed the tickets, and that change is not stored yet.
-    pub(crate) is_queue_stale: bool,
 }
 
 impl Draft<'_> {
     /// The entries that count against the limits of shares.
     pub(crate) fn holders(&self) -> impl Iterator<Item = &Entry> {
-        self.record.entries.iter().filter(|entry| entry.kind != Kind::Mark)
+        self.record.holders()
+    }
+
+    /// Describes the waiter at this position of the queue.
+    pub(crate) fn waiter_at(&self, position: usize) -> HeldBy {
+        self.queue.describe(&self.record, &self.times, position)
     }
 
     /// Returns the holder's lease. If it has one, the write becomes urgent.
@@ -63,12 +75,12 @@ impl Draft<'_> {
         Ok(self.record.counter)
     }
 
-    pub(super) fn entry_bytes(&self) -> usize {
+    fn entry_bytes(&self) -> usize {
         let size = |entry: &Entry| bytes_with(&entry.info) + entry.value.as_ref().map_or(0, String::len);
         self.record.entries.iter().map(size).sum()
     }
 
-    /// Checks that the record has room for one more entry with this encoded value. Tickets are dropped if needed.
+    /// Checks that the record has room for one more entry with this encoded value.
     pub(crate) fn check_room(&self, value: Option<&str>) -> Result<()> {
         if self.entry_bytes() + value.map_or(0, str::len) <= MAX_ENTRY_BYTES {
             return Ok(());

@@ -12,7 +12,8 @@ use std::time::Duration;
 use lock_core::Moment;
 
 use crate::config::CasConfig;
-use crate::layout::record::{Term, millis, random_id};
+use crate::layout::record::{millis, random_id};
+use crate::layout::term::Term;
 
 pub(crate) struct Times<'a> {
     pub(crate) config: &'a CasConfig,

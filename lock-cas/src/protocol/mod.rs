@@ -1,10 +1,14 @@
 //! The steps of the lock protocol. Each is a function of a [`Draft`](draft::Draft), which `transaction` commits.
 
 pub(crate) mod acquire;
+mod backoff;
 pub(crate) mod claim;
 pub(crate) mod convert;
 pub(crate) mod draft;
 pub(crate) mod expiry;
+mod link;
+mod memory;
+mod priority;
 pub(crate) mod publish;
 pub(crate) mod queue;
 pub(crate) mod realm;
@@ -14,5 +18,6 @@ pub(crate) mod renew;
 pub(crate) mod runs;
 pub(crate) mod slot;
 mod snapshot;
+pub(crate) mod tickets;
 mod transaction;
 pub(crate) mod wait;

@@ -17,6 +17,8 @@ pub(crate) async fn publish<B: Backend>(records: &Arc<Records<B>>, claim: &Claim
         if let Some(lease) = draft.lease_of(claim.holder()) {
             lease.value = if room.is_ok() { Some(value.clone()) } else { old };
         }
+        // The value may need the room of those tickets.
+        draft.record.embedded_queue = None;
         // The write of an earlier value may still be in flight.
         draft.must_write = true;
         room.map(|()| true)

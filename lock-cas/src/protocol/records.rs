@@ -1,9 +1,10 @@
 //! [`Records`]: runs steps on the records of names.
 //!
-//! The steps that one handle has pending for a name share one write, so its tasks never conflict with each other.
+//! The steps that one handle has pending for a record share one write, so its tasks never conflict with each other.
 //! A background task runs them, because a caller's future may stop being polled.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
 use lock_core::internal::background_runtime;
@@ -13,7 +14,8 @@ use tokio::sync::Semaphore;
 
 use super::claim::Seen;
 use super::draft::Draft;
-use super::slot::{Access, Slot};
+use super::link::Link;
+use super::slot::{Access, Part, Slot};
 use super::transaction::Transaction;
 use crate::backend::Backend;
 use crate::client::{Client, interrupted};
@@ -30,6 +32,7 @@ pub(crate) struct Records<B: Backend> {
     slots: Mutex<Slots<B::Version>>,
     transactions: Semaphore,
     renewals: Semaphore,
+    has_warned_of_queue: AtomicBool,
 }
 
 struct Slots<V> {
@@ -39,12 +42,19 @@ struct Slots<V> {
 
 impl<B: Backend> Records<B> {
     pub(crate) fn new(client: Client<B>, config: CasConfig, clock: Clock, realm: Realm) -> Records<B> {
-        let slots = Mutex::new(Slots { by_name: BTreeMap::new(), sweep_at: 0 });
-        let (transactions, renewals) = (Semaphore::new(MAX_TRANSACTIONS), Semaphore::new(MAX_TRANSACTIONS));
-        Records { client, config, clock, realm: Mutex::new(realm), slots, transactions, renewals }
+        Records {
+            client,
+            config,
+            clock,
+            realm: Mutex::new(realm),
+            slots: Mutex::new(Slots { by_name: BTreeMap::new(), sweep_at: 0 }),
+            transactions: Semaphore::new(MAX_TRANSACTIONS),
+            renewals: Semaphore::new(MAX_TRANSACTIONS),
+            has_warned_of_queue: AtomicBool::new(false),
+        }
     }
 
-    /// Applies a step to the record of a name. A step that fails must leave the draft unchanged.
+    /// Applies a step to a record of a name. A step that fails must leave the draft unchanged.
     pub(crate) async fn run<T: Send + Sync + 'static>(
         self: &Arc<Self>,
         name: &LockName,
@@ -52,9 +62,10 @@ impl<B: Backend> Records<B> {
         access: Access,
         step: impl Fn(&mut Draft<'_>) -> Result<T> + Send + Sync + 'static,
     ) -> Result<(T, Seen<B::Version>)> {
-        let (runtime, slot) = (background_runtime()?, self.slot(name, space));
-        let answer = slot.add(access, step);
-        runtime.spawn(self.clone().run_pending(slot));
+        let runtime = background_runtime()?;
+        let slot = self.slot(name, space);
+        let answer = slot.lane(access.part()).add(access, step);
+        runtime.spawn(self.clone().run_pending(slot, access.part()));
         answer.await.unwrap_or_else(|_| Err(interrupted()))
     }
 
@@ -72,7 +83,8 @@ impl<B: Backend> Records<B> {
     pub(super) fn slot(&self, name: &LockName, space: Space) -> Arc<Slot<B::Version>> {
         let (mut slots, now) = (locked(&self.slots), self.clock.now());
         if slots.by_name.len() > slots.sweep_at {
-            let is_useful = |slot: &Slot<_>| slot.memory.try_lock().map_or(true, |memory| memory.is_useful(now));
+            let is_useful =
+                |slot: &Slot<_>| slot.holders.memory.try_lock().map_or(true, |memory| memory.is_useful(now));
             slots.by_name.retain(|_, slot| Arc::strong_count(slot) > 1 || is_useful(slot));
             slots.sweep_at = (2 * slots.by_name.len()).max(256);
         }
@@ -80,14 +92,26 @@ impl<B: Backend> Records<B> {
         slots.by_name.entry((space, name.clone())).or_insert_with(new).clone()
     }
 
-    async fn run_pending(self: Arc<Self>, slot: Arc<Slot<B::Version>>) {
-        let mut memory = slot.memory.lock().await;
-        if !slot.has_pending(|_| true) {
+    /// Returns false if this handle may not use the claim's queue record. The first waiter that finds so warns.
+    pub(super) fn may_use_queue(&self, claim: &Claim) -> bool {
+        let slot = self.slot(claim.name(), claim.share().space());
+        let Some(error) = slot.queue_denial(self.clock.now()) else { return true };
+        if claim.queues() && !self.has_warned_of_queue.swap(true, Ordering::Relaxed) {
+            let key = &slot.queue.key;
+            tracing::warn!(name = %claim.name(), %error, "waiters are served in no order without access to {key}");
+        }
+        false
+    }
+
+    async fn run_pending(self: Arc<Self>, slot: Arc<Slot<B::Version>>, part: Part) {
+        let lane = slot.lane(part);
+        let mut memory = lane.memory.lock().await;
+        if !lane.has_pending(|_| true) {
             return;
         }
         let _permit = loop {
-            let hurry = slot.hurry.notified();
-            if slot.has_pending(|access| access == Access::Renewal) {
+            let hurry = lane.hurry.notified();
+            if lane.has_pending(|access| access == Access::Renewal) {
                 break self.renewals.acquire().await;
             }
             tokio::select! {
@@ -97,6 +121,7 @@ impl<B: Backend> Records<B> {
             }
         };
         let Records { client, config, clock, realm, .. } = &*self;
-        Transaction { client, config, clock, realm, slot: &slot }.run(&mut memory).await;
+        let link = Link { client, config, clock, realm, slot: &slot, part };
+        Transaction::new(link, &mut memory).run().await;
     }
 }

@@ -24,6 +24,9 @@ pub(crate) async fn replace<B: Backend>(
     let (holder, before, text) =
         (holder.map(Claim::holder), before.map(|runs| runs.text.clone()), text.map(str::to_owned));
     let step = move |draft: &mut Draft<'_>| {
+        if draft.may_be_applied && draft.record.runs == text && text != before {
+            return Ok(true);
+        }
         let matches = draft.record.runs == before && holder.is_none_or(|holder| draft.lease_of(holder).is_some());
         if matches {
             draft.record.runs.clone_from(&text);

@@ -2,49 +2,77 @@
 
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use lock_core::kit::locked;
-use lock_core::{Holder, LockName, Moment, Result, Space};
+use lock_core::{Error, Holder, LockName, Moment, Result, Space};
 use tokio::sync::{Notify, oneshot};
 
 use super::claim::Seen;
 use super::draft::Draft;
-use super::snapshot::Memory;
+use super::memory::Memory;
+use super::snapshot::Snapshot;
 use crate::client::interrupted;
-use crate::layout::keys::key;
+use crate::layout::keys::{self, PRIORITY_PREFIX, QUEUE_PREFIX};
 
-/// How a step reaches the record.
+/// How long a handle does without the queue after it was refused access to it.
+const QUEUE_DENIAL_TTL: Duration = Duration::from_secs(10);
+
+/// One of the two records of a name.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Part {
+    Holders,
+    Queue,
+}
+
+/// Which record a step changes, and how it reaches it.
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) enum Access {
-    /// It reads first.
+    /// It reads the holders' record first.
     Fresh,
-    /// As `Fresh`, and it creates the realm if there is none.
+    /// As `Fresh`, and it reads the queue too.
+    Waiters,
+    /// As `Waiters`, and it creates the realm if there is none.
     Request,
-    /// It probably finds the record as this handle left it, so it tries to write without reading. It does not wait
-    /// for the pauses of other steps.
+    /// It probably finds the holders' record as this handle left it, so it tries to write without reading. It does not
+    /// wait for the pauses of other steps.
     Holder,
     /// As `Holder`, and it does not wait for the steps of other names.
     Renewal,
+    /// It changes the queue record, which a request has just read.
+    Enqueue,
+    /// As `Enqueue`, but it gives up after a conflict.
+    Call,
+    /// It changes the queue record, and reads it first.
+    Dequeue,
 }
 
 impl Access {
     pub(super) fn is_for_holder(self) -> bool {
         matches!(self, Access::Holder | Access::Renewal)
     }
+
+    pub(super) fn reads_queue(self) -> bool {
+        matches!(self, Access::Waiters | Access::Request)
+    }
+
+    pub(super) fn part(self) -> Part {
+        match self {
+            Access::Enqueue | Access::Call | Access::Dequeue => Part::Queue,
+            _ => Part::Holders,
+        }
+    }
 }
 
 pub(super) struct Slot<V> {
     pub(super) name: LockName,
     pub(super) space: Space,
-    pub(super) key: String,
-    /// Only the task that has locked `memory` removes steps.
-    pub(super) pending: Mutex<Vec<Box<dyn Step<V>>>>,
-    /// Locked for the whole of a transaction.
-    pub(super) memory: tokio::sync::Mutex<Memory<V>>,
-    /// This handle has written the record, so it has the privileges for this name.
-    pub(super) is_writable: AtomicBool,
-    /// Notified when a holder's step is added.
-    pub(super) hurry: Arc<Notify>,
+    pub(super) holders: Lane<V>,
+    pub(super) queue: Lane<V>,
+    /// The queue record, as this handle last read or wrote it.
+    latest_queue: Mutex<Option<Arc<Snapshot<V>>>>,
+    /// The last refusal of access to the queue record, and its time.
+    queue_denial: Mutex<Option<(Error, Moment)>>,
     /// The waiters whose turn has come, as of the last transaction. Those of this handle need not poll to learn it.
     turns: Mutex<Vec<Holder>>,
     /// A watch channel would wake its receivers in a random order, which no seed controls.
@@ -53,17 +81,87 @@ pub(super) struct Slot<V> {
 
 impl<V: Clone + Send + 'static> Slot<V> {
     pub(super) fn new(name: LockName, space: Space, now: Moment) -> Slot<V> {
-        let key = key(&name, space);
+        let stem = keys::stem(&name, space);
         Slot {
+            holders: Lane::new(keys::key(&name, space), format!("{PRIORITY_PREFIX}{stem}"), now),
+            queue: Lane::new(format!("{QUEUE_PREFIX}{stem}"), format!("{PRIORITY_PREFIX}{QUEUE_PREFIX}{stem}"), now),
             name,
             space,
+            latest_queue: Mutex::default(),
+            queue_denial: Mutex::default(),
+            turns: Mutex::default(),
+            turns_changed: Notify::new(),
+        }
+    }
+
+    pub(super) fn lane(&self, part: Part) -> &Lane<V> {
+        match part {
+            Part::Holders => &self.holders,
+            Part::Queue => &self.queue,
+        }
+    }
+
+    pub(super) fn latest_queue(&self) -> Option<Arc<Snapshot<V>>> {
+        locked(&self.latest_queue).clone()
+    }
+
+    pub(super) fn note_queue(&self, queue: Arc<Snapshot<V>>) {
+        let mut latest = locked(&self.latest_queue);
+        if latest.as_ref().is_none_or(|latest| latest.sent <= queue.sent) {
+            *latest = Some(queue);
+        }
+    }
+
+    /// Returns the error, if this handle has recently been refused access to the queue record.
+    pub(super) fn queue_denial(&self, now: Moment) -> Option<Error> {
+        let (error, denied_at) = locked(&self.queue_denial).clone()?;
+        (now.since(denied_at) < QUEUE_DENIAL_TTL).then_some(error)
+    }
+
+    pub(super) fn note_queue_denial(&self, error: Error, now: Moment) {
+        *locked(&self.queue_denial) = Some((error, now));
+        *locked(&self.latest_queue) = None;
+    }
+
+    pub(super) fn set_turns(&self, turns: Vec<Holder>) {
+        *locked(&self.turns) = turns;
+        self.turns_changed.notify_waiters();
+    }
+
+    pub(super) async fn turn_of(&self, holder: Holder) {
+        loop {
+            let changed = self.turns_changed.notified();
+            if locked(&self.turns).contains(&holder) {
+                return;
+            }
+            changed.await;
+        }
+    }
+}
+
+/// The steps for one record. The two lanes of a name are independent, so a busy queue delays no holder.
+pub(super) struct Lane<V> {
+    pub(super) key: String,
+    pub(super) priority_key: String,
+    /// Only the task that has locked `memory` removes steps.
+    pub(super) pending: Mutex<Vec<Box<dyn Step<V>>>>,
+    /// Locked for the whole of a transaction.
+    pub(super) memory: tokio::sync::Mutex<Memory<V>>,
+    /// This handle has written the record, so it has the privileges for it.
+    pub(super) is_writable: AtomicBool,
+    /// Notified when a holder's step is added.
+    pub(super) hurry: Arc<Notify>,
+}
+
+impl<V: Clone + Send + 'static> Lane<V> {
+    fn new(key: String, priority_key: String, now: Moment) -> Lane<V> {
+        Lane {
             key,
+            priority_key,
             pending: Mutex::default(),
             memory: Memory::new(now).into(),
             is_writable: AtomicBool::new(false),
             hurry: Arc::default(),
-            turns: Mutex::default(),
-            turns_changed: Notify::new(),
         }
     }
 
@@ -83,21 +181,6 @@ impl<V: Clone + Send + 'static> Slot<V> {
 
     pub(super) fn has_pending(&self, is_wanted: impl Fn(Access) -> bool) -> bool {
         locked(&self.pending).iter().any(|step| is_wanted(step.access()))
-    }
-
-    pub(super) fn set_turns(&self, turns: Vec<Holder>) {
-        *locked(&self.turns) = turns;
-        self.turns_changed.notify_waiters();
-    }
-
-    pub(super) async fn turn_of(&self, holder: Holder) {
-        loop {
-            let changed = self.turns_changed.notified();
-            if locked(&self.turns).contains(&holder) {
-                return;
-            }
-            changed.await;
-        }
     }
 }
 

@@ -1,18 +1,20 @@
-//! [`Snapshot`]: a record as one reply showed it. [`Memory`]: what a handle remembers about a name.
+//! [`Snapshot`]: a record as one reply showed it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use lock_core::internal::Backoff;
 use lock_core::{Holder, HolderInfo, LockName, Moment, Realm, Result, Share, Space};
 
-use super::claim::Seen;
+use super::draft::Draft;
+use super::expiry::Times;
+use super::queue::QueueView;
 use crate::backend::{Read, Rival, Stamp};
-use crate::layout::record::{Entry, Kind, Queue, Record, Term, decode, foreign, millis, unix_millis};
+use crate::config::CasConfig;
+use crate::layout::queue::Queue;
+use crate::layout::record::{Entry, Kind, Record, decode, foreign, millis, unix_millis};
+use crate::layout::term::Term;
 
-/// How long observations of an unused name are kept. Forgetting them only delays a takeover.
-const MAX_IDLE: Duration = Duration::from_secs(3600);
-
+#[derive(Clone)]
 pub(super) struct Snapshot<V> {
     /// `None` if the record does not exist.
     pub(super) version: Option<V>,
@@ -43,7 +45,10 @@ impl<V> Snapshot<V> {
                 written_at: None,
                 entries: Vec::new(),
                 runs: None,
-                queue: Queue::default(),
+                spent_tickets: Vec::new(),
+                served_requests: Vec::new(),
+                waiting: Queue::default(),
+                embedded_queue: None,
             },
         };
         if (&record.name, record.space) != (name, space) {
@@ -57,6 +62,41 @@ impl<V> Snapshot<V> {
         });
         Ok(Snapshot { version, record, stamp, sent })
     }
+
+    /// Returns a draft without the entries that had ended at `as_of`, and with a view of the queue if one is given.
+    pub(super) fn draft<'a>(
+        &self,
+        config: &'a CasConfig,
+        first_seen: &'a BTreeMap<u64, Moment>,
+        queue: Option<&Snapshot<V>>,
+        as_of: Moment,
+        now: Moment,
+    ) -> Draft<'a> {
+        let date = self.stamp.date.map(unix_millis);
+        let times = Times { config, first_seen, as_of, date, date_age: now.since(self.sent) };
+        let has_ended = |term: &Term| times.until_proof(term).is_zero();
+        let mut record = self.record.clone();
+        let last_expiry = record.terms().filter(|term| has_ended(term)).filter_map(|term| term.ends_at).max();
+        record.entries.retain(|entry| !has_ended(&entry.term));
+        record.waiting.evicted.retain(|evicted| !has_ended(&evicted.term));
+        let queue = match queue {
+            Some(queue) => QueueView::new(&record, last_expiry.max(record.written_at), &queue.record, &times),
+            None => QueueView::default(),
+        };
+        Draft {
+            record,
+            queue,
+            times,
+            token_floor: self.stamp.token_floor,
+            quiet_for: Duration::ZERO,
+            is_contended: false,
+            yield_for: None,
+            may_be_applied: false,
+            must_write: false,
+            is_urgent: false,
+            renews_within: None,
+        }
+    }
 }
 
 fn rival_entry(rival: Rival) -> Entry {
@@ -69,47 +109,5 @@ fn rival_entry(rival: Rival) -> Entry {
         granted_at: None,
         term: Term { beat: rival.beat, ttl_ms: millis(rival.ttl), ends_at: rival.ends.map(unix_millis) },
         value: None,
-    }
-}
-
-pub(super) struct Memory<V> {
-    /// The result of the last transaction, if it succeeded.
-    pub(super) last: Option<Snapshot<V>>,
-    /// When each current beat was first seen.
-    pub(super) first_seen: BTreeMap<u64, Moment>,
-    /// The pauses of steps that yield to holders. It lasts until such a step gets through.
-    pub(super) backoff: Option<Backoff>,
-    /// The last token, and when it was first seen.
-    counter: (u64, Moment),
-}
-
-impl<V: Clone> Memory<V> {
-    pub(super) fn new(now: Moment) -> Memory<V> {
-        Memory { last: None, first_seen: BTreeMap::new(), backoff: None, counter: (0, now) }
-    }
-
-    /// Notes the beats of a record whose reply arrived before `now`.
-    pub(super) fn observe(&mut self, record: &Record, now: Moment) {
-        let beats = record.terms().map(|term| term.beat);
-        self.first_seen = beats.map(|beat| (beat, self.first_seen.get(&beat).copied().unwrap_or(now))).collect();
-        if self.counter.0 != record.counter {
-            self.counter = (record.counter, now);
-        }
-    }
-
-    pub(super) fn keep(&mut self, snapshot: Snapshot<V>, now: Moment) -> Seen<V> {
-        self.observe(&snapshot.record, now);
-        let version = snapshot.version.clone();
-        self.last = Some(snapshot);
-        Seen { version, quiet_for: self.quiet_for(now) }
-    }
-
-    /// How long this process has seen no new token.
-    pub(super) fn quiet_for(&self, now: Moment) -> Duration {
-        now.since(self.counter.1)
-    }
-
-    pub(super) fn is_useful(&self, now: Moment) -> bool {
-        self.last.as_ref().is_some_and(|last| last.record.terms().next().is_some() && now.since(last.sent) < MAX_IDLE)
     }
 }

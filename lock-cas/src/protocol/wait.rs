@@ -1,58 +1,73 @@
-//! Waits for a hint that a record has changed.
+//! Waits for a hint that a name's records have changed.
 
+use std::pin::pin;
 use std::time::Duration;
 
+use futures_util::future::select;
 use lock_core::internal::QueuePoll;
 use lock_core::kit::locked;
 use lock_core::{Claim, LockName, PollInterval, Space};
 
-use super::claim::{ClaimState, Plan};
+use super::claim::{ClaimState, Plan, Versions};
 use super::queue;
 use super::records::Records;
 use crate::backend::Backend;
 use crate::config::CasConfig;
-use crate::layout::keys::key;
 
 /// Every write wakes every watcher, so only the first waiter watches, and the one that passes it if it is dead.
 const WATCHERS: usize = 2;
 
-/// Decides how a waiter with `position` tickets before it waits for a change of this version.
-pub(super) fn plan<V>(config: &CasConfig, poll: &mut QueuePoll, position: usize, version: Option<V>) -> Plan<V> {
-    let [shortest, longest] = [Duration::ZERO, Duration::MAX].map(|quiet| config.poll_interval.after(quiet));
+/// Decides how a waiter with `position` tickets before it waits for a change of these versions.
+pub(super) fn plan<V>(config: &CasConfig, poll: &mut QueuePoll, position: usize, versions: Versions<V>) -> Plan<V> {
+    let shortest = config.poll_interval.after(Duration::ZERO);
+    let longest = config.poll_interval.after(Duration::MAX);
     // The lock is idle until the first waiter polls, so waiters start faster than observers.
     let pause = poll.next_pause(position as u32, PollInterval::new(shortest / 5, longest));
-    Plan::Await(version.filter(|_| position < WATCHERS), pause.min(queue::max_pause(position)))
+    let watched = if position < WATCHERS { versions } else { Versions { holders: None, queue: None } };
+    Plan::Await(watched, pause.min(queue::max_pause(position)))
 }
 
 pub(crate) async fn wait<B: Backend>(records: &Records<B>, claim: &Claim) {
-    let (name, space) = (claim.name(), claim.share().space());
+    let name = claim.name();
+    let space = claim.share().space();
     let plan = locked(&ClaimState::<B::Version>::of(claim).waiter).plan.clone();
     match plan {
         None => {}
         Some(Plan::Yield(pause)) => sleep(records, pause).await,
-        Some(Plan::Await(version, pause)) => {
+        Some(Plan::Await(versions, pause)) => {
             let slot = records.slot(name, space);
             tokio::select! {
                 biased;
                 () = slot.turn_of(claim.holder()) => {}
-                () = changed(records, name, space, version, pause) => {}
+                () = changed(records, name, space, versions, pause) => {}
             }
         }
     }
 }
 
-/// Watches this version, or pauses if that is not possible.
+/// Watches these versions, or pauses if that is not possible.
 pub(crate) async fn changed<B: Backend>(
     records: &Records<B>,
     name: &LockName,
     space: Space,
-    version: Option<B::Version>,
+    versions: Versions<B::Version>,
     pause: Duration,
 ) {
-    if let Some(version) = version.filter(|_| records.config.is_notified)
-        && records.client.watch(key(name, space), version).await
+    if records.config.is_notified
+        && let Some(version) = versions.holders
     {
-        return;
+        let slot = records.slot(name, space);
+        let holders = pin!(records.client.watch(slot.holders.key.clone(), version));
+        let has_changed = match versions.queue {
+            Some(version) => {
+                let queue = pin!(records.client.watch(slot.queue.key.clone(), version));
+                select(holders, queue).await.factor_first().0
+            }
+            None => holders.await,
+        };
+        if has_changed {
+            return;
+        }
     }
     sleep(records, pause).await;
 }

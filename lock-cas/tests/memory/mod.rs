@@ -2,13 +2,14 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard};
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, SystemTime};
 
 use lock_cas::{Backend, CasConfig, CasStore, MAX_TOKENS_PER_WRITE, Read, Rival, Stamp, Stored, Update};
 use lock_conformance::Random;
 use lock_core::kit::locked;
 use lock_core::{Clock, Effect, Error, ErrorKind, PollInterval, Result, async_trait};
-use tokio::sync::watch;
+use tokio::sync::Notify;
+use tokio::time::Instant;
 
 const CLOCK_RESOLUTION: Duration = Duration::from_millis(50);
 
@@ -24,12 +25,18 @@ pub(crate) enum WriteFault {
     AppliedWithError,
     /// The write gets no reply.
     Silent,
+    /// The write is applied after this time even if its caller has left. Until then, other writes conflict.
+    Slow(Duration),
 }
 
 #[derive(Clone, Debug)]
 pub(crate) struct Memory {
     state: Arc<Mutex<State>>,
-    changes: watch::Sender<()>,
+    changes: Arc<Notify>,
+    /// The server's clock at one instant. From there it follows tokio's, which a test can pause.
+    origin: (SystemTime, Instant),
+    /// The time that each call of this handle spends in the network.
+    round_trip: Duration,
     /// The server has a clock and notifies waiters.
     is_full_featured: bool,
 }
@@ -40,6 +47,10 @@ pub(crate) struct State {
     pub(crate) rival: Option<(String, Rival)>,
     pub(crate) ignores_conditions: bool,
     pub(crate) refuses_replacements: bool,
+    /// Access to queue records and priority records is refused.
+    pub(crate) denies_auxiliary_reads: bool,
+    pub(crate) denies_auxiliary_writes: bool,
+    has_slow_write: bool,
     /// A write checks its condition, waits for this long, and then stores the body.
     pub(crate) write_gap: Option<Duration>,
     /// The time that each call takes.
@@ -85,7 +96,18 @@ impl State {
 
 impl Memory {
     pub(crate) fn new(is_full_featured: bool) -> Memory {
-        Memory { state: Arc::default(), changes: watch::Sender::new(()), is_full_featured }
+        Memory {
+            state: Arc::default(),
+            changes: Arc::default(),
+            origin: (SystemTime::now(), Instant::now()),
+            round_trip: Duration::ZERO,
+            is_full_featured,
+        }
+    }
+
+    /// Returns a handle to the same server with this round trip.
+    pub(crate) fn at_distance(&self, round_trip: Duration) -> Memory {
+        Memory { round_trip, ..self.clone() }
     }
 
     pub(crate) fn state(&self) -> MutexGuard<'_, State> {
@@ -129,22 +151,35 @@ impl Memory {
         Some((state.store(key, body), self.stamp(&state)))
     }
 
-    fn stamp(&self, state: &State) -> Stamp {
-        let now = SystemTime::now() + state.clock_step;
-        let excess = now.duration_since(SystemTime::UNIX_EPOCH).unwrap().as_nanos() % CLOCK_RESOLUTION.as_nanos();
-        let date = self.is_full_featured.then(|| now - Duration::from_nanos(excess as u64));
-        Stamp { date, token_floor: state.revision * MAX_TOKENS_PER_WRITE }
+    async fn write_slowly(
+        self,
+        key: String,
+        before: Option<u64>,
+        body: String,
+        delay: Duration,
+    ) -> Option<(u64, Stamp)> {
+        tokio::time::sleep(delay).await;
+        let mut state = self.state();
+        state.has_slow_write = false;
+        let version = state.apply(&key, before, &body)?;
+        Some((version, self.stamp(&state)))
     }
-}
 
-#[async_trait]
-impl Backend for Memory {
-    type Version = u64;
+    async fn over_network<T>(&self, call: impl Future<Output = T>) -> T {
+        if self.round_trip.is_zero() {
+            return call.await;
+        }
+        tokio::time::sleep(self.round_trip / 2).await;
+        let reply = call.await;
+        tokio::time::sleep(self.round_trip / 2).await;
+        reply
+    }
 
-    async fn read(&self, key: &str) -> Result<Read<u64>> {
+    async fn serve_read(&self, key: &str) -> Result<Read<u64>> {
         self.state().reads += 1;
         self.arrive().await?;
         let state = self.state();
+        check_access(key, state.denies_auxiliary_reads)?;
         let stored = state.records.get(key).map(|(version, body)| {
             let mut stored = Stored::new(*version, Some(body.clone()));
             stored.rival = state.rival.clone().filter(|rival| rival.0 == key).map(|rival| rival.1);
@@ -153,9 +188,13 @@ impl Backend for Memory {
         Ok(Read { stored, stamp: self.stamp(&state) })
     }
 
-    async fn write(&self, key: &str, before: Option<&u64>, update: &Update) -> Result<Option<(u64, Stamp)>> {
+    async fn serve_write(&self, key: &str, before: Option<&u64>, update: &Update) -> Result<Option<(u64, Stamp)>> {
         self.state().writes += 1;
         self.arrive().await?;
+        check_access(key, self.state().denies_auxiliary_writes)?;
+        if self.state().has_slow_write {
+            return Ok(None);
+        }
         let (before, gap) = (before.copied(), self.state().write_gap);
         if let Some(gap) = gap {
             return Ok(self.write_in_two_steps(key, before, &update.body, gap).await);
@@ -164,19 +203,51 @@ impl Backend for Memory {
         if fault == Some(WriteFault::Silent) {
             return std::future::pending().await;
         }
+        if let Some(WriteFault::Slow(delay)) = fault {
+            self.state().has_slow_write = true;
+            let write = self.clone().write_slowly(key.to_owned(), before, update.body.clone(), delay);
+            return Ok(tokio::spawn(write).await.unwrap());
+        }
         let (mut state, mut version) = (self.state(), None);
         match fault {
             Some(WriteFault::LostRequest) => {}
             Some(WriteFault::Late) => state.late.push_back((key.to_owned(), before, update.body.clone())),
             _ => version = state.apply(key, before, &update.body),
         }
-        self.changes.send_replace(());
+        self.changes.notify_waiters();
         match fault {
             None => Ok(version.map(|version| (version, self.stamp(&state)))),
             Some(WriteFault::Duplicated) => Ok(None),
             Some(WriteFault::AppliedWithError) => Err(Error::new(ErrorKind::Unavailable, Effect::Unknown, "500")),
             Some(_) => Err(Error::new(ErrorKind::TimedOut, Effect::Unknown, "the write timed out")),
         }
+    }
+
+    fn stamp(&self, state: &State) -> Stamp {
+        let now = self.origin.0 + self.origin.1.elapsed() + state.clock_step;
+        let excess = now.duration_since(SystemTime::UNIX_EPOCH).unwrap().as_nanos() % CLOCK_RESOLUTION.as_nanos();
+        let date = self.is_full_featured.then(|| now - Duration::from_nanos(excess as u64));
+        Stamp { date, token_floor: state.revision * MAX_TOKENS_PER_WRITE }
+    }
+}
+
+fn check_access(key: &str, denies_auxiliary: bool) -> Result<()> {
+    if denies_auxiliary && (key.starts_with("lh-queue.") || key.starts_with("lh-priority.")) {
+        return Err(Error::refused(ErrorKind::Denied, "forbidden"));
+    }
+    Ok(())
+}
+
+#[async_trait]
+impl Backend for Memory {
+    type Version = u64;
+
+    async fn read(&self, key: &str) -> Result<Read<u64>> {
+        self.over_network(self.serve_read(key)).await
+    }
+
+    async fn write(&self, key: &str, before: Option<&u64>, update: &Update) -> Result<Option<(u64, Stamp)>> {
+        self.over_network(self.serve_write(key, before, update)).await
     }
 
     async fn keys(&self) -> Result<Vec<String>> {
@@ -193,10 +264,15 @@ impl Backend for Memory {
     }
 
     async fn changed(&self, key: &str, version: &u64) -> Result<()> {
-        let mut changes = self.changes.subscribe();
-        while self.state().records.get(key).is_some_and(|record| record.0 == *version) {
-            changes.changed().await.unwrap();
-        }
-        Ok(())
+        let watch = async {
+            loop {
+                let changed = self.changes.notified();
+                if self.state().records.get(key).is_none_or(|record| record.0 != *version) {
+                    return Ok(());
+                }
+                changed.await;
+            }
+        };
+        self.over_network(watch).await
     }
 }

@@ -1,11 +1,12 @@
 //! Which failures are retried, and how.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use lock_cas::{CasStore, with_retry_after};
 use lock_conformance::steps::{grant, name};
 use lock_core::{Claim, Clock, Error, ErrorKind, LockStore, ReleaseOutcome, RenewalBatch, Space};
 use lock_testkit::{bounded, eventually};
+use tokio::time::Instant;
 
 use crate::memory::{Memory, WriteFault};
 use crate::protocol::{LONG, claim};

@@ -5,7 +5,7 @@ use std::time::Duration;
 use lock_conformance::steps::{grant, grant_eventually, name};
 use lock_core::{Attempt, Claim, Contention, Holder, LockName, LockStore, Locks, Share, Space};
 use lock_testkit::{bounded, eventually};
-use serde_json::Value;
+use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
 use crate::memory::Memory;
@@ -63,13 +63,11 @@ async fn excess_waiters_write_nothing_until_there_is_room() {
 }
 
 #[tokio::test]
-async fn waiters_restore_a_queue_dropped_by_an_older_version() {
+async fn waiters_restore_a_deleted_queue() {
     let (memory, job) = (Memory::new(true), name("job"));
     let store = memory.open().await.unwrap();
     let (_, waiters) = fill(&store, &job, 4).await;
-    let mut record: Value = serde_json::from_str(&memory.state().records["job"].1).unwrap();
-    record.as_object_mut().unwrap().remove("queue").unwrap();
-    memory.state().records.get_mut("job").unwrap().1 = record.to_string();
+    memory.state().records.remove("lh-queue.job").unwrap();
     for waiter in waiters.iter().rev() {
         refusal(&store, waiter).await;
     }
@@ -83,7 +81,8 @@ async fn roll_call_removes_all_dead_waiters_and_keeps_the_order() {
     let (holder, waiters) = fill(&store, &job, 20).await;
     store.release(&holder, Duration::ZERO).await.unwrap();
     let alive = [waiters[7].clone(), waiters[8].clone(), waiters[19].clone()];
-    // The first waiter's turn ends, and the others are called.
+    // A try calls the first waiter. When that call has lapsed, the others are called.
+    refusal(&store, &Claim::new(job.clone(), LONG)).await;
     memory.state().clock_step = Duration::from_secs(61);
     for waiter in alive.iter().rev() {
         refusal(&store, waiter).await;
@@ -111,7 +110,7 @@ async fn tries_pass_dead_waiters_without_a_clock() {
 }
 
 #[tokio::test]
-async fn live_writer_keeps_readers_out_beyond_its_ttl() {
+async fn writer_keeps_readers_out_while_it_answers_their_calls() {
     let (memory, job) = (Memory::new(true), name("job"));
     let store = memory.open().await.unwrap();
     let reader = || Claim::new(job.clone(), LONG * 100).with_share(Share::Read);
@@ -122,11 +121,53 @@ async fn live_writer_keeps_readers_out_beyond_its_ttl() {
         memory.state().clock_step = LONG / 2 * (step + 1);
         assert!(refusal(&store, &reader()).await.by.waiting);
     }
-    memory.state().clock_step = LONG * 5;
+    memory.state().clock_step += Duration::from_secs(10);
     assert!(matches!(store.request(&reader()).await.unwrap(), Attempt::Granted(_)));
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
+async fn handover_writes_only_the_holders_record() {
+    let (memory, job) = (Memory::new(true), name("job"));
+    let store = memory.open().await.unwrap();
+    let (holder, waiters) = fill(&store, &job, 2).await;
+    let version = memory.state().records["lh-queue.job"].0;
+    store.release(&holder, Duration::ZERO).await.unwrap();
+    for waiter in &waiters {
+        grant(&store, waiter).await;
+        store.release(waiter, Duration::ZERO).await.unwrap();
+    }
+    assert_eq!(memory.state().records["lh-queue.job"].0, version);
+    assert_eq!(queued(&store, &job).await, []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn tickets_in_the_holders_record_are_kept_until_the_next_grant() {
+    let (memory, job) = (Memory::new(true), name("job"));
+    let (holder, _) = fill(&memory.open().await.unwrap(), &job, 0).await;
+    let record = || serde_json::from_str::<Value>(&memory.state().records["job"].1).unwrap();
+    let mut with_tickets = record();
+    with_tickets["queue"] = json!({ "tickets": [{ "holder": Holder::fresh(), "since": 1, "ttl_ms": 30_000 }] });
+    memory.state().records.get_mut("job").unwrap().1 = with_tickets.to_string();
+    let store = memory.open().await.unwrap();
+    store.release(&holder, Duration::ZERO).await.unwrap();
+    assert_eq!(record()["queue"], with_tickets["queue"]);
+    grant(&store, &claim()).await;
+    assert_eq!(record().get("queue"), None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn damaged_queue_record_fails_requests_but_not_a_release() {
+    let (memory, job) = (Memory::new(true), name("job"));
+    let store = memory.open().await.unwrap();
+    let (holder, _) = fill(&store, &job, 1).await;
+    memory.state().records.get_mut("lh-queue.job").unwrap().1 = "junk".to_owned();
+    let other = claim();
+    let (requested, released) = tokio::join!(store.request(&other), store.release(&holder, Duration::ZERO));
+    assert!(requested.unwrap_err().to_string().contains("lh-queue.job is damaged"));
+    released.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
 async fn arrivals_back_off_instead_of_flooding_the_record() {
     const ARRIVALS: usize = 64;
     let (memory, job) = (Memory::new(false), long_entry_name());

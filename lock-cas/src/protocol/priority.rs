@@ -1,0 +1,297 @@
+//! [`Priority`]: lets a slow writer through on a record that faster ones keep changing.
+//!
+//! A conditional write needs one round trip of its own writer without another write, so a distant writer would lose
+//! every race on a busy record. It therefore adds a *request* to that record's priority record. Writers of a busy
+//! record read the requests, and wait until those that they find have been served or have ended.
+//!
+//! The priority record must stay quiet, or the race would only move there. So a writer must have been losing, and have
+//! seen no new request, for a time that is shorter the slower it is. Requests are advisory: no failure here fails a
+//! step.
+
+use std::time::Duration;
+
+use lock_core::{Clock, Moment};
+use tokio::time::timeout;
+
+use super::backoff::jittered;
+use super::draft::Draft;
+use crate::backend::{Backend, Update};
+use crate::client::{Client, Policy};
+use crate::config::CasConfig;
+use crate::layout::record::{PriorityRecord, Record, decode, encode, millis, random_id};
+use crate::layout::term::Term;
+
+/// How long the fastest writer loses before it requests priority. Four of its round trips count towards this.
+const PATIENCE: Duration = Duration::from_secs(1);
+/// A record is busy for this long after a write, by the server's clock. No request lasts longer.
+const BUSY_TIME: Duration = Duration::from_secs(3);
+/// How often a writer of a busy record reads the requests.
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
+/// The same for a holder that writes without reading. Writes that are further apart starve nobody.
+const HOLDER_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+const MIN_CALL_TIMEOUT: Duration = Duration::from_millis(500);
+/// The longest pause of the only writer that the others are waiting for.
+const MAX_HELD_PAUSE: Duration = Duration::from_millis(100);
+const MAX_REQUESTS: usize = 8;
+const MAX_REQUEST_ATTEMPTS: usize = 3;
+
+/// The priority record of one record, and the means to reach it.
+pub(super) struct Channel<'a, B> {
+    pub(super) client: &'a Client<B>,
+    pub(super) config: &'a CasConfig,
+    pub(super) clock: &'a Clock,
+    pub(super) key: &'a str,
+}
+
+/// What a handle knows about the requests for one record.
+pub(super) struct Priority<V> {
+    seen: Option<Requests<V>>,
+    /// When the handle last read the requests, or found the record idle.
+    checked: Option<Moment>,
+    /// The start of the first attempt in the current run of conflicts.
+    losing_since: Option<Moment>,
+    own: Option<Request>,
+}
+
+/// One state of a priority record.
+struct Requests<V> {
+    version: Option<V>,
+    write: u64,
+    requests: Vec<Request>,
+    unchanged_since: Moment,
+}
+
+#[derive(Clone, Copy)]
+struct Request {
+    term: Term,
+    first_seen: Moment,
+}
+
+impl Request {
+    fn is_pending(&self, record: &Record, date: Option<u64>, now: Moment) -> bool {
+        let is_served = record.served_requests.contains(&self.term.beat);
+        let has_ended = self.term.ends_at.zip(date).is_some_and(|(ends, date)| date > ends);
+        !is_served && !has_ended && self.is_recent(now)
+    }
+
+    fn is_recent(&self, now: Moment) -> bool {
+        millis(now.since(self.first_seen)) < self.term.ttl_ms
+    }
+}
+
+/// The requests that a transaction waits for. It waits only once, so that later requests cannot starve it.
+pub(super) struct Deferral {
+    requests: Vec<Request>,
+    since: Moment,
+}
+
+impl Deferral {
+    /// Returns the pause before the next read of the record, or `None` if the wait is over.
+    pub(super) fn next_pause(&self, draft: &Draft<'_>, now: Moment) -> Option<Duration> {
+        // The wait must fit into the caller's time limit, and leave a renewal time for its own attempts.
+        let mut limit = BUSY_TIME.min(draft.times.config.response_timeout / 2);
+        if let Some(time_left) = draft.renews_within {
+            limit = limit.min(time_left / 3);
+        }
+        let left = limit.saturating_sub(now.since(self.since));
+        let request = self.requests.iter().find(|request| request.is_pending(&draft.record, draft.times.date, now))?;
+        if left.is_zero() {
+            return None;
+        }
+        Some(left.min(Duration::from_millis(request.term.ttl_ms / 20)))
+    }
+}
+
+/// A write that another one has beaten.
+pub(super) struct Loss {
+    /// When the record was read.
+    pub(super) read_at: Moment,
+    pub(super) round_trip: Duration,
+    /// The shortest remaining time of the leases that it renews.
+    pub(super) renews_within: Option<Duration>,
+    /// The write is a grant, and the winner may have taken the lock.
+    pub(super) may_be_needless: bool,
+    /// The server's clock at `read_at`.
+    pub(super) date: Option<u64>,
+    /// The requests that the record had served by then.
+    pub(super) served_requests: Vec<u64>,
+}
+
+/// When a writer retries after a loss.
+pub(super) enum Retry {
+    After(Duration),
+    /// It has no priority, so it backs off like any other.
+    WithBackoff,
+}
+
+impl<V: Clone> Priority<V> {
+    pub(super) fn new() -> Priority<V> {
+        Priority { seen: None, checked: None, losing_since: None, own: None }
+    }
+
+    /// Returns true if the requests must be read before the draft is written. `cached_age` is the age of the record
+    /// if it comes from the handle's previous transaction.
+    pub(super) fn needs_check(&mut self, draft: &Draft<'_>, cached_age: Option<Duration>, now: Moment) -> bool {
+        let is_older_than = |interval| self.checked.is_none_or(|checked| now.since(checked) >= interval);
+        if let Some(age) = cached_age {
+            return age < HOLDER_CHECK_INTERVAL && is_older_than(HOLDER_CHECK_INTERVAL);
+        }
+        let is_recent = match draft.record.written_at.zip(draft.times.date) {
+            Some((written_at, date)) => date.saturating_sub(written_at) < millis(BUSY_TIME),
+            None => !draft.record.writes.is_empty(),
+        };
+        if is_recent {
+            return is_older_than(CHECK_INTERVAL);
+        }
+        self.checked = Some(now);
+        false
+    }
+
+    /// Reads the requests. A damaged record counts as absent, so it is never overwritten.
+    pub(super) async fn check<B: Backend<Version = V>>(&mut self, channel: &Channel<'_, B>) {
+        let limit = MIN_CALL_TIMEOUT.max(channel.client.latency() * 4);
+        let read = timeout(limit, channel.client.read(channel.key, &Policy::ADVISORY)).await;
+        let now = channel.clock.now();
+        self.checked = Some(now);
+        let Ok(Ok(read)) = read else { return };
+        let record = match read.stored.as_ref().and_then(|stored| stored.body.as_ref()) {
+            Some(body) => decode::<PriorityRecord>(channel.key, body),
+            None => Ok(PriorityRecord::default()),
+        };
+        match record {
+            Ok(record) => self.note(read.stored.map(|stored| stored.version), &record, now),
+            Err(_) => self.seen = None,
+        }
+    }
+
+    fn note(&mut self, version: Option<V>, record: &PriorityRecord, now: Moment) {
+        let before = self.seen.take();
+        let known = before.as_ref().map_or(&[][..], |before| &before.requests[..]);
+        let mut requests = Vec::new();
+        for term in &record.requests {
+            let first_seen = known.iter().find(|request| request.term == *term).map_or(now, |known| known.first_seen);
+            requests.push(Request { term: *term, first_seen });
+        }
+        let unchanged_since = match before {
+            Some(before) if before.write == record.write => before.unchanged_since,
+            _ => now,
+        };
+        self.seen = Some(Requests { version, write: record.write, requests, unchanged_since });
+    }
+
+    fn requests(&self) -> &[Request] {
+        self.seen.as_ref().map_or(&[], |seen| &seen.requests)
+    }
+
+    /// Returns true while other writers wait for this handle.
+    pub(super) fn is_held(&self, now: Moment) -> bool {
+        self.own.is_some_and(|own| own.is_recent(now))
+    }
+
+    /// Returns the requests to wait for, if there are any.
+    pub(super) fn defer(&self, draft: &Draft<'_>, now: Moment) -> Option<Deferral> {
+        let is_pending = |request: &Request| request.is_pending(&draft.record, draft.times.date, now);
+        let requests: Vec<Request> = self.requests().iter().copied().filter(is_pending).collect();
+        if requests.is_empty() { None } else { Some(Deferral { requests, since: now }) }
+    }
+
+    /// Notes in the record that this handle's request is served by the write, and that others have ended.
+    pub(super) fn serve(&self, record: &mut Record, now: Moment) {
+        // Without a server clock, each new process would otherwise wait for an ended request.
+        let ended = self.requests().iter().filter(|request| !request.is_recent(now));
+        for request in ended.chain(&self.own) {
+            if !record.served_requests.contains(&request.term.beat) {
+                record.served_requests.push(request.term.beat);
+            }
+        }
+        let forgotten = record.served_requests.len().saturating_sub(2 * MAX_REQUESTS);
+        record.served_requests.drain(..forgotten);
+    }
+
+    /// Ends a run of conflicts.
+    pub(super) fn reset(&mut self) {
+        self.losing_since = None;
+        self.own = None;
+    }
+
+    /// Notes a conflict, and requests priority if it is time to.
+    pub(super) async fn after_loss<B: Backend<Version = V>>(&mut self, channel: &Channel<'_, B>, loss: &Loss) -> Retry {
+        let now = channel.clock.now();
+        if self.is_held(now) {
+            // The writers that have priority race with each other.
+            let others = self.requests().len().saturating_sub(1) as u32;
+            return Retry::After(jittered(MAX_HELD_PAUSE + loss.round_trip * others));
+        }
+        let is_first_loss = self.losing_since.is_none();
+        let losing_since = *self.losing_since.get_or_insert(loss.read_at);
+        let mut patience = PATIENCE.saturating_sub(loss.round_trip * 4);
+        if let Some(time_left) = loss.renews_within {
+            patience = patience.min(time_left / 8);
+        }
+        if now.since(losing_since) < patience {
+            return Retry::WithBackoff;
+        }
+        // The next read may show that the lock is taken, and then nobody should have waited for this writer.
+        if is_first_loss && loss.may_be_needless {
+            return Retry::After(Duration::ZERO);
+        }
+        if self.request(channel, loss, losing_since, patience).await {
+            return Retry::After(Duration::ZERO);
+        }
+        Retry::WithBackoff
+    }
+
+    /// Adds a request unless another was added within `patience`, and returns true if it did.
+    async fn request<B: Backend<Version = V>>(
+        &mut self,
+        channel: &Channel<'_, B>,
+        loss: &Loss,
+        losing_since: Moment,
+        patience: Duration,
+    ) -> bool {
+        for attempt in 0..MAX_REQUEST_ATTEMPTS {
+            if attempt > 0 || self.seen.is_none() {
+                self.check(channel).await;
+            }
+            let Some(seen) = &self.seen else { return false };
+            let now = channel.clock.now();
+            // Without this exception, the requests of slower writers could keep this one out for ever.
+            let is_overdue = now.since(losing_since) >= patience * 3;
+            if now.since(seen.unchanged_since) < patience && !is_overdue {
+                return false;
+            }
+            let Some((record, own)) = with_new_request(seen, loss, channel.config, now) else { return false };
+            let update = Update::new(encode(&record));
+            let write = channel.client.write(channel.key, seen.version.clone(), update, &Policy::ADVISORY);
+            let Ok(Ok(written)) = timeout(MIN_CALL_TIMEOUT.max(loss.round_trip * 4), write).await else { return false };
+            if let Some((version, _)) = written {
+                self.note(Some(version), &record, channel.clock.now());
+                self.own = Some(own);
+                return true;
+            }
+        }
+        false
+    }
+}
+
+/// Returns the record with the pending requests and a new one, unless it is full.
+fn with_new_request<V>(
+    seen: &Requests<V>,
+    loss: &Loss,
+    config: &CasConfig,
+    now: Moment,
+) -> Option<(PriorityRecord, Request)> {
+    let is_pending = |request: &&Request| request.is_recent(now) && !loss.served_requests.contains(&request.term.beat);
+    let mut requests: Vec<Term> = seen.requests.iter().filter(is_pending).map(|request| request.term).collect();
+    requests.retain(|term| term.ends_at.zip(loss.date).is_none_or(|(ends, date)| date <= ends));
+    if requests.len() >= MAX_REQUESTS {
+        return None;
+    }
+    // Long enough for every writer to notice it, and for three attempts.
+    let ttl = BUSY_TIME.min(HOLDER_CHECK_INTERVAL + loss.round_trip * 6);
+    let date = loss.date.map(|date| date.saturating_add(millis(now.since(loss.read_at))));
+    let ends_at = date.map(|date| date.saturating_add(millis(config.clock_resolution + ttl)));
+    let term = Term { beat: random_id(), ttl_ms: millis(ttl), ends_at };
+    requests.push(term);
+    Some((PriorityRecord { write: term.beat, written_at: date, requests }, Request { term, first_seen: now }))
+}
