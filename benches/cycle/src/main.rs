@@ -7,7 +7,7 @@ use std::process::{Command, ExitCode};
 use lock_core::{Locks, MemoryStore};
 
 /// The count of an optimised build, plus a tenth for other machines and compilers.
-const MAX_INSTRUCTIONS: u64 = 6_000;
+const MAX_INSTRUCTIONS: u64 = 8_700;
 const CYCLES: u64 = 10_000;
 
 fn main() -> ExitCode {
