@@ -1,4 +1,4 @@
-//! Programs, URLs and metric names of the released commits `df70faf`, `13a0f63` and `c64a118`.
+//! Programs, URLs and metric names of the released commits `df70faf`, `13a0f63`, `c64a118` and `a936a44`.
 //!
 //! The modules are frozen. If one stops compiling or fails, the library broke a user's program: restore the old item in
 //! that crate's `compat` module, and leave the test as it is. None of them needs a server.
@@ -10,8 +10,11 @@ mod metrics;
 #[rustfmt::skip]
 mod names_13a0f63;
 #[rustfmt::skip]
+mod names_a936a44;
+#[rustfmt::skip]
 mod names_c64a118;
 mod programs_13a0f63;
+mod programs_a936a44;
 mod programs_c64a118;
 mod programs_df70faf;
 mod urls;

@@ -1,4 +1,6 @@
-//! Kubernetes and S3: record format 1 (c64a118). Only the full tier installs their servers.
+//! Record format 1, on Kubernetes and S3 (c64a118 and later) and on Azure (a936a44).
+//!
+//! Only the full tier installs their servers.
 
 use crate::compat::text::replace;
 
@@ -13,7 +15,7 @@ mod kubernetes {
     use lock_testkit::Kubernetes;
     use serde_json::{Value, json};
 
-    use crate::compat::program::THIRD;
+    use crate::compat::program::{FOURTH, THIRD};
     use crate::compat::stored::{Store, store_tests};
     use crate::compat::text::{GUID, replace};
 
@@ -27,7 +29,7 @@ mod kubernetes {
 
     impl Store for Kubernetes {
         const NAME: &str = "kubernetes";
-        const HAS_QUEUE: bool = false;
+        const QUEUE_SINCE: Option<&str> = Some(FOURTH);
 
         fn start() -> Kubernetes {
             let cluster = Kubernetes::start();
@@ -71,14 +73,14 @@ mod kubernetes {
         }
     }
 
-    store_tests!(Kubernetes, &[THIRD], #[ignore = "full tier"]);
+    store_tests!(Kubernetes, &[THIRD, FOURTH], #[ignore = "full tier"]);
 }
 
 #[cfg(feature = "s3")]
 mod s3 {
     use lock_testkit::Minio;
 
-    use crate::compat::program::THIRD;
+    use crate::compat::program::{FOURTH, THIRD};
     use crate::compat::stored::{Store, store_tests};
 
     fn call(server: &Minio, method: &str, path: &str, body: &str) -> String {
@@ -94,7 +96,7 @@ mod s3 {
 
     impl Store for Minio {
         const NAME: &str = "s3";
-        const HAS_QUEUE: bool = false;
+        const QUEUE_SINCE: Option<&str> = Some(FOURTH);
 
         fn start() -> Minio {
             Minio::start()
@@ -123,5 +125,61 @@ mod s3 {
         }
     }
 
-    store_tests!(Minio, &[THIRD], #[ignore = "full tier"]);
+    store_tests!(Minio, &[THIRD, FOURTH], #[ignore = "full tier"]);
+}
+
+#[cfg(feature = "azure")]
+mod azure {
+    use std::process::Command;
+
+    use lock_testkit::Azurite;
+
+    use crate::compat::program::{FOURTH, stdout};
+    use crate::compat::stored::{Store, store_tests};
+
+    /// Sends a request for the container `locks`. `target` is the path and query below it, up to the signature.
+    fn call(server: &Azurite, target: &str, options: &[&str]) -> String {
+        let mut curl = Command::new("curl");
+        curl.args(["--disable", "--silent", "--show-error", "--fail", "--noproxy", "*"]).args(options);
+        stdout(curl.arg(format!("{}/locks{target}{}", server.endpoint(), Azurite::SAS)))
+    }
+
+    fn names(server: &Azurite) -> Vec<String> {
+        let listing = call(server, "?restype=container&comp=list&", &[]);
+        listing.split("<Name>").skip(1).map(|rest| rest.split('<').next().unwrap().to_owned()).collect()
+    }
+
+    impl Store for Azurite {
+        const NAME: &str = "azure";
+        const QUEUE_SINCE: Option<&str> = Some(FOURTH);
+
+        fn start() -> Azurite {
+            Azurite::start()
+        }
+
+        fn url(&self) -> String {
+            format!("{}&connect_timeout=30s&response_timeout=30s", Azurite::url(self, "app"))
+        }
+
+        /// One blob per line: its name, a space, and its body.
+        fn dump(&self) -> String {
+            names(self).iter().map(|name| format!("{name} {}\n", call(self, &format!("/{name}?"), &[]))).collect()
+        }
+
+        fn load(&self, dump: &str) {
+            for name in names(self) {
+                call(self, &format!("/{name}?"), &["--request", "DELETE"]);
+            }
+            for (name, body) in dump.lines().map(|line| line.split_once(' ').unwrap()) {
+                let headers = ["--header", "x-ms-blob-type: BlockBlob", "--header", "content-type: application/json"];
+                call(self, &format!("/{name}?"), &[&headers[..], &["--request", "PUT", "--data-raw", body]].concat());
+            }
+        }
+
+        fn mask(dump: &str) -> String {
+            super::mask_record(dump)
+        }
+    }
+
+    store_tests!(Azurite, &[FOURTH], #[ignore = "full tier"]);
 }

@@ -1,11 +1,11 @@
-//! The command lines of 13a0f63 and c64a118, with their exit codes and piped output.
+//! The command lines of 13a0f63 and later releases, with their exit codes and piped output.
 //!
 //! In a transcript, `$` begins a shell line, and `?` its exit code after its output. All lines
 //! run in one directory, on one SQLite file. Messages for people are not part of it.
 
 use serde_json::Value;
 
-use crate::compat::program::{Program, SECOND, THIRD, output};
+use crate::compat::program::{FOURTH, Program, SECOND, THIRD, output};
 use crate::compat::text::{fixture, replace, without_ids};
 
 fn masked(text: &str) -> String {
@@ -64,6 +64,7 @@ fn replay(release: &str, program: impl FnOnce(&str) -> Program) {
 fn command_lines_give_the_same_results() {
     replay(SECOND, Program::today);
     replay(THIRD, Program::today);
+    replay(FOURTH, Program::today);
 }
 
 #[test]
@@ -78,7 +79,7 @@ fn the_options_of_torture_are_accepted() {
 #[test]
 #[ignore = "full tier"]
 fn the_transcripts_are_what_the_releases_print() {
-    for release in [SECOND, THIRD] {
+    for release in [FOURTH, THIRD, SECOND] {
         replay(release, |store| Program::released(release, store));
     }
 }

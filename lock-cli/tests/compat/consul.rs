@@ -1,13 +1,13 @@
-//! Consul (13a0f63 and c64a118).
+//! Consul (13a0f63 and later).
 
 use std::collections::BTreeSet;
 
 use lock_testkit::Consul;
 use serde_json::{Value, json};
 
-use crate::compat::program::{SECOND, THIRD};
+use crate::compat::program::{FOURTH, SECOND, THIRD};
 use crate::compat::stored::{Store, assert_taken, store_tests};
-use crate::compat::text::pinned;
+use crate::compat::text::{pinned, replace};
 
 fn call(consul: &Consul, method: &str, path: &str, body: &str) -> String {
     let (status, reply) = consul.server(0).http(method, &format!("/v1/{}", path.replace('%', "%25")), body).unwrap();
@@ -22,7 +22,7 @@ fn get(consul: &Consul, path: &str) -> Vec<Value> {
 impl Store for Consul {
     const NAME: &str = "consul";
     const HAS_READERS: bool = false;
-    const HAS_QUEUE: bool = false;
+    const QUEUE_SINCE: Option<&str> = Some(FOURTH);
 
     fn start() -> Consul {
         Consul::start_in_memory()
@@ -50,7 +50,9 @@ impl Store for Consul {
     fn load(&self, dump: &str) {
         call(self, "DELETE", "kv/app?recurse", "");
         let (sessions, keys): (Vec<_>, Vec<_>) = dump.lines().partition(|line| line.starts_with('{'));
-        let mut keys = keys.join("\n");
+        // A ticket counts for only a minute after it was written.
+        let now = jiff::Timestamp::now().as_millisecond();
+        let mut keys = replace(&keys.join("\n"), r#"\\"at\\":\d+"#, |_| format!(r#"\"at\":{now}"#));
         for session in sessions {
             // Consul chooses the ID.
             let mut session: serde_json::Map<String, Value> = serde_json::from_str(session).unwrap();
@@ -72,7 +74,7 @@ impl Store for Consul {
     }
 }
 
-store_tests!(Consul, &[SECOND, THIRD]);
+store_tests!(Consul, &[SECOND, THIRD, FOURTH]);
 
 #[test]
 fn an_unknown_kind_of_key_holds_the_name() {

@@ -8,7 +8,7 @@ use std::thread;
 use leasehold::{Fence, FenceMarks, FencingToken, LockName, Realm, Sequencer};
 use lock_testkit::until;
 
-use crate::compat::program::{FIRST, Program, SECOND, THIRD, output};
+use crate::compat::program::{FIRST, FOURTH, Program, RELEASES, SECOND, THIRD, output};
 use crate::compat::text::{fixture, fixture_path};
 
 /// A directory, and the path of a fence file in it.
@@ -169,8 +169,10 @@ fn the_variables_that_were_set_last_decide_which_token_is_checked() {
 #[test]
 #[ignore = "full tier"]
 fn the_file_fixtures_are_what_the_releases_write() {
-    for release in [FIRST, SECOND, THIRD] {
-        assert_eq!(write_fence(&Program::released(release, ""), release), fixture(&format!("fence-{release}.txt")));
+    // a936a44 writes the same file as c64a118.
+    for (release, recorded_by) in [(FOURTH, THIRD), (THIRD, THIRD), (SECOND, SECOND), (FIRST, FIRST)] {
+        let written = write_fence(&Program::released(release, ""), release);
+        assert_eq!(written, fixture(&format!("fence-{recorded_by}.txt")), "{release}");
     }
 }
 
@@ -178,7 +180,8 @@ fn the_file_fixtures_are_what_the_releases_write() {
 #[ignore = "full tier"]
 fn writers_of_each_release_and_this_version_exclude_each_other() {
     let today = Program::today("");
-    for old in [FIRST, SECOND, THIRD].map(|release| Program::released(release, "")) {
+    for release in RELEASES.into_iter().rev() {
+        let old = Program::released(release, "");
         for (first, second) in [(&old, &today), (&today, &old)] {
             for write in ["run --name a --token 8 --realm test:one -- true", "raise a 8", "adopt test:two"] {
                 let ((_directory, file), (verb, args)) = (fence_path(), write.split_once(' ').unwrap());

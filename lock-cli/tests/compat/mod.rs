@@ -1,4 +1,4 @@
-//! Compatibility with the released commits, df70faf, 13a0f63 and c64a118.
+//! Compatibility with the released commits, df70faf, 13a0f63, c64a118 and a936a44.
 //!
 //! The files in `fixtures` were written by those commits. Never edit one to make a test pass: a new
 //! format gets a new version and a new fixture.
@@ -6,16 +6,17 @@
 //! The ignored tests run the released commands themselves:
 //!
 //! ```sh
-//! LEASEHOLD_RELEASES=$(scripts/build-releases.sh) cargo test --all-features -p lock-cli --test compat -- --ignored
+//! LEASEHOLD_RELEASES=$(scripts/build-releases.sh) cargo test --all-features -p lock-cli --test integration -- --ignored compat
 //! ```
 
-#[cfg(any(feature = "kubernetes", feature = "s3"))]
+#[cfg(any(feature = "azure", feature = "kubernetes", feature = "s3"))]
 mod cloud;
 mod command_lines;
 mod consul;
 mod etcd;
 mod fence;
 mod job_lines;
+mod moves;
 mod mysql;
 mod postgres;
 mod program;
@@ -23,6 +24,8 @@ mod records;
 mod redis;
 mod redlock;
 mod restored;
+#[cfg(feature = "serve")]
+mod serve;
 mod side_by_side;
 mod sqlite;
 mod stored;

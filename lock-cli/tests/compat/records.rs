@@ -1,4 +1,4 @@
-//! Run records and wait queues, which c64a118 added.
+//! Run records and wait queues, which c64a118 added, and the schedules, abandonment marks and tickets of a936a44.
 //!
 //! Later versions may add fields to them. So the fixtures are only read, and the released command checks what today's
 //! version writes.
@@ -8,9 +8,12 @@ use std::fs;
 use lock_testkit::until;
 use serde_json::Value;
 
-use crate::compat::program::{Held, Program, THIRD};
+use crate::compat::program::{FOURTH, Held, Program, THIRD, is_at_least};
 use crate::compat::stored::Store;
 use crate::compat::text::{fixture, fixture_path, pinned};
+
+/// A schedule whose current period lasts until 2100.
+const SCHEDULE: &str = "--schedule 100y --time-zone Europe/Berlin";
 
 /// Returns a field of each entry in one of the lists of `status`.
 fn shown(program: &Program, name: &str, list: &str, field: &str) -> Vec<Value> {
@@ -27,49 +30,112 @@ fn enqueue(waiter: &Program, observer: &Program, name: &str, info: &str, command
     waiter
 }
 
-fn fixture_name<S: Store>() -> String {
-    format!("{}-records-{THIRD}.txt", S::NAME)
+fn fixture_name<S: Store>(release: &str) -> String {
+    format!("{}-records-{release}.txt", S::NAME)
 }
 
-fn record<S: Store>(program: impl Fn(&str) -> Program) -> String {
-    let store = S::start();
-    let program = program(&store.url());
+/// Those of `releases` that have run records, newest first.
+fn with_records<'a>(releases: &[&'a str]) -> Vec<&'a str> {
+    releases.iter().rev().copied().filter(|release| is_at_least(release, THIRD)).collect()
+}
+
+/// Lets a release write its fixture.
+fn record<S: Store>(store: &S, release: &str) -> String {
+    let program = Program::released(release, &store.url());
+    store.load("");
     store.init(&program);
     program.ok("run --once-for good job -- true");
     program.expect(1, "run --once-for bad job -- false");
     let held = program.hold(&format!("run {} busy", S::TTL));
-    let waiter = S::HAS_QUEUE.then(|| enqueue(&program, &program, "busy", "fixture", "true"));
+    if is_at_least(release, FOURTH) {
+        program.ok(&format!("run {SCHEDULE} planned -- true"));
+        program.expect(75, &format!("run {SCHEDULE} --try busy -- true"));
+        abandon(&program, "crashed");
+    }
+    let waiter = S::has_queue(release).then(|| enqueue(&program, &program, "busy", "fixture", "true"));
     let dump = pinned(&(store.dump() + &store.dump_queue()));
     drop((held, waiter));
     dump
 }
 
-pub(crate) fn check_reader<S: Store>(program: impl Fn(&str) -> Program) {
-    let store = S::start();
-    let program = program(&store.url());
+/// Leaves an abandonment mark on `name`.
+fn abandon(program: &Program, name: &str) {
+    program.expect(137, &format!("run --on-abandoned warn --info dead {name} -- sh -c 'kill -KILL $$'"));
+}
+
+/// Checks that `program` reads the fixture of this release.
+fn check_reader<S: Store>(store: &S, program: &Program, release: &str) {
     if !S::HAS_RUNS {
         program.expect(78, "run --once-for good job -- true");
         return;
     }
-    store.load(&fixture(&fixture_name::<S>()));
-    if S::CAN_LOAD_WAITERS {
-        assert_eq!(shown(&program, "busy", "waiters", "info"), ["fixture"]);
+    store.load(&fixture(&fixture_name::<S>(release)));
+    if S::can_load_waiters(release) {
+        assert_eq!(shown(program, "busy", "waiters", "info"), ["fixture"], "waiters of {release}");
     }
-    assert_eq!(shown(&program, "job", "runs", "outcome"), ["failed", "succeeded"]);
+    assert_eq!(shown(program, "job", "runs", "outcome"), ["failed", "succeeded"]);
     for skipped in ["good", "good --retry", "bad"] {
         program.expect(75, &format!("run --once-for {skipped} job -- true"));
     }
     program.ok("run --once-for bad --retry job -- true");
-    assert_eq!(shown(&program, "job", "runs", "attempt"), [2, 1]);
+    assert_eq!(shown(program, "job", "runs", "attempt"), [2, 1]);
+    if is_at_least(release, FOURTH) {
+        check_planned_run(program, "planned");
+        assert_eq!(shown(program, "busy", "runs", "outcome"), ["missed"]);
+        check_mark(program, "crashed");
+    }
 }
 
-/// The release reads its fixture as today's version must. A missing fixture is recorded.
-pub(crate) fn fixture_is_genuine<S: Store>() {
-    let (released, path) = (|url: &str| Program::released(THIRD, url), fixture_path(&fixture_name::<S>()));
-    if S::HAS_RUNS && !path.exists() {
-        fs::write(path, record::<S>(released)).unwrap();
+/// Checks that `program` sees a run of [`SCHEDULE`], and does not repeat it.
+fn check_planned_run(program: &Program, name: &str) {
+    assert_eq!(shown(program, name, "runs", "schedule"), ["100y"]);
+    assert_eq!(shown(program, name, "runs", "time_zone"), ["Europe/Berlin"]);
+    assert_eq!(shown(program, name, "runs", "scheduled_time"), ["1999-12-31T23:00:00Z"]);
+    assert_eq!(program.ok(&format!("run {SCHEDULE} {name} -- echo ran")), "");
+}
+
+/// Checks that `program` sees the mark of [`abandon`], and clears it.
+fn check_mark(program: &Program, name: &str) {
+    let refusal = program.expect(65, &format!("run --on-abandoned fail {name} -- true"));
+    assert!(refusal.stderr.contains("(dead)"), "{refusal:?}");
+    program.ok(&format!("clear --abandoned {name}"));
+}
+
+/// Today's version reads the fixtures of these releases.
+pub(crate) fn fixtures_are_read<S: Store>(releases: &[&str]) {
+    let store = S::start();
+    for release in with_records(releases) {
+        check_reader(&store, &Program::today(&store.url()), release);
     }
-    check_reader::<S>(released);
+}
+
+/// Each release reads its fixture as today's version must. A missing fixture is recorded.
+pub(crate) fn fixtures_are_genuine<S: Store>(releases: &[&str]) {
+    let store = S::start();
+    for release in with_records(releases) {
+        let path = fixture_path(&fixture_name::<S>(release));
+        if S::HAS_RUNS && !path.exists() {
+            fs::write(path, record(&store, release)).unwrap();
+        }
+        check_reader(&store, &Program::released(release, &store.url()), release);
+    }
+}
+
+/// Checks that `second` sees a run that `first` has missed, and `first` the run that replaces it.
+pub(crate) fn schedules_run_once(first: &Program, second: &Program, name: &str) {
+    let held = second.hold(&format!("run {name}"));
+    first.expect(75, &format!("run {SCHEDULE} --try {name} -- true"));
+    drop(held);
+    assert_eq!(shown(second, name, "runs", "outcome"), ["missed"]);
+    assert_eq!(second.ok(&format!("run {SCHEDULE} {name} -- echo ran")), "ran");
+    check_planned_run(first, name);
+}
+
+/// Checks that `second` sees and clears an abandonment mark of `first`.
+pub(crate) fn marks_are_shared(first: &Program, second: &Program, name: &str) {
+    abandon(first, name);
+    check_mark(second, name);
+    first.ok(&format!("run --on-abandoned fail {name} -- true"));
 }
 
 /// Checks that `second` skips the periods that `first` has run, and keeps their records.

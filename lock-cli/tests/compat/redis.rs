@@ -3,7 +3,7 @@
 use lock_testkit::RedisServer;
 use serde_json::json;
 
-use crate::compat::program::{FIRST, SECOND, THIRD};
+use crate::compat::program::{FIRST, FOURTH, SECOND, THIRD};
 use crate::compat::side_by_side::{after_first_release, exclude_each_other, new_kinds_exclude};
 use crate::compat::stored::{Store, assert_taken, store_tests};
 use crate::compat::text::{fixture, pinned};
@@ -12,7 +12,6 @@ pub(crate) struct Redis(pub(crate) RedisServer);
 
 impl Store for Redis {
     const NAME: &str = "redis";
-    const CAN_LOAD_WAITERS: bool = false;
 
     fn start() -> Redis {
         Redis(RedisServer::start(&["--appendonly", "yes", "--appendfsync", "always"]))
@@ -20,6 +19,10 @@ impl Store for Redis {
 
     fn url(&self) -> String {
         format!("{}?connect_timeout=30s&response_timeout=30s", self.0.url())
+    }
+
+    fn can_load_waiters(_release: &str) -> bool {
+        false
     }
 
     /// One command per line, as a JSON array.
@@ -62,7 +65,7 @@ impl Store for Redis {
     }
 }
 
-store_tests!(Redis, &[FIRST, SECOND, THIRD]);
+store_tests!(Redis, &[FIRST, SECOND, THIRD, FOURTH]);
 
 #[test]
 fn an_unknown_kind_of_value_holds_the_name() {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::compat::program::{FIRST, SECOND, THIRD};
+use crate::compat::program::{FIRST, FOURTH, SECOND, THIRD};
 use crate::compat::redis::Redis;
 use crate::compat::side_by_side::{
     after_first_release, exclude_each_other, fences_adopt_the_new_realm, new_kinds_exclude,
@@ -17,7 +17,7 @@ impl Store for Redlock {
     const HAS_PERMITS: bool = false;
     const HAS_ELECTIONS: bool = false;
     const HAS_RUNS: bool = false;
-    const HAS_QUEUE: bool = false;
+    const QUEUE_SINCE: Option<&str> = None;
 
     fn start() -> Redlock {
         Redlock([(); 3].map(|()| Redis::start()))
@@ -49,7 +49,7 @@ impl Store for Redlock {
     }
 }
 
-store_tests!(Redlock, &[FIRST, SECOND, THIRD]);
+store_tests!(Redlock, &[FIRST, SECOND, THIRD, FOURTH]);
 
 #[test]
 fn an_unknown_kind_of_value_holds_the_name() {

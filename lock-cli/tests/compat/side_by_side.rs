@@ -1,6 +1,6 @@
 //! A released command beside today's, on one store.
 
-use crate::compat::program::{FIRST, Program, THIRD};
+use crate::compat::program::{FIRST, FOURTH, Program, THIRD, is_at_least};
 use crate::compat::records;
 use crate::compat::stored::Store;
 
@@ -20,7 +20,7 @@ pub(crate) fn exclude_each_other(old: &Program, today: &Program, cases: &[(&str,
 
 /// Runs each of these releases beside today's version. The first release has its own upgrade tests.
 pub(crate) fn with_releases<S: Store>(releases: &[&str]) {
-    releases.iter().filter(|release| **release != FIRST).for_each(|release| with_release::<S>(release));
+    releases.iter().rev().filter(|release| **release != FIRST).for_each(|release| with_release::<S>(release));
 }
 
 fn with_release<S: Store>(release: &str) {
@@ -43,10 +43,14 @@ fn with_release<S: Store>(release: &str) {
             let _leader = holder.hold(&format!("elect --value {name} leader-{name}"));
             assert_eq!(other.ok(&format!("leader leader-{name}")), name);
         }
-        if release == THIRD && S::HAS_RUNS {
+        if is_at_least(release, FOURTH) && S::HAS_RUNS {
+            records::schedules_run_once(holder, other, &format!("planned-{name}"));
+            records::marks_are_shared(holder, other, &format!("marked-{name}"));
+        }
+        if is_at_least(release, THIRD) && S::HAS_RUNS {
             records::jobs_run_once(holder, other, &format!("once-{name}"));
         }
-        if release == THIRD && S::HAS_QUEUE {
+        if S::has_queue(release) {
             records::waiters_keep_their_order(holder, other, &format!("queue-{name}"));
         }
     }

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use rusqlite::Connection;
 use rusqlite::types::Value;
 
-use crate::compat::program::{FIRST, Program, SECOND, THIRD};
+use crate::compat::program::{FIRST, FOURTH, Program, SECOND, THIRD};
 use crate::compat::side_by_side::after_first_release;
 use crate::compat::stored::{Store, assert_taken, load, store_tests};
 
@@ -58,6 +58,11 @@ impl Store for Sqlite {
         format!("sqlite:{}", self.path().display())
     }
 
+    /// The entries of later releases last only while their process holds a kernel lock.
+    fn can_load_waiters(release: &str) -> bool {
+        release == THIRD
+    }
+
     fn dump(&self) -> String {
         let (db, mut dump) = (self.connect(), String::new());
         for pragma in ["journal_mode", "application_id", "user_version"] {
@@ -92,7 +97,7 @@ impl Store for Sqlite {
     }
 }
 
-store_tests!(Sqlite, &[FIRST, SECOND, THIRD]);
+store_tests!(Sqlite, &[FIRST, SECOND, THIRD, FOURTH]);
 
 #[test]
 fn read_only_commands_show_layout_1_and_leave_it_unchanged() {

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use crate::compat::program::{FIRST, Program};
+use crate::compat::program::{FIRST, FOURTH, Program, THIRD, is_at_least};
 use crate::compat::text::{fixture, fixture_path, pinned, without_ids};
 
 /// A store whose data can be dumped as text and loaded again.
@@ -13,10 +13,8 @@ pub(crate) trait Store {
     const HAS_PERMITS: bool = true;
     const HAS_ELECTIONS: bool = true;
     const HAS_RUNS: bool = true;
-    /// Waiters for a lock are ordered across processes.
-    const HAS_QUEUE: bool = true;
-    /// False if a waiter whose entry lasts until 2100 counts as lapsed, so that only live waiters can be tested.
-    const CAN_LOAD_WAITERS: bool = Self::HAS_QUEUE;
+    /// The first release that orders the waiters for a lock across processes.
+    const QUEUE_SINCE: Option<&str> = Some(THIRD);
     /// Options for the locks in a fixture.
     const TTL: &str = "--ttl 10m";
 
@@ -25,6 +23,15 @@ pub(crate) trait Store {
     fn dump(&self) -> String;
     /// Replaces all data by a dump.
     fn load(&self, dump: &str);
+
+    fn has_queue(release: &str) -> bool {
+        Self::QUEUE_SINCE.is_some_and(|oldest| is_at_least(release, oldest))
+    }
+
+    /// False if a waiter whose entry lasts until 2100 counts as lapsed, so that only live waiters can be tested.
+    fn can_load_waiters(release: &str) -> bool {
+        Self::has_queue(release)
+    }
 
     /// The wait queue, where [`dump`](Store::dump) leaves it out.
     fn dump_queue(&self) -> String {
@@ -172,10 +179,20 @@ fn check_reader<S: Store>(store: &S, release: &str) {
     assert!(today.token("released") > last, "tokens of {release} do not rise");
 }
 
+/// The release whose fixture shows the leases that `release` writes. a936a44 stores them as c64a118 does, so it has a
+/// fixture only for a store that it added.
+fn recorded_by<'a>(release: &'a str, releases: &[&str]) -> &'a str {
+    if release == FOURTH && releases.contains(&THIRD) { THIRD } else { release }
+}
+
 /// The fixtures of these releases open, and today's version writes what they wrote, apart from the first.
 pub(crate) fn formats_are_kept<S: Store>(releases: &[&str]) {
     let store = S::start();
-    releases.iter().for_each(|release| check_reader(&store, release));
+    for release in releases {
+        if recorded_by(release, releases) == *release {
+            check_reader(&store, release);
+        }
+    }
     // The later releases write the same leases.
     let written = releases.iter().find(|release| **release != FIRST).unwrap();
     check_writer(&store, &Program::today(&store.url()), written);
@@ -184,8 +201,9 @@ pub(crate) fn formats_are_kept<S: Store>(releases: &[&str]) {
 /// The fixtures are what these releases write. A missing fixture is recorded.
 pub(crate) fn fixtures_are_genuine<S: Store>(releases: &[&str]) {
     let store = S::start();
-    for release in releases {
+    for release in releases.iter().rev() {
         let program = Program::released(release, &store.url());
+        let release = recorded_by(release, releases);
         let path = fixture_path(&format!("{}-{release}.txt", S::NAME));
         if !path.exists() {
             std::fs::write(path, record(&store, &program, release)).unwrap();
@@ -218,7 +236,7 @@ macro_rules! store_tests {
         #[test]
         $(#[$tier])?
         fn run_records_and_waiters_are_kept() {
-            $crate::compat::records::check_reader::<$store>($crate::compat::program::Program::today);
+            $crate::compat::records::fixtures_are_read::<$store>($releases);
         }
 
         #[test]
@@ -230,7 +248,7 @@ macro_rules! store_tests {
         #[test]
         #[ignore = "full tier"]
         fn the_release_reads_its_records_fixture() {
-            $crate::compat::records::fixture_is_genuine::<$store>();
+            $crate::compat::records::fixtures_are_genuine::<$store>($releases);
         }
 
         #[test]

@@ -38,6 +38,7 @@ pub(crate) fn pinned(dump: &str) -> String {
     let millis = now.duration_since(UNIX_EPOCH).unwrap().as_millis();
     let text = replace(dump, r#""host\\*":\\*"[^"\\]*"#, |field| replace(field, r#"[^"]+$"#, |_| "host".to_owned()));
     let text = replace(&text, r#""pid\\*":\d+"#, |field| replace(field, r"\d+", |_| "1".to_owned()));
+    let text = replace(&text, r"held by \S+ pid \d+", |_| "held by host pid 1".to_owned());
     let text = replace(&text, r"\b(\d{10}|\d{13})\b", |number| {
         let unit = if number.len() == 10 { 1000 } else { 1 };
         match number.parse::<u128>().unwrap() * unit {

@@ -1,0 +1,47 @@
+//! Moves between stores, which a936a44 added.
+
+use leasehold::Sequencer;
+
+use crate::compat::program::{FOURTH, Program};
+use crate::compat::side_by_side::exclude_each_other;
+use crate::compat::text::fixture;
+
+#[test]
+fn sequencers_with_two_tokens_are_kept() {
+    for (line, is_shared) in fixture("sequencers-a936a44.txt").lines().zip([false, true]) {
+        let fields: Vec<_> = line.split('\t').collect();
+        let [text, name, holder, old_realm, old_number, new_token] = fields[..] else { panic!("{line}") };
+        let sequencer: Sequencer = text.parse().unwrap();
+        assert_eq!(sequencer.name().as_str(), name);
+        assert_eq!(sequencer.holder().to_string(), holder);
+        let token = sequencer.token();
+        assert_eq!(token.realm().as_str(), old_realm);
+        assert_eq!(token.number().to_string(), old_number);
+        assert_eq!(token.is_shared(), is_shared);
+        assert_eq!(token.in_new_store().unwrap().to_string(), new_token);
+        assert_eq!(sequencer.to_string(), text);
+    }
+}
+
+#[test]
+#[ignore = "full tier"]
+fn release_and_this_version_share_a_move() {
+    let directory = tempfile::tempdir().unwrap();
+    let store = |name: &str| format!("sqlite:{}/{name}.db", directory.path().display());
+    let moving = format!("--move-from {}", store("old"));
+    let released = Program::released(FOURTH, &store("new"));
+    let today = Program::today(&store("new"));
+    let only_old = format!("--store {}", store("old"));
+    exclude_each_other(&released, &today, &[(&moving, &moving), (&moving, ""), (&moving, &only_old)]);
+
+    for (holder, other, name) in [(&released, &today, "a"), (&today, &released, "b")] {
+        let sequencer = holder.ok(&format!("run {moving} {name} -- printenv LEASEHOLD_SEQUENCER"));
+        assert!(sequencer.contains('+'), "{sequencer}");
+        other.ok(&format!("fence run --file {}/fence --sequencer {sequencer} -- true", directory.path().display()));
+
+        holder.ok(&format!("run {moving} --once-for first {name} -- true"));
+        for options in ["", &moving, &only_old] {
+            other.expect(75, &format!("run {options} --once-for first {name} -- true"));
+        }
+    }
+}
