@@ -8,7 +8,7 @@
 
 use std::sync::LazyLock;
 
-use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, getpid, test_kill_process_group, waitid};
+use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, WaitOptions, getpid, test_kill_process_group, wait, waitid};
 
 use self::process::Process;
 
@@ -97,6 +97,12 @@ pub(crate) fn is_dead(pid: Pid) -> bool {
     Process::snapshot(pid).is_none_or(|process| process.is_dead)
 }
 
+/// True if `pid` is in the process group of this process.
+pub(crate) fn is_in_own_group(pid: Pid) -> bool {
+    let group_of = |pid| Process::snapshot(pid).map(|process| process.group);
+    group_of(pid) == group_of(getpid())
+}
+
 /// The children of this process.
 pub(crate) fn children() -> Vec<Pid> {
     process::Children::snapshot().of(getpid())
@@ -107,6 +113,11 @@ pub(crate) fn reap(spared: &[Pid]) {
     for child in children().into_iter().filter(|child| !spared.contains(child)) {
         let _ = waitid(WaitId::Pid(child), WaitIdOptions::EXITED | WaitIdOptions::NOHANG);
     }
+}
+
+/// Reaps all exited children, also without `/proc`.
+pub(crate) fn reap_all() {
+    while let Ok(Some(_)) = wait(WaitOptions::NOHANG) {}
 }
 
 /// The living processes below `root`. Unwanted ones are left out with their descendants.

@@ -27,6 +27,7 @@ mod frame;
 mod job;
 mod leases;
 mod program;
+mod reaper;
 mod signals;
 mod spawn;
 mod stop_policy;

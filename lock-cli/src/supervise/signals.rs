@@ -7,9 +7,10 @@ use std::sync::LazyLock;
 use std::task::Poll;
 
 use nix::sys::signal::{SigSet, SigmaskHow};
-use rustix::process::{Signal, getpid, kill_process};
+use rustix::process::{Pid, Signal, getpid, kill_process};
 use tokio::signal::unix::{Signal as Stream, SignalKind, signal};
 
+use super::reaper::Reaper;
 use crate::failure::Failure;
 
 /// The forwarded signals. Until the command runs they end `leasehold`, as they would without it.
@@ -39,12 +40,13 @@ impl InheritedMask {
     }
 }
 
-/// Handles the signals that would otherwise terminate this process.
+/// Handles the signals that would otherwise terminate this process, and reaps orphans while it waits for them.
 #[derive(Debug)]
 pub(crate) struct Signals {
     inherited: InheritedMask,
     streams: Vec<(i32, Stream)>,
     stop_request: Option<i32>,
+    reaper: Reaper,
 }
 
 impl Signals {
@@ -53,8 +55,9 @@ impl Signals {
     pub(crate) fn new() -> Result<Signals, Failure> {
         let inherited = InheritedMask::unblock()
             .map_err(|error| Failure::system(format!("cannot receive blocked signals: {error}")))?;
-        let mut signals = Signals { inherited, streams: Vec::new(), stop_request: None };
         let ignored = ignored();
+        let reaper = Reaper::new().map_err(|error| Failure::system(format!("cannot handle SIGCHLD: {error}")))?;
+        let mut signals = Signals { inherited, streams: Vec::new(), stop_request: None, reaper };
         for signal in FORWARDED.map(Signal::as_raw) {
             if ignored & bit(signal) == 0 {
                 signals.receive(signal)?;
@@ -71,6 +74,11 @@ impl Signals {
     /// Handles SIGCHLD, so that children can be awaited even if it was ignored at startup.
     pub(crate) fn child_signals() -> io::Result<Stream> {
         signal(SignalKind::child())
+    }
+
+    /// Reaps exited children while a command runs, except the `spared` ones.
+    pub(super) fn reap(&mut self, spared: &[Pid]) {
+        self.reaper.reap(spared);
     }
 
     /// Also handles the job control signals.
@@ -108,30 +116,32 @@ impl Signals {
     ///
     /// Nothing is lost when the future is dropped.
     pub(crate) async fn next(&mut self) -> i32 {
-        let signal = poll_fn(|context| {
-            for (number, stream) in &mut self.streams {
-                if let Poll::Ready(Some(())) = stream.poll_recv(context) {
-                    return Poll::Ready(*number);
-                }
-            }
-            Poll::Pending
-        })
-        .await;
+        let signal = receive_any(&mut self.streams).await;
+        self.note(signal);
+        signal
+    }
+
+    fn note(&mut self, signal: i32) {
         tracing::debug!(signal, "received a signal");
         if STOP_SIGNALS.map(Signal::as_raw).contains(&signal) {
             self.stop_request = Some(signal);
         }
-        signal
     }
 
-    /// The next signal that ends a process which does not handle it. For use while no command runs.
+    /// The next signal that ends a process which does not handle it. For use while no command runs, because it
+    /// reaps every child that exits meanwhile.
     ///
     /// # Cancel safety
     ///
     /// Nothing is lost when the future is dropped.
     pub(crate) async fn next_terminating(&mut self) -> i32 {
         loop {
-            let signal = self.next().await;
+            let signal = tokio::select! {
+                biased;
+                signal = receive_any(&mut self.streams) => signal,
+                never = self.reaper.run() => match never {},
+            };
+            self.note(signal);
             match Signal::from_named_raw(signal) {
                 Some(Signal::WINCH | Signal::CONT) => {}
                 // The handler that an earlier command needed cannot be removed.
@@ -143,6 +153,18 @@ impl Signals {
             }
         }
     }
+}
+
+async fn receive_any(streams: &mut [(i32, Stream)]) -> i32 {
+    poll_fn(|context| {
+        for (number, stream) in streams.iter_mut() {
+            if let Poll::Ready(Some(())) = stream.poll_recv(context) {
+                return Poll::Ready(*number);
+            }
+        }
+        Poll::Pending
+    })
+    .await
 }
 
 /// Returns the ignored signals as a bit set, or an empty set if they cannot be determined. This avoids `sigaction`,

@@ -161,8 +161,8 @@ impl Supervisor {
                     renewal.set(leases.renewed());
                     self.extend(leases);
                 }
-                _ = children.recv() => self.reap(),
-                () = tokio::time::sleep(poll_interval) => self.poll(),
+                _ = children.recv() => self.reap(signals),
+                () = tokio::time::sleep(poll_interval) => self.poll(signals),
             }
         }
     }
@@ -185,10 +185,10 @@ impl Supervisor {
     }
 
     /// Enforces the deadline in case the watchdog has not.
-    fn poll(&mut self) {
+    fn poll(&mut self, signals: &mut Signals) {
         // A stopped watchdog would neither stop the command nor report its end.
         let _ = kill_process(self.watchdog, Signal::CONT);
-        self.reap();
+        self.reap(signals);
         if boot_time::until(self.deadline) <= self.policy.lead {
             self.signal(Signal::KILL);
             descendants::kill(self.watchdog, &[]);
@@ -201,9 +201,9 @@ impl Supervisor {
 
     /// Reaps our children except the watchdog, because the first process of a container inherits all orphans. The
     /// command stays unreaped even if its watchdog was killed, so that its group ID is not reused.
-    fn reap(&self) {
+    fn reap(&self, signals: &mut Signals) {
         let spared: Vec<_> = self.group.into_iter().chain([self.watchdog]).collect();
-        descendants::reap(&spared);
+        signals.reap(&spared);
     }
 
     /// Handles a lost lease. The watchdog detects an expiry itself, and earlier.
@@ -357,15 +357,25 @@ impl Supervisor {
         Err(Failure::system("the watchdog exited before the command started"))
     }
 
-    /// Tells the watchdog to reap the command and exit, then reaps the watchdog unless it hangs.
+    /// Tells the watchdog to reap the command and exit, then reaps the watchdog.
     async fn end(mut self, mut watchdog: Child) {
         if let (Some(group), Some(terminal)) = (self.group.take(), &self.terminal) {
             terminal.take_back(group);
         }
         self.link.send(Instruction::Exit.to_frame());
-        let ended = async { while self.link.next().await.is_some() {} };
-        if tokio::time::timeout(WATCHDOG_EXIT_TIMEOUT, ended).await.is_ok() {
-            let _ = watchdog.wait();
+        if !self.wait_for_watchdog_exit().await {
+            // It has nothing left to watch. Its children become ours, and are reaped with the other orphans.
+            let _ = watchdog.kill();
+            if !self.wait_for_watchdog_exit().await {
+                return;
+            }
         }
+        let _ = watchdog.wait();
+    }
+
+    /// Returns false if the watchdog has not closed its socket in time.
+    async fn wait_for_watchdog_exit(&mut self) -> bool {
+        let closed = async { while self.link.next().await.is_some() {} };
+        tokio::time::timeout(WATCHDOG_EXIT_TIMEOUT, closed).await.is_ok()
     }
 }

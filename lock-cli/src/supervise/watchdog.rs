@@ -43,7 +43,10 @@ pub(crate) async fn watch(args: WatchdogArgs) -> Result<ExitCode, Failure> {
         }
     };
     link.send(Report::Started(watch.group.as_raw_nonzero().get()).to_frame());
-    serve(watch, link, &mut children).await
+    let served = serve(watch, link, &mut children).await;
+    // The group will not be signalled again, so the command's ID can be freed.
+    descendants::reap_all();
+    served
 }
 
 /// Executes the supervisor's instructions until the command has ended and the supervisor lets the watchdog exit.

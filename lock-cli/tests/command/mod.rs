@@ -51,3 +51,4 @@ mod tls;
 mod torture;
 mod waiters;
 mod warnings;
+mod zombies;
