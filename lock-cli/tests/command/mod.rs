@@ -35,6 +35,7 @@ mod quorum;
 mod recipes;
 #[cfg(feature = "redis")]
 mod redis;
+mod repeat;
 mod run;
 mod sandbox;
 mod schedules;

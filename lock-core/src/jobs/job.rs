@@ -5,6 +5,7 @@ use std::time::{Duration, SystemTime};
 use super::calendar::{Interval, Period, Schedule};
 use super::identity::RunId;
 use super::log::RunLog;
+use super::passed::PassedTimes;
 use super::run::Start;
 use super::start::{Retries, Starter};
 use crate::locks::{Guard, Lock, LockGuard};
@@ -41,6 +42,7 @@ pub struct Job<G: Guard = LockGuard> {
     pub(super) plan: Plan,
     pub(super) started_at: Option<SystemTime>,
     pub(super) catches_up: bool,
+    pub(super) passed: PassedTimes,
     pub(super) retries: bool,
     max_attempts: Option<u32>,
     retry_delay: Option<Duration>,
@@ -84,7 +86,17 @@ impl<G: Guard> Lock<G> {
 impl<G: Guard> Job<G> {
     fn new(lock: Lock<G>, plan: Plan) -> Job<G> {
         let (started_at, max_attempts, retry_delay) = (None, None, None);
-        Job { lock, also: Vec::new(), plan, started_at, catches_up: false, retries: false, max_attempts, retry_delay }
+        Job {
+            lock,
+            also: Vec::new(),
+            plan,
+            started_at,
+            catches_up: false,
+            passed: PassedTimes::default(),
+            retries: false,
+            max_attempts,
+            retry_delay,
+        }
     }
 
     /// Also starts a period whose last run failed or was abandoned. The work can then run more than once, so
@@ -180,7 +192,7 @@ impl<G: Guard> Job<G> {
         Ok(Starter::new(&self.lock, &self.also, log, id, retries, ends_at))
     }
 
-    fn retries(&self, scheduled: Option<&Interval>) -> Retries {
+    pub(super) fn retries(&self, scheduled: Option<&Interval>) -> Retries {
         let (attempts, delay) = match scheduled {
             _ if !self.retries => (1, Duration::ZERO),
             Some(interval) => (DEFAULT_ATTEMPTS, DEFAULT_RETRY_DELAY.min(interval.length() / 10)),
@@ -192,6 +204,12 @@ impl<G: Guard> Job<G> {
 
 impl<G: Guard> Clone for Job<G> {
     fn clone(&self) -> Self {
-        Job { lock: self.lock.clone(), also: self.also.clone(), plan: self.plan.clone(), ..*self }
+        Job {
+            lock: self.lock.clone(),
+            also: self.also.clone(),
+            plan: self.plan.clone(),
+            passed: self.passed.clone(),
+            ..*self
+        }
     }
 }

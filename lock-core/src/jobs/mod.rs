@@ -9,6 +9,7 @@
 //! | `run` | [`Run`]: a started run, which records its outcome |
 //! | `start` | waits for the lock and records a run, or records that it was missed |
 //! | `job`, `work`, `repeat` | [`Job`]: its settings, its forms of `run`, and the loop over planned times |
+//! | `passed`, `unfinished` | what that loop skips after a clock is set back, and retries after a restart |
 //! | `status`, `admin` | [`JobStatus`]; showing, clearing and pruning records |
 //! | `abandonment` | the mark that reports a dead holder to the next one; it is stored with the records |
 
@@ -19,11 +20,13 @@ pub(crate) mod format;
 mod identity;
 mod job;
 mod log;
+mod passed;
 mod record;
 mod repeat;
 mod run;
 mod start;
 mod status;
+mod unfinished;
 mod work;
 
 pub use self::calendar::{Period, Schedule};

@@ -5,17 +5,20 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use super::calendar::Schedule;
+use futures_util::future::BoxFuture;
+
+use super::calendar::{Interval, Schedule};
+use super::identity::RunId;
 use super::job::{Job, Plan};
+use super::passed::MAX_CLOCK_STEP;
 use super::run::Run;
+use super::unfinished::wait_for_unfinished_run;
 use super::work::OnLoss;
 use crate::engine::Phase;
+use crate::input::likely_mistake::MISTAKE_TARGET;
 use crate::locks::{Guard, MaybeRan};
 use crate::runtime;
 use crate::types::{Error, ErrorKind, Result};
-
-/// A clock that is set back further than this was wrong, and its planned times are not waited for.
-const MAX_CLOCK_STEP: Duration = Duration::from_secs(3 * 3600);
 
 impl<G: Guard> Job<G> {
     /// Makes [`repeat`](Job::repeat) begin with the latest planned time instead of the next one, so that a run that
@@ -28,6 +31,8 @@ impl<G: Guard> Job<G> {
 
     /// Runs `work` at each planned time that no other host runs, with [retries](Job::retry) if they are enabled, until
     /// the handle is closed. Failed runs, missed runs and outages are logged as warnings, and do not end the loop.
+    ///
+    /// [`tick`](Job::tick) describes what happens after a restart, or when the clock is set back.
     ///
     /// Each run is a separate task, which is cancelled only if its lease is lost.
     /// [`Locks::close`](crate::Locks::close) waits for a run in progress, and this future then returns `Ok`.
@@ -83,6 +88,12 @@ impl<G: Guard> Job<G> {
     /// the last period that is over, so that a start records it as missed. From the first tick on, a job
     /// [per period](crate::Lock::once_per) behaves like one [on a schedule](crate::Lock::on_schedule).
     ///
+    /// With [retries](Job::retry), the first tick also returns for the current period if its run has failed, was
+    /// interrupted or is still running, and has attempts left. A restarted process thus continues its predecessor's run.
+    ///
+    /// A clock that is set back is followed. After a step of up to three hours, the planned times for which this job
+    /// has already ticked are skipped with a warning. After a larger one, only their records prevent a second run.
+    ///
     /// # Errors
     ///
     /// [`Closed`](ErrorKind::Closed) once the handle is closed; [`InvalidConfig`](ErrorKind::InvalidConfig) for a job
@@ -98,25 +109,75 @@ impl<G: Guard> Job<G> {
         let engine = self.run_log()?.engine;
         let mut latest = engine.clock.wall_time();
         let mut next = self.next_time(&schedule, latest)?;
+        // A process that has just started may replace one that was interrupted in the current period.
+        let resumes = self.retries && self.started_at.is_none();
+        let mut current = schedule.interval_at(latest)?;
+        let mut unfinished = self.unfinished_run(&schedule, &current)?;
         latest = latest.max(self.started_at.unwrap_or(latest));
-        loop {
+        let planned = loop {
             drop(engine.admit()?);
             engine.lifecycle.refuse_from(Phase::Draining)?;
             let now = engine.clock.wall_time();
-            if now >= next {
-                break;
+            if now < latest {
+                current = schedule.interval_at(now)?;
+                unfinished = self.unfinished_run(&schedule, &current)?;
+                next = self.follow_clock(&current, latest.duration_since(now).unwrap_or_default(), next);
             }
-            if now + MAX_CLOCK_STEP < latest {
-                (latest, next) = (now, schedule.next_after(now)?);
+            latest = now;
+            next = self.skip_passed(&schedule, next)?;
+            if now >= next {
+                break next;
             }
             tokio::select! {
-                () = runtime::on_any_runtime(engine.clock.sleep_towards(next)) => {}
+                biased;
                 () = engine.lifecycle.reached(Phase::Draining) => {}
+                () = runtime::on_any_runtime(engine.clock.sleep_towards(next)) => {}
+                () = &mut unfinished, if resumes => break current.start,
             }
+        };
+        let period = schedule.period_of_start(planned)?;
+        // A period that is over gets no run, so it is still due if the clock returns to it.
+        if latest < period.end {
+            self.passed.add(period);
         }
         self.lock.ignore_default_wait();
-        (self.plan, self.started_at) = (Plan::Schedule(schedule), Some(next));
+        (self.plan, self.started_at) = (Plan::Schedule(schedule), Some(planned));
         Ok(())
+    }
+
+    /// Returns a future that completes once this period has a run that may need another attempt. It is boxed, so that
+    /// the future of the loop stays small.
+    fn unfinished_run(&self, schedule: &Schedule, period: &Interval) -> Result<BoxFuture<'static, ()>> {
+        let id = RunId::Planned(schedule.clone(), period.clone());
+        Ok(Box::pin(wait_for_unfinished_run(self.run_log()?, id, self.retries(Some(period)).attempts)))
+    }
+
+    /// Continues from `current`, the period to which the clock was set back by `step`. Returns the next planned time.
+    fn follow_clock(&mut self, current: &Interval, step: Duration, next: SystemTime) -> SystemTime {
+        if step > MAX_CLOCK_STEP {
+            self.passed.clear();
+        }
+        // The job keeps its new position even if this tick is cancelled.
+        if self.started_at.is_some() {
+            self.started_at = Some(current.start);
+        }
+        next.min(current.end)
+    }
+
+    /// Skips the planned times that this loop passed before its clock was set back, and warns of the pause.
+    fn skip_passed(&self, schedule: &Schedule, planned: SystemTime) -> Result<SystemTime> {
+        let next = self.passed.skip(planned);
+        if next != planned {
+            let name = self.lock.name()?;
+            let period = schedule.interval_at(next)?.id;
+            tracing::warn!(
+                target: MISTAKE_TARGET,
+                may_not_exclude = true,
+                "this host's clock was set back, and \"{name}\" has already passed the coming planned times; it \
+                 continues with the run for {period}"
+            );
+        }
+        Ok(next)
     }
 
     fn next_time(&self, schedule: &Schedule, now: SystemTime) -> Result<SystemTime> {

@@ -13,6 +13,8 @@ mod late_calls;
 mod limits;
 mod multi;
 mod options;
+#[cfg(feature = "test-util")]
+mod repeating;
 mod rw_locks;
 #[cfg(feature = "test-util")]
 mod schedules;
