@@ -43,6 +43,8 @@ mod secrets;
 #[cfg(any(feature = "consul", feature = "etcd", feature = "redis"))]
 mod servers;
 mod signals;
+#[cfg(all(feature = "etcd", feature = "mysql", feature = "postgres", feature = "redis"))]
+mod soak;
 mod start;
 mod steps;
 mod terminal;
