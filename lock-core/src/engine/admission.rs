@@ -9,8 +9,8 @@ use super::handover::{Handover, Terms};
 use super::overload::Overload;
 use crate::types::{Moment, Share};
 
-/// How many of the newest waiters are examined for one that can continue a claim.
-const MAX_HEIR_CANDIDATES: usize = 64;
+/// How many of the newest waiters are examined in a search for heads.
+const MAX_CANDIDATES: usize = 64;
 
 /// One acquire that waits.
 pub(super) struct Waiter {
@@ -44,7 +44,8 @@ pub(super) enum ClaimChange {
 /// has less than a round trip left, so the front of the store's queue is always a claim that is being withdrawn.
 /// Three rules then apply instead:
 ///
-/// - There are only as many heads as can hold the name together. The others are parked, and cost the store nothing.
+/// - There are only as many heads as can hold the name together, or one writer and the readers before it. The others
+///   are parked, and cost the store nothing.
 /// - The newest waiter becomes a head, because it has the most time left.
 /// - A head that leaves passes its claim on, with its place in the store's queue and its request in flight.
 ///
@@ -190,7 +191,7 @@ impl Admission {
 
     /// The newest parked waiter that can continue a claim with these terms.
     fn find_heir(&self, terms: &Terms) -> Option<u64> {
-        let mut newest = self.parked.iter().rev().take(MAX_HEIR_CANDIDATES);
+        let mut newest = self.parked.iter().rev().take(MAX_CANDIDATES);
         let (number, _) =
             newest.find(|(_, waiter)| waiter.handover.is_none() && waiter.terms.as_ref() == Some(terms))?;
         Some(*number)
@@ -221,10 +222,25 @@ impl Admission {
     fn admit(&mut self) {
         while self.has_room() {
             let next = if self.is_overloaded { self.parked.last_key_value() } else { self.parked.first_key_value() };
-            let Some((&number, _)) = next else { break };
+            let Some((&number, waiter)) = next else { break };
+            let is_exclusive = waiter.share.is_exclusive();
+            if self.is_overloaded && is_exclusive {
+                self.admit_recent_readers();
+            }
             self.promote(number, None);
         }
         self.check_invariants();
+    }
+
+    /// Promotes the readers among the newest waiters, ahead of a writer that will leave no room for them. One at a
+    /// time, they would take as long as writers do.
+    fn admit_recent_readers(&mut self) {
+        let newest = self.parked.iter().rev().take(MAX_CANDIDATES);
+        let readers = newest.filter(|(_, waiter)| waiter.share == Share::Read).map(|(number, _)| *number);
+        let room_beside_writer = self.max_heads - self.heads.len() - 1;
+        for number in readers.take(room_beside_writer).collect::<Vec<_>>() {
+            self.promote(number, None);
+        }
     }
 
     fn promote(&mut self, number: u64, handover: Option<Handover>) {

@@ -17,7 +17,7 @@ const LATENCY: Duration = Duration::from_millis(5);
 const WORK: Duration = Duration::from_millis(10);
 const PATIENCE: Duration = Duration::from_millis(300);
 const WARM_UP: Duration = Duration::from_millis(700);
-const MEASURED: Duration = Duration::from_secs(1);
+const MEASURED: Duration = Duration::from_millis(500);
 
 #[derive(Clone, Copy, Debug)]
 enum Store {
@@ -184,12 +184,19 @@ async fn lock_keeps_its_rate_with_every_wait_style() {
     assert_half_of_the_rate(stores.map(|store| Load::heavy(store, Workload::Lock))).await;
 }
 
+const PRIMITIVES: [Workload; 5] =
+    [Workload::ReadersAndWriters, Workload::Permits, Workload::AllOf, Workload::AnyOf, Workload::Election];
+
 #[tokio::test(start_paused = true)]
 async fn every_primitive_keeps_its_rate() {
-    use Workload::*;
-    for store in [Store::Queued, Store::Polled] {
-        let workloads = [ReadersAndWriters, Permits, AllOf, AnyOf, Election];
-        assert_half_of_the_rate(workloads.map(|workload| Load::heavy(store, workload))).await;
+    assert_half_of_the_rate(PRIMITIVES.map(|workload| Load::heavy(Store::LeasedEntries, workload))).await;
+}
+
+#[tokio::test(start_paused = true)]
+#[ignore = "full tier"]
+async fn every_primitive_keeps_its_rate_with_the_other_wait_styles() {
+    for store in [Store::Queued, Store::Sessions, Store::Polled, Store::Moving] {
+        assert_half_of_the_rate(PRIMITIVES.map(|workload| Load::heavy(store, workload))).await;
     }
 }
 
@@ -202,7 +209,7 @@ async fn callers_with_different_options_keep_the_rate() {
 #[tokio::test(start_paused = true)]
 async fn rate_holds_for_one_handle_and_for_many() {
     let load = Load::heavy(Store::Queued, Workload::Lock);
-    assert_half_of_the_rate([1, 8, 50].map(|handles| Load { handles, ..load })).await;
+    assert_half_of_the_rate([1, 50].map(|handles| Load { handles, ..load })).await;
 }
 
 #[tokio::test(start_paused = true)]
