@@ -4,6 +4,7 @@ use std::fmt::Write as _;
 use std::io;
 use std::process::ExitCode;
 
+use leasehold::internal::is_denial;
 use leasehold::{Error, ErrorKind};
 
 /// Exit codes, following `sysexits.h` where possible.
@@ -28,7 +29,7 @@ pub(crate) mod status {
     pub(crate) const LOST: u8 = 76;
     /// A fence refused the token.
     pub(crate) const FENCED: u8 = 77;
-    /// The configuration is invalid, or the store lacks a required guarantee.
+    /// The configuration is invalid, or the store refuses access or lacks a required guarantee.
     pub(crate) const CONFIG: u8 = 78;
     /// The command was found, but cannot be executed.
     pub(crate) const NOT_EXECUTABLE: u8 = 126;
@@ -103,6 +104,7 @@ impl Failure {
 impl From<Error> for Failure {
     fn from(error: Error) -> Failure {
         let status = match error.kind() {
+            _ if is_denial(&error) => status::CONFIG,
             ErrorKind::InvalidName => status::USAGE,
             ErrorKind::Contended => status::NOT_FREE,
             ErrorKind::Lost => status::LOST,

@@ -1,7 +1,9 @@
-//! Logging to standard error. It is off by default, except for the library's warnings about likely mistakes.
+//! Logging to standard error. It is off by default, except for the library's warnings about likely mistakes,
+//! and the reasons for its retries.
 
 use std::{fmt, io};
 
+use leasehold::internal::RETRY_TARGET;
 use leasehold::store::kit::MISTAKE_TARGET;
 use tracing::field::Field;
 use tracing::{Event, Subscriber};
@@ -11,6 +13,7 @@ use tracing_subscriber::util::SubscriberInitExt as _;
 
 use crate::failure::Failure;
 use crate::output::{self, Mistake};
+use crate::retry_notices::RetryNotices;
 
 /// Prefixes of our own log targets: those of the stores, and those of the library and this command.
 const OWN_TARGETS: [&str; 2] = ["lock_", "leasehold"];
@@ -29,9 +32,11 @@ pub(crate) fn init(verbose: u8) -> Result<(), Failure> {
         },
     };
     let lines = tracing_subscriber::fmt::layer().with_writer(|| LogLines).with_ansi(false);
-    let lines = lines.with_filter(filter.with_target(MISTAKE_TARGET, LevelFilter::OFF));
+    let filter = filter.with_target(MISTAKE_TARGET, LevelFilter::OFF).with_target(RETRY_TARGET, LevelFilter::OFF);
+    let lines = lines.with_filter(filter);
     let mistakes = Mistakes.with_filter(Targets::new().with_target(MISTAKE_TARGET, LevelFilter::WARN));
-    tracing_subscriber::registry().with(lines).with(mistakes).init();
+    let retries = RetryNotices::default().with_filter(Targets::new().with_target(RETRY_TARGET, LevelFilter::DEBUG));
+    tracing_subscriber::registry().with(lines).with(mistakes).with(retries).init();
     Ok(())
 }
 

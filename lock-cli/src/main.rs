@@ -21,6 +21,7 @@ mod holding;
 mod layout;
 mod logs;
 mod output;
+mod retry_notices;
 mod secrets;
 #[cfg(feature = "serve")]
 mod serve;

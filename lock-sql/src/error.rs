@@ -28,9 +28,12 @@ pub fn connect_error(server: &str, error: &sqlx::Error, known: Option<(ErrorKind
 }
 
 /// The error of a connection attempt by a store that has logged in before. A refused login is then temporary, as
-/// while a password is rotated.
+/// while a password is rotated. The refusal stays as the source, so that the core limits the retries.
 pub fn reconnect_error(error: Error) -> Error {
-    if error.kind() == ErrorKind::Denied { Error::refused(ErrorKind::Unavailable, error.to_string()) } else { error }
+    if error.kind() != ErrorKind::Denied {
+        return error;
+    }
+    Error::refused(ErrorKind::Unavailable, error.to_string()).with_source(error)
 }
 
 /// sqlx reports a failed handshake as invalid data.

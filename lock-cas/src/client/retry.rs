@@ -179,13 +179,16 @@ impl<B: Backend> Call<B> {
     }
 }
 
-/// Makes a refusal retryable.
+/// Makes a refusal retryable. It stays as the source, so that the core limits the retries.
 pub(crate) fn as_outage(error: &Error) -> Error {
     let effect = if error.may_have_taken_effect() { Effect::Unknown } else { Effect::None };
-    Error::new(ErrorKind::Unavailable, effect, error.to_string())
+    Error::new(ErrorKind::Unavailable, effect, error.to_string()).with_source(error.clone())
 }
 
 /// Marks the error of an operation whose earlier write may have been applied.
 pub(crate) fn in_doubt(error: Error) -> Error {
-    if error.may_have_taken_effect() { error } else { Error::new(error.kind(), Effect::Unknown, error.to_string()) }
+    if error.may_have_taken_effect() {
+        return error;
+    }
+    Error::new(error.kind(), Effect::Unknown, error.to_string()).with_source(error)
 }

@@ -4,13 +4,15 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use leasehold::{Error, ErrorKind, HolderInfo, Leader, LockName, Locks, Share};
+use tokio::time::Instant;
 
 use super::acquire::{grace, with_hold_options};
 use super::held_command::{HeldCommand, Outcome};
 use super::lifecycle::Lifecycle;
 use super::obstacle;
+use super::outage::Failures;
 use crate::cli::{Elect, OnFailure, StoreArgs};
-use crate::failure::{self, Failure};
+use crate::failure::Failure;
 use crate::holding::Holding;
 use crate::wait_progress::WaitProgress;
 use crate::{output, store};
@@ -78,26 +80,25 @@ async fn lead(
 }
 
 /// Campaigns until it is elected. A candidate that ended during an outage or a password rotation would be
-/// missing afterwards. A refusal is final only if the store has never admitted this candidate.
+/// missing afterwards. A refusal of access is final if it lasts, or if the store has never admitted this candidate.
 async fn campaign(
     election: &leasehold::Election,
     value: &str,
     was_admitted: impl Fn() -> bool,
 ) -> Result<Leader, Error> {
-    let mut reported = None;
+    let mut failures = Failures::default();
     loop {
+        let began = Instant::now();
         let error = match election.campaign(value).await {
             Ok(leader) => return Ok(leader),
             Err(error) => error,
         };
-        let (print, delay): (fn(&str), _) = match error.kind() {
-            ErrorKind::Denied if was_admitted() => (output::print_warning, DENIED_RETRY_DELAY),
-            kind if error.is_retryable() && kind != ErrorKind::Contended => (output::print_notice, RETRY_DELAY),
+        let delay = match error.kind() {
+            ErrorKind::Denied if was_admitted() => DENIED_RETRY_DELAY,
+            kind if error.is_retryable() && kind != ErrorKind::Contended => RETRY_DELAY,
             _ => return Err(error),
         };
-        if reported.replace(error.kind()) != Some(error.kind()) {
-            print(&format!("waiting for the store: {}", failure::with_causes(&error)));
-        }
+        failures.note(began, &error, None)?;
         tokio::time::sleep(delay).await;
     }
 }

@@ -28,7 +28,8 @@ pub(crate) async fn run(args: Leader, store_args: &StoreArgs) -> Result<ExitCode
         let leader = seen.borrow_and_update().clone();
         print(leader.as_ref())?;
         if seen.changed().await.is_err() {
-            return Err(Failure::system("stopped observing the election"));
+            // The observer ends when access stays refused, and a new one gives the reason.
+            seen = election.observe().await?;
         }
     }
 }

@@ -1,11 +1,30 @@
-//! [`retry`]: lets `--wait` cover a store outage, such as a switchover.
+//! Retries of the command's own calls, through a store outage or the rotation of a credential.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use leasehold::Error;
-use leasehold::internal::{Backoff, is_server_full};
+use leasehold::internal::{Backoff, Denials, is_denial, is_server_full, report_retry};
+use tokio::time::Instant;
 
-use crate::{failure, output};
+use crate::failure;
+
+/// The consecutive failures of a call that the command repeats.
+#[derive(Default)]
+pub(super) struct Failures {
+    since: Option<Instant>,
+    denials: Denials,
+}
+
+impl Failures {
+    /// Notes the failure of a call that `began` then, and reports that it is retried for up to `limit`. Fails if the
+    /// store has refused access for too long.
+    pub(super) fn note(&mut self, began: Instant, error: &Error, limit: Option<Duration>) -> Result<(), Error> {
+        self.denials.note_after(began, error)?;
+        tracing::debug!(error = failure::with_causes(error), "waiting for the store");
+        report_retry(error, self.since.get_or_insert(began).elapsed(), limit);
+        Ok(())
+    }
+}
 
 /// Repeats `attempt` after retryable errors for as long as `wait` allows, and takes the time spent off `wait`.
 /// Without a limit it waits only for a server that is full, so that a wrong address fails at once.
@@ -13,29 +32,41 @@ pub(super) async fn retry<T>(
     wait: &mut Option<Duration>,
     attempt: impl AsyncFn() -> Result<T, Error>,
 ) -> Result<T, Error> {
-    let (started, mut has_failed) = (Instant::now(), false);
+    retry_if(Error::is_retryable, wait, attempt).await
+}
+
+/// Like [`retry`], for a call that has succeeded before. A refusal of access may then be temporary too.
+pub(super) async fn retry_with_access<T>(
+    wait: &mut Option<Duration>,
+    attempt: impl AsyncFn() -> Result<T, Error>,
+) -> Result<T, Error> {
+    retry_if(|error| error.is_retryable() || is_denial(error), wait, attempt).await
+}
+
+async fn retry_if<T>(
+    is_temporary: fn(&Error) -> bool,
+    wait: &mut Option<Duration>,
+    attempt: impl AsyncFn() -> Result<T, Error>,
+) -> Result<T, Error> {
+    let started = Instant::now();
+    let mut failures = Failures::default();
     let mut outage = Backoff::new(Duration::from_millis(50), Duration::from_secs(1));
     // Each refused login costs a full server a process or thread.
     let mut full = Backoff::new(Duration::from_millis(250), Duration::from_secs(4));
     loop {
+        let began = Instant::now();
         let result = attempt().await;
         let is_full = result.as_ref().is_err_and(is_server_full);
         let unlimited = if is_full { Duration::MAX } else { Duration::ZERO };
         let left = wait.unwrap_or(unlimited).saturating_sub(started.elapsed());
-        let error = match result {
-            Err(error) if error.is_retryable() && !left.is_zero() => failure::with_causes(&error),
+        match result {
+            Err(error) if is_temporary(&error) && !left.is_zero() => failures.note(began, &error, *wait)?,
             result => {
-                if has_failed {
+                if failures.since.is_some() {
                     *wait = wait.and(Some(left));
                 }
                 return result;
             }
-        };
-        tracing::debug!(error, "waiting for the store");
-        // A script gets one line, with the outcome. An endless wait has none, so a wrong address would go unnoticed.
-        if !std::mem::replace(&mut has_failed, true) {
-            let print = if *wait == Some(Duration::MAX) { output::print_warning } else { output::print_advice };
-            print(&format!("waiting for the store: {error}"));
         }
         let pause = if is_full { full.next_jittered() } else { outage.next_jittered() };
         tokio::time::sleep(pause.min(left)).await;

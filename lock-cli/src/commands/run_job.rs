@@ -3,6 +3,7 @@
 use std::process::ExitCode;
 use std::time::{Duration, SystemTime};
 
+use leasehold::internal::{Denials, is_denial};
 use leasehold::{Error, ErrorKind, Job, LockName, Locks, Profile, RunOutcome, RunRecord, Schedule, Share, Start};
 
 use super::acquire::with_run_options;
@@ -25,8 +26,11 @@ struct Runner<'a> {
     locks: Locks,
     lifecycle: Lifecycle,
     blocker: Blocker,
-    /// Whether `--repeat` must end, because the job is misconfigured or an operator evicted it from the queue.
+    /// Whether `--repeat` must end, because the job is misconfigured, its access stays refused, or an operator evicted
+    /// it from the queue.
     must_end: bool,
+    /// The refusals of consecutive starts, each of which may end at its own wait limit.
+    denials: Denials,
 }
 
 /// Runs the command for the period of this start, or with `--repeat` for each planned time.
@@ -63,7 +67,17 @@ pub(super) async fn run(mut args: Run, names: &[LockName], store_args: &StoreArg
     }
     let command = HeldCommand::of_run(&args, &store, grace);
     let (args, blocker) = (&args, Blocker::default());
-    let mut runner = Runner { args, names, command, schedule, locks, lifecycle, blocker, must_end: false };
+    let mut runner = Runner {
+        args,
+        names,
+        command,
+        schedule,
+        locks,
+        lifecycle,
+        blocker,
+        must_end: false,
+        denials: Denials::default(),
+    };
     let ended = runner.run(started).await;
     runner.lifecycle.close(&runner.locks, &names[0], args.options.ttl()).await;
     ended
@@ -194,7 +208,14 @@ impl Runner<'_> {
         let mut progress = if self.schedule.is_some() { progress.only_on_terminal() } else { progress };
         let starting = async {
             let start = if is_try { job.try_start().await } else { job.start().await.map(Some) };
+            if !start.as_ref().is_err_and(is_denial) {
+                self.denials = Denials::default();
+            }
             let Err(error) = start else { return start };
+            if let Err(lasting) = self.denials.note(&error) {
+                self.must_end = true;
+                return Err(lasting);
+            }
             let is_evicted = error.kind() == ErrorKind::Contended && !error.is_retryable();
             self.must_end = is_evicted || matches!(error.kind(), ErrorKind::InvalidConfig | ErrorKind::TooWeak);
             Err(obstacle::identify(&self.locks, self.names, Share::Lock, error).await)

@@ -2,12 +2,15 @@
 
 use std::io::{self, IsTerminal as _};
 
+use leasehold::internal::is_denial;
 use leasehold::{LockName, Locks};
+use tokio::time::Instant;
 
 use super::changes::Changes;
 use super::name_status::NameStatus;
+use super::outage::Failures;
 use crate::cli::{Status, StoreArgs};
-use crate::failure::{self, Failure};
+use crate::failure::Failure;
 use crate::{output, store};
 
 /// Prints the status. The exit code is 0 whether or not the lock is free, because the result may already be stale.
@@ -42,11 +45,14 @@ pub(crate) async fn run(args: Status, store_args: &StoreArgs) -> Result<(), Fail
 /// Prints a line on each change, and keeps the last line updated on a terminal. Retries while the store is unavailable.
 async fn watch(locks: &Locks, name: &LockName, store: &str, json: bool) -> Result<(), Failure> {
     let is_live = !json && io::stdout().is_terminal();
-    let (mut changes, mut seen, mut is_unavailable) = (Changes::of(locks, name).await, None, false);
+    let mut changes = Changes::of(locks, name).await;
+    let mut seen = None;
+    let mut failures = Failures::default();
     loop {
+        let began = Instant::now();
         match NameStatus::read(locks, name).await {
             Ok(status) => {
-                is_unavailable = false;
+                failures = Failures::default();
                 let is_new = seen.as_ref().is_none_or(|seen| status.differs(seen));
                 let was_readable = seen.as_ref().and_then(NameStatus::notice).is_none();
                 if let Some(notice) = status.notice().filter(|_| was_readable && !json) {
@@ -63,10 +69,8 @@ async fn watch(locks: &Locks, name: &LockName, store: &str, json: bool) -> Resul
                 }
                 seen = Some(status);
             }
-            Err(error) if error.is_retryable() => {
-                if !std::mem::replace(&mut is_unavailable, true) {
-                    output::print_notice(&format!("waiting for the store: {}", failure::with_causes(&error)));
-                }
+            Err(error) if error.is_retryable() || seen.is_some() && is_denial(&error) => {
+                failures.note(began, &error, None)?
             }
             Err(error) => return Err(error.into()),
         }

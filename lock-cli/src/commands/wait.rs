@@ -17,10 +17,17 @@ pub(crate) async fn run(args: Wait, store_args: &StoreArgs) -> Result<(), Failur
     let locks = super::locks_within(store_args, &mut wait).await?;
     let until = wait.and_then(|limit| Instant::now().checked_add(limit));
     let mut changes = Changes::of(&locks, &name).await;
+    let mut had_access = false;
     loop {
         let is_over = until.is_some_and(|until| Instant::now() >= until);
         let mut left = Some(until.map_or(Duration::MAX, |until| until.saturating_duration_since(Instant::now())));
-        let held = outage::retry(&mut left, async || holders::inspect(&locks, &name).await).await?;
+        let inspect = async || holders::inspect(&locks, &name).await;
+        let held = if had_access {
+            outage::retry_with_access(&mut left, inspect).await?
+        } else {
+            outage::retry(&mut left, inspect).await?
+        };
+        had_access = true;
         if held.is_empty() {
             return Ok(());
         }

@@ -6,6 +6,8 @@ mod configuration;
 mod consul;
 mod counter;
 mod cron;
+#[cfg(feature = "redis")]
+mod denials;
 mod deploy;
 mod descendants;
 #[cfg(all(feature = "etcd", feature = "mysql", feature = "postgres", feature = "redis", feature = "zk"))]

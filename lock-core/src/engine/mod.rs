@@ -9,6 +9,7 @@
 //! | `request` | the caller's parameters |
 //! | `acquire` | the first request |
 //! | `waiting` | the loop of requests and waits |
+//! | `retries` | when that loop repeats a failed request, and when it gives up |
 //! | `place` | a waiter's claim and ticket, which it gives up together |
 //! | `pending` | one claim while it is requested |
 //! | `wait_queue` | the waiting modes, and this process's own queue |
@@ -37,6 +38,7 @@ mod pending;
 mod place;
 mod renewal_round;
 mod request;
+mod retries;
 mod reused_holders;
 mod shared;
 mod task;

@@ -11,9 +11,9 @@ use super::handover::Handover;
 use super::local_turn::LocalTurn;
 use super::request::AcquireRequest;
 use crate::contract::{Claim, Contention, PollInterval, Session};
-use crate::internal::is_server_full;
+use crate::internal::{Denials, is_denial, is_server_full};
 use crate::sync::locked;
-use crate::types::{Clock, Error, HeldBy, LockName, Moment, Share, Space, WaitStyle};
+use crate::types::{Clock, Error, HeldBy, LockName, Moment, Result, Share, Space, WaitStyle};
 
 /// Where an acquire waits, as determined by its first refusal or by the existing local queue that it joins.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -64,6 +64,7 @@ struct WaitQueue {
     last_refusal: Option<(HeldBy, HeldBy)>,
     /// When the head's requests began to fail, and the last error.
     outage: Option<(Moment, Error)>,
+    denials: Denials,
 }
 
 /// A waiter's membership of a queue. Its owner must end it with [`leave_served`](Ticket::leave_served) or
@@ -144,7 +145,13 @@ impl WaitQueue {
             turn: (mode == WaitMode::Local).then(LocalTurn::default),
             last_refusal: None,
             outage: None,
+            denials: Denials::default(),
         }
+    }
+
+    fn forget_failures(&mut self) {
+        self.outage = None;
+        self.denials = Denials::default();
     }
 }
 
@@ -204,7 +211,7 @@ impl Ticket {
         let head = HeldBy { waiting: true, ..describe(claim) };
         self.with_queue(|queue| {
             queue.last_refusal = Some((held.by.clone(), head));
-            queue.outage = None;
+            queue.forget_failures();
             // A store that combines two others can have both kinds of entry.
             if queue.mode == WaitMode::Store && held.has_leased_entry {
                 queue.mode = WaitMode::LeasedEntry;
@@ -224,12 +231,17 @@ impl Ticket {
     pub(super) fn note_failure(&self, now: Moment, error: &Error) -> Moment {
         self.with_queue(|queue| {
             let since = match &queue.outage {
-                Some((since, last)) if !is_server_full(last) => *since,
+                Some((since, last)) if !is_server_full(last) && !is_denial(last) => *since,
                 _ => now,
             };
             queue.outage = Some((since, error.clone()));
             since
         })
+    }
+
+    /// Fails if the heads of this queue have been refused access for too long.
+    pub(super) fn check_denials(&self, error: &Error) -> Result<()> {
+        self.with_queue(|queue| queue.denials.note(error))
     }
 
     /// The error of the head's last request, if it failed.
@@ -255,7 +267,7 @@ impl Ticket {
     pub(super) fn leave_served(self, claim: &Claim, session: &Session, now: Moment) -> Option<Handover> {
         self.with_queue(|queue| {
             queue.last_refusal = None;
-            queue.outage = None;
+            queue.forget_failures();
             if let Some(turn) = &mut queue.turn {
                 turn.note_answer(true);
                 queue.holders.retain(|(claim, _)| !claim.deadline().is_over());

@@ -4,14 +4,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::admission::ClaimChange;
-use super::call::{catch_panic, is_temporary};
+use super::call::catch_panic;
 use super::pending::{Grant, Pending, RequestOutcome, too_late};
 use super::place::Place;
 use super::request::AcquireRequest;
+use super::retries::{Retries, slow_backoff};
 use super::shared::{Engine, closed};
 use super::wait_queue::{Ticket, WaitMode};
 use crate::contract::{Claim, Contention, Session};
-use crate::internal::{Backoff, is_server_full};
+use crate::internal::{Backoff, final_error};
 use crate::observe::{self, Waiter};
 use crate::types::{Error, HeldBy, Moment, Result};
 
@@ -27,20 +28,11 @@ pub(super) struct WaitingAcquire<'e> {
     _counted: Waiter,
 }
 
-/// One waiter's backoff state.
-struct Retries {
-    /// The store has answered a request for this name, so a refusal of access may be temporary.
-    had_access: bool,
-    /// When requests began to fail, and their backoff.
-    outage: Option<(Moment, Backoff)>,
-    /// For a failed `wait` and a full server, where each attempt may take a connection that a holder needs.
-    slow: Backoff,
+/// The pauses after the store's `wait` has failed, because each call may take a connection that a holder needs.
+struct FailedWaits {
+    backoff: Backoff,
     /// The store's `wait` is not called before this moment.
-    waits_from: Moment,
-}
-
-fn slow_backoff() -> Backoff {
-    Backoff::new(Duration::from_millis(250), Duration::from_secs(4))
+    resumes_at: Moment,
 }
 
 impl<'e> WaitingAcquire<'e> {
@@ -59,7 +51,8 @@ impl<'e> WaitingAcquire<'e> {
         mut place: Place<'e>,
         mut first: Option<Result<RequestOutcome>>,
     ) -> Result<Grant> {
-        let mut retries = Retries { had_access: false, outage: None, slow: slow_backoff(), waits_from: self.started };
+        let mut retries = Retries::new(self.started, self.until);
+        let mut failed_waits = FailedWaits { backoff: slow_backoff(), resumes_at: self.started };
         loop {
             let answer = match first.take() {
                 Some(answer) => answer,
@@ -86,9 +79,8 @@ impl<'e> WaitingAcquire<'e> {
                 }
                 Ok(RequestOutcome::Closed) => return Err(closed()),
                 Ok(RequestOutcome::Held(held)) => {
-                    retries.had_access = true;
-                    retries.outage = None;
-                    self.wait_after_refusal(&mut place, &held, &mut retries).await?;
+                    retries.note_answer();
+                    self.wait_after_refusal(&mut place, &held, &mut failed_waits).await?;
                 }
                 Err(error) if error.is_eviction() => {
                     // A request that raced with the eviction may have left an entry or a mark that blocks others.
@@ -99,10 +91,10 @@ impl<'e> WaitingAcquire<'e> {
                 Err(error) => {
                     if let Some(ticket) = &place.ticket {
                         let since = ticket.note_failure(self.engine.clock.now(), &error);
+                        // The failures count from when an earlier head first saw them, or each waiter would add its own.
                         if ticket.takes_turns() {
-                            // The outage began when an earlier head of the queue first saw it.
-                            retries.had_access = true;
-                            retries.outage.get_or_insert((since.max(self.started), Backoff::default()));
+                            ticket.check_denials(&error)?;
+                            retries.continue_outage(since);
                         }
                     }
                     self.back_off(&mut retries, &place.pending.claim, error).await?;
@@ -132,7 +124,12 @@ impl<'e> WaitingAcquire<'e> {
     }
 
     /// Joins this process's queue after the first refusal. A head then waits until another request may succeed.
-    async fn wait_after_refusal(&self, place: &mut Place<'e>, held: &Contention, retries: &mut Retries) -> Result<()> {
+    async fn wait_after_refusal(
+        &self,
+        place: &mut Place<'e>,
+        held: &Contention,
+        failed_waits: &mut FailedWaits,
+    ) -> Result<()> {
         place.pending.register_waiter();
         let style = self.engine.store.guarantees().waiting;
         let mode = WaitMode::choose(style, held);
@@ -142,7 +139,7 @@ impl<'e> WaitingAcquire<'e> {
         ticket.note_refusal(claim, held, style);
         self.note_refusal(claim, held)?;
         let keeps_claim = if ticket.is_head() {
-            self.wait(claim, held, ticket, retries).await?
+            self.wait(claim, held, ticket, failed_waits).await?
         } else {
             // Only a head may keep an entry in the store's queue.
             mode == WaitMode::Local
@@ -214,7 +211,7 @@ impl<'e> WaitingAcquire<'e> {
                 () = self.wait_over() => {
                     // A store that cannot answer does not mean that the lock is held.
                     if holder.is_none() && let Some(failure) = ticket.failure() {
-                        return Err(failure);
+                        return Err(final_error(failure));
                     }
                     return Err(self.contended(claim, by()));
                 }
@@ -239,17 +236,23 @@ impl<'e> WaitingAcquire<'e> {
     }
 
     /// Waits for a hint, or until the current lease can have ended. Returns false if the claim's session has ended.
-    async fn wait(&self, claim: &Claim, held: &Contention, ticket: &Ticket, retries: &mut Retries) -> Result<bool> {
+    async fn wait(
+        &self,
+        claim: &Claim,
+        held: &Contention,
+        ticket: &Ticket,
+        failed_waits: &mut FailedWaits,
+    ) -> Result<bool> {
         let clock = &self.engine.clock;
         let hint = async {
-            if clock.now() >= retries.waits_from {
+            if clock.now() >= failed_waits.resumes_at {
                 if catch_panic("a wait", self.engine.store.wait(claim, held)).await.is_ok() {
-                    retries.slow = slow_backoff();
+                    failed_waits.backoff = slow_backoff();
                     return;
                 }
-                retries.waits_from = clock.now().after(retries.slow.next_jittered());
+                failed_waits.resumes_at = clock.now().after(failed_waits.backoff.next_jittered());
             }
-            clock.sleep_until(retries.waits_from).await;
+            clock.sleep_until(failed_waits.resumes_at).await;
         };
         // A store that always answers "retry at once" must not keep a CPU busy.
         let retry_at = clock.now().after(held.retry_after.max(Duration::from_millis(1)));
@@ -267,24 +270,12 @@ impl<'e> WaitingAcquire<'e> {
 
     /// Pauses after a retryable failure. Returns the error if it is permanent or has lasted too long.
     async fn back_off(&self, retries: &mut Retries, claim: &Claim, error: Error) -> Result<()> {
-        let now = self.engine.clock.now();
-        // An unlimited wait must still fail if the store is unreachable. A full server counts as reachable.
-        let (pause, deadline) = if is_server_full(&error) {
-            retries.outage = None;
-            (retries.slow.next_jittered(), self.until)
-        } else {
-            let (since, backoff) = retries.outage.get_or_insert((now, Backoff::default()));
-            (backoff.next_jittered(), self.until.or(Some(since.after(claim.ttl()))))
-        };
-        if !is_temporary(&error, retries.had_access) || deadline.is_some_and(|deadline| now >= deadline) {
-            return Err(error);
-        }
+        let retry_at = retries.next_attempt(&error, self.engine.clock.now(), claim.ttl())?;
         self.engine.outage.retrying(claim.observed(), &error);
-        let retry_at = now.after(pause);
         tokio::select! {
             biased;
             () = self.engine.closing() => Err(closed()),
-            () = self.engine.clock.sleep_until(deadline.map_or(retry_at, |end| end.min(retry_at))) => Ok(()),
+            () = self.engine.clock.sleep_until(retry_at) => Ok(()),
         }
     }
 

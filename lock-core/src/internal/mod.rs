@@ -1,14 +1,18 @@
 //! Helpers for the crates of this workspace. They are not part of the public API, and may change in any release.
 
 mod backoff;
+mod denials;
 mod parameter_table;
 mod queue_poll;
+mod retry_report;
 mod server_full;
 mod simulated_time;
 
 pub use self::backoff::Backoff;
+pub use self::denials::{DENIAL_LIMIT, Denials, final_error, is_denial, is_lasting_denial};
 pub use self::parameter_table::{Meaning, ParameterTable};
 pub use self::queue_poll::QueuePoll;
+pub use self::retry_report::{RETRY_TARGET, report_retry};
 pub use self::server_full::{SERVER_FULL, is_server_full};
 pub use self::simulated_time::{background_runtime, is_time_simulated};
 use crate::contract::Claim;

@@ -8,6 +8,7 @@ use super::format::{self, Contents};
 use super::record::{RunOutcome, RunRecord};
 use crate::contract::{RunStore, StoredRuns};
 use crate::engine::{Engine, is_temporary};
+use crate::internal::Denials;
 use crate::locks::Validity;
 use crate::locks::retry::Retry;
 use crate::observe::Verb;
@@ -80,6 +81,7 @@ impl RunLog {
         mut change: impl FnMut(&mut Contents) -> T,
     ) -> Result<T> {
         let mut retry = Retry::new(&self.engine.clock, lease).timeout(timeout);
+        let mut denials = Denials::default();
         loop {
             let error = match self.try_update(lease, &mut change).await {
                 Ok(Some(output)) => {
@@ -97,6 +99,7 @@ impl RunLog {
                 Err(error) if is_temporary(&error, self.engine.has_updated_runs.load(Ordering::Relaxed)) => error,
                 Err(error) => return Err(error),
             };
+            denials.note(&error)?;
             retry.back_off(error).await?;
         }
     }

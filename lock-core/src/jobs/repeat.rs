@@ -16,6 +16,7 @@ use super::unfinished::wait_for_unfinished_run;
 use super::work::OnLoss;
 use crate::engine::Phase;
 use crate::input::likely_mistake::MISTAKE_TARGET;
+use crate::internal::is_lasting_denial;
 use crate::locks::{Guard, MaybeRan};
 use crate::runtime;
 use crate::types::{Error, ErrorKind, Result};
@@ -52,7 +53,8 @@ impl<G: Guard> Job<G> {
     ///
     /// # Errors
     ///
-    /// As [`tick`](Job::tick); or [`InvalidConfig`](ErrorKind::InvalidConfig) for an invalid setting of the lock.
+    /// As [`tick`](Job::tick); or [`InvalidConfig`](ErrorKind::InvalidConfig) for an invalid setting of the lock;
+    /// [`Denied`](ErrorKind::Denied) once the store has refused a run access for 30 seconds.
     ///
     /// # Panics
     ///
@@ -199,6 +201,7 @@ impl<G: Guard> Job<G> {
                 tracing::warn!(%name, %error, "a scheduled run failed");
                 Ok(self.retries)
             }
+            Err(error) if is_lasting_denial(&error) => Err(error),
             Err(error) => match error.kind() {
                 ErrorKind::InvalidName | ErrorKind::InvalidConfig | ErrorKind::TooWeak => Err(error),
                 ErrorKind::Closed | ErrorKind::Cancelled => Ok(false),

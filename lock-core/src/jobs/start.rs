@@ -3,12 +3,15 @@
 use std::pin::pin;
 use std::time::{Duration, SystemTime};
 
+use tokio::time::Instant;
+
 use super::identity::{self, RunId};
 use super::log::RunLog;
 use super::record::{self, RunOutcome, RunRecord};
 use super::run::{Run, Start};
 use crate::engine::Phase;
 use crate::input::likely_mistake::MISTAKE_TARGET;
+use crate::internal::{Denials, final_error, is_denial, report_retry};
 use crate::locks::{AllOf, Guard, Lock, MultiGuard};
 use crate::runtime;
 use crate::types::{Effect, Error, ErrorKind, FencingToken, Holder, Moment, Result};
@@ -18,6 +21,8 @@ const MIN_POLL_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_POLL_INTERVAL: Duration = Duration::from_secs(60);
 /// The pause after an error of the store.
 const ERROR_DELAY: Duration = Duration::from_millis(250);
+/// The pause after a refusal of access. It is longer, because servers log and count each one.
+const DENIAL_DELAY: Duration = Duration::from_secs(1);
 /// How long a host that has just acquired the lock may need to record its run.
 const RECORD_TIME: Duration = Duration::from_secs(2);
 
@@ -74,7 +79,9 @@ impl<'a, G: Guard> Starter<'a, G> {
     }
 
     pub(super) async fn start(mut self) -> Result<Start<G>> {
+        let mut denials = Denials::default();
         loop {
+            let began = Instant::now();
             let error = match self.attempt().await {
                 Ok(Ok(run)) => return Ok(Start::Started(run)),
                 Ok(Err(Verdict::Done(run))) => return Ok(Start::Skipped(run)),
@@ -90,8 +97,19 @@ impl<'a, G: Guard> Starter<'a, G> {
                 Ok(Err(Verdict::Due)) => Error::contended("the next planned time has come".to_owned(), None),
                 Err(error) => error,
             };
-            if self.ends_at.is_none() || !(error.is_retryable() || error.kind() == ErrorKind::Lost) {
-                return Err(error);
+            if self.ends_at.is_none() || !(error.is_retryable() || error.kind() == ErrorKind::Lost || is_denial(&error))
+            {
+                return Err(final_error(error));
+            }
+            denials.note_after(began, &error)?;
+            // Refusals are retried beyond the next planned time, or those of a short schedule would never add up.
+            if denials.is_ongoing() && error.kind() != ErrorKind::Contended {
+                if self.wait_until.is_some_and(|until| self.log.engine.clock.now() >= until) {
+                    return Err(final_error(error));
+                }
+                report_retry(&error, denials.lasted(), self.lock.wait_limit());
+                self.sleep(DENIAL_DELAY).await;
+                continue;
             }
             self.sleep(self.time_left().unwrap_or_default().min(ERROR_DELAY)).await;
             if self.time_left() == Some(Duration::ZERO) {
@@ -119,8 +137,14 @@ impl<'a, G: Guard> Starter<'a, G> {
 
     /// Waits for the locks and records a run, unless another host starts the period first.
     async fn attempt(&mut self) -> Result<Attempt<G>> {
-        if let Some(run) = self.poll_done().await? {
-            return Ok(Err(Verdict::Done(run)));
+        match self.find_done().await {
+            Ok(Some(run)) => return Ok(Err(Verdict::Done(run))),
+            Ok(None) => {}
+            // A scheduled start retries a refusal with this call alone, so that no timeout of another hides it.
+            Err(error) if self.ends_at.is_some() && is_denial(&error) => return Err(error),
+            // The acquisition reports an outage.
+            Err(error) if error.is_retryable() => {}
+            Err(error) => return Err(error),
         }
         let guards = {
             let watch = async {
@@ -289,10 +313,10 @@ impl<'a, G: Guard> Starter<'a, G> {
         record
     }
 
-    /// Like [`find_done`](Starter::find_done), but leaves an outage for the acquisition to report.
+    /// Like [`find_done`](Starter::find_done), but leaves an outage or a refusal for the acquisition to report.
     async fn poll_done(&self) -> Result<Option<RunRecord>> {
         match self.find_done().await {
-            Err(error) if error.is_retryable() => Ok(None),
+            Err(error) if error.is_retryable() || is_denial(&error) => Ok(None),
             done => done,
         }
     }

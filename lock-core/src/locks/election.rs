@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 use super::acquisition::Acquisition;
 use super::candidates::Candidate;
@@ -20,7 +21,8 @@ use super::held_lease::HeldLease;
 use super::observer::{Observer, leader_of};
 use super::scoped::SharedGuard;
 use super::sequencer::Sequencer;
-use crate::engine::{Lifecycle, Phase};
+use crate::engine::{Lifecycle, Phase, is_temporary};
+use crate::internal::Denials;
 use crate::runtime;
 use crate::types::error::WorkState;
 use crate::types::{Error, ErrorKind, FencingToken, HeldBy, LockName, Offer, Result, Share};
@@ -102,23 +104,28 @@ impl<G: Guard> Election<G> {
 
     /// Like [`campaign`](Election::campaign), but retries through outages if there is no wait limit.
     pub(crate) async fn campaign_through_outages(&self, value: &[u8]) -> Result<Leader<G>> {
+        let mut denials = Denials::default();
         loop {
-            match self.campaign(value).await {
-                Err(error) if error.is_retryable() && self.options.wait.is_none() => {
-                    // A shutdown ends the delay, and the next campaign reports it.
-                    let delay =
-                        async { tokio::time::timeout(RETRY_DELAY, self.lifecycle().reached(Phase::Draining)).await };
-                    let _ = runtime::on_any_runtime(delay).await;
-                }
-                answer => return answer,
+            let began = Instant::now();
+            let error = match self.campaign(value).await {
+                Ok(leader) => return Ok(leader),
+                Err(error) => error,
+            };
+            let had_access = self.owner.engine().outage.has_answered();
+            if !is_temporary(&error, had_access) || self.options.wait.is_some() {
+                return Err(error);
             }
+            denials.note_after(began, &error)?;
+            // A shutdown ends the delay, and the next campaign reports it.
+            let delay = async { tokio::time::timeout(RETRY_DELAY, self.lifecycle().reached(Phase::Draining)).await };
+            let _ = runtime::on_any_runtime(delay).await;
         }
     }
 
     /// Runs `work` each time this caller is elected. When `work` completes while the caller is still the
     /// leader, resigns and returns its output. If leadership is lost, `work` is dropped at its current await
     /// point and the caller campaigns again. Store outages are waited out, up to the election's own
-    /// [`wait`](Election::wait) limit.
+    /// [`wait`](Election::wait) limit. A refusal of access is retried for 30 seconds if the handle has had access.
     ///
     /// [`Locks::shutdown`](crate::Locks::shutdown) ends a standby at once, and gives a leader's work a grace period in
     /// which to [notice](crate::Locks::shutting_down) and return. [`Locks::close`](crate::Locks::close) drops `work`
@@ -292,8 +299,8 @@ impl<G: Guard> Election<G> {
     ///
     /// # Cancel safety
     ///
-    /// This method is read-only and cancel safe. Watching stops when the last receiver is dropped or the
-    /// handle is closed.
+    /// This method is read-only and cancel safe. Watching stops when the last receiver is dropped, the
+    /// handle is closed, or the store has refused access for 30 seconds.
     pub async fn observe(&self) -> Result<watch::Receiver<Option<HeldBy>>> {
         self.owner.require_offers(Offer::Publish.into())?;
         let observer = Observer::new(&self.owner, self.name.clone()?);

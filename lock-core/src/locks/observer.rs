@@ -4,9 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 use super::handle::EngineHandle;
 use crate::contract::has_news;
+use crate::internal::{Denials, report_retry};
 use crate::observe::Verb;
 use crate::types::{HeldBy, LockName, Result, Space};
 
@@ -35,8 +37,10 @@ impl Observer {
         engine.bounded(Verb::Inspect, engine.store.inspect(&self.name, Space::Locks)).await
     }
 
-    /// Sends each change since the holders that were `seen`, until the last receiver is dropped.
+    /// Sends each change since the holders that were `seen`, until the last receiver is dropped or access stays refused.
     pub(super) async fn run(self, mut seen: Vec<HeldBy>, sender: watch::Sender<Option<HeldBy>>) {
+        let mut denials = Denials::default();
+        let mut failing_since = None;
         loop {
             tokio::select! {
                 biased;
@@ -44,9 +48,20 @@ impl Observer {
                 () = self.owner.engine().closing() => return,
                 () = self.hint(&seen) => {}
             }
-            // After an error, the last known leader is kept.
-            let Ok(found) = self.holders().await else { continue };
-            seen = found;
+            seen = match self.holders().await {
+                Ok(found) => found,
+                Err(error) => {
+                    if let Err(error) = denials.note(&error) {
+                        tracing::warn!(name = %self.name, %error, "stopped observing the election");
+                        return;
+                    }
+                    // The last known leader is kept.
+                    report_retry(&error, failing_since.get_or_insert_with(Instant::now).elapsed(), None);
+                    continue;
+                }
+            };
+            denials = Denials::default();
+            failing_since = None;
             let leader = leader_of(seen.clone());
             sender.send_if_modified(|shown| {
                 let is_new = has_news(leader.as_slice(), shown.as_slice());

@@ -20,6 +20,7 @@ const QUIET_PERIOD: Duration = Duration::from_secs(1);
 pub(crate) struct Outage {
     meter: Meter,
     is_ongoing: AtomicBool,
+    has_answered: AtomicBool,
     state: Mutex<OutageState>,
 }
 
@@ -41,7 +42,12 @@ struct Counts {
 impl Outage {
     /// Creates a tracker that reports to `meter`.
     pub(crate) fn new(meter: Meter) -> Outage {
-        Outage { meter, is_ongoing: AtomicBool::new(false), state: Mutex::default() }
+        Outage {
+            meter,
+            is_ongoing: AtomicBool::new(false),
+            has_answered: AtomicBool::new(false),
+            state: Mutex::default(),
+        }
     }
 
     /// Notes a request without an answer, which is retried.
@@ -86,9 +92,18 @@ impl Outage {
 
     /// Notes an answer of the store.
     pub(crate) fn store_answered(&self) {
+        // Read first, so that the callers of a busy handle do not all write to it.
+        if !self.has_answered() {
+            self.has_answered.store(true, Ordering::Relaxed);
+        }
         if self.is_ongoing.load(Ordering::Acquire) {
             self.end();
         }
+    }
+
+    /// Returns true if the store has ever answered a request, renewal or release of this handle.
+    pub(crate) fn has_answered(&self) -> bool {
+        self.has_answered.load(Ordering::Relaxed)
     }
 
     fn end(&self) {

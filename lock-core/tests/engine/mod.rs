@@ -1,6 +1,7 @@
 //! The core's public API, in paused time, on a store that can inject faults and count calls.
 
 mod cancellation;
+mod denials;
 mod obstacles;
 mod overload;
 mod panics;

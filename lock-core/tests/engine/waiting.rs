@@ -178,7 +178,7 @@ async fn long_leased_entries_are_bounded_and_refreshed_rarely() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn denial_fails_newcomers_at_once_and_waiters_after_a_ttl() {
+async fn denial_fails_newcomers_at_once_and_waiters_after_its_limit() {
     for (denied_for, is_served) in [(20 * SECOND, true), (60 * SECOND, false)] {
         let store = Watched::new(MemoryStore::new());
         let lock = store.locks().lock("a").ttl(30 * SECOND);

@@ -31,8 +31,10 @@ pub(crate) struct Seen {
     pub(crate) failed_waits: Mutex<Option<usize>>,
     /// Requests fail as on a server without a free connection.
     pub(crate) is_full: AtomicBool,
-    /// Requests fail for lack of access.
+    /// Requests and inspections fail for lack of access.
     pub(crate) is_denied: AtomicBool,
+    /// That refusal is reported as an outage, as by a store that has logged in before.
+    pub(crate) denies_as_outage: AtomicBool,
     /// Refusals report a leased entry with this `retry_after`.
     pub(crate) leased_entries: Mutex<Option<Duration>>,
     waits: AtomicUsize,
@@ -92,6 +94,17 @@ struct Watching {
 }
 
 impl Watching {
+    fn check_access(&self) -> Result<()> {
+        if !self.seen.is_denied.load(Ordering::SeqCst) {
+            return Ok(());
+        }
+        let denied = Error::refused(ErrorKind::Denied, "forbidden");
+        if self.seen.denies_as_outage.load(Ordering::SeqCst) {
+            return Err(Error::refused(ErrorKind::Unavailable, "forbidden").with_source(denied));
+        }
+        Err(denied)
+    }
+
     fn panic_if_due(&self, method: &str) {
         let due = self.seen.next_panic.lock().unwrap().take_if(|next| *next == method);
         assert!(due.is_none(), "a bug in the store");
@@ -128,9 +141,7 @@ impl LockStore for Watching {
         if self.seen.is_full.load(Ordering::SeqCst) {
             return Err(Error::refused(ErrorKind::Unavailable, format!("db: {}", internal::SERVER_FULL)));
         }
-        if self.seen.is_denied.load(Ordering::SeqCst) {
-            return Err(Error::refused(ErrorKind::Denied, "forbidden"));
-        }
+        self.check_access()?;
         let mut attempt = self.memory.request(claim).await;
         if let (Ok(Attempt::Held(held)), Some(retry_after)) = (&mut attempt, *self.seen.leased_entries.lock().unwrap())
         {
@@ -178,11 +189,16 @@ impl LockStore for Watching {
         self.memory.converter()
     }
 
+    fn run_store(&self) -> Option<&dyn RunStore> {
+        self.memory.run_store()
+    }
+
     fn publisher(&self) -> Option<&dyn Publisher> {
         self.memory.publisher()
     }
 
     async fn inspect(&self, name: &LockName, space: Space) -> Result<Vec<HeldBy>> {
+        self.check_access()?;
         self.memory.inspect(name, space).await
     }
 
