@@ -4,6 +4,7 @@ use std::ffi::OsString;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
+use leasehold::internal::is_freed_unverified;
 use leasehold::{Error, ErrorKind, LockName, LossReason, Profile, Validity};
 
 use super::lifecycle::Lifecycle;
@@ -139,6 +140,9 @@ impl Lease {
     /// was not confirmed.
     fn check_release(self, released: Result<(), Error>, is_job: bool) -> Result<(), Failure> {
         let Err(error) = released else { return Ok(()) };
+        if is_freed_unverified(&error) {
+            return Ok(());
+        }
         let name = self.name;
         if error.kind() == ErrorKind::Lost {
             let why = error.loss().map_or_else(|| error.to_string(), |reason| describe_loss(reason, self.renewal));

@@ -1,10 +1,16 @@
 //! `leasehold acquire`, `extend` and `release`: hold a lock across the steps of a pipeline.
 
-use leasehold::{BreakMode, ErrorKind, Guarantees, LeaseNeeds, LockGuard, LockName, Locks, LossReason, Share};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use leasehold::internal::RELEASE_RETRY_TIME;
+use leasehold::{
+    BreakMode, Error, ErrorKind, Guarantees, HeldBy, LeaseNeeds, LockGuard, LockName, Locks, LossReason, Share,
+};
 
 use super::acquire::with_hold_options;
 use super::lifecycle::Lifecycle;
-use super::{holders, obstacle};
+use super::{holders, obstacle, outage};
 use crate::cli::{Acquire, Extend, HoldOptions, Release, StoreArgs};
 use crate::failure::{Failure, status};
 use crate::wait_progress::WaitProgress;
@@ -62,17 +68,31 @@ async fn print(locks: &Locks, guard: &LockGuard, json: bool) -> Result<(), Failu
     output::print(&output::json_of(guard.name(), own).to_string())
 }
 
-/// Releases the lock of the given holder.
+/// Releases the lock of the given holder. Temporary errors are retried, because nothing else would release it.
 pub(crate) async fn release(args: Release, store_args: &StoreArgs) -> Result<(), Failure> {
     let name = store::name(&args.name)?;
-    let locks = super::locks(store_args).await?;
-    // A break consumes a token, as this command always has; `release_holder` would change the numbers that scripts see.
-    let held = holders::inspect(&locks, &name).await?;
+    let mut wait = Some(RELEASE_RETRY_TIME);
+    let locks = super::locks_within(store_args, &mut wait).await?;
+    let held = outage::retry(&mut wait, async || holders::inspect(&locks, &name).await).await?;
     let released = match held.iter().find(|by| by.holder == Some(args.holder) && !by.vacant) {
-        Some(own) => locks.break_lock(&name, own, BreakMode::Now).await?,
-        None => None,
+        Some(own) => end_lease(&locks, &name, own, &mut wait).await,
+        None => Err(LossReason::NotHeld.into()),
     };
-    explain_loss(&locks, &name, released.map(drop).ok_or(LossReason::NotHeld.into())).await
+    explain_loss(&locks, &name, released).await
+}
+
+async fn end_lease(locks: &Locks, name: &LockName, own: &HeldBy, wait: &mut Option<Duration>) -> Result<(), Error> {
+    let may_be_applied = AtomicBool::new(false);
+    let attempt = async || {
+        // A break consumes a token, as this command always has; `release_holder` would change the numbers that scripts see.
+        let broken = locks.break_lock(name, own, BreakMode::Now).await;
+        if broken.as_ref().is_err_and(Error::may_have_taken_effect) {
+            may_be_applied.store(true, Ordering::Relaxed);
+        }
+        broken
+    };
+    let eviction = outage::retry(wait, attempt).await?;
+    if eviction.is_some() || may_be_applied.load(Ordering::Relaxed) { Ok(()) } else { Err(LossReason::NotHeld.into()) }
 }
 
 /// Extends the lease of the given holder.

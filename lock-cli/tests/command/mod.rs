@@ -37,6 +37,7 @@ mod quorum;
 mod recipes;
 #[cfg(feature = "redis")]
 mod redis;
+mod releases;
 mod repeat;
 mod run;
 mod sandbox;

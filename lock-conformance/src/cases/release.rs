@@ -151,8 +151,11 @@ async fn that_fails_goes_on_in_the_background(cx: Context) -> CaseResult {
     for step in [Disturbance::Fail, Disturbance::FailApplied] {
         let faulty = Faulty::new(cx.open().await?);
         let guard = cx.locks_on(faulty.clone()).lock("job").acquire().await?;
-        faulty.script(Call::Release, [step, step]);
-        ensure!(guard.release().await.is_err(), "a failed release reported success");
+        // The caller leaves while the release is still being retried.
+        faulty.always(Call::Release, step);
+        let released = tokio::time::timeout(Duration::from_millis(100), guard.release()).await;
+        ensure!(!matches!(released, Ok(Ok(()))), "a failed release reported success");
+        faulty.heal();
         cx.expect_free_soon(&store, &name("job")).await?;
     }
     Ok(())

@@ -8,7 +8,7 @@ use super::call::{answer_within, is_temporary};
 use super::shared::Engine;
 use super::withdrawal_state::{Calls, WithdrawalState};
 use crate::contract::{Claim, ReleaseOutcome};
-use crate::internal::Backoff;
+use crate::internal::{Backoff, RELEASE_RETRY_TIME, freed_unverified};
 use crate::observe::{self, Verb};
 use crate::types::{Error, Moment, Result};
 
@@ -42,35 +42,60 @@ impl Withdrawal {
         Withdrawal { engine: engine.clone(), state, in_background: true, done: false }
     }
 
-    /// Makes one attempt for the release of a guard, and more until `retry_until`. If none succeeds or the
-    /// claim stays in doubt, the withdrawal continues in the background.
-    pub(crate) async fn try_until(mut self, retry_until: Option<Moment>) -> Result<ReleaseOutcome> {
-        let (mut backoff, mut may_be_applied) = (Backoff::new(MIN_RETRY_DELAY, Duration::from_secs(1)), false);
-        let mut failure = None;
-        let released = loop {
+    /// Releases the lease of a guard that would have been valid until `valid_until`, and retries temporary errors for a
+    /// while. If no attempt succeeds or the claim stays in doubt, the withdrawal continues in the background.
+    pub(crate) async fn try_until(mut self, valid_until: Moment) -> Result<ReleaseOutcome> {
+        match self.attempt().await {
+            Ok(outcome) => {
+                self.note_released();
+                Ok(outcome)
+            }
+            // Boxed, so that the future of a release that succeeds stays small.
+            Err(error) => Box::pin(self.retry(error, valid_until)).await,
+        }
+    }
+
+    async fn retry(&mut self, mut failure: Error, valid_until: Moment) -> Result<ReleaseOutcome> {
+        let clock = self.engine.clock.clone();
+        let began = self.state.began;
+        // Only the release writes a minimum hold, so it is worth retrying for as long as that lasts.
+        let linger = self.state.claim.linger(&clock);
+        let has_hold = !linger.is_zero();
+        let until = began.after(RELEASE_RETRY_TIME).max(clock.now().after(linger)).min(valid_until);
+        let mut backoff = Backoff::new(MIN_RETRY_DELAY, Duration::from_secs(1));
+        let mut may_be_applied = false;
+        let mut attempted = began;
+        let outcome = loop {
+            let now = clock.now();
+            // A store that was silent for a whole call timeout has delayed the caller long enough.
+            let was_silent = now.since(attempted) >= self.engine.call_timeout;
+            if !is_temporary(&failure, true) || now >= until || was_silent && !has_hold {
+                self.done = is_final(&failure) && !may_be_applied;
+                return Err(failure);
+            }
+            may_be_applied |= failure.may_have_taken_effect();
+            clock.sleep_until(now.after(backoff.next_delay())).await;
+            attempted = clock.now();
             match self.attempt().await {
-                Err(error)
-                    if is_temporary(&error, true)
-                        && retry_until.is_some_and(|until| self.engine.clock.now() < until) =>
-                {
-                    may_be_applied |= error.may_have_taken_effect();
-                    failure = Some(error);
-                    self.engine.clock.sleep_until(self.engine.clock.now().after(backoff.next_delay())).await;
-                }
-                // An earlier attempt may be the reason why nothing is held.
-                Ok(_) if may_be_applied => break Ok(ReleaseOutcome::Held),
-                // The lease may have expired during the retries, which is not a loss before the release.
-                Ok(ReleaseOutcome::NotHeld) if retry_until.is_some_and(|until| self.engine.clock.now() >= until) => {
-                    break failure.map_or(Ok(ReleaseOutcome::NotHeld), Err);
-                }
-                released => break released,
+                Ok(outcome) => break outcome,
+                Err(error) => failure = error,
             }
         };
-        self.done = match &released {
-            Ok(_) => !self.state.claim.is_in_doubt() && self.state.quiet_at.is_none(),
-            Err(error) => is_final(error),
-        };
-        released
+        self.note_released();
+        match outcome {
+            ReleaseOutcome::Held => Ok(outcome),
+            // An earlier attempt may be the reason why nothing is held, but so may a break.
+            ReleaseOutcome::NotHeld if may_be_applied && has_hold => Ok(ReleaseOutcome::Held),
+            ReleaseOutcome::NotHeld if may_be_applied => Err(freed_unverified(failure)),
+            // The lease may have expired during the retries, which is not a loss before the release.
+            ReleaseOutcome::NotHeld if clock.now() >= valid_until => Err(failure),
+            ReleaseOutcome::NotHeld => Ok(outcome),
+        }
+    }
+
+    /// Ends the withdrawal after the store's answer, unless a late call may still be applied.
+    fn note_released(&mut self) {
+        self.done = !self.state.claim.is_in_doubt() && self.state.quiet_at.is_none();
     }
 
     /// Retries until the store answers that nothing is held and no late request can be applied.

@@ -6,7 +6,9 @@ use super::fenced::FencedGuard;
 use super::guard::{Guard, LockGuard};
 use super::locks::Locks;
 use super::options::LockOptions;
+use super::retry::Retry;
 use crate::contract::{BreakMode, Claim, ReleaseOutcome, RenewalBatch, RenewalOutcome};
+use crate::internal::RELEASE_RETRY_TIME;
 use crate::observe::Verb;
 use crate::types::{
     Effect, Error, ErrorKind, FencingToken, Guarantees, HeldBy, Holder, LeaseNeeds, LockName, LossReason, Result, Space,
@@ -61,7 +63,7 @@ impl FencedGuard {
 
 impl<G: Guard> Locks<G> {
     /// Releases the lease that this holder has [detached](LockGuard::detach). If the call reaches the store
-    /// late, it does not end a later lease of the same holder.
+    /// late, it does not end a later lease of the same holder. A temporary error is retried for 10 seconds.
     ///
     /// Do not use it on the holder of a live guard, which would stay valid until its next renewal.
     ///
@@ -75,16 +77,39 @@ impl<G: Guard> Locks<G> {
     /// If the future is dropped, the lock may or may not have been released. Retrying is safe.
     pub async fn release_holder(&self, name: impl AsRef<str>, holder: Holder) -> Result<()> {
         let (name, engine) = (LockName::new(name)?, self.engine());
-        let own = self.lease_of(&name, holder).await?;
-        let was_held = if self.guarantees().shortfalls(&BY_HOLDER).is_empty() {
-            let claim = claim_of(&name, holder, &own, Locks::DEFAULT_TTL);
-            engine.bounded(Verb::Release, engine.store.release(&claim, Duration::ZERO)).await? == ReleaseOutcome::Held
-        } else {
-            // Only its own process can release a session's lease. Such a store never reuses a holder.
-            engine.bounded(Verb::Release, engine.store.break_lock(&name, &own, BreakMode::Now)).await?.is_some()
+        let mut retry = Retry::new(&engine.clock, None).timeout(RELEASE_RETRY_TIME);
+        // The lease is read only once, so that a retry cannot end a later lease of the same holder.
+        let own = loop {
+            match self.lease_of(&name, holder).await {
+                Err(error) if error.is_retryable() => retry.back_off(error).await?,
+                own => break own?,
+            }
+        };
+        let mut may_be_applied = false;
+        let was_held = loop {
+            match self.release_lease(&name, holder, &own).await {
+                Err(error) if error.is_retryable() => {
+                    may_be_applied |= error.may_have_taken_effect();
+                    retry.back_off(error).await?;
+                }
+                was_held => break was_held?,
+            }
         };
         engine.queues.wake_head(&name, own.share.space());
-        if was_held { Ok(()) } else { Err(LossReason::NotHeld.into()) }
+        if was_held || may_be_applied { Ok(()) } else { Err(LossReason::NotHeld.into()) }
+    }
+
+    /// Makes one attempt to release the lease that the store showed as `own`. Returns true if it was still held.
+    async fn release_lease(&self, name: &LockName, holder: Holder, own: &HeldBy) -> Result<bool> {
+        let engine = self.engine();
+        if self.guarantees().shortfalls(&BY_HOLDER).is_empty() {
+            let claim = claim_of(name, holder, own, Locks::DEFAULT_TTL);
+            let outcome = engine.bounded(Verb::Release, engine.store.release(&claim, Duration::ZERO)).await?;
+            return Ok(outcome == ReleaseOutcome::Held);
+        }
+        // Only its own process can release a session's lease. Such a store never reuses a holder.
+        let eviction = engine.bounded(Verb::Release, engine.store.break_lock(name, own, BreakMode::Now)).await?;
+        Ok(eviction.is_some())
     }
 
     /// Extends the lease that this holder has [detached](LockGuard::detach), so that it lasts for at least

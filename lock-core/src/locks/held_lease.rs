@@ -114,9 +114,7 @@ impl HeldLease {
         // Without this, a caller's loop over a store that answers at once would starve other tasks.
         tokio::task::coop::consume_budget().await;
         let now = self.engine.clock.now();
-        // Only the release writes a minimum hold, so it is worth retrying while the lease lasts.
-        let linger = self.claim().linger(&self.engine.clock);
-        let retry_until = (!linger.is_zero()).then(|| now.after(linger.min(self.validity.remaining_at(now))));
+        let valid_until = now.after(self.validity.remaining_at(now));
         let lost = self.end(now);
         if lost == Some(LossReason::NotHeld) && !self.claim().is_in_doubt() {
             return Err(self.validity.loss_error(LossReason::NotHeld));
@@ -131,7 +129,7 @@ impl HeldLease {
             error.type = Empty,
             otel.status_code = Empty,
         );
-        let released = observe::in_span(&span, runtime::on_any_runtime(withdrawal.try_until(retry_until))).await;
+        let released = observe::in_span(&span, runtime::on_any_runtime(withdrawal.try_until(valid_until))).await;
         let released = match (lost, released) {
             (Some(reason), _) => Err(self.validity.loss_error(reason)),
             (None, Ok(ReleaseOutcome::Held)) => Ok(()),

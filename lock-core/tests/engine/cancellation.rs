@@ -108,8 +108,9 @@ async fn failed_release_is_reported_and_retried() {
     let store = Watched::new(MemoryStore::new());
     let locks = store.locks();
     let guard = locks.lock("a").acquire().await.unwrap();
-    store.script(Call::Release, [Disturbance::Fail]);
+    store.always(Call::Release, Disturbance::Fail);
     assert_eq!(guard.release().await.unwrap_err().kind(), ErrorKind::Unavailable);
+    store.heal();
     locks.close().await;
     assert_eq!(store.memory.inspect(&name("a"), Space::Locks).await.unwrap(), []);
 }

@@ -5,6 +5,7 @@ mod denials;
 mod obstacles;
 mod overload;
 mod panics;
+mod releases;
 mod runtimes;
 mod scale;
 mod sessions;

@@ -1,0 +1,41 @@
+//! Releases while the store is briefly unavailable.
+
+use crate::command::sandbox::{Running, Sandbox, UNTIL_GO, until};
+
+/// Starts `leasehold -v` with a store that fails at once while it is blocked. Standard error goes to the file `log`.
+fn start(sandbox: &Sandbox, args: &[&str]) -> Running {
+    let mut command = sandbox.leasehold(&[&["-v"], args].concat());
+    command.env("LEASEHOLD_STORE", sandbox.store() + "?busy_timeout=10ms");
+    Running::spawn_with_stderr(&mut command, std::fs::File::create(sandbox.path("log")).unwrap().into())
+}
+
+fn assert_released(sandbox: &Sandbox, command: Running) {
+    let code = command.end().code;
+    let log = sandbox.read("log");
+    assert!(code == Some(0) && !log.contains("could not confirm"), "{code:?}: {log}");
+    assert_eq!(sandbox.exec(&["status", "--json", "demo"]).json()["held"], false);
+}
+
+#[test]
+fn release_command_retries_a_temporary_error() {
+    let sandbox = Sandbox::initialized();
+    let holder = sandbox.exec(&["acquire", "--ttl", "1h", "demo"]).out;
+    let blocker = sandbox.block_store();
+    let release = start(&sandbox, &["release", "demo", "--holder", holder.trim()]);
+    until("a failed attempt", || sandbox.read("log").contains("waiting for the store").then_some(()));
+    drop(blocker);
+    assert_released(&sandbox, release);
+}
+
+#[test]
+fn run_retries_its_release_without_a_warning() {
+    let sandbox = Sandbox::initialized();
+    let script = format!("echo > started; {UNTIL_GO}");
+    let run = start(&sandbox, &["run", "--ttl", "1h", "demo", "sh", "-c", &script]);
+    sandbox.line("started");
+    let blocker = sandbox.block_store();
+    sandbox.go();
+    until("a failed attempt", || sandbox.read("log").contains("release without an answer").then_some(()));
+    drop(blocker);
+    assert_released(&sandbox, run);
+}

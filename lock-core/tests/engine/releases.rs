@@ -1,0 +1,78 @@
+//! A release retries a temporary error for some seconds.
+
+use std::time::Duration;
+
+use lock_conformance::faults::{Call, Disturbance};
+use lock_core::internal::{RELEASE_RETRY_TIME, is_freed_unverified};
+use lock_core::*;
+use tokio::time::{Instant, sleep};
+
+use crate::engine::watched::{SECOND, Watched};
+
+/// Releases a guard or its detached lease, and returns the result and the time that it took.
+async fn release(store: &Watched, is_detached: bool) -> (Result<()>, Duration) {
+    let locks = store.locks();
+    let guard = locks.lock("a").fixed().ttl(600 * SECOND).acquire().await.unwrap();
+    let began = Instant::now();
+    let released =
+        if is_detached { locks.release_holder("a", guard.detach().unwrap()).await } else { guard.release().await };
+    (released, began.elapsed())
+}
+
+#[tokio::test(start_paused = true)]
+async fn release_outlasts_an_outage_of_some_seconds() {
+    for is_detached in [false, true] {
+        let store = Watched::new(MemoryStore::new());
+        store.always(Call::Release, Disturbance::Fail);
+        let outage = async {
+            sleep(7 * SECOND).await;
+            store.heal();
+        };
+        let ((released, _), ()) = tokio::join!(release(&store, is_detached), outage);
+        released.unwrap();
+        assert_eq!(store.locks().inspect("a").await.unwrap(), []);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn release_reports_a_longer_outage() {
+    for is_detached in [false, true] {
+        let store = Watched::new(MemoryStore::new());
+        store.always(Call::Release, Disturbance::Fail);
+        let (released, took) = release(&store, is_detached).await;
+        assert_eq!(released.unwrap_err().kind(), ErrorKind::Unavailable);
+        assert!((RELEASE_RETRY_TIME..=RELEASE_RETRY_TIME + SECOND).contains(&took), "{took:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn release_whose_reply_was_lost_reports_no_loss() {
+    let store = Watched::new(MemoryStore::new());
+    store.script(Call::Release, [Disturbance::FailApplied]);
+    release(&store, true).await.0.unwrap();
+
+    store.script(Call::Release, [Disturbance::FailApplied]);
+    let error = release(&store, false).await.0.unwrap_err();
+    assert!(error.is_retryable() && error.may_have_taken_effect() && is_freed_unverified(&error), "{error:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn retried_release_still_reports_a_break() {
+    let store = Watched::new(MemoryStore::new());
+    let locks = store.locks();
+    let guard = locks.lock("a").acquire().await.unwrap();
+    let seen = locks.inspect("a").await.unwrap().remove(0);
+    store.locks().break_lock("a", &seen, BreakMode::Now).await.unwrap().unwrap();
+    store.script(Call::Release, [Disturbance::Fail]);
+    assert_eq!(guard.release().await.unwrap_err().loss(), Some(LossReason::NotHeld));
+}
+
+#[tokio::test(start_paused = true)]
+async fn retries_end_when_the_lease_would_have_expired() {
+    let store = Watched::new(MemoryStore::new());
+    let guard = store.locks().lock("a").ttl(2 * SECOND).acquire().await.unwrap();
+    store.always(Call::Release, Disturbance::Fail);
+    let began = Instant::now();
+    assert_eq!(guard.release().await.unwrap_err().kind(), ErrorKind::Unavailable);
+    assert!(began.elapsed() <= 3 * SECOND, "{:?}", began.elapsed());
+}
