@@ -1,6 +1,7 @@
 //! The conformance suite on the two stores of a move.
 
 use std::any::Any;
+use std::io;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,6 +11,7 @@ use leasehold::store::{LockStore, random};
 use leasehold::{Clock, MemoryStore, registry};
 use lock_conformance::{Deployment, Factory, Failure, async_trait};
 use lock_testkit::{Consul, Etcd, RedisServer, ZooKeeper, new_folder};
+use tokio::runtime::{Builder, Runtime};
 
 const TIMEOUTS: &str = "connect_timeout=30s&response_timeout=30s";
 
@@ -19,7 +21,11 @@ enum Side {
     Url { url: String, _owner: Box<dyn Any + Send + Sync> },
 }
 
-type MakeSide = Box<dyn Fn() -> Side + Send + Sync>;
+/// Creates one of the two stores for each deployment.
+struct MakeSide {
+    make: Box<dyn Fn() -> Side + Send + Sync>,
+    is_in_memory: bool,
+}
 
 struct Pair {
     sides: [MakeSide; 2],
@@ -31,11 +37,19 @@ struct Move([Side; 2]);
 #[async_trait]
 impl Factory for Pair {
     async fn deploy(&self) -> Result<Arc<dyn Deployment>, Failure> {
-        Ok(Arc::new(Move(self.sides.each_ref().map(|make| make()))))
+        Ok(Arc::new(Move(self.sides.each_ref().map(|side| (side.make)()))))
     }
 
     fn ttl(&self) -> Duration {
         self.ttl
+    }
+
+    fn runtime(&self) -> io::Result<Runtime> {
+        if self.sides.iter().all(|side| side.is_in_memory) {
+            Builder::new_current_thread().enable_all().start_paused(true).build()
+        } else {
+            Builder::new_multi_thread().worker_threads(2).enable_all().build()
+        }
     }
 }
 
@@ -54,20 +68,22 @@ async fn open(side: &Side) -> Result<Arc<dyn LockStore>, Failure> {
 }
 
 fn memory(make: fn() -> MemoryStore) -> MakeSide {
-    Box::new(move || Side::Memory(make()))
+    MakeSide { make: Box::new(move || Side::Memory(make())), is_in_memory: true }
 }
 
 fn sqlite() -> MakeSide {
-    Box::new(|| {
+    let make = || {
         let folder = new_folder();
         Side::Url { url: format!("sqlite:{}/locks.db", folder.path().display()), _owner: Box::new(folder) }
-    })
+    };
+    MakeSide { make: Box::new(make), is_in_memory: false }
 }
 
 /// Stores on one server. `url` makes the URL for a unique prefix.
 fn served<S: Send + Sync + 'static>(server: S, url: fn(&S, String) -> String) -> MakeSide {
     let server = Arc::new(server);
-    Box::new(move || Side::Url { url: url(&server, random::hex128()), _owner: Box::new(server.clone()) })
+    let make = move || Side::Url { url: url(&server, random::hex128()), _owner: Box::new(server.clone()) };
+    MakeSide { make: Box::new(make), is_in_memory: false }
 }
 
 fn main() -> ExitCode {
