@@ -1,18 +1,12 @@
 //! Test fixtures: a shared server, stores, and `etcdctl` helpers.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use lock_core::{Clock, Locks};
 use lock_etcd::{EtcdConfig, EtcdStore};
-pub(crate) use lock_testkit::fixture::{secs, start_waiting, unique_name};
+pub(crate) use lock_testkit::fixture::{secs, shared_etcd as shared_server, start_waiting, unique_name};
 use lock_testkit::{Etcd, WAIT_TIMEOUT};
-
-/// A single member, shared by all tests that inject no faults.
-pub(crate) fn shared_server() -> &'static Etcd {
-    static SHARED: OnceLock<Etcd> = OnceLock::new();
-    SHARED.get_or_init(|| Etcd::start(1))
-}
 
 pub(crate) async fn store(endpoints: Vec<String>) -> Arc<EtcdStore> {
     // Fail over quickly between members, but give a single member time.

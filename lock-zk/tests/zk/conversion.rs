@@ -1,9 +1,12 @@
 //! Upgrades and downgrades, and their effect on the nodes.
 
 use lock_core::{Attempt, BreakMode, Claim, Converter, LockStore, Share};
-use lock_testkit::{ZooKeeper, bounded, eventually};
+use lock_testkit::{bounded, eventually};
 
-use crate::fixture::{client, locks, locks_on, nodes, secs, shared_server, start_writing, store, unique_name};
+use crate::fixture::{
+    client, locks, locks_on, nodes, secs, shared_server, shared_server_proxy, start_writing, store, through,
+    unique_name,
+};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn downgrade_keeps_position_and_token() {
@@ -81,28 +84,29 @@ async fn upgrade_excludes_concurrent_readers() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn conversion_with_lost_reply_is_recovered() {
-    let zookeeper = ZooKeeper::start(1);
-    let (ours, client) = (locks(zookeeper.proxy_endpoints(), secs(60)).await, client(&zookeeper).await);
-    let writer = ours.rw_lock("job").write().await.unwrap();
+    let proxy = shared_server_proxy();
+    let job = unique_name("job");
+    let (ours, client) = (locks(through(&proxy), secs(60)).await, client(shared_server()).await);
+    let writer = ours.rw_lock(&job).write().await.unwrap();
     let token = writer.token_if_any().cloned();
-    zookeeper.server(0).proxy().lose_replies();
+    proxy.lose_replies();
     let converting = tokio::spawn(writer.downgrade());
-    eventually("the new node", async || nodes(&client, "job").await[0].contains("__READ__")).await;
-    zookeeper.server(0).proxy().forward();
+    eventually("the new node", async || nodes(&client, job.as_str()).await[0].contains("__READ__")).await;
+    proxy.forward();
     let reader = bounded("the reader", converting).await.unwrap().unwrap();
     assert_eq!(reader.token_if_any().map(|token| token.number()), token.map(|token| token.number()));
     bounded("a renewal", async { while reader.renew().await.is_err() {} }).await;
     reader.release().await.unwrap();
 
-    let reader = ours.rw_lock("job").read().await.unwrap();
-    zookeeper.server(0).proxy().lose_replies();
+    let reader = ours.rw_lock(&job).read().await.unwrap();
+    proxy.lose_replies();
     let converting = tokio::spawn(reader.try_upgrade());
-    eventually("the new node", async || nodes(&client, "job").await[0].contains("__WRIT__")).await;
+    eventually("the new node", async || nodes(&client, job.as_str()).await[0].contains("__WRIT__")).await;
     // Dropping the future releases whichever share it has.
     converting.abort();
     drop(converting.await);
-    zookeeper.server(0).proxy().forward();
-    eventually("the node's deletion", async || nodes(&client, "job").await.is_empty()).await;
+    proxy.forward();
+    eventually("the node's deletion", async || nodes(&client, job.as_str()).await.is_empty()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

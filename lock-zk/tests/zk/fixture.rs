@@ -1,19 +1,25 @@
 //! Test fixtures: a shared server, stores, clients and waiters.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use lock_core::{Clock, LockGuard, LockName, LockStore, Locks, Registry, Result};
-use lock_testkit::ZooKeeper;
-pub(crate) use lock_testkit::fixture::{notification, secs, start_waiting, unique_name};
+pub(crate) use lock_testkit::fixture::{
+    notification, secs, shared_zookeeper as shared_server, start_waiting, unique_name,
+};
+use lock_testkit::{Proxy, Server as _, ZooKeeper};
 use lock_zk::{ZkConfig, ZkDriver, ZkStore};
 use tokio::task::JoinHandle;
 use zookeeper_client::{Acl, AuthId, Client, Permission};
 
-/// A single server, shared by all tests that inject no faults.
-pub(crate) fn shared_server() -> &'static ZooKeeper {
-    static SHARED: OnceLock<ZooKeeper> = OnceLock::new();
-    SHARED.get_or_init(|| ZooKeeper::start(1))
+/// Returns a proxy to the shared server, for one test's network faults.
+pub(crate) fn shared_server_proxy() -> Proxy {
+    Proxy::to(shared_server().ports()[0])
+}
+
+/// The endpoints for a client that connects through this proxy.
+pub(crate) fn through(proxy: &Proxy) -> Vec<String> {
+    vec![format!("127.0.0.1:{}", proxy.port())]
 }
 
 pub(crate) fn config(endpoints: Vec<String>) -> ZkConfig {

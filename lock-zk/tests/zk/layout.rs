@@ -1,6 +1,6 @@
 //! The node layout, as other programs read and write it.
 
-use lock_testkit::{ZooKeeper, bounded};
+use lock_testkit::bounded;
 use zookeeper_client::{Acls, CreateMode};
 
 use crate::fixture::{client, locks, nodes, secs, shared_server, start_waiting, unique_name};
@@ -55,10 +55,10 @@ async fn tokens_increase_across_a_recreated_lock_node() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn waiter_watches_only_its_predecessor() {
-    let zookeeper = ZooKeeper::start(1);
+    let zookeeper = shared_server();
     let name = unique_name("herd");
     let locks = locks(zookeeper.endpoints(), secs(60)).await;
-    let client = client(&zookeeper).await;
+    let client = client(zookeeper).await;
     let holder = locks.lock(&name).acquire().await.unwrap();
     let mut waiters = Vec::new();
     for _ in 0..5 {

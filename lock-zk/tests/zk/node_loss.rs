@@ -11,9 +11,9 @@ use crate::fixture::{
 
 #[tokio::test(flavor = "multi_thread")]
 async fn orphaned_node_is_deleted() {
-    let (zookeeper, name) = (ZooKeeper::start(1), unique_name("orphan"));
+    let (zookeeper, name) = (shared_server(), unique_name("orphan"));
     let claim = Claim::new(name.clone(), secs(30));
-    let (ours, client) = (store(zookeeper.endpoints()).await, client(&zookeeper).await);
+    let (ours, client) = (store(zookeeper.endpoints()).await, client(zookeeper).await);
     let locks = locks_on(&ours, secs(30));
     let guard = locks.lock(unique_name("other")).acquire().await.unwrap();
     assert!(matches!(LockStore::request(&*ours, &claim).await, Ok(Attempt::Granted(_))));

@@ -3,94 +3,107 @@
 use std::time::Duration;
 
 use lock_core::{Attempt, Claim, LockName, LockStore};
-use lock_testkit::{ZooKeeper, bounded, equal, eventually};
+use lock_testkit::{bounded, equal, eventually};
+use zookeeper_client::{Acls, Client, CreateMode};
 
-use crate::fixture::{client, locks, locks_on, nodes, secs, store};
+use crate::fixture::{
+    client, locks, locks_on, nodes, secs, shared_server, shared_server_proxy, store, through, unique_name,
+};
+
+/// Creates a lock node that the server does not remove while it is empty.
+async fn create_lock_node(client: &Client, name: &LockName) {
+    client.mkdir(&format!("/app/{name}"), &CreateMode::Persistent.with_acls(Acls::anyone_all())).await.unwrap();
+}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn create_with_lost_reply_is_found_by_its_guid() {
-    let zookeeper = ZooKeeper::start(1);
-    let (ours, client) = (store(zookeeper.proxy_endpoints()).await, client(&zookeeper).await);
-    let name = LockName::new("job").unwrap();
-    let (first, claim) = (Claim::queueing(LockName::new("first").unwrap(), secs(60)), Claim::queueing(name, secs(60)));
+    let proxy = shared_server_proxy();
+    let job = unique_name("job");
+    let (ours, client) = (store(through(&proxy)).await, client(shared_server()).await);
+    create_lock_node(&client, &job).await;
+    let (first, claim) = (Claim::queueing(unique_name("first"), secs(60)), Claim::queueing(job.clone(), secs(60)));
     // The session is open, and the lock node exists.
     assert!(matches!(ours.request(&first).await.unwrap(), Attempt::Granted(_)));
-    locks_on(&ours, secs(60)).lock("job").acquire().await.unwrap().release().await.unwrap();
-    zookeeper.server(0).proxy().lose_replies();
+    locks_on(&ours, secs(60)).lock(&job).acquire().await.unwrap().release().await.unwrap();
+    proxy.lose_replies();
     let request = tokio::spawn({
         let (ours, claim) = (ours.clone(), claim.clone());
         async move { ours.request(&claim).await }
     });
-    eventually("the node's creation", async || equal(nodes(&client, "job").await.len(), 1)).await;
-    let created = nodes(&client, "job").await;
-    zookeeper.server(0).proxy().forward();
+    eventually("the node's creation", async || equal(nodes(&client, job.as_str()).await.len(), 1)).await;
+    let created = nodes(&client, job.as_str()).await;
+    proxy.forward();
     let lost = bounded("the failure", request).await.unwrap().unwrap_err();
     assert!(lost.may_have_taken_effect(), "{lost:?}");
     let Attempt::Granted(lease) = bounded("the answer", ours.request(&claim)).await.unwrap() else {
         panic!("not granted")
     };
-    assert_eq!(nodes(&client, "job").await, created, "the retry did not reuse the first node");
+    assert_eq!(nodes(&client, job.as_str()).await, created, "the retry did not reuse the first node");
     let czxid = client.check_stat(&created[0]).await.unwrap().unwrap().czxid;
     assert_eq!(lease.token.unwrap().number(), czxid.unsigned_abs());
     ours.release(&claim, Duration::ZERO).await.unwrap();
-    assert!(nodes(&client, "job").await.is_empty());
+    assert!(nodes(&client, job.as_str()).await.is_empty());
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn create_with_lost_reply_is_deleted_on_cancellation() {
-    let zookeeper = ZooKeeper::start(1);
-    let (ours, client) = (locks(zookeeper.proxy_endpoints(), secs(60)).await, client(&zookeeper).await);
-    let other = ours.lock("other").acquire().await.unwrap();
-    ours.lock("job").acquire().await.unwrap().release().await.unwrap();
-    zookeeper.server(0).proxy().lose_replies();
-    let acquire = tokio::spawn(ours.lock("job").acquire());
-    eventually("the node's creation", async || equal(nodes(&client, "job").await.len(), 1)).await;
+    let proxy = shared_server_proxy();
+    let job = unique_name("job");
+    let (ours, client) = (locks(through(&proxy), secs(60)).await, client(shared_server()).await);
+    let other = ours.lock(unique_name("other")).acquire().await.unwrap();
+    create_lock_node(&client, &job).await;
+    ours.lock(&job).acquire().await.unwrap().release().await.unwrap();
+    proxy.lose_replies();
+    let acquire = tokio::spawn(ours.lock(&job).acquire());
+    eventually("the node's creation", async || equal(nodes(&client, job.as_str()).await.len(), 1)).await;
     acquire.abort();
     drop(acquire.await);
-    zookeeper.server(0).proxy().forward();
-    eventually("the node's deletion", async || nodes(&client, "job").await.is_empty()).await;
+    proxy.forward();
+    eventually("the node's deletion", async || nodes(&client, job.as_str()).await.is_empty()).await;
     assert!(other.is_valid());
     other.release().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn first_entry_of_a_new_lock_is_deleted_after_a_lost_reply() {
-    let zookeeper = ZooKeeper::start(1);
+    let proxy = shared_server_proxy();
+    let job = unique_name("job");
     // The delayed round trips before the node is created take most of the default timeouts.
-    let mut config = crate::fixture::config(zookeeper.proxy_endpoints());
+    let mut config = crate::fixture::config(through(&proxy));
     config.response_timeout = Some(secs(10));
     let ours = lock_core::Locks::builder(lock_zk::ZkStore::connect(config, &lock_core::Clock::system()).await.unwrap());
-    let (ours, client) = (ours.ttl(secs(60)).call_timeout(secs(20)).build(), client(&zookeeper).await);
-    let other = ours.lock("other").acquire().await.unwrap();
+    let (ours, client) = (ours.ttl(secs(60)).call_timeout(secs(20)).build(), client(shared_server()).await);
+    let other = ours.lock(unique_name("other")).acquire().await.unwrap();
     // The replies are still in flight when the node becomes visible.
-    zookeeper.server(0).proxy().delay(Duration::from_millis(1_200));
-    let lock = ours.lock("job");
+    proxy.delay(Duration::from_millis(1_200));
+    let lock = ours.lock(&job);
     let trying = tokio::spawn(async move { lock.try_acquire().await });
-    eventually("the node's creation", async || equal(nodes(&client, "job").await.len(), 1)).await;
-    zookeeper.server(0).proxy().lose_replies();
+    eventually("the node's creation", async || equal(nodes(&client, job.as_str()).await.len(), 1)).await;
+    proxy.lose_replies();
     let lost = bounded("the failure", trying).await.unwrap().unwrap_err();
     assert!(lost.may_have_taken_effect(), "{lost:?}");
-    zookeeper.server(0).proxy().delay(Duration::ZERO);
-    zookeeper.server(0).proxy().forward();
-    eventually("the node's deletion", async || nodes(&client, "job").await.is_empty()).await;
+    proxy.delay(Duration::ZERO);
+    proxy.forward();
+    eventually("the node's deletion", async || nodes(&client, job.as_str()).await.is_empty()).await;
     assert!(other.is_valid(), "{:?}", other.check());
     other.release().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn failed_release_is_retried_after_reconnecting() {
-    let zookeeper = ZooKeeper::start(1);
-    let (ours, client) = (locks(zookeeper.proxy_endpoints(), secs(60)).await, client(&zookeeper).await);
-    let other = ours.lock("other").acquire().await.unwrap();
-    let guard = ours.lock("job").acquire().await.unwrap();
-    zookeeper.server(0).proxy().hold();
+    let proxy = shared_server_proxy();
+    let job = unique_name("job");
+    let (ours, client) = (locks(through(&proxy), secs(60)).await, client(shared_server()).await);
+    let other = ours.lock(unique_name("other")).acquire().await.unwrap();
+    let guard = ours.lock(&job).acquire().await.unwrap();
+    proxy.hold();
     let release = tokio::spawn(guard.release());
-    zookeeper.server(0).proxy().cut();
+    proxy.cut();
     let released = tokio::time::timeout(secs(1), release).await;
     drop(released);
-    zookeeper.server(0).proxy().forward();
-    eventually("the node's deletion", async || nodes(&client, "job").await.is_empty()).await;
-    let next = bounded("the next grant", ours.lock("job").acquire()).await.unwrap();
+    proxy.forward();
+    eventually("the node's deletion", async || nodes(&client, job.as_str()).await.is_empty()).await;
+    let next = bounded("the next grant", ours.lock(&job).acquire()).await.unwrap();
     next.release().await.unwrap();
     assert!(other.is_valid(), "{:?}", other.check());
     other.release().await.unwrap();
@@ -98,19 +111,20 @@ async fn failed_release_is_retried_after_reconnecting() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn acquire_dropped_while_disconnected_leaves_no_node() {
-    let zookeeper = ZooKeeper::start(1);
-    let (ours, client) = (locks(zookeeper.proxy_endpoints(), secs(60)).await, client(&zookeeper).await);
-    let other = ours.lock("other").acquire().await.unwrap();
-    zookeeper.server(0).proxy().cut();
+    let proxy = shared_server_proxy();
+    let job = unique_name("job");
+    let (ours, client) = (locks(through(&proxy), secs(60)).await, client(shared_server()).await);
+    let other = ours.lock(unique_name("other")).acquire().await.unwrap();
+    proxy.cut();
     // Its request waits in the client, which will send it when it is connected again.
-    let acquire = tokio::spawn(ours.lock("job").acquire());
+    let acquire = tokio::spawn(ours.lock(&job).acquire());
     tokio::time::sleep(Duration::from_millis(200)).await;
     acquire.abort();
     drop(acquire.await);
-    zookeeper.server(0).proxy().forward();
+    proxy.forward();
     // Older requests of this session have been served when this one is answered.
     bounded("a renewal", async { while other.renew().await.is_err() {} }).await;
-    eventually("the node's deletion", async || nodes(&client, "job").await.is_empty()).await;
+    eventually("the node's deletion", async || nodes(&client, job.as_str()).await.is_empty()).await;
     assert!(other.is_valid());
     other.release().await.unwrap();
 }

@@ -6,7 +6,8 @@ use lock_core::{Attempt, Claim, LockStore, LossReason, ReleaseOutcome};
 use lock_testkit::{ZooKeeper, bounded, eventually};
 
 use crate::fixture::{
-    client, locks, locks_on, nodes, secs, session_of, shared_server, start_waiting, store, unique_name,
+    client, locks, locks_on, nodes, secs, session_of, shared_server, shared_server_proxy, start_waiting, store,
+    through, unique_name,
 };
 
 #[tokio::test(flavor = "multi_thread")]
@@ -51,22 +52,22 @@ async fn a_waiter_whose_session_ends_takes_a_new_place_and_is_served() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn disconnected_lease_ends_at_its_deadline() {
-    let zookeeper = ZooKeeper::start(1);
-    let ours = locks(zookeeper.proxy_endpoints(), secs(4)).await;
-    let theirs = locks(zookeeper.endpoints(), secs(4)).await;
+    let proxy = shared_server_proxy();
+    let ours = locks(through(&proxy), secs(4)).await;
+    let theirs = locks(shared_server().endpoints(), secs(4)).await;
     let name = unique_name("suspended");
     let guard = ours.lock(&name).acquire().await.unwrap();
     let remaining = guard.remaining();
     let began = Instant::now();
-    zookeeper.server(0).proxy().cut();
+    proxy.cut();
     assert!(guard.is_valid(), "a disconnect invalidated the lease");
     assert_eq!(bounded("the loss", guard.lost()).await, LossReason::Expired);
     assert!(began.elapsed() >= remaining / 2, "the lease was lost long before its deadline");
     let next = bounded("the next grant", theirs.lock(&name).acquire()).await.unwrap();
     // Reconnecting does not restore the old session's nodes.
-    zookeeper.server(0).proxy().forward();
+    proxy.forward();
     drop(guard);
-    let client = client(&zookeeper).await;
+    let client = client(shared_server()).await;
     let again = bounded("another lock", ours.lock(unique_name("other")).acquire()).await.unwrap();
     assert_eq!(nodes(&client, name.as_str()).await.len(), 1);
     assert!(next.is_valid());
@@ -76,12 +77,13 @@ async fn disconnected_lease_ends_at_its_deadline() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn reconnecting_in_time_keeps_the_lease() {
-    let zookeeper = ZooKeeper::start(1);
-    let ours = locks(zookeeper.proxy_endpoints(), secs(20)).await;
-    let guard = ours.lock("job").acquire().await.unwrap();
+    let proxy = shared_server_proxy();
+    let job = unique_name("job");
+    let ours = locks(through(&proxy), secs(20)).await;
+    let guard = ours.lock(&job).acquire().await.unwrap();
     for _ in 0..3 {
-        zookeeper.server(0).proxy().cut();
-        zookeeper.server(0).proxy().forward();
+        proxy.cut();
+        proxy.forward();
         eventually("a renewal", async || guard.renew().await.is_ok()).await;
     }
     assert!(guard.is_valid(), "{:?}", guard.check());

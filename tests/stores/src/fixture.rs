@@ -5,6 +5,10 @@ use std::time::Duration;
 
 use leasehold::store::LockStore;
 use leasehold::{Clock, MemoryStore, StoreUrl, registry};
+use lock_testkit::fixture::{
+    shared_etcd, shared_mariadb, shared_postgres, shared_zookeeper, unique_etcd_url, unique_mariadb_url,
+    unique_postgres_url, unique_zookeeper_url,
+};
 use lock_testkit::{
     Consul, Disk, Etcd, Kubernetes, MariaDb, Minio, PooledPostgres, PostgresServer, Proxy, RedisServer,
     ReplicatedPostgres, ReplicatedRedis, Server, WallClock, ZooKeeper, new_folder, redlock_url,
@@ -23,6 +27,9 @@ pub struct Fixture {
 /// What a scenario needs besides a store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Needs {
+    /// The scenario leaves the servers alone, so they may be shared. Only its data is dedicated.
+    OnlyData,
+    /// Ordinary dedicated servers, which the scenario may crash, pause or load.
     Nothing,
     /// The servers need a dedicated disk.
     Disk,
@@ -34,7 +41,7 @@ pub const FIXTURES: &[Fixture] = &[
     store("memory", |_| Deployment::of(Store::Memory(MemoryStore::new()))),
     store("consul", |_| consul(1)),
     variant("consul, 3 servers", |_| consul(3)),
-    store("etcd", |_| etcd(1)),
+    store("etcd", single_etcd),
     variant("etcd, 3 members", |_| etcd(3)),
     store("mysql", mysql),
     store("postgres", postgres),
@@ -59,16 +66,24 @@ const fn variant(name: &'static str, make: fn(Needs) -> Deployment) -> Fixture {
     Fixture { name, is_variant: true, make }
 }
 
-// The timeouts are long, for a busy machine.
+/// The timeouts are long, for a busy machine.
+const LONG_TIMEOUTS: &str = "?connect_timeout=30s&response_timeout=30s";
 
 fn with_long_timeouts(url: String, server: impl Server + 'static) -> Deployment {
-    Deployment::served(url + "?connect_timeout=30s&response_timeout=30s", server)
+    Deployment::served(url + LONG_TIMEOUTS, server)
 }
 
 fn consul(servers: usize) -> Deployment {
     let datacenter = Consul::start(servers);
     let url = format!("consul://{}/app?response_timeout=10s", datacenter.endpoints().join(","));
     Deployment::served(url, datacenter)
+}
+
+fn single_etcd(needs: Needs) -> Deployment {
+    if needs == Needs::OnlyData {
+        return Deployment::shared(unique_etcd_url(), shared_etcd());
+    }
+    etcd(1)
 }
 
 fn etcd(members: usize) -> Deployment {
@@ -88,11 +103,17 @@ fn s3() -> Deployment {
 }
 
 fn mysql(needs: Needs) -> Deployment {
+    if needs == Needs::OnlyData {
+        return Deployment::shared(unique_mariadb_url() + LONG_TIMEOUTS, &*shared_mariadb());
+    }
     let server = if needs == Needs::Clock { MariaDb::start_with_clock() } else { MariaDb::start(&[]) };
     with_long_timeouts(server.url(), server)
 }
 
 fn postgres(needs: Needs) -> Deployment {
+    if needs == Needs::OnlyData {
+        return Deployment::shared(unique_postgres_url() + LONG_TIMEOUTS, &*shared_postgres());
+    }
     let server = if needs == Needs::Clock { PostgresServer::start_with_clock() } else { PostgresServer::start(&[]) };
     with_long_timeouts(server.url(), server)
 }
@@ -133,10 +154,11 @@ fn redlock(needs: Needs) -> Deployment {
 }
 
 fn zk(needs: Needs) -> Deployment {
-    zk_ensemble(match needs {
-        Needs::Clock => ZooKeeper::start_with_clock(&Arc::new(WallClock::new())),
-        _ => ZooKeeper::start(1),
-    })
+    match needs {
+        Needs::OnlyData => Deployment::shared(unique_zookeeper_url() + "?tick=500ms", shared_zookeeper()),
+        Needs::Clock => zk_ensemble(ZooKeeper::start_with_clock(&Arc::new(WallClock::new()))),
+        Needs::Nothing | Needs::Disk => zk_ensemble(ZooKeeper::start(1)),
+    }
 }
 
 fn zk_ensemble(ensemble: ZooKeeper) -> Deployment {
@@ -153,6 +175,7 @@ enum Store {
     Memory(MemoryStore),
     File(TempDir),
     Served { url: String, server: Box<dyn Server> },
+    Shared { url: String, ports: Vec<u16> },
 }
 
 impl Fixture {
@@ -187,6 +210,10 @@ impl Deployment {
         Deployment::of(Store::Served { url, server: Box::new(server) })
     }
 
+    fn shared(url: String, server: &impl Server) -> Deployment {
+        Deployment::of(Store::Shared { url, ports: server.ports() })
+    }
+
     /// Opens a handle on the same data, as another process would.
     pub async fn open(&self) -> Arc<dyn LockStore> {
         let Some(url) = self.url() else {
@@ -211,14 +238,14 @@ impl Deployment {
         match &self.store {
             Store::Memory(_) => None,
             Store::File(folder) => Some(format!("sqlite:{}/locks.db", folder.path().display())),
-            Store::Served { url, .. } => Some(url.clone()),
+            Store::Served { url, .. } | Store::Shared { url, .. } => Some(url.clone()),
         }
     }
 
     /// Removes the raised timeouts from its URL, so that clients get those that users have.
     #[must_use]
     pub fn with_default_timeouts(mut self) -> Deployment {
-        if let Store::Served { url, .. } = &mut self.store
+        if let Store::Served { url, .. } | Store::Shared { url, .. } = &mut self.store
             && let Some((address, query)) = url.split_once('?')
         {
             let kept: Vec<_> = query.split('&').filter(|parameter| !parameter.contains("_timeout=")).collect();
@@ -230,15 +257,21 @@ impl Deployment {
     /// Adds a parameter, such as `mode=advisory`, to its URL.
     #[must_use]
     pub fn with_parameter(mut self, parameter: &str) -> Deployment {
-        let Store::Served { url, .. } = &mut self.store else { panic!("it has no server") };
+        let (Store::Served { url, .. } | Store::Shared { url, .. }) = &mut self.store else {
+            panic!("it has no server")
+        };
         *url = format!("{url}{}{parameter}", if url.contains('?') { '&' } else { '?' });
         self
     }
 
     /// The URL of the store behind proxies, and the proxies.
     pub fn proxied(&self) -> (String, Vec<Proxy>) {
-        let Store::Served { url, server } = &self.store else { panic!("it has no server") };
-        let proxies: Vec<_> = server.ports().into_iter().map(|port| (port, Proxy::to(port))).collect();
+        let (url, ports) = match &self.store {
+            Store::Served { url, server } => (url, server.ports()),
+            Store::Shared { url, ports } => (url, ports.clone()),
+            Store::Memory(_) | Store::File(_) => panic!("it has no server"),
+        };
+        let proxies: Vec<_> = ports.into_iter().map(|port| (port, Proxy::to(port))).collect();
         let through =
             |url: String, (port, proxy): &(u16, Proxy)| url.replace(&format!(":{port}"), &format!(":{}", proxy.port()));
         let url = proxies.iter().fold(url.clone(), through);
@@ -246,7 +279,7 @@ impl Deployment {
     }
 
     pub fn server(&mut self) -> &mut dyn Server {
-        let Store::Served { server, .. } = &mut self.store else { panic!("it has no server") };
+        let Store::Served { server, .. } = &mut self.store else { panic!("it has no dedicated server") };
         &mut **server
     }
 
@@ -271,8 +304,8 @@ impl Deployment {
 
     /// Starts the servers again, if it has any.
     pub fn restart(&mut self) {
-        if let Store::Served { server, .. } = &mut self.store {
-            server.restart();
+        if matches!(self.store, Store::Served { .. } | Store::Shared { .. }) {
+            self.server().restart();
         }
     }
 }

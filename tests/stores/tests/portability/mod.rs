@@ -32,7 +32,7 @@ async fn compare_at(url: &str) {
 }
 
 async fn compare(store: &str) {
-    let deployment = Fixture::of(store).make(Needs::Nothing);
+    let deployment = Fixture::of(store).make(Needs::OnlyData);
     let url = deployment.url().unwrap();
     compare_at(&url).await;
     if store == "postgres" {

@@ -20,7 +20,7 @@ async fn a_thread_that_computes_for_ten_ttls_keeps_its_lock(store: &str) {
 }
 
 fn holds_for_ten_ttls(fixture: &'static Fixture) -> Result<(), Box<dyn std::error::Error>> {
-    let deployment = fixture.make(Needs::Nothing);
+    let deployment = fixture.make(Needs::OnlyData);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(deployment.init());
     drop(runtime);

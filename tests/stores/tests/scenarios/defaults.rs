@@ -13,7 +13,7 @@ const SHORTEST_TIMEOUT: Duration = Duration::from_millis(500);
 per_store!(lock_is_handed_over_with_default_settings: consul, etcd, mysql, postgres, redis, redlock, sqlite, zk);
 
 async fn lock_is_handed_over_with_default_settings(store: &str) {
-    let deployment = Fixture::of(store).make(Needs::Nothing).with_default_timeouts();
+    let deployment = Fixture::of(store).make(Needs::OnlyData).with_default_timeouts();
     deployment.init().await;
     let url = deployment.url().unwrap();
     let mut attempt = 0;
@@ -50,7 +50,7 @@ per_store!(#[ignore = "full tier"] silent_connection_costs_no_lease: consul, etc
 /// A balancer or NAT forgets the open connections without resetting them, and serves new ones.
 async fn silent_connection_costs_no_lease(store: &str) {
     const TTL: Duration = Duration::from_secs(6);
-    let deployment = Fixture::of(store).make(Needs::Nothing).with_default_timeouts();
+    let deployment = Fixture::of(store).make(Needs::OnlyData).with_default_timeouts();
     answered(async || leasehold::registry().init(&deployment.url().unwrap().parse()?).await).await;
     let (url, proxies) = deployment.proxied();
     let locks = answered(async || leasehold::connect(&url).ttl(TTL).await).await;

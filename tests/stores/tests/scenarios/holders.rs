@@ -16,7 +16,7 @@ fn sequencer(guard: &LockGuard) -> Sequencer {
 per_store!(an_earlier_lease_of_a_holder_is_not_a_later_one: consul, etcd, mysql, postgres, redis, redlock, sqlite, zk);
 
 async fn an_earlier_lease_of_a_holder_is_not_a_later_one(store: &str) {
-    let deployment = Fixture::of(store).make(Needs::Nothing);
+    let deployment = Fixture::of(store).make(Needs::OnlyData);
     deployment.init().await;
     let faults = Faulty::new(deployment.open().await);
     let ours = Locks::builder_of(faults.clone()).ttl(TTL).wait(WAIT_TIMEOUT).build();

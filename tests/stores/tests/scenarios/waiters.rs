@@ -13,7 +13,7 @@ per_store!(
 );
 
 async fn waiter_is_named_and_evicted(store: &str) {
-    let deployment = Fixture::of(store).make(Needs::Nothing);
+    let deployment = Fixture::of(store).make(Needs::OnlyData);
     deployment.init().await;
     let (store, name) = (deployment.open().await, LockName::new(Contention::LONG_ENTRY_MARKER).unwrap());
     let has_readers = store.guarantees().offers.contains(Offer::Read.into());
