@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use lock_testkit::fixture::{unique_etcd_url, unique_mariadb_url, unique_postgres_url, unique_zookeeper_url};
 use lock_testkit::{
     Consul, Etcd, MariaDb, PgBouncer, PostgresServer, Proxy, RedisSentinels, RedisServer, ZooKeeper, free_port,
 };
@@ -39,6 +40,11 @@ fn url_of(scheme: &str, endpoints: &[String]) -> String {
     format!("{scheme}://{}", endpoints.join(","))
 }
 
+/// Returns a URL on the shared ZooKeeper. Without a login, any client could modify the locks.
+fn zookeeper_with_login() -> String {
+    unique_zookeeper_url().replace("zk://", "zk://me:secret@")
+}
+
 fn redlock(members: &[&RedisServer]) -> String {
     let hosts: Vec<_> = members.iter().map(|member| format!("127.0.0.1:{}", member.port())).collect();
     with_long_timeouts(url_of("redlock", &hosts))
@@ -49,11 +55,9 @@ fn sound_deployment_has_no_weakness() {
     let members = [(); 3].map(|()| RedisServer::start(SOUND_REDIS));
     assert_eq!(found(&with_long_timeouts(members[0].url())), [""; 0]);
     assert_eq!(found(&redlock(&members.each_ref())), [""; 0]);
-    assert_eq!(found(&with_long_timeouts(PostgresServer::start(&[]).url())), [""; 0]);
-    assert_eq!(found(&with_long_timeouts(MariaDb::start(&[]).url())), [""; 0]);
-    let zk = ZooKeeper::start(1);
-    // Without a login, any client could modify the locks.
-    assert_eq!(found(&format!("zk://me:secret@{}/app", zk.endpoints()[0])), [""; 0]);
+    assert_eq!(found(&with_long_timeouts(unique_postgres_url())), [""; 0]);
+    assert_eq!(found(&with_long_timeouts(unique_mariadb_url())), [""; 0]);
+    assert_eq!(found(&zookeeper_with_login()), [""; 0]);
     let directory = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
     let sandbox = Sandbox::at(format!("sqlite:{}", directory.path().join("locks.db").display()));
     sandbox.exec(&["run", "made", "--", "true"]);
@@ -193,11 +197,10 @@ fn server_clock_offset_is_found() {
 
 #[test]
 fn adjusted_or_refused_ttl_is_found() {
-    let (etcd, zk) = (Etcd::start(1), ZooKeeper::start(1));
     let members = [(); 3].map(|()| RedisServer::start(SOUND_REDIS));
-    let zk = format!("zk://me:secret@{}/app", zk.endpoints()[0]);
+    let zk = zookeeper_with_login();
     for (url, ttl, code) in [
-        (with_long_timeouts(url_of("etcd", &etcd.endpoints())), "500ms", "shortest-ttl"),
+        (with_long_timeouts(unique_etcd_url()), "500ms", "shortest-ttl"),
         (zk.clone(), "1s", "shortest-ttl"),
         (zk, "1h", "longest-ttl"),
         (redlock(&members.each_ref()), "1h", "longest-ttl"),
@@ -210,8 +213,7 @@ fn adjusted_or_refused_ttl_is_found() {
 #[test]
 fn etcd_with_early_lease_expiry_is_found() {
     // Debian's version, 3.4.23, has this bug.
-    let etcd = Etcd::start(1);
-    assert_eq!(found(&with_long_timeouts(url_of("etcd", &etcd.endpoints()))), ["version"]);
+    assert_eq!(found(&with_long_timeouts(unique_etcd_url())), ["version"]);
 }
 
 #[test]
@@ -250,8 +252,7 @@ fn test_lock_finds_a_redis_that_rejects_writes() {
 
 #[test]
 fn postgres_advisory_mode_gets_a_test_lock() {
-    let postgres = PostgresServer::start(&[]);
-    assert_eq!(found_for(&(with_long_timeouts(postgres.url()) + "&mode=advisory"), TTL), [""; 0]);
+    assert_eq!(found_for(&(with_long_timeouts(unique_postgres_url()) + "&mode=advisory"), TTL), [""; 0]);
 }
 
 #[test]

@@ -1,35 +1,33 @@
 //! The command on etcd.
 
+use lock_testkit::fixture::unique_etcd_url;
 use lock_testkit::{Etcd, free_port, until};
 
-use crate::command::sandbox::{self, Sandbox};
+use crate::command::sandbox::{Sandbox, with_long_timeouts};
 use crate::command::servers;
 
 fn url(etcd: &Etcd) -> String {
     format!("etcd://{}/app", etcd.endpoints().join(","))
 }
 
-/// Raises the timeouts for a busy machine.
-fn with_long_timeouts(etcd: &Etcd) -> String {
-    sandbox::with_long_timeouts(url(etcd))
+/// Returns a URL on the shared server, with timeouts for a busy machine.
+fn shared_url() -> String {
+    with_long_timeouts(unique_etcd_url())
 }
 
 #[test]
 fn locks_in_etcd_exclude_between_processes() {
-    let etcd = Etcd::start(1);
-    servers::exclude(&Sandbox::at(with_long_timeouts(&etcd)));
+    servers::exclude(&Sandbox::at(shared_url()));
 }
 
 #[test]
 fn locks_in_etcd_are_shown_and_broken() {
-    let etcd = Etcd::start(1);
-    servers::show_and_break(&Sandbox::at(with_long_timeouts(&etcd)));
+    servers::show_and_break(&Sandbox::at(shared_url()));
 }
 
 #[test]
 fn etcd_supports_shared_modes_and_shows_waiters() {
-    let etcd = Etcd::start(1);
-    let sandbox = Sandbox::at(with_long_timeouts(&etcd));
+    let sandbox = Sandbox::at(shared_url());
     servers::share(&sandbox);
     let holder = sandbox.run(&["queue"], "echo > first; while ! test -e next; do sleep 0.02; done");
     sandbox.line("first");
@@ -57,8 +55,7 @@ fn etcd_crash_stops_holder_and_waiter() {
 
 #[test]
 fn etcd_is_enough_for_correctness() {
-    let etcd = Etcd::start(1);
-    assert_eq!(servers::correctness_error(&Sandbox::at(with_long_timeouts(&etcd))), None);
+    assert_eq!(servers::correctness_error(&Sandbox::at(shared_url())), None);
 }
 
 #[test]
@@ -83,9 +80,7 @@ fn holder_survives_the_loss_of_one_etcd_member() {
 
 #[test]
 fn timed_out_acquire_leaves_the_queue() {
-    let etcd = Etcd::start(1);
-    let sandbox =
-        Sandbox::at(crate::command::sandbox::with_long_timeouts(format!("etcd://{}", etcd.endpoints().join(","))));
+    let sandbox = Sandbox::at(shared_url());
     assert_eq!(sandbox.exec(&["acquire", "p", "--ttl", "30m"]).code, Some(0));
     for _ in 0..5 {
         assert_eq!(sandbox.exec(&["acquire", "p", "--ttl", "30m", "--wait", "100ms"]).code, Some(75));

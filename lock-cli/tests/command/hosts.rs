@@ -1,6 +1,7 @@
 //! Two hosts share jobs and elections through each store.
 
-use lock_testkit::{Etcd, MariaDb, PostgresServer, RedisServer, ZooKeeper};
+use lock_testkit::RedisServer;
+use lock_testkit::fixture::{unique_etcd_url, unique_mariadb_url, unique_postgres_url, unique_zookeeper_url};
 use rustix::process::Signal;
 
 use crate::command::sandbox::{Sandbox, is_running, with_long_timeouts};
@@ -52,8 +53,7 @@ fn hosts_share_jobs_and_leaders_in_redis() {
 
 #[test]
 fn hosts_share_jobs_and_leaders_in_etcd() {
-    let etcd = Etcd::start(1);
-    check(&with_long_timeouts(format!("etcd://{}", etcd.endpoints().join(","))));
+    check(&with_long_timeouts(unique_etcd_url()));
 }
 
 #[test]
@@ -72,18 +72,15 @@ fn check_tables(url: &str) {
 
 #[test]
 fn hosts_share_jobs_and_leaders_in_postgres() {
-    let postgres = PostgresServer::start(&[]);
-    check_tables(&with_long_timeouts(postgres.url()));
+    check_tables(&with_long_timeouts(unique_postgres_url()));
 }
 
 #[test]
 fn hosts_share_jobs_and_leaders_in_mysql() {
-    let mariadb = MariaDb::start(&[]);
-    check_tables(&with_long_timeouts(mariadb.url()));
+    check_tables(&with_long_timeouts(unique_mariadb_url()));
 }
 
 #[test]
 fn hosts_share_jobs_and_leaders_in_zookeeper() {
-    let ensemble = ZooKeeper::start(1);
-    check(&format!("zk://{}/app?tick=500ms", ensemble.endpoints().join(",")));
+    check(&format!("{}?tick=500ms", unique_zookeeper_url()));
 }
