@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use lock_core::internal::CredentialHelper;
 use lock_core::kit::{TIMEOUT_RANGE, check_duration};
-use lock_core::{Error, Result, StoreUrl};
+use lock_core::{CredentialsProvider, Error, Result, StoreUrl};
 
 const KEYS: [&str; 9] = [
     "ca",
@@ -50,6 +50,23 @@ pub struct S3Config {
     pub login_timeout: Duration,
     /// How far the clocks of the server's front ends may differ. The default is 1 s.
     pub clock_skew: Duration,
+    /// The credentials provider of the URL.
+    pub(crate) provided_key: Option<ProvidedKey>,
+}
+
+/// An access key whose secret comes from a provider.
+#[derive(Clone)]
+pub(crate) struct ProvidedKey {
+    pub(crate) provider: CredentialsProvider,
+    /// The key ID, unless the provider returns one as the user.
+    pub(crate) key_id: String,
+    pub(crate) session_token: Option<String>,
+}
+
+impl fmt::Debug for ProvidedKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ProvidedKey").finish_non_exhaustive()
+    }
 }
 
 /// An access key. `Debug` hides it.
@@ -84,6 +101,7 @@ impl S3Config {
             response_timeout: Duration::from_secs(5),
             login_timeout: CredentialHelper::DEFAULT_TIMEOUT,
             clock_skew: Duration::from_secs(1),
+            provided_key: None,
         }
     }
 
@@ -100,7 +118,12 @@ impl S3Config {
         };
         let text = |key: &str| url.value(key).map(str::to_owned);
         let (login, session_token) = (url.login()?, text("session_token"));
-        if login.is_none() && session_token.is_some() {
+        let provided_key = url.credentials().map(|provider| ProvidedKey {
+            provider: provider.clone(),
+            key_id: url.user().unwrap_or_default().to_owned(),
+            session_token: session_token.clone(),
+        });
+        if login.is_none() && provided_key.is_none() && session_token.is_some() {
             return Err(Error::invalid_config("session_token needs its key; use s3://KEY_ID:SECRET@BUCKET"));
         }
         let default = S3Config::new(bucket);
@@ -116,6 +139,7 @@ impl S3Config {
             response_timeout: url.duration("response_timeout")?.unwrap_or(default.response_timeout),
             login_timeout: url.duration("login_timeout")?.unwrap_or(default.login_timeout),
             clock_skew: url.duration("clock_skew")?.unwrap_or(default.clock_skew),
+            provided_key,
         };
         config.check().map(|()| config)
     }

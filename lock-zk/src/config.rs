@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use lock_core::kit::host_and_port;
 use lock_core::kit::sql::with_own_keys;
-use lock_core::{Error, Result, StoreUrl, Tls};
+use lock_core::{CredentialsProvider, Error, Result, StoreUrl, Tls};
 
 use crate::layout::keys::Layout;
 
@@ -33,6 +33,8 @@ pub struct ZkConfig {
     pub tick: Option<Duration>,
     /// Whether the servers sync their log, if [declared](ZkConfig::durable()).
     pub durable: Option<bool>,
+    /// Supplies the password of `login` for each new session.
+    pub(crate) credentials: Option<CredentialsProvider>,
 }
 
 /// The credentials of a client.
@@ -66,6 +68,7 @@ impl ZkConfig {
             connect_timeout: DEFAULT_CONNECT_TIMEOUT,
             tick: None,
             durable: None,
+            credentials: None,
         }
     }
 
@@ -98,6 +101,7 @@ impl ZkConfig {
         let servers = url.endpoints(DEFAULT_PORT).into_iter().map(|(host, port)| host_and_port(&host, port));
         let mut config = ZkConfig::new(servers, Layout::new(url.path())?.base());
         config.login = Login::from_url(url)?;
+        config.credentials = url.credentials().cloned();
         config.tls = is_tls.then(|| Tls::from_url(url)).transpose()?;
         if config.tls.as_ref().is_some_and(|tls| tls.ca.is_none()) {
             return Err(missing_ca());
@@ -108,6 +112,21 @@ impl ZkConfig {
         config.tick = url.duration_in("tick", &TIMEOUT_RANGE)?;
         config.durable = url.flag("durable")?;
         Ok(config)
+    }
+
+    /// The login for a new session.
+    pub(crate) async fn current_login(&self) -> Result<Option<Login>> {
+        let mut login = self.login.clone();
+        if let (Some(Login::Digest(user, password) | Login::Sasl(user, password)), Some(provider)) =
+            (&mut login, &self.credentials)
+        {
+            let credentials = provider.credentials(self.connect_timeout).await?;
+            if let Some(other) = credentials.user() {
+                other.clone_into(user);
+            }
+            credentials.password().clone_into(password);
+        }
+        Ok(login)
     }
 
     /// The response timeout for a session with this TTL.
@@ -132,7 +151,11 @@ impl ZkConfig {
 impl Login {
     fn from_url(url: &StoreUrl) -> Result<Option<Login>> {
         let scheme = url.value("auth");
-        let Some((user, password)) = url.login()? else {
+        let login = match url.credentials() {
+            Some(_) => Some((url.user().unwrap_or_default().to_owned(), String::new())),
+            None => url.login()?,
+        };
+        let Some((user, password)) = login else {
             return match scheme {
                 None => Ok(None),
                 Some(_) => Err(Error::invalid_config(format!(

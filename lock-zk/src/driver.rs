@@ -22,6 +22,10 @@ impl Driver for ZkDriver {
         }
     }
 
+    fn takes_credentials(&self) -> bool {
+        true
+    }
+
     async fn open(&self, url: &StoreUrl, _all: &Registry, clock: &Clock) -> Result<Arc<dyn LockStore>> {
         Ok(Arc::new(ZkStore::connect(ZkConfig::from_url(url)?, clock).await?))
     }

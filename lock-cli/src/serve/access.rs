@@ -7,6 +7,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use hyper::header::{AUTHORIZATION, HOST, HeaderMap};
 use hyper::http::uri::Authority;
+use leasehold::Error;
+use leasehold::internal::Reloading;
 use leasehold::store::kit::read_text;
 use subtle::ConstantTimeEq as _;
 
@@ -17,7 +19,7 @@ const MIN_TOKEN_BYTES: usize = 16;
 const MAX_TOKEN_FILE_BYTES: u64 = 4096;
 
 pub(crate) struct Access {
-    token: Option<String>,
+    token: Option<Reloading<String>>,
     is_loopback: bool,
     hosts: Vec<String>,
 }
@@ -25,7 +27,7 @@ pub(crate) struct Access {
 impl Access {
     /// Refuses a command line that would expose the store by accident.
     pub(crate) fn new(args: &Serve) -> Result<Access, Failure> {
-        let token = args.token_file.as_deref().map(read_token).transpose()?;
+        let token = args.token_file.as_deref().map(follow_token_file).transpose()?;
         let is_loopback = args.listen.ip().to_canonical().is_loopback();
         if !is_loopback && token.is_none() && !args.no_auth {
             return Err(Failure::usage(format!(
@@ -52,11 +54,11 @@ impl Access {
         }
     }
 
-    /// Checks the token, if one is required.
+    /// Checks the token, if one is required. The file is read for each check, so a replaced token is refused at once.
     pub(super) fn is_authorized(&self, headers: &HeaderMap) -> bool {
-        self.token
-            .as_ref()
-            .is_none_or(|token| sent_token(headers).is_some_and(|sent| sent.ct_eq(token.as_bytes()).into()))
+        let Some(token) = &self.token else { return true };
+        let Some(sent) = sent_token(headers) else { return false };
+        sent.ct_eq(token.current_blocking().as_bytes()).into()
     }
 }
 
@@ -70,8 +72,14 @@ fn sent_token(headers: &HeaderMap) -> Option<Vec<u8>> {
     }
 }
 
-fn read_token(file: &Path) -> Result<String, Failure> {
-    let refused = |why: String| Failure::config(format!("token file {}: {why}", file.display()));
+fn follow_token_file(file: &Path) -> Result<Reloading<String>, Error> {
+    let first = read_token(file)?;
+    let file = file.to_owned();
+    Ok(Reloading::new(first, vec![file.clone()], move || read_token(&file)))
+}
+
+fn read_token(file: &Path) -> Result<String, Error> {
+    let refused = |why: String| Error::invalid_config(format!("token file {}: {why}", file.display()));
     let text = read_text(file, MAX_TOKEN_FILE_BYTES).map_err(|error| refused(error.to_string()))?;
     let token = text.trim();
     if token.len() < MIN_TOKEN_BYTES || !token.bytes().all(|byte| byte.is_ascii_graphic()) {
@@ -87,7 +95,8 @@ mod tests {
     use super::*;
 
     fn allowed(is_loopback: bool, token: Option<&str>) -> Vec<&'static str> {
-        let access = Access { token: token.map(str::to_owned), is_loopback, hosts: vec!["Proxy.example".to_owned()] };
+        let token = token.map(|token| Reloading::fixed(token.to_owned()));
+        let access = Access { token, is_loopback, hosts: vec!["Proxy.example".to_owned()] };
         let hosts = ["", "localhost:1", "[::1]:1", "proxy.example", "192.0.2.1:1", "localhost.example"];
         let headers = |host: &str| HeaderMap::from_iter([(HOST, host.parse().unwrap())]);
         hosts.into_iter().filter(|host| access.allows_host(&headers(host))).collect()

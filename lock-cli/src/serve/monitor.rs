@@ -78,18 +78,25 @@ impl Monitor {
         }
     }
 
-    /// Records the result of a scan, and reports the start and the end of an outage.
+    /// Records the result of a scan. Reports the start and the end of an outage, and each change of its reason.
     pub(crate) fn publish(&self, result: Result<Scan, String>) {
+        let result = result.map_err(|error| secrets::in_message(&error));
         self.state.send_modify(|state| {
-            match (&result, &state.error) {
-                (Err(error), None) => output::print_warning(&format!("cannot read the store: {error}")),
-                (Ok(_), Some(_)) => output::print_notice("the store answers again"),
-                _ => {}
-            }
-            (state.scans, state.is_current) = (state.scans + 1, true);
+            state.scans += 1;
+            state.is_current = true;
             match result {
-                Ok(scan) => (state.last_scan, state.error) = (Some(Arc::new(scan)), None),
-                Err(error) => state.error = Some(secrets::in_message(&error)),
+                Ok(scan) => {
+                    if state.error.take().is_some() {
+                        output::print_notice("the store answers again");
+                    }
+                    state.last_scan = Some(Arc::new(scan));
+                }
+                Err(error) => {
+                    if state.error.as_ref() != Some(&error) {
+                        output::print_warning(&format!("cannot read the store: {error}"));
+                    }
+                    state.error = Some(error);
+                }
             }
         });
     }

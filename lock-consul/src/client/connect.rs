@@ -15,7 +15,8 @@ use hyper::client::conn::http1::{self, SendRequest};
 use hyper::header::HeaderValue;
 use hyper::{Request, Response};
 use hyper_util::rt::TokioIo;
-use lock_core::{Error, Result, Tls};
+use lock_core::internal::Reloading;
+use lock_core::{Error, Result, Tls, TlsFiles};
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
@@ -137,7 +138,7 @@ impl AsyncWrite for WriteFirst {
 
 /// Opens TLS connections to the agents.
 pub(crate) struct Connector {
-    connector: TlsConnector,
+    connector: Reloading<TlsConnector>,
     /// The name to verify instead of an agent's host.
     server_name: Option<ServerName<'static>>,
 }
@@ -145,14 +146,15 @@ pub(crate) struct Connector {
 impl Connector {
     /// Loads the files, and trusts the system's CAs if none is given.
     pub(crate) fn new(tls: &Tls, server_name: Option<&str>) -> Result<Connector> {
-        let config = tls.load_files()?.client_config()?;
+        let build = |files: &TlsFiles| files.client_config().map(|config| TlsConnector::from(Arc::new(config)));
+        let connector = tls.reloading(build(&tls.load_files()?)?, build);
         let server_name = server_name.map(parse_name).transpose()?;
-        Ok(Connector { connector: TlsConnector::from(Arc::new(config)), server_name })
+        Ok(Connector { connector, server_name })
     }
 
     pub(crate) async fn connect(&self, host: &str, stream: TcpStream) -> io::Result<TlsStream<TcpStream>> {
         let name = self.server_name.clone().map_or_else(|| ServerName::try_from(host.to_owned()), Ok);
-        self.connector.connect(name.map_err(io::Error::other)?, stream).await
+        self.connector.current().await.connect(name.map_err(io::Error::other)?, stream).await
     }
 }
 

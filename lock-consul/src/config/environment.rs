@@ -2,18 +2,34 @@
 
 use std::path::{Path, PathBuf};
 
+use lock_core::internal::Reloading;
 use lock_core::kit::{MISTAKE_TARGET, read_text};
-use lock_core::{Error, ErrorKind, Result, Tls};
+use lock_core::{CredentialsProvider, Error, ErrorKind, Result, Tls};
 
 use crate::config::ConsulConfig;
 
 const SSL: &str = "CONSUL_HTTP_SSL";
 
-/// Reads a token file as Consul's clients do, without surrounding whitespace.
-fn read_token(file: &str) -> Result<String> {
+/// Reads a token file as Consul's clients do, without surrounding whitespace. Returns `None` if it is empty.
+fn read_token(file: &str) -> Result<Option<String>> {
     let text = read_text(Path::new(file), 64 * 1024)
         .map_err(|error| Error::invalid_config(format!("cannot read the token file {file}: {error}")))?;
-    Ok(text.trim().to_owned())
+    let token = text.trim();
+    if token.contains(char::is_control) {
+        return Err(Error::invalid_config(format!(
+            "the token file {file} has invalid characters; keep only the token"
+        )));
+    }
+    Ok(if token.is_empty() { None } else { Some(token.to_owned()) })
+}
+
+/// Returns a provider that follows the token file, or `None` if the file is empty.
+fn follow_token_file(file: String) -> Result<Option<CredentialsProvider>> {
+    let Some(token) = read_token(&file)? else { return Ok(None) };
+    let files = vec![PathBuf::from(&file)];
+    let reload =
+        move || read_token(&file)?.ok_or_else(|| Error::invalid_config(format!("the token file {file} is empty")));
+    Ok(Some(Reloading::new(token, files, reload).into_provider()))
 }
 
 /// The process's variables, and those among them that were applied.
@@ -58,9 +74,12 @@ impl<F: Fn(&str) -> Option<String>> Environment<F> {
             config.tls_server_name = config.tls_server_name.or_else(|| self.take("CONSUL_TLS_SERVER_NAME"));
         }
         if config.token.is_none() && config.credentials.is_none() {
-            let in_file = self.take("CONSUL_HTTP_TOKEN_FILE").map(|file| read_token(&file)).transpose()?;
-            let in_file = in_file.filter(|token| !token.is_empty());
-            config.token = in_file.or_else(|| self.take("CONSUL_HTTP_TOKEN"));
+            if let Some(file) = self.take("CONSUL_HTTP_TOKEN_FILE") {
+                config.credentials = follow_token_file(file)?;
+            }
+            if config.credentials.is_none() {
+                config.token = self.take("CONSUL_HTTP_TOKEN");
+            }
         }
         Ok(config)
     }
@@ -134,12 +153,19 @@ mod tests {
         assert_eq!(applied("consuls://h?ca=url.pem", &files).tls, Some(expected));
     }
 
-    #[test]
-    fn nonempty_token_file_overrides_token_variable() {
+    #[tokio::test]
+    async fn nonempty_token_file_overrides_token_variable() {
         let file = tempfile::NamedTempFile::new().unwrap();
         let variables = [("CONSUL_HTTP_TOKEN_FILE", file.path().to_str().unwrap()), ("CONSUL_HTTP_TOKEN", "variable")];
         assert_eq!(applied("consul://h", &variables).token.as_deref(), Some("variable"));
         std::fs::write(&file, "file\n").unwrap();
-        assert_eq!(applied("consul://h", &variables).token.as_deref(), Some("file"));
+        let config = applied("consul://h", &variables);
+        assert_eq!(config.token, None);
+        let provider = config.credentials.unwrap();
+        for (contents, expected) in [("file\n", "file"), ("", "file"), ("rotated\n", "rotated")] {
+            std::fs::write(&file, contents).unwrap();
+            let credentials = provider.credentials(std::time::Duration::from_secs(120)).await.unwrap();
+            assert_eq!(credentials.password(), expected);
+        }
     }
 }

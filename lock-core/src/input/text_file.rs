@@ -48,18 +48,23 @@ pub fn read_text(path: &Path, limit: u64) -> io::Result<String> {
 ///
 /// [`InvalidConfig`](crate::ErrorKind::InvalidConfig), with a message that names the file.
 pub fn read_secret(file: &Path) -> Result<String> {
-    let text = read_text(file, MAX_SECRET_BYTES)
-        .map_err(|error| Error::invalid_config(format!("cannot read the password file {}: {error}", file.display())))?;
-    let text = text.strip_suffix('\n').unwrap_or(&text);
-    let secret = text.strip_suffix('\r').unwrap_or(text);
-    let oddity = match secret {
+    let secret = read_secret_silently(file)?;
+    let oddity = match secret.as_str() {
         "" => "is empty",
         _ if secret.contains(['\n', '\r']) => "has more than one line, and all of them are used as the password",
         _ if secret.trim() != secret => "starts or ends with whitespace, which is used as part of the password",
-        _ => return Ok(secret.to_owned()),
+        _ => return Ok(secret),
     };
     warn_of_mistake(format_args!("the password file {} {oddity}", file.display()));
-    Ok(secret.to_owned())
+    Ok(secret)
+}
+
+/// Like [`read_secret`], without the warnings.
+pub(crate) fn read_secret_silently(file: &Path) -> Result<String> {
+    let text = read_text(file, MAX_SECRET_BYTES)
+        .map_err(|error| Error::invalid_config(format!("cannot read the password file {}: {error}", file.display())))?;
+    let text = text.strip_suffix('\n').unwrap_or(&text);
+    Ok(text.strip_suffix('\r').unwrap_or(text).to_owned())
 }
 
 #[cfg(test)]

@@ -21,7 +21,7 @@ pub use self::simulated_time::{background_runtime, is_time_simulated};
 use crate::contract::Claim;
 pub use crate::kit::sql::pools::shared_pools;
 pub use crate::moving::moving_store;
-pub use crate::open::login::{CredentialHelper, Login, Renewal};
+pub use crate::open::login::{CredentialHelper, Login, Reloading, Renewal};
 use crate::types::{Error, LockName};
 
 /// The error that a store returns to a waiter whose queue entry an operator has evicted. It is not retryable.

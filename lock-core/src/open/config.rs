@@ -89,8 +89,9 @@ pub struct Profile {
     /// The store to [move from](Connect::move_from): a URL, or a table with the keys that name a store.
     #[serde(deserialize_with = "nested::old_store", alias = "move_from")]
     pub move_from: Option<Box<Profile>>,
-    /// A file that contains the password, such as a mounted secret, used if the URL has none. It is read
-    /// when the store is opened, and a trailing newline is ignored.
+    /// A file that contains the password, such as a mounted secret, used if the URL has none. A trailing newline is
+    /// ignored. It is read again for later logins, so the password can be rotated. While the file is missing or empty,
+    /// the last password stays in use.
     #[serde(alias = "password_file")]
     pub password_file: Option<PathBuf>,
     /// Purpose of the locks; by default efficiency.
@@ -250,11 +251,7 @@ impl Profile {
         }
         let url = self.configured_url()?;
         match &self.password_file {
-            Some(file) if url.password().is_none() => {
-                let (user, password) =
-                    (url.user().unwrap_or_default().to_owned(), crate::input::text_file::read_secret(file)?);
-                Ok(url.with_user(user, Some(password)))
-            }
+            Some(file) if url.password().is_none() => url.with_password_file(file),
             Some(file) if url.password() == Some("") => {
                 warn_of_mistake(format_args!(
                     "the password file {} is not used, because the URL has an empty password; remove the colon \

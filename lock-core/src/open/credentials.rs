@@ -26,6 +26,8 @@ pub struct Credentials {
 /// complete within the store's connect timeout and must not block: it runs on the runtime that opens the
 /// connection, which may be the library's background thread.
 ///
+/// S3 and Azure sign each request instead of logging in, so they call it at connect and after each refusal.
+///
 /// ```
 /// # use lock_core as leasehold;
 /// use leasehold::{Credentials, CredentialsProvider};

@@ -19,7 +19,8 @@ pub trait Driver: Send + Sync + 'static {
     fn kind(&self) -> StoreKind;
 
     /// Returns true if the driver calls the URL's [credentials provider](StoreUrl::credentials) for each new
-    /// connection. If false, a URL with a provider is rejected.
+    /// connection. If false, a URL with a provider is rejected. If true, a profile's
+    /// [`password_file`](crate::Profile::password_file) also arrives as a provider, with the user in the URL.
     fn takes_credentials(&self) -> bool {
         false
     }
@@ -273,7 +274,9 @@ impl Registry {
         let url = if find(url.scheme()).is_some() { url.clone() } else { url.clone().with_standard_scheme() };
         let scheme = url.scheme();
         if let Some(driver) = find(scheme) {
-            return check_credentials(&url, &**driver).map(|()| (driver, url.clone()));
+            let url = url.for_driver(driver.takes_credentials());
+            check_credentials(&url, &**driver)?;
+            return Ok((driver, url));
         }
         let text = match self.missing.iter().find(|missing| missing.schemes.contains(&scheme)) {
             Some(missing) => {

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use lock_core::kit::host_and_port;
 use lock_core::kit::sql::with_own_keys;
-use lock_core::{CredentialsProvider, Error, Result, StoreUrl, Tls};
+use lock_core::{Credentials, CredentialsProvider, Error, Result, StoreUrl, Tls};
 
 /// Settings for the etcd store.
 ///
@@ -95,12 +95,10 @@ impl EtcdConfig {
         let endpoints = url.endpoints(DEFAULT_PORT).into_iter().map(|(host, port)| host_and_port(&host, port));
         let mut config = EtcdConfig::new(endpoints).prefix(prefix);
         config.login = url.login()?;
-        config.credentials = url.credentials().cloned();
-        if config.credentials.is_some() && url.user().is_some_and(|user| !user.is_empty()) {
-            return Err(Error::invalid_config(format!(
-                "{url} has a user, but for etcd the credentials provider supplies it; remove the user from the URL"
-            )));
-        }
+        config.credentials = match (url.credentials(), url.user()) {
+            (Some(provider), Some(user)) if !user.is_empty() => Some(with_default_user(provider.clone(), user)),
+            (provider, _) => provider.cloned(),
+        };
         config.tls = is_tls.then(|| Tls::from_url(url)).transpose()?;
         let timeout = |key: &str| url.duration_in(key, &TIMEOUT_RANGE).map(|given| given.unwrap_or(DEFAULT_TIMEOUT));
         config.response_timeout = timeout("response_timeout")?;
@@ -108,6 +106,20 @@ impl EtcdConfig {
         config.durable = url.flag("durable")?;
         Ok(config)
     }
+}
+
+/// Adds the URL's user to the answers that have only a password.
+fn with_default_user(provider: CredentialsProvider, user: &str) -> CredentialsProvider {
+    let user = user.to_owned();
+    CredentialsProvider::new(move || {
+        let provider = provider.clone();
+        let user = user.clone();
+        async move {
+            // The caller limits the time.
+            let answer = provider.credentials(Duration::MAX).await?;
+            Ok::<_, Error>(Credentials::new(answer.user().unwrap_or(&user), answer.password()))
+        }
+    })
 }
 
 impl Default for EtcdConfig {

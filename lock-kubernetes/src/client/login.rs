@@ -1,51 +1,104 @@
-//! The credentials that change while a client lives: those of a credential plugin or a token file.
+//! The login of the built-in client. It is read again from the kubeconfig or the pod after the server has refused it.
 //!
 //! `kube` would run a plugin three times per client, never renew its certificate, and quote its output in errors.
 
+use std::fs;
 use std::process::Command;
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
 use http::HeaderValue;
+use kube_client::Config;
 use kube_client::config::{AuthInfo, ExecConfig, ExecInteractiveMode};
-use lock_core::internal::{CredentialHelper, Login, Renewal};
+use lock_core::internal::{CredentialHelper, Renewal};
 use lock_core::{Error, ErrorKind, Result};
 use serde_json::{Value, json};
 
-#[derive(Clone, Default)]
+/// What a request needs in order to be accepted.
+#[derive(Clone)]
 pub(super) struct Credentials {
     pub(super) authorization: Option<HeaderValue>,
-    pub(super) certificate: Option<Certificate>,
+    pub(super) connection: Arc<ConnectionSettings>,
+    pub(super) is_from_plugin: bool,
+}
+
+/// The configuration of `kube`, which is fixed for the life of its connections.
+pub(super) struct ConnectionSettings {
+    pub(super) cluster: Config,
+    /// The parts that can be rotated, in a form that can be compared.
+    pub(super) identity: Value,
+}
+
+/// What a plugin has printed.
+struct Issued {
+    authorization: Option<HeaderValue>,
+    certificate: Option<Certificate>,
+    renewal: Renewal,
 }
 
 /// A client certificate and its key, in PEM.
-#[derive(Clone, PartialEq)]
-pub(super) struct Certificate {
-    pub(super) chain: String,
-    pub(super) key: String,
+struct Certificate {
+    chain: String,
+    key: String,
 }
 
-/// Takes the token file and the plugin out of `user`, and logs in with the one that `kube` would have used.
-pub(super) async fn take(user: &mut AuthInfo, timeout: Duration) -> Result<Option<Login<Credentials>>> {
+/// Takes the token file and the plugin out of the user's settings, and logs in with the one that `kube` would have used.
+pub(super) async fn log_in(mut cluster: Config, is_first: bool, timeout: Duration) -> Result<(Credentials, Renewal)> {
+    let user = &mut cluster.auth_info;
     let has_password = user.username.is_some() && user.password.is_some();
-    let is_fixed = user.auth_provider.is_some() || has_password || user.token.is_some();
+    let is_in_kubeconfig = user.auth_provider.is_some() || has_password || user.token.is_some();
+    let mut authorization = None;
+    let mut renewal = Renewal::OnRejection;
+    let mut is_from_plugin = false;
     match (user.token_file.take(), user.exec.take()) {
-        _ if is_fixed => Ok(None),
-        (Some(path), _) => Login::start(move |_| std::future::ready(read_token(&path))).await.map(Some),
-        (None, Some(plugin)) => Login::start(move |is_first| run(plugin.clone(), is_first, timeout)).await.map(Some),
-        (None, None) => Ok(None),
+        _ if is_in_kubeconfig => {}
+        (Some(path), _) => {
+            authorization = Some(read_token(&path)?);
+            renewal = Renewal::Polled;
+        }
+        (None, Some(plugin)) => {
+            let issued = run(plugin, is_first, timeout).await?;
+            if let Some(Certificate { chain, key }) = issued.certificate {
+                user.client_certificate_data = Some(BASE64_STANDARD.encode(chain));
+                user.client_key_data = Some(BASE64_STANDARD.encode(key).into());
+            }
+            authorization = issued.authorization;
+            renewal = issued.renewal;
+            is_from_plugin = true;
+        }
+        (None, None) => {}
+    }
+    embed_certificate_files(user);
+    let identity = json!({ "user": cluster.auth_info, "authorities": cluster.root_cert });
+    let connection = Arc::new(ConnectionSettings { cluster, identity });
+    Ok((Credentials { authorization, connection, is_from_plugin }, renewal))
+}
+
+/// Makes a renewed certificate at the same path count as another identity. An unreadable file is left to `kube`.
+fn embed_certificate_files(user: &mut AuthInfo) {
+    let encoded = |path: &Option<String>| -> Option<String> {
+        let contents = fs::read(path.as_ref()?).ok()?;
+        Some(BASE64_STANDARD.encode(contents))
+    };
+    if user.client_certificate_data.is_none() {
+        user.client_certificate_data = encoded(&user.client_certificate);
+    }
+    if user.client_key_data.is_none() {
+        user.client_key_data = encoded(&user.client_key).map(Into::into);
     }
 }
 
-fn read_token(path: &str) -> Result<(Credentials, Renewal)> {
+fn read_token(path: &str) -> Result<HeaderValue> {
     let refused = |why: String| {
         Error::refused(ErrorKind::Denied, format!("cannot use the token file {path:?} ({why}); check the file"))
     };
-    let token = std::fs::read_to_string(path).map_err(|error| refused(error.to_string()))?;
-    let authorization = bearer(&token).ok_or_else(|| refused("it does not hold one token".to_owned()))?;
-    Ok((Credentials { authorization: Some(authorization), certificate: None }, Renewal::Polled))
+    let token = fs::read_to_string(path).map_err(|error| refused(error.to_string()))?;
+    bearer(&token).ok_or_else(|| refused("it does not hold one token".to_owned()))
 }
 
-async fn run(plugin: ExecConfig, is_first: bool, timeout: Duration) -> Result<(Credentials, Renewal)> {
+async fn run(plugin: ExecConfig, is_first: bool, timeout: Duration) -> Result<Issued> {
     let missing = || Error::invalid_config("the credential plugin has no command; check the kubeconfig");
     let mut command = Command::new(plugin.command.ok_or_else(missing)?);
     command.args(plugin.args.unwrap_or_default());
@@ -62,7 +115,7 @@ async fn run(plugin: ExecConfig, is_first: bool, timeout: Duration) -> Result<(C
     CredentialHelper { kind: "credential plugin", timeout }.run(command, is_interactive, parse).await
 }
 
-fn parse(output: &[u8]) -> Option<(Credentials, Renewal)> {
+fn parse(output: &[u8]) -> Option<Issued> {
     let output: Value = serde_json::from_slice(output).ok()?;
     let field = |name: &str| output["status"][name].as_str().filter(|value| !value.is_empty());
     let certificate = field("clientCertificateData").zip(field("clientKeyData"));
@@ -73,7 +126,7 @@ fn parse(output: &[u8]) -> Option<(Credentials, Renewal)> {
         None => Renewal::OnRejection,
     };
     // Without either, the requests would be anonymous.
-    (authorization.is_some() || certificate.is_some()).then_some((Credentials { authorization, certificate }, renewal))
+    (authorization.is_some() || certificate.is_some()).then_some(Issued { authorization, certificate, renewal })
 }
 
 fn bearer(token: &str) -> Option<HeaderValue> {

@@ -1,6 +1,8 @@
 //! [`Client`]: requests for the Leases of one namespace. The typed API of `kube` would hide the `Date` header.
 
 #[cfg(feature = "kubeconfig")]
+mod cluster;
+#[cfg(feature = "kubeconfig")]
 mod connect;
 #[cfg(feature = "kubeconfig")]
 mod login;

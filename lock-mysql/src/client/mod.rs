@@ -42,6 +42,7 @@ pub(crate) struct Client {
 impl Client {
     /// Creates a client that opens its own connections.
     pub(crate) fn dedicated(config: &MySqlConfig) -> Result<Arc<Client>> {
+        tls::check_files(config)?;
         let config = Arc::new(config.clone());
         let connector = PrimaryConnector { config: config.clone(), lender: None, has_logged_in: Arc::default() };
         Client::new(shared_pools(connector, config.connections), config)

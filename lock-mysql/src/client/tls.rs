@@ -4,10 +4,18 @@ use std::sync::Once;
 
 use lock_core::kit::MISTAKE_TARGET;
 use lock_core::kit::sql::TlsMode;
-use lock_core::{Result, Tls};
+use lock_core::{Error, ErrorKind, Result, Tls};
 use sqlx::mysql::{MySqlConnectOptions, MySqlSslMode};
 
 use crate::config::MySqlConfig;
+
+/// Reports an unusable file as a mistake, when the store is opened.
+pub(super) fn check_files(config: &MySqlConfig) -> Result<()> {
+    if config.tls_mode != TlsMode::Disable && sqlx_core::net::tls::available() {
+        config.tls.load_files()?;
+    }
+    Ok(())
+}
 
 /// Reads the files for each connection, so that renewed certificates are used.
 pub(super) fn with_tls(mut options: MySqlConnectOptions, config: &MySqlConfig) -> Result<MySqlConnectOptions> {
@@ -31,7 +39,8 @@ pub(super) fn with_tls(mut options: MySqlConnectOptions, config: &MySqlConfig) -
         // In this mode sqlx uses the default provider of the process. With native-tls it needs none.
         let _ = Tls::install_provider();
     }
-    let files = config.tls.load_files()?;
+    // They have passed `check_files`. A failure now may be a rotation, so it counts as a refusal.
+    let files = config.tls.load_files().map_err(|error| Error::refused(ErrorKind::Denied, error.to_string()))?;
     if let Some(ca) = files.ca {
         options = options.ssl_ca_from_pem(ca.bytes().to_vec());
     }

@@ -2,10 +2,11 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use lock_core::internal::CredentialHelper;
-use lock_core::{Error, Result};
-use object_store::azure::{AzureConfigKey as Key, AzureCredential, MicrosoftAzureBuilder};
+use lock_core::{CredentialsProvider, Error, Result};
+use object_store::azure::{AzureAccessKey, AzureConfigKey as Key, AzureCredential, MicrosoftAzureBuilder};
 
 use super::config::{AzureConfig, AzureCredentials};
 use crate::client::Client;
@@ -45,16 +46,13 @@ pub(super) async fn build(config: &AzureConfig) -> Result<Client> {
         .with_allow_http(endpoint.starts_with("http://"))
         .with_http_connector(transport.clone())
         .with_crypto_provider(Arc::new(Hashes));
-    let build = |builder: MicrosoftAzureBuilder| builder.build().map_err(|error| setup_error("AZURE_", &error));
-    let remedy = "check the AZURE_ variables, or set AZURE_STORAGE_CONNECTION_STRING".to_owned();
-    let service = Service { name: "Azure's identity service".to_owned(), remedy };
-    let provider = build(builder.clone().with_retry(service_retries()))?.credentials().clone();
-    let login = service.poll(provider, login_timeout).await?;
-    let first = login.credentials().await?;
-    let is_token = matches!(*first, AzureCredential::BearerToken(_));
-    let login = Arc::new(if is_token { Credentials::Renewed(login) } else { Credentials::Fixed(first) });
+    let login = Arc::new(match key_provider(config) {
+        Some(provider) => Credentials::of_provider(provider.clone(), config.response_timeout, account_key).await?,
+        None => log_in(&builder, login_timeout).await?,
+    });
+    let container = builder.with_credentials(login.clone()).with_retry(no_retries()).build();
     Ok(Client {
-        objects: Box::new(build(builder.with_credentials(login.clone()).with_retry(no_retries()))?),
+        objects: Box::new(container.map_err(|error| setup_error("AZURE_", &error))?),
         directory,
         target: format!("the container {:?} at {endpoint}", config.container),
         // A secondary endpoint is a lagging replica.
@@ -66,9 +64,32 @@ pub(super) async fn build(config: &AzureConfig) -> Result<Client> {
     })
 }
 
+fn key_provider(config: &AzureConfig) -> Option<&CredentialsProvider> {
+    config.key_provider.as_ref().filter(|_| config.credentials.is_none())
+}
+
+fn account_key(answer: lock_core::Credentials) -> Result<AzureCredential> {
+    let key = AzureAccessKey::try_new(answer.password());
+    let key = key.map_err(|_| Error::invalid_config("the storage account's key is not Base64; copy it again"))?;
+    Ok(AzureCredential::AccessKey(key))
+}
+
+/// Logs in with the source that `object_store` chooses from the builder's settings.
+async fn log_in(builder: &MicrosoftAzureBuilder, timeout: Duration) -> Result<Credentials<AzureCredential>> {
+    let remedy = "check the AZURE_ variables, or set AZURE_STORAGE_CONNECTION_STRING".to_owned();
+    let service = Service { name: "Azure's identity service".to_owned(), remedy };
+    let container = builder.clone().with_retry(service_retries()).build();
+    let container = container.map_err(|error| setup_error("AZURE_", &error))?;
+    let login = service.poll(container.credentials().clone(), timeout).await?;
+    let first = login.credentials().await?;
+    let is_token = matches!(*first, AzureCredential::BearerToken(_));
+    Ok(if is_token { Credentials::Renewed(login) } else { Credentials::Fixed(first) })
+}
+
 fn account_settings(config: &AzureConfig) -> Result<Settings> {
     let of_variable = || variable("AZURE_STORAGE_CONNECTION_STRING").map(AzureCredentials::ConnectionString);
     let mut values = match config.credentials.clone().or_else(of_variable) {
+        _ if key_provider(config).is_some() => Settings::new(),
         Some(AzureCredentials::Key(key)) => Settings::from([(Key::AccessKey, key)]),
         Some(AzureCredentials::Sas(sas)) => Settings::from([(Key::SasKey, sas)]),
         Some(AzureCredentials::ConnectionString(text)) => connection_string(&text)?,

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use lock_core::kit::{TIMEOUT_RANGE, check_duration};
-use lock_core::{Error, Result, StoreUrl};
+use lock_core::{CredentialsProvider, Error, Result, StoreUrl};
 
 use crate::config::{S3Config, prefix};
 
@@ -36,6 +36,8 @@ pub struct AzureConfig {
     pub response_timeout: Duration,
     /// How far the clocks of the server's front ends may differ. The default is 1 s.
     pub clock_skew: Duration,
+    /// Supplies the account's key, unless `credentials` is set.
+    pub(super) key_provider: Option<CredentialsProvider>,
 }
 
 /// A secret of a storage account. `Debug` hides it.
@@ -73,6 +75,7 @@ impl AzureConfig {
             connect_timeout,
             response_timeout,
             clock_skew,
+            key_provider: None,
         }
     }
 
@@ -92,6 +95,17 @@ impl AzureConfig {
             (Some((account, key)), None, None) => (Some(account), Some(AzureCredentials::Key(key))),
             _ => return Err(Error::invalid_config("a URL with ACCOUNT:KEY takes no account= or sas_token=")),
         };
+        if let Some(provider) = url.credentials() {
+            let account = url.user().filter(|account| !account.is_empty());
+            if account.is_none() || config.account.is_some() || config.credentials.is_some() {
+                return Err(Error::invalid_config(
+                    "a password file or credentials provider supplies the account's key; use az://ACCOUNT@CONTAINER, \
+                     without account= or sas_token=",
+                ));
+            }
+            config.account = account.map(str::to_owned);
+            config.key_provider = Some(provider.clone());
+        }
         config.prefix = prefix(url).unwrap_or(config.prefix);
         (config.endpoint, config.ca) = (text("endpoint"), url.value("ca").map(PathBuf::from));
         config.durable = url.flag("durable")?;

@@ -55,6 +55,10 @@ impl Driver for AzureDriver {
         }
     }
 
+    fn takes_credentials(&self) -> bool {
+        true
+    }
+
     async fn open(&self, url: &StoreUrl, _all: &Registry, clock: &Clock) -> Result<Arc<dyn LockStore>> {
         Ok(Arc::new(connect(AzureConfig::from_url(url)?, clock).await?))
     }

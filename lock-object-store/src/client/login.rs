@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use lock_core::internal::{Login, Renewal};
-use lock_core::{Error, ErrorKind, Result, async_trait};
+use lock_core::{CredentialsProvider, Error, ErrorKind, Result, async_trait};
 use object_store::CredentialProvider;
 use tokio::runtime::Handle;
 
@@ -19,6 +19,23 @@ pub(crate) enum Credentials<C> {
 }
 
 impl<C: Send + Sync + 'static> Credentials<C> {
+    /// Asks a provider now, and again after each refusal. `convert` checks its answer.
+    pub(crate) async fn of_provider(
+        provider: CredentialsProvider,
+        timeout: Duration,
+        convert: impl Fn(lock_core::Credentials) -> Result<C> + Clone + Send + 'static,
+    ) -> Result<Credentials<C>> {
+        let fetch = move |_| {
+            let provider = provider.clone();
+            let convert = convert.clone();
+            async move {
+                let answer = provider.credentials(timeout).await?;
+                Ok((Arc::new(convert(answer)?), Renewal::OnRejection))
+            }
+        };
+        Ok(Credentials::Renewed(Login::start(fetch).await?))
+    }
+
     pub(crate) fn refresh(&self) {
         if let Credentials::Renewed(login) = self {
             login.refresh();

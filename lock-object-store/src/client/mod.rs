@@ -10,7 +10,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use http::Extensions;
+use http::{Extensions, StatusCode};
 use lock_cas::with_retry_after;
 use lock_core::{Effect, Error, Result};
 use object_store::list::{PaginatedListOptions, PaginatedListStore};
@@ -115,7 +115,8 @@ impl Client {
             (None, _) => error::of_signing(&self.target, error),
             (_, None) => error::of_transport(&self.target, error, effect),
             (_, Some(reply)) => {
-                if error::rejects_credentials(reply.status, &reply.code) {
+                // A revoked session is reported as a missing privilege.
+                if reply.status == StatusCode::FORBIDDEN || error::rejects_credentials(reply.status, &reply.code) {
                     (self.refresh_login)();
                 }
                 let error = error::of_status(&self.target, reply.status, &reply.code, effect);

@@ -38,7 +38,12 @@ impl PrimaryConnector {
         if let Some(lender) = &self.lender {
             return Ok(lender::options(lender).application_name(&self.config.application_name()));
         }
-        Ok(with_login(options, &*self.config.logged_in().await?))
+        let config = self.config.logged_in().await?;
+        let options = with_login(options, &config);
+        Ok(match config.password_for(options.get_host(), options.get_port()) {
+            Some(password) => options.password(&password),
+            None => options,
+        })
     }
 }
 

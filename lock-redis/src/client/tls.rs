@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use futures_util::future::select_ok;
+use lock_core::internal::Reloading;
 use lock_core::{Result, Tls, TlsFiles};
 use redis::io::tcp::socket2::{SockRef, TcpKeepalive};
 use redis::{Client, ConnectionAddr, ConnectionInfo, ErrorKind, RedisResult};
@@ -24,7 +25,7 @@ use crate::config::RedisConfig;
 pub(crate) struct TlsSettings {
     /// `None` if the system has no CAs. The application may have compiled some into the `redis` crate, so that crate
     /// then does the handshake.
-    pub(super) connector: Option<TlsConnector>,
+    pub(super) connector: Option<Reloading<TlsConnector>>,
     #[cfg(feature = "redis-rustls")]
     files: Arc<TlsFiles>,
     ca: Option<PathBuf>,
@@ -41,9 +42,13 @@ impl TlsSettings {
         let verifies_certificate = config.verify_certificate || tls.ca.is_some();
         let verifies_hostname = config.verify_certificate && config.verify_hostname;
         let can_delegate = cfg!(feature = "redis-rustls") || (verifies_hostname && files.identity.is_none());
-        let connector = match client_config(&files, verifies_certificate, verifies_hostname) {
+        let build = move |files: &TlsFiles| -> Result<TlsConnector> {
+            let config = client_config(files, verifies_certificate, verifies_hostname)?;
+            Ok(TlsConnector::from(Arc::new(config)))
+        };
+        let connector = match build(&files) {
             Err(_) if can_delegate && files.roots().is_err() => Tls::install_provider().map(|()| None)?,
-            config => Some(TlsConnector::from(Arc::new(config?))),
+            first => Some(tls.reloading(first?, build)),
         };
         Ok(Some(TlsSettings {
             connector,
@@ -120,13 +125,14 @@ fn client_config(files: &TlsFiles, verifies_certificate: bool, verifies_hostname
 
 /// Tries all addresses of the host at once, as the `redis` crate does, and returns the first to complete a handshake.
 pub(super) async fn connect(
-    connector: &TlsConnector,
+    connector: &Reloading<TlsConnector>,
     host: &str,
     port: u16,
     keepalive: &TcpKeepalive,
 ) -> RedisResult<TlsStream<TcpStream>> {
     let invalid = (ErrorKind::InvalidClientConfig, "invalid host name");
     let name = &ServerName::try_from(host.to_owned()).map_err(|_| invalid)?;
+    let connector = &connector.current().await;
     let attempt = |address| async move {
         let stream = TcpStream::connect(address).await?;
         stream.set_nodelay(true)?;

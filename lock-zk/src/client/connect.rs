@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use lock_core::internal::Reloading;
 use lock_core::{Clock, Error, ErrorKind, PendingSession, Result, Session};
 use zookeeper_client::{Client as ZkClient, Connector, Error as ZkError, SaslOptions};
 
@@ -29,17 +30,19 @@ pub(crate) struct OpenedSession {
 pub(super) struct Dialer {
     pub(super) config: ZkConfig,
     resolver: ServerResolver,
-    connector: Connector,
+    /// Without the login.
+    connector: Reloading<Connector>,
     clock: Clock,
 }
 
 impl Dialer {
     pub(super) fn new(config: ZkConfig, clock: &Clock) -> Result<Dialer> {
         let resolver = ServerResolver::new(&config)?;
-        let mut connector = with_login(ZkClient::connector().with_fail_eagerly(), config.login.as_ref());
-        if let Some(tls) = &config.tls {
-            connector = tls::configure(connector, tls)?;
-        }
+        let plain = ZkClient::connector().with_fail_eagerly();
+        let connector = match &config.tls {
+            Some(tls) => tls::configure(plain, tls)?,
+            None => Reloading::fixed(plain),
+        };
         Ok(Dialer { config, resolver, connector, clock: clock.clone() })
     }
 
@@ -81,7 +84,9 @@ impl Dialer {
     }
 
     async fn connect(&self, servers: &str, ttl: Duration, is_detached: bool) -> CallResult<ZkClient> {
-        let connector = if is_detached { self.connector.clone().with_detached() } else { self.connector.clone() };
+        let login = self.config.current_login().await?;
+        let connector = with_login(self.connector.current().await, login);
+        let connector = if is_detached { connector.with_detached() } else { connector };
         let connector =
             connector.with_session_timeout(ttl).with_connection_timeout(self.config.response_timeout_of(ttl));
         let client = match &self.config.tls {
@@ -101,8 +106,8 @@ impl Dialer {
     }
 }
 
-fn with_login(connector: Connector, login: Option<&Login>) -> Connector {
-    match login.cloned() {
+fn with_login(connector: Connector, login: Option<Login>) -> Connector {
+    match login {
         None => connector,
         Some(Login::Digest(user, password)) => connector.with_auth("digest", format!("{user}:{password}").as_bytes()),
         Some(Login::Sasl(user, password)) => connector.with_sasl(SaslOptions::digest_md5(user, password)),

@@ -5,8 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use lock_core::internal::Reloading;
 use lock_core::kit::certificate_refusal;
-use lock_core::{Error, ErrorKind, Result, Tls, runtime};
+use lock_core::{Error, ErrorKind, Result, Tls, TlsFiles, runtime};
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, StreamOwned};
 use tokio::net::TcpStream;
@@ -18,9 +19,13 @@ use crate::config::{ZkConfig, missing_ca};
 /// The limit on connecting, and on each read and write.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Reads the certificate files, and gives them to the connector.
-pub(super) fn configure(connector: Connector, tls: &Tls) -> Result<Connector> {
-    let files = tls.load_files()?;
+/// Returns the connector with the current certificate files.
+pub(super) fn configure(connector: Connector, tls: &Tls) -> Result<Reloading<Connector>> {
+    let first = with_files(connector.clone(), &tls.load_files()?)?;
+    Ok(tls.reloading(first, move |files| with_files(connector.clone(), files)))
+}
+
+fn with_files(connector: Connector, files: &TlsFiles) -> Result<Connector> {
     let ca = files.ca.as_ref().ok_or_else(missing_ca)?;
     Tls::install_provider()?;
     let mut options = TlsOptions::new().with_pem_ca(ca.text()?).map_err(|error| ca.refuse(error))?;

@@ -1,6 +1,7 @@
 //! [`Login`]: short-lived credentials that are replaced in the background before they expire.
 
 mod helper;
+mod reloading;
 mod time_limit;
 
 use std::fmt;
@@ -10,6 +11,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 pub use self::helper::CredentialHelper;
+pub use self::reloading::Reloading;
 pub(crate) use self::time_limit::timeout_except_login;
 use crate::runtime;
 use crate::types::{Error, ErrorKind, Result};

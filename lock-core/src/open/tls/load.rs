@@ -8,6 +8,7 @@ use rustls::{InconsistentKeys, RootCertStore};
 
 use super::{PemFile, Tls, TlsFiles};
 use crate::input::text_file;
+use crate::open::login::Reloading;
 use crate::types::Result;
 
 const CERTIFICATE: &str = "CERTIFICATE";
@@ -48,6 +49,19 @@ impl Tls {
             load_identity(certificate, key)?;
         }
         Ok(files)
+    }
+
+    /// Returns `first`, which was built from these files, and builds it again whenever they change. For the stores of
+    /// this workspace. Not a stable API.
+    #[doc(hidden)]
+    pub fn reloading<T: Clone + Send + 'static>(
+        &self,
+        first: T,
+        build: impl Fn(&TlsFiles) -> Result<T> + Send + Sync + 'static,
+    ) -> Reloading<T> {
+        let paths = [&self.ca, &self.certificate, &self.key].into_iter().flatten().cloned().collect();
+        let tls = self.clone();
+        Reloading::new(first, paths, move || build(&tls.load_files()?))
     }
 }
 

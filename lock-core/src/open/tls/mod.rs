@@ -20,7 +20,8 @@ const MAX_FILE_BYTES: u64 = 1024 * 1024;
 /// PEM files for verifying the server and authenticating the client. In a URL, these are the parameters
 /// `ca`, `certificate` and `key`.
 ///
-/// The files are read when the store is opened, and may have up to 1 MiB each. If `ca` is `None`, the trusted CAs depend on the store.
+/// The files may have up to 1 MiB each. They are read again for later connections, so that they can be rotated. If `ca`
+/// is `None`, the trusted CAs depend on the store.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Tls {

@@ -2,6 +2,7 @@
 
 mod keywords;
 mod parse;
+mod password_file;
 mod reveal;
 mod stray_text;
 mod values;
@@ -36,7 +37,7 @@ use crate::types::{Error, Result};
 /// assert_eq!(url.to_string(), "etcd://app:***@10.0.0.1,10.0.0.2:2379/locks?connect_timeout=2s");
 /// # Ok(()) }
 /// ```
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone)]
 pub struct StoreUrl {
     scheme: String,
     user: Option<String>,
@@ -45,8 +46,17 @@ pub struct StoreUrl {
     path: String,
     keys: BTreeMap<String, String>,
     credentials: Option<CredentialsProvider>,
+    /// The source of `password` or `credentials`, if that is a profile's file.
+    password_file: Option<PasswordFile>,
     /// The quorum members that a profile lists. They have no URL syntax.
     members: Vec<StoreUrl>,
+}
+
+/// The two forms in which a driver can get the password of a file.
+#[derive(Clone)]
+struct PasswordFile {
+    first_password: String,
+    provider: CredentialsProvider,
 }
 
 /// Parameter names of other clients, each with our equivalent.
@@ -86,6 +96,7 @@ impl StoreUrl {
             path: String::new(),
             keys: BTreeMap::new(),
             credentials: None,
+            password_file: None,
             members: Vec::new(),
         }
     }
@@ -95,6 +106,7 @@ impl StoreUrl {
     pub fn with_user(mut self, user: impl Into<String>, password: Option<String>) -> StoreUrl {
         self.user = Some(user.into());
         self.password = password;
+        self.password_file = None;
         self
     }
 
@@ -103,6 +115,7 @@ impl StoreUrl {
     pub fn with_credentials(mut self, provider: CredentialsProvider) -> StoreUrl {
         self.members = self.members.into_iter().map(|member| member.with_credentials(provider.clone())).collect();
         self.credentials = Some(provider);
+        self.password_file = None;
         self
     }
 
@@ -234,6 +247,23 @@ pub(crate) fn most_similar<'a>(word: &str, known: impl Iterator<Item = &'a str>)
     near.min_by_key(|(distance, _)| *distance).map(|(_, known)| known)
 }
 
+/// A password compares equal whether or not it came from a file.
+impl PartialEq for StoreUrl {
+    fn eq(&self, other: &StoreUrl) -> bool {
+        let StoreUrl { scheme, user, password, hosts, path, keys, credentials, password_file: _, members } = self;
+        *scheme == other.scheme
+            && *user == other.user
+            && *password == other.password
+            && *hosts == other.hosts
+            && *path == other.path
+            && *keys == other.keys
+            && *credentials == other.credentials
+            && *members == other.members
+    }
+}
+
+impl Eq for StoreUrl {}
+
 impl fmt::Display for StoreUrl {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}:", self.scheme)?;
@@ -245,9 +275,11 @@ impl fmt::Display for StoreUrl {
             if let Some(user) = &self.user {
                 // A user without a password may be a password: some clients of Redis treat it as
                 // one, and tokens are also written there.
-                match self.password.as_deref() {
-                    None | Some("") => write!(f, "{HIDDEN}@")?,
-                    Some(_) => write!(f, "{user}:{HIDDEN}@")?,
+                let has_password = self.password.as_deref().is_some_and(|password| !password.is_empty());
+                if has_password || self.password_file.is_some() {
+                    write!(f, "{user}:{HIDDEN}@")?;
+                } else {
+                    write!(f, "{HIDDEN}@")?;
                 }
             }
             for (at, (host, port)) in self.hosts.iter().enumerate() {

@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime};
 
 use http::{Request, header};
 use lock_core::internal::{CredentialHelper, Login, Renewal};
-use lock_core::{Error, Result};
+use lock_core::{Error, ErrorKind, Result};
 use object_store::ClientOptions;
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey as Key, AwsCredential};
 use object_store::client::{HttpClient, HttpConnector as _, HttpRequestBody};
@@ -17,13 +17,18 @@ use super::profile::{KEY_SETTINGS, Profile};
 use crate::client::login::{Credentials, Service};
 use crate::client::settings::{is_header_safe, service_retries, setup_error, variable};
 use crate::client::transport::Transport;
-use crate::config::S3Config;
+use crate::config::{ProvidedKey, S3Config};
 
 const ROLE_REMEDY: &str = "check the role and its AWS_ variables";
 
 pub(super) enum Source {
     Key(AwsCredential),
-    ProfileKey(AwsCredential),
+    Provider(ProvidedKey),
+    /// The profile's key, and the server that the profile names for it.
+    ProfileKey {
+        key: Arc<AwsCredential>,
+        endpoint: Option<String>,
+    },
     /// The words of the profile's `credential_process`.
     Process(Vec<String>),
     /// The URL of a container's credential service.
@@ -36,6 +41,9 @@ impl Source {
     pub(super) fn choose(config: &S3Config, variables: &AmazonS3Builder, profile: &Result<Profile>) -> Result<Source> {
         if let Some(key) = &config.credentials {
             return access_key(&key.key_id, &key.secret, key.session_token.as_deref()).map(Source::Key);
+        }
+        if let Some(key) = &config.provided_key {
+            return Ok(Source::Provider(key.clone()));
         }
         let get = |key| variables.get_config_value(&key);
         match (get(Key::AccessKeyId), get(Key::SecretAccessKey)) {
@@ -88,7 +96,10 @@ impl Source {
             )));
         }
         match (KEY_SETTINGS.map(|setting| profile.get(setting)), process) {
-            ([Some(id), Some(secret), token], _) => access_key(id, secret, token).map(Source::ProfileKey).map(Some),
+            ([Some(id), Some(secret), token], _) => {
+                let key = Arc::new(access_key(id, secret, token)?);
+                Ok(Some(Source::ProfileKey { key, endpoint: profile.get("endpoint_url").map(str::to_owned) }))
+            }
             ([None, None, _], Some(line)) => {
                 let line = if cfg!(windows) { line.replace('\\', "\\\\") } else { line.to_owned() };
                 let words = shlex::split(&line).filter(|words| !words.is_empty());
@@ -105,7 +116,7 @@ impl Source {
     }
 
     pub(super) fn is_profile(&self) -> bool {
-        matches!(self, Source::ProfileKey(_) | Source::Process(_))
+        matches!(self, Source::ProfileKey { .. } | Source::Process(_))
     }
 
     pub(super) async fn log_in(
@@ -116,7 +127,24 @@ impl Source {
     ) -> Result<Arc<Credentials<AwsCredential>>> {
         let (login_timeout, timeout) = (config.login_timeout, config.response_timeout);
         let login = match self {
-            Source::Key(key) | Source::ProfileKey(key) => return Ok(Arc::new(Credentials::Fixed(Arc::new(key)))),
+            Source::Key(key) => return Ok(Arc::new(Credentials::Fixed(Arc::new(key)))),
+            Source::Provider(ProvidedKey { provider, key_id, session_token }) => {
+                let convert = move |answer: lock_core::Credentials| {
+                    access_key(answer.user().unwrap_or(&key_id), answer.password(), session_token.as_deref())
+                };
+                return Credentials::of_provider(provider, login_timeout, convert).await.map(Arc::new);
+            }
+            Source::ProfileKey { key, endpoint } => {
+                let fetch = move |is_first: bool| {
+                    let first = key.clone();
+                    let endpoint = endpoint.clone();
+                    async move {
+                        let key = if is_first { first } else { reload_profile_key(endpoint).await? };
+                        Ok((key, Renewal::OnRejection))
+                    }
+                };
+                Login::start(fetch).await
+            }
             Source::Process(words) => {
                 Login::start(move |is_first| run_process(words.clone(), is_first, login_timeout)).await
             }
@@ -146,6 +174,17 @@ fn access_key(id: &str, secret: &str, token: Option<&str>) -> Result<AwsCredenti
 }
 
 type Issued = (Arc<AwsCredential>, Renewal);
+
+/// Reads the profile's key again. The store stays with its server, so the key of another `endpoint_url` is not taken.
+async fn reload_profile_key(endpoint: Option<String>) -> Result<Arc<AwsCredential>> {
+    // A slow disk must not delay the renewals on this runtime.
+    let loaded = tokio::task::spawn_blocking(Profile::load).await;
+    let profile = loaded.map_err(|_| Error::refused(ErrorKind::Unavailable, "the login was interrupted"))??;
+    match Source::of_profile(&profile)? {
+        Some(Source::ProfileKey { key, endpoint: current }) if current == endpoint => Ok(key),
+        _ => Err(profile.refusal("no longer has a key for this server")),
+    }
+}
 
 async fn run_process(words: Vec<String>, is_first: bool, timeout: Duration) -> Result<Issued> {
     let mut command = Command::new(&words[0]);

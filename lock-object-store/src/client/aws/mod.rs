@@ -21,7 +21,8 @@ impl Client {
         let directory = directory(&config.prefix)?;
         let transport = Transport::new(config.ca.as_deref(), config.connect_timeout)?;
         let mut builder = AmazonS3Builder::new();
-        let profile = if config.endpoint.is_some() && config.credentials.is_some() {
+        let has_key = config.credentials.is_some() || config.provided_key.is_some();
+        let profile = if config.endpoint.is_some() && has_key {
             Ok(Profile::default())
         } else {
             builder = variables("AWS_").fold(builder, |builder, (key, value)| builder.with_config(key, value));

@@ -40,7 +40,8 @@ impl Endpoint {
         let Some(tls) = self.tls.as_ref().filter(|_| !matches!(mode, PgSslMode::Disable | PgSslMode::Allow)) else {
             return connect(self.addressed_options()).await;
         };
-        let files = tls.load_files().map_err(invalid)?;
+        // They were loaded when the store was opened. A failure now may be a rotation, so it counts as a refusal.
+        let files = tls.load_files().map_err(|error| sqlx::Error::Tls(error.into()))?;
         // sqlx reads these variables itself, and cannot be told to forget them.
         let is_set = |variable| std::env::var_os(variable).is_some();
         let has_stray_identity = files.identity.is_none() && (is_set("PGSSLCERT") || is_set("PGSSLKEY"));

@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::env;
 use std::path::{Path, PathBuf};
 
+use lock_core::internal::Reloading;
 use lock_core::kit::read_text;
-use lock_core::{Error, Result};
+use lock_core::{CredentialsProvider, Error, Result};
 
 use super::parameters::{IGNORED, PARAMETERS, Parameters};
 
@@ -69,8 +70,52 @@ fn split_field(line: &str) -> (String, Option<&str>) {
     (field, None)
 }
 
-/// The parameters of a service, from the user's file or else the system's.
-pub(super) fn service(name: &str, file: Option<&str>) -> Result<BTreeMap<String, String>> {
+/// A section of a service file.
+pub(super) struct Service {
+    name: String,
+    file: PathBuf,
+    pub(super) parameters: BTreeMap<String, String>,
+}
+
+impl Service {
+    /// Returns `None` if the file does not define the service.
+    fn read(name: &str, file: &Path) -> Result<Option<Service>> {
+        let refuse = |why: String| Error::invalid_config(format!("the service file {}: {why}", file.display()));
+        let text = read_text(file, MAX_FILE_BYTES).map_err(|error| refuse(error.to_string()))?;
+        let parameters = section(&text, name).map_err(refuse)?;
+        Ok(parameters.map(|parameters| Service { name: name.to_owned(), file: file.to_owned(), parameters }))
+    }
+
+    fn password(&self) -> Option<String> {
+        self.parameters.get("password").filter(|password| !password.is_empty()).cloned()
+    }
+
+    /// Returns a provider that follows the service's password, if it has one.
+    pub(super) fn follow_password(self) -> Option<CredentialsProvider> {
+        let first = self.password()?;
+        let files = vec![self.file.clone()];
+        Some(Reloading::new(first, files, move || self.reload_password()).into_provider())
+    }
+
+    /// The store stays with its server and user, which must not be sent the password of another.
+    fn reload_password(&self) -> Result<String> {
+        let is_same_login = |new: &Service| {
+            ["host", "hostaddr", "port", "user"]
+                .into_iter()
+                .all(|key| new.parameters.get(key) == self.parameters.get(key))
+        };
+        let current = Service::read(&self.name, &self.file)?.filter(is_same_login);
+        current.and_then(|service| service.password()).ok_or_else(|| {
+            Error::invalid_config(format!(
+                "the service {:?} no longer has a password for this server and user",
+                self.name
+            ))
+        })
+    }
+}
+
+/// Finds a service in the user's file, or else in the system's.
+pub(super) fn service(name: &str, file: Option<&str>) -> Result<Service> {
     let own = file.map(PathBuf::from).or_else(|| user_file(".pg_service.conf", ".pg_service.conf"));
     let directories = match env::var_os("PGSYSCONFDIR") {
         Some(directory) => vec![directory],
@@ -78,10 +123,8 @@ pub(super) fn service(name: &str, file: Option<&str>) -> Result<BTreeMap<String,
     };
     let system = directories.iter().map(|directory| Path::new(directory).join("pg_service.conf"));
     for path in own.into_iter().chain(system.filter(|path| path.exists())) {
-        let refuse = |why: String| Error::invalid_config(format!("the service file {}: {why}", path.display()));
-        let text = read_text(&path, MAX_FILE_BYTES).map_err(|error| refuse(error.to_string()))?;
-        if let Some(parameters) = section(&text, name).map_err(refuse)? {
-            return Ok(parameters);
+        if let Some(service) = Service::read(name, &path)? {
+            return Ok(service);
         }
     }
     let text = format!("the service {name:?} is not defined; add [{name}] to ~/.pg_service.conf or PGSERVICEFILE");

@@ -8,7 +8,7 @@ use std::time::Duration;
 use lock_core::kit::sql::TlsMode;
 use lock_core::{Error, Result, StoreUrl, Tls};
 
-use super::files::{self, SOCKET_DIRECTORIES, user_file};
+use super::files::{self, SOCKET_DIRECTORIES, Service, user_file};
 use super::parameters::{PARAMETERS, Parameters, for_each_host, host_names, parse_ports, seconds};
 use crate::config::{DEFAULT_PORT, PostgresConfig};
 
@@ -34,7 +34,7 @@ pub(crate) fn resolve(config: &PostgresConfig) -> Result<PostgresConfig> {
     let mut config = config.clone();
     let has_timeout = config.libpq.get("connect_timeout").is_some()
         || config.connect_timeout != PostgresConfig::DEFAULT_CONNECT_TIMEOUT;
-    let given = with_defaults(&config.libpq)?;
+    let (given, service) = with_defaults(&config.libpq)?;
     for (key, accepted, remedy) in RESTRICTED {
         if given.get(key).is_some_and(|value| !accepted.iter().any(|known| known.eq_ignore_ascii_case(value))) {
             return Err(refuse(&given, key, &format!("is not supported; {remedy}")));
@@ -50,7 +50,11 @@ pub(crate) fn resolve(config: &PostgresConfig) -> Result<PostgresConfig> {
     if config.user.is_none() && config.credentials.is_none() {
         return Err(Error::invalid_config("the system user has no name; add a user to the URL, or set PGUSER"));
     }
-    config.password = config.password.filter(|password| !password.is_empty()).or_else(|| text("password"));
+    config.password = config.password.filter(|password| !password.is_empty());
+    if config.password.is_none() && config.credentials.is_none() {
+        config.credentials = service.and_then(Service::follow_password);
+    }
+    config.password = config.password.or_else(|| text("password"));
     config.database = config.database.or_else(|| text("dbname"));
     config.application_name = config.application_name.or_else(|| text("application_name"));
     resolve_tls(&mut config, &given)?;
@@ -58,17 +62,18 @@ pub(crate) fn resolve(config: &PostgresConfig) -> Result<PostgresConfig> {
     Ok(config)
 }
 
-fn with_defaults(explicit: &Parameters) -> Result<Parameters> {
+/// Returns all parameters, and the service that supplied some of them.
+fn with_defaults(explicit: &Parameters) -> Result<(Parameters, Option<Service>)> {
     let from_environment = |mut parameters: Parameters| {
         parameters.fill(|_, variable| env::var(variable).ok());
         parameters
     };
     let (mut parameters, first) = (explicit.clone(), from_environment(explicit.clone()));
-    if let Some(name) = first.get("service") {
-        let service = files::service(name, first.get("servicefile"))?;
-        parameters.fill(|key, _| service.get(key).cloned());
+    let service = first.get("service").map(|name| files::service(name, first.get("servicefile"))).transpose()?;
+    if let Some(service) = &service {
+        parameters.fill(|key, _| service.parameters.get(key).cloned());
     }
-    Ok(from_environment(parameters))
+    Ok((from_environment(parameters), service))
 }
 
 /// The refusal of a value, under the name of its variable if that is where it came from.
