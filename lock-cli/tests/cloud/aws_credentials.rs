@@ -141,3 +141,35 @@ fn s3_status_creates_nothing() {
     let (_, objects) = MINIO.request("GET", "/locks?prefix=app%2Fmistyped", "").unwrap();
     assert!(objects.contains("<ListBucketResult") && !objects.contains("<Key>"), "{objects}");
 }
+
+#[test]
+fn s3_prefers_the_standard_endpoint_variable_in_any_order() {
+    let host = Host::new("s3://locks/app/variables?connect_timeout=30s");
+    host.write(".aws/credentials", &format!("[default]\n{KEY}"));
+    let (endpoint, other) = (MINIO.endpoint(), Service::start(|_| (404, String::new())));
+    host.assert_locks_in_any_order(&[("AWS_ENDPOINT_URL", &endpoint), ("AWS_ENDPOINT", &other.url)]);
+    host.lock(&[("AWS_ENDPOINT", &endpoint)]).unwrap();
+    assert_eq!(other.requests(), [""; 0]);
+}
+
+#[test]
+fn s3_reads_profiles_as_the_aws_cli_does() {
+    let host = host("forms");
+    host.write(".aws/credentials", &format!("[default]\n{KEY}").replace(" =", ":").replace('\n', "\r"));
+    host.lock(&[]).unwrap();
+    let script = host.write("print", r#"echo '{"AccessKeyId": "testuser", "SecretAccessKey": "testsecret"}'"#);
+    let both = format!("[profile both]\n{WRONG_KEY}credential_process = sh {script}\n");
+    host.write(".aws/config", &format!("{both}[profile sso]\nsso_session = work\nregion = eu-west-1\n"));
+    host.lock(&[("AWS_PROFILE", "both")]).unwrap();
+    host.assert_refused(&[("AWS_PROFILE", "sso")], "and \"region = eu-west-1\"");
+    assert_eq!(host.metadata.requests(), [""; 0]);
+}
+
+#[test]
+fn s3_takes_its_secret_from_a_password_file() {
+    let host = host("password");
+    let url = format!("s3://testuser@locks/app/password?endpoint={}&response_timeout=30s", MINIO.endpoint());
+    let profile = format!("[locks.app]\nurl = '{url}'\npassword-file = '{}'\n", host.write("secret", "testsecret\n"));
+    host.lock(&[("LEASEHOLD_STORE", ""), ("LEASEHOLD_CONFIG", &host.write("locks.toml", &profile))]).unwrap();
+    assert_eq!(host.metadata.requests(), [""; 0]);
+}

@@ -69,3 +69,22 @@ fn azure_sends_the_token_of_a_managed_identity() {
 fn repeat_runs_each_period_once_on_azure() {
     crate::repeating::check(&AZURITE.url("repeating"));
 }
+
+#[test]
+fn azure_reads_only_its_own_variables_in_a_fixed_order() {
+    let (endpoint, key) = (AZURITE.endpoint(), Azurite::LOGIN.split_once(':').unwrap().1);
+    let host = Host::new("az://locks/variables?connect_timeout=30s");
+    let other = Service::start(|_| (404, String::new()));
+    let own = [ACCOUNT, ("AZURE_STORAGE_ENDPOINT", &*endpoint), ("AZURE_STORAGE_ACCOUNT_KEY", key)];
+    let stray =
+        [("AZURE_ENDPOINT", &*other.url), ("AZURE_STORAGE_TOKEN", "s3cret"), ("AZURE_STORAGE_MASTER_KEY", "AAAA")];
+    host.assert_locks_in_any_order(&[own, stray].concat());
+    assert_eq!(other.requests(), [""; 0]);
+    assert_eq!(host.metadata.requests(), [""; 0]);
+}
+
+#[test]
+fn azure_signature_in_a_connection_string_fits_the_named_account() {
+    let text = format!("BlobEndpoint={};SharedAccessSignature={}", AZURITE.endpoint(), Azurite::SAS);
+    Host::new("az://locks/named?account=testaccount").lock(&[(CONNECTION_STRING, &text)]).unwrap();
+}

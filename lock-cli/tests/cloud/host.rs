@@ -95,6 +95,21 @@ impl Host {
         if output.status.success() { Ok(()) } else { Err(String::from_utf8(output.stderr).unwrap()) }
     }
 
+    /// Takes a lock with the variables in this order, and in reverse. `Command` would sort them, so `env` sets them.
+    #[track_caller]
+    pub(crate) fn assert_locks_in_any_order(&self, variables: Variables<'_>) {
+        let leasehold = self.leasehold(&[], &["run", "--try", "job", "--", "true"]);
+        let mut assignments: Vec<_> = variables.iter().map(|(name, value)| format!("{name}={value}")).collect();
+        for _ in 0..2 {
+            let mut command = Command::new("env");
+            command.env_clear().envs(leasehold.get_envs().filter_map(|(name, value)| Some((name, value?))));
+            let output =
+                command.args(&assignments).arg(leasehold.get_program()).args(leasehold.get_args()).output().unwrap();
+            assert!(output.status.success(), "{assignments:?}: {output:?}");
+            assignments.reverse();
+        }
+    }
+
     #[track_caller]
     pub(crate) fn assert_refused(&self, variables: Variables<'_>, expected: &str) {
         let errors = self.lock(variables).unwrap_err();

@@ -1,5 +1,6 @@
 //! The Azure Blob Storage store. Each lock is a blob, changed with conditional writes.
 
+mod account;
 mod client;
 mod config;
 

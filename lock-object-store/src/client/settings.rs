@@ -1,7 +1,6 @@
 //! Settings and checks that the S3 and Azure clients share.
 
 use std::env;
-use std::str::FromStr;
 use std::time::Duration;
 
 use lock_core::{Error, Result};
@@ -15,14 +14,21 @@ pub(crate) fn variable(name: &str) -> Option<String> {
     env::var(name).ok().filter(|value| !value.is_empty())
 }
 
-/// The variables with this prefix that `object_store` knows. An empty one counts as unset, except for an endpoint,
-/// where that would select the locks on another server.
-pub(crate) fn variables<K: FromStr>(prefix: &str) -> impl Iterator<Item = (K, String)> {
-    env::vars_os().filter_map(move |(name, value)| {
-        let (name, value) = (name.into_string().ok()?, value.into_string().ok()?);
-        let is_set = name.starts_with(prefix) && (!value.is_empty() || name.contains("ENDPOINT"));
-        Some((name.to_ascii_lowercase().parse().ok().filter(|_| is_set)?, value))
-    })
+/// Returns the first of these variables that is not empty.
+pub(crate) fn first_variable(names: &[&str]) -> Option<String> {
+    names.iter().find_map(|name| variable(name))
+}
+
+/// Returns the first of these variables that is set. An empty one counts, and is refused later, because ignoring it
+/// would select the locks on another server.
+pub(crate) fn endpoint_variable(names: &[&str]) -> Option<String> {
+    let value = names.iter().find_map(env::var_os)?;
+    Some(value.to_string_lossy().into_owned())
+}
+
+/// Reads a flag as `object_store` does.
+pub(crate) fn is_on(value: String) -> bool {
+    ["1", "true", "on", "yes", "y"].contains(&value.to_ascii_lowercase().as_str())
 }
 
 pub(crate) fn directory(prefix: &str) -> Result<Path> {

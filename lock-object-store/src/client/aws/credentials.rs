@@ -13,9 +13,9 @@ use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey as Key, AwsCredential
 use object_store::client::{HttpClient, HttpConnector as _, HttpRequestBody};
 use serde_json::Value;
 
-use super::profile::{KEY_SETTINGS, Profile};
+use super::profile::Profile;
 use crate::client::login::{Credentials, Service};
-use crate::client::settings::{is_header_safe, service_retries, setup_error, variable};
+use crate::client::settings::{is_header_safe, is_on, service_retries, setup_error, variable};
 use crate::client::transport::Transport;
 use crate::config::{ProvidedKey, S3Config};
 
@@ -51,7 +51,6 @@ impl Source {
             (None, None) => {}
             _ => return Err(Error::invalid_config("set both AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or neither")),
         }
-        let is_on = |value: String| ["1", "true", "on", "yes", "y"].contains(&value.to_ascii_lowercase().as_str());
         if get(Key::SkipSignature).is_some_and(is_on) {
             return access_key("", "", None).map(Source::Key);
         }
@@ -89,13 +88,12 @@ impl Source {
         let sign_on: &[&str] = if process.is_some() { &[] } else { &["sso_session", "sso_start_url", "login_session"] };
         let mut unsupported = ["role_arn", "web_identity_token_file"].iter().chain(sign_on);
         if let Some(setting) = unsupported.find(|setting| profile.get(setting).is_some()) {
+            let wrapper = wrapper_settings(profile);
             return Err(profile.refusal(&format!(
-                "uses {setting}, which is not supported; set AWS_PROFILE to a new profile with \"credential_process = \
-                 aws configure export-credentials --profile {} --format process\"",
-                profile.name.escape_debug()
+                "uses {setting}, which is not supported; set AWS_PROFILE to a new profile with {wrapper}"
             )));
         }
-        match (KEY_SETTINGS.map(|setting| profile.get(setting)), process) {
+        match (profile.key(), process) {
             ([Some(id), Some(secret), token], _) => {
                 let key = Arc::new(access_key(id, secret, token)?);
                 Ok(Some(Source::ProfileKey { key, endpoint: profile.get("endpoint_url").map(str::to_owned) }))
@@ -154,16 +152,28 @@ impl Source {
                 Login::start(move |_| fetch_from_container(client.clone(), url.clone(), timeout)).await
             }
             Source::Builtin(service) => {
-                let mut builder = builder.clone().with_retry(service_retries());
-                if let Some(endpoint) = variable("AWS_EC2_METADATA_SERVICE_ENDPOINT") {
-                    builder = builder.with_metadata_endpoint(endpoint.trim_end_matches('/'));
-                }
+                let builder = builder.clone().with_retry(service_retries());
                 let s3 = builder.build().map_err(|error| setup_error("AWS_", &error))?;
                 service.poll(s3.credentials().clone(), timeout).await
             }
         };
         Ok(Arc::new(Credentials::Renewed(login?)))
     }
+}
+
+/// The lines of a profile that gets its key from this one, and reaches the same server.
+fn wrapper_settings(profile: &Profile) -> String {
+    let name = profile.name.escape_debug();
+    let mut lines =
+        format!("\"credential_process = aws configure export-credentials --profile {name} --format process\"");
+    if let Some(region) = profile.get("region") {
+        lines += &format!(" and \"region = {}\"", region.escape_debug());
+    }
+    // It is not quoted, because it may have a login.
+    if profile.get("endpoint_url").is_some() {
+        lines += " and the same endpoint_url";
+    }
+    lines
 }
 
 fn access_key(id: &str, secret: &str, token: Option<&str>) -> Result<AwsCredential> {

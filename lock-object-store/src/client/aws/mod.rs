@@ -2,6 +2,7 @@
 
 mod credentials;
 mod profile;
+mod variables;
 
 use std::sync::Arc;
 
@@ -11,7 +12,7 @@ use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey as Key, S3Conditional
 use self::credentials::Source;
 use self::profile::Profile;
 use super::Client;
-use super::settings::{check_endpoint, directory, no_retries, setup_error, variables};
+use super::settings::{check_endpoint, directory, no_retries, setup_error};
 use super::signing::Hashes;
 use super::transport::Transport;
 use crate::config::S3Config;
@@ -25,7 +26,7 @@ impl Client {
         let profile = if config.endpoint.is_some() && has_key {
             Ok(Profile::default())
         } else {
-            builder = variables("AWS_").fold(builder, |builder, (key, value)| builder.with_config(key, value));
+            builder = variables::read();
             Profile::load()
         };
         let source = Source::choose(config, &builder, &profile)?;
@@ -38,7 +39,7 @@ impl Client {
             }
             builder = builder.with_region(region);
         }
-        let variable = [Key::S3Endpoint, Key::Endpoint].iter().find_map(|key| builder.get_config_value(key));
+        let variable = builder.get_config_value(&Key::S3Endpoint);
         let endpoint = match (config.endpoint.clone().or(variable), &profile) {
             // A profile's server goes with its credentials, and must not move the locks of another identity.
             (None, Ok(profile)) if source.is_profile() => profile.endpoint()?,
@@ -48,7 +49,7 @@ impl Client {
             check_endpoint(endpoint)?;
             builder = builder.with_config(Key::S3Endpoint, endpoint);
         }
-        builder = builder
+        builder = variables::with_hosts_of_region(builder, &config.bucket)
             .with_bucket_name(&config.bucket)
             .with_allow_http(endpoint.as_ref().is_some_and(|endpoint| endpoint.starts_with("http://")))
             .with_conditional_put(S3ConditionalPut::ETagMatch)

@@ -8,7 +8,9 @@ use lock_core::{Error, Result};
 
 use crate::client::settings::variable;
 
-pub(super) const KEY_SETTINGS: [&str; 3] = ["aws_access_key_id", "aws_secret_access_key", "aws_session_token"];
+/// The last is the former name of the session token.
+const KEY_SETTINGS: [&str; 4] =
+    ["aws_access_key_id", "aws_secret_access_key", "aws_session_token", "aws_security_token"];
 
 type Settings = BTreeMap<String, String>;
 
@@ -48,6 +50,12 @@ impl Profile {
         self.settings.as_ref()?.get(key).map(String::as_str).filter(|value| !value.is_empty())
     }
 
+    /// The key's ID, secret and session token.
+    pub(super) fn key(&self) -> [Option<&str>; 3] {
+        let [id, secret, session_token, security_token] = KEY_SETTINGS.map(|setting| self.get(setting));
+        [id, secret, session_token.or(security_token)]
+    }
+
     pub(super) fn endpoint(&self) -> Result<Option<String>> {
         if self.get("services").is_some() {
             return Err(self.refusal("has a services section, which is not read; add endpoint= to the URL"));
@@ -74,10 +82,16 @@ fn merge(name: &str, config: &str, credentials: &str) -> Option<Settings> {
         Some(("profile", rest)) => rest.trim().trim_matches(['"', '\'']) == name,
         _ => header == "default" && name == "default",
     });
-    let Some(credentials) = section(credentials, |header| header == name) else { return config };
+    let credentials = section(credentials, |header| header == name);
+    if config.is_none() && credentials.is_none() {
+        return None;
+    }
     let mut merged = config.unwrap_or_default();
-    // The parts of a key must come from one file.
-    if credentials.contains_key(KEY_SETTINGS[0]) {
+    let credentials = credentials.unwrap_or_default();
+    // As in the AWS CLI, the key in `config` ranks below a key in `credentials` and below a process. The parts of a key
+    // must come from one file.
+    let process = credentials.get("credential_process").or(merged.get("credential_process"));
+    if credentials.contains_key(KEY_SETTINGS[0]) || process.is_some_and(|line| !line.is_empty()) {
         merged.retain(|key, _| !KEY_SETTINGS.contains(&key.as_str()));
     }
     merged.extend(credentials);
@@ -88,7 +102,7 @@ fn merge(name: &str, config: &str, credentials: &str) -> Option<Settings> {
 /// the profile's own.
 fn section(text: &str, matches: impl Fn(&str) -> bool) -> Option<Settings> {
     let (mut found, mut is_inside, mut indent) = (None::<Settings>, false, usize::MAX);
-    for line in text.trim_start_matches('\u{feff}').lines() {
+    for line in text.trim_start_matches('\u{feff}').split(['\r', '\n']) {
         let (content, depth) = (line.trim(), line.len() - line.trim_start().len());
         if let Some((header, _)) = content.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
             (is_inside, indent) = (matches(header.trim()), usize::MAX);
@@ -98,7 +112,7 @@ fn section(text: &str, matches: impl Fn(&str) -> bool) -> Option<Settings> {
         } else if is_inside
             && depth <= indent
             && !content.starts_with(['#', ';'])
-            && let Some((key, value)) = content.split_once('=')
+            && let Some((key, value)) = content.split_once(['=', ':'])
         {
             indent = depth;
             let key = key.trim().to_ascii_lowercase();
@@ -126,6 +140,29 @@ mod tests {
         assert_eq!(settings("a b", config, "").unwrap(), ["credential_process=get --tag ' #1' k=v"]);
         assert_eq!(settings("empty", config, ""), Some(Vec::new()));
         assert_eq!(settings("ci", config, ""), None);
+    }
+
+    #[test]
+    fn colons_and_carriage_returns_are_read() {
+        let config = "[default]\rregion: eu-west-1\rendpoint_url = http://a:1\rcredential_process: get k=v";
+        let expected = ["credential_process=get k=v", "endpoint_url=http://a:1", "region=eu-west-1"];
+        assert_eq!(settings("default", config, "").unwrap(), expected);
+    }
+
+    #[test]
+    fn process_ranks_between_the_keys_of_the_two_files() {
+        let (key, process) = ("[default]\naws_access_key_id = id\n", "[default]\ncredential_process = get\n");
+        assert_eq!(settings("default", &format!("{key}{process}"), "").unwrap(), ["credential_process=get"]);
+        assert_eq!(settings("default", key, process).unwrap(), ["credential_process=get"]);
+        assert_eq!(settings("default", process, key).unwrap(), ["aws_access_key_id=id", "credential_process=get"]);
+    }
+
+    #[test]
+    fn session_token_has_two_names() {
+        for lines in ["aws_security_token = t", "aws_security_token = old\naws_session_token = t"] {
+            let profile = Profile { settings: merge("ci", "", &format!("[ci]\n{lines}")), ..Profile::default() };
+            assert_eq!(profile.key(), [None, None, Some("t")]);
+        }
     }
 
     #[test]
