@@ -30,6 +30,7 @@ mod kubernetes {
     impl Store for Kubernetes {
         const NAME: &str = "kubernetes";
         const QUEUE_SINCE: Option<&str> = Some(FOURTH);
+        const SHARES_QUEUE: bool = false;
 
         fn start() -> Kubernetes {
             let cluster = Kubernetes::start();
@@ -97,6 +98,7 @@ mod s3 {
     impl Store for Minio {
         const NAME: &str = "s3";
         const QUEUE_SINCE: Option<&str> = Some(FOURTH);
+        const SHARES_QUEUE: bool = false;
 
         fn start() -> Minio {
             Minio::start()
@@ -152,6 +154,7 @@ mod azure {
     impl Store for Azurite {
         const NAME: &str = "azure";
         const QUEUE_SINCE: Option<&str> = Some(FOURTH);
+        const SHARES_QUEUE: bool = false;
 
         fn start() -> Azurite {
             Azurite::start()

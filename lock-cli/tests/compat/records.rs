@@ -70,9 +70,6 @@ fn check_reader<S: Store>(store: &S, program: &Program, release: &str) {
         return;
     }
     store.load(&fixture(&fixture_name::<S>(release)));
-    if S::can_load_waiters(release) {
-        assert_eq!(shown(program, "busy", "waiters", "info"), ["fixture"], "waiters of {release}");
-    }
     assert_eq!(shown(program, "job", "runs", "outcome"), ["failed", "succeeded"]);
     for skipped in ["good", "good --retry", "bad"] {
         program.expect(75, &format!("run --once-for {skipped} job -- true"));
@@ -83,6 +80,13 @@ fn check_reader<S: Store>(store: &S, program: &Program, release: &str) {
         check_planned_run(program, "planned");
         assert_eq!(shown(program, "busy", "runs", "outcome"), ["missed"]);
         check_mark(program, "crashed");
+    }
+}
+
+/// Checks that `program` sees the waiter in the fixture that [`check_reader`] has loaded.
+fn check_waiter<S: Store>(program: &Program, release: &str) {
+    if S::can_load_waiters(release) {
+        assert_eq!(shown(program, "busy", "waiters", "info"), ["fixture"], "waiters of {release}");
     }
 }
 
@@ -105,7 +109,11 @@ fn check_mark(program: &Program, name: &str) {
 pub(crate) fn fixtures_are_read<S: Store>(releases: &[&str]) {
     let store = S::start();
     for release in with_records(releases) {
-        check_reader(&store, &Program::today(&store.url()), release);
+        let today = Program::today(&store.url());
+        check_reader(&store, &today, release);
+        if S::SHARES_QUEUE {
+            check_waiter::<S>(&today, release);
+        }
     }
 }
 
@@ -117,7 +125,9 @@ pub(crate) fn fixtures_are_genuine<S: Store>(releases: &[&str]) {
         if S::HAS_RUNS && !path.exists() {
             fs::write(path, record(&store, release)).unwrap();
         }
-        check_reader(&store, &Program::released(release, &store.url()), release);
+        let released = Program::released(release, &store.url());
+        check_reader(&store, &released, release);
+        check_waiter::<S>(&released, release);
     }
 }
 
@@ -165,4 +175,18 @@ pub(crate) fn waiters_keep_their_order(first: &Program, second: &Program, name: 
     });
     drop((held, waiters));
     assert_eq!(fs::read_to_string(log).unwrap(), "a\nb\nc\n");
+}
+
+/// Checks that neither version's queue blocks the other's. They keep no common order.
+pub(crate) fn waiters_of_both_queues_are_served(first: &Program, second: &Program, name: &str) {
+    let log = tempfile::NamedTempFile::new().unwrap();
+    let held = second.hold(&format!("run {name}"));
+    let waiters = [(first, "a"), (second, "b"), (first, "c")].map(|(waiter, info)| {
+        enqueue(waiter, waiter, name, info, &format!("sh -c 'echo {info} >>{}'", log.path().display()))
+    });
+    drop((held, waiters));
+    let served = fs::read_to_string(log).unwrap();
+    let mut served: Vec<_> = served.lines().collect();
+    served.sort_unstable();
+    assert_eq!(served, ["a", "b", "c"]);
 }

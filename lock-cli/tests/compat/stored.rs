@@ -15,6 +15,8 @@ pub(crate) trait Store {
     const HAS_RUNS: bool = true;
     /// The first release that orders the waiters for a lock across processes.
     const QUEUE_SINCE: Option<&str> = Some(THIRD);
+    /// False if today's version keeps its waiters in another place than the releases do.
+    const SHARES_QUEUE: bool = true;
     /// Options for the locks in a fixture.
     const TTL: &str = "--ttl 10m";
 
