@@ -2,15 +2,18 @@
 
 mod backoff;
 mod denials;
+mod first_connection;
 mod parameter_table;
 mod queue_poll;
 mod release;
 mod retry_report;
 mod server_full;
 mod simulated_time;
+mod unknown_answer;
 
 pub use self::backoff::Backoff;
 pub use self::denials::{DENIAL_LIMIT, Denials, final_error, is_denial, is_lasting_denial};
+pub use self::first_connection::FirstConnection;
 pub use self::parameter_table::{Meaning, ParameterTable};
 pub use self::queue_poll::QueuePoll;
 pub(crate) use self::release::freed_unverified;
@@ -18,7 +21,10 @@ pub use self::release::{RELEASE_RETRY_TIME, is_freed_unverified};
 pub use self::retry_report::{RETRY_TARGET, report_retry};
 pub use self::server_full::{SERVER_FULL, is_server_full};
 pub use self::simulated_time::{background_runtime, is_time_simulated};
+pub use self::unknown_answer::{UNKNOWN_ANSWER, is_interruption, opening_error};
 use crate::contract::Claim;
+pub use crate::kit::extra_connection::{ExtraConnection, SharedConnection};
+pub use crate::kit::keep_alive::KeepAlive;
 pub use crate::kit::sql::pools::shared_pools;
 pub use crate::moving::moving_store;
 pub use crate::open::login::{CredentialHelper, Login, Reloading, Renewal};

@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::batcher::PendingOp;
 use super::idle_connections::IdleConnections;
@@ -30,7 +30,7 @@ pub trait Connector: Send + Sync + 'static {
 
 /// A small FIFO pool of connections, each used by one call at a time. Urgent callers, such as renewals, bypass
 /// the queue: even with one connection, they wait for the call in flight and at most one more. Idle connections
-/// are eventually closed. If the server accepts no more connections, the open ones serve all calls.
+/// are eventually closed. If a new connection is refused or slow, the open ones serve all calls.
 pub struct ConnectionPool<C: Connector> {
     connector: C,
     permits: Arc<Semaphore>,
@@ -60,6 +60,9 @@ const MAX_UNCHECKED_IDLE: Duration = Duration::from_secs(1);
 
 /// How long a pool slot stays unused after the server refused a connection for it.
 const GROWTH_BACKOFF: Duration = Duration::from_secs(1);
+
+/// How long a caller waits for a new connection before it turns to an open one.
+const SLOW_CONNECT: Duration = Duration::from_millis(250);
 
 impl<C: Connector> ConnectionPool<C> {
     /// The idle timeout of most pools: 60 seconds.
@@ -137,7 +140,15 @@ impl<C: Connector> ConnectionPool<C> {
             let permit = permit_of(&self.permits).await;
             let found = match self.take_idle().await {
                 Some(connection) => Ok((connection, true)),
-                None => self.connector.connect().await.map(|connection| (connection, false)),
+                None => {
+                    let pool = self.clone();
+                    let mut opening = Box::pin(async move { pool.connector.connect().await });
+                    let Some(opened) = self.unless_slow(&mut opening).await else {
+                        tokio::spawn(self.clone().finish_opening(opening, permit));
+                        continue;
+                    };
+                    opened.map(|connection| (connection, false))
+                }
             };
             // A connection is made idle before it stops counting as in use, so checking in this order misses
             // none.
@@ -160,6 +171,31 @@ impl<C: Connector> ConnectionPool<C> {
                 Err(error) => return Err(error),
             }
         }
+    }
+
+    /// Awaits a new connection. Returns `None` if that is slow, and the pool has an open one to wait for instead.
+    async fn unless_slow<T>(&self, opening: &mut (impl Future<Output = T> + Unpin)) -> Option<T> {
+        loop {
+            if let Ok(opened) = timeout(SLOW_CONNECT, &mut *opening).await {
+                return Some(opened);
+            }
+            if self.in_use.load(Ordering::Acquire) > 0 || !self.idle.is_empty() {
+                return None;
+            }
+        }
+    }
+
+    /// Adds a connection that no caller waits for. It keeps its `permit` meanwhile, so that the pool keeps its size.
+    async fn finish_opening(
+        self: Arc<Self>,
+        opening: impl Future<Output = Result<C::Connection>>,
+        permit: OwnedSemaphorePermit,
+    ) {
+        match opening.await {
+            Ok(connection) => self.idle.put_back(connection),
+            Err(_) => sleep(GROWTH_BACKOFF).await,
+        }
+        drop(permit);
     }
 
     /// Acquires a connection for a batch, and drops the operations that were cancelled meanwhile, unsent.
@@ -258,18 +294,24 @@ mod tests {
     use super::*;
     use crate::types::{Error, ErrorKind};
 
+    const SLOW_LOGIN: Duration = Duration::from_secs(30);
+
     /// Counts the connections, each of which is a number.
     #[derive(Default)]
     struct Counter {
         opened: AtomicU32,
         has_ended: AtomicBool,
         is_full: AtomicBool,
+        is_slow: AtomicBool,
     }
 
     impl Connector for Counter {
         type Connection = u32;
 
         async fn connect(&self) -> Result<u32> {
+            if self.is_slow.load(Ordering::Relaxed) {
+                sleep(SLOW_LOGIN).await;
+            }
             match self.is_full.load(Ordering::Relaxed) {
                 true => Err(Error::refused(ErrorKind::Unavailable, "no connection left")),
                 false => Ok(self.opened.fetch_add(1, Ordering::Relaxed)),
@@ -340,6 +382,20 @@ mod tests {
         tokio::time::sleep(MAX_UNCHECKED_IDLE).await;
         assert_eq!(pool.acquire().await.unwrap().take().await.unwrap(), 2);
         assert_eq!(pool.acquire().await.unwrap().take().await.unwrap(), 3);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn urgent_caller_takes_the_open_connection_while_a_new_one_hangs() {
+        let pool = ConnectionPool::with_urgent_reserve(Counter::default(), 1, 1, SLOW_LOGIN * 10);
+        let first = pool.acquire().await.unwrap();
+        pool.connector().is_slow.store(true, Ordering::Relaxed);
+        let (urgent, ()) = tokio::join!(timeout(SLOW_LOGIN / 10, pool.acquire_urgent()), async {
+            sleep(Duration::from_millis(1)).await;
+            drop(first);
+        });
+        let mut urgent = urgent.expect("the caller waited for the new connection").unwrap();
+        assert_eq!(urgent.take().await.unwrap(), 0);
+        assert_eq!(pool.acquire().await.unwrap().take().await.unwrap(), 1, "the slow connection joins the pool");
     }
 
     #[tokio::test(start_paused = true)]

@@ -55,6 +55,10 @@ impl<C: Send + 'static> IdleConnections<C> {
         }
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        locked(&self.shared).connections.is_empty()
+    }
+
     /// Closes all of them.
     pub fn clear(&self) {
         let closed = std::mem::take(&mut locked(&self.shared).connections);

@@ -14,6 +14,7 @@ use super::registry::Registry;
 use super::url::StoreUrl;
 use crate::contract::LockStore;
 use crate::engine::check_call_timeout;
+use crate::internal::FirstConnection;
 use crate::locks::settings::{Alternatives, Settings, settings_methods};
 use crate::locks::{FencedGuard, Guard, LockGuard, Locks, settings};
 use crate::moving::Moving;
@@ -116,14 +117,21 @@ impl<G: Guard> Connect<G> {
         runtime::background()?;
         let (url, old_url) = (self.url.clone()?, self.old_url.clone().transpose()?);
         let needed = default_call_timeout(&url).max(old_url.as_ref().map(default_call_timeout).unwrap_or_default());
+        let is_limit_explicit = self.settings.call_timeout.is_some();
         let limit = *self.settings.call_timeout.get_or_insert(needed);
+        let open_limit = |url: &StoreUrl| {
+            if is_limit_explicit || url.value("connect_timeout").is_some() {
+                return limit;
+            }
+            limit.saturating_add(FirstConnection::TIMEOUT)
+        };
         check_call_timeout(limit)?;
         let store = match old_url {
-            None => self.open(&url, limit, None).await?,
+            None => self.open(&url, open_limit(&url), None).await?,
             Some(old_url) => {
                 let [old_side, new_side] = MoveSide::pair();
-                let new = self.open(&url, limit, Some(new_side)).await?;
-                let old = self.open(&old_url, limit, Some(old_side.clone())).await;
+                let new = self.open(&url, open_limit(&url), Some(new_side)).await?;
+                let old = self.open(&old_url, open_limit(&old_url), Some(old_side.clone())).await;
                 old_side.check()?;
                 let moving = Moving::new(old?, new, self.settings.clock.clone(), limit, !self.existing);
                 moving.carry_over().await?;

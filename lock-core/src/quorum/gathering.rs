@@ -8,9 +8,10 @@ use tokio::time::Instant;
 use super::call::explained;
 use super::member_set::MemberSet;
 use super::reachable::ReachableMember;
+use crate::internal::FirstConnection;
 use crate::types::{Effect, Error, ErrorKind};
 
-/// How long opening a quorum waits for a majority. It is shorter than the core's connect timeout, whose error
+/// How long a quorum waits for a majority, besides the time for first connections. It is shorter than the core's connect timeout, whose error
 /// would not name the missing members.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(4);
 /// How long to wait for the rest once a majority has responded. The wait is at least as long as the majority
@@ -38,6 +39,9 @@ impl MemberSet {
         }
         let started = Instant::now();
         let mut until = started + OPEN_TIMEOUT;
+        if self.members.iter().all(|slot| slot.store.get().is_none()) {
+            until += FirstConnection::TIMEOUT;
+        }
         let mut reachable: Vec<ReachableMember> = Vec::new();
         let mut exclusions: Vec<_> = (0..self.len())
             .map(|at| {
