@@ -1,5 +1,6 @@
 //! [`classify`]: maps failures of the etcd client to the core's errors.
 
+use lock_core::internal::UNKNOWN_ANSWER;
 use lock_core::kit::certificate_refusal;
 use lock_core::{Effect, Error, ErrorKind};
 
@@ -11,6 +12,8 @@ pub(crate) struct Failure {
     pub(crate) fail_over: bool,
     /// The member was reached.
     pub(crate) reached: bool,
+    /// The member sent this error, so the connection works.
+    pub(crate) is_reply: bool,
     /// The lease that the call was to use is gone.
     pub(crate) lease_is_gone: bool,
     /// The login of the call has expired: the call may be repeated with a new one.
@@ -30,7 +33,7 @@ impl Failure {
 impl From<Error> for Failure {
     /// A failure that no other member can avoid.
     fn from(error: Error) -> Failure {
-        Failure { error, fail_over: false, reached: true, lease_is_gone: false, login_expired: false }
+        Failure { error, fail_over: false, reached: true, is_reply: false, lease_is_gone: false, login_expired: false }
     }
 }
 
@@ -103,11 +106,16 @@ const SERVER_ERRORS: [(&str, ServerError); 28] = [
     ("password", ServerError::Denied),
 ];
 
+/// Errors that the same request would get again. They are listed because a proxy discards their gRPC codes.
+const INVALID_REQUESTS: [&str; 5] = ["too many operations", "duplicate key", "too large", "mvcc: ", "not provided"];
+
 // gRPC status codes.
 const CANCELLED: i32 = 1;
+const UNKNOWN: i32 = 2;
 const DEADLINE_EXCEEDED: i32 = 4;
 const PERMISSION_DENIED: i32 = 7;
 const RESOURCE_EXHAUSTED: i32 = 8;
+const INTERNAL: i32 = 13;
 const UNAVAILABLE: i32 = 14;
 const UNAUTHENTICATED: i32 = 16;
 
@@ -131,6 +139,10 @@ fn classify_text(action: &str, member: &str, code: i32, causes: &[String]) -> Fa
         SERVER_ERRORS.iter().find(|(pattern, _)| contains(pattern)).map(|(_, server_error)| *server_error);
     let from_server = contains("etcdserver: ") || server_error.is_some();
     let refusal = causes.iter().find_map(|cause| certificate_refusal(cause));
+    let is_unknown = from_server
+        && server_error.is_none()
+        && matches!(code, UNKNOWN | INTERNAL)
+        && !INVALID_REQUESTS.into_iter().any(contains);
     let (kind, effect, fail_over) = match (server_error, code) {
         _ if refusal.is_some() => (ErrorKind::Denied, Effect::None, true),
         (Some(ServerError::Unavailable(effect)), _) => (ErrorKind::Unavailable, effect, true),
@@ -146,6 +158,7 @@ fn classify_text(action: &str, member: &str, code: i32, causes: &[String]) -> Fa
         (None, UNAVAILABLE) if contains("timed out") => (ErrorKind::TimedOut, Effect::Unknown, true),
         (None, UNAVAILABLE | CANCELLED) => (ErrorKind::Unavailable, Effect::Unknown, true),
         (None, RESOURCE_EXHAUSTED) => (ErrorKind::Unavailable, Effect::None, false),
+        (None, _) if is_unknown => (ErrorKind::Unavailable, Effect::Unknown, false),
         (None, _) if from_server => (ErrorKind::Protocol, Effect::None, false),
         // A broken connection is reported with various codes.
         (None, _) => (ErrorKind::Unavailable, Effect::Unknown, true),
@@ -158,11 +171,16 @@ fn classify_text(action: &str, member: &str, code: i32, causes: &[String]) -> Fa
         _ if contains("etcdserver: permission denied") => "; the user needs readwrite on the prefix",
         _ => "",
     };
-    let text = format!("{action} failed at etcd member {member}: {}{hint}", refusal.unwrap_or_else(|| message(causes)));
+    let mut reason = refusal.unwrap_or_else(|| message(causes));
+    if is_unknown {
+        reason = format!("{UNKNOWN_ANSWER}: {reason}");
+    }
+    let text = format!("{action} failed at etcd member {member}: {reason}{hint}");
     Failure {
         error: Error::new(kind, effect, text),
         fail_over,
         reached,
+        is_reply: contains("etcdserver: "),
         lease_is_gone: server_error == Some(ServerError::LeaseNotFound),
         login_expired: server_error == Some(ServerError::LoginExpired)
             || (server_error.is_none() && code == UNAUTHENTICATED),
@@ -213,8 +231,6 @@ fn message(causes: &[String]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    const UNKNOWN: i32 = 2;
 
     fn classified(code: i32, text: &str) -> Failure {
         classify_text("asking", "m", code, &[text.to_owned()])
@@ -278,6 +294,12 @@ mod tests {
             let failure = classified(code, text);
             assert!(!failure.error.is_retryable() && !failure.fail_over && !failure.error.may_have_taken_effect());
         }
+    }
+
+    #[test]
+    fn unknown_server_error_is_temporary_unless_the_request_is_invalid() {
+        assert!(classified(UNKNOWN, "etcdserver: something new").error.is_retryable());
+        assert!(!classified(UNKNOWN, "etcdserver: too many operations in txn request").error.is_retryable());
     }
 
     #[test]

@@ -4,7 +4,9 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use futures_util::future::join;
+use lock_core::internal::{is_interruption, opening_error};
 use lock_core::kit::{locked, suggest_certificate};
 use lock_core::{
     Attempt, BreakMode, Claim, Clock, Contention, Converter, Eviction, Fact, Finding, Guarantees, HeldBy, Holder,
@@ -16,6 +18,7 @@ use crate::admin::guarantees::{self, ClusterFacts};
 use crate::admin::inspect::FenceCondition;
 use crate::admin::{break_lock, diagnose, inspect, list};
 use crate::client::Client;
+use crate::client::identity::RealmMark;
 use crate::config::EtcdConfig;
 use crate::layout::keys::Keys;
 use crate::protocol::{Context, acquire, convert, publish, realm, release, runs};
@@ -103,8 +106,11 @@ impl EtcdStore {
 
     async fn open(client: Client, config: &EtcdConfig, clock: &Clock) -> Result<EtcdStore> {
         let keys = Keys::new(&config.prefix);
-        let (mark, voters) = join(realm::load_or_create(&client, &keys), client.count_voters()).await;
-        let cx = Arc::new(Context::new(client, keys, mark?, clock));
+        // A connection that is being opened outlives an attempt, so a slow one needs no longer timeout.
+        let attempt = |_| join(realm::load_or_create(&client, &keys), client.count_voters()).map(first_replies);
+        let replies = Box::pin(client.first.connect(config.connect_timeout, attempt)).await;
+        let FirstReplies { mark, voters } = replies.map_err(opening_error)?;
+        let cx = Arc::new(Context::new(client, keys, mark, clock));
         cx.client.check_one_cluster().await?;
         let facts = ClusterFacts::new(voters, [guarantees::sync(None, config.durable)]);
         Ok(EtcdStore { cx, guarantees: facts.guarantees(), facts: facts.facts, durable: config.durable })
@@ -125,6 +131,22 @@ impl EtcdStore {
     }
 }
 
+/// What a new store learns from the cluster.
+struct FirstReplies {
+    mark: RealmMark,
+    /// The number of voting members, or the refusal to list them.
+    voters: Result<usize>,
+}
+
+/// Fails if either call was interrupted, because the handle would keep the weaker guarantees for ever.
+fn first_replies((mark, voters): (Result<RealmMark>, Result<usize>)) -> Result<FirstReplies> {
+    let mark = mark?;
+    match voters {
+        Err(error) if is_interruption(&error) => Err(error),
+        voters => Ok(FirstReplies { mark, voters }),
+    }
+}
+
 #[async_trait]
 impl LockStore for EtcdStore {
     fn guarantees(&self) -> Guarantees {
@@ -140,6 +162,7 @@ impl LockStore for EtcdStore {
     }
 
     async fn request(&self, claim: &Claim) -> Result<Attempt> {
+        self.cx.client.keep_alive.extend(claim.ttl());
         acquire::request(&self.cx, claim).await
     }
 

@@ -4,9 +4,10 @@ use std::error::Error as _;
 use std::fmt::Display;
 use std::sync::Arc;
 
+use lock_core::internal::{UNKNOWN_ANSWER, is_interruption};
 use lock_core::kit::certificate_refusal;
 use lock_core::{Effect, Error, ErrorKind};
-use redis::RedisError;
+use redis::{RedisError, Value};
 
 /// The failure of a call.
 pub(crate) enum CallError {
@@ -23,6 +24,14 @@ impl From<Error> for CallError {
 }
 
 impl CallError {
+    /// Converts the failure of `action` at `server`.
+    pub(crate) fn classify(self, server: &str, action: &str) -> Error {
+        match self {
+            CallError::Converted(error) => error,
+            CallError::Redis(error) => classify(server, action, error),
+        }
+    }
+
     /// The server's error code; empty for any other failure.
     pub(crate) fn code(&self) -> &str {
         match self {
@@ -111,6 +120,16 @@ fn is_denied_in_script(error: &RedisError) -> bool {
         || old_script_failure(error).is_some_and(|report| report.contains(BEFORE_7_2))
 }
 
+/// True if a command or script is wrong for this server or its data, and so would fail again.
+fn is_permanent(error: &RedisError) -> bool {
+    const PHRASES: [&str; 7] =
+        ["unknown command", "unknown subcommand", "wrong number", "syntax", "overflow", "out of range", "invalid"];
+    let text = unquoted_text(error).to_ascii_lowercase();
+    matches!(code(error), "WRONGTYPE" | "CROSSSLOT")
+        || error.detail().is_some_and(|detail| detail.contains("user_script"))
+        || PHRASES.iter().any(|phrase| text.contains(phrase))
+}
+
 /// Classifies a failed call. An error code means that the call had no effect. Without one, the connection broke and the
 /// outcome is unknown.
 pub(crate) fn classify(server: &str, action: &str, error: RedisError) -> Error {
@@ -136,10 +155,29 @@ pub(crate) fn classify(server: &str, action: &str, error: RedisError) -> Error {
                 let text = format!("{server}: {action}: {UNAVAILABLE}; the outcome is unknown");
                 return Error::new(ErrorKind::Unavailable, Effect::Unknown, text).with_source(error);
             }
-            None => (ErrorKind::Protocol, "unexpected response"),
+            None if is_permanent(&error) => (ErrorKind::Protocol, UNKNOWN_ANSWER),
+            None => {
+                let text = format!("{server}: {action}: {UNKNOWN_ANSWER}; the outcome is unknown");
+                return Error::new(ErrorKind::Unavailable, Effect::Unknown, text).with_source(error);
+            }
         },
     };
     Error::refused(kind, format!("{server}: {action}: {what}")).with_source(error)
+}
+
+/// Fails if a probe has a temporary error among its `replies`, which says nothing about the server's settings.
+pub(crate) fn check_not_interrupted(server: &str, action: &str, replies: &[Value]) -> Result<(), Error> {
+    for reply in replies {
+        if matches!(reply, Value::ServerError(_))
+            && let Err(error) = reply.clone().extract_error()
+        {
+            let error = classify(server, action, error);
+            if is_interruption(&error) {
+                return Err(error);
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Classifies a connection error. Only the code of the server's error is shown, because old servers echo the arguments
@@ -176,7 +214,7 @@ pub(crate) fn classify_connect(server: &str, error: &RedisError) -> Error {
                 "invalid TLS settings or address; check the host name, ca, certificate and key".to_owned(),
             ),
             None if error.is_connection_dropped() && !error.is_connection_refusal() => {
-                let text = format!("{CLOSED}: {error}; if it requires TLS, use rediss:");
+                let text = format!("the server closed the connection: {error}; if it requires TLS, use rediss:");
                 (ErrorKind::Unavailable, text)
             }
             None => (ErrorKind::Unavailable, format!("cannot connect: {error}")),
@@ -185,13 +223,6 @@ pub(crate) fn classify_connect(server: &str, error: &RedisError) -> Error {
     };
     Error::refused(kind, format!("{server}: {what}"))
 }
-
-/// True if the server may have refused a new connection for its limit. With TLS it closes it without a reason.
-pub(crate) fn may_be_full(error: &Error) -> bool {
-    lock_core::internal::is_server_full(error) || error.to_string().contains(CLOSED)
-}
-
-const CLOSED: &str = "the server closed the connection";
 
 const TOO_OLD: &str = "Redis 6 or later is required";
 
@@ -230,8 +261,6 @@ pub(crate) fn unexpected_reply(server: impl Display, action: &str) -> Error {
 
 #[cfg(test)]
 mod tests {
-    use redis::Value;
-
     use super::*;
 
     /// The client's error for a server's error reply.
@@ -256,7 +285,12 @@ mod tests {
             let error = classify("redis", "asking", server_error(words));
             assert!(error.is_retryable() && !error.may_have_taken_effect(), "{words}: {error:?}");
         }
-        for words in ["ERR max number of clients reached", "ERR too many requests", "PROXY overloaded, try again"] {
+        for words in [
+            "ERR max number of clients reached",
+            "ERR too many requests",
+            "PROXY overloaded, try again",
+            "ERR upstream failure",
+        ] {
             let error = classify("redis", "asking", server_error(words));
             assert!(error.is_retryable() && error.may_have_taken_effect(), "{words}: {error:?}");
         }

@@ -5,6 +5,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use lock_core::internal::{KeepAlive, is_interruption, opening_error};
 use lock_core::{
     Attempt, BreakMode, Claim, Contention, Converter, Eviction, Fact, Finding, Guarantees, HandOver, HeldBy, Lease,
     LockName, LockStore, Publisher, RaiseOutcome, Realm, RecordStore, ReleaseOutcome, RenewalBatch, Result, RunStore,
@@ -22,8 +23,8 @@ use crate::protocol::{Context, acquire, convert, publish, quorum, realm, release
 
 /// The Redis store.
 ///
-/// Each runtime uses one connection per server for lock operations and release notifications, and reconnects
-/// as needed. Renewals use a separate connection in the background. With `wait`, each of these has a second
+/// All runtimes share one connection per server, which lives in the background and is reopened as needed. A
+/// runtime that makes hundreds of calls a second also gets a dedicated one. With `wait`, each of these has a second
 /// connection for replica acknowledgements. One more connection to each sentinel listens for a new master.
 /// The number of calls in flight per runtime and server is bounded.
 ///
@@ -35,6 +36,7 @@ pub struct RedisStore {
     pub(crate) cx: Context,
     guarantees: Guarantees,
     facts: Vec<Fact>,
+    keep_alive: KeepAlive,
     _sentinel_watch: JoinSet<()>,
 }
 
@@ -70,7 +72,7 @@ impl RedisStore {
     /// At most, the realm key is created. The next call reuses it.
     pub async fn connect(config: RedisConfig) -> Result<RedisStore> {
         config.check()?;
-        RedisStore::open(Connector::new(Arc::new(config))?).await
+        RedisStore::open(Connector::new(Arc::new(config))?).await.map_err(opening_error)
     }
 
     /// Creates a store that uses only your application's connection: a
@@ -110,7 +112,7 @@ impl RedisStore {
     /// As for [`connect`](RedisStore::connect).
     #[cfg(feature = "redis-connection")]
     pub async fn from_connection(connection: impl Into<OwnConnection>, config: RedisConfig) -> Result<RedisStore> {
-        RedisStore::open(connection.into().into_connector(config)?).await
+        RedisStore::open(connection.into().into_connector(config)?).await.map_err(opening_error)
     }
 
     async fn open(connector: Connector) -> Result<RedisStore> {
@@ -126,10 +128,14 @@ impl RedisStore {
         cx.tokens.adopt(&realm::read(&cx).await?);
         // A transient failure must not disable the queue permanently. The scripts skip the queue if they are denied.
         let access = guarantees::Access::probe(&cx).await;
-        let has_queue = access.map_or_else(|error| error.is_retryable(), |access| access.allows_queue());
+        let has_queue = access.map_or_else(|error| is_interruption(&error), |access| access.allows_queue());
+        let idle_timeouts = servers.iter().filter_map(|server| server.idle_timeout());
+        let ping_interval = idle_timeouts.map(|timeout| timeout / 2).fold(KeepAlive::INTERVAL, Duration::min);
+        let pinged = cx.servers.clone();
+        let keep_alive = KeepAlive::start(ping_interval, move || pinged.clone().ping())?;
         cx.queue.set_enabled(has_queue);
         let (facts, guarantees) = guarantees::assess(&servers, &cx.config, has_queue);
-        Ok(RedisStore { cx, guarantees, facts, _sentinel_watch })
+        Ok(RedisStore { cx, guarantees, facts, keep_alive, _sentinel_watch })
     }
 
     // From the first release. Calls of `LockStore::diagnose` resolve to it too, so it is not deprecated.
@@ -154,6 +160,7 @@ impl LockStore for RedisStore {
     }
 
     async fn request(&self, claim: &Claim) -> Result<Attempt> {
+        self.keep_alive.extend(claim.ttl());
         acquire::request(&self.cx, claim).await
     }
 
@@ -162,6 +169,9 @@ impl LockStore for RedisStore {
     }
 
     async fn renew(&self, batch: &RenewalBatch) -> Result<()> {
+        if let Some(longest) = batch.leases().map(|(_, claim)| claim.ttl()).max() {
+            self.keep_alive.extend(longest);
+        }
         renew::renew(&self.cx, batch).await
     }
 

@@ -1,15 +1,18 @@
-//! The connections of one runtime to each member, with TLS and logins.
+//! Opening a connection to a member, with TLS and logins.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use etcd_client::{Client as Etcd, ConnectOptions};
-use lock_core::kit::{ConcurrencyLimit, locked};
-use lock_core::{Result, Tls};
-use tokio::sync::{Mutex, OnceCell};
+use lock_core::internal::{FirstConnection, SharedConnection};
+use lock_core::kit::SingleFlight;
+use lock_core::{CredentialsProvider, Error, Result, Tls};
+use tokio::sync::Mutex;
+use tokio::time::timeout;
 
 use crate::config::EtcdConfig;
+use crate::error::{Failure, classify, no_answer};
 
 /// The maximum number of calls of one kind in flight: enough to saturate a server that is 40 ms away (3,200 calls a
 /// second). More would not be faster: etcd applies calls sequentially, and with more than 5,000 pending from all
@@ -28,72 +31,121 @@ pub(crate) enum CallKind {
     Request,
     /// Releases.
     Release,
-    /// Renewals, which use dedicated connections.
+    /// Renewals, which prefer a dedicated connection.
     Heartbeat,
 }
 
-/// The connections and concurrency limits of one runtime. A connection works only while its runtime is driven.
-pub(super) struct Connections {
-    for_calls: Vec<Arc<Connection>>,
-    for_heartbeats: std::sync::Mutex<HeartbeatConnections>,
-    /// The application's client cannot be replaced.
-    is_borrowed: bool,
-    limits: [ConcurrencyLimit; 3],
+/// Opens connections.
+pub(super) struct Dialer {
+    options: ConnectOptions,
+    /// Called for each login.
+    credentials: Option<CredentialsProvider>,
+    response_timeout: Duration,
 }
 
-struct HeartbeatConnections {
-    members: Vec<Arc<Connection>>,
-    /// When a connection was last replaced.
-    replaced: Option<Instant>,
-}
-
-/// The connection to one member.
+/// One connection to a member. The client reopens its socket when needed, on the runtime that created it.
 #[derive(Default)]
 pub(super) struct Connection {
-    pub(super) etcd: OnceCell<Arc<Etcd>>,
+    etcd: OnceLock<Arc<Etcd>>,
+    dialing: SingleFlight<Result<Arc<Etcd>, Failure>>,
+    /// The latest call that ended got a reply.
+    is_open: AtomicBool,
     /// The number of renewed logins.
     login_generation: AtomicU64,
     login_mutex: Mutex<()>,
 }
 
-impl Connections {
-    /// Connections are opened on first use, unless the application supplies a `borrowed` client.
-    pub(super) fn new(members: usize, borrowed: Option<&Arc<Etcd>>) -> Connections {
-        let connection =
-            |_| Arc::new(Connection { etcd: OnceCell::new_with(borrowed.cloned()), ..Connection::default() });
-        let all = || (0..members).map(connection).collect();
-        let limits = std::array::from_fn(|_| ConcurrencyLimit::new(MAX_IN_FLIGHT));
-        let for_heartbeats = HeartbeatConnections { members: all(), replaced: None }.into();
-        Connections { for_calls: all(), for_heartbeats, is_borrowed: borrowed.is_some(), limits }
+impl Dialer {
+    pub(super) fn new(config: &EtcdConfig) -> Result<Dialer> {
+        let credentials = config.credentials.clone();
+        Ok(Dialer { options: options(config)?, credentials, response_timeout: config.response_timeout })
     }
 
-    pub(super) fn member(&self, kind: CallKind, index: usize) -> Arc<Connection> {
-        match kind {
-            CallKind::Heartbeat => locked(&self.for_heartbeats).members[index].clone(),
-            _ => self.for_calls[index].clone(),
+    /// The user and password from the credentials provider, if there is one.
+    pub(super) async fn login(&self) -> Result<Option<(String, String)>> {
+        let Some(provider) = &self.credentials else { return Ok(None) };
+        let credentials = provider.credentials(self.response_timeout).await?;
+        let missing = || Error::invalid_config("the credentials provider returned no user name, which etcd requires");
+        Ok(Some((credentials.user().ok_or_else(missing)?.to_owned(), credentials.password().to_owned())))
+    }
+
+    /// Creates a client on the current runtime. Without a login, it connects only at its first call.
+    async fn dial(&self, endpoint: &str) -> Result<Arc<Etcd>, Failure> {
+        let options = match self.login().await? {
+            Some((user, password)) => self.options.clone().with_user(user, password),
+            None => self.options.clone(),
+        };
+        // Callers time out sooner. The login continues for their next attempt.
+        let limit = self.response_timeout.max(FirstConnection::TIMEOUT);
+        match timeout(limit, Etcd::connect([endpoint], Some(options))).await {
+            Ok(Ok(etcd)) => Ok(Arc::new(etcd)),
+            Ok(Err(failure)) => Err(classify("connecting", endpoint, &failure)),
+            Err(_) => Err(no_answer("connecting", endpoint, limit)),
         }
     }
 
-    /// Gives later renewals a new connection to a silent member, since pings find a dead one too late for a short
-    /// TTL. Calls in flight keep the old one. It is done rarely, because the member may only be slow.
-    pub(super) fn replace_for_heartbeats(&self, index: usize) {
-        let mut connections = locked(&self.for_heartbeats);
-        if !self.is_borrowed && connections.replaced.is_none_or(|replaced| replaced.elapsed() >= PING_INTERVAL) {
-            (connections.members[index], connections.replaced) = (Arc::default(), Some(Instant::now()));
-        }
+    /// Opens a connection on the current runtime, and returns it once the member has replied on it.
+    pub(super) async fn open(self: Arc<Self>, endpoint: String) -> Result<Arc<Connection>> {
+        let connection = Connection::of(Box::pin(self.dial(&endpoint)).await?);
+        connection.ping(&endpoint, self.response_timeout.max(FirstConnection::TIMEOUT)).await?;
+        Ok(Arc::new(connection))
     }
+}
 
-    /// When a connection for renewals was last replaced.
-    pub(super) fn last_replacement(&self) -> Option<Instant> {
-        locked(&self.for_heartbeats).replaced
-    }
-
-    pub(super) fn limit(&self, kind: CallKind) -> &ConcurrencyLimit {
-        &self.limits[kind as usize]
+impl SharedConnection for Connection {
+    fn is_open(&self) -> bool {
+        self.is_open.load(Ordering::Relaxed)
     }
 }
 
 impl Connection {
+    pub(super) fn of(etcd: Arc<Etcd>) -> Connection {
+        Connection { etcd: OnceLock::from(etcd), ..Connection::default() }
+    }
+
+    /// The client, unless it has to be [dialed](Connection::dial) first.
+    pub(super) fn etcd(&self) -> Option<&Arc<Etcd>> {
+        self.etcd.get()
+    }
+
+    /// Creates the client on the background runtime, once for all callers.
+    pub(super) async fn dial(self: &Arc<Self>, dialer: &Arc<Dialer>, endpoint: &str) -> Result<Arc<Etcd>, Failure> {
+        let dial = || {
+            let connection = self.clone();
+            let dialer = dialer.clone();
+            let endpoint = endpoint.to_owned();
+            async move {
+                // A call that has just finished may have created it.
+                if let Some(etcd) = connection.etcd() {
+                    return Ok(Ok(etcd.clone()));
+                }
+                let dialed = dialer.dial(&endpoint).await;
+                Ok(dialed.map(|etcd| connection.etcd.get_or_init(|| etcd).clone()))
+            }
+        };
+        self.dialing.run(dial).await?
+    }
+
+    /// Records whether a call got a reply, which may be an error.
+    pub(super) fn set_open(&self, has_reply: bool) {
+        self.is_open.store(has_reply, Ordering::Relaxed);
+    }
+
+    /// Makes a cheap call. It fails only if the member does not reply.
+    pub(super) async fn ping(&self, endpoint: &str, limit: Duration) -> Result<()> {
+        let Some(etcd) = self.etcd() else { return Ok(()) };
+        let failure = match timeout(limit, etcd.cluster_client().member_list()).await {
+            Ok(Ok(_)) => None,
+            Ok(Err(failure)) => Some(classify("pinging", endpoint, &failure)).filter(|failure| !failure.is_reply),
+            Err(_) => Some(no_answer("pinging", endpoint, limit)),
+        };
+        self.set_open(failure.is_none());
+        match failure {
+            Some(failure) => Err(failure.error),
+            None => Ok(()),
+        }
+    }
+
     /// The generation of the login that calls use now.
     pub(super) fn login_generation(&self) -> u64 {
         self.login_generation.load(Ordering::Acquire)
@@ -120,7 +172,7 @@ impl Connection {
     }
 }
 
-pub(super) fn options(config: &EtcdConfig) -> Result<ConnectOptions> {
+fn options(config: &EtcdConfig) -> Result<ConnectOptions> {
     // The client's call timeout is not set, because each call has its own. Neither is its automatic token refresh,
     // which recognizes only one of the errors for an expired login.
     let mut options = ConnectOptions::new()

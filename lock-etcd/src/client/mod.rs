@@ -4,6 +4,7 @@ pub(crate) mod batch;
 pub(crate) mod connect;
 mod failover;
 pub(crate) mod identity;
+mod member;
 pub(crate) mod metrics;
 pub(crate) mod session;
 pub(crate) mod txn;
@@ -14,16 +15,18 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use etcd_client::{Client as Etcd, ConnectOptions, GetOptions, GetResponse, MemberListResponse, Txn, TxnOp};
-use futures_util::future::try_join_all;
+use etcd_client::{Client as Etcd, GetOptions, GetResponse, MemberListResponse, Txn, TxnOp};
+use futures_util::future::{join_all, try_join_all};
+use lock_core::internal::{FirstConnection, KeepAlive};
 use lock_core::kit::ConcurrencyPermit;
 use lock_core::runtime::PerRuntime;
-use lock_core::{CredentialsProvider, Error, ErrorKind, Result};
+use lock_core::{Error, ErrorKind, Result};
 use tokio::time::{Instant, timeout};
 
-use self::connect::{CallKind, Connections, MAX_IN_FLIGHT};
+use self::connect::{CallKind, Connection, Dialer, MAX_IN_FLIGHT};
 use self::failover::{Answer, AttemptFuture, Limits, RETRY_INTERVAL_DIVISOR, TIMEOUTS_PER_MEMBER, fail_over};
 use self::identity::{ClusterIdentity, RealmMark, Reply};
+use self::member::{Member, RuntimeState};
 use self::txn::TxnReply;
 use crate::config::EtcdConfig;
 use crate::error::{Failure, classify, no_answer, unexpected_results};
@@ -50,11 +53,12 @@ pub(crate) struct Client {
     /// The timeout of one attempt.
     pub(crate) timeout: Duration,
     pub(crate) identity: ClusterIdentity,
-    options: ConnectOptions,
-    /// Called for each login.
-    credentials: Option<CredentialsProvider>,
+    pub(crate) first: FirstConnection,
+    pub(crate) keep_alive: KeepAlive,
+    dialer: Arc<Dialer>,
     has_login: bool,
-    connections: PerRuntime<Connections>,
+    members: Arc<[Member]>,
+    runtimes: PerRuntime<RuntimeState>,
     /// The index of the preferred member.
     preferred: tokio::sync::watch::Sender<usize>,
     is_proxied: AtomicBool,
@@ -62,7 +66,7 @@ pub(crate) struct Client {
 
 /// Permission for one call in flight, or for several consecutive ones.
 pub(crate) struct Permit {
-    connections: Arc<Connections>,
+    runtime: Arc<RuntimeState>,
     kind: CallKind,
     /// When the caller began to wait.
     since: Instant,
@@ -86,15 +90,20 @@ impl Client {
             return Err(Error::invalid_config("etcd needs at least one endpoint"));
         }
         let (count, own) = (endpoints.len(), own.map(Arc::new));
+        let dialer = Arc::new(Dialer::new(config)?);
+        let members: Arc<[Member]> =
+            endpoints.iter().map(|endpoint| Member::new(endpoint.clone(), dialer.clone(), own.clone())).collect();
         Ok(Client {
             endpoints,
             timeout: config.response_timeout,
             identity: ClusterIdentity::default(),
-            options: connect::options(config)?,
-            credentials: config.credentials.clone(),
+            first: FirstConnection::new(own.is_some() || config.has_explicit_connect_timeout()),
+            keep_alive: keep_alive(members.clone(), config.response_timeout)?,
+            dialer,
             // The application's client may have a login. If it has none, logging in again changes nothing.
             has_login: config.login.is_some() || config.credentials.is_some() || own.is_some(),
-            connections: PerRuntime::new(move || Connections::new(count, own.as_ref())),
+            members,
+            runtimes: PerRuntime::new(move || RuntimeState::new(count)),
             preferred: tokio::sync::watch::Sender::new(0),
             is_proxied: AtomicBool::new(false),
         })
@@ -201,7 +210,7 @@ impl Client {
     /// Waits for a permit, first come, first served.
     pub(crate) async fn permit(&self, kind: CallKind, action: &str) -> Result<Permit> {
         let permit = self.unlimited_permit(kind)?;
-        let (limit, wait_limit) = (permit.connections.limit(kind), self.timeout * MIN_CALL_TIMEOUTS);
+        let (limit, wait_limit) = (permit.runtime.limit(kind), self.timeout * MIN_CALL_TIMEOUTS);
         let slot = match limit.try_acquire() {
             // A permit may be held for consecutive calls. Boxed, to keep the future small.
             None => Box::pin(limit.acquire(wait_limit, self.call_timeout() * 2)).await,
@@ -220,7 +229,7 @@ impl Client {
     /// A permit for a caller that limits its calls itself.
     fn unlimited_permit(&self, kind: CallKind) -> Result<Permit> {
         self.identity.check_not_refused()?;
-        Ok(Permit { connections: self.connections.get()?, kind, since: Instant::now(), _slot: None })
+        Ok(Permit { runtime: self.runtimes.get()?, kind, since: Instant::now(), _slot: None })
     }
 
     fn preferred(&self) -> usize {
@@ -258,7 +267,7 @@ impl Client {
             Err(_) => (no_answer(action, &self.endpoints[first], self.timeout), true),
         };
         if is_in_flight && permit.kind == CallKind::Heartbeat {
-            permit.connections.replace_for_heartbeats(first);
+            self.members[first].replace_for_heartbeats();
         }
         let limits = Limits {
             members: self.endpoints.len(),
@@ -281,8 +290,8 @@ impl Client {
         call: impl Fn(Arc<Etcd>) -> F + Sync,
     ) -> Result<T, Failure> {
         // Not refused after a change of identity, so that a diagnosis still reaches every member.
-        let (connections, since) = (self.connections.get()?, Instant::now());
-        let permit = Permit { connections, kind: CallKind::Request, since, _slot: None };
+        let permit =
+            Permit { runtime: self.runtimes.get()?, kind: CallKind::Request, since: Instant::now(), _slot: None };
         let reply = timeout(self.timeout, self.attempt(&permit, index, action, &call)).await;
         reply.unwrap_or_else(|_| Err(no_answer(action, &self.endpoints[index], self.timeout)))
     }
@@ -295,27 +304,24 @@ impl Client {
         action: &str,
         call: &(impl Fn(Arc<Etcd>) -> F + Sync),
     ) -> Result<T, Failure> {
-        let (member, endpoint) = (&*permit.connections.member(permit.kind, index), &self.endpoints[index]);
+        let endpoint = &self.endpoints[index];
+        let connection = self.members[index].connection(permit.kind, permit.runtime.extra(index));
         let classify = |failure| classify(action, endpoint, &failure);
-        let connect = || async move {
-            let options = match self.login().await? {
-                Some((user, password)) => self.options.clone().with_user(user, password),
-                None => self.options.clone(),
-            };
-            let connect = || async { Etcd::connect([endpoint], Some(options)).await.map(Arc::new) };
-            member.etcd.get_or_try_init(connect).await.map_err(classify)
-        };
-        let etcd = match member.etcd.get() {
-            Some(etcd) => etcd,
-            None => Box::pin(connect()).await?,
+        let etcd = match connection.etcd() {
+            Some(etcd) => etcd.clone(),
+            None => Box::pin(connection.dial(&self.dialer, endpoint)).await?,
         };
         let mut logins = 0;
         loop {
-            let (generation, revision) = (member.login_generation(), self.identity.revision());
+            let (generation, revision) = (connection.login_generation(), self.identity.revision());
             let failure = match call(etcd.clone()).await {
-                Ok(reply) => return Ok(self.identity.check(endpoint, &reply, revision).map(|()| reply)?),
+                Ok(reply) => {
+                    self.note_outcome(&connection, true);
+                    return Ok(self.identity.check(endpoint, &reply, revision).map(|()| reply)?);
+                }
                 Err(failure) => classify(failure),
             };
+            self.note_outcome(&connection, failure.is_reply);
             let may_be_expired = T::DENIES_EXPIRED_LOGINS && logins == 0 && failure.error.kind() == ErrorKind::Denied;
             if !self.has_login || !(failure.login_expired || may_be_expired) {
                 return Err(failure);
@@ -326,18 +332,26 @@ impl Client {
                 return Err(Failure { error, fail_over: true, ..failure });
             }
             logins += 1;
-            let login = Box::pin(self.login()).await?;
-            Box::pin(member.log_in_again(etcd, generation, login)).await.map_err(classify)?;
+            let login = Box::pin(self.dialer.login()).await?;
+            Box::pin(connection.log_in_again(&etcd, generation, login)).await.map_err(classify)?;
         }
     }
 
-    /// The user and password from the credentials provider, if there is one.
-    async fn login(&self) -> Result<Option<(String, String)>> {
-        let Some(provider) = &self.credentials else { return Ok(None) };
-        let credentials = provider.credentials(self.timeout).await?;
-        let missing = || Error::invalid_config("the credentials provider returned no user name, which etcd requires");
-        Ok(Some((credentials.user().ok_or_else(missing)?.to_owned(), credentials.password().to_owned())))
+    fn note_outcome(&self, connection: &Connection, has_reply: bool) {
+        connection.set_open(has_reply);
+        if has_reply {
+            self.first.mark_reached();
+        }
     }
+}
+
+fn keep_alive(members: Arc<[Member]>, limit: Duration) -> Result<KeepAlive> {
+    KeepAlive::start(KeepAlive::INTERVAL, move || {
+        let members = members.clone();
+        async move {
+            join_all(members.iter().map(|member| member.ping(limit))).await;
+        }
+    })
 }
 
 impl fmt::Debug for Client {

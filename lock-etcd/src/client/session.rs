@@ -13,7 +13,7 @@ use lock_core::{Clock, Effect, Error, ErrorKind, Moment, Result};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::Client;
-use super::connect::{CallKind, Connections};
+use super::connect::CallKind;
 use super::identity::Reply;
 
 /// Grants an etcd lease, and returns its ID and TTL. etcd uses whole seconds and enforces a minimum TTL.
@@ -88,12 +88,11 @@ const MAX_IDLE_STREAMS: usize = 16;
 /// An idle keepalive stream to one member. A stream whose keepalive was interrupted is dropped, so that a late reply is
 /// never mistaken for the reply to the next one.
 pub(crate) struct KeepAliveStream {
-    /// The connections that it belongs to. Each runtime has its own.
-    connections: Weak<Connections>,
+    /// The connection that it belongs to.
+    etcd: Weak<Etcd>,
     member: usize,
     keeper: LeaseKeeper,
     replies: LeaseKeepAliveStream,
-    opened: std::time::Instant,
     permit: Option<OwnedSemaphorePermit>,
 }
 
@@ -142,6 +141,9 @@ impl Heartbeat {
                 Some(Duration::from_secs(reply.ttl().unsigned_abs()))
             }
         };
+        if let Some(ttl) = ttl {
+            self.client.keep_alive.extend(ttl);
+        }
         Ok(ttl.map(|ttl| (since, ttl)))
     }
 
@@ -180,12 +182,11 @@ impl Heartbeat {
     }
 
     async fn keep_alive(&self, lease_id: i64, slot: &Mutex<Option<KeepAliveStream>>) -> Result<Opened> {
-        let connections = self.client.connections.get()?;
         let stream = locked(slot).take();
         let is_usable = |stream: &KeepAliveStream| {
-            std::ptr::eq(stream.connections.as_ptr(), Arc::as_ptr(&connections))
-                && stream.member == self.client.preferred()
-                && connections.last_replacement().is_none_or(|replaced| replaced < stream.opened)
+            let preferred = self.client.preferred();
+            let connection = self.client.members[preferred].heartbeat_connection();
+            stream.member == preferred && connection.etcd().map(Arc::as_ptr) == Some(stream.etcd.as_ptr())
         };
         if let Some(mut stream) = stream.filter(is_usable) {
             let reply = tokio::time::timeout(self.client.timeout, stream.keep_alive()).await;
@@ -194,7 +195,7 @@ impl Heartbeat {
                 return Ok(Opened::Confirmed(Box::new(stream), reply));
             }
         }
-        let open = |etcd| self.open_stream(etcd, Arc::downgrade(&connections), lease_id);
+        let open = |etcd| self.open_stream(etcd, lease_id);
         let mut opened = self.client.call(CallKind::Heartbeat, "renewing", open).await?;
         if let Opened::Confirmed(stream, _) = &mut opened.value {
             stream.member = opened.member;
@@ -202,13 +203,7 @@ impl Heartbeat {
         Ok(opened.value)
     }
 
-    async fn open_stream(
-        &self,
-        etcd: Arc<Etcd>,
-        connections: Weak<Connections>,
-        lease_id: i64,
-    ) -> Result<Opened, etcd_client::Error> {
-        let opened = std::time::Instant::now();
+    async fn open_stream(&self, etcd: Arc<Etcd>, lease_id: i64) -> Result<Opened, etcd_client::Error> {
         let (keeper, replies) = match etcd.lease_client().keep_alive(lease_id).await {
             // This is how the client reports a TTL of 0. A proxy may send it for a lease with less than a second left.
             Err(etcd_client::Error::LeaseKeepAliveError(_)) if !self.client.is_proxied() => return Ok(Opened::Gone),
@@ -218,7 +213,8 @@ impl Heartbeat {
         if self.client.is_proxied() {
             return Ok(Opened::Unconfirmed);
         }
-        let mut stream = KeepAliveStream { connections, member: usize::MAX, keeper, replies, opened, permit: None };
+        let mut stream =
+            KeepAliveStream { etcd: Arc::downgrade(&etcd), member: usize::MAX, keeper, replies, permit: None };
         // A proxy that forwards the real member list can be recognized only by not answering.
         match tokio::time::timeout(self.client.timeout / 2, stream.keep_alive()).await {
             Ok(reply) => Ok(Opened::Confirmed(Box::new(stream), reply?)),

@@ -28,10 +28,12 @@ pub struct EtcdConfig {
     pub tls: Option<Tls>,
     /// The response timeout, after which another member is tried. The default is one second.
     pub response_timeout: Duration,
-    /// The timeout for connecting to one member. The default is one second.
+    /// The timeout for connecting to one member. The default is one second. Unless it is changed, or set in the URL,
+    /// the first connection may take 10 seconds.
     pub connect_timeout: Duration,
     /// Declares whether acknowledged writes survive a power loss. See [`durable`](EtcdConfig::durable()).
     pub durable: Option<bool>,
+    pub(crate) is_connect_timeout_in_url: bool,
 }
 
 const URL_KEYS: [&str; 3] = ["connect_timeout", "response_timeout", "durable"];
@@ -54,6 +56,7 @@ impl EtcdConfig {
             response_timeout: DEFAULT_TIMEOUT,
             connect_timeout: DEFAULT_TIMEOUT,
             durable: None,
+            is_connect_timeout_in_url: false,
         }
     }
 
@@ -103,8 +106,13 @@ impl EtcdConfig {
         let timeout = |key: &str| url.duration_in(key, &TIMEOUT_RANGE).map(|given| given.unwrap_or(DEFAULT_TIMEOUT));
         config.response_timeout = timeout("response_timeout")?;
         config.connect_timeout = timeout("connect_timeout")?;
+        config.is_connect_timeout_in_url = url.value("connect_timeout").is_some();
         config.durable = url.flag("durable")?;
         Ok(config)
+    }
+
+    pub(crate) fn has_explicit_connect_timeout(&self) -> bool {
+        self.is_connect_timeout_in_url || self.connect_timeout != DEFAULT_TIMEOUT
     }
 }
 

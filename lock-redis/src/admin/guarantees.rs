@@ -57,21 +57,31 @@ impl Access {
     }
 }
 
+enum Probe {
+    /// An error means that the probe was interrupted. A refused query only leaves its part unknown.
+    Reached(Result<Box<ServerInfo>>),
+    Down(Error),
+}
+
 /// Queries all masters. A cluster node that is down affects only the locks in its slots, and confirms no fact.
 pub(crate) async fn probe(cx: &Context) -> Result<Vec<ServerInfo>> {
     let nodes = cx.client()?.masters().await?;
     let answers = join_all(nodes.iter().map(|node| async move {
-        node.connection().await?;
-        Ok::<_, Error>(node.server_info().await.ok())
+        match node.connection().await {
+            Ok(_) => Probe::Reached(node.server_info().await.map(Box::new)),
+            Err(error) => Probe::Down(error),
+        }
     }))
     .await;
-    let is_any_up = answers.iter().any(Result::is_ok);
-    let servers = nodes.iter().zip(answers).map(|(node, answer)| match answer {
-        Ok(Some(server)) => Ok(server),
-        Err(error) if !is_any_up || !error.is_retryable() => Err(error),
-        _ => Ok(ServerInfo::parse(&node.name, Vec::new())),
-    });
-    let servers = servers.collect::<Result<Vec<_>>>()?;
+    let is_any_up = answers.iter().any(|answer| matches!(answer, Probe::Reached(_)));
+    let mut servers = Vec::new();
+    for (node, answer) in nodes.iter().zip(answers) {
+        match answer {
+            Probe::Reached(server) => servers.push(*server?),
+            Probe::Down(error) if !is_any_up || !error.is_retryable() => return Err(error),
+            Probe::Down(_) => servers.push(ServerInfo::parse(&node.name, Vec::new())),
+        }
+    }
     if let Some(replica) = servers.iter().find(|server| server.is_replica) {
         // During a failover, an address leads to the demoted master for a while.
         let text = format!("{} is a read-only replica; use the address of its master", replica.name);

@@ -13,6 +13,7 @@ use super::connect::Connector;
 use super::connection::Reply;
 use super::endpoint::Endpoint;
 use super::node::{Node, run_detached};
+use super::server::{Servers, Traffic};
 use super::slot_map::SlotMap;
 use crate::layout::keys::SLOT_COUNT;
 use crate::layout::script::Call;
@@ -20,6 +21,7 @@ use crate::layout::script::Call;
 /// The nodes of a cluster, and the cached slot map.
 pub(crate) struct Cluster {
     connector: Connector,
+    servers: Arc<Servers>,
     seeds: Vec<(String, u16)>,
     state: Mutex<Members>,
     /// Held while the slot map is read. Contains the start time and outcome of the last read.
@@ -49,8 +51,8 @@ impl Members {
 }
 
 impl Cluster {
-    pub(crate) fn new(connector: Connector, seeds: Vec<(String, u16)>) -> Cluster {
-        Cluster { connector, seeds, state: Mutex::default(), refreshing: tokio::sync::Mutex::default() }
+    pub(crate) fn new(connector: Connector, servers: Arc<Servers>, seeds: Vec<(String, u16)>) -> Cluster {
+        Cluster { connector, servers, seeds, state: Mutex::default(), refreshing: tokio::sync::Mutex::default() }
     }
 
     fn state(&self) -> MutexGuard<'_, Members> {
@@ -60,12 +62,15 @@ impl Cluster {
     /// Returns the node at an address that `source` reported. A node that does not know its own host reports an empty
     /// one, which stands for the host of `source`.
     fn node_at(&self, host: &str, port: u16, source: &Node) -> Arc<Node> {
-        let host = match (host, &source.connector.endpoint) {
+        let host = match (host, source.endpoint()) {
             ("" | "?", Endpoint::Address(host, _)) => host,
             _ => host,
         };
-        let node = || Arc::new(Node::new(self.connector.for_address(host, port)));
-        self.state().nodes.entry((host.to_owned(), port)).or_insert_with(node).clone()
+        self.state().nodes.entry((host.to_owned(), port)).or_insert_with(|| self.new_node(host, port)).clone()
+    }
+
+    fn new_node(&self, host: &str, port: u16) -> Arc<Node> {
+        Arc::new(Node::new(self.servers.get(self.connector.for_address(host, port), Traffic::Scripts)))
     }
 
     /// The cached owner of a slot.
@@ -155,10 +160,10 @@ impl Cluster {
 
     /// The nodes that own slots, and the seeds.
     fn known_nodes(&self) -> Vec<Arc<Node>> {
+        let masters = locked(&self.servers.cluster_masters).clone();
         let mut state = self.state();
-        for (host, port) in &self.seeds {
-            let node = || Arc::new(Node::new(self.connector.for_address(host, *port)));
-            state.nodes.entry((host.clone(), *port)).or_insert_with(node);
+        for (host, port) in self.seeds.iter().chain(&masters) {
+            state.nodes.entry((host.clone(), *port)).or_insert_with(|| self.new_node(host, *port));
         }
         state.nodes.values().cloned().collect()
     }
@@ -206,10 +211,15 @@ impl Cluster {
             .collect();
         ranges.sort_by_key(|(first, ..)| *first);
         let mut state = self.state();
-        let seeds = &self.seeds;
+        let mut masters = Vec::new();
         state.nodes.retain(|address, node| {
-            seeds.contains(address) || ranges.iter().any(|(.., owner)| Arc::ptr_eq(owner, node))
+            let is_master = ranges.iter().any(|(.., owner)| Arc::ptr_eq(owner, node));
+            if is_master {
+                masters.push(address.clone());
+            }
+            is_master || self.seeds.contains(address)
         });
+        *locked(&self.servers.cluster_masters) = masters;
         state.ranges = ranges;
         state.stale = false;
     }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
+use lock_core::internal::FirstConnection;
 use lock_core::{Effect, Error, ErrorKind, Result};
 use redis::io::tcp::{TcpSettings, socket2::TcpKeepalive};
 use redis::{
@@ -15,7 +16,6 @@ use redis::{
 use super::connection::{Handle, Multiplexed};
 use super::endpoint::Endpoint;
 use super::primary::Primary;
-use super::shared::SharedConnections;
 use super::tls::{self, TlsSettings};
 use super::watch::Subscriptions;
 use crate::config::{EnvPassword, RedisConfig, Topology};
@@ -29,7 +29,7 @@ pub(crate) struct Connector {
     pub(crate) tls: Option<TlsSettings>,
     /// Shared by all connectors of a store; `None` on a cluster.
     pub(super) primary: Option<Arc<Primary>>,
-    pub(super) shared: Arc<SharedConnections>,
+    pub(super) first: Arc<FirstConnection>,
     /// The application's connection, which is used instead of new ones.
     pub(super) own: Option<Handle>,
 }
@@ -52,7 +52,9 @@ impl Connector {
             Topology::OwnConnection => Endpoint::Own,
         };
         let (tls, primary) = (TlsSettings::load(&config)?, (!config.is_cluster()).then(Arc::default));
-        Ok(Connector { config, endpoint, tls, primary, shared: Arc::default(), own: None })
+        let is_own = config.topology == Topology::OwnConnection;
+        let first = Arc::new(FirstConnection::new(is_own || config.has_explicit_connect_timeout()));
+        Ok(Connector { config, endpoint, tls, primary, first, own: None })
     }
 
     /// The same settings for another server.
@@ -60,19 +62,23 @@ impl Connector {
         Connector { endpoint: Endpoint::Address(host.to_owned(), port), ..self.clone() }
     }
 
-    /// Connects, and returns the endpoint that was reached, which with sentinels is the master's address. The
-    /// connect timeout covers all servers that this involves.
-    pub(super) async fn connect(&self, subscriptions: Arc<Subscriptions>) -> Result<(Handle, Endpoint)> {
+    /// Connects, and returns the endpoint that was reached, which with sentinels is the master's address. `limit`
+    /// covers all servers that this involves.
+    pub(super) async fn connect(
+        &self,
+        subscriptions: Arc<Subscriptions>,
+        limit: Duration,
+    ) -> Result<(Handle, Endpoint)> {
         if let Some(own) = &self.own {
             return Ok((own.clone(), self.endpoint.clone()));
         }
         let connecting = async {
-            let login = &self.login().await?;
+            let login = &self.login(limit).await?;
             let address = match &self.endpoint {
                 Endpoint::Address(host, port) => self.address(host, *port),
                 Endpoint::Socket(path) => ConnectionAddr::Unix(path.clone()),
                 Endpoint::Master { sentinels, service } => {
-                    return self.connect_to_master(sentinels, service, login, subscriptions).await;
+                    return self.connect_to_master(sentinels, service, login, subscriptions, limit).await;
                 }
                 Endpoint::Own => {
                     return Err(Error::invalid_config("no connection was provided; use RedisStore::from_connection"));
@@ -80,18 +86,17 @@ impl Connector {
             };
             Ok((self.open(address, login, subscriptions).await?, self.endpoint.clone()))
         };
-        let limit = self.config.connect_timeout;
         let timed_out = |_| Error::no_answer(format_args!("{}: connecting", self.endpoint), limit, Effect::None);
         let (connection, endpoint) = tokio::time::timeout(limit, connecting).await.map_err(timed_out)??;
         Ok((Handle::Multiplexed(connection), endpoint))
     }
 
     /// The current login. A credentials provider is asked for each new connection.
-    async fn login(&self) -> Result<RedisConnectionInfo> {
-        let RedisConfig { user, password, credentials, database, connect_timeout, .. } = &*self.config;
+    async fn login(&self, limit: Duration) -> Result<RedisConnectionInfo> {
+        let RedisConfig { user, password, credentials, database, .. } = &*self.config;
         let login = match credentials {
             Some(provider) => {
-                let current = provider.credentials(*connect_timeout).await?;
+                let current = provider.credentials(limit).await?;
                 login_as(current.user().or(user.as_deref()), Some(current.password()))
             }
             None => login_as(user.as_deref(), password.as_deref()),
@@ -194,8 +199,9 @@ impl Connector {
         service: &str,
         login: &RedisConnectionInfo,
         subscriptions: Arc<Subscriptions>,
+        limit: Duration,
     ) -> Result<(Multiplexed, Endpoint)> {
-        let (host, port) = self.nominated_master(sentinels, service).await?;
+        let (host, port) = self.nominated_master(sentinels, service, limit / 2).await?;
         let mut connection = self.open(self.address(&host, port), login, subscriptions).await?;
         let master = Endpoint::Address(host, port);
         if query_role(&mut connection).await.is_some_and(|role| role != "master") {
@@ -206,8 +212,13 @@ impl Connector {
     }
 
     /// The master that a majority of the responding sentinels names. Polling stops when more than half of all
-    /// sentinels agree, or after half of the connect timeout, since one may be down.
-    async fn nominated_master(&self, sentinels: &[(String, u16)], service: &str) -> Result<(String, u16)> {
+    /// sentinels agree, or after `limit`, since one may be down.
+    async fn nominated_master(
+        &self,
+        sentinels: &[(String, u16)],
+        service: &str,
+        limit: Duration,
+    ) -> Result<(String, u16)> {
         let unavailable = |why: &str| Error::refused(ErrorKind::Unavailable, format!("{}: {why}", self.endpoint));
         let mut last = unavailable("no sentinel knows this service");
         let mut queries = tokio::task::JoinSet::new();
@@ -229,7 +240,10 @@ impl Connector {
             }
         };
         // After a timeout, the votes received so far decide.
-        let _ = tokio::time::timeout(self.config.connect_timeout / 2, polling).await;
+        let has_timed_out = tokio::time::timeout(limit, polling).await.is_err();
+        if has_timed_out && votes.is_empty() {
+            return Err(Error::no_answer(format_args!("{}: asking the sentinels", self.endpoint), limit, Effect::None));
+        }
         let total: usize = votes.values().sum();
         match votes.into_iter().find(|(_, count)| *count > total / 2) {
             Some((master, _)) => Ok(master),

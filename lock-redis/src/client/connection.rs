@@ -1,18 +1,27 @@
 //! One open connection, and the replies that arrive on it.
 
 use std::ops::{Deref, DerefMut};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-use lock_core::{Error, Result, Retention};
+use futures_util::FutureExt as _;
+use lock_core::internal::SharedConnection;
+use lock_core::kit::Batcher;
+use lock_core::{Effect, Error, Result, Retention};
 use redis::aio::MultiplexedConnection;
 use redis::{AsyncConnectionConfig, Cmd, FromRedisValue, Pipeline, RedisConnectionInfo, RedisResult, Value};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::task::JoinSet;
+use tokio::time::timeout;
 
 use super::endpoint::Endpoint;
-use super::watch::Subscriptions;
-use crate::error;
+use super::primary::Primary;
+use super::watch::{Channel, Subscriptions};
+use crate::error::{self, CallError};
+
+/// The most channels in one `SUBSCRIBE`.
+const MAX_SUBSCRIBE_BATCH: usize = 512;
 
 /// The client crate's handle to a connection that the store opened, or that the application lent.
 #[derive(Clone)]
@@ -75,11 +84,39 @@ macro_rules! on_handle {
     };
 }
 
+/// Which runtimes use a connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Role {
+    /// All of them. It lives on the background runtime.
+    Main,
+    /// The busy runtime on which it lives.
+    Extra,
+}
+
+impl Role {
+    /// Creates a batcher whose tasks run on the connection's runtime.
+    pub(super) fn subscription_batcher(self) -> Batcher<String, Arc<Channel>> {
+        let batcher = Batcher::new("redis", MAX_SUBSCRIBE_BATCH);
+        match self {
+            Role::Main => batcher.in_background(),
+            Role::Extra => batcher,
+        }
+    }
+}
+
 pub(crate) struct Connection {
     pub(super) handle: Handle,
     /// The server that was reached; sentinels may name another one later.
     pub(crate) endpoint: Endpoint,
+    /// The server's name in error messages.
+    pub(super) server: String,
+    pub(super) response_timeout: Duration,
+    pub(super) primary: Option<Arc<Primary>>,
+    pub(super) role: Role,
     pub(super) subscriptions: Arc<Subscriptions>,
+    pub(super) subscribing: Batcher<String, Arc<Channel>>,
+    /// A call has timed out. The connection is not used until it answers a ping.
+    pub(super) is_stalled: AtomicBool,
     /// The server's retention, if it has any, and when that was read. Reading it once is enough, because a restart
     /// ends the connection.
     pub(super) retention: OnceLock<(Retention, Instant)>,
@@ -93,6 +130,60 @@ impl Connection {
             Some((Retention::Since(time), known)) => Retention::Since(*time + sent.saturating_duration_since(*known)),
             None => Retention::Since(Duration::ZERO),
         }
+    }
+
+    /// Runs `call` within `limit`, and stops using the connection if it has become useless.
+    pub(super) fn within<T>(
+        &self,
+        action: &'static str,
+        limit: Duration,
+        call: impl Future<Output = RedisResult<T>>,
+    ) -> impl Future<Output = Result<T, CallError>> {
+        // An `async fn` would store `call` twice.
+        timeout(limit, call).map(move |outcome| match outcome {
+            Ok(Ok(answer)) => Ok(answer),
+            Ok(Err(error)) => {
+                if error::is_read_only(&error)
+                    && !self.subscriptions.is_closed()
+                    && let Some(primary) = &self.primary
+                {
+                    primary.leave();
+                }
+                if error::ends_connection(&error) {
+                    self.subscriptions.close();
+                }
+                Err(CallError::Redis(error))
+            }
+            Err(_) => {
+                self.set_aside();
+                Err(Error::no_answer(format_args!("{}: {action}", self.server), limit, Effect::Unknown).into())
+            }
+        })
+    }
+
+    /// Stops using a connection that has timed out, and wakes its waiters so that they retry. A main connection is not
+    /// closed, because it may turn out to be irreplaceable.
+    fn set_aside(&self) {
+        match self.role {
+            Role::Main => {
+                self.is_stalled.store(true, Ordering::Relaxed);
+                self.subscriptions.notify_all();
+            }
+            Role::Extra => self.subscriptions.close(),
+        }
+    }
+
+    /// Returns true if the connection is open and answers within `limit`. An error reply is an answer too, since the
+    /// user may lack the privilege.
+    pub(super) async fn ping(&self, limit: Duration) -> bool {
+        let has_answered = match self.within("pinging", limit, self.send(&redis::cmd("PING"), false)).await {
+            Ok(_) => true,
+            Err(failure) => !failure.code().is_empty(),
+        };
+        if has_answered {
+            self.is_stalled.store(false, Ordering::Relaxed);
+        }
+        self.is_open()
     }
 
     /// Sends a command. `asking` is for the cluster node to which the slot is migrating.
@@ -121,6 +212,12 @@ impl Connection {
     pub(super) async fn unsubscribe(&self, channels: &[String]) -> RedisResult<()> {
         // Without arguments, the command would unsubscribe from everything.
         if channels.is_empty() { Ok(()) } else { on_handle!(self.handle, unsubscribe(channels)) }
+    }
+}
+
+impl SharedConnection for Connection {
+    fn is_open(&self) -> bool {
+        !self.is_stalled.load(Ordering::Relaxed) && !self.subscriptions.is_closed()
     }
 }
 

@@ -13,7 +13,7 @@ mod node;
 pub(crate) mod own_connection;
 mod primary;
 mod replicas;
-mod shared;
+pub(crate) mod server;
 mod slot_map;
 mod subscribe;
 mod tls;
@@ -30,6 +30,7 @@ use self::connect::Connector;
 use self::connection::Reply;
 use self::node::{Node, run_detached};
 use self::replicas::Replicas;
+use self::server::{Servers, Traffic};
 use crate::config::Topology;
 use crate::error::{self, CallError};
 use crate::layout::script::Call;
@@ -37,40 +38,42 @@ use crate::layout::script::Call;
 /// Keys that one `SCAN` visits, matching or not. The server is blocked for these few milliseconds.
 const SCAN_STEP: usize = 4_000;
 
-/// The connections of one runtime, whose tasks drive them. Each is opened on first use.
+/// One runtime's access to the servers.
 pub(crate) struct Client {
-    servers: Servers,
+    nodes: Nodes,
     pub(crate) replicas: Replicas,
 }
 
 #[derive(Clone)]
-enum Servers {
+enum Nodes {
     Single(Arc<Node>),
     Cluster(Arc<Cluster>),
 }
 
 impl Client {
-    pub(crate) fn new(connector: &Connector) -> Client {
-        let servers = match &connector.config.topology {
-            Topology::Cluster(seeds) => Servers::Cluster(Arc::new(Cluster::new(connector.clone(), seeds.clone()))),
-            _ => Servers::Single(Arc::new(Node::new(connector.clone()))),
+    pub(crate) fn new(connector: &Connector, servers: &Arc<Servers>) -> Client {
+        let nodes = match &connector.config.topology {
+            Topology::Cluster(seeds) => {
+                Nodes::Cluster(Arc::new(Cluster::new(connector.clone(), servers.clone(), seeds.clone())))
+            }
+            _ => Nodes::Single(Arc::new(Node::new(servers.get(connector.clone(), Traffic::Scripts)))),
         };
-        Client { servers, replicas: Replicas::new(connector.clone()) }
+        Client { nodes, replicas: Replicas::new(connector.clone(), servers.clone()) }
     }
 
     /// The last known owner of a slot.
     pub(crate) async fn node(&self, slot: u16) -> Result<Arc<Node>> {
-        match &self.servers {
-            Servers::Single(node) => Ok(node.clone()),
-            Servers::Cluster(cluster) => cluster.node(slot).await,
+        match &self.nodes {
+            Nodes::Single(node) => Ok(node.clone()),
+            Nodes::Cluster(cluster) => cluster.node(slot).await,
         }
     }
 
     /// All nodes that own slots.
     pub(crate) async fn masters(&self) -> Result<Vec<Arc<Node>>> {
-        match &self.servers {
-            Servers::Single(node) => Ok(vec![node.clone()]),
-            Servers::Cluster(cluster) => cluster.masters().await,
+        match &self.nodes {
+            Nodes::Single(node) => Ok(vec![node.clone()]),
+            Nodes::Cluster(cluster) => cluster.masters().await,
         }
     }
 
@@ -92,19 +95,19 @@ impl Client {
     /// Like [`run_splittable`](Client::run_splittable), for a caller that limits the calls in flight per slot. On a
     /// single server that is enough, so the call needs no permit and no task. `queued_at` is set for a queued call.
     pub(crate) async fn run_limited(&self, call: Call, queued_at: Option<Instant>) -> Result<Option<Reply>> {
-        match &self.servers {
-            Servers::Single(node) => single_outcome(node, &call, node.run(&call, false, queued_at).await),
-            Servers::Cluster(_) => Box::pin(self.run_splittable(call)).await,
+        match &self.nodes {
+            Nodes::Single(node) => single_outcome(node, &call, node.run(&call, false, queued_at).await),
+            Nodes::Cluster(_) => Box::pin(self.run_splittable(call)).await,
         }
     }
 
     /// Runs a call in its own task, so that a caller that is not polled holds no permit.
     async fn dispatch(&self, call: Call, may_split: bool) -> Result<Option<Reply>> {
-        let (servers, started) = (self.servers.clone(), Arc::new(AtomicBool::new(false)));
+        let (nodes, started) = (self.nodes.clone(), Arc::new(AtomicBool::new(false)));
         run_detached(call.script.action, Some(started.clone()), async move {
-            match servers {
-                Servers::Single(node) => single_outcome(&node, &call, node.run_bounded(&call, false, &started).await),
-                Servers::Cluster(cluster) => cluster.run(&call, may_split, &started).await,
+            match nodes {
+                Nodes::Single(node) => single_outcome(&node, &call, node.run_bounded(&call, false, &started).await),
+                Nodes::Cluster(cluster) => cluster.run(&call, may_split, &started).await,
             }
         })
         .await
@@ -133,7 +136,7 @@ impl Client {
 
 fn single_outcome(node: &Node, call: &Call, outcome: Result<Reply, CallError>) -> Result<Option<Reply>> {
     outcome.map(Some).map_err(|failure| match failure.code() {
-        "MOVED" | "ASK" | "CROSSSLOT" | "CLUSTERDOWN" => Error::invalid_config(node.connector.endpoint.cluster_hint()),
+        "MOVED" | "ASK" | "CROSSSLOT" | "CLUSTERDOWN" => Error::invalid_config(node.endpoint().cluster_hint()),
         _ => node.error(call.script.action, failure),
     })
 }

@@ -1,163 +1,97 @@
-//! One server, and its shared connection.
+//! [`Node`]: the calls of one runtime to one server.
 
+use std::pin::pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant, SystemTime};
 
-use futures_util::FutureExt as _;
-use lock_core::kit::{Batcher, locked};
-use lock_core::{Effect, Error, ErrorKind, Result, Retention};
+use lock_core::internal::ExtraConnection;
+use lock_core::{Effect, Error, ErrorKind, Result};
 use redis::{Pipeline, RedisResult, Value};
 use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
+use tokio::time::timeout;
 
-use super::connect::Connector;
 use super::connection::{Connection, Reply};
-use super::watch::{Channel, Subscriptions};
+use super::endpoint::Endpoint;
+use super::server::Server;
 use crate::error::{self, CallError};
-use crate::layout::script::{AT_CONNECT, Call};
+use crate::layout::script::Call;
 use crate::layout::server_info::ServerInfo;
 
 /// The most unbatched script calls in flight per server, which is a few milliseconds of work.
 const MAX_IN_FLIGHT: usize = 256;
-/// The most channels in one `SUBSCRIBE`.
-const MAX_SUBSCRIBE_BATCH: usize = 512;
+/// How long a call waits for a new main connection before it uses an extra one.
+const SLOW_CONNECT: Duration = Duration::from_millis(250);
 
-/// One server, with a connection that all callers share and that is reopened when needed. A call is resent only if
-/// the server has refused it.
+/// One runtime's access to one server. A call is resent only if the server has refused it.
 pub(crate) struct Node {
-    pub(super) connector: Connector,
+    server: Arc<Server>,
     /// The server's name in error messages.
     pub(crate) name: String,
-    response_timeout: Duration,
-    current: Mutex<Option<Arc<Connection>>>,
-    /// Held while connecting, and keeps the last failure with its time. `SingleFlight` does not fit, because it
-    /// would tie the connection to the background runtime.
-    connecting: tokio::sync::Mutex<Option<(Instant, Error)>>,
-    pub(super) subscribing: Batcher<String, Arc<Channel>>,
+    extra: ExtraConnection<Connection>,
     permits: Semaphore,
     /// Separate, so that a burst of requests cannot delay a renewal.
     renewal_permits: Semaphore,
-    /// Whether to check the server and load the scripts on connecting.
-    runs_scripts: bool,
 }
 
 impl Node {
-    pub(super) fn new(connector: Connector) -> Node {
+    pub(super) fn new(server: Arc<Server>) -> Node {
         Node {
-            name: connector.endpoint.to_string(),
-            response_timeout: connector.config.response_timeout,
-            connector,
-            current: Mutex::default(),
-            connecting: tokio::sync::Mutex::default(),
-            subscribing: Batcher::new("redis", MAX_SUBSCRIBE_BATCH),
+            name: server.name.clone(),
+            server,
+            extra: ExtraConnection::for_busy_runtime(),
             permits: Semaphore::new(MAX_IN_FLIGHT),
             renewal_permits: Semaphore::new(MAX_IN_FLIGHT),
-            runs_scripts: true,
         }
     }
 
-    /// A node for `WAIT`, on a server that has already been checked.
-    pub(super) fn for_wait(connector: Connector) -> Node {
-        let response_timeout = connector.config.response_timeout + connector.config.wait_timeout;
-        Node { response_timeout, runs_scripts: false, ..Node::new(connector) }
+    pub(super) fn endpoint(&self) -> &Endpoint {
+        &self.server.connector.endpoint
     }
 
     pub(super) fn error(&self, action: &'static str, failure: CallError) -> Error {
-        match failure {
-            CallError::Converted(error) => error,
-            CallError::Redis(error) => error::classify(&self.name, action, error),
+        failure.classify(&self.name, action)
+    }
+
+    /// The connection for a call, unless the main connection has to be opened first.
+    fn ready_connection(&self) -> Option<Arc<Connection>> {
+        let main = self.server.open_main()?;
+        if self.server.connector.own.is_some() {
+            return Some(main);
         }
+        Some(self.extra.get_or_start(|| self.server.clone().connect_extra()).unwrap_or(main))
     }
 
-    pub(super) fn live_connection(&self) -> Option<Arc<Connection>> {
-        locked(&self.current).as_ref().filter(|connection| !connection.subscriptions.is_closed()).cloned()
-    }
-
-    /// Returns the connection, and opens it if necessary.
-    pub(crate) async fn connection(self: &Arc<Self>) -> Result<Arc<Connection>> {
-        match self.live_connection() {
+    /// Returns a connection for a call that grants no lease, and opens one if necessary.
+    pub(crate) async fn connection(&self) -> Result<Arc<Connection>> {
+        match self.ready_connection() {
             Some(connection) => Ok(connection),
-            None => self.connect_shared(Instant::now()).await,
+            None => Box::pin(self.connect_or_borrow(Instant::now())).await,
         }
     }
 
-    /// Connects for a caller that arrived at `arrived_at`. An attempt that failed later counts as this caller's
-    /// failure too, so that concurrent callers do not try one after the other.
-    async fn connect_shared(self: &Arc<Self>, arrived_at: Instant) -> Result<Arc<Connection>> {
-        let node = self.clone();
-        let connecting = async move {
-            let mut last_failure = node.connecting.lock().await;
-            if let Some(connection) = node.live_connection() {
-                return Ok(connection);
-            }
-            if let Some((_, error)) = last_failure.as_ref().filter(|(when, _)| *when > arrived_at) {
-                return Err(error.clone());
-            }
-            let connected = node.connect().await;
-            *last_failure = connected.as_ref().err().map(|error| (Instant::now(), error.clone()));
-            connected.inspect(|connection| {
-                *locked(&node.current) = Some(connection.clone());
-                node.connector.shared.add(&node.name, node.runs_scripts, connection);
-            })
-        };
-        match run_detached("connecting", None, connecting.boxed()).await {
-            // It is not kept, because the runtime that drives it may stall.
-            Err(error) if error::may_be_full(&error) => {
-                self.connector.shared.find(&self.name, self.runs_scripts).ok_or(error)
-            }
-            connected => connected,
+    /// Opens a connection for a script call. A grant needs the main connection, on which it will be renewed.
+    async fn connect_for(&self, call: &Call, arrived_at: Instant) -> Result<Arc<Connection>> {
+        if call.may_grant() {
+            self.server.connect_main(arrived_at).await
+        } else {
+            self.connect_or_borrow(arrived_at).await
         }
     }
 
-    async fn connect(&self) -> Result<Arc<Connection>> {
-        let (subscriptions, primary) = (Arc::new(Subscriptions::default()), self.connector.primary.as_deref());
-        let announcements = primary.map_or(0, |primary| primary.announcements());
-        let (handle, endpoint) = self.connector.connect(subscriptions.clone()).await?;
-        let connection = Arc::new(Connection { handle, endpoint, subscriptions, retention: OnceLock::new() });
-        if self.runs_scripts {
-            let run_id = self.prepare(&connection).await?.run_id;
-            let Connection { endpoint, subscriptions, .. } = &*connection;
-            if primary.is_some_and(|primary| !primary.admit(announcements, endpoint, run_id, subscriptions)) {
-                let text = format!("{}: the master changed while connecting", self.name);
-                return Err(Error::refused(ErrorKind::Unavailable, text));
-            }
-        } else if let Some(primary) = primary {
-            primary.add(&connection.subscriptions);
+    /// Opens the main connection. If that fails or is slow, an extra connection serves, provided that its runtime runs.
+    async fn connect_or_borrow(&self, arrived_at: Instant) -> Result<Arc<Connection>> {
+        let borrow = || self.extra.get().or_else(|| self.server.any_extra());
+        let mut connecting = pin!(self.server.connect_main(arrived_at));
+        match timeout(SLOW_CONNECT, &mut connecting).await {
+            Ok(Ok(connection)) => Ok(connection),
+            Ok(Err(error)) => borrow().ok_or(error),
+            Err(_) => match borrow() {
+                Some(connection) => Ok(connection),
+                None => connecting.await,
+            },
         }
-        Ok(connection)
-    }
-
-    /// Reads the server's state and settings, and loads the scripts, in one round trip.
-    async fn prepare(&self, connection: &Arc<Connection>) -> Result<ServerInfo> {
-        const ACTION: &str = "inspecting the server and loading scripts";
-        let (mut pipeline, config) = (ServerInfo::queries(), &self.connector.config);
-        let query_count = pipeline.len();
-        for script in AT_CONNECT {
-            pipeline.cmd("SCRIPT").arg("LOAD").arg(&*script.text());
-        }
-        let answers = self.within(ACTION, connection, connection.send_pipeline(&pipeline)).await;
-        let mut answers = answers.map_err(|failure| self.error(ACTION, failure))?;
-        let loaded = answers.split_off(query_count.min(answers.len()));
-        // A refused query is not an error: that server has no known retention, and no vote in a quorum.
-        let server = ServerInfo::parse(&self.name, answers);
-        match server.mode.as_deref() {
-            Some("cluster") if !config.is_cluster() => {
-                return Err(Error::invalid_config(self.connector.endpoint.cluster_hint()));
-            }
-            Some("sentinel") => {
-                let text = format!("{} is a sentinel; use redis-sentinel://HOST,HOST,HOST/SERVICE", self.name);
-                return Err(Error::invalid_config(text));
-            }
-            _ => {}
-        }
-        // The application's connection can reconnect unnoticed, so the server's uptime proves nothing there.
-        let is_known = |retention: &Retention| self.connector.own.is_none() || *retention == Retention::Complete;
-        if let Some(retention) = server.retention(config.durable).filter(is_known) {
-            let _ = connection.retention.set((retention, Instant::now()));
-        }
-        Value::Array(loaded).extract_error().map_err(|error| error::classify(&self.name, ACTION, error))?;
-        Ok(server)
     }
 
     /// Runs a script; the caller limits the calls in flight. `asking` is for the target of a slot migration.
@@ -168,9 +102,9 @@ impl Node {
         queued_at: Option<Instant>,
     ) -> Result<Reply, CallError> {
         // Rare paths are boxed to keep this future small, since every lock operation creates one.
-        let mut connection = match self.live_connection() {
+        let mut connection = match self.ready_connection() {
             Some(connection) => connection,
-            None => Box::pin(self.connect_shared(queued_at.unwrap_or_else(Instant::now))).await?,
+            None => Box::pin(self.connect_for(call, queued_at.unwrap_or_else(Instant::now))).await?,
         };
         let action = call.script.action;
         let mut answer = self.within(action, &connection, connection.send(&call.command, asking)).await;
@@ -179,7 +113,7 @@ impl Node {
         }
         // A replica has refused the call. The address may lead to the new master by now.
         if !asking && matches!(&answer, Err(CallError::Redis(error)) if error::is_read_only(error)) {
-            connection = Box::pin(self.connection()).await?;
+            connection = Box::pin(self.connect_for(call, Instant::now())).await?;
             answer = Box::pin(self.run_as_text(&connection, call, false)).await;
         }
         Ok(Reply { value: answer?, connection, slot: call.slot, action })
@@ -211,44 +145,21 @@ impl Node {
 
     /// The server's state and settings, as far as this user may read them.
     pub(crate) async fn server_info(self: &Arc<Self>) -> Result<ServerInfo> {
+        const ACTION: &str = "inspecting the server";
         let asked = SystemTime::now();
-        Ok(ServerInfo::read(&self.name, asked, self.commands("inspecting the server", &ServerInfo::queries()).await?))
+        let answers = self.commands(ACTION, &ServerInfo::queries()).await?;
+        error::check_not_interrupted(&self.name, ACTION, &answers)?;
+        Ok(ServerInfo::read(&self.name, asked, answers))
     }
 
-    /// Runs `call` within the response timeout, and retires the connection if it has become useless.
+    /// Runs `call` on `connection` within this server's response timeout.
     pub(super) fn within<T>(
         &self,
         action: &'static str,
-        connection: &Arc<Connection>,
+        connection: &Connection,
         call: impl Future<Output = RedisResult<T>>,
     ) -> impl Future<Output = Result<T, CallError>> {
-        // An `async fn` would store `call` twice.
-        tokio::time::timeout(self.response_timeout, call).map(move |outcome| match outcome {
-            Ok(Ok(answer)) => Ok(answer),
-            Ok(Err(error)) => {
-                if error::is_read_only(&error)
-                    && !connection.subscriptions.is_closed()
-                    && let Some(primary) = &self.connector.primary
-                {
-                    primary.leave();
-                }
-                if error::ends_connection(&error) {
-                    self.retire(connection);
-                }
-                Err(CallError::Redis(error))
-            }
-            Err(_) => {
-                self.retire(connection);
-                Err(Error::no_answer(format_args!("{}: {action}", self.name), self.response_timeout, Effect::Unknown)
-                    .into())
-            }
-        })
-    }
-
-    /// Stops using a connection, and wakes its waiters so that they retry.
-    fn retire(&self, connection: &Arc<Connection>) {
-        locked(&self.current).take_if(|current| Arc::ptr_eq(current, connection));
-        connection.subscriptions.close();
+        connection.within(action, self.server.response_timeout, call)
     }
 }
 

@@ -13,6 +13,7 @@ use redis::{Cmd, Value};
 use super::connect::Connector;
 use super::connection::Connection;
 use super::node::Node;
+use super::server::{Servers, Traffic};
 use crate::error::{self, CallError};
 use crate::layout::record::millis;
 
@@ -24,6 +25,7 @@ const WRITE_MARKER: &str = "redis.call('PEXPIRE', KEYS[1], 1000) return redis.ca
 
 pub(crate) struct Replicas {
     connector: Connector,
+    servers: Arc<Servers>,
     /// By address.
     masters: Mutex<HashMap<String, Arc<Master>>>,
 }
@@ -36,23 +38,19 @@ struct Master {
 }
 
 impl Replicas {
-    pub(super) fn new(connector: Connector) -> Replicas {
-        Replicas { connector, masters: Mutex::default() }
+    pub(super) fn new(connector: Connector, servers: Arc<Servers>) -> Replicas {
+        Replicas { connector, servers, masters: Mutex::default() }
     }
 
     fn master(&self, connection: &Connection) -> Arc<Master> {
         let new = || {
-            let node = Node::for_wait(Connector { endpoint: connection.endpoint.clone(), ..self.connector.clone() });
+            let connector = Connector { endpoint: connection.endpoint.clone(), ..self.connector.clone() };
+            let node = Node::new(self.servers.get(connector, Traffic::Wait));
             let mut wait = redis::cmd("WAIT");
             wait.arg(self.connector.config.wait).arg(millis(self.connector.config.wait_timeout));
             Arc::new(Master { node: Arc::new(node), wait, batcher: Batcher::new("redis", usize::MAX) })
         };
         locked(&self.masters).entry(connection.endpoint.to_string()).or_insert_with(new).clone()
-    }
-
-    /// Opens the `WAIT` connection to the server behind `connection`.
-    pub(crate) async fn connect(&self, connection: &Connection) -> Result<()> {
-        self.master(connection).node.connection().await.map(drop)
     }
 
     /// Counts the replicas that acknowledge everything written so far. Returns as soon as there are enough.

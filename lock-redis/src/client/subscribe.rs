@@ -17,31 +17,36 @@ impl Node {
     /// # Cancel safety
     ///
     /// A channel whose subscription is not confirmed is removed, and its waiters retry.
-    pub(crate) async fn subscribe(self: &Arc<Self>, channel: &str) -> Result<Arc<Channel>> {
-        let subscribed = self.live_connection().and_then(|connection| connection.subscriptions.find(channel));
-        match subscribed {
+    pub(crate) async fn subscribe(&self, channel: &str) -> Result<Arc<Channel>> {
+        self.connection().await?.channel(channel).await
+    }
+
+    /// Like [`subscribe`](Node::subscribe), and stops the messages of `unwanted` if that channel has become idle.
+    pub(crate) async fn subscribe_instead_of(&self, channel: &str, unwanted: &str) -> Result<Arc<Channel>> {
+        let connection = self.connection().await?;
+        if connection.subscriptions.is_idle(unwanted) {
+            return Batcher::run(&connection, channel.to_owned(), Priority::Normal).await;
+        }
+        connection.channel(channel).await
+    }
+}
+
+impl Connection {
+    async fn channel(self: &Arc<Self>, channel: &str) -> Result<Arc<Channel>> {
+        match self.subscriptions.find(channel) {
             Some(subscribed) => Ok(subscribed),
             None => Batcher::run(self, channel.to_owned(), Priority::Normal).await,
         }
     }
 
-    /// Like [`subscribe`](Node::subscribe), and stops the messages of `unwanted` if that channel has become idle.
-    pub(crate) async fn subscribe_instead_of(self: &Arc<Self>, channel: &str, unwanted: &str) -> Result<Arc<Channel>> {
-        match self.live_connection().is_some_and(|connection| connection.subscriptions.is_idle(unwanted)) {
-            true => Batcher::run(self, channel.to_owned(), Priority::Normal).await,
-            false => self.subscribe(channel).await,
-        }
-    }
-
     /// Subscribes to these channels, and unsubscribes from the idle ones.
-    async fn subscribe_batch(self: &Arc<Self>, channels: &[String]) -> Result<Vec<Result<Arc<Channel>>>> {
-        let connection = self.connection().await?;
-        match self.subscribe_to(&connection, &connection.subscriptions.remove_idle(), channels).await {
+    async fn subscribe_batch(&self, channels: &[String]) -> Result<Vec<Result<Arc<Channel>>>> {
+        match self.subscribe_to(&self.subscriptions.remove_idle(), channels).await {
             // One forbidden channel makes the server refuse the whole command.
             Err(error) if error.kind() == ErrorKind::Denied && channels.len() > 1 => {
                 let mut answers = Vec::with_capacity(channels.len());
                 for channel in channels.chunks(1) {
-                    answers.push(self.subscribe_to(&connection, &[], channel).await.map(|one| one[0].clone()));
+                    answers.push(self.subscribe_to(&[], channel).await.map(|one| one[0].clone()));
                 }
                 Ok(answers)
             }
@@ -49,19 +54,14 @@ impl Node {
         }
     }
 
-    async fn subscribe_to(
-        &self,
-        connection: &Arc<Connection>,
-        idle: &[String],
-        channels: &[String],
-    ) -> Result<Vec<Arc<Channel>>> {
+    async fn subscribe_to(&self, idle: &[String], channels: &[String]) -> Result<Vec<Arc<Channel>>> {
         const ACTION: &str = "subscribing";
-        let subscribed: Vec<_> = channels.iter().map(|channel| connection.subscriptions.add(channel)).collect();
+        let subscribed: Vec<_> = channels.iter().map(|channel| self.subscriptions.add(channel)).collect();
         // In this order, so that an idle channel that is wanted again ends up subscribed.
-        let both = async { join(connection.unsubscribe(idle), connection.subscribe(channels)).await.1 };
-        if let Err(failure) = self.within(ACTION, connection, both).await {
-            channels.iter().for_each(|channel| connection.subscriptions.remove(channel));
-            return Err(self.error(ACTION, failure));
+        let both = async { join(self.unsubscribe(idle), self.subscribe(channels)).await.1 };
+        if let Err(failure) = self.within(ACTION, self.response_timeout, both).await {
+            channels.iter().for_each(|channel| self.subscriptions.remove(channel));
+            return Err(failure.classify(&self.server, ACTION));
         }
         // A release may have been published before the subscription, so earlier waiters must retry.
         subscribed.iter().for_each(|channel| channel.notify());
@@ -69,7 +69,7 @@ impl Node {
     }
 }
 
-impl BatchExecutor for Node {
+impl BatchExecutor for Connection {
     type Op = String;
     type Reply = Arc<Channel>;
 

@@ -9,7 +9,7 @@ use lock_core::kit::locked;
 use redis::{PushInfo, PushKind, Value};
 use tokio::sync::watch;
 
-/// The channels that one connection is subscribed to. All waiters of a runtime share them.
+/// The channels that one connection is subscribed to. All its waiters share them.
 #[derive(Debug, Default)]
 pub(crate) struct Subscriptions(Mutex<State>);
 
@@ -104,6 +104,13 @@ impl Subscriptions {
             }
             (PushKind::Disconnection, _) => self.close(),
             _ => {}
+        }
+    }
+
+    /// Wakes all waiters, so that they retry.
+    pub(crate) fn notify_all(&self) {
+        for channel in locked(&self.0).channels.values() {
+            channel.notify();
         }
     }
 

@@ -45,6 +45,7 @@ pub struct RedisConfig {
     /// [`DEFAULT_PREFIX`](RedisConfig::DEFAULT_PREFIX).
     pub prefix: String,
     /// The timeout for connecting; by default [`DEFAULT_CONNECT_TIMEOUT`](RedisConfig::DEFAULT_CONNECT_TIMEOUT).
+    /// Unless it is changed, or set in the URL, the first connection may take 10 seconds.
     pub connect_timeout: Duration,
     /// The timeout for one call; by default [`DEFAULT_RESPONSE_TIMEOUT`](RedisConfig::DEFAULT_RESPONSE_TIMEOUT).
     pub response_timeout: Duration,
@@ -59,6 +60,7 @@ pub struct RedisConfig {
     pub failover: Option<FailOver>,
     /// Tried if the server requires a password and none is set. Only `from_url` reads the environment.
     pub(crate) env_passwords: Vec<EnvPassword>,
+    is_connect_timeout_in_url: bool,
 }
 
 impl RedisConfig {
@@ -110,6 +112,7 @@ impl RedisConfig {
             durable: None,
             failover: None,
             env_passwords: Vec::new(),
+            is_connect_timeout_in_url: false,
         }
     }
 
@@ -146,6 +149,7 @@ impl RedisConfig {
         ] {
             *time = url.duration_in(key, &TIMEOUT_RANGE)?.unwrap_or(*time);
         }
+        config.is_connect_timeout_in_url = url.value("connect_timeout").is_some();
         if let Some(wait) = url.number("wait")? {
             config.wait = u32::try_from(wait).map_err(|_| {
                 Error::invalid_config(format!("wait={wait} is too large; use at most the number of replicas"))
@@ -201,6 +205,10 @@ impl RedisConfig {
         self.sentinel_user = url.value("sentinel_user").map(str::to_owned);
         self.sentinel_password = url.value("sentinel_password").map(str::to_owned);
         Ok(())
+    }
+
+    pub(crate) fn has_explicit_connect_timeout(&self) -> bool {
+        self.is_connect_timeout_in_url || self.connect_timeout != Self::DEFAULT_CONNECT_TIMEOUT
     }
 
     pub(crate) fn is_cluster(&self) -> bool {

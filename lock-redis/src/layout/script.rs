@@ -125,6 +125,11 @@ impl Call {
         std::ptr::eq(self.script, &RENEW) || std::ptr::eq(self.script, &RENEW_SHARES)
     }
 
+    /// Returns true if the call can start a lease.
+    pub(crate) fn may_grant(&self) -> bool {
+        [&REQUEST, &REQUEST_ALL, &SHARE, &BATCH].into_iter().any(|script| std::ptr::eq(self.script, script))
+    }
+
     /// The same call with the script's text instead of its hash, which also loads the script.
     pub(crate) fn to_eval(&self) -> Cmd {
         let mut command = redis::cmd("EVAL");

@@ -33,7 +33,8 @@ pub(crate) const CRASH_AND_POWER_LOSS: Faults = Faults::of(&[Fault::Crash, Fault
 /// The sections of `INFO` that are read.
 const INFO_SECTIONS: [&str; 5] = ["server", "replication", "memory", "persistence", "commandstats"];
 /// The settings that are read with `CONFIG GET`.
-const CONFIG_SETTINGS: [&str; 4] = ["maxmemory-policy", "appendonly", "appendfsync", "no-appendfsync-on-rewrite"];
+const CONFIG_SETTINGS: [&str; 5] =
+    ["maxmemory-policy", "appendonly", "appendfsync", "no-appendfsync-on-rewrite", "timeout"];
 
 impl ServerInfo {
     /// The pipeline whose replies [`read`](ServerInfo::read) parses.
@@ -115,6 +116,12 @@ impl ServerInfo {
         }
         // The uptime is in whole seconds, of which the first and the last may be partial.
         Some(Retention::Since(self.uptime.unwrap_or_default().saturating_sub(Duration::from_secs(2))))
+    }
+
+    /// The time after which the server closes an idle connection, if it is known to do so.
+    pub(crate) fn idle_timeout(&self) -> Option<Duration> {
+        let seconds: u64 = self.setting("timeout")?.parse().ok()?;
+        (seconds > 0).then(|| Duration::from_secs(seconds))
     }
 
     pub(crate) fn setting(&self, name: &str) -> Option<&str> {

@@ -5,7 +5,6 @@ use std::time::{Duration, Instant};
 
 use lock_core::internal::evicted_waiter;
 use lock_core::kit::Submission;
-use lock_core::runtime::background;
 use lock_core::{Attempt, Claim, Contention, Effect, Error, ErrorKind, HeldBy, Lease, Result};
 
 use super::Context;
@@ -53,7 +52,6 @@ pub(crate) async fn request(cx: &Context, claim: &Claim) -> Result<Attempt> {
             if cx.config.wait > 0 {
                 Box::pin(acknowledge_grant(cx, claim, &reply)).await?;
             }
-            warm_up(cx, claim, slot);
             let token = cx.tokens.record(&realm_id, slot, token);
             Ok(Attempt::Granted(Lease::new(claim.ttl(), Some(token), reply.connection.retention_at(sent))))
         }
@@ -187,21 +185,4 @@ pub(super) async fn acknowledge_grant(cx: &Context, claim: &Claim, reply: &Reply
         Err(error) => Error::new(ErrorKind::Unavailable, Effect::Unknown, format!("{text}; releasing it failed"))
             .with_source(error),
     })
-}
-
-/// Connects the background runtime at the first lease so short that connecting could make its first renewal late.
-fn warm_up(cx: &Context, claim: &Claim, slot: u16) {
-    let is_short = !claim.is_fixed() && claim.ttl() < 10 * cx.config.connect_timeout;
-    if !is_short || cx.is_background_warm.load(Ordering::Relaxed) {
-        return;
-    }
-    let Ok(background) = background() else { return };
-    cx.is_background_warm.store(true, Ordering::Relaxed);
-    let (batchers, waits) = (cx.batchers.clone(), cx.config.wait > 0);
-    // After a failure, the renewal connects again and reports the reason.
-    background.spawn(async move {
-        let client = batchers.get()?.client.clone();
-        let connection = client.node(slot).await?.connection().await?;
-        if waits { client.replicas.connect(&connection).await } else { Ok(()) }
-    });
 }

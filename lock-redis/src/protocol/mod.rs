@@ -26,6 +26,7 @@ use self::tokens::Tokens;
 use crate::client::Client;
 use crate::client::connect::Connector;
 use crate::client::connection::Reply;
+use crate::client::server::Servers;
 use crate::config::{RedisConfig, Topology};
 use crate::layout::keys::Keys;
 use crate::layout::record::InfoSuffixCache;
@@ -36,11 +37,10 @@ pub(crate) struct Context {
     pub(crate) tokens: Arc<Tokens>,
     pub(crate) queue: Arc<Queue>,
     /// The batchers of each runtime, with its client.
-    batchers: Arc<PerRuntime<Batchers>>,
+    batchers: PerRuntime<Batchers>,
+    pub(crate) servers: Arc<Servers>,
     info_suffixes: InfoSuffixCache,
     has_warned_of_token: AtomicBool,
-    /// Whether a connection was started on the background runtime, which renews leases.
-    is_background_warm: AtomicBool,
 }
 
 impl Context {
@@ -48,14 +48,16 @@ impl Context {
         let config = connector.config.clone();
         let (keys, tokens) = (Keys::new(&config.prefix, config.is_cluster())?, Arc::new(Tokens::default()));
         let queue = Arc::new(Queue::new(&keys, config.topology != Topology::OwnConnection));
+        let servers = Arc::new(Servers::default());
         let batchers = {
+            let servers = servers.clone();
             let (connector, keys, tokens, queue) = (connector.clone(), keys.clone(), tokens.clone(), queue.clone());
-            Arc::new(PerRuntime::new(move || {
-                Batchers::new(Client::new(&connector), keys.clone(), tokens.clone(), queue.clone())
-            }))
+            PerRuntime::new(move || {
+                Batchers::new(Client::new(&connector, &servers), keys.clone(), tokens.clone(), queue.clone())
+            })
         };
-        let (info_suffixes, has_warned_of_token, is_background_warm) = Default::default();
-        Ok(Context { config, keys, tokens, queue, batchers, info_suffixes, has_warned_of_token, is_background_warm })
+        let (info_suffixes, has_warned_of_token) = Default::default();
+        Ok(Context { config, keys, tokens, queue, batchers, servers, info_suffixes, has_warned_of_token })
     }
 
     /// The client of the current runtime.

@@ -13,7 +13,7 @@ use crate::batch::{
     CALLS_AHEAD, at_once, batch, claims, held_by, numbered, release_together, request, request_together,
     set_privileges, token,
 };
-use crate::fixture::{LONG_TTL, calls, grant, is_held, locks, name, open, server};
+use crate::fixture::{LONG_TTL, calls, grant, is_held, locks, name, open, reader, server};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn concurrent_operations_share_a_few_calls() {
@@ -306,7 +306,8 @@ async fn call_from_a_dropped_runtime_does_not_block_others() {
     assert!(in_flight.iter_mut().all(|one| one.now_or_never().is_none()));
     let (sender, receiver) = mpsc::channel();
     std::thread::spawn({
-        let (store, claim) = (store.clone(), all[2].clone());
+        // The request of a reader runs in a task, which the dropped runtime cannot start.
+        let (store, claim) = (store.clone(), reader("shared"));
         move || {
             let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
             let ended = runtime.handle().clone();

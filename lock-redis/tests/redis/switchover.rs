@@ -63,10 +63,16 @@ async fn all_connections_follow_a_changed_server() {
     wait_until("the realm at the replica", || equal(new.cli(&["DBSIZE"]), "1"));
     new.cli(&["REPLICAOF", "NO", "ONE"]);
     address.point_to(&new);
-    // Another runtime makes a new connection.
+    // A busy runtime makes a new connection.
     std::thread::scope(|scope| {
         scope.spawn(|| {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+            let busy = name("busy");
+            runtime.block_on(lock_testkit::eventually("a call at the new server", async || {
+                let burst = (0..300).map(|_| store.inspect(&busy, lock_core::Space::Locks));
+                futures_util::future::join_all(burst).await;
+                crate::fixture::calls(&new, "evalsha") > 0
+            }));
             runtime.block_on(grant(&store, &Claim::new(name("first"), LONG_TTL)))
         });
     });

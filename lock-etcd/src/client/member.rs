@@ -1,0 +1,110 @@
+//! [`Member`]: which connection a call to a member uses.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use etcd_client::Client as Etcd;
+use lock_core::Result;
+use lock_core::internal::{ExtraConnection, SharedConnection as _};
+use lock_core::kit::{ConcurrencyLimit, locked};
+
+use super::connect::{CallKind, Connection, Dialer, MAX_IN_FLIGHT};
+
+/// The connections to one member that live on the background runtime, and so work for all runtimes.
+pub(super) struct Member {
+    endpoint: String,
+    dialer: Arc<Dialer>,
+    main: Mutex<Arc<Connection>>,
+    for_heartbeats: ExtraConnection<Connection>,
+    /// The main connection is the application's client, beside which no other can be opened.
+    is_borrowed: bool,
+}
+
+/// The concurrency limits of one runtime, and its connection to each member.
+pub(super) struct RuntimeState {
+    extras: Vec<ExtraConnection<Connection>>,
+    limits: [ConcurrencyLimit; 3],
+}
+
+impl RuntimeState {
+    pub(super) fn new(members: usize) -> RuntimeState {
+        RuntimeState {
+            extras: (0..members).map(|_| ExtraConnection::for_busy_runtime()).collect(),
+            limits: std::array::from_fn(|_| ConcurrencyLimit::new(MAX_IN_FLIGHT)),
+        }
+    }
+
+    pub(super) fn extra(&self, member: usize) -> &ExtraConnection<Connection> {
+        &self.extras[member]
+    }
+
+    pub(super) fn limit(&self, kind: CallKind) -> &ConcurrencyLimit {
+        &self.limits[kind as usize]
+    }
+}
+
+impl Member {
+    /// The main connection is opened on first use, unless the application supplies a `borrowed` client.
+    pub(super) fn new(endpoint: String, dialer: Arc<Dialer>, borrowed: Option<Arc<Etcd>>) -> Member {
+        Member {
+            endpoint,
+            dialer,
+            is_borrowed: borrowed.is_some(),
+            main: Mutex::new(Arc::new(borrowed.map(Connection::of).unwrap_or_default())),
+            for_heartbeats: ExtraConnection::for_renewals(),
+        }
+    }
+
+    /// Returns the connection for a call from the runtime that owns `extra`.
+    pub(super) fn connection(&self, kind: CallKind, extra: &ExtraConnection<Connection>) -> Arc<Connection> {
+        if kind == CallKind::Heartbeat {
+            return self.heartbeat_connection();
+        }
+        let main = self.main();
+        // A lease that was granted without the main connection could not be renewed.
+        if self.is_borrowed || !main.is_open() {
+            return main;
+        }
+        extra.get_or_start(|| self.open()).unwrap_or(main)
+    }
+
+    pub(super) fn heartbeat_connection(&self) -> Arc<Connection> {
+        let main = self.main();
+        if self.is_borrowed {
+            return main;
+        }
+        self.for_heartbeats.get_or_start(|| self.open()).unwrap_or(main)
+    }
+
+    /// Opens a new connection for later renewals at a silent member, since pings find a dead one too late for a short
+    /// TTL. The old one is used until then, because the member may only be slow.
+    pub(super) fn replace_for_heartbeats(&self) {
+        if !self.is_borrowed {
+            self.for_heartbeats.start(|| self.open());
+        }
+    }
+
+    /// Pings the main connection, so that it does not count as idle.
+    pub(super) async fn ping(&self, limit: Duration) {
+        let main = self.main();
+        if !self.is_borrowed && main.is_open() {
+            // After a failure, the next call finds the connection closed.
+            drop(main.ping(&self.endpoint, limit).await);
+        }
+    }
+
+    /// Returns the main connection. If it is broken, that of the heartbeats takes its place.
+    fn main(&self) -> Arc<Connection> {
+        let mut main = locked(&self.main);
+        if !main.is_open()
+            && let Some(open) = self.for_heartbeats.take()
+        {
+            *main = open;
+        }
+        main.clone()
+    }
+
+    fn open(&self) -> impl Future<Output = Result<Arc<Connection>>> + use<> {
+        self.dialer.clone().open(self.endpoint.clone())
+    }
+}

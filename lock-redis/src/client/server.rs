@@ -1,0 +1,235 @@
+//! [`Server`]: the main connection to one server, which all runtimes share.
+
+use std::collections::HashMap;
+use std::pin::pin;
+use std::sync::{Arc, Mutex, Weak};
+use std::time::{Duration, Instant};
+
+use futures_util::FutureExt as _;
+use futures_util::future::join_all;
+use lock_core::internal::SharedConnection as _;
+use lock_core::kit::locked;
+use lock_core::runtime::background;
+use lock_core::{Error, ErrorKind, Result, Retention};
+
+use super::connect::Connector;
+use super::connection::{Connection, Role};
+use super::watch::Subscriptions;
+use crate::error;
+use crate::layout::script::AT_CONNECT;
+use crate::layout::server_info::ServerInfo;
+
+/// What the connections to a server carry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(super) enum Traffic {
+    Scripts,
+    /// `WAIT`, which blocks its connection. The server has already been checked.
+    Wait,
+}
+
+/// The servers that a store has used, on any runtime.
+#[derive(Default)]
+pub(crate) struct Servers {
+    by_name: Mutex<HashMap<(String, Traffic), Arc<Server>>>,
+    /// The masters in the latest slot map of a cluster. Another runtime can read the map from them without connecting.
+    pub(super) cluster_masters: Mutex<Vec<(String, u16)>>,
+}
+
+impl Servers {
+    pub(super) fn get(&self, connector: Connector, traffic: Traffic) -> Arc<Server> {
+        let mut by_name = locked(&self.by_name);
+        // Forget the servers that have left the deployment.
+        by_name.retain(|_, server| Arc::strong_count(server) > 1 || server.unclosed_main().is_some());
+        let key = (connector.endpoint.to_string(), traffic);
+        by_name.entry(key).or_insert_with(|| Arc::new(Server::new(connector, traffic))).clone()
+    }
+
+    /// Pings the main connections, so that they do not count as idle.
+    pub(crate) async fn ping(self: Arc<Self>) {
+        let open: Vec<_> = locked(&self.by_name).values().filter_map(|server| server.open_main()).collect();
+        join_all(open.iter().map(|connection| connection.ping(connection.response_timeout))).await;
+    }
+}
+
+/// One server. Its main connection lives on the background runtime, and is reopened when needed.
+pub(super) struct Server {
+    pub(super) connector: Connector,
+    /// The server's name in error messages.
+    pub(super) name: String,
+    pub(super) response_timeout: Duration,
+    traffic: Traffic,
+    main: Mutex<Option<Arc<Connection>>>,
+    /// Held while connecting, and keeps the last failure with its time. `SingleFlight` would forget that failure.
+    connecting: tokio::sync::Mutex<Option<(Instant, Error)>>,
+    /// The connections of busy runtimes.
+    extras: Mutex<Vec<Weak<Connection>>>,
+}
+
+impl Server {
+    fn new(connector: Connector, traffic: Traffic) -> Server {
+        let config = &connector.config;
+        let response_timeout = match traffic {
+            Traffic::Scripts => config.response_timeout,
+            Traffic::Wait => config.response_timeout + config.wait_timeout,
+        };
+        Server {
+            name: connector.endpoint.to_string(),
+            response_timeout,
+            connector,
+            traffic,
+            main: Mutex::default(),
+            connecting: tokio::sync::Mutex::default(),
+            extras: Mutex::default(),
+        }
+    }
+
+    /// The main connection, if it is open.
+    pub(super) fn open_main(&self) -> Option<Arc<Connection>> {
+        locked(&self.main).clone().filter(|connection| connection.is_open())
+    }
+
+    /// The main connection, if it is open or only stalled. A closed one is dropped, which frees its slot at the server.
+    fn unclosed_main(&self) -> Option<Arc<Connection>> {
+        let mut main = locked(&self.main);
+        main.take_if(|connection| connection.subscriptions.is_closed());
+        main.clone()
+    }
+
+    /// An open connection of any runtime.
+    pub(super) fn any_extra(&self) -> Option<Arc<Connection>> {
+        locked(&self.extras).iter().filter_map(Weak::upgrade).find(|connection| connection.is_open())
+    }
+
+    /// Opens a connection on the current runtime.
+    pub(super) async fn connect_extra(self: Arc<Self>) -> Result<Arc<Connection>> {
+        let connection = self.connect(Role::Extra).boxed().await?;
+        let mut extras = locked(&self.extras);
+        extras.retain(|extra| extra.strong_count() > 0);
+        extras.push(Arc::downgrade(&connection));
+        Ok(connection)
+    }
+
+    /// Opens the main connection for a caller that arrived at `arrived_at`. An attempt that failed later counts as this
+    /// caller's failure too, so that concurrent callers do not try one after the other.
+    pub(super) async fn connect_main(self: &Arc<Self>, arrived_at: Instant) -> Result<Arc<Connection>> {
+        let server = self.clone();
+        let connecting = async move {
+            let mut last_failure = server.connecting.lock().await;
+            if let Some(connection) = server.open_main() {
+                return Ok(connection);
+            }
+            if let Some((_, error)) = last_failure.as_ref().filter(|(when, _)| *when > arrived_at) {
+                return Err(error.clone());
+            }
+            let connected = match server.unclosed_main() {
+                Some(stalled) => server.recover_or_replace(stalled).await,
+                None => server.connect(Role::Main).boxed().await,
+            };
+            match &connected {
+                Ok(connection) => {
+                    *locked(&server.main) = Some(connection.clone());
+                    *last_failure = None;
+                }
+                Err(error) => *last_failure = Some((Instant::now(), error.clone())),
+            }
+            connected
+        };
+        background()?.spawn(connecting.boxed()).await.unwrap_or_else(|_| {
+            Err(Error::refused(ErrorKind::Unavailable, format!("{}: connecting was interrupted", self.name)))
+        })
+    }
+
+    /// Returns a connection that has timed out if it answers again, or a new one, whichever comes first. The server may
+    /// only have been slow, and may accept no new connection.
+    async fn recover_or_replace(&self, stalled: Arc<Connection>) -> Result<Arc<Connection>> {
+        let limit = self.response_timeout.min(self.connector.config.connect_timeout);
+        let mut answers = pin!(stalled.ping(limit));
+        let mut connecting = self.connect(Role::Main).boxed();
+        let connected = tokio::select! {
+            has_answered = &mut answers => {
+                if has_answered {
+                    return Ok(stalled.clone());
+                }
+                connecting.await
+            }
+            connected = &mut connecting => {
+                if connected.is_err() && answers.await {
+                    return Ok(stalled.clone());
+                }
+                connected
+            }
+        };
+        if connected.is_ok() {
+            stalled.subscriptions.close();
+        }
+        connected
+    }
+
+    async fn connect(&self, role: Role) -> Result<Arc<Connection>> {
+        let connector = &self.connector;
+        connector.first.connect(connector.config.connect_timeout, |limit| self.attempt(role, limit).boxed()).await
+    }
+
+    async fn attempt(&self, role: Role, limit: Duration) -> Result<Arc<Connection>> {
+        let subscriptions = Arc::new(Subscriptions::default());
+        let primary = &self.connector.primary;
+        let announcements = primary.as_ref().map_or(0, |primary| primary.announcements());
+        let (handle, endpoint) = self.connector.connect(subscriptions.clone(), limit).await?;
+        let connection = Arc::new(Connection {
+            handle,
+            endpoint,
+            subscriptions,
+            server: self.name.clone(),
+            response_timeout: self.response_timeout,
+            primary: primary.clone(),
+            role,
+            subscribing: role.subscription_batcher(),
+            is_stalled: false.into(),
+            retention: Default::default(),
+        });
+        if self.traffic == Traffic::Scripts {
+            let run_id = self.prepare(&connection).await?.run_id;
+            let Connection { endpoint, subscriptions, .. } = &*connection;
+            if primary.as_ref().is_some_and(|primary| !primary.admit(announcements, endpoint, run_id, subscriptions)) {
+                let text = format!("{}: the master changed while connecting", self.name);
+                return Err(Error::refused(ErrorKind::Unavailable, text));
+            }
+        } else if let Some(primary) = primary {
+            primary.add(&connection.subscriptions);
+        }
+        Ok(connection)
+    }
+
+    /// Reads the server's state and settings, and loads the scripts, in one round trip.
+    async fn prepare(&self, connection: &Connection) -> Result<ServerInfo> {
+        const ACTION: &str = "inspecting the server and loading scripts";
+        let (mut pipeline, config) = (ServerInfo::queries(), &self.connector.config);
+        let query_count = pipeline.len();
+        for script in AT_CONNECT {
+            pipeline.cmd("SCRIPT").arg("LOAD").arg(&*script.text());
+        }
+        let answers = connection.within(ACTION, self.response_timeout, connection.send_pipeline(&pipeline)).await;
+        let mut answers = answers.map_err(|failure| failure.classify(&self.name, ACTION))?;
+        // Only a refusal is tolerated. A server that refuses a query has no known retention, and no vote in a quorum.
+        // Without `SCRIPT`, as behind some proxies, each script is loaded by its first `EVAL`.
+        error::check_not_interrupted(&self.name, ACTION, &answers)?;
+        answers.truncate(query_count);
+        let server = ServerInfo::parse(&self.name, answers);
+        match server.mode.as_deref() {
+            Some("cluster") if !config.is_cluster() => {
+                return Err(Error::invalid_config(self.connector.endpoint.cluster_hint()));
+            }
+            Some("sentinel") => {
+                let text = format!("{} is a sentinel; use redis-sentinel://HOST,HOST,HOST/SERVICE", self.name);
+                return Err(Error::invalid_config(text));
+            }
+            _ => {}
+        }
+        // The application's connection can reconnect unnoticed, so the server's uptime proves nothing there.
+        let is_known = |retention: &Retention| self.connector.own.is_none() || *retention == Retention::Complete;
+        if let Some(retention) = server.retention(config.durable).filter(is_known) {
+            let _ = connection.retention.set((retention, Instant::now()));
+        }
+        Ok(server)
+    }
+}
