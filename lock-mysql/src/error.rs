@@ -1,8 +1,8 @@
 //! Classification of sqlx errors.
 
-use lock_core::internal::SERVER_FULL;
+use lock_core::internal::{SERVER_FULL, UNKNOWN_ANSWER, is_interruption};
 use lock_core::{Effect, Error, ErrorKind};
-use lock_sql::{connect_error, connection_broke, connection_closed, message};
+use lock_sql::{connect_error, connection_broke, connection_closed, message, unlisted_kind};
 use sqlx::mysql::MySqlDatabaseError;
 
 use crate::config::table::Table;
@@ -90,9 +90,15 @@ pub(crate) fn classify(server: &str, action: &str, error: &sqlx::Error) -> Error
         3100 | 3101 => return unconfirmed(server, action, error),
         1153 => (ErrorKind::InvalidConfig, "the request exceeds the server's max_allowed_packet"),
         1053 | 1077 | 1079 | 1180 | 1927 | 4031 => return connection_closed(server, action, number, error),
-        _ => (ErrorKind::Protocol, "unexpected response"),
+        _ => (unlisted_kind(error), UNKNOWN_ANSWER),
     };
     Error::refused(kind, format!("{server}: {action}: {what} ({number})")).with_source(message(error))
+}
+
+/// True if the server will not run the probe that failed with `error`, as opposed to having been interrupted.
+pub(crate) fn is_refusal(error: &Error) -> bool {
+    // The session is read-only, on a server that is not.
+    !is_interruption(error) || error.to_string().ends_with("(1792)")
 }
 
 /// True if the user lacks a privilege.

@@ -4,6 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use lock_core::internal::opening_error;
 use lock_core::{Error, Fact, Fault, Finding, Guarantees, LockStore as _, Realm, Result};
 use lock_sql::KnownRealm;
 
@@ -97,8 +98,8 @@ impl MySqlStore {
     }
 
     pub(crate) async fn over(client: Arc<Client>) -> Result<MySqlStore> {
-        let realm = KnownRealm::new(init::read(&client).await?);
-        let server = ServerStatus::read(&client).await;
+        let realm = KnownRealm::new(init::read(&client).await.map_err(opening_error)?);
+        let server = ServerStatus::read(&client).await?;
         lock_sql::log_warnings("mysql", &server.findings(&[]));
         let guarantees = server.guarantees();
         let decoder = RowDecoder { realm, retains_all: guarantees.records_survive.contains(Fault::PowerLoss.into()) };

@@ -1,8 +1,8 @@
 //! Classification of sqlx errors.
 
-use lock_core::internal::SERVER_FULL;
+use lock_core::internal::{SERVER_FULL, UNKNOWN_ANSWER};
 use lock_core::{Effect, Error, ErrorKind};
-use lock_sql::{connect_error, connection_broke, connection_closed, message};
+use lock_sql::{connect_error, connection_broke, connection_closed, message, unlisted_kind};
 use sqlx::error::DatabaseError;
 
 pub(crate) use lock_sql::unexpected_reply;
@@ -25,8 +25,9 @@ pub(crate) fn ends_connection(error: &sqlx::Error) -> bool {
 }
 
 /// Returns true if the peer rejected a startup setting, as a pooler does for those that it does not forward.
+/// PgBouncer calls that a protocol violation, and RDS Proxy an unsupported feature.
 pub(crate) fn is_unknown_setting(error: &sqlx::Error) -> bool {
-    sqlstate(error).as_deref() == Some("08P01")
+    matches!(sqlstate(error).as_deref(), Some("08P01" | "0A000"))
 }
 
 /// Returns true if the server announced that it is closing the connection. No statement continues after that.
@@ -55,6 +56,8 @@ pub(crate) struct StepError {
     pub(crate) error: Error,
     /// A batch may have failed because of one of its entries, and was rolled back.
     may_concern_one_entry: bool,
+    /// The server will not run this statement, as opposed to having been interrupted.
+    pub(crate) is_refusal: bool,
 }
 
 impl StepError {
@@ -75,13 +78,17 @@ impl StepError {
             |sqlstate: String| ["55P03", "57014"].contains(&&*sqlstate) || ["22", "23", "P0"].contains(&&sqlstate[..2]);
         let may_concern_one_entry =
             sqlstate(&error).filter(|sqlstate| sqlstate.is_ascii() && sqlstate.len() == 5).is_some_and(of_one);
-        StepError { error: classify(server, action, error), may_concern_one_entry }
+        // A broken connection, a conflict, a lack of resources, a lock timeout, or a cancellation or shutdown.
+        let is_passing =
+            |sqlstate: &str| ["08", "40", "53", "55P03", "57"].iter().any(|start| sqlstate.starts_with(start));
+        let is_refusal = sqlstate(&error).is_some_and(|sqlstate| !is_passing(&sqlstate));
+        StepError { error: classify(server, action, error), may_concern_one_entry, is_refusal }
     }
 }
 
 impl From<Error> for StepError {
     fn from(error: Error) -> StepError {
-        StepError { error, may_concern_one_entry: false }
+        StepError { error, may_concern_one_entry: false, is_refusal: false }
     }
 }
 
@@ -121,7 +128,7 @@ pub(crate) fn classify(server: &str, action: &str, error: sqlx::Error) -> Error 
             return connection_closed(server, action, sqlstate, &error);
         }
         sqlstate if sqlstate.starts_with("53") => (ErrorKind::Unavailable, "the server is out of resources"),
-        _ => (ErrorKind::Protocol, "unexpected response"),
+        _ => (unlisted_kind(&error), UNKNOWN_ANSWER),
     };
     Error::refused(kind, format!("{server}: {action}: {what} ({sqlstate})")).with_source(message(&error))
 }
@@ -146,10 +153,12 @@ pub(crate) fn classify_connect(server: &str, error: &sqlx::Error) -> Error {
     connect_error(server, error, Some(known))
 }
 
-/// PgBouncer reports every error as 08P01, so its message has to give the real code.
+/// PgBouncer reports every error as 08P01, and Supavisor as XX000, so the message has to give the real code.
 fn pooler_sqlstate<'a>(sqlstate: &'a str, message: &str) -> &'a str {
     let starts = |texts: &[&str]| texts.iter().any(|text| message.starts_with(text));
+    let mentions = |text: &str| message.to_ascii_lowercase().contains(text);
     match sqlstate {
+        _ if mentions("max client connections reached") || mentions("max clients reached") => "53300",
         "08P01" if starts(&["no such database"]) => "3D000",
         "08P01" if starts(&["database \""]) && message.ends_with("\" does not exist") => "3D000",
         "08P01" if starts(&["no such user", "login rejected", "password authentication failed"]) => "28000",

@@ -57,6 +57,18 @@ pub fn connection_closed(server: &str, action: &str, code: impl fmt::Display, er
     Error::new(ErrorKind::Unavailable, Effect::Unknown, text).with_source(message(error))
 }
 
+/// The kind of an error that the dialect does not list. It is temporary, unless its SQLSTATE class blames the
+/// statement, its values, or a constraint or trigger.
+pub fn unlisted_kind(error: &sqlx::Error) -> ErrorKind {
+    const PERMANENT_CLASSES: [&str; 11] = ["21", "22", "23", "2F", "38", "39", "42", "44", "45", "54", "P0"];
+    let sqlstate = error.as_database_error().and_then(|reported| reported.code()).unwrap_or_default();
+    if PERMANENT_CLASSES.iter().any(|class| sqlstate.starts_with(class)) {
+        ErrorKind::Protocol
+    } else {
+        ErrorKind::Unavailable
+    }
+}
+
 /// The error of a reply that the statement cannot have produced.
 pub fn unexpected_reply(server: &str, action: &str) -> Error {
     Error::unexpected_reply(format!("{server}: {action}: unexpected response"))

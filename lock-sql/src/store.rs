@@ -11,7 +11,7 @@ macro_rules! impl_store {
         const _: () = {
             use ::lock_core::*;
             use ::std::time::Duration;
-            use $crate::{Dialect as _, Leases as _, Waits as _};
+            use $crate::{Dialect as _, Leases as _};
 
             #[async_trait]
             impl LockStore for $store {
@@ -111,7 +111,7 @@ macro_rules! impl_store {
                 }
 
                 async fn changed(&self, name: &LockName, seen: &[HeldBy]) -> Result<()> {
-                    self.context.changed(name, seen).await
+                    $crate::changed(&*self.context, name, seen).await
                 }
             }
 

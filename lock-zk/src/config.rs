@@ -27,7 +27,8 @@ pub struct ZkConfig {
     /// How long a server may be unresponsive before the client tries another, limited to two fifths of the
     /// session TTL. The default is that limit, up to three seconds.
     pub response_timeout: Option<Duration>,
-    /// The time limit for opening a session; by default five seconds.
+    /// The time limit for opening a session; by default five seconds. Unless it is changed, or set in the URL, the
+    /// first session is attempted for 10 seconds or more.
     pub connect_timeout: Duration,
     /// The servers' `tickTime`. By default it is estimated from the session timeouts that they grant.
     pub tick: Option<Duration>,
@@ -35,6 +36,7 @@ pub struct ZkConfig {
     pub durable: Option<bool>,
     /// Supplies the password of `login` for each new session.
     pub(crate) credentials: Option<CredentialsProvider>,
+    pub(crate) is_connect_timeout_in_url: bool,
 }
 
 /// The credentials of a client.
@@ -69,6 +71,7 @@ impl ZkConfig {
             tick: None,
             durable: None,
             credentials: None,
+            is_connect_timeout_in_url: false,
         }
     }
 
@@ -78,6 +81,10 @@ impl ZkConfig {
     pub fn durable(mut self, durable: bool) -> ZkConfig {
         self.durable = Some(durable);
         self
+    }
+
+    pub(crate) fn has_explicit_connect_timeout(&self) -> bool {
+        self.is_connect_timeout_in_url || self.connect_timeout != DEFAULT_CONNECT_TIMEOUT
     }
 
     /// Parses a URL: `zk://[user:password@]host[:port],host/prefix`, or `zks://` for TLS. The parameters are
@@ -108,6 +115,7 @@ impl ZkConfig {
         }
         config.response_timeout = url.duration_in("response_timeout", &TIMEOUT_RANGE)?;
         let connect_timeout = url.duration_in("connect_timeout", &TIMEOUT_RANGE)?;
+        config.is_connect_timeout_in_url = connect_timeout.is_some();
         config.connect_timeout = connect_timeout.unwrap_or(DEFAULT_CONNECT_TIMEOUT);
         config.tick = url.duration_in("tick", &TIMEOUT_RANGE)?;
         config.durable = url.flag("durable")?;

@@ -1,5 +1,6 @@
 //! Maps failures of the ZooKeeper client to the core's errors.
 
+use lock_core::internal::UNKNOWN_ANSWER;
 use lock_core::{Effect, Error, ErrorKind};
 use zookeeper_client::Error as ZkError;
 
@@ -85,6 +86,10 @@ pub(crate) fn classify(action: &str, failure: ZkError, writes: bool) -> CallErro
         ZkError::Timeout => (ErrorKind::TimedOut, unknown, false),
         // The client reports a connection that was idle for too long as a custom error.
         ZkError::ConnectionLoss | ZkError::Custom(_) => (ErrorKind::Unavailable, unknown, false),
+        ZkError::UnexpectedErrorCode(_) => {
+            let text = format!("{action} failed: {UNKNOWN_ANSWER}: {failure}");
+            return Error::new(ErrorKind::Unavailable, unknown, text).into();
+        }
         _ => (ErrorKind::Protocol, unknown, false),
     };
     let text = match failure {
@@ -113,12 +118,12 @@ mod tests {
     #[test]
     fn transient_errors_are_retryable() {
         let transient = [ZkError::Throttled, ZkError::QuotaExceeded, ZkError::ConnectionLoss, ZkError::NotReadOnly];
-        let codes = [-4, -7, -122].map(ZkError::UnexpectedErrorCode);
+        let codes = [-1, -4, -7, -122].map(ZkError::UnexpectedErrorCode);
         for failure in transient.into_iter().chain(codes) {
             let failed = classify("asking", failure.clone(), true);
             assert!(failed.error.is_retryable() && !failed.session_is_gone, "{failure:?}");
         }
-        assert!(!classify("asking", ZkError::UnexpectedErrorCode(-1), true).error.is_retryable());
+        assert!(!classify("asking", ZkError::BadVersion, true).error.is_retryable());
     }
 
     #[test]

@@ -376,14 +376,14 @@ mod with_servers {
             69,
             &[
                 (
-                    &format!("rediss://{redis}"),
+                    &format!("rediss://{redis}?connect_timeout=1s"),
                     &format!(
                         "redis at {redis}: connecting timed out after 1s; check that a rediss: server is listening"
                     ),
                 ),
                 (&format!("redis://{postgres}"), &format!("redis at {postgres}: …if it requires TLS, use rediss:")),
                 (
-                    &format!("mysql://{redis}/locks"),
+                    &format!("mysql://{redis}/locks?connect_timeout=2s"),
                     &format!("mysql {redis}: …check that a mysql: server is listening"),
                 ),
             ],

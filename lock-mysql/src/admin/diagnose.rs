@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use lock_core::internal::is_interruption;
 use lock_core::kit::sql::connections_finding;
 use lock_core::{Finding, Guarantees, Realm, Result};
 
@@ -30,10 +31,10 @@ pub(crate) async fn findings(client: &Arc<Client>, promised: &Guarantees, known:
     let realm = init::read(client).await;
     match &realm {
         Ok(_) => findings.push(table_finding(client).await),
-        Err(error) if error.is_retryable() => return Err(error.clone()),
+        Err(error) if is_interruption(error) => return Err(error.clone()),
         Err(_) => {}
     }
-    let (server, config) = (ServerStatus::read(client).await, client.config());
+    let (server, config) = (ServerStatus::read(client).await?, client.config());
     let outsiders = if config.hosts.len() > 1 { connect::outsiders(config).await } else { Vec::new() };
     findings.extend(server.findings(&outsiders));
     findings.push(lock_sql::queue_finding(server.has_queue));

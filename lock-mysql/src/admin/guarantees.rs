@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use lock_core::kit::ClockOffset;
 use lock_core::kit::sql::FailOver;
-use lock_core::{Fact, Fault, Faults, Finding, Guarantees, WaitStyle};
+use lock_core::{Fact, Fault, Faults, Finding, Guarantees, Result, WaitStyle};
 use lock_sql::AT_BEST;
 
 use crate::admin::replicas::Replicas;
@@ -17,7 +17,7 @@ use crate::error;
 use crate::layout::queue;
 use crate::layout::record::{number, text};
 
-/// The results of all probes. A failed probe leaves its field empty, and never prevents locking.
+/// The results of all probes. A refused probe leaves its field empty, and never prevents locking.
 #[derive(Debug, Default)]
 pub(crate) struct ServerStatus {
     pub(crate) server: String,
@@ -41,26 +41,28 @@ const WHICH_SERVER: &str = "select concat_ws(' ', @@hostname, @@port, @@server_i
     timestampdiff(microsecond, '1970-01-01', utc_timestamp(6)) as clock";
 
 impl ServerStatus {
-    pub(crate) async fn read(client: &Arc<Client>) -> ServerStatus {
+    pub(crate) async fn read(client: &Arc<Client>) -> Result<ServerStatus> {
         let names = [&DURABILITY[..], &CLUSTER_VARIABLES, &["binlog_format", "gtid_slave_pos", "version"]].concat();
-        let shown = client.probe(&format!("show global variables {}", named(&names))).await;
+        let shown = client.probe(&format!("show global variables {}", named(&names))).await?;
         let variables = Variables::read(shown.iter().flat_map(Reply::rows));
-        let reader = client.probe(WHICH_SERVER).await;
+        let reader = client.probe(WHICH_SERVER).await?;
         let asked = SystemTime::now();
-        let writer = client.probe(&format!("start transaction; {WHICH_SERVER}; commit")).await;
+        let writer = client.probe(&format!("start transaction; {WHICH_SERVER}; commit")).await?;
         let clock = writer.as_ref().and_then(|reply| number(reply.rows().next()?, "clock"));
         let clock = clock.map(|micros| ClockOffset::of(Duration::from_micros(micros), asked));
         let which = |reply: Option<Reply>| Some(text(reply?.rows().next()?, "which")??.to_owned());
-        ServerStatus {
+        // An interruption must not disable the queue, nor a locked table prevent opening. A request checks again.
+        let has_queue = !matches!(client.probe(queue::PROBE).await, Ok(None));
+        Ok(ServerStatus {
             server: shown.map_or_else(|| "mysql".to_owned(), |reply| reply.server.to_string()),
-            replicas: Replicas::read(client, &variables).await,
+            replicas: Replicas::read(client, &variables).await?,
             variables,
             failover: client.config().failover,
             durable: client.config().durable,
             is_split: which(reader).zip(which(writer)).map(|(reader, writer)| reader != writer),
             clock,
-            has_queue: client.probe(queue::PROBE).await.is_some(),
-        }
+            has_queue,
+        })
     }
 
     /// The facts on which the guarantees depend.

@@ -3,11 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use lock_core::internal::opening_error;
+use lock_core::kit::Connector as _;
 use lock_core::{Effect, Error, ErrorKind, Realm, Result};
 use tokio::time::{sleep, timeout};
 
 use crate::admin::fence_rows;
-use crate::client::{Client, connect};
+use crate::client::Client;
+use crate::client::pool::PrimaryConnector;
 use crate::config::MySqlConfig;
 use crate::error;
 use crate::layout::record::{number, text};
@@ -79,7 +82,7 @@ pub async fn init(config: MySqlConfig) -> Result<()> {
     const ACTION: &str = "creating the tables";
     config.check()?;
     let config = MySqlConfig { response_timeout: INIT_TIMEOUT, ..config };
-    let mut connection = connect::connect(&config).await?;
+    let mut connection = PrimaryConnector::new(Arc::new(config.clone()), None).connect().await?;
     let mut script = schema::script(&config.table);
     let mut without_updates = Some(schema::script_without_updates(&config.table));
     let creating = async {
@@ -111,7 +114,7 @@ pub async fn init(config: MySqlConfig) -> Result<()> {
             );
             return Err(Error::refused(ErrorKind::Denied, text).with_source(failed));
         }
-        Ok(Err(failed)) => return Err(error::classify(&connection.server, ACTION, &failed)),
+        Ok(Err(failed)) => return Err(opening_error(error::classify(&connection.server, ACTION, &failed))),
         Err(_) => {
             let what = format_args!("{}: {ACTION}", connection.server);
             return Err(Error::no_answer(what, INIT_TIMEOUT, Effect::Unknown));

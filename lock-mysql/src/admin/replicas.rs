@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use lock_core::kit::sql::FailOver;
-use lock_core::{Fact, Fault};
+use lock_core::{Fact, Fault, Result};
 
 use crate::client::Client;
 use crate::client::variables::{Variables, named};
 use crate::layout::record::{number, text};
 
-/// The results of the probes for other servers. `None` means that a probe failed or was denied.
+/// The results of the probes for other servers. `None` means that a probe was refused.
 #[derive(Debug, Default)]
 pub(crate) struct Replicas {
     /// MariaDB's replication counters, which need no privilege and ignore backups of the binary log.
@@ -45,19 +45,20 @@ const RECORD_REPLICA: &str = "update {m} set replica_seen = utc_timestamp(6)
 
 impl Replicas {
     /// Runs the probes, and records a connected replica in the meta table.
-    pub(crate) async fn read(client: &Arc<Client>, variables: &Variables) -> Replicas {
-        let counters = client.probe(&format!("show global status {}", named(&COUNTERS))).await;
-        let noted = client.probe(WAS_SEEN).await;
+    pub(crate) async fn read(client: &Arc<Client>, variables: &Variables) -> Result<Replicas> {
+        let counters = client.probe(&format!("show global status {}", named(&COUNTERS))).await?;
+        let noted = client.probe(WAS_SEEN).await?;
         let replicas = Replicas {
             counters: counters.map(|reply| Variables::read(reply.rows())),
-            threads: if variables.is_mariadb() { None } else { Threads::read(client).await },
+            threads: if variables.is_mariadb() { None } else { Threads::read(client).await? },
             was_seen: noted.and_then(|reply| Some(number::<u8>(reply.rows().next()?, "was_seen")? > 0)),
             has_several_hosts: client.config().hosts.len() > 1,
         };
         if replicas.is_connected() {
-            client.probe(RECORD_REPLICA).await;
+            // This store has seen the replica, whether or not the record is written.
+            drop(client.probe(RECORD_REPLICA).await);
         }
-        replicas
+        Ok(replicas)
     }
 
     pub(crate) fn counter(&self, name: &str) -> Option<u64> {
@@ -118,19 +119,20 @@ impl Replicas {
 }
 
 impl Threads {
-    async fn read(client: &Arc<Client>) -> Option<Threads> {
-        let reply = client.probe(THREADS).await?;
-        let rows = &reply.results.last()?.rows;
+    async fn read(client: &Arc<Client>) -> Result<Option<Threads>> {
+        let Some(reply) = client.probe(THREADS).await? else { return Ok(None) };
+        let Some(processes) = reply.results.last() else { return Ok(None) };
+        let rows = &processes.rows;
         let has = |row, column, start| text(row, column).flatten().is_some_and(|text| text.starts_with(start));
         let readers = rows.iter().filter(|row| has(row, "Command", "Binlog Dump"));
         let mut readers: Vec<Option<u64>> = readers.map(|row| number(row, "Id")).collect();
         // A reader counts as a replica unless it is known to be a backup.
         if !readers.is_empty()
-            && let Some(backups) = client.probe(BACKUPS).await
+            && let Some(backups) = client.probe(BACKUPS).await?
         {
             readers.retain(|id| backups.rows().all(|row| number(row, "id") != *id));
         }
         let follows_source = rows.iter().any(|row| has(row, "User", "system user"));
-        Some(Threads { feeds_replica: !readers.is_empty(), follows_source })
+        Ok(Some(Threads { feeds_replica: !readers.is_empty(), follows_source }))
     }
 }

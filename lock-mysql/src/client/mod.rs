@@ -44,7 +44,7 @@ impl Client {
     pub(crate) fn dedicated(config: &MySqlConfig) -> Result<Arc<Client>> {
         tls::check_files(config)?;
         let config = Arc::new(config.clone());
-        let connector = PrimaryConnector { config: config.clone(), lender: None, has_logged_in: Arc::default() };
+        let connector = PrimaryConnector::new(config.clone(), None);
         Client::new(shared_pools(connector, config.connections), config)
     }
 
@@ -56,16 +56,7 @@ impl Client {
         let server = format!("mysql {}", host_and_port(options.get_host(), options.get_port()));
         let (config, lender) = (Arc::new(config), Arc::new(Lender { pool, server, classify: error::classify_connect }));
         let settings = (config.table.database(), config.failover, config.connect_timeout, config.response_timeout);
-        let pools = lender
-            .reserve(
-                settings,
-                PrimaryConnector {
-                    config: config.clone(),
-                    lender: Some(lender.clone()),
-                    has_logged_in: Arc::default(),
-                },
-            )
-            .await?;
+        let pools = lender.reserve(settings, PrimaryConnector::new(config.clone(), Some(lender.clone()))).await?;
         Client::new(pools, config)
     }
 
@@ -94,10 +85,17 @@ impl Client {
         Batcher::run(self, step, Priority::Normal).await
     }
 
-    /// Runs a statement whose failure only makes a fact unknown.
-    pub(crate) async fn probe(self: &Arc<Self>, sql: &str) -> Option<Reply> {
-        let reply = self.run(Statement::new("inspecting the server", sql).with(&[])).await;
-        reply.inspect_err(|error| tracing::debug!(target: "leasehold", store = "mysql", %error, "a probe failed")).ok()
+    /// Runs a statement whose refusal only makes a fact unknown. Fails if it was interrupted, which says nothing about
+    /// the server.
+    pub(crate) async fn probe(self: &Arc<Self>, sql: &str) -> Result<Option<Reply>> {
+        match self.run(Statement::new("inspecting the server", sql).with(&[])).await {
+            Ok(reply) => Ok(Some(reply)),
+            Err(error) if error::is_refusal(&error) => {
+                tracing::debug!(target: "leasehold", store = "mysql", %error, "a probe was refused");
+                Ok(None)
+            }
+            Err(error) => Err(error),
+        }
     }
 
     /// Runs a step that renews leases, ahead of all steps that wait for a connection.

@@ -3,7 +3,9 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use futures_util::FutureExt as _;
 use lock_core::Result;
+use lock_core::internal::FirstConnection;
 use lock_core::kit::sql::Lent;
 use lock_core::kit::{self, Connector};
 use lock_sql::Lender;
@@ -23,11 +25,25 @@ pub(crate) struct PrimaryConnector {
     pub(super) config: Arc<MySqlConfig>,
     pub(super) lender: Option<Arc<Lender<sqlx::MySql>>>,
     pub(super) has_logged_in: Arc<AtomicBool>,
+    first: Arc<FirstConnection>,
 }
 
 impl PrimaryConnector {
+    pub(crate) fn new(config: Arc<MySqlConfig>, lender: Option<Arc<Lender<sqlx::MySql>>>) -> PrimaryConnector {
+        let first = Arc::new(FirstConnection::new(config.has_explicit_connect_timeout()));
+        PrimaryConnector { config, lender, has_logged_in: Arc::default(), first }
+    }
+
+    async fn open_dedicated(&self) -> Result<Connection> {
+        let attempt = |connect_timeout| {
+            let config = MySqlConfig { connect_timeout, ..MySqlConfig::clone(&self.config) };
+            async move { connect::connect(&config).await }.boxed()
+        };
+        self.first.connect(self.config.connect_timeout, attempt).await
+    }
+
     async fn open(&self) -> Result<Connection> {
-        let Some(lender) = &self.lender else { return connect::connect(&self.config).await };
+        let Some(lender) = &self.lender else { return self.open_dedicated().await };
         let open = |mut slot: PoolConnection<sqlx::MySql>| async move {
             let failure = |failed| lender.error(&failed);
             *slot = MySqlConnection::connect_with(&lender.pool.connect_options()).await.map_err(failure)?;

@@ -49,7 +49,8 @@ pub struct MySqlConfig {
     /// more.
     pub connections: usize,
     /// Time limit for connecting, by default
-    /// [`DEFAULT_CONNECT_TIMEOUT`](MySqlConfig::DEFAULT_CONNECT_TIMEOUT).
+    /// [`DEFAULT_CONNECT_TIMEOUT`](MySqlConfig::DEFAULT_CONNECT_TIMEOUT). Unless it is changed, or set in the URL, the
+    /// first connection may take 10 seconds.
     pub connect_timeout: Duration,
     /// Time limit for the reply to one message, by default
     /// [`DEFAULT_RESPONSE_TIMEOUT`](MySqlConfig::DEFAULT_RESPONSE_TIMEOUT).
@@ -61,6 +62,7 @@ pub struct MySqlConfig {
     /// [`DEFAULT_PRUNE_AFTER`](MySqlConfig::DEFAULT_PRUNE_AFTER). New names trigger pruning at random. Zero
     /// disables it.
     pub prune_after: Duration,
+    pub(crate) is_connect_timeout_in_url: bool,
 }
 
 /// The kind of locks.
@@ -132,6 +134,7 @@ impl MySqlConfig {
             response_timeout: Self::DEFAULT_RESPONSE_TIMEOUT,
             poll_interval: Self::DEFAULT_POLL_INTERVAL,
             prune_after: Self::DEFAULT_PRUNE_AFTER,
+            is_connect_timeout_in_url: false,
         }
     }
 
@@ -139,6 +142,10 @@ impl MySqlConfig {
     #[must_use]
     pub fn durable(self, durable: bool) -> MySqlConfig {
         MySqlConfig { durable: Some(durable), ..self }
+    }
+
+    pub(crate) fn has_explicit_connect_timeout(&self) -> bool {
+        self.is_connect_timeout_in_url || self.connect_timeout != Self::DEFAULT_CONNECT_TIMEOUT
     }
 
     /// Parses a store URL, which may have the parameters of other MySQL clients. Without a host or socket, it
@@ -168,6 +175,7 @@ impl MySqlConfig {
         config.mode = Mode::from_url(url)?;
         config.failover = FailOver::from_url(url)?;
         config.durable = url.flag("durable")?;
+        config.is_connect_timeout_in_url = url.value("connect_timeout").is_some();
         let timeouts = [&mut config.connect_timeout, &mut config.response_timeout, &mut config.poll_interval];
         lock_sql::read_limits(url, &mut config.connections, timeouts, &mut config.prune_after)?;
         config.check()?;

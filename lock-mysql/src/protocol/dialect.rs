@@ -6,7 +6,8 @@ use std::time::Duration;
 use lock_core::kit::{Batcher, has_news};
 use lock_core::{Claim, Contention, HeldBy, Lease, LockName, Realm, Result, Share, Space};
 use lock_sql::{
-    Answer, CommonStatements, Dialect, Entry, Leases, Obstacle, Pruner, Queue, Request, Round, Usage, Waits,
+    Answer, CommonStatements, ConnectionLimit, Dialect, Entry, Leases, Obstacle, Pruner, Queue, Request, Round, Usage,
+    Waits,
 };
 use sqlx::mysql::MySqlRow;
 use tokio::time::sleep;
@@ -135,17 +136,25 @@ impl Waits for Context {
         self.poller.until_open(claim).await
     }
 
-    async fn disconnect_if_crowded(&self) -> Result<bool> {
+    async fn connection_limits(&self) -> Result<Vec<ConnectionLimit>> {
         if self.client.is_borrowed() {
-            return Ok(false);
+            return Ok(Vec::new());
         }
-        let reply = self.run(&self.statements.count_connections, &[]).await?;
-        let read = |column| reply.rows().find_map(|row| number::<u64>(row, column)).ok_or_else(|| reply.unexpected());
-        let is_crowded = read("Value")? * 5 > read("most")? * 4;
-        if is_crowded {
-            self.client.pool.close_idle();
+        let read = |reply: &Reply, column: &str| {
+            reply.rows().find_map(|row| number::<i64>(row, column)).ok_or_else(|| reply.unexpected())
+        };
+        let server = self.run(&self.statements.count_connections, &[]).await?;
+        let mut limits = vec![ConnectionLimit { most: read(&server, "most")?, used: read(&server, "Value")? }];
+        let most = read(&server, "most_of_user")?;
+        if most > 0 {
+            let user = self.run(&self.statements.count_user_connections, &[]).await?;
+            limits.push(ConnectionLimit { most, used: read(&user, "used")? });
         }
-        Ok(is_crowded)
+        Ok(limits)
+    }
+
+    fn disconnect(&self) {
+        self.client.pool.close_idle();
     }
 
     async fn changed(&self, name: &LockName, seen: &[HeldBy]) -> Result<()> {

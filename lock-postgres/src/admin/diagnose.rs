@@ -1,5 +1,6 @@
 //! Diagnosis of the server, its standbys and the tables, in both modes.
 
+use lock_core::internal::{is_interruption, opening_error};
 use lock_core::kit::sql::connections_finding;
 use lock_core::{Finding, Guarantees, Realm, Result};
 use sqlx::Row as _;
@@ -27,8 +28,8 @@ pub(crate) const FINDING_CODES: &[&str] = &[
 
 /// Checks the tables and the server for a new store, and logs warnings.
 pub(crate) async fn check(client: &Client) -> Result<(TableInfo, ServerStatus)> {
-    let table = init::open(client).await?;
-    let server = ServerStatus::read(client, Some(&table)).await?;
+    let table = init::open(client).await.map_err(opening_error)?;
+    let server = ServerStatus::read(client, Some(&table)).await.map_err(opening_error)?;
     lock_sql::log_warnings("postgres", &server.findings());
     Ok((table, server))
 }
@@ -36,7 +37,7 @@ pub(crate) async fn check(client: &Client) -> Result<(TableInfo, ServerStatus)> 
 /// Probes the server and the tables again, and compares them with the store's `promised` guarantees and `known` realm.
 pub(crate) async fn findings(client: &Client, promised: &Guarantees, known: &Realm) -> Result<Vec<Finding>> {
     let table = match init::read(client).await {
-        Err(error) if error.is_retryable() => return Err(error),
+        Err(error) if is_interruption(&error) => return Err(error),
         table => table,
     };
     let server = ServerStatus::read(client, table.as_ref().ok()).await?;
@@ -46,7 +47,7 @@ pub(crate) async fn findings(client: &Client, promised: &Guarantees, known: &Rea
         Mode::Advisory(_) => Finding::info("queue", "waiters for advisory locks poll, and are served in no order"),
     });
     findings.push(commit_finding(client).await.about(&*server.server));
-    findings.push(access_finding(client).await.about(&*server.server));
+    findings.push(access_finding(client).await?.about(&*server.server));
     findings.push(connections_finding(client.config().connections, client.is_borrowed()));
     findings.push(Finding::guarantees(promised, &server.guarantees(client.config().mode)));
     Ok(lock_sql::complete_diagnosis(findings, FINDING_CODES, table.map(|table| table.realm), known))
@@ -80,10 +81,10 @@ const READ_ACCESS: &str = "select
             where d.defaclrole = c.relowner and d.defaclobjtype = 'r' and d.defaclnamespace in (0, c.relnamespace)
                 and g.grantee = a.grantee))";
 
-async fn access_finding(client: &Client) -> Finding {
+async fn access_finding(client: &Client) -> Result<Finding> {
     const CODE: &str = "access";
     let sql = client.config().table.with_names(READ_ACCESS);
-    match probe::<Option<String>>(client, &sql, |row| row.try_get("roles")).await {
+    Ok(match probe::<Option<String>>(client, &sql, |row| row.try_get("roles")).await? {
         Ok(None) => Finding::info(CODE, "default privileges open the tables to no other role"),
         Ok(Some(roles)) => {
             let text = format!(
@@ -93,5 +94,5 @@ async fn access_finding(client: &Client) -> Finding {
             Finding::warning(CODE, text)
         }
         Err(cause) => Finding::info(CODE, format!("unknown: {cause}")),
-    }
+    })
 }

@@ -62,8 +62,8 @@ impl ServerStatus {
             setting: reply.get(row, "names")?,
             hosts: config.hosts.len(),
             was_seen: table.is_some_and(|table| table.has_seen_standby),
-            senders: probe(client, READ_SENDERS, Senders::decode).await,
-            signs: probe(client, READ_SIGNS, |row| row.try_get("signs")).await,
+            senders: probe(client, READ_SENDERS, Senders::decode).await?,
+            signs: probe(client, READ_SIGNS, |row| row.try_get("signs")).await?,
         };
         if standbys.senders.as_ref().is_ok_and(|senders| senders.connected > 0) {
             record_standby(client).await;
@@ -194,10 +194,19 @@ fn table_fact(is_logged: bool) -> Fact {
     fact.protects(AT_BEST.records_survive)
 }
 
-/// Runs a query that the server may refuse. The error is the reason.
-pub(crate) async fn probe<T>(client: &Client, sql: &str, decode: fn(&PgRow) -> sqlx::Result<T>) -> Result<T, String> {
-    let reply = client.run(&Statement::new(ACTION, sql), &[]).await.map_err(|failed| error::cause(&failed.error))?;
-    reply.rows.first().ok_or(sqlx::Error::RowNotFound).and_then(decode).map_err(|failed| failed.to_string())
+/// Runs a query that the server may refuse, and returns its answer or the reason for the refusal. Fails if it was
+/// interrupted, which says nothing about the server.
+pub(crate) async fn probe<T>(
+    client: &Client,
+    sql: &str,
+    decode: fn(&PgRow) -> sqlx::Result<T>,
+) -> Result<Result<T, String>> {
+    let reply = match client.run(&Statement::new(ACTION, sql), &[]).await {
+        Ok(reply) => reply,
+        Err(failed) if failed.is_refusal => return Ok(Err(error::cause(&failed.error))),
+        Err(failed) => return Err(failed.error),
+    };
+    Ok(reply.rows.first().ok_or(sqlx::Error::RowNotFound).and_then(decode).map_err(|failed| failed.to_string()))
 }
 
 #[cfg(test)]

@@ -2,8 +2,10 @@
 
 use std::cmp::Reverse;
 use std::net::SocketAddr;
+use std::pin::Pin;
 use std::sync::Arc;
 
+use lock_core::internal::FirstConnection;
 use lock_core::kit::sql::TlsMode;
 use lock_core::{Effect, Error, ErrorKind, Result, random};
 use sqlx::postgres::{PgConnectOptions, PgSslMode};
@@ -71,16 +73,30 @@ async fn register(
     Ok(connection)
 }
 
-/// Detects a pooler that shares connections. Without one, it also returns the probe's connection for reuse.
-pub(crate) async fn detect_pooler(
+/// Opens a store's first connection, and detects a pooler unless the configuration says whether there is one.
+pub(crate) async fn connect_first(
     config: &PostgresConfig,
     primary: &Arc<CurrentPrimary>,
-) -> Result<(ConnectionKind, Option<Connection>)> {
-    match connect(config, ConnectionKind::Direct, primary).await {
-        Ok(connection) => Ok((ConnectionKind::Direct, Some(connection))),
-        Err(error) if error.kind() == ErrorKind::TooWeak => Ok((ConnectionKind::Pooled, None)),
-        Err(error) => Err(error),
+) -> Result<(ConnectionKind, Connection)> {
+    // Boxed, to keep the future small: it has room for three attempts.
+    let attempt = move |connect_timeout| {
+        let config = PostgresConfig { connect_timeout, ..config.clone() };
+        let primary = primary.clone();
+        let detecting: Pin<Box<dyn Future<Output = _> + Send>> = Box::pin(detect_pooler(config, primary));
+        detecting
+    };
+    FirstConnection::new(config.has_explicit_connect_timeout()).connect(config.connect_timeout, attempt).await
+}
+
+async fn detect_pooler(config: PostgresConfig, primary: Arc<CurrentPrimary>) -> Result<(ConnectionKind, Connection)> {
+    if config.pooler != Some(true) {
+        match connect(&config, ConnectionKind::Direct, &primary).await {
+            Ok(connection) => return Ok((ConnectionKind::Direct, connection)),
+            Err(error) if error.kind() == ErrorKind::TooWeak && config.pooler.is_none() => {}
+            Err(error) => return Err(error),
+        }
     }
+    Ok((ConnectionKind::Pooled, connect(&config, ConnectionKind::Pooled, &primary).await?))
 }
 
 /// True if another address of the same name would refuse for the same reason.

@@ -15,7 +15,7 @@ pub(crate) mod watch;
 use std::sync::Arc;
 use std::time::Duration;
 
-use lock_core::internal::shared_pools;
+use lock_core::internal::{opening_error, shared_pools};
 use lock_core::kit::Connector as _;
 use lock_core::kit::sql::{Pools, check_pool_size};
 use lock_core::runtime::background;
@@ -25,7 +25,7 @@ use sqlx::Row as _;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
-use crate::client::connect::detect_pooler;
+use crate::client::connect::connect_first;
 use crate::client::connection::{Connection, ConnectionKind};
 use crate::client::pool::{Pool, PrimaryConnector, RunStatement as _, take_primary};
 use crate::client::reply::Reply;
@@ -49,18 +49,10 @@ impl Client {
         let config = Arc::new(libpq::resolve(config)?);
         let opening = async move {
             let primary = Arc::default();
-            let (kind, first) = match config.pooler {
-                Some(true) => (ConnectionKind::Pooled, None),
-                Some(false) => (ConnectionKind::Direct, None),
-                None => detect_pooler(&config, &primary).await?,
-            };
+            let (kind, first) = connect_first(&config, &primary).await?;
             let (size, connector) = (config.connections, PrimaryConnector { config, kind, primary, lender: None });
             let client = Client::new(&shared_pools(connector.clone(), size), connector)?;
-            match first {
-                Some(first) => client.pool.add(first),
-                // Connect now, so that a failure is reported here instead of at the first lock.
-                None => drop(client.pool.acquire().await?),
-            }
+            client.pool.add(first);
             Ok(client)
         };
         in_background(opening).await
@@ -141,7 +133,7 @@ impl Client {
         let sql = format!("set transaction isolation level read committed; {sql}");
         match timeout(limit, connection.client.send(sql.into(), None)).await {
             Ok(Ok(_)) => Ok(()),
-            Ok(Err(failed)) => Err(error::classify(&connection.server, action, failed)),
+            Ok(Err(failed)) => Err(opening_error(error::classify(&connection.server, action, failed))),
             Err(_) => Err(Error::no_answer(format_args!("{}: {action}", connection.server), limit, Effect::Unknown)),
         }
     }

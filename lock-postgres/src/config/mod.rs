@@ -58,7 +58,8 @@ pub struct PostgresConfig {
     /// one more.
     pub connections: usize,
     /// Time limit for connecting, by default
-    /// [`DEFAULT_CONNECT_TIMEOUT`](PostgresConfig::DEFAULT_CONNECT_TIMEOUT).
+    /// [`DEFAULT_CONNECT_TIMEOUT`](PostgresConfig::DEFAULT_CONNECT_TIMEOUT). Unless it is changed, or set in the URL or
+    /// the environment, the first connection may take 10 seconds.
     pub connect_timeout: Duration,
     /// Time limit for the reply to one operation, by default
     /// [`DEFAULT_RESPONSE_TIMEOUT`](PostgresConfig::DEFAULT_RESPONSE_TIMEOUT).
@@ -172,6 +173,10 @@ impl PostgresConfig {
         lock_sql::read_limits(url, &mut config.connections, timeouts, &mut config.prune_after)?;
         config.check()?;
         Ok(config)
+    }
+
+    pub(crate) fn has_explicit_connect_timeout(&self) -> bool {
+        self.libpq.get("connect_timeout").is_some() || self.connect_timeout != Self::DEFAULT_CONNECT_TIMEOUT
     }
 
     /// Checks the settings, as far as that is possible without a server.

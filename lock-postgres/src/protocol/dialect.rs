@@ -7,8 +7,8 @@ use lock_core::kit::locked;
 use lock_core::kit::sql::{Home, row_name_of};
 use lock_core::{Claim, Contention, Error, HeldBy, Lease, LockName, Realm, Result, Share, Space};
 use lock_sql::{
-    Answer, CommonStatements, Description, Dialect, Entry, Leases, Obstacle, Pruner, Queue, Request, Round, Turn,
-    Usage, Waits, attachment,
+    Answer, CommonStatements, ConnectionLimit, Description, Dialect, Entry, Leases, Obstacle, Pruner, Queue, Request,
+    Round, Turn, Usage, Waits, attachment,
 };
 use sqlx::postgres::PgRow;
 use tokio::sync::Semaphore;
@@ -167,16 +167,20 @@ impl Waits for Context {
         wait::wait(self, claim, held, obstacle, || lock_sql::inspect(self, claim.name(), claim.share().space())).await
     }
 
-    async fn disconnect_if_crowded(&self) -> Result<bool> {
+    async fn connection_limits(&self) -> Result<Vec<ConnectionLimit>> {
+        let mut limits = Vec::new();
         if self.client.is_borrowed() || self.client.kind() == ConnectionKind::Pooled {
-            return Ok(false);
+            return Ok(limits);
         }
-        let reply = self.client.run(&self.statements.is_crowded, &[]).await?;
-        let is_crowded = reply.get(reply.first()?, "crowded")?;
-        if is_crowded {
-            self.client.pool.close_idle();
+        let reply = self.client.run(&self.statements.connection_limits, &[]).await?;
+        for row in &reply.rows {
+            limits.push(ConnectionLimit { most: reply.get(row, "most")?, used: reply.get(row, "used")? });
         }
-        Ok(is_crowded)
+        Ok(limits)
+    }
+
+    fn disconnect(&self) {
+        self.client.pool.close_idle();
     }
 
     async fn changed(&self, name: &LockName, seen: &[HeldBy]) -> Result<()> {

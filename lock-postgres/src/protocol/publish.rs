@@ -24,7 +24,6 @@ pub(super) async fn changed(
     seen: &[HeldBy],
     holders: impl Future<Output = Result<Vec<HeldBy>>>,
 ) -> Result<()> {
-    let _usage = cx.client.usage.clone();
     let mut subscription = cx.wakeups.subscribe(name.as_str());
     if cx.client.kind() == ConnectionKind::Direct {
         cx.wakeups.ensure_listening().await?;

@@ -107,11 +107,23 @@ pub trait Waits: Dialect {
     /// Waits until the `obstacle` may be gone.
     fn wait(&self, claim: &Claim, held: &Contention, obstacle: Obstacle) -> impl Future<Output = Result<()>> + Send;
 
-    /// Closes the store's idle connections if over four fifths of the server's are in use. Returns whether it did.
-    fn disconnect_if_crowded(&self) -> impl Future<Output = Result<bool>> + Send;
+    /// Reads the limits that the store's connections count against. There are none if they are borrowed or pooled.
+    fn connection_limits(&self) -> impl Future<Output = Result<Vec<ConnectionLimit>>> + Send;
+
+    /// Closes the store's idle connections.
+    fn disconnect(&self);
 
     /// Implements [`Publisher::changed`](lock_core::Publisher::changed).
     fn changed(&self, name: &LockName, seen: &[HeldBy]) -> impl Future<Output = Result<()>> + Send;
+}
+
+/// A limit on the connections of a server, database or user.
+#[derive(Clone, Copy, Debug)]
+pub struct ConnectionLimit {
+    /// The limit, without the connections that are reserved for administrators.
+    pub most: i64,
+    /// The open connections.
+    pub used: i64,
 }
 
 /// One attempt to get a lease.

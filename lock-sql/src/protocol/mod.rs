@@ -2,6 +2,7 @@
 
 pub(crate) mod acquire;
 pub(crate) mod claim;
+pub(crate) mod crowding;
 pub(crate) mod dialect;
 pub(crate) mod lease;
 pub(crate) mod position;

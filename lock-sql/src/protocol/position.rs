@@ -9,7 +9,7 @@ use crate::layout::record::Description;
 use crate::layout::statements::MAX_AHEAD;
 use crate::protocol::dialect::{Dialect, Obstacle};
 
-/// From this many entries ahead, a waiter refreshes its entry less often, and disconnects from a crowded server.
+/// From this many entries ahead, a waiter refreshes its entry less often, and disconnects sooner from a crowded server.
 const FAR_AHEAD: u64 = 4;
 
 /// The holders of a name, and the entries ahead of one claim.

@@ -6,11 +6,11 @@
 use std::future::pending;
 use std::time::Duration;
 
-use lock_core::kit::locked;
-use lock_core::{Claim, Contention, PollInterval, Result};
-use tokio::time::{Instant, sleep};
+use lock_core::{Claim, Contention, HeldBy, LockName, PollInterval, Result};
+use tokio::time::sleep;
 
 use crate::protocol::claim::{Position, WaitOutcome, state};
+use crate::protocol::crowding::{DISCONNECTED_PAUSE, Distance, unless_crowded};
 use crate::protocol::dialect::{Obstacle, Waits};
 use crate::protocol::position::QueuePosition;
 use crate::protocol::queue::look;
@@ -18,12 +18,43 @@ use crate::protocol::queue::look;
 const SHORTEST_PAUSE: Duration = Duration::from_millis(1);
 /// Shorter than a distant waiter's refresh interval, so that a poll can spare the refresh from reading the queue.
 const LONGEST_PAUSE: Duration = Duration::from_secs(2);
-/// How long a store assumes that the server still has connections to spare.
-const ROOM_CHECK_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Waits until another request may succeed, or may find the claim further ahead.
 pub async fn wait<D: Waits>(dialect: &D, claim: &Claim, held: &Contention) -> Result<()> {
-    let position = state::<D>(claim).position.clone();
+    let position = {
+        let mut state = state::<D>(claim);
+        // A claim that was released since its request is a user again, or it would hide a holder from the count.
+        state.usage.get_or_insert_with(|| dialect.usage().clone());
+        state.position.clone()
+    };
+    let _waiting = dialect.usage().start_waiting();
+    let distance = match &position {
+        Some(Position::Queued(position)) if position.is_far(claim.share()) => Distance::Far,
+        _ => Distance::Near,
+    };
+    if let Some(outcome) = unless_crowded(dialect, distance, wait_at(dialect, claim, held, position)).await {
+        return outcome;
+    }
+    if held.has_leased_entry {
+        // The engine ends the wait when the entry has to be refreshed.
+        return pending().await;
+    }
+    sleep(DISCONNECTED_PAUSE).await;
+    Ok(())
+}
+
+/// Waits until the holders of a name, or their values, may differ from those that were `seen`.
+pub async fn changed<D: Waits>(dialect: &D, name: &LockName, seen: &[HeldBy]) -> Result<()> {
+    let _usage = dialect.usage().clone();
+    let _waiting = dialect.usage().start_waiting();
+    if let Some(outcome) = unless_crowded(dialect, Distance::Near, dialect.changed(name, seen)).await {
+        return outcome;
+    }
+    sleep(DISCONNECTED_PAUSE).await;
+    Ok(())
+}
+
+async fn wait_at<D: Waits>(dialect: &D, claim: &Claim, held: &Contention, position: Option<Position>) -> Result<()> {
     let position = match position {
         Some(Position::Queued(position)) => position,
         Some(Position::Refused(obstacle)) => return dialect.wait(claim, held, obstacle).await,
@@ -31,9 +62,6 @@ pub async fn wait<D: Waits>(dialect: &D, claim: &Claim, held: &Contention) -> Re
         None if held.has_leased_entry => return pending().await,
         None => return dialect.wait(claim, held, Obstacle::Lease).await,
     };
-    if position.is_far(claim.share()) && yield_connection(dialect).await {
-        return pending().await;
-    }
     let has_turn = if !dialect.listen().await {
         poll(dialect, claim, held, &position).await.map(|()| true)
     } else if position.is_at_front(claim.share()) {
@@ -47,19 +75,6 @@ pub async fn wait<D: Waits>(dialect: &D, claim: &Claim, held: &Contention) -> Re
     (state.last_wait, state.far_behind) =
         (if matches!(has_turn, Ok(true)) { WaitOutcome::TurnReached } else { WaitOutcome::Unknown }, None);
     has_turn.map(drop)
-}
-
-/// Disconnects from a crowded server if the store's only user is a distant waiter, until that waiter refreshes its
-/// entry. This leaves connections for holders and other applications. Returns whether it disconnected.
-async fn yield_connection<D: Waits>(dialect: &D) -> bool {
-    let had_room_at = &dialect.queue().had_room_at;
-    if dialect.usage().users() > 1 || locked(had_room_at).is_some_and(|at| at.elapsed() < ROOM_CHECK_INTERVAL) {
-        return false;
-    }
-    // The user may lack the privilege to count connections.
-    let is_crowded = dialect.disconnect_if_crowded().await.unwrap_or(false);
-    *locked(had_room_at) = (!is_crowded).then(Instant::now);
-    is_crowded
 }
 
 /// Polls until the queue admits the claim, or until the holders may have let it in at the front. It only reads.

@@ -3,6 +3,7 @@
 
 mod application;
 mod connections;
+mod crowding;
 mod faults;
 mod fence;
 mod fence_function;

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use lock_core::internal::is_interruption;
 use lock_core::{Fact, Fault, Guarantees, LeaseLimits, Offers, Result};
 use zookeeper_client::{Client as ZkClient, Error as ZkError};
 
@@ -27,15 +28,16 @@ pub(crate) struct Ensemble {
 }
 
 impl Ensemble {
-    /// Learns what it can about the servers. It fails only if no session can be opened.
+    /// Learns what it can about the servers. A refused probe leaves its part unknown, and an interrupted one fails.
     pub(super) async fn probe(client: &Arc<Client>) -> Result<Ensemble> {
         let config = client.config();
-        let longest = retry_unavailable(config.connect_timeout / 2, || client.longest_session()).await.ok();
+        let longest = retry_unavailable(config.connect_timeout / 2, || client.longest_session()).await;
+        let longest = unless_interrupted(longest)?.ok();
         let tick = match config.tick {
             Some(tick) => tick,
             None => probe_tick(client, longest).await?,
         };
-        let voters = client.read_retrying(read_voters).await.unwrap_or_else(|error| Err(error.to_string()));
+        let voters = unless_interrupted(client.read_retrying(read_voters).await)?.unwrap_or_else(Err);
         Ok(Ensemble { voters, tick, longest_session: longest, durable: config.durable })
     }
 
@@ -70,10 +72,19 @@ impl Ensemble {
     }
 }
 
+/// Returns a probe's answer or the reason for its refusal. Fails if it was interrupted.
+fn unless_interrupted<T>(outcome: Result<T>) -> Result<Result<T, String>> {
+    match outcome {
+        Ok(answer) => Ok(Ok(answer)),
+        Err(error) if is_interruption(&error) => Err(error),
+        Err(error) => Ok(Err(error.to_string())),
+    }
+}
+
 async fn probe_tick(client: &Arc<Client>, longest: Option<Duration>) -> Result<Duration> {
     let shortest = retry_unavailable(client.config().connect_timeout / 2, || client.shortest_session()).await?;
     let (tick, standalone) = (estimate_tick(shortest, longest), estimate_standalone_tick(shortest, longest));
-    if tick != standalone && client.read_retrying(is_standalone).await.unwrap_or(false) {
+    if tick != standalone && unless_interrupted(client.read_retrying(is_standalone).await)?.unwrap_or(false) {
         return Ok(standalone);
     }
     if is_tick_doubtful(shortest, longest) {

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use lock_core::internal::{FirstConnection, opening_error};
 use lock_core::kit::Sessions;
 use lock_core::{Clock, Error, ErrorKind, Result};
 use zookeeper_client::{Acls, Client as ZkClient};
@@ -21,7 +22,9 @@ pub(crate) async fn connect(config: ZkConfig, clock: &Clock) -> Result<(Context,
     let layout = Layout::new(&config.prefix)?;
     let realm = Arc::new(RealmNode::new(&layout));
     let client = Client::new(config, clock, realm.clone())?;
-    if let Err(error) = client.reader().await {
+    let first = FirstConnection::new(client.config().has_explicit_connect_timeout());
+    // A server must answer within a part of the session timeout, so an attempt can only be repeated, not extended.
+    if let Err(error) = first.connect(client.config().connect_timeout, |_| client.reader()).await {
         return Err(tls::explain(error, client.config()).await);
     }
     let ensemble = Ensemble::probe(&client).await?;
@@ -32,7 +35,7 @@ pub(crate) async fn connect(config: ZkConfig, clock: &Clock) -> Result<(Context,
         client.list_ephemerals(&base).await.reading("connecting")?;
         Ok(node.load_or_create(&client, &base, acls).await?)
     };
-    client.read_retrying(prepare).await?;
+    client.read_retrying(prepare).await.map_err(opening_error)?;
     realm.check_one_ensemble(&client).await?;
     let context = Context {
         client,

@@ -32,6 +32,7 @@ pub(crate) struct Statements {
     pub(crate) remove_ended: Statement,
     pub(crate) admit: Statement,
     pub(crate) count_connections: Statement,
+    pub(crate) count_user_connections: Statement,
     pub(crate) downgrade: Statement,
     pub(crate) upgrade: Statement,
     pub(crate) release: Statement,
@@ -59,7 +60,12 @@ const REQUEST: &str = "update {t} set
             or (state = 'free' or expires_at <= utc_timestamp(6)) and not {is_reserved} and {name_is_unfenced})
         and (select realm from {m} where id = 1) = $6";
 
-const COUNT_CONNECTIONS: &str = "show global status like 'Threads_connected'; select @@max_connections as most";
+const COUNT_CONNECTIONS: &str = "show global status like 'Threads_connected';
+    select @@max_connections as most, @@max_user_connections as most_of_user";
+
+/// Every user can see its own connections.
+const COUNT_USER_CONNECTIONS: &str =
+    "select count(*) as used from information_schema.processlist where user = substring_index(user(), '@', 1)";
 
 /// Succeeds only if the tables are not locked and the server can commit. A higher floor is harmless.
 const COMMIT_PROBE: &str = "start transaction;
@@ -228,6 +234,7 @@ impl Statements {
             remove_ended: make("removing expired shared locks", grants::REMOVE_ENDED),
             admit: make("acquiring a lock", &admit(REQUEST)),
             count_connections: make("counting connections", COUNT_CONNECTIONS),
+            count_user_connections: make("counting connections", COUNT_USER_CONNECTIONS),
             downgrade: grants::expand("converting a lease", grants::DOWNGRADE),
             upgrade: grants::expand("converting a lease", grants::UPGRADE),
             release: make("releasing a lock", RELEASE),

@@ -24,7 +24,7 @@ pub(crate) struct Statements {
     pub(crate) release: SingleOrBatch,
     /// Its commit waits neither for the disk nor for a standby.
     pub(crate) release_unsynced: SingleOrBatch,
-    pub(crate) is_crowded: Statement,
+    pub(crate) connection_limits: Statement,
     pub(crate) take_over: ByTurn<Statement>,
     pub(crate) grant: ByTurn<Statement>,
     pub(crate) insert_free: Statement,
@@ -121,12 +121,17 @@ const ADMIT: &str = concat!(
     " from u l, {m} m where m.id = 1"
 );
 
-/// Whether over four fifths of the connections are in use, of the server's or of this role's limit.
-const IS_CROWDED: &str = "select (select sum(numbackends) from pg_stat_database) * 5
-            > current_setting('max_connections')::bigint * 4
-        or exists (
-            select from pg_roles r where r.rolname = session_user and r.rolconnlimit > 0 and r.rolconnlimit::bigint * 4
-                < (select count(*) from pg_stat_activity a where a.usesysid = r.oid) * 5) as crowded";
+/// The connection limits of the server, and of this role and database if they have one.
+const CONNECTION_LIMITS: &str = "select current_setting('max_connections')::bigint
+            - current_setting('superuser_reserved_connections')::bigint
+            - coalesce(current_setting('reserved_connections', true)::bigint, 0) as most,
+        (select sum(numbackends) from pg_stat_database)::bigint as used
+    union all
+    select r.rolconnlimit, (select count(*) from pg_stat_activity a where a.usesysid = r.oid)
+    from pg_roles r where r.rolname = session_user and r.rolconnlimit > 0
+    union all
+    select d.datconnlimit, pg_stat_get_db_numbackends(d.oid)
+    from pg_database d where d.datname = current_database() and d.datconnlimit > 0";
 
 /// Registers a waiter on the lease that was seen; returns whether one is registered now. If so, the
 /// lock has not been released yet, and the release will send a notification.
@@ -304,7 +309,7 @@ impl Statements {
             admit: write("acquiring a lock", &for_turn(ADMIT, Turn::Admitted, "$1", "select holder from u", true)),
             release: releases(&|sql| write("releasing a lock", &sql.replace("{unsynced}", ""))),
             release_unsynced: releases(&|sql| make("releasing a lock", &sql.replace("{unsynced}", UNSYNCED))),
-            is_crowded: make("counting connections", IS_CROWDED),
+            connection_limits: make("counting connections", CONNECTION_LIMITS),
             take_over: ByTurn::new(|turn| {
                 write("acquiring a lock", &for_turn(grants::TAKE_OVER, turn, "$1", "select holder from u", true))
             }),
