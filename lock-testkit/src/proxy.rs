@@ -30,6 +30,9 @@ struct State {
     connections: Vec<Connection>,
     /// Ids of the processes whose connections are refused.
     blocked: HashSet<u32>,
+    admission: Admission,
+    /// New connections that get no answer.
+    stalled: Vec<TcpStream>,
     closed: bool,
 }
 
@@ -52,6 +55,14 @@ enum Mode {
     Cut,
 }
 
+/// What happens to a new connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Admission {
+    Accept,
+    Refuse,
+    Stall,
+}
+
 impl Proxy {
     /// A forwarding proxy to the server at this port of 127.0.0.1.
     ///
@@ -68,6 +79,8 @@ impl Proxy {
             hold_at: None,
             connections: Vec::new(),
             blocked: HashSet::new(),
+            admission: Admission::Accept,
+            stalled: Vec::new(),
             closed: false,
         };
         let shared = Arc::new(Shared { state: Mutex::new(state), changed: Condvar::new() });
@@ -126,6 +139,27 @@ impl Proxy {
     /// Closes all connections and refuses new ones.
     pub fn cut(&self) {
         self.set(Mode::Cut);
+    }
+
+    /// Closes each new connection at once. The open ones are unaffected.
+    pub fn refuse_new(&self) {
+        self.shared.locked().admission = Admission::Refuse;
+    }
+
+    /// Accepts new connections, but forwards nothing on them. The open ones are unaffected.
+    pub fn stall_new(&self) {
+        self.shared.locked().admission = Admission::Stall;
+    }
+
+    /// Forwards new connections again, including those that were stalled.
+    pub fn accept_new(&self) {
+        let mut state = self.shared.locked();
+        state.admission = Admission::Accept;
+        let stalled = std::mem::take(&mut state.stalled);
+        drop(state);
+        for client in stalled {
+            self.shared.connect(client);
+        }
     }
 
     /// Closes the connections of one process and refuses its new ones.
@@ -199,6 +233,11 @@ impl Shared {
         let from = client.peer_addr().map_or(0, |address| address.port());
         if state.mode == Mode::Cut || state.blocked.iter().any(|pid| belongs_to(from, *pid)) {
             return;
+        }
+        match state.admission {
+            Admission::Accept => {}
+            Admission::Refuse => return,
+            Admission::Stall => return state.stalled.push(client),
         }
         let Ok(server) = TcpStream::connect(state.target) else { return };
         let pair = (client.try_clone(), server.try_clone(), client.try_clone(), server.try_clone());

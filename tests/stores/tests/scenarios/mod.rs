@@ -25,11 +25,13 @@ macro_rules! per_store {
 mod blocking;
 mod callers;
 mod clusters;
+mod connections;
 mod defaults;
 mod diagnosis;
 mod faults;
 mod fence_condition;
 mod fencing;
 mod holders;
+mod opening;
 mod redlock;
 mod waiters;
