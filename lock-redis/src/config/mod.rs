@@ -60,7 +60,7 @@ pub struct RedisConfig {
     pub failover: Option<FailOver>,
     /// Tried if the server requires a password and none is set. Only `from_url` reads the environment.
     pub(crate) env_passwords: Vec<EnvPassword>,
-    is_connect_timeout_in_url: bool,
+    pub(crate) is_connect_timeout_in_url: bool,
 }
 
 impl RedisConfig {
