@@ -100,7 +100,7 @@ impl Quorum {
     ///
     /// [`InvalidConfig`](crate::ErrorKind::InvalidConfig) if there are no members, two share the same data,
     /// or one lacks per-lease TTLs. [`Unavailable`](crate::ErrorKind::Unavailable), or the kind common to
-    /// all failures, if too few members respond within 4 seconds; the message names the missing ones.
+    /// all failures, if too few members respond within 14 seconds; the message names the missing ones.
     ///
     /// # Cancel safety
     ///

@@ -305,7 +305,8 @@ async fn opening_bounds_the_wait_for_hung_members() {
     assert!(started.elapsed() < SECOND, "a formed quorum was opened in {:?}", started.elapsed());
     cluster.up(&[1, 2]);
     let error = cluster.open().await.unwrap_err();
-    assert!(started.elapsed() < 5 * SECOND, "refused after {:?}", started.elapsed());
+    // First connections get ten seconds, and `connect` gives up after fifteen.
+    assert!((10 * SECOND..15 * SECOND).contains(&started.elapsed()), "refused after {:?}", started.elapsed());
     assert_eq!(error.kind(), ErrorKind::TimedOut);
     let text = error.to_string();
     assert!(text.contains("2 of 5 members responded") && text.contains("member 4 (m4) has not responded"), "{text}");
