@@ -45,6 +45,12 @@ impl Azurite {
         azurite
     }
 
+    /// Restarts it with this second key of the account, in Base64, instead of any earlier one.
+    pub fn restart_with_second_key(&mut self, key: &str) {
+        self.daemon.set_variable("AZURITE_ACCOUNTS", &format!("{}:{key}", Azurite::LOGIN));
+        self.restart();
+    }
+
     /// The account's address, as `http://host:port/ACCOUNT`.
     pub fn endpoint(&self) -> String {
         format!("http://127.0.0.1:{}/testaccount", self.port)

@@ -43,6 +43,11 @@ impl Daemon {
         });
     }
 
+    /// Sets a variable for the next start.
+    pub(crate) fn set_variable(&mut self, name: &str, value: &str) {
+        self.command.env(name, value);
+    }
+
     pub(crate) fn process(&self) -> &Process {
         &self.running.as_ref().expect("the server runs").0
     }

@@ -61,6 +61,17 @@ impl Minio {
         minio
     }
 
+    /// Restarts it with another secret for the administrator's key. The other methods still use the first one.
+    pub fn restart_with_secret(&mut self, secret: &str) {
+        let (key_id, _) = Minio::LOGIN.split_once(':').expect("BUG: a login has a colon");
+        let login = format!("{key_id}:{secret}");
+        let options = [&SIGNED[..], &["--user", &login, "--insecure"]].concat();
+        let url = format!("{}/", self.endpoint());
+        self.daemon.kill();
+        self.daemon.set_variable("MINIO_ROOT_PASSWORD", secret);
+        self.daemon.start(|| curl("GET", &url, &options).is_some_and(|(status, _)| status == 200));
+    }
+
     /// Its address, as `SCHEME://host:port`.
     pub fn endpoint(&self) -> String {
         format!("{}://127.0.0.1:{}", self.scheme, self.port)
