@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use etcd_client::{Client as Etcd, ConnectOptions};
-use lock_core::internal::{FirstConnection, SharedConnection};
+use lock_core::internal::{FirstConnection, Reloading, SharedConnection};
 use lock_core::kit::SingleFlight;
 use lock_core::{CredentialsProvider, Error, Result, Tls};
 use tokio::sync::Mutex;
@@ -37,7 +37,8 @@ pub(crate) enum CallKind {
 
 /// Opens connections.
 pub(super) struct Dialer {
-    options: ConnectOptions,
+    /// They follow the TLS files.
+    options: Reloading<Arc<ConnectOptions>>,
     /// Called for each login.
     credentials: Option<CredentialsProvider>,
     response_timeout: Duration,
@@ -47,6 +48,8 @@ pub(super) struct Dialer {
 #[derive(Default)]
 pub(super) struct Connection {
     etcd: OnceLock<Arc<Etcd>>,
+    /// The options with which the client was created, unless it is the application's.
+    options: OnceLock<Arc<ConnectOptions>>,
     dialing: SingleFlight<Result<Arc<Etcd>, Failure>>,
     /// The latest call that ended got a reply.
     is_open: AtomicBool,
@@ -70,10 +73,10 @@ impl Dialer {
     }
 
     /// Creates a client on the current runtime. Without a login, it connects only at its first call.
-    async fn dial(&self, endpoint: &str) -> Result<Arc<Etcd>, Failure> {
+    async fn dial(&self, endpoint: &str, options: &ConnectOptions) -> Result<Arc<Etcd>, Failure> {
         let options = match self.login().await? {
-            Some((user, password)) => self.options.clone().with_user(user, password),
-            None => self.options.clone(),
+            Some((user, password)) => options.clone().with_user(user, password),
+            None => options.clone(),
         };
         // Callers time out sooner. The login continues for their next attempt.
         let limit = self.response_timeout.max(FirstConnection::TIMEOUT);
@@ -86,7 +89,9 @@ impl Dialer {
 
     /// Opens a connection on the current runtime, and returns it once the member has replied on it.
     pub(super) async fn open(self: Arc<Self>, endpoint: String) -> Result<Arc<Connection>> {
-        let connection = Connection::of(Box::pin(self.dial(&endpoint)).await?);
+        let options = self.options.current().await;
+        let etcd = Box::pin(self.dial(&endpoint, &options)).await?;
+        let connection = Connection { options: OnceLock::from(options), ..Connection::of(etcd) };
         connection.ping(&endpoint, self.response_timeout.max(FirstConnection::TIMEOUT)).await?;
         Ok(Arc::new(connection))
     }
@@ -119,11 +124,21 @@ impl Connection {
                 if let Some(etcd) = connection.etcd() {
                     return Ok(Ok(etcd.clone()));
                 }
-                let dialed = dialer.dial(&endpoint).await;
+                let options = dialer.options.current().await;
+                let dialed = dialer.dial(&endpoint, &options).await;
+                if dialed.is_ok() {
+                    connection.options.get_or_init(|| options);
+                }
                 Ok(dialed.map(|etcd| connection.etcd.get_or_init(|| etcd).clone()))
             }
         };
         self.dialing.run(dial).await?
+    }
+
+    /// Returns true if the TLS files have changed since the client was created. It would reconnect with the old ones.
+    pub(super) async fn is_outdated(&self, dialer: &Dialer) -> bool {
+        let Some(options) = self.options.get() else { return false };
+        !Arc::ptr_eq(options, &dialer.options.current().await)
     }
 
     /// Records whether a call got a reply, which may be an error.
@@ -172,7 +187,7 @@ impl Connection {
     }
 }
 
-fn options(config: &EtcdConfig) -> Result<ConnectOptions> {
+fn options(config: &EtcdConfig) -> Result<Reloading<Arc<ConnectOptions>>> {
     // The client's call timeout is not set, because each call has its own. Neither is its automatic token refresh,
     // which recognizes only one of the errors for an expired login.
     let mut options = ConnectOptions::new()
@@ -186,22 +201,25 @@ fn options(config: &EtcdConfig) -> Result<ConnectOptions> {
     }
     match &config.tls {
         Some(tls) => with_tls(options, tls),
-        None => Ok(options),
+        None => Ok(Reloading::fixed(Arc::new(options))),
     }
 }
 
 #[cfg(any(feature = "tls-ring", feature = "tls-aws-lc-rs"))]
-fn with_tls(options: ConnectOptions, tls: &Tls) -> Result<ConnectOptions> {
-    let files = tls.load_files()?;
-    // The client's feature for the system's CAs would also change which CAs the application's gRPC clients trust.
-    let mut tls = etcd_client::TlsOptions::new().trust_anchors(files.roots()?.roots);
-    if let Some((certificate, key)) = &files.identity {
-        tls = tls.identity(etcd_client::Identity::from_pem(certificate.bytes(), key.bytes()));
-    }
-    Ok(options.with_tls(tls))
+fn with_tls(options: ConnectOptions, tls: &Tls) -> Result<Reloading<Arc<ConnectOptions>>> {
+    let build = move |files: &lock_core::TlsFiles| -> Result<Arc<ConnectOptions>> {
+        // The client's feature for the system's CAs would also change which CAs the application's gRPC clients trust.
+        let mut tls = etcd_client::TlsOptions::new().trust_anchors(files.roots()?.roots);
+        if let Some((certificate, key)) = &files.identity {
+            tls = tls.identity(etcd_client::Identity::from_pem(certificate.bytes(), key.bytes()));
+        }
+        Ok(Arc::new(options.clone().with_tls(tls)))
+    };
+    let first = build(&tls.load_files()?)?;
+    Ok(tls.reloading(first, build))
 }
 
 #[cfg(not(any(feature = "tls-ring", feature = "tls-aws-lc-rs")))]
-fn with_tls(_: ConnectOptions, _: &Tls) -> Result<ConnectOptions> {
+fn with_tls(_: ConnectOptions, _: &Tls) -> Result<Reloading<Arc<ConnectOptions>>> {
     Err(Tls::not_compiled_in())
 }

@@ -76,6 +76,19 @@ impl Member {
         self.for_heartbeats.get_or_start(|| self.open()).unwrap_or(main)
     }
 
+    /// Replaces a closed main connection if the TLS files have changed. Returns the connection to use instead.
+    pub(super) async fn replace_if_outdated(&self, closed: Arc<Connection>) -> Arc<Connection> {
+        if !closed.is_outdated(&self.dialer).await {
+            return closed;
+        }
+        let mut main = locked(&self.main);
+        // Another call may have replaced it meanwhile.
+        if Arc::ptr_eq(&main, &closed) {
+            *main = Arc::default();
+        }
+        main.clone()
+    }
+
     /// Opens a new connection for later renewals at a silent member, since pings find a dead one too late for a short
     /// TTL. The old one is used until then, because the member may only be slow.
     pub(super) fn replace_for_heartbeats(&self) {

@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use etcd_client::{Client as Etcd, GetOptions, GetResponse, MemberListResponse, Txn, TxnOp};
 use futures_util::future::{join_all, try_join_all};
-use lock_core::internal::{FirstConnection, KeepAlive};
+use lock_core::internal::{FirstConnection, KeepAlive, SharedConnection as _};
 use lock_core::kit::ConcurrencyPermit;
 use lock_core::runtime::PerRuntime;
 use lock_core::{Error, ErrorKind, Result};
@@ -305,7 +305,10 @@ impl Client {
         call: &(impl Fn(Arc<Etcd>) -> F + Sync),
     ) -> Result<T, Failure> {
         let endpoint = &self.endpoints[index];
-        let connection = self.members[index].connection(permit.kind, permit.runtime.extra(index));
+        let mut connection = self.members[index].connection(permit.kind, permit.runtime.extra(index));
+        if !connection.is_open() {
+            connection = Box::pin(self.members[index].replace_if_outdated(connection)).await;
+        }
         let classify = |failure| classify(action, endpoint, &failure);
         let etcd = match connection.etcd() {
             Some(etcd) => etcd.clone(),
