@@ -1,6 +1,8 @@
 //! What happens to each kind of work, during the grace period and after it.
 
 use std::future::pending;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
@@ -149,4 +151,27 @@ async fn fenced_write_is_awaited_after_its_caller_has_ended() {
     drop(guard);
     assert_eq!(seconds(unrelated.shutdown(GRACE)).await, 0);
     assert_eq!(seconds(here.shutdown(GRACE)).await, 9);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn work_that_races_with_the_shutdown_finishes_or_never_starts() {
+    for round in 0..500 {
+        let locks = Locks::new(MemoryStore::new());
+        let running = Arc::new(AtomicBool::new(false));
+        let shared = running.clone();
+        let task = tokio::spawn(locks.lock("a").run_owned(async move |_| {
+            shared.store(true, Ordering::SeqCst);
+            sleep(SECOND / 1000).await;
+            shared.store(false, Ordering::SeqCst);
+        }));
+        // Varies which of the two comes first.
+        for _ in 0..round * 20 {
+            std::hint::spin_loop();
+        }
+        locks.shutdown(GRACE).await;
+        assert!(!running.load(Ordering::SeqCst), "the work was cancelled or not awaited");
+        if let Err(error) = task.await.unwrap() {
+            assert_eq!(error.kind(), ErrorKind::Closed, "{error}");
+        }
+    }
 }
