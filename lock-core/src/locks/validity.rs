@@ -112,7 +112,8 @@ impl Validity {
     /// # Errors
     ///
     /// Returns the reason if the lease was lost. It converts into an [`Error`] of kind
-    /// [`Lost`](crate::ErrorKind::Lost), so `validity.check()?` works.
+    /// [`Lost`](crate::ErrorKind::Lost), so `validity.check()?` works. `?` converts only once: for an error type that
+    /// wraps [`Error`], write `validity.check().map_err(leasehold::Error::from)?`.
     pub fn check(&self) -> Result<(), LossReason> {
         self.loss().map_or(Ok(()), Err)
     }

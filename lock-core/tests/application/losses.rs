@@ -77,3 +77,21 @@ fn blocking_work_is_reported_as_finished() {
     let error = lock.run(|guard| guard.sleep_blocking(60 * SECOND)).unwrap_err();
     assert_lost(&error, true, "\"a\"");
 }
+
+#[tokio::test(start_paused = true)]
+async fn loss_converts_into_an_error_type_that_wraps_ours() {
+    struct AppError(Error);
+    impl From<Error> for AppError {
+        fn from(error: Error) -> AppError {
+            AppError(error)
+        }
+    }
+    async fn work(locks: &FencedLocks) -> Result<(), AppError> {
+        let guard = locks.lock("a").at_most(SECOND).acquire().await?;
+        guard.check().map_err(Error::from)?;
+        guard.while_held(pending::<()>()).await.map_err(Error::from)?;
+        Ok(())
+    }
+    let Err(AppError(error)) = work(&processes().0).await else { panic!("the work outlived its lease") };
+    assert_eq!(error.loss(), Some(LossReason::Expired));
+}
