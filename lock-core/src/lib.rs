@@ -91,6 +91,11 @@
 //! | **epoch** | the fencing token of a leader |
 //! | **lost** | the lease is no longer valid; this is final |
 
+// Rustdoc lists methods in the order of their modules, so those with the most common ones come first.
+mod locks;
+
+mod jobs;
+
 mod block_on;
 #[cfg(feature = "blocking")]
 pub mod blocking;
@@ -102,9 +107,7 @@ mod filesystem;
 mod input;
 #[doc(hidden)]
 pub mod internal;
-mod jobs;
 pub mod kit;
-mod locks;
 mod memory;
 mod moving;
 mod observe;

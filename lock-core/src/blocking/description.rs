@@ -52,6 +52,7 @@ impl<D> Description<D> {
     }
 }
 
+/// # Settings
 impl<D: HasOptions> Description<D> {
     option_methods!();
 }

@@ -18,25 +18,8 @@ pub type Leader<G = crate::LockGuard> = BlockingGuard<crate::Leader<G>>;
 /// A leader with an [epoch](crate::Leader::epoch).
 pub type FencedLeader = Leader<crate::FencedGuard>;
 
+/// # Leading
 impl<G: Guard> Description<crate::Election<G>> {
-    /// Waits until this caller is elected, and publishes `value` as the leader's value.
-    ///
-    /// # Errors
-    ///
-    /// As [`Lock::acquire`](super::Lock::acquire).
-    pub fn campaign(&self, value: impl AsRef<[u8]>) -> Result<Leader<G>> {
-        self.wait_for(self.inner().campaign(value)).map(BlockingGuard::new)
-    }
-
-    /// Like [`campaign`](Description::campaign), but returns `None` without waiting if there is a leader.
-    ///
-    /// # Errors
-    ///
-    /// As [`Lock::try_acquire`](super::Lock::try_acquire).
-    pub fn try_campaign(&self, value: impl AsRef<[u8]>) -> Result<Option<Leader<G>>> {
-        Ok(self.wait_for(self.inner().try_campaign(value))?.map(BlockingGuard::new))
-    }
-
     /// Runs `work` each time this caller is elected. When `work` completes while the caller is still the
     /// leader, resigns and returns its output. If leadership was lost first, `work` runs again after the
     /// next election win. The work is not interrupted: it should [check](crate::Validity::check) its lease
@@ -56,7 +39,10 @@ impl<G: Guard> Description<crate::Election<G>> {
             }
         }
     }
+}
 
+/// # Finding the leader
+impl<G: Guard> Description<crate::Election<G>> {
     /// Returns the current leader and its value, or `None` if there is no leader.
     ///
     /// # Errors
@@ -75,6 +61,27 @@ impl<G: Guard> Description<crate::Election<G>> {
         let mut seen = wait_for(self.inner().observe())?;
         seen.mark_changed();
         Ok(Leaders { seen, cancellation: self.cancellation() })
+    }
+}
+
+/// # Acquiring a guard
+impl<G: Guard> Description<crate::Election<G>> {
+    /// Waits until this caller is elected, and publishes `value` as the leader's value.
+    ///
+    /// # Errors
+    ///
+    /// As [`Lock::acquire`](super::Lock::acquire).
+    pub fn campaign(&self, value: impl AsRef<[u8]>) -> Result<Leader<G>> {
+        self.wait_for(self.inner().campaign(value)).map(BlockingGuard::new)
+    }
+
+    /// Like [`campaign`](Description::campaign), but returns `None` without waiting if there is a leader.
+    ///
+    /// # Errors
+    ///
+    /// As [`Lock::try_acquire`](super::Lock::try_acquire).
+    pub fn try_campaign(&self, value: impl AsRef<[u8]>) -> Result<Option<Leader<G>>> {
+        Ok(self.wait_for(self.inner().try_campaign(value))?.map(BlockingGuard::new))
     }
 }
 

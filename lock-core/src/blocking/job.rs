@@ -12,6 +12,7 @@ use crate::types::{ErrorKind, Result};
 /// The blocking version of [`crate::Job`].
 pub type Job<G = crate::LockGuard> = Description<crate::Job<G>>;
 
+/// # Jobs
 impl<G: Guard> Description<crate::Lock<G>> {
     /// Returns a job that runs at most once for each planned time, like [`crate::Lock::on_schedule`].
     pub fn on_schedule(self, schedule: Schedule) -> Job<G> {
@@ -29,6 +30,65 @@ impl<G: Guard> Description<crate::Lock<G>> {
     }
 }
 
+/// # Running work
+impl<G: Guard> Description<crate::Job<G>> {
+    /// Runs `work` unless the period has a run, like [`crate::Job::run_once`]. The work is not interrupted if the
+    /// lease is lost: it should [check](Run::check) the run between steps.
+    ///
+    /// # Errors
+    ///
+    /// As [`crate::Job::run_once`] and [`Lock::acquire`](super::Lock::acquire).
+    pub fn run_once<T, E>(&self, work: impl FnOnce(&Run<G>) -> Result<T, E>) -> Result<MaybeRan<Result<T, E>>> {
+        run_if_started(Some(self.wait_for(self.inner().start())?), work)
+    }
+
+    /// Runs `work` on this thread at each planned time that no other host runs, like [`crate::Job::repeat`]. Returns
+    /// `Ok` once the job is [cancelled](Description::cancelled_by) or the handle is closed or shut down, after any run
+    /// in progress.
+    ///
+    /// # Errors
+    ///
+    /// As [`crate::Job::repeat`] and [`Lock::acquire`](super::Lock::acquire).
+    pub fn repeat<E: Display>(&self, mut work: impl FnMut(&Run<G>) -> Result<(), E>) -> Result<()> {
+        let mut job = self.inner().clone();
+        let mut ticked = self.wait_for(job.tick());
+        while ticked.is_ok() {
+            let ended = self.wait_for(job.start()).and_then(|start| run_if_started(Some(start), &mut work));
+            if !job.should_retry(ended)? {
+                ticked = self.wait_for(job.tick());
+            }
+        }
+        ticked.or_else(|error| match error.kind() {
+            ErrorKind::Closed | ErrorKind::Cancelled => Ok(()),
+            _ => Err(error),
+        })
+    }
+
+    /// Like [`run_once`](Job::run_once), but also skips the work, without waiting, if the lock is held.
+    ///
+    /// # Errors
+    ///
+    /// As [`crate::Job::run_or_skip`] and [`Lock::acquire`](super::Lock::acquire).
+    pub fn run_or_skip<T, E>(&self, work: impl FnOnce(&Run<G>) -> Result<T, E>) -> Result<MaybeRan<Result<T, E>>> {
+        run_if_started(self.wait_for(self.inner().try_start())?, work)
+    }
+
+    /// Like [`run_once`](Job::run_once), but returns `None` if the period was skipped.
+    #[doc(hidden)]
+    #[deprecated(since = "0.1.1", note = "use `run_once`, whose result warns if the work's error is ignored")]
+    pub fn run<T, E>(&self, work: impl FnOnce(&Run<G>) -> Result<T, E>) -> Result<Option<Result<T, E>>> {
+        self.run_once(work).map(MaybeRan::into_option)
+    }
+
+    /// Like [`run_or_skip`](Job::run_or_skip), but returns `None` if the work was skipped.
+    #[doc(hidden)]
+    #[deprecated(since = "0.1.1", note = "use `run_or_skip`, whose result warns if the work's error is ignored")]
+    pub fn try_run<T, E>(&self, work: impl FnOnce(&Run<G>) -> Result<T, E>) -> Result<Option<Result<T, E>>> {
+        self.run_or_skip(work).map(MaybeRan::into_option)
+    }
+}
+
+/// # Settings of a job
 impl<G: Guard> Description<crate::Job<G>> {
     /// Also starts a period whose last run failed or was abandoned, like [`crate::Job::retry`].
     #[must_use]
@@ -64,59 +124,6 @@ impl<G: Guard> Description<crate::Job<G>> {
     #[must_use]
     pub fn catch_up(self) -> Self {
         self.map(crate::Job::catch_up)
-    }
-
-    /// Runs `work` unless the period has a run, like [`crate::Job::run_once`]. The work is not interrupted if the
-    /// lease is lost: it should [check](Run::check) the run between steps.
-    ///
-    /// # Errors
-    ///
-    /// As [`crate::Job::run_once`] and [`Lock::acquire`](super::Lock::acquire).
-    pub fn run_once<T, E>(&self, work: impl FnOnce(&Run<G>) -> Result<T, E>) -> Result<MaybeRan<Result<T, E>>> {
-        run_if_started(Some(self.wait_for(self.inner().start())?), work)
-    }
-
-    /// Like [`run_once`](Job::run_once), but also skips the work, without waiting, if the lock is held.
-    ///
-    /// # Errors
-    ///
-    /// As [`crate::Job::run_or_skip`] and [`Lock::acquire`](super::Lock::acquire).
-    pub fn run_or_skip<T, E>(&self, work: impl FnOnce(&Run<G>) -> Result<T, E>) -> Result<MaybeRan<Result<T, E>>> {
-        run_if_started(self.wait_for(self.inner().try_start())?, work)
-    }
-
-    /// Like [`run_once`](Job::run_once), but returns `None` if the period was skipped.
-    #[deprecated(since = "0.1.1", note = "use `run_once`, whose result warns if the work's error is ignored")]
-    pub fn run<T, E>(&self, work: impl FnOnce(&Run<G>) -> Result<T, E>) -> Result<Option<Result<T, E>>> {
-        self.run_once(work).map(MaybeRan::into_option)
-    }
-
-    /// Like [`run_or_skip`](Job::run_or_skip), but returns `None` if the work was skipped.
-    #[deprecated(since = "0.1.1", note = "use `run_or_skip`, whose result warns if the work's error is ignored")]
-    pub fn try_run<T, E>(&self, work: impl FnOnce(&Run<G>) -> Result<T, E>) -> Result<Option<Result<T, E>>> {
-        self.run_or_skip(work).map(MaybeRan::into_option)
-    }
-
-    /// Runs `work` on this thread at each planned time that no other host runs, like [`crate::Job::repeat`]. Returns
-    /// `Ok` once the job is [cancelled](Description::cancelled_by) or the handle is closed or shut down, after any run
-    /// in progress.
-    ///
-    /// # Errors
-    ///
-    /// As [`crate::Job::repeat`] and [`Lock::acquire`](super::Lock::acquire).
-    pub fn repeat<E: Display>(&self, mut work: impl FnMut(&Run<G>) -> Result<(), E>) -> Result<()> {
-        let mut job = self.inner().clone();
-        let mut ticked = self.wait_for(job.tick());
-        while ticked.is_ok() {
-            let ended = self.wait_for(job.start()).and_then(|start| run_if_started(Some(start), &mut work));
-            if !job.should_retry(ended)? {
-                ticked = self.wait_for(job.tick());
-            }
-        }
-        ticked.or_else(|error| match error.kind() {
-            ErrorKind::Closed | ErrorKind::Cancelled => Ok(()),
-            _ => Err(error),
-        })
     }
 }
 

@@ -9,35 +9,24 @@ use crate::types::{Holder, LockName, Result};
 /// The blocking version of [`crate::Lock`].
 pub type Lock<G = crate::LockGuard> = Description<crate::Lock<G>>;
 
+/// # Running work
 impl<G: Guard> Description<crate::Lock<G>> {
-    /// Returns the lock's name.
+    run_methods!("the lock", G, acquire, try_acquire => run, run_or_skip);
+
+    /// Like [`run_or_skip`](Lock::run_or_skip), but returns `None` if the lock is held.
     ///
     /// # Errors
     ///
-    /// As [`crate::Lock::name`].
-    pub fn name(&self) -> Result<&LockName> {
-        self.inner().name()
+    /// As [`run_or_skip`](Lock::run_or_skip).
+    #[doc(hidden)]
+    #[deprecated(since = "0.1.1", note = "use `run_or_skip`, which warns if the work's error is ignored")]
+    pub fn try_run<T>(&self, work: impl FnOnce(&BlockingGuard<G>) -> T) -> Result<Option<T>> {
+        self.run_or_skip(work).map(MaybeRan::into_option)
     }
+}
 
-    /// Disables lease renewal, like [`crate::Lock::fixed`].
-    #[must_use]
-    pub fn fixed(self) -> Self {
-        self.map(crate::Lock::fixed)
-    }
-
-    /// Makes the guard report a previous holder that ended without a release, like
-    /// [`crate::Lock::detect_abandonment`].
-    #[must_use]
-    pub fn detect_abandonment(self) -> Self {
-        self.map(crate::Lock::detect_abandonment)
-    }
-
-    /// Acquires with this holder ID, like [`crate::Lock::as_holder`].
-    #[must_use]
-    pub fn as_holder(self, holder: Holder) -> Self {
-        self.map(|lock| lock.as_holder(holder))
-    }
-
+/// # Acquiring a guard
+impl<G: Guard> Description<crate::Lock<G>> {
     /// Acquires the lock, blocking the thread for up to the limit set by [`wait`](Description::wait).
     ///
     /// # Errors
@@ -57,23 +46,43 @@ impl<G: Guard> Description<crate::Lock<G>> {
     pub fn try_acquire(&self) -> Result<Option<BlockingGuard<G>>> {
         Ok(self.wait_for(self.inner().try_acquire())?.map(BlockingGuard::new))
     }
+}
 
-    run_methods!("the lock", G, acquire, try_acquire => run, run_or_skip);
+/// # Settings of a lock
+impl<G: Guard> Description<crate::Lock<G>> {
+    /// Disables lease renewal, like [`crate::Lock::fixed`].
+    #[must_use]
+    pub fn fixed(self) -> Self {
+        self.map(crate::Lock::fixed)
+    }
 
-    /// Like [`run_or_skip`](Lock::run_or_skip), but returns `None` if the lock is held.
+    /// Makes the guard report a previous holder that ended without a release, like
+    /// [`crate::Lock::detect_abandonment`].
+    #[must_use]
+    pub fn detect_abandonment(self) -> Self {
+        self.map(crate::Lock::detect_abandonment)
+    }
+
+    /// Acquires with this holder ID, like [`crate::Lock::as_holder`].
+    #[must_use]
+    pub fn as_holder(self, holder: Holder) -> Self {
+        self.map(|lock| lock.as_holder(holder))
+    }
+
+    /// Returns the lock's name.
     ///
     /// # Errors
     ///
-    /// As [`run_or_skip`](Lock::run_or_skip).
-    #[deprecated(since = "0.1.1", note = "use `run_or_skip`, which warns if the work's error is ignored")]
-    pub fn try_run<T>(&self, work: impl FnOnce(&BlockingGuard<G>) -> T) -> Result<Option<T>> {
-        self.run_or_skip(work).map(MaybeRan::into_option)
+    /// As [`crate::Lock::name`].
+    pub fn name(&self) -> Result<&LockName> {
+        self.inner().name()
     }
 }
 
 /// The blocking version of [`crate::RwLock`].
 pub type RwLock<G = crate::LockGuard> = Description<crate::RwLock<G>>;
 
+/// # Acquiring a guard
 impl<G: Guard> Description<crate::RwLock<G>> {
     /// Acquires a shared read lock, waiting while a writer holds the lock.
     ///
@@ -82,15 +91,6 @@ impl<G: Guard> Description<crate::RwLock<G>> {
     /// As [`Lock::acquire`].
     pub fn read(&self) -> Result<BlockingGuard<G::Read>> {
         self.wait_for(self.inner().read()).map(BlockingGuard::new)
-    }
-
-    /// Acquires a read lock without waiting. Returns `None` if a writer holds the lock or is waiting for it.
-    ///
-    /// # Errors
-    ///
-    /// As [`Lock::try_acquire`].
-    pub fn try_read(&self) -> Result<Option<BlockingGuard<G::Read>>> {
-        Ok(self.wait_for(self.inner().try_read())?.map(BlockingGuard::new))
     }
 
     /// Acquires the exclusive write lock, waiting while others hold the lock.
@@ -102,6 +102,15 @@ impl<G: Guard> Description<crate::RwLock<G>> {
         self.wait_for(self.inner().write()).map(BlockingGuard::new)
     }
 
+    /// Acquires a read lock without waiting. Returns `None` if a writer holds the lock or is waiting for it.
+    ///
+    /// # Errors
+    ///
+    /// As [`Lock::try_acquire`].
+    pub fn try_read(&self) -> Result<Option<BlockingGuard<G::Read>>> {
+        Ok(self.wait_for(self.inner().try_read())?.map(BlockingGuard::new))
+    }
+
     /// Acquires the write lock without waiting. Returns `None` if the lock is held.
     ///
     /// # Errors
@@ -110,14 +119,24 @@ impl<G: Guard> Description<crate::RwLock<G>> {
     pub fn try_write(&self) -> Result<Option<BlockingGuard<G>>> {
         Ok(self.wait_for(self.inner().try_write())?.map(BlockingGuard::new))
     }
+}
 
+/// # Running work
+impl<G: Guard> Description<crate::RwLock<G>> {
     run_methods!("a read lock", G::Read, read, try_read => run_read, run_read_or_skip);
+
     run_methods!("the write lock", G, write, try_write => run_write, run_write_or_skip);
 }
 
 /// The blocking version of [`crate::Semaphore`].
 pub type Semaphore<G = crate::LockGuard> = Description<crate::Semaphore<G>>;
 
+/// # Running work
+impl<G: Guard> Description<crate::Semaphore<G>> {
+    run_methods!("a permit", G::Permit, acquire, try_acquire => run, run_or_skip);
+}
+
+/// # Acquiring a guard
 impl<G: Guard> Description<crate::Semaphore<G>> {
     /// Acquires a permit, waiting while all are taken.
     ///
@@ -136,6 +155,4 @@ impl<G: Guard> Description<crate::Semaphore<G>> {
     pub fn try_acquire(&self) -> Result<Option<BlockingGuard<G::Permit>>> {
         Ok(self.wait_for(self.inner().try_acquire())?.map(BlockingGuard::new))
     }
-
-    run_methods!("a permit", G::Permit, acquire, try_acquire => run, run_or_skip);
 }

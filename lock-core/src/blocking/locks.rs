@@ -45,6 +45,7 @@ impl<G: Guard> Connect<G> {
     }
 }
 
+/// # Use from threads
 impl<G: Guard> crate::Locks<G> {
     /// Returns a blocking handle to the same store.
     pub fn blocking(&self) -> Locks<G> {
@@ -63,39 +64,16 @@ impl Locks {
     }
 }
 
+/// # Locks, elections and semaphores
 impl<G: Guard> Locks<G> {
-    /// Returns an async handle to the same store.
-    pub fn to_async(&self) -> crate::Locks<G> {
-        self.0.clone()
-    }
-
-    /// Returns the guarantees of the store as it is configured.
-    pub fn guarantees(&self) -> Guarantees {
-        self.0.guarantees()
-    }
-
-    /// Returns the realm of the store's tokens.
-    pub fn realm(&self) -> Realm {
-        self.0.realm()
-    }
-
-    /// Checks that the store provides at least these guarantees.
-    ///
-    /// # Errors
-    ///
-    /// As [`crate::Locks::require`].
-    pub fn require(&self, least: &Guarantees) -> Result<()> {
-        self.0.require(least)
-    }
-
     /// Returns the lock with this name. The store is not contacted until the lock is acquired.
     pub fn lock(&self, name: impl AsRef<str>) -> Lock<G> {
         Description::new(self.0.lock(name))
     }
 
-    /// Returns the read-write lock with this name.
-    pub fn rw_lock(&self, name: impl AsRef<str>) -> RwLock<G> {
-        Description::new(self.0.rw_lock(name))
+    /// Returns the election with this name.
+    pub fn election(&self, name: impl AsRef<str>) -> Election<G> {
+        Description::new(self.0.election(name))
     }
 
     /// Returns the semaphore with this name and number of permits.
@@ -103,9 +81,9 @@ impl<G: Guard> Locks<G> {
         Description::new(self.0.semaphore(name, permits))
     }
 
-    /// Returns the election with this name.
-    pub fn election(&self, name: impl AsRef<str>) -> Election<G> {
-        Description::new(self.0.election(name))
+    /// Returns the read-write lock with this name.
+    pub fn rw_lock(&self, name: impl AsRef<str>) -> RwLock<G> {
+        Description::new(self.0.rw_lock(name))
     }
 
     /// Returns a handle that acquires all of these locks.
@@ -117,16 +95,60 @@ impl<G: Guard> Locks<G> {
     pub fn any_of<N: AsRef<str>>(&self, names: impl IntoIterator<Item = N>) -> AnyOf<G> {
         Description::new(self.0.any_of(names))
     }
+}
 
-    /// Asks the store whether the sequencer's lease is still held.
+/// # Shutting down
+impl<G: Guard> Locks<G> {
+    /// Lets running work finish for up to `grace`, and closes the handle, like [`crate::Locks::shutdown`]. Call it
+    /// before the process exits.
+    ///
+    /// A thread cannot be cancelled. After `grace`, its [`check`](crate::Validity::check) and
+    /// [`sleep_blocking`](crate::Validity::sleep_blocking) fail, and it keeps its lock until its work returns.
     ///
     /// # Errors
     ///
-    /// As [`crate::Locks::check`].
-    pub fn check(&self, sequencer: &Sequencer) -> Result<bool> {
-        wait_for(self.0.check(sequencer))
+    /// As [`close`](Locks::close).
+    pub fn shutdown(&self, grace: Duration) -> Result<()> {
+        wait_for(async {
+            self.0.shutdown(grace).await;
+            Ok(())
+        })
     }
 
+    /// Returns true once [`shutdown`](Locks::shutdown) or [`close`](Locks::close) has begun. Check it between the
+    /// steps of long work.
+    pub fn is_shutting_down(&self) -> bool {
+        self.0.is_shutting_down()
+    }
+
+    /// Blocks until [`shutdown`](Locks::shutdown) or [`close`](Locks::close) has begun, for at most `limit`, and
+    /// returns true if it has. Use it to pause between the steps of long work.
+    ///
+    /// # Errors
+    ///
+    /// [`InvalidConfig`](crate::ErrorKind::InvalidConfig) [in async code](super#in-async-code) that cannot block.
+    pub fn shutting_down_within(&self, limit: Duration) -> Result<bool> {
+        wait_for(async { Ok(tokio::time::timeout(limit, self.0.shutting_down()).await.is_ok()) })
+    }
+
+    /// Rejects new acquisitions, ends waits on other threads with [`Closed`](crate::ErrorKind::Closed), and
+    /// waits until all dropped guards are released, like [`crate::Locks::close`]. It neither interrupts nor waits
+    /// for work on other threads; [`shutdown`](Locks::shutdown) does.
+    ///
+    /// # Errors
+    ///
+    /// [`InvalidConfig`](crate::ErrorKind::InvalidConfig) [in async code](super#in-async-code) that cannot
+    /// block, in which case nothing is closed. Store failures are not reported.
+    pub fn close(&self) -> Result<()> {
+        wait_for(async {
+            self.0.close().await;
+            Ok(())
+        })
+    }
+}
+
+/// # Inspecting locks
+impl<G: Guard> Locks<G> {
     /// Returns the holders of the named lock, or an empty list if it is free.
     ///
     /// # Errors
@@ -134,24 +156,6 @@ impl<G: Guard> Locks<G> {
     /// As [`crate::Locks::inspect`].
     pub fn inspect(&self, name: impl AsRef<str>) -> Result<Vec<HeldBy>> {
         wait_for(self.0.inspect(name))
-    }
-
-    /// Like [`inspect`](Locks::inspect), in the given namespace. Semaphores have a separate namespace.
-    ///
-    /// # Errors
-    ///
-    /// As [`crate::Locks::inspect`].
-    pub fn inspect_in(&self, space: Space, name: impl AsRef<str>) -> Result<Vec<HeldBy>> {
-        wait_for(self.0.inspect_in(space, name))
-    }
-
-    /// Returns the waiters in the store's queue for this name, in queue order.
-    ///
-    /// # Errors
-    ///
-    /// As [`crate::Locks::inspect`].
-    pub fn waiters_in(&self, space: Space, name: impl AsRef<str>) -> Result<Vec<HeldBy>> {
-        wait_for(self.0.waiters_in(space, name))
     }
 
     /// Returns up to `limit` held locks and their holders, in byte order of their names, starting after
@@ -162,6 +166,24 @@ impl<G: Guard> Locks<G> {
     /// As [`crate::Locks::inspect`].
     pub fn list(&self, after: Option<&LockName>, limit: usize) -> Result<Vec<(LockName, Vec<HeldBy>)>> {
         wait_for(self.0.list(after, limit))
+    }
+
+    /// Asks the store whether the sequencer's lease is still held.
+    ///
+    /// # Errors
+    ///
+    /// As [`crate::Locks::check`].
+    pub fn check(&self, sequencer: &Sequencer) -> Result<bool> {
+        wait_for(self.0.check(sequencer))
+    }
+
+    /// Like [`inspect`](Locks::inspect), in the given namespace. Semaphores have a separate namespace.
+    ///
+    /// # Errors
+    ///
+    /// As [`crate::Locks::inspect`].
+    pub fn inspect_in(&self, space: Space, name: impl AsRef<str>) -> Result<Vec<HeldBy>> {
+        wait_for(self.0.inspect_in(space, name))
     }
 
     /// Like [`list`](Locks::list), in the given namespace.
@@ -178,6 +200,54 @@ impl<G: Guard> Locks<G> {
         wait_for(self.0.list_in(space, after, limit))
     }
 
+    /// Returns the waiters in the store's queue for this name, in queue order.
+    ///
+    /// # Errors
+    ///
+    /// As [`crate::Locks::inspect`].
+    pub fn waiters_in(&self, space: Space, name: impl AsRef<str>) -> Result<Vec<HeldBy>> {
+        wait_for(self.0.waiters_in(space, name))
+    }
+}
+
+/// # The store and its guarantees
+impl<G: Guard> Locks<G> {
+    /// Returns the guarantees of the store as it is configured.
+    pub fn guarantees(&self) -> Guarantees {
+        self.0.guarantees()
+    }
+
+    /// Checks that the store provides at least these guarantees.
+    ///
+    /// # Errors
+    ///
+    /// As [`crate::Locks::require`].
+    pub fn require(&self, least: &Guarantees) -> Result<()> {
+        self.0.require(least)
+    }
+
+    /// Returns the realm of the store's tokens.
+    pub fn realm(&self) -> Realm {
+        self.0.realm()
+    }
+
+    /// Returns an async handle to the same store.
+    pub fn to_async(&self) -> crate::Locks<G> {
+        self.0.clone()
+    }
+}
+
+/// # Operator actions
+impl<G: Guard> Locks<G> {
+    /// Checks the store's servers, settings and data, like [`crate::Locks::diagnose`].
+    ///
+    /// # Errors
+    ///
+    /// As [`crate::Locks::diagnose`].
+    pub fn diagnose(&self) -> Result<Vec<Finding>> {
+        wait_for(self.0.diagnose())
+    }
+
     /// Evicts the holder or waiter `seen` and no other, like [`crate::Locks::break_lock`].
     ///
     /// # Errors
@@ -187,6 +257,18 @@ impl<G: Guard> Locks<G> {
         wait_for(self.0.break_lock(name, seen, how))
     }
 
+    /// Starts a new realm, as [`crate::Locks::new_realm`].
+    ///
+    /// # Errors
+    ///
+    /// As [`crate::Locks::new_realm`].
+    pub fn new_realm(&self) -> Result<Realm> {
+        wait_for(self.0.new_realm())
+    }
+}
+
+/// # Detached leases
+impl<G: Guard> Locks<G> {
     /// Releases the lease that this holder has detached.
     ///
     /// # Errors
@@ -204,25 +286,10 @@ impl<G: Guard> Locks<G> {
     pub fn extend_holder(&self, name: impl AsRef<str>, holder: Holder, ttl: Duration) -> Result<()> {
         wait_for(self.0.extend_holder(name, holder, ttl))
     }
+}
 
-    /// Returns the holder that abandoned this lock, if no later one has taken over.
-    ///
-    /// # Errors
-    ///
-    /// As [`crate::Locks::abandoned_by`].
-    pub fn abandoned_by(&self, name: impl AsRef<str>) -> Result<Option<HeldBy>> {
-        wait_for(self.0.abandoned_by(name))
-    }
-
-    /// Removes the mark of a holder that abandoned this lock.
-    ///
-    /// # Errors
-    ///
-    /// As [`crate::Locks::clear_abandoned`].
-    pub fn clear_abandoned(&self, name: impl AsRef<str>) -> Result<bool> {
-        wait_for(self.0.clear_abandoned(name))
-    }
-
+/// # Records of jobs
+impl<G: Guard> Locks<G> {
     /// Returns the recent runs of a job, the latest first.
     ///
     /// # Errors
@@ -276,70 +343,26 @@ impl<G: Guard> Locks<G> {
     pub fn prune_runs(&self, idle: Duration) -> Result<u64> {
         wait_for(self.0.prune_runs(idle))
     }
+}
 
-    /// Starts a new realm, as [`crate::Locks::new_realm`].
+/// # Abandoned locks
+impl<G: Guard> Locks<G> {
+    /// Returns the holder that abandoned this lock, if no later one has taken over.
     ///
     /// # Errors
     ///
-    /// As [`crate::Locks::new_realm`].
-    pub fn new_realm(&self) -> Result<Realm> {
-        wait_for(self.0.new_realm())
+    /// As [`crate::Locks::abandoned_by`].
+    pub fn abandoned_by(&self, name: impl AsRef<str>) -> Result<Option<HeldBy>> {
+        wait_for(self.0.abandoned_by(name))
     }
 
-    /// Checks the store's servers, settings and data, like [`crate::Locks::diagnose`].
+    /// Removes the mark of a holder that abandoned this lock.
     ///
     /// # Errors
     ///
-    /// As [`crate::Locks::diagnose`].
-    pub fn diagnose(&self) -> Result<Vec<Finding>> {
-        wait_for(self.0.diagnose())
-    }
-
-    /// Lets running work finish for up to `grace`, and closes the handle, like [`crate::Locks::shutdown`]. Call it
-    /// before the process exits.
-    ///
-    /// A thread cannot be cancelled. After `grace`, its [`check`](crate::Validity::check) and
-    /// [`sleep_blocking`](crate::Validity::sleep_blocking) fail, and it keeps its lock until its work returns.
-    ///
-    /// # Errors
-    ///
-    /// As [`close`](Locks::close).
-    pub fn shutdown(&self, grace: Duration) -> Result<()> {
-        wait_for(async {
-            self.0.shutdown(grace).await;
-            Ok(())
-        })
-    }
-
-    /// Returns true once [`shutdown`](Locks::shutdown) or [`close`](Locks::close) has begun. Check it between the
-    /// steps of long work.
-    pub fn is_shutting_down(&self) -> bool {
-        self.0.is_shutting_down()
-    }
-
-    /// Blocks until [`shutdown`](Locks::shutdown) or [`close`](Locks::close) has begun, for at most `limit`, and
-    /// returns true if it has. Use it to pause between the steps of long work.
-    ///
-    /// # Errors
-    ///
-    /// [`InvalidConfig`](crate::ErrorKind::InvalidConfig) [in async code](super#in-async-code) that cannot block.
-    pub fn shutting_down_within(&self, limit: Duration) -> Result<bool> {
-        wait_for(async { Ok(tokio::time::timeout(limit, self.0.shutting_down()).await.is_ok()) })
-    }
-
-    /// Rejects new acquisitions, ends waits on other threads with [`Closed`](crate::ErrorKind::Closed), and
-    /// waits until all dropped guards are released, like [`crate::Locks::close`]. It neither interrupts nor waits
-    /// for work on other threads; [`shutdown`](Locks::shutdown) does.
-    ///
-    /// # Errors
-    ///
-    /// [`InvalidConfig`](crate::ErrorKind::InvalidConfig) [in async code](super#in-async-code) that cannot
-    /// block, in which case nothing is closed. Store failures are not reported.
-    pub fn close(&self) -> Result<()> {
-        wait_for(async {
-            self.0.close().await;
-            Ok(())
-        })
+    /// As [`crate::Locks::clear_abandoned`].
+    pub fn clear_abandoned(&self, name: impl AsRef<str>) -> Result<bool> {
+        wait_for(self.0.clear_abandoned(name))
     }
 }
 

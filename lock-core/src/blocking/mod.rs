@@ -40,15 +40,20 @@
 //! standard error, and with `panic = "abort"` it ends the program. Other runtimes are not detected, so a
 //! call simply blocks their thread.
 
+// Rustdoc lists methods in the order of their modules, so those with the most common ones come first.
+mod lock;
+
+mod election;
+
+mod job;
+
+mod multi;
+
 mod cancellation;
 mod description;
-mod election;
 mod guard;
-mod job;
-mod lock;
 #[allow(clippy::module_inception, reason = "each file is named after its type, and this one is `Locks`")]
 mod locks;
-mod multi;
 mod scoped;
 mod wait_for;
 

@@ -15,6 +15,7 @@ use crate::types::{HeldBy, LockName, Result, Space};
 /// How long one attempt to release retries the removal of the mark.
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// # Detecting a dead holder
 impl<G: Guard> Lock<G> {
     /// Makes the guard [report](crate::LockGuard::abandoned_by) a previous holder that ended without a release, so
     /// that the work can repair half-changed data first.
@@ -79,6 +80,7 @@ async fn write_mark(mut lease: HeldLease) -> Result<HeldLease> {
     Ok(lease)
 }
 
+/// # Abandoned locks
 impl<G: Guard> Locks<G> {
     /// Returns the holder that [abandoned](Lock::detect_abandonment) this lock, if no later one has taken over.
     ///

@@ -15,6 +15,7 @@ use crate::types::{ErrorKind, Guarantees, LockName, Result};
 const PAGE_SIZE: usize = 500;
 const MAX_CONCURRENT_READS: usize = 16;
 
+/// # Records of jobs
 impl<G: Guard> Locks<G> {
     /// Returns the recent runs of the [`Job`](crate::Job) with this lock name, the latest first. The list is
     /// empty if the store keeps no run records.

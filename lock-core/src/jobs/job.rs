@@ -56,6 +56,7 @@ pub(super) enum Plan {
     Id(String),
 }
 
+/// # Jobs
 impl<G: Guard> Lock<G> {
     /// Returns a job that runs under this lock at most once for each planned time.
     ///
@@ -83,6 +84,7 @@ impl<G: Guard> Lock<G> {
     }
 }
 
+/// # Settings
 impl<G: Guard> Job<G> {
     fn new(lock: Lock<G>, plan: Plan) -> Job<G> {
         let (started_at, max_attempts, retry_delay) = (None, None, None);
@@ -139,7 +141,10 @@ impl<G: Guard> Job<G> {
     pub fn started_at(self, time: SystemTime) -> Self {
         Job { started_at: Some(time), ..self }
     }
+}
 
+/// # Starting a run without a closure
+impl<G: Guard> Job<G> {
     /// Acquires the lock and records a run, unless the period has one. It waits for the lock only as long as
     /// the period may still need this caller.
     ///

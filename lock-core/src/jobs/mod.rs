@@ -13,21 +13,26 @@
 //! | `status`, `admin` | [`JobStatus`]; showing, clearing and pruning records |
 //! | `abandonment` | the mark that reports a dead holder to the next one; it is stored with the records |
 
-mod abandonment;
+// Rustdoc lists methods in the order of their modules, so those with the most common ones come first.
+mod work;
+
+mod repeat;
+
+mod job;
+
 mod admin;
+
+mod abandonment;
 mod calendar;
 pub(crate) mod format;
 mod identity;
-mod job;
 mod log;
 mod passed;
 mod record;
-mod repeat;
 mod run;
 mod start;
 mod status;
 mod unfinished;
-mod work;
 
 pub use self::calendar::{Period, Schedule};
 pub use self::job::Job;

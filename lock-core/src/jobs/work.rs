@@ -26,6 +26,7 @@ pub(super) enum OnLoss {
     Finish,
 }
 
+/// # Running work once
 impl<G: Guard> Job<G> {
     /// Runs `work` unless the period has a run, records its outcome and releases the lock. Each call makes at most
     /// one attempt.
@@ -49,6 +50,30 @@ impl<G: Guard> Job<G> {
         run_if_started(|| self.start().map(|start| start.map(Some)), Box::new(work), MaybeRan::from)
     }
 
+    /// Like [`run_once`](Job::run_once), but runs `work` in a task that holds the lock until the work has ended,
+    /// like [`Lock::run_to_completion`](crate::Lock::run_to_completion). The work is never cancelled.
+    ///
+    /// # Errors
+    ///
+    /// As [`start`](Job::start) and [`Lock::run_to_completion`](crate::Lock::run_to_completion).
+    ///
+    /// # Cancel safety
+    ///
+    /// As [`start`](Job::start) until the work has started. After that, dropping the future only discards the output.
+    pub fn run_to_completion<F, W, T, E>(
+        &self,
+        work: F,
+    ) -> impl Future<Output = Result<MaybeRan<Result<T, E>>>> + Send + use<G, F, W, T, E>
+    where
+        F: FnOnce(Arc<Run<G>>) -> W + Send + 'static,
+        W: Future<Output = Result<T, E>> + Send + 'static,
+        T: Send + 'static,
+        E: Send + 'static,
+    {
+        let (job, work) = (self.clone(), Box::new(work));
+        async move { job.run_in_task(|run| async move { (*work)(run).await }, OnLoss::Finish).await }
+    }
+
     /// Like [`run_once`](Job::run_once), but also skips the work, without waiting, if the lock is held.
     ///
     /// # Errors
@@ -63,24 +88,6 @@ impl<G: Guard> Job<G> {
         work: impl AsyncFnOnce(&Run<G>) -> Result<T, E>,
     ) -> impl Future<Output = Result<MaybeRan<Result<T, E>>>> {
         run_if_started(|| self.try_start(), Box::new(work), MaybeRan::from)
-    }
-
-    /// Like [`run_once`](Job::run_once), but returns `None` if the period was skipped.
-    #[deprecated(since = "0.1.1", note = "use `run_once`, whose result warns if the work's error is ignored")]
-    pub fn run<T, E>(
-        &self,
-        work: impl AsyncFnOnce(&Run<G>) -> Result<T, E>,
-    ) -> impl Future<Output = Result<Option<Result<T, E>>>> {
-        run_if_started(|| self.start().map(|start| start.map(Some)), Box::new(work), std::convert::identity)
-    }
-
-    /// Like [`run_or_skip`](Job::run_or_skip), but returns `None` if the work was skipped.
-    #[deprecated(since = "0.1.1", note = "use `run_or_skip`, whose result warns if the work's error is ignored")]
-    pub fn try_run<T, E>(
-        &self,
-        work: impl AsyncFnOnce(&Run<G>) -> Result<T, E>,
-    ) -> impl Future<Output = Result<Option<Result<T, E>>>> {
-        run_if_started(|| self.try_start(), Box::new(work), std::convert::identity)
     }
 
     /// Like [`run_once`](Job::run_once), but the future does not borrow `self`, so it fits `tokio::spawn` and
@@ -110,28 +117,24 @@ impl<G: Guard> Job<G> {
         }
     }
 
-    /// Like [`run_once`](Job::run_once), but runs `work` in a task that holds the lock until the work has ended,
-    /// like [`Lock::run_to_completion`](crate::Lock::run_to_completion). The work is never cancelled.
-    ///
-    /// # Errors
-    ///
-    /// As [`start`](Job::start) and [`Lock::run_to_completion`](crate::Lock::run_to_completion).
-    ///
-    /// # Cancel safety
-    ///
-    /// As [`start`](Job::start) until the work has started. After that, dropping the future only discards the output.
-    pub fn run_to_completion<F, W, T, E>(
+    /// Like [`run_once`](Job::run_once), but returns `None` if the period was skipped.
+    #[doc(hidden)]
+    #[deprecated(since = "0.1.1", note = "use `run_once`, whose result warns if the work's error is ignored")]
+    pub fn run<T, E>(
         &self,
-        work: F,
-    ) -> impl Future<Output = Result<MaybeRan<Result<T, E>>>> + Send + use<G, F, W, T, E>
-    where
-        F: FnOnce(Arc<Run<G>>) -> W + Send + 'static,
-        W: Future<Output = Result<T, E>> + Send + 'static,
-        T: Send + 'static,
-        E: Send + 'static,
-    {
-        let (job, work) = (self.clone(), Box::new(work));
-        async move { job.run_in_task(|run| async move { (*work)(run).await }, OnLoss::Finish).await }
+        work: impl AsyncFnOnce(&Run<G>) -> Result<T, E>,
+    ) -> impl Future<Output = Result<Option<Result<T, E>>>> {
+        run_if_started(|| self.start().map(|start| start.map(Some)), Box::new(work), std::convert::identity)
+    }
+
+    /// Like [`run_or_skip`](Job::run_or_skip), but returns `None` if the work was skipped.
+    #[doc(hidden)]
+    #[deprecated(since = "0.1.1", note = "use `run_or_skip`, whose result warns if the work's error is ignored")]
+    pub fn try_run<T, E>(
+        &self,
+        work: impl AsyncFnOnce(&Run<G>) -> Result<T, E>,
+    ) -> impl Future<Output = Result<Option<Result<T, E>>>> {
+        run_if_started(|| self.try_start(), Box::new(work), std::convert::identity)
     }
 
     /// Starts a run, and waits for its work in a task that [`Locks::close`](crate::Locks::close) waits for too.

@@ -26,30 +26,21 @@ use crate::types::{Error, ErrorKind, Result};
 #[derive(Debug)]
 pub struct AllOf<G: Guard = LockGuard>(Vec<Lock<G>>);
 
+/// # Running work
+impl<G: Guard> AllOf<G> {
+    run_methods!("all the locks", MultiGuard<G>, acquire, try_acquire => run, run_or_skip, run_owned, run_to_completion);
+
+    fn handle(&self) -> Result<Arc<EngineHandle>> {
+        non_empty(&self.0)?[0].handle()
+    }
+}
+
+/// # Acquiring a guard
 impl<G: Guard> AllOf<G> {
     pub(crate) fn new(mut locks: Vec<Lock<G>>) -> AllOf<G> {
         locks.sort_by(|a, b| a.sort_key().cmp(b.sort_key()));
         locks.dedup_by(|a, b| a.sort_key() == b.sort_key());
         AllOf(locks)
-    }
-
-    /// Applies settings to each lock, as in `locks.all(["a", "b"]).each(|lock| lock.at_most(limit))`. The
-    /// [`Lock::wait`] limit applies to the whole set.
-    #[must_use]
-    pub fn each(self, set: impl FnMut(Lock<G>) -> Lock<G>) -> AllOf<G> {
-        AllOf(self.0.into_iter().map(set).collect())
-    }
-
-    /// Sets the [TTL](Lock::ttl) of each lock.
-    #[must_use]
-    pub fn ttl(self, ttl: Duration) -> AllOf<G> {
-        self.each(|lock| lock.ttl(ttl))
-    }
-
-    /// Sets the [wait limit](Lock::wait) for the whole set.
-    #[must_use]
-    pub fn wait(self, limit: Duration) -> AllOf<G> {
-        self.each(|lock| lock.wait(limit))
     }
 
     /// Acquires all the locks. If one fails, those already acquired are released. One that is lost during the
@@ -100,12 +91,6 @@ impl<G: Guard> AllOf<G> {
         async move { all.complete(non_empty(&all.0)?.iter().map(|_| None).collect()).await }
     }
 
-    run_methods!("all the locks", MultiGuard<G>, acquire, try_acquire => run, run_or_skip, run_owned, run_to_completion);
-
-    fn handle(&self) -> Result<Arc<EngineHandle>> {
-        non_empty(&self.0)?[0].handle()
-    }
-
     /// Acquires the locks whose guard is missing or lost, and starts the hold times. It does not wait, which
     /// out of order could deadlock, but releases all and returns `None`.
     async fn complete(&self, mut guards: Vec<Option<G>>) -> Result<Option<MultiGuard<G>>> {
@@ -130,6 +115,28 @@ impl<G: Guard> AllOf<G> {
         }
         self.0.iter().zip(all.guards()).for_each(|(lock, guard)| lock.start_times(guard));
         Ok(Some(all))
+    }
+}
+
+/// # Settings
+impl<G: Guard> AllOf<G> {
+    /// Sets the [TTL](Lock::ttl) of each lock.
+    #[must_use]
+    pub fn ttl(self, ttl: Duration) -> AllOf<G> {
+        self.each(|lock| lock.ttl(ttl))
+    }
+
+    /// Sets the [wait limit](Lock::wait) for the whole set.
+    #[must_use]
+    pub fn wait(self, limit: Duration) -> AllOf<G> {
+        self.each(|lock| lock.wait(limit))
+    }
+
+    /// Applies settings to each lock, as in `locks.all(["a", "b"]).each(|lock| lock.at_most(limit))`. The
+    /// [`Lock::wait`] limit applies to the whole set.
+    #[must_use]
+    pub fn each(self, set: impl FnMut(Lock<G>) -> Lock<G>) -> AllOf<G> {
+        AllOf(self.0.into_iter().map(set).collect())
     }
 }
 

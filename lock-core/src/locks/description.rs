@@ -1,7 +1,7 @@
 //! [`description`]: declares the handle types of the lock primitives.
 
 /// Declares the handle type of a lock primitive, with the parts that all have in common: an owner,
-/// a name, a share, and the methods that set the [`LockOptions`](super::options::LockOptions).
+/// a name, a share and [`LockOptions`](super::options::LockOptions).
 macro_rules! description {
     ($(#[$doc:meta])* $description:ident) => {
         $(#[$doc])*
@@ -32,8 +32,6 @@ macro_rules! description {
                     value: None,
                 }
             }
-
-            crate::locks::options::option_methods!();
         }
 
         impl<G: crate::locks::Guard> crate::locks::options::HasOptions for $description<G> {

@@ -61,6 +61,7 @@ impl FencedGuard {
     }
 }
 
+/// # Detached leases
 impl<G: Guard> Locks<G> {
     /// Releases the lease that this holder has [detached](LockGuard::detach). If the call reaches the store
     /// late, it does not end a later lease of the same holder. A temporary error is retried for 10 seconds.

@@ -19,6 +19,7 @@ use super::guard::{Guard, LockGuard};
 use super::handle::EngineHandle;
 use super::held_lease::HeldLease;
 use super::observer::{Observer, leader_of};
+use super::options::option_methods;
 use super::scoped::SharedGuard;
 use super::sequencer::Sequencer;
 use crate::engine::{Lifecycle, Phase, is_temporary};
@@ -58,68 +59,13 @@ description! {
 /// Delay before the next campaign after one that failed.
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 
+/// # Leading
 impl<G: Guard> Election<G> {
     pub(crate) fn new(owner: &Arc<EngineHandle>, name: &str) -> Election<G> {
         // Candidates normally wait for as long as there is a leader, so the default wait limit does not apply.
         let mut election = Election::describe(owner, LockName::new(name), Share::Lock).class("election");
         election.options.ignore_default_wait();
         election
-    }
-
-    /// Waits until this caller is elected, and publishes `value` as the leader's value. The future owns its
-    /// data and can be spawned.
-    ///
-    /// # Errors
-    ///
-    /// As [`Lock::acquire`](crate::Lock::acquire); [`Closed`](ErrorKind::Closed) as soon as a
-    /// [shutdown](crate::Locks::shutdown) begins.
-    ///
-    /// # Cancel safety
-    ///
-    /// Dropping the future withdraws the candidacy.
-    pub fn campaign(&self, value: impl AsRef<[u8]>) -> Pin<Box<dyn Future<Output = Result<Leader<G>>> + Send>> {
-        let lifecycle = self.lifecycle().clone();
-        let elected = Box::pin(self.candidacy(value.as_ref()).acquire());
-        // Boxed, because an opaque type would capture the type of `value`, and so could not be spawned.
-        Box::pin(async move { lifecycle.while_open(elected).await })
-    }
-
-    /// Like [`campaign`](Election::campaign), but returns `None` without waiting if there is a leader.
-    ///
-    /// # Errors
-    ///
-    /// As [`Lock::try_acquire`](crate::Lock::try_acquire).
-    ///
-    /// # Cancel safety
-    ///
-    /// Dropping the future withdraws the candidacy.
-    pub async fn try_campaign(&self, value: impl AsRef<[u8]>) -> Result<Option<Leader<G>>> {
-        self.lifecycle().refuse_from(Phase::Draining)?;
-        self.candidacy(value.as_ref()).try_acquire().await
-    }
-
-    fn candidacy(&self, value: &[u8]) -> Acquisition<'_> {
-        Acquisition { value: Some(value.into()), ..self.acquisition(self.share) }
-    }
-
-    /// Like [`campaign`](Election::campaign), but retries through outages if there is no wait limit.
-    pub(crate) async fn campaign_through_outages(&self, value: &[u8]) -> Result<Leader<G>> {
-        let mut denials = Denials::default();
-        loop {
-            let began = Instant::now();
-            let error = match self.campaign(value).await {
-                Ok(leader) => return Ok(leader),
-                Err(error) => error,
-            };
-            let had_access = self.owner.engine().outage.has_answered();
-            if !is_temporary(&error, had_access) || self.options.wait.is_some() {
-                return Err(error);
-            }
-            denials.note_after(began, &error)?;
-            // A shutdown ends the delay, and the next campaign reports it.
-            let delay = async { tokio::time::timeout(RETRY_DELAY, self.lifecycle().reached(Phase::Draining)).await };
-            let _ = runtime::on_any_runtime(delay).await;
-        }
     }
 
     /// Runs `work` each time this caller is elected. When `work` completes while the caller is still the
@@ -275,7 +221,10 @@ impl<G: Guard> Election<G> {
     fn lifecycle(&self) -> &Arc<Lifecycle> {
         &self.owner.engine().lifecycle
     }
+}
 
+/// # Finding the leader
+impl<G: Guard> Election<G> {
     /// Returns the current leader and its value, or `None` if there is no leader.
     ///
     /// # Errors
@@ -309,6 +258,70 @@ impl<G: Guard> Election<G> {
         runtime::for_engine()?.spawn(observer.run(seen, sender));
         Ok(receiver)
     }
+}
+
+/// # Acquiring a guard
+impl<G: Guard> Election<G> {
+    /// Waits until this caller is elected, and publishes `value` as the leader's value. The future owns its
+    /// data and can be spawned.
+    ///
+    /// # Errors
+    ///
+    /// As [`Lock::acquire`](crate::Lock::acquire); [`Closed`](ErrorKind::Closed) as soon as a
+    /// [shutdown](crate::Locks::shutdown) begins.
+    ///
+    /// # Cancel safety
+    ///
+    /// Dropping the future withdraws the candidacy.
+    pub fn campaign(&self, value: impl AsRef<[u8]>) -> Pin<Box<dyn Future<Output = Result<Leader<G>>> + Send>> {
+        let lifecycle = self.lifecycle().clone();
+        let elected = Box::pin(self.candidacy(value.as_ref()).acquire());
+        // Boxed, because an opaque type would capture the type of `value`, and so could not be spawned.
+        Box::pin(async move { lifecycle.while_open(elected).await })
+    }
+
+    /// Like [`campaign`](Election::campaign), but returns `None` without waiting if there is a leader.
+    ///
+    /// # Errors
+    ///
+    /// As [`Lock::try_acquire`](crate::Lock::try_acquire).
+    ///
+    /// # Cancel safety
+    ///
+    /// Dropping the future withdraws the candidacy.
+    pub async fn try_campaign(&self, value: impl AsRef<[u8]>) -> Result<Option<Leader<G>>> {
+        self.lifecycle().refuse_from(Phase::Draining)?;
+        self.candidacy(value.as_ref()).try_acquire().await
+    }
+
+    fn candidacy(&self, value: &[u8]) -> Acquisition<'_> {
+        Acquisition { value: Some(value.into()), ..self.acquisition(self.share) }
+    }
+
+    /// Like [`campaign`](Election::campaign), but retries through outages if there is no wait limit.
+    pub(crate) async fn campaign_through_outages(&self, value: &[u8]) -> Result<Leader<G>> {
+        let mut denials = Denials::default();
+        loop {
+            let began = Instant::now();
+            let error = match self.campaign(value).await {
+                Ok(leader) => return Ok(leader),
+                Err(error) => error,
+            };
+            let had_access = self.owner.engine().outage.has_answered();
+            if !is_temporary(&error, had_access) || self.options.wait.is_some() {
+                return Err(error);
+            }
+            denials.note_after(began, &error)?;
+            // A shutdown ends the delay, and the next campaign reports it.
+            let delay = async { tokio::time::timeout(RETRY_DELAY, self.lifecycle().reached(Phase::Draining)).await };
+            let _ = runtime::on_any_runtime(delay).await;
+        }
+    }
+}
+
+/// # Settings
+impl<G: Guard> Election<G> {
+    option_methods!();
 }
 
 /// The guard of an elected leader. Leadership lasts until it resigns, is dropped or loses its lease. It

@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::description::description;
 use super::guard::Guard;
 use super::handle::EngineHandle;
-use super::options::LockOptions;
+use super::options::{LockOptions, option_methods};
 use super::settings;
 use crate::types::{Holder, LockName, Result, Share};
 
@@ -29,51 +29,10 @@ description! {
     Lock
 }
 
+/// # Acquiring a guard
 impl<G: Guard> Lock<G> {
-    /// The default TTL: 30 seconds, the same as Redisson's watchdog.
-    pub const DEFAULT_TTL: Duration = settings::DEFAULT_TTL;
-    /// The shortest TTL: 10 ms. With less, the margin and one round trip leave no validity.
-    pub const MIN_TTL: Duration = LockOptions::MIN_TTL;
-    /// The longest TTL: 30 days. Renewal keeps a lock for longer.
-    pub const MAX_TTL: Duration = LockOptions::MAX_TTL;
-
     pub(crate) fn new(owner: &Arc<EngineHandle>, name: &str) -> Lock<G> {
         Lock::describe(owner, LockName::new(name), Share::Lock)
-    }
-
-    /// Returns the lock's name.
-    ///
-    /// # Errors
-    ///
-    /// [`InvalidName`](crate::ErrorKind::InvalidName), which acquiring the lock would return too.
-    pub fn name(&self) -> Result<&LockName> {
-        self.name.as_ref().map_err(Clone::clone)
-    }
-
-    /// Disables renewal. When the TTL ends, the lock is released and the guard reports it as lost. A TTL
-    /// above the store's [limit](crate::LeaseLimits::longest_ttl) is refused.
-    ///
-    /// If a [minimum hold](Lock::hold_at_least) outlasts the TTL, the store's lease is extended once, so that the
-    /// release has time to write the hold. The guard still ends with the TTL.
-    #[must_use]
-    pub fn fixed(mut self) -> Self {
-        self.options.fixed = true;
-        self
-    }
-
-    /// Acquires with this holder ID. If that holder's lease is still alive, the same lease and token are
-    /// returned, so a restarted process that saved its [`holder`](crate::Validity::holder) can resume. The
-    /// caller must ensure that two processes never use one holder ID at the same time, since both would hold
-    /// the lock.
-    ///
-    /// Within one [`Locks`](crate::Locks), the acquire first waits for any release of this holder that is
-    /// under way, and an earlier guard from `as_holder` is lost.
-    ///
-    /// Requires a store with a TTL per lease, rather than sessions.
-    #[must_use]
-    pub fn as_holder(mut self, holder: Holder) -> Self {
-        self.options.holder = Some(holder);
-        self
     }
 
     /// Acquires the lock, waiting up to the limit set by [`wait`](Lock::wait).
@@ -143,7 +102,58 @@ impl<G: Guard> Lock<G> {
     pub fn try_acquire(&self) -> impl Future<Output = Result<Option<G>>> + Send + 'static + use<G> {
         self.acquisition(self.share).try_acquire()
     }
+}
 
+/// # Settings
+impl<G: Guard> Lock<G> {
+    option_methods!();
+
+    /// Disables renewal. When the TTL ends, the lock is released and the guard reports it as lost. A TTL
+    /// above the store's [limit](crate::LeaseLimits::longest_ttl) is refused.
+    ///
+    /// If a [minimum hold](Lock::hold_at_least) outlasts the TTL, the store's lease is extended once, so that the
+    /// release has time to write the hold. The guard still ends with the TTL.
+    #[must_use]
+    pub fn fixed(mut self) -> Self {
+        self.options.fixed = true;
+        self
+    }
+
+    /// Acquires with this holder ID. If that holder's lease is still alive, the same lease and token are
+    /// returned, so a restarted process that saved its [`holder`](crate::Validity::holder) can resume. The
+    /// caller must ensure that two processes never use one holder ID at the same time, since both would hold
+    /// the lock.
+    ///
+    /// Within one [`Locks`](crate::Locks), the acquire first waits for any release of this holder that is
+    /// under way, and an earlier guard from `as_holder` is lost.
+    ///
+    /// Requires a store with a TTL per lease, rather than sessions.
+    #[must_use]
+    pub fn as_holder(mut self, holder: Holder) -> Self {
+        self.options.holder = Some(holder);
+        self
+    }
+
+    /// Returns the lock's name.
+    ///
+    /// # Errors
+    ///
+    /// [`InvalidName`](crate::ErrorKind::InvalidName), which acquiring the lock would return too.
+    pub fn name(&self) -> Result<&LockName> {
+        self.name.as_ref().map_err(Clone::clone)
+    }
+
+    /// The default TTL: 30 seconds, the same as Redisson's watchdog.
+    pub const DEFAULT_TTL: Duration = settings::DEFAULT_TTL;
+
+    /// The shortest TTL: 10 ms. With less, the margin and one round trip leave no validity.
+    pub const MIN_TTL: Duration = LockOptions::MIN_TTL;
+
+    /// The longest TTL: 30 days. Renewal keeps a lock for longer.
+    pub const MAX_TTL: Duration = LockOptions::MAX_TTL;
+}
+
+impl<G: Guard> Lock<G> {
     pub(crate) fn owner(&self) -> &EngineHandle {
         &self.owner
     }

@@ -11,6 +11,7 @@ use super::maybe_ran::MaybeRan;
 use super::scoped;
 use crate::types::Result;
 
+/// # Running work
 impl<G: Guard> Lock<G> {
     /// Acquires the lock, runs `work` while it is held, and releases it.
     ///
@@ -45,73 +46,6 @@ impl<G: Guard> Lock<G> {
     /// [`run_to_completion`](Lock::run_to_completion) for such work.
     pub fn run<T>(&self, work: impl AsyncFnOnce(&G) -> T) -> impl Future<Output = Result<T>> {
         scoped::run(|| self.acquire(), Box::new(work))
-    }
-
-    /// Like [`run`](Lock::run), but skips the work instead of waiting if the lock is held.
-    ///
-    /// ```
-    /// # use lock_core as leasehold;
-    /// # #[tokio::main(flavor = "current_thread")] async fn main() -> std::io::Result<()> {
-    /// # let locks = leasehold::Locks::new(leasehold::MemoryStore::new());
-    /// # async fn refresh() -> std::io::Result<u32> { Ok(12) }
-    /// let rows = locks.lock("cache").run_or_skip(async |_| refresh().await).await?.transpose()?;
-    /// assert_eq!(rows, Some(12));
-    /// # Ok(()) }
-    /// ```
-    ///
-    /// # Errors
-    ///
-    /// As [`try_acquire`](Lock::try_acquire) and [`run`](Lock::run).
-    ///
-    /// # Cancel safety
-    ///
-    /// As [`run`](Lock::run).
-    pub fn run_or_skip<T>(&self, work: impl AsyncFnOnce(&G) -> T) -> impl Future<Output = Result<MaybeRan<T>>> {
-        scoped::run_or_skip(|| self.try_acquire(), Box::new(work))
-    }
-
-    /// Like [`run_or_skip`](Lock::run_or_skip), but returns `None` if the lock is held.
-    ///
-    /// # Errors
-    ///
-    /// As [`run_or_skip`](Lock::run_or_skip).
-    ///
-    /// # Cancel safety
-    ///
-    /// As [`run`](Lock::run).
-    #[deprecated(since = "0.1.1", note = "use `run_or_skip`, which warns if the work's error is ignored")]
-    pub fn try_run<T>(&self, work: impl AsyncFnOnce(&G) -> T) -> impl Future<Output = Result<Option<T>>> {
-        self.run_or_skip(work).map_ok(MaybeRan::into_option)
-    }
-
-    /// Like [`run`](Lock::run), but the future does not borrow `self`, so it fits `tokio::spawn`, `select!` and
-    /// iterator adapters. `work` is an async closure or a closure that returns a future.
-    ///
-    /// The guard is released when the work ends, even if a clone of the `Arc` remains.
-    ///
-    /// ```
-    /// # use lock_core as leasehold;
-    /// # #[tokio::main(flavor = "current_thread")] async fn main() -> leasehold::Result<()> {
-    /// # let locks = leasehold::Locks::new(leasehold::MemoryStore::new());
-    /// # async fn build_report() {}
-    /// let task = tokio::spawn(locks.lock("report").run_owned(|_guard| build_report()));
-    /// # task.await.unwrap() }
-    /// ```
-    ///
-    /// # Errors
-    ///
-    /// As [`run`](Lock::run).
-    ///
-    /// # Cancel safety
-    ///
-    /// As [`run`](Lock::run).
-    pub fn run_owned<F, W>(&self, work: F) -> impl Future<Output = Result<W::Output>> + use<G, F, W>
-    where
-        F: FnOnce(Arc<G>) -> W,
-        W: Future,
-    {
-        let lock = self.clone();
-        scoped::run_owned(move || lock.acquire(), Box::new(work))
     }
 
     /// Acquires the lock, and runs `work` in a tokio task that holds it until the work has ended.
@@ -150,5 +84,73 @@ impl<G: Guard> Lock<G> {
     {
         let lock = self.clone();
         scoped::run_to_completion(self.handle(), move || lock.acquire(), Box::new(work))
+    }
+
+    /// Like [`run`](Lock::run), but skips the work instead of waiting if the lock is held.
+    ///
+    /// ```
+    /// # use lock_core as leasehold;
+    /// # #[tokio::main(flavor = "current_thread")] async fn main() -> std::io::Result<()> {
+    /// # let locks = leasehold::Locks::new(leasehold::MemoryStore::new());
+    /// # async fn refresh() -> std::io::Result<u32> { Ok(12) }
+    /// let rows = locks.lock("cache").run_or_skip(async |_| refresh().await).await?.transpose()?;
+    /// assert_eq!(rows, Some(12));
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// As [`try_acquire`](Lock::try_acquire) and [`run`](Lock::run).
+    ///
+    /// # Cancel safety
+    ///
+    /// As [`run`](Lock::run).
+    pub fn run_or_skip<T>(&self, work: impl AsyncFnOnce(&G) -> T) -> impl Future<Output = Result<MaybeRan<T>>> {
+        scoped::run_or_skip(|| self.try_acquire(), Box::new(work))
+    }
+
+    /// Like [`run`](Lock::run), but the future does not borrow `self`, so it fits `tokio::spawn`, `select!` and
+    /// iterator adapters. `work` is an async closure or a closure that returns a future.
+    ///
+    /// The guard is released when the work ends, even if a clone of the `Arc` remains.
+    ///
+    /// ```
+    /// # use lock_core as leasehold;
+    /// # #[tokio::main(flavor = "current_thread")] async fn main() -> leasehold::Result<()> {
+    /// # let locks = leasehold::Locks::new(leasehold::MemoryStore::new());
+    /// # async fn build_report() {}
+    /// let task = tokio::spawn(locks.lock("report").run_owned(|_guard| build_report()));
+    /// # task.await.unwrap() }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// As [`run`](Lock::run).
+    ///
+    /// # Cancel safety
+    ///
+    /// As [`run`](Lock::run).
+    pub fn run_owned<F, W>(&self, work: F) -> impl Future<Output = Result<W::Output>> + use<G, F, W>
+    where
+        F: FnOnce(Arc<G>) -> W,
+        W: Future,
+    {
+        let lock = self.clone();
+        scoped::run_owned(move || lock.acquire(), Box::new(work))
+    }
+
+    /// Like [`run_or_skip`](Lock::run_or_skip), but returns `None` if the lock is held.
+    ///
+    /// # Errors
+    ///
+    /// As [`run_or_skip`](Lock::run_or_skip).
+    ///
+    /// # Cancel safety
+    ///
+    /// As [`run`](Lock::run).
+    #[doc(hidden)]
+    #[deprecated(since = "0.1.1", note = "use `run_or_skip`, which warns if the work's error is ignored")]
+    pub fn try_run<T>(&self, work: impl AsyncFnOnce(&G) -> T) -> impl Future<Output = Result<Option<T>>> {
+        self.run_or_skip(work).map_ok(MaybeRan::into_option)
     }
 }

@@ -55,13 +55,8 @@ pub struct LocksBuilder {
     settings: Settings,
 }
 
+/// # Creating a handle
 impl Locks {
-    /// The default timeout for one call to the store: 5 seconds.
-    pub const DEFAULT_CALL_TIMEOUT: Duration = settings::DEFAULT_CALL_TIMEOUT;
-
-    /// The default TTL: 30 seconds.
-    pub const DEFAULT_TTL: Duration = settings::DEFAULT_TTL;
-
     /// Creates a handle to this store with default settings. No runtime is needed.
     pub fn new(store: impl LockStore) -> Locks {
         Locks::builder(store).build()
@@ -70,11 +65,6 @@ impl Locks {
     /// Returns a builder for a handle to this store.
     pub fn builder(store: impl LockStore) -> LocksBuilder {
         Locks::builder_of(Arc::new(store))
-    }
-
-    /// Returns a builder for a handle to this shared store.
-    pub fn builder_of(store: Arc<dyn LockStore>) -> LocksBuilder {
-        LocksBuilder { store, settings: Settings::default() }
     }
 
     /// Returns a handle to the same store whose guards carry a fencing token.
@@ -87,57 +77,30 @@ impl Locks {
         self.require(&Guarantees::FOR_CORRECTNESS)?;
         Ok(Locks { owner: self.owner.clone(), guard: PhantomData })
     }
+
+    /// Returns a builder for a handle to this shared store.
+    pub fn builder_of(store: Arc<dyn LockStore>) -> LocksBuilder {
+        LocksBuilder { store, settings: Settings::default() }
+    }
+
+    /// The default TTL: 30 seconds.
+    pub const DEFAULT_TTL: Duration = settings::DEFAULT_TTL;
+
+    /// The default timeout for one call to the store: 5 seconds.
+    pub const DEFAULT_CALL_TIMEOUT: Duration = settings::DEFAULT_CALL_TIMEOUT;
 }
 
+/// # Locks, elections and semaphores
 impl<G: Guard> Locks<G> {
-    /// Creates a handle. The caller has checked that the store's guarantees suffice for `G`.
-    pub(crate) fn of(store: Arc<dyn LockStore>, settings: Settings) -> Locks<G> {
-        let info = HolderInfo::of_this_process(&settings.holder_text);
-        let engine =
-            engine::new(store, settings.clock, settings.call_timeout.unwrap_or(Locks::DEFAULT_CALL_TIMEOUT), info);
-        let owner = EngineHandle::new(engine, settings.defaults, settings.alternatives);
-        Locks { owner: Arc::new(owner), guard: PhantomData }
-    }
-
-    /// Returns a handle to the same store whose guards need not carry a fencing token.
-    pub fn unfenced(&self) -> Locks {
-        Locks { owner: self.owner.clone(), guard: PhantomData }
-    }
-
-    /// Returns the guarantees of the store as it is configured.
-    pub fn guarantees(&self) -> Guarantees {
-        self.engine().store.guarantees()
-    }
-
-    /// Returns the realm of the store's tokens.
-    pub fn realm(&self) -> Realm {
-        self.engine().store.realm()
-    }
-
-    /// Returns true if acquiring a lock would migrate the store to a newer layout, which locks out older
-    /// versions of this library.
-    pub fn migrates_on_write(&self) -> bool {
-        self.engine().store.migrates_on_write()
-    }
-
-    /// Checks that the store provides at least these guarantees.
-    ///
-    /// # Errors
-    ///
-    /// [`TooWeak`](ErrorKind::TooWeak), with a message that lists what is missing.
-    pub fn require(&self, least: &Guarantees) -> Result<()> {
-        self.owner.require(least)
-    }
-
     /// Returns the lock with this name. The store is not contacted, and an invalid name is not reported,
     /// until the lock is acquired.
     pub fn lock(&self, name: impl AsRef<str>) -> Lock<G> {
         Lock::new(&self.owner, name.as_ref())
     }
 
-    /// Returns the read-write lock with this name.
-    pub fn rw_lock(&self, name: impl AsRef<str>) -> RwLock<G> {
-        RwLock::new(&self.owner, name.as_ref())
+    /// Returns the election with this name.
+    pub fn election(&self, name: impl AsRef<str>) -> Election<G> {
+        Election::new(&self.owner, name.as_ref())
     }
 
     /// Returns the semaphore with this name and number of permits.
@@ -145,9 +108,9 @@ impl<G: Guard> Locks<G> {
         Semaphore::new(&self.owner, name.as_ref(), permits)
     }
 
-    /// Returns the election with this name.
-    pub fn election(&self, name: impl AsRef<str>) -> Election<G> {
-        Election::new(&self.owner, name.as_ref())
+    /// Returns the read-write lock with this name.
+    pub fn rw_lock(&self, name: impl AsRef<str>) -> RwLock<G> {
+        RwLock::new(&self.owner, name.as_ref())
     }
 
     /// Returns a handle that acquires all of these locks.
@@ -159,207 +122,10 @@ impl<G: Guard> Locks<G> {
     pub fn any_of<N: AsRef<str>>(&self, names: impl IntoIterator<Item = N>) -> AnyOf<G> {
         AnyOf::new(names.into_iter().map(|name| self.lock(name)).collect())
     }
+}
 
-    /// Asks the store whether the sequencer's lease is still held, with the same token and in the same mode.
-    /// The answer can be stale by the time it arrives; only a [`Fence`](crate::Fence) excludes later holders for the duration of a write.
-    ///
-    /// # Errors
-    ///
-    /// As [`inspect`](Locks::inspect); [`Fenced`](ErrorKind::Fenced) for a token from another realm.
-    ///
-    /// # Cancel safety
-    ///
-    /// This method is read-only and cancel safe.
-    pub async fn check(&self, sequencer: &Sequencer) -> Result<bool> {
-        let (realm, token) = (self.realm(), sequencer.token());
-        // During a move, the store also has holders with a token of only its second realm.
-        let is_of_realm = token.in_realm(&realm).is_some();
-        let is_its_token = |held: &FencingToken| held.in_each_store().any(|it| token.in_realm(it.realm()) == Some(it));
-        // A holder keeps its ID when it converts its lease or acquires again.
-        let is_its_lease = |by: &HeldBy| {
-            let has_token = by.token.as_ref().map_or(is_of_realm, is_its_token);
-            by.holder == Some(sequencer.holder())
-                && !by.vacant
-                && has_token
-                && by.share.is_exclusive() != token.is_shared()
-        };
-        for space in [Space::Locks, Space::Permits] {
-            let holders = self.inspect_in(space, sequencer.name()).await?;
-            if holders.iter().any(is_its_lease) {
-                return Ok(true);
-            }
-        }
-        if !is_of_realm {
-            let text = format!("token {token} does not belong to this store's realm, {realm}");
-            return Err(Error::refused(ErrorKind::Fenced, text));
-        }
-        Ok(false)
-    }
-
-    /// Returns the holders of the named lock, or an empty list if it is free.
-    ///
-    /// # Errors
-    ///
-    /// [`InvalidName`](ErrorKind::InvalidName), [`Unavailable`](ErrorKind::Unavailable),
-    /// [`TimedOut`](ErrorKind::TimedOut), [`Denied`](ErrorKind::Denied) or
-    /// [`Protocol`](ErrorKind::Protocol).
-    ///
-    /// # Cancel safety
-    ///
-    /// This method is read-only and cancel safe.
-    pub async fn inspect(&self, name: impl AsRef<str>) -> Result<Vec<HeldBy>> {
-        self.inspect_in(Space::Locks, name).await
-    }
-
-    /// Like [`inspect`](Locks::inspect), in the given namespace. Semaphores have a separate namespace, which
-    /// is empty if the store does not support them.
-    ///
-    /// # Errors
-    ///
-    /// As [`inspect`](Locks::inspect).
-    ///
-    /// # Cancel safety
-    ///
-    /// This method is read-only and cancel safe.
-    pub async fn inspect_in(&self, space: Space, name: impl AsRef<str>) -> Result<Vec<HeldBy>> {
-        let name = LockName::new(name)?;
-        if !self.has(space) {
-            return Ok(Vec::new());
-        }
-        let holders = self.engine().bounded(Verb::Inspect, self.engine().store.inspect(&name, space)).await?;
-        Ok(holders.into_iter().map(HeldBy::with_token_of_share).collect())
-    }
-
-    /// Returns the waiters in the store's queue for this name, in queue order, each marked as
-    /// [`waiting`](HeldBy::waiting). Always empty for a store without a queue.
-    ///
-    /// # Errors
-    ///
-    /// As [`inspect`](Locks::inspect); [`Denied`](ErrorKind::Denied) if this user may not read the queue.
-    ///
-    /// # Cancel safety
-    ///
-    /// This method is read-only and cancel safe.
-    pub async fn waiters_in(&self, space: Space, name: impl AsRef<str>) -> Result<Vec<HeldBy>> {
-        let name = LockName::new(name)?;
-        if !self.has(space) {
-            return Ok(Vec::new());
-        }
-        let waiters = self.engine().bounded(Verb::Inspect, self.engine().store.waiters(&name, space)).await?;
-        Ok(waiters.into_iter().map(|by| HeldBy { waiting: true, ..by }).collect())
-    }
-
-    /// Returns up to `limit` held locks and their holders, in byte order of their names, starting after
-    /// `after`.
-    ///
-    /// # Errors
-    ///
-    /// As [`inspect`](Locks::inspect).
-    ///
-    /// # Cancel safety
-    ///
-    /// This method is read-only and cancel safe.
-    pub async fn list(&self, after: Option<&LockName>, limit: usize) -> Result<Vec<(LockName, Vec<HeldBy>)>> {
-        self.list_in(Space::Locks, after, limit).await
-    }
-
-    /// Like [`list`](Locks::list), in the given namespace.
-    ///
-    /// # Errors
-    ///
-    /// As [`inspect`](Locks::inspect).
-    ///
-    /// # Cancel safety
-    ///
-    /// This method is read-only and cancel safe.
-    pub async fn list_in(
-        &self,
-        space: Space,
-        after: Option<&LockName>,
-        limit: usize,
-    ) -> Result<Vec<(LockName, Vec<HeldBy>)>> {
-        if !self.has(space) {
-            return Ok(Vec::new());
-        }
-        let held = self.engine().scan(Verb::List, self.engine().store.list(space, after, limit)).await?;
-        let of_share = |by: Vec<HeldBy>| by.into_iter().map(HeldBy::with_token_of_share).collect();
-        Ok(held.into_iter().map(|(name, by)| (name, of_share(by))).collect())
-    }
-
-    /// True if the store has names in this space.
-    fn has(&self, space: Space) -> bool {
-        space == Space::Locks || self.guarantees().offers.contains(Offer::Permits.into())
-    }
-
-    /// Evicts the holder `seen` and no other. Returns `None` if it no longer holds the lock. The evicted
-    /// guard learns of the loss at its next renewal. This is an operator action; see [`BreakMode`] for when
-    /// the lock becomes free.
-    ///
-    /// If `seen` is a waiter from [`waiters_in`](Locks::waiters_in), it is removed from the queue, and its acquire
-    /// fails with [`Contended`](ErrorKind::Contended). No token is consumed, and `how` is ignored. Returns `None` if
-    /// it no longer waits; a lease that it has got since is left alone.
-    ///
-    /// # Errors
-    ///
-    /// As [`inspect`](Locks::inspect).
-    ///
-    /// # Cancel safety
-    ///
-    /// If the future is dropped, the lock may or may not have been broken. Retrying is safe.
-    pub async fn break_lock(&self, name: impl AsRef<str>, seen: &HeldBy, how: BreakMode) -> Result<Option<Eviction>> {
-        let (name, engine) = (LockName::new(name)?, self.engine());
-        let broken = engine.bounded(Verb::Break, engine.store.break_lock(&name, seen, how)).await?;
-        if seen.waiting {
-            return Ok(broken.map(|mut eviction| {
-                tracing::info!(%name, by = %seen, "waiter evicted");
-                eviction.evicted.waiting = true;
-                eviction
-            }));
-        }
-        Ok(broken.inspect(|_| observe::broken(&engine.meter, &name, seen)))
-    }
-
-    /// Starts a new realm. Operators call this after restoring the store from a backup. Fences reject the
-    /// new tokens until they adopt the new realm.
-    ///
-    /// # Errors
-    ///
-    /// As [`inspect`](Locks::inspect); [`InvalidConfig`](ErrorKind::InvalidConfig) if the server determines
-    /// the realm.
-    ///
-    /// # Cancel safety
-    ///
-    /// If the future is dropped, it may or may not have taken effect.
-    pub async fn new_realm(&self) -> Result<Realm> {
-        self.engine().scan(Verb::NewRealm, self.engine().store.new_realm()).await
-    }
-
-    /// Checks the store's servers, settings and data, and returns a [`Finding`] for each check, including
-    /// those that pass. An unresponsive server is reported as a finding. Each store's documentation lists
-    /// its codes.
-    ///
-    /// ```
-    /// # use lock_core as leasehold;
-    /// # #[tokio::main(flavor = "current_thread")] async fn main() -> leasehold::Result<()> {
-    /// # let locks = leasehold::Locks::new(leasehold::MemoryStore::new());
-    /// let findings = locks.diagnose().await?;
-    /// findings.iter().for_each(|finding| println!("{finding}"));
-    /// let worst = findings.iter().map(|finding| finding.severity).max();
-    /// # assert_eq!(worst, Some(leasehold::Severity::Info));
-    /// # Ok(()) }
-    /// ```
-    ///
-    /// # Errors
-    ///
-    /// As [`inspect`](Locks::inspect), if no server responds within the call timeout.
-    ///
-    /// # Cancel safety
-    ///
-    /// No lock is changed. At most, an empty session is left to expire.
-    pub async fn diagnose(&self) -> Result<Vec<Finding>> {
-        self.engine().bounded(Verb::Diagnose, self.engine().store.diagnose()).await
-    }
-
+/// # Shutting down
+impl<G: Guard> Locks<G> {
     /// Lets running work finish for up to `grace`, cancels the rest, and closes the handle and its clones. Call it
     /// before the process exits, on leaders and standbys alike.
     ///
@@ -437,6 +203,256 @@ impl<G: Guard> Locks<G> {
     /// If the future is dropped, new acquisitions are still rejected.
     pub async fn close(&self) {
         runtime::on_any_runtime(self.owner.close()).await;
+    }
+}
+
+/// # Inspecting locks
+impl<G: Guard> Locks<G> {
+    /// Returns the holders of the named lock, or an empty list if it is free.
+    ///
+    /// # Errors
+    ///
+    /// [`InvalidName`](ErrorKind::InvalidName), [`Unavailable`](ErrorKind::Unavailable),
+    /// [`TimedOut`](ErrorKind::TimedOut), [`Denied`](ErrorKind::Denied) or
+    /// [`Protocol`](ErrorKind::Protocol).
+    ///
+    /// # Cancel safety
+    ///
+    /// This method is read-only and cancel safe.
+    pub async fn inspect(&self, name: impl AsRef<str>) -> Result<Vec<HeldBy>> {
+        self.inspect_in(Space::Locks, name).await
+    }
+
+    /// Returns up to `limit` held locks and their holders, in byte order of their names, starting after
+    /// `after`.
+    ///
+    /// # Errors
+    ///
+    /// As [`inspect`](Locks::inspect).
+    ///
+    /// # Cancel safety
+    ///
+    /// This method is read-only and cancel safe.
+    pub async fn list(&self, after: Option<&LockName>, limit: usize) -> Result<Vec<(LockName, Vec<HeldBy>)>> {
+        self.list_in(Space::Locks, after, limit).await
+    }
+
+    /// Asks the store whether the sequencer's lease is still held, with the same token and in the same mode.
+    /// The answer can be stale by the time it arrives; only a [`Fence`](crate::Fence) excludes later holders for the duration of a write.
+    ///
+    /// # Errors
+    ///
+    /// As [`inspect`](Locks::inspect); [`Fenced`](ErrorKind::Fenced) for a token from another realm.
+    ///
+    /// # Cancel safety
+    ///
+    /// This method is read-only and cancel safe.
+    pub async fn check(&self, sequencer: &Sequencer) -> Result<bool> {
+        let (realm, token) = (self.realm(), sequencer.token());
+        // During a move, the store also has holders with a token of only its second realm.
+        let is_of_realm = token.in_realm(&realm).is_some();
+        let is_its_token = |held: &FencingToken| held.in_each_store().any(|it| token.in_realm(it.realm()) == Some(it));
+        // A holder keeps its ID when it converts its lease or acquires again.
+        let is_its_lease = |by: &HeldBy| {
+            let has_token = by.token.as_ref().map_or(is_of_realm, is_its_token);
+            by.holder == Some(sequencer.holder())
+                && !by.vacant
+                && has_token
+                && by.share.is_exclusive() != token.is_shared()
+        };
+        for space in [Space::Locks, Space::Permits] {
+            let holders = self.inspect_in(space, sequencer.name()).await?;
+            if holders.iter().any(is_its_lease) {
+                return Ok(true);
+            }
+        }
+        if !is_of_realm {
+            let text = format!("token {token} does not belong to this store's realm, {realm}");
+            return Err(Error::refused(ErrorKind::Fenced, text));
+        }
+        Ok(false)
+    }
+
+    /// Like [`inspect`](Locks::inspect), in the given namespace. Semaphores have a separate namespace, which
+    /// is empty if the store does not support them.
+    ///
+    /// # Errors
+    ///
+    /// As [`inspect`](Locks::inspect).
+    ///
+    /// # Cancel safety
+    ///
+    /// This method is read-only and cancel safe.
+    pub async fn inspect_in(&self, space: Space, name: impl AsRef<str>) -> Result<Vec<HeldBy>> {
+        let name = LockName::new(name)?;
+        if !self.has(space) {
+            return Ok(Vec::new());
+        }
+        let holders = self.engine().bounded(Verb::Inspect, self.engine().store.inspect(&name, space)).await?;
+        Ok(holders.into_iter().map(HeldBy::with_token_of_share).collect())
+    }
+
+    /// Like [`list`](Locks::list), in the given namespace.
+    ///
+    /// # Errors
+    ///
+    /// As [`inspect`](Locks::inspect).
+    ///
+    /// # Cancel safety
+    ///
+    /// This method is read-only and cancel safe.
+    pub async fn list_in(
+        &self,
+        space: Space,
+        after: Option<&LockName>,
+        limit: usize,
+    ) -> Result<Vec<(LockName, Vec<HeldBy>)>> {
+        if !self.has(space) {
+            return Ok(Vec::new());
+        }
+        let held = self.engine().scan(Verb::List, self.engine().store.list(space, after, limit)).await?;
+        let of_share = |by: Vec<HeldBy>| by.into_iter().map(HeldBy::with_token_of_share).collect();
+        Ok(held.into_iter().map(|(name, by)| (name, of_share(by))).collect())
+    }
+
+    /// Returns the waiters in the store's queue for this name, in queue order, each marked as
+    /// [`waiting`](HeldBy::waiting). Always empty for a store without a queue.
+    ///
+    /// # Errors
+    ///
+    /// As [`inspect`](Locks::inspect); [`Denied`](ErrorKind::Denied) if this user may not read the queue.
+    ///
+    /// # Cancel safety
+    ///
+    /// This method is read-only and cancel safe.
+    pub async fn waiters_in(&self, space: Space, name: impl AsRef<str>) -> Result<Vec<HeldBy>> {
+        let name = LockName::new(name)?;
+        if !self.has(space) {
+            return Ok(Vec::new());
+        }
+        let waiters = self.engine().bounded(Verb::Inspect, self.engine().store.waiters(&name, space)).await?;
+        Ok(waiters.into_iter().map(|by| HeldBy { waiting: true, ..by }).collect())
+    }
+
+    /// True if the store has names in this space.
+    fn has(&self, space: Space) -> bool {
+        space == Space::Locks || self.guarantees().offers.contains(Offer::Permits.into())
+    }
+}
+
+/// # The store and its guarantees
+impl<G: Guard> Locks<G> {
+    /// Returns the guarantees of the store as it is configured.
+    pub fn guarantees(&self) -> Guarantees {
+        self.engine().store.guarantees()
+    }
+
+    /// Checks that the store provides at least these guarantees.
+    ///
+    /// # Errors
+    ///
+    /// [`TooWeak`](ErrorKind::TooWeak), with a message that lists what is missing.
+    pub fn require(&self, least: &Guarantees) -> Result<()> {
+        self.owner.require(least)
+    }
+
+    /// Returns a handle to the same store whose guards need not carry a fencing token.
+    pub fn unfenced(&self) -> Locks {
+        Locks { owner: self.owner.clone(), guard: PhantomData }
+    }
+
+    /// Returns the realm of the store's tokens.
+    pub fn realm(&self) -> Realm {
+        self.engine().store.realm()
+    }
+
+    /// Returns true if acquiring a lock would migrate the store to a newer layout, which locks out older
+    /// versions of this library.
+    pub fn migrates_on_write(&self) -> bool {
+        self.engine().store.migrates_on_write()
+    }
+}
+
+/// # Operator actions
+impl<G: Guard> Locks<G> {
+    /// Checks the store's servers, settings and data, and returns a [`Finding`] for each check, including
+    /// those that pass. An unresponsive server is reported as a finding. Each store's documentation lists
+    /// its codes.
+    ///
+    /// ```
+    /// # use lock_core as leasehold;
+    /// # #[tokio::main(flavor = "current_thread")] async fn main() -> leasehold::Result<()> {
+    /// # let locks = leasehold::Locks::new(leasehold::MemoryStore::new());
+    /// let findings = locks.diagnose().await?;
+    /// findings.iter().for_each(|finding| println!("{finding}"));
+    /// let worst = findings.iter().map(|finding| finding.severity).max();
+    /// # assert_eq!(worst, Some(leasehold::Severity::Info));
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// As [`inspect`](Locks::inspect), if no server responds within the call timeout.
+    ///
+    /// # Cancel safety
+    ///
+    /// No lock is changed. At most, an empty session is left to expire.
+    pub async fn diagnose(&self) -> Result<Vec<Finding>> {
+        self.engine().bounded(Verb::Diagnose, self.engine().store.diagnose()).await
+    }
+
+    /// Evicts the holder `seen` and no other. Returns `None` if it no longer holds the lock. The evicted
+    /// guard learns of the loss at its next renewal. This is an operator action; see [`BreakMode`] for when
+    /// the lock becomes free.
+    ///
+    /// If `seen` is a waiter from [`waiters_in`](Locks::waiters_in), it is removed from the queue, and its acquire
+    /// fails with [`Contended`](ErrorKind::Contended). No token is consumed, and `how` is ignored. Returns `None` if
+    /// it no longer waits; a lease that it has got since is left alone.
+    ///
+    /// # Errors
+    ///
+    /// As [`inspect`](Locks::inspect).
+    ///
+    /// # Cancel safety
+    ///
+    /// If the future is dropped, the lock may or may not have been broken. Retrying is safe.
+    pub async fn break_lock(&self, name: impl AsRef<str>, seen: &HeldBy, how: BreakMode) -> Result<Option<Eviction>> {
+        let (name, engine) = (LockName::new(name)?, self.engine());
+        let broken = engine.bounded(Verb::Break, engine.store.break_lock(&name, seen, how)).await?;
+        if seen.waiting {
+            return Ok(broken.map(|mut eviction| {
+                tracing::info!(%name, by = %seen, "waiter evicted");
+                eviction.evicted.waiting = true;
+                eviction
+            }));
+        }
+        Ok(broken.inspect(|_| observe::broken(&engine.meter, &name, seen)))
+    }
+
+    /// Starts a new realm. Operators call this after restoring the store from a backup. Fences reject the
+    /// new tokens until they adopt the new realm.
+    ///
+    /// # Errors
+    ///
+    /// As [`inspect`](Locks::inspect); [`InvalidConfig`](ErrorKind::InvalidConfig) if the server determines
+    /// the realm.
+    ///
+    /// # Cancel safety
+    ///
+    /// If the future is dropped, it may or may not have taken effect.
+    pub async fn new_realm(&self) -> Result<Realm> {
+        self.engine().scan(Verb::NewRealm, self.engine().store.new_realm()).await
+    }
+}
+
+impl<G: Guard> Locks<G> {
+    /// Creates a handle. The caller has checked that the store's guarantees suffice for `G`.
+    pub(crate) fn of(store: Arc<dyn LockStore>, settings: Settings) -> Locks<G> {
+        let info = HolderInfo::of_this_process(&settings.holder_text);
+        let engine =
+            engine::new(store, settings.clock, settings.call_timeout.unwrap_or(Locks::DEFAULT_CALL_TIMEOUT), info);
+        let owner = EngineHandle::new(engine, settings.defaults, settings.alternatives);
+        Locks { owner: Arc::new(owner), guard: PhantomData }
     }
 
     pub(crate) fn engine(&self) -> &Arc<Engine> {

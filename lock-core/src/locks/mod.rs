@@ -19,6 +19,12 @@
 //!
 //! Each `select!` is biased, so that a seeded test repeats exactly.
 
+// Rustdoc lists methods in the order of their modules, so those with the most common ones come first.
+#[allow(clippy::module_inception, reason = "each file is named after its type, and this one is `Locks`")]
+pub(crate) mod locks;
+
+mod lock_run;
+
 mod acquisition;
 mod all_of;
 mod candidates;
@@ -33,9 +39,6 @@ mod held_lease;
 mod interruption;
 pub(crate) mod leases;
 pub(crate) mod lock;
-mod lock_run;
-#[allow(clippy::module_inception, reason = "each file is named after its type, and this one is `Locks`")]
-pub(crate) mod locks;
 mod maybe_ran;
 pub(crate) mod multi;
 mod observer;

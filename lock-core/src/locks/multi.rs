@@ -24,27 +24,19 @@ use crate::types::{Error, ErrorKind, LossReason, Result};
 #[derive(Debug)]
 pub struct AnyOf<G: Guard = LockGuard>(Vec<Lock<G>>);
 
+/// # Running work
+impl<G: Guard> AnyOf<G> {
+    run_methods!("one of the locks", G, acquire, try_acquire => run, run_or_skip, run_owned, run_to_completion);
+
+    fn handle(&self) -> Result<Arc<EngineHandle>> {
+        non_empty(&self.0)?[0].handle()
+    }
+}
+
+/// # Acquiring a guard
 impl<G: Guard> AnyOf<G> {
     pub(crate) fn new(locks: Vec<Lock<G>>) -> AnyOf<G> {
         AnyOf(locks)
-    }
-
-    /// Applies settings to each lock, as in `locks.any_of(["gpu-0", "gpu-1"]).each(|lock| lock.at_most(limit))`.
-    #[must_use]
-    pub fn each(self, set: impl FnMut(Lock<G>) -> Lock<G>) -> AnyOf<G> {
-        AnyOf(self.0.into_iter().map(set).collect())
-    }
-
-    /// Sets the [TTL](Lock::ttl) of each lock.
-    #[must_use]
-    pub fn ttl(self, ttl: Duration) -> AnyOf<G> {
-        self.each(|lock| lock.ttl(ttl))
-    }
-
-    /// Sets the [wait limit](Lock::wait) for a free lock.
-    #[must_use]
-    pub fn wait(self, limit: Duration) -> AnyOf<G> {
-        self.each(|lock| lock.wait(limit))
     }
 
     /// Acquires a free lock, starting the search at a random one, or else the first that becomes free. The
@@ -100,11 +92,26 @@ impl<G: Guard> AnyOf<G> {
         }
         Ok(None)
     }
+}
 
-    run_methods!("one of the locks", G, acquire, try_acquire => run, run_or_skip, run_owned, run_to_completion);
+/// # Settings
+impl<G: Guard> AnyOf<G> {
+    /// Sets the [TTL](Lock::ttl) of each lock.
+    #[must_use]
+    pub fn ttl(self, ttl: Duration) -> AnyOf<G> {
+        self.each(|lock| lock.ttl(ttl))
+    }
 
-    fn handle(&self) -> Result<Arc<EngineHandle>> {
-        non_empty(&self.0)?[0].handle()
+    /// Sets the [wait limit](Lock::wait) for a free lock.
+    #[must_use]
+    pub fn wait(self, limit: Duration) -> AnyOf<G> {
+        self.each(|lock| lock.wait(limit))
+    }
+
+    /// Applies settings to each lock, as in `locks.any_of(["gpu-0", "gpu-1"]).each(|lock| lock.at_most(limit))`.
+    #[must_use]
+    pub fn each(self, set: impl FnMut(Lock<G>) -> Lock<G>) -> AnyOf<G> {
+        AnyOf(self.0.into_iter().map(set).collect())
     }
 }
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use super::description::description;
 use super::guard::Guard;
 use super::handle::EngineHandle;
+use super::options::option_methods;
 use super::scoped::run_methods;
 use crate::types::{LockName, Result, Share};
 
@@ -34,6 +35,7 @@ description! {
     RwLock
 }
 
+/// # Acquiring a guard
 impl<G: Guard> RwLock<G> {
     pub(crate) fn new(owner: &Arc<EngineHandle>, name: &str) -> RwLock<G> {
         RwLock::describe(owner, LockName::new(name), Share::Write)
@@ -52,19 +54,6 @@ impl<G: Guard> RwLock<G> {
         self.acquisition(Share::Read).acquire()
     }
 
-    /// Acquires a read lock without waiting. Returns `None` if a writer holds the lock or is waiting for it.
-    ///
-    /// # Errors
-    ///
-    /// As [`Lock::try_acquire`](crate::Lock::try_acquire).
-    ///
-    /// # Cancel safety
-    ///
-    /// As [`Lock::acquire`](crate::Lock::acquire).
-    pub fn try_read(&self) -> impl Future<Output = Result<Option<G::Read>>> + Send + 'static + use<G> {
-        self.acquisition(Share::Read).try_acquire()
-    }
-
     /// Acquires the exclusive write lock, waiting while others hold the lock.
     ///
     /// # Errors
@@ -76,6 +65,19 @@ impl<G: Guard> RwLock<G> {
     /// As [`Lock::acquire`](crate::Lock::acquire).
     pub fn write(&self) -> impl Future<Output = Result<G>> + Send + 'static + use<G> {
         self.acquisition(Share::Write).acquire()
+    }
+
+    /// Acquires a read lock without waiting. Returns `None` if a writer holds the lock or is waiting for it.
+    ///
+    /// # Errors
+    ///
+    /// As [`Lock::try_acquire`](crate::Lock::try_acquire).
+    ///
+    /// # Cancel safety
+    ///
+    /// As [`Lock::acquire`](crate::Lock::acquire).
+    pub fn try_read(&self) -> impl Future<Output = Result<Option<G::Read>>> + Send + 'static + use<G> {
+        self.acquisition(Share::Read).try_acquire()
     }
 
     /// Acquires the write lock without waiting. Returns `None` if the lock is held; a failed attempt does
@@ -91,11 +93,15 @@ impl<G: Guard> RwLock<G> {
     pub fn try_write(&self) -> impl Future<Output = Result<Option<G>>> + Send + 'static + use<G> {
         self.acquisition(Share::Write).try_acquire()
     }
+}
 
+/// # Running work
+impl<G: Guard> RwLock<G> {
     run_methods!(
         "a read lock", G::Read, read, try_read =>
         run_read, run_read_or_skip, run_read_owned, run_read_to_completion
     );
+
     run_methods!(
         "the write lock", G, write, try_write =>
         run_write, run_write_or_skip, run_write_owned, run_write_to_completion
@@ -104,4 +110,9 @@ impl<G: Guard> RwLock<G> {
     fn handle(&self) -> Result<Arc<EngineHandle>> {
         Ok(self.owner.clone())
     }
+}
+
+/// # Settings
+impl<G: Guard> RwLock<G> {
+    option_methods!();
 }

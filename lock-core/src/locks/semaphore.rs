@@ -7,6 +7,7 @@ use std::sync::Arc;
 use super::description::description;
 use super::guard::Guard;
 use super::handle::EngineHandle;
+use super::options::option_methods;
 use super::scoped::run_methods;
 use crate::types::{Error, LockName, Result, Share};
 
@@ -35,6 +36,12 @@ description! {
     Semaphore
 }
 
+/// # Running work
+impl<G: Guard> Semaphore<G> {
+    run_methods!("a permit", G::Permit, acquire, try_acquire => run, run_or_skip, run_owned, run_to_completion);
+}
+
+/// # Acquiring a guard
 impl<G: Guard> Semaphore<G> {
     pub(crate) fn new(owner: &Arc<EngineHandle>, name: &str, permits: u32) -> Semaphore<G> {
         match NonZeroU32::new(permits) {
@@ -72,9 +79,12 @@ impl<G: Guard> Semaphore<G> {
         self.acquisition(self.share).try_acquire()
     }
 
-    run_methods!("a permit", G::Permit, acquire, try_acquire => run, run_or_skip, run_owned, run_to_completion);
-
     fn handle(&self) -> Result<Arc<EngineHandle>> {
         Ok(self.owner.clone())
     }
+}
+
+/// # Settings
+impl<G: Guard> Semaphore<G> {
+    option_methods!();
 }
