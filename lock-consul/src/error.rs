@@ -24,9 +24,9 @@ impl Failure {
         Failure { error, fail_over: false }
     }
 
-    /// True for a transport failure in which a new connection ended before anything was sent.
+    /// True for a transport failure in which a new connection ended or timed out before anything was sent.
     pub(crate) fn is_refused_connection(&self) -> bool {
-        self.fail_over && self.error.kind() == ErrorKind::Unavailable && !self.error.may_have_taken_effect()
+        self.fail_over && self.error.is_retryable() && !self.error.may_have_taken_effect()
     }
 }
 
@@ -91,6 +91,22 @@ pub(crate) fn classify_reply(action: &str, agent: &str, reply: &Response<Bytes>)
     };
     let text = format!("{action} failed at Consul agent {agent}: {message} ({})", status.as_u16());
     Some(Failure { error: Error::new(kind, effect, text), fail_over })
+}
+
+/// Makes an unknown answer temporary, for a handle that has worked. It probably comes from a proxy.
+///
+/// A rejection of a request's size or content stays final, because batches are split on it. Renewals and releases send
+/// nothing that the agent has not accepted before, so only their size counts.
+pub(crate) fn after_success(failure: Failure, status: StatusCode, is_for_holder: bool) -> Failure {
+    let is_rejected = match status {
+        StatusCode::PAYLOAD_TOO_LARGE | StatusCode::URI_TOO_LONG => true,
+        StatusCode::BAD_REQUEST => !is_for_holder,
+        _ => false,
+    };
+    if is_rejected || failure.error.kind() != ErrorKind::Protocol {
+        return failure;
+    }
+    Failure { error: Error::refused(ErrorKind::Unavailable, failure.error.to_string()), fail_over: true }
 }
 
 /// Removes the quoted part of an error. Consul quotes keys, which can contain any text.

@@ -10,7 +10,7 @@ mod watch;
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
@@ -29,13 +29,15 @@ use self::pool::{IDLE_TIMEOUT, Pool, RENEWAL_IDLE_TIMEOUT};
 pub(crate) use self::session::{NODE, NewSession, REMEDY, SessionInfo};
 pub(crate) use self::watch::SeenKey;
 use crate::config::ConsulConfig;
-use crate::error::{Failure, classify_reply, classify_transport, is_full, with_effect};
+use crate::error::{Failure, after_success, classify_reply, classify_transport, is_full, with_effect};
 
 /// The most calls in flight for each [`CallKind`]. Each call needs a connection, and an agent accepts 200 from
 /// all processes of a host together.
 const MAX_IN_FLIGHT: [usize; 4] = [16, 16, 8, 8];
 /// How many response timeouts a call may wait before it is sent.
 const PERMIT_TIMEOUTS: u32 = 4;
+/// How long a renewal waits for a new connection before it also tries one that is open for other calls.
+const BORROW_DELAY: Duration = Duration::from_millis(300);
 
 pub(crate) struct Client {
     pub(crate) config: ConsulConfig,
@@ -45,6 +47,8 @@ pub(crate) struct Client {
     /// The agent that answered last.
     preferred: AtomicUsize,
     lost_calls: AtomicU64,
+    /// An agent has answered a call successfully.
+    has_worked: AtomicBool,
     limits: [ConcurrencyLimit; 4],
     /// The handle that [`keep_alive`](Client::keep_alive) shares, while its task runs.
     kept_alive: Mutex<Option<Arc<()>>>,
@@ -72,6 +76,7 @@ impl Client {
             tls: config.tls.as_ref().map(|tls| Connector::new(tls, config.tls_server_name.as_deref())).transpose()?,
             preferred: AtomicUsize::new(0),
             lost_calls: AtomicU64::new(0),
+            has_worked: AtomicBool::new(false),
             limits: MAX_IN_FLIGHT.map(ConcurrencyLimit::new),
             kept_alive: Mutex::default(),
             polled: Mutex::default(),
@@ -178,25 +183,60 @@ impl Client {
     ) -> Result<Response<Bytes>, Failure> {
         let agent = &self.agents[index];
         let send = async {
-            let reply = self.send(agent, call).await;
+            let reply = if call.kind == CallKind::Heartbeat && call.is_repeatable {
+                Box::pin(self.send_renewal(agent, call, timeout)).await
+            } else {
+                self.send(agent, call).await
+            };
             let is_refused = reply.as_ref().map_or_else(Failure::is_refused_connection, is_full);
             // A blocking query would keep the connection from renewals.
             if !is_refused || call.kind == CallKind::Wait {
                 return reply;
             }
-            match Box::pin(agent.pool.clone().send_borrowed(call.kind, self.request(agent, call), timeout)).await {
-                Some(Ok(borrowed)) if !self.may_have_expired_token(&borrowed) => Ok(borrowed),
-                Some(Err(error)) => Err(classify_transport(call.action, &agent.address, &error, Effect::Unknown)),
-                _ => reply,
-            }
+            Box::pin(self.send_borrowed(agent, call, timeout)).await.unwrap_or(reply)
         };
         let reply = tokio::time::timeout(timeout, send).await.unwrap_or_else(|_| {
             let what = format_args!("the Consul agent {}: {}", agent.address, call.action);
             Err(Failure { error: Error::no_answer(what, timeout, Effect::Unknown), fail_over: true })
         })?;
-        match classify_reply(call.action, &agent.address, &reply) {
-            None => Ok(reply),
-            Some(failure) => Err(Failure { error: self.explain_denial(failure.error), ..failure }),
+        let Some(mut failure) = classify_reply(call.action, &agent.address, &reply) else {
+            self.has_worked.store(true, Ordering::Relaxed);
+            return Ok(reply);
+        };
+        if self.has_worked.load(Ordering::Relaxed) {
+            let is_for_holder = matches!(call.kind, CallKind::Heartbeat | CallKind::Release);
+            failure = after_success(failure, reply.status(), is_for_holder);
+        }
+        Err(Failure { error: self.explain_denial(failure.error), ..failure })
+    }
+
+    /// Like [`send`](Client::send), but does not depend on a new connection, which may open and then stay silent.
+    async fn send_renewal(&self, agent: &Agent, call: &Call, timeout: Duration) -> Result<Response<Bytes>, Failure> {
+        if agent.pool.local().is_ok_and(|idle| idle.has(call.kind)) {
+            return self.send(agent, call).await;
+        }
+        let borrowed = async {
+            tokio::time::sleep(BORROW_DELAY).await;
+            self.send_borrowed(agent, call, timeout).await
+        };
+        tokio::select! {
+            biased;
+            reply = self.send(agent, call) => reply,
+            Some(Ok(reply)) = borrowed => Ok(reply),
+        }
+    }
+
+    /// Sends a call over any open connection. Returns `None` if none was usable.
+    async fn send_borrowed(
+        &self,
+        agent: &Agent,
+        call: &Call,
+        timeout: Duration,
+    ) -> Option<Result<Response<Bytes>, Failure>> {
+        match agent.pool.clone().send_borrowed(call.kind, self.request(agent, call), timeout).await? {
+            Ok(reply) if self.may_have_expired_token(&reply) => None,
+            Ok(reply) => Some(Ok(reply)),
+            Err(error) => Some(Err(classify_transport(call.action, &agent.address, &error, Effect::Unknown))),
         }
     }
 

@@ -44,6 +44,13 @@ impl Idle {
         std::iter::from_fn(|| self.of(kind).take()).map(|(idle, _)| idle).find(Connection::is_open)
     }
 
+    /// Returns true if an open connection is idle. That restarts its idle time.
+    pub(super) fn has(&self, kind: CallKind) -> bool {
+        let Some(connection) = self.take(kind) else { return false };
+        self.put_back(kind, connection);
+        true
+    }
+
     pub(super) fn put_back(&self, kind: CallKind, mut connection: Connection) {
         connection.pool = Arc::downgrade(&self.open);
         self.of(kind).put_back(connection);

@@ -31,7 +31,7 @@ struct Fields {
     /// The create index of the waiter's first ticket, if this is a later one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     place: Option<u64>,
-    /// When another client found that it is this waiter's turn.
+    /// When another client asked whether this waiter is alive.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     called: Option<u64>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -124,7 +124,7 @@ impl Ticket {
         by
     }
 
-    /// Notes that it is this waiter's turn.
+    /// Asks the waiter to show that it is alive.
     pub(crate) fn call(&self) -> KvOp {
         self.replace(Fields { called: Some(now()), ..self.record.extra.clone() })
     }

@@ -49,7 +49,7 @@ pub(super) struct WatchedTicket {
     pub(super) pause: Duration,
 }
 
-/// A first waiter that could be granted, but has not made its request.
+/// A first waiter that holds up others, and may be dead.
 pub(super) struct Stall {
     /// The modify index of its ticket.
     pub(super) index: u64,

@@ -1,7 +1,7 @@
 //! Joining and leaving a queue, and getting past waiters that are gone.
 //!
 //! Waiters prove that they are alive only when the queue stalls. A client that finds that the first waiter does not
-//! take its turn *calls* that ticket. Live waiters *answer* by rewriting theirs, and two seconds after the call all
+//! take its turn, or that is refused only because of it, *calls* that ticket. Live waiters *answer* by rewriting theirs, and two seconds after the call all
 //! other tickets are *swept*. A slow waiter whose ticket was swept restores it at its old position.
 
 use std::time::Duration;
@@ -29,6 +29,10 @@ const FAR_BACK: usize = 20;
 const FIRST_RETRY_INTERVAL: Duration = Duration::from_secs(5);
 /// A shorter stall is an ordinary handover, and is neither called nor answered.
 const HANDOVER_TIME: Duration = Duration::from_millis(400);
+/// How long a waiter is kept out by a ticket whose turn has not come, before it calls it. That can last for hours.
+const BLOCKED_CALL_DELAY: Duration = Duration::from_secs(2);
+/// Such a ticket's waiter answers within its retry interval, and the others need to answer only if it does not.
+const BLOCKED_ANSWER_DELAY: Duration = Duration::from_millis(1200);
 /// A holder that waited and releases within this time leaves the call to the waiters, which saves a busy lock a write.
 const BUSY_HOLD_TIME: Duration = Duration::from_secs(1);
 
@@ -78,13 +82,17 @@ pub(super) async fn refuse(
 ) -> Result<Option<Contention>> {
     let position = position(claim, queue);
     let (ahead, own) = (queue.ahead_of(position), queue.ticket_of(claim.holder()));
-    if holders.admit(&[claim.share().limit()])
-        && let Some(obstacle) = ahead.iter().min_by_key(|ticket| ticket.limit())
-    {
+    let is_blocked_only_by_waiters = holders.admit(&[claim.share().limit()]);
+    if is_blocked_only_by_waiters && let Some(obstacle) = ahead.iter().min_by_key(|ticket| ticket.limit()) {
         held.by = obstacle.describe();
     }
     let mut must_write = own.is_none_or(Ticket::needs_rewrite);
-    let stalled = ahead.first().copied().filter(|first| holders.admit(&[first.limit()]));
+    let has_turn = ahead.first().is_some_and(|first| holders.admit(&[first.limit()]));
+    // Any call can end in a sweep, so every waiter follows it.
+    let stalled =
+        ahead.first().copied().filter(|first| has_turn || is_blocked_only_by_waiters || first.called_for().is_some());
+    let call_delay = if has_turn { HANDOVER_TIME } else { BLOCKED_CALL_DELAY };
+    let answer_delay = if has_turn { HANDOVER_TIME } else { BLOCKED_ANSWER_DELAY };
     if let Some((first, time)) = stalled.zip(note_stall(claim, stalled)) {
         let (is_called, grace) = (first.called_for().is_some(), Contention::entry_ttl(claim.name()));
         if is_called && time >= grace {
@@ -92,13 +100,19 @@ pub(super) async fn refuse(
             return Ok(None);
         }
         if is_called {
-            must_write |= time >= HANDOVER_TIME && own.is_some_and(|own| own.index < first.index);
-        } else if time >= HANDOVER_TIME || !claim.queues() {
+            must_write |= time >= answer_delay && own.is_some_and(|own| own.index < first.index);
+        } else if time >= call_delay || !claim.queues() {
             _ = write(cx, "calling a waiter", &[first.call()]).await?;
         }
         // Polling waiters see many ordinary handovers, and must not retry early for each.
-        if is_called || time >= HANDOVER_TIME || ahead.len() <= MAX_FOLLOWERS {
-            let next_step = if is_called && time >= HANDOVER_TIME { grace } else { HANDOVER_TIME };
+        if is_called || time >= call_delay || ahead.len() <= MAX_FOLLOWERS {
+            let next_step = if !is_called {
+                call_delay
+            } else if time < answer_delay {
+                answer_delay
+            } else {
+                grace
+            };
             held.retry_after = held.retry_after.min(next_step.saturating_sub(time));
         }
     }

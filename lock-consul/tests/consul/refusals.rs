@@ -76,6 +76,23 @@ async fn key_validating_agent_serves_waiters_lists_and_locks() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn unknown_answer_is_temporary_once_the_handle_has_worked() -> Result<()> {
+    let refusals = Arc::new(AtomicUsize::new(0));
+    let left = refusals.clone();
+    let relay = Relay::to(shared_server().server(0), move |request| {
+        let is_refused = request.line == "PUT /v1/txn"
+            && left.fetch_update(Ordering::SeqCst, Ordering::SeqCst, |left| left.checked_sub(1)).is_ok();
+        if is_refused { response(421, "misdirected") } else { request.forward() }
+    });
+    let store = store(vec![relay.endpoint]).await;
+    let claim = Claim::new(unique_name("misdirected"), secs(60));
+    refusals.store(1, Ordering::SeqCst);
+    assert!(store.request(&claim).await.unwrap_err().is_retryable());
+    assert!(matches!(store.request(&claim).await?, Attempt::Granted(_)));
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn leader_rate_limit_has_no_effect_and_no_failover() {
     let refused = Arc::new(AtomicUsize::new(0));
     let agents = [refused.clone(), refused.clone()].map(|refused| {

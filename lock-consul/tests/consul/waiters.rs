@@ -34,6 +34,17 @@ async fn evicted_waiter_fails_and_no_longer_blocks_others() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn dead_waiter_with_a_smaller_limit_does_not_keep_permits_idle() -> Result<()> {
+    let ours = locks_at(&shared_server().server(0).endpoint()).await;
+    let name = unique_name("idle");
+    let _permit = ours.semaphore(&name, 3).acquire().await?;
+    let dead = Claim::queueing(name.clone(), secs(600)).with_share(Share::Permit(1.try_into().unwrap()));
+    assert!(!is_granted(&store(shared_server().endpoints()).await, &dead).await);
+    // Without a call, the ticket would count for a minute.
+    ours.semaphore(&name, 3).wait(secs(30)).acquire().await?.release().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn queue_access_follows_the_tokens_privileges() -> Result<()> {
     let (consul, name) = (shared_acl_server(), unique_name("shown"));
     let place = |rules: &str| format!("{}@{}/app", consul.create_token(rules), consul.server(0).endpoint());
