@@ -52,13 +52,13 @@ impl Transport {
         Ok(Transport { files, connect_timeout, generation: Arc::default() })
     }
 
-    /// Makes later requests use new connections. Those in flight continue.
+    /// Makes the next request try new connections. Those in flight continue.
     pub(crate) fn reset(&self) {
         self.generation.fetch_add(1, Ordering::Relaxed);
     }
 
     fn connections<C>(&self, connector: C) -> Connections<C> {
-        Connections { connector, generation: self.generation.clone(), pool: Mutex::default() }
+        Connections { connector, generation: self.generation.clone(), tried: AtomicU64::new(0), pool: Mutex::default() }
     }
 }
 
@@ -83,20 +83,27 @@ impl HttpConnector for Transport {
 struct Connections<C> {
     connector: C,
     generation: Arc<AtomicU64>,
-    /// The pool, and the generation in which it was created.
-    pool: Mutex<Option<(legacy::Client<C, HttpRequestBody>, u64)>>,
+    /// The last generation for which a new pool was tried.
+    tried: AtomicU64,
+    pool: Mutex<Option<legacy::Client<C, HttpRequestBody>>>,
 }
 
-impl<C: connect::Connect + Clone> Connections<C> {
+impl<C: connect::Connect + Clone + Send + Sync + 'static> Connections<C> {
+    fn new_pool(&self) -> legacy::Client<C, HttpRequestBody> {
+        let mut builder = legacy::Client::builder(TokioExecutor::new());
+        builder.pool_timer(TokioTimer::new()).pool_idle_timeout(MAX_IDLE);
+        builder.build(self.connector.clone())
+    }
+
+    /// Returns a new pool for the first request after a reset.
+    fn trial_pool(&self) -> Option<legacy::Client<C, HttpRequestBody>> {
+        let generation = self.generation.load(Ordering::Relaxed);
+        let is_tried = self.tried.fetch_max(generation, Ordering::Relaxed) >= generation;
+        if is_tried { None } else { Some(self.new_pool()) }
+    }
+
     fn pool(&self) -> legacy::Client<C, HttpRequestBody> {
-        let (mut pool, generation) = (locked(&self.pool), self.generation.load(Ordering::Relaxed));
-        pool.take_if(|(_, created)| *created != generation);
-        let create = || {
-            let mut builder = legacy::Client::builder(TokioExecutor::new());
-            builder.pool_timer(TokioTimer::new()).pool_idle_timeout(MAX_IDLE);
-            (builder.build(self.connector.clone()), generation)
-        };
-        pool.get_or_insert_with(create).0.clone()
+        locked(&self.pool).get_or_insert_with(|| self.new_pool()).clone()
     }
 }
 
@@ -106,11 +113,17 @@ impl<C: connect::Connect + Clone + fmt::Debug + Send + Sync + 'static> HttpServi
         let trace = request.extensions().get::<Arc<Trace>>().cloned().unwrap_or_default();
         let _ = trace.sent.set(());
         let (is_write, connection) = (request.method() == Method::PUT, connect::capture_connection(&mut request));
-        let response =
-            self.pool().request(request).await.map_err(|error| HttpError::new(HttpErrorKind::Unknown, error))?;
+        let trial = self.trial_pool();
+        let pool = trial.clone().unwrap_or_else(|| self.pool());
+        let response = pool.request(request).await.map_err(|error| HttpError::new(HttpErrorKind::Unknown, error))?;
+        // The old connections are kept until a new one has worked, because they may be the only ones that do.
+        if trial.is_some() {
+            *locked(&self.pool) = trial;
+        }
         let (head, body) = response.into_parts();
         // MinIO closes the connection after a refused write, without announcing it.
-        if is_write && !head.status.is_success() {
+        let is_minio = head.headers.get(header::SERVER).is_some_and(|server| server.as_bytes().starts_with(b"MinIO"));
+        if is_minio && is_write && !head.status.is_success() {
             connection.connection_metadata().iter().for_each(connect::Connected::poison);
         }
         let body = Limited::new(body, MAX_RESPONSE_BYTES).collect().await;
