@@ -20,7 +20,7 @@ pub const MAX_TOKENS_PER_WRITE: u64 = 256;
 /// | kind | use it for | retried |
 /// |---|---|---|
 /// | `Unavailable` | A failed connection, a server error, or throttling; see [`with_retry_after`](crate::with_retry_after) | always |
-/// | `Denied`, `InvalidConfig` | A refusal of access, or a missing bucket or route | once the store is open |
+/// | `Denied`, `InvalidConfig`, `Protocol` | A refusal of access, a missing bucket or route, or an unknown answer | once the store is open |
 /// | any other | Anything else | never |
 ///
 /// A call that stays unanswered for a fifth of the timeout is sent again while it is still running.
@@ -77,8 +77,10 @@ pub trait Backend: Debug + Send + Sync + 'static {
         std::future::pending().await
     }
 
-    /// Makes later calls use new connections, because a call has had no reply for some time. Calls in progress must
-    /// continue. Without it, each dead connection in a pool delays a call once.
+    /// Makes the next call use a new connection, because a call has had no reply for some time. Calls in progress must
+    /// continue, and the old connections should be kept until a new one has worked.
+    ///
+    /// Without it, each dead connection in a pool delays a call once.
     fn reset_connections(&self) {}
 
     /// Returns the backend's own findings for `leasehold doctor`.

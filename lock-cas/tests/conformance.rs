@@ -5,12 +5,14 @@
 #[allow(dead_code, reason = "the suite makes its own lost and late calls")]
 mod memory;
 
+use std::io;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
 use lock_conformance::{Deployment, Factory, Failure, Random, async_trait};
 use lock_core::LockStore;
+use tokio::runtime::{Builder, Runtime};
 
 use self::memory::{Memory, WriteFault};
 
@@ -33,6 +35,15 @@ impl Factory for Backends {
     fn finding_codes(&self) -> &'static [&'static str] {
         &["conditional-writes", "clock", "realm"]
     }
+
+    /// Paused time. The full tier uses threads and the real clock instead, to find races.
+    fn runtime(&self) -> io::Result<Runtime> {
+        if lock_testkit::is_full_tier() {
+            Builder::new_multi_thread().worker_threads(2).enable_all().build()
+        } else {
+            Builder::new_current_thread().enable_all().start_paused(true).build()
+        }
+    }
 }
 
 #[async_trait]
@@ -43,8 +54,7 @@ impl Deployment for Memory {
 }
 
 fn main() -> ExitCode {
-    let minimal = lock_testkit::is_full_tier().then_some(("minimal", false));
-    let backends = [("duplicating", true)].into_iter().chain(minimal);
+    let backends = [("duplicating", true), ("minimal", false)].into_iter();
     lock_conformance::run_each(
         backends.map(|(name, is_full_featured)| (name, Arc::new(Backends { is_full_featured }) as Arc<dyn Factory>)),
     )

@@ -7,3 +7,4 @@ pub(crate) mod inspect;
 pub(crate) mod list;
 pub(crate) mod new_realm;
 pub(crate) mod prune;
+mod race;

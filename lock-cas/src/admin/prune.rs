@@ -33,7 +33,7 @@ pub(crate) async fn prune<B: Backend>(records: &Arc<Records<B>>, idle: Duration)
         let space = range.space;
         for (name, (), seen) in scan(records, range, Access::Waiters, is_unused).await? {
             if let Some(version) = seen.versions.holders {
-                deleted += u64::from(records.client.delete(&key(&name, space), version).await?);
+                deleted += u64::from(records.client.delete(&key(&name, space), version, &Policy::SCAN).await?);
             }
         }
     }
@@ -55,7 +55,7 @@ async fn prune_auxiliary<B: Backend>(records: &Arc<Records<B>>, key: &str, idle:
         is_idle(decode::<PriorityRecord>(key, body)?.written_at, date, idle)
     };
     if is_unused {
-        records.client.delete(key, stored.version).await?;
+        records.client.delete(key, stored.version, &Policy::SCAN).await?;
     }
     Ok(())
 }

@@ -1,17 +1,20 @@
 //! [`Client`]: calls to the backend, with timeouts and retries, on the background runtime.
 
+mod keep_alive;
 mod retry;
 
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use lock_core::internal::background_runtime;
 use lock_core::kit::locked;
-use lock_core::{Effect, Error, ErrorKind, Finding, Result};
+use lock_core::{Claim, Effect, Error, ErrorKind, Finding, Result};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
+pub(crate) use self::keep_alive::KeepAlive;
+use self::keep_alive::MAX_SELF_SUSTAINING_TTL;
 pub use self::retry::with_retry_after;
 use self::retry::{Call, Health};
 pub(crate) use self::retry::{Policy, as_outage, in_doubt};
@@ -54,11 +57,37 @@ pub(crate) struct Client<B> {
     timeout: Duration,
     health: Arc<Mutex<Health>>,
     watch_failed: Mutex<Option<Instant>>,
+    keep_alive: Mutex<Weak<KeepAlive>>,
 }
 
 impl<B: Backend> Client<B> {
     pub(crate) fn new(backend: B, timeout: Duration) -> Client<B> {
-        Client { backend: Arc::new(backend), timeout, health: Arc::default(), watch_failed: Mutex::default() }
+        Client {
+            backend: Arc::new(backend),
+            timeout,
+            health: Arc::default(),
+            watch_failed: Mutex::default(),
+            keep_alive: Mutex::default(),
+        }
+    }
+
+    /// Keeps a connection open for the claim's renewals, if they are rare, until the result is dropped.
+    pub(crate) fn keep_alive(&self, claim: &Claim) -> Option<Arc<KeepAlive>> {
+        if claim.is_fixed() || claim.ttl() <= MAX_SELF_SUSTAINING_TTL {
+            return None;
+        }
+        let mut shared = locked(&self.keep_alive);
+        if let Some(running) = shared.upgrade() {
+            return Some(running);
+        }
+        let started = Arc::new(KeepAlive::start(&self.backend).ok()?);
+        *shared = Arc::downgrade(&started);
+        Some(started)
+    }
+
+    /// How long the server has been refusing this handle's reads or writes.
+    pub(crate) fn denied_for(&self) -> Duration {
+        locked(&self.health).denied_for()
     }
 
     /// The usual duration of a call.
@@ -125,12 +154,12 @@ impl<B: Backend> Client<B> {
         self.call("listing", "the records", Effect::None, &Policy::SCAN, list).await
     }
 
-    pub(crate) async fn delete(&self, key: &str, version: B::Version) -> Result<bool> {
+    pub(crate) async fn delete(&self, key: &str, version: B::Version, policy: &Policy) -> Result<bool> {
         let delete = move |backend: Arc<B>, key: String| {
             let version = version.clone();
             async move { backend.delete(&key, &version).await }
         };
-        self.call("deleting", key, Effect::Unknown, &Policy::SCAN, delete).await
+        self.call("deleting", key, Effect::Unknown, policy, delete).await
     }
 
     /// Waits until the record may have changed. Returns false at once if the caller has to poll.

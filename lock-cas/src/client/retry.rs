@@ -18,6 +18,11 @@ use crate::backend::Backend;
 
 /// How long a failing call is repeated. With the default timeouts, its error arrives before the caller gives up.
 const MAX_RETRY_TIME: Duration = Duration::from_millis(3500);
+/// How long a handle repeats calls that are refused access. Later calls fail at once, so that calls that wait for each
+/// other report the refusal and not a timeout.
+const MAX_DENIAL_RETRY_TIME: Duration = Duration::from_secs(3);
+/// Refusals that are further apart are unrelated.
+const MAX_DENIAL_GAP: Duration = Duration::from_secs(15);
 const MAX_RETRY_AFTER: Duration = Duration::from_secs(60);
 /// How long an attempt has before a holder's step can cause another one. Each costs a new connection, so a shorter
 /// interval would add load to a server that is only slow.
@@ -25,7 +30,8 @@ const MIN_HURRIED_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Adds a response's `Retry-After` header to a backend's error, so that the store pauses for that long.
 ///
-/// The header is ignored unless it is a number of seconds. The pause is limited to a minute.
+/// The header is ignored unless it is a number of seconds. The pause is limited to a minute, and a call that it would
+/// outlast is tried once more within its time limit.
 #[must_use]
 pub fn with_retry_after(error: Error, header: Option<&str>) -> Error {
     match header.and_then(|header| header.trim().parse().ok()) {
@@ -54,7 +60,7 @@ impl std::error::Error for RetryAfter {}
 /// How a call is retried.
 #[derive(Clone)]
 pub(crate) struct Policy {
-    /// The handle has worked, so a sign of a wrong configuration may come from a front end without a route.
+    /// The handle has worked, so an unknown answer or a sign of a wrong configuration may come from a front end.
     pub(crate) has_worked: bool,
     /// A refusal of access may come from a server that is starting.
     pub(crate) retries_denials: bool,
@@ -81,7 +87,7 @@ impl Policy {
             ErrorKind::Unavailable => Some(error.clone()),
             ErrorKind::Denied if self.retries_denials => Some(error.clone()),
             // The configuration has worked, so the caller should treat this as an outage.
-            ErrorKind::InvalidConfig if self.has_worked => Some(as_outage(error)),
+            ErrorKind::InvalidConfig | ErrorKind::Protocol if self.has_worked => Some(as_outage(error)),
             _ => None,
         }
     }
@@ -98,8 +104,52 @@ impl Policy {
 pub(super) struct Health {
     /// A moving average of the successful attempts.
     pub(super) latency: Duration,
-    /// The end of the last `Retry-After`, and its error.
-    throttled: Option<(Instant, Error)>,
+    /// The end of the last `Retry-After`, unless a later attempt has succeeded.
+    throttled: Option<Throttle>,
+    denied_reads: Option<Denials>,
+    denied_writes: Option<Denials>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Throttle {
+    since: Instant,
+    until: Instant,
+}
+
+/// A run of refusals of access without a success in between.
+#[derive(Clone, Copy, Debug)]
+struct Denials {
+    first: Instant,
+    last: Instant,
+}
+
+impl Health {
+    pub(super) fn denied_for(&self) -> Duration {
+        let runs = [self.denied_reads, self.denied_writes].into_iter().flatten();
+        runs.map(|run| run.last - run.first).max().unwrap_or_default()
+    }
+
+    fn denials(&mut self, effect: Effect) -> &mut Option<Denials> {
+        if effect == Effect::None { &mut self.denied_reads } else { &mut self.denied_writes }
+    }
+
+    fn note_success(&mut self, effect: Effect, sent: Instant) {
+        let took = sent.elapsed();
+        self.latency = if self.latency.is_zero() { took } else { (self.latency * 3 + took) / 4 };
+        self.throttled.take_if(|throttle| throttle.since < sent);
+        *self.denials(effect) = None;
+    }
+
+    /// Returns when the current run of refusals began.
+    fn note_denial(&mut self, effect: Effect, now: Instant) -> Instant {
+        let denials = self.denials(effect);
+        let first = match *denials {
+            Some(run) if now - run.last < MAX_DENIAL_GAP => run.first,
+            _ => now,
+        };
+        *denials = Some(Denials { first, last: now });
+        first
+    }
 }
 
 /// One call, with all its attempts.
@@ -119,33 +169,44 @@ impl<B: Backend> Call<B> {
     /// because its connection may be dead.
     pub(super) async fn run<T, F: Future<Output = Result<T>>>(self, attempt: impl Fn(Arc<B>) -> F) -> Result<T> {
         let started = Instant::now();
-        let (deadline, last_start) = (started + self.timeout, started + self.timeout * 7 / 10);
-        let (latency, throttled) = {
-            let health = locked(&self.health);
-            (health.latency, health.throttled.clone().filter(|_| !self.policy.is_for_holder))
-        };
+        let last_start = started + self.timeout * 7 / 10;
+        let mut deadline = started + self.timeout;
+        // A longer `Retry-After` is cut short, or the call would fail without knowing that the server has recovered.
+        let max_pause = if self.policy.is_for_holder { self.timeout / 5 } else { self.timeout / 2 };
+        let latency = locked(&self.health).latency;
+        let throttled = locked(&self.health).throttled;
         let mut next = match throttled {
-            Some((until, error)) if until > last_start => return Err(error),
-            Some((until, _)) => until,
-            None => started,
+            Some(throttle) if !self.policy.is_for_holder => throttle.until.min(started + max_pause),
+            _ => started,
         };
         let resend_after = (self.timeout / 5).max(latency * 4).min(self.timeout / 2);
-        let (mut attempts, mut last_sent) = (FuturesUnordered::new(), started);
+        let mut attempts = FuturesUnordered::new();
+        let mut last_sent = started;
         let mut backoff = Backoff::new(Duration::from_millis(50), Duration::from_millis(400));
-        let (mut first_failure, mut is_in_doubt) = (None, false);
+        let mut first_failure = None;
+        let mut denial = None;
+        let mut is_in_doubt = false;
         loop {
             if next <= Instant::now() {
-                if !attempts.is_empty() {
+                // Copies alternate between new and old connections, because either kind may be the silent one.
+                if attempts.len() % 2 == 1 {
                     self.backend.reset_connections();
                 }
-                let (sent, reply) = (Instant::now(), attempt(self.backend.clone()));
-                attempts.push(async move { (reply.await, sent.elapsed()) });
-                (last_sent, next) = (sent, sent + resend_after);
+                let sent = Instant::now();
+                let reply = attempt(self.backend.clone());
+                attempts.push(async move { (reply.await, sent) });
+                last_sent = sent;
+                next = sent + resend_after;
             }
-            let (reply, took) = tokio::select! {
+            let (reply, sent) = tokio::select! {
                 biased;
                 Some(ended) = attempts.next() => ended,
-                () = sleep_until(deadline) => return Err(Error::no_answer(&self.action, self.timeout, self.effect)),
+                () = sleep_until(deadline) => {
+                    return Err(match denial {
+                        Some(denial) => self.with_doubt(denial, true),
+                        None => Error::no_answer(&self.action, self.timeout, self.effect),
+                    });
+                }
                 () = sleep_until(next) => continue,
                 () = self.policy.hurried(last_sent + MIN_HURRIED_INTERVAL.max(latency * 4)) => {
                     next = started;
@@ -154,28 +215,42 @@ impl<B: Backend> Call<B> {
             };
             let error = match reply {
                 Ok(answer) => {
-                    let mut health = locked(&self.health);
-                    health.latency = if health.latency.is_zero() { took } else { (health.latency * 3 + took) / 4 };
+                    locked(&self.health).note_success(self.effect, sent);
                     return Ok(answer);
                 }
                 Err(error) => error,
             };
             is_in_doubt |= error.may_have_taken_effect();
-            let (now, retry_after, temporary) = (Instant::now(), RetryAfter::of(&error), self.policy.temporary(&error));
-            if let Some((pause, error)) = retry_after.zip(temporary.as_ref()) {
-                locked(&self.health).throttled = Some((now + pause, Error::refused(error.kind(), error.to_string())));
-            }
-            next = now + backoff.next_jittered().max(retry_after.unwrap_or_default());
-            let limit = match retry_after {
-                Some(_) => last_start,
-                None => last_start.min(*first_failure.get_or_insert(now) + MAX_RETRY_TIME),
+            let retry_after = RetryAfter::of(&error);
+            let Some(error) = self.policy.temporary(&error) else {
+                return Err(self.with_doubt(error, is_in_doubt || !attempts.is_empty()));
             };
-            if temporary.is_none() || next + took > limit {
-                let may_be_applied = is_in_doubt || !attempts.is_empty();
-                let error = temporary.unwrap_or(error);
-                return Err(if may_be_applied && self.effect == Effect::Unknown { in_doubt(error) } else { error });
+            let now = Instant::now();
+            let mut limit = last_start;
+            match retry_after {
+                Some(pause) => locked(&self.health).throttled = Some(Throttle { since: now, until: now + pause }),
+                None => limit = limit.min(*first_failure.get_or_insert(now) + MAX_RETRY_TIME),
             }
+            if error.kind() == ErrorKind::Denied {
+                limit = limit.min(locked(&self.health).note_denial(self.effect, now) + MAX_DENIAL_RETRY_TIME);
+                // The next attempt may wait for a new login, and the caller's own timeout would hide the reason.
+                deadline = started + self.timeout * 9 / 10;
+                denial = Some(error.clone());
+            }
+            next = now + backoff.next_jittered().max(retry_after.unwrap_or_default().min(max_pause));
+            if next + (now - sent) <= limit {
+                continue;
+            }
+            if attempts.is_empty() || error.kind() == ErrorKind::Denied {
+                return Err(self.with_doubt(error, is_in_doubt || !attempts.is_empty()));
+            }
+            // New connections may be failing while an earlier attempt on an old one is only slow.
+            next = deadline;
         }
+    }
+
+    fn with_doubt(&self, error: Error, may_be_applied: bool) -> Error {
+        if may_be_applied && self.effect == Effect::Unknown { in_doubt(error) } else { error }
     }
 }
 

@@ -59,6 +59,7 @@ pub(crate) async fn request<B: Backend>(records: &Arc<Records<B>>, claim: &Claim
                 None => waiter.ticket,
             };
             *waiter = Waiter::new(ticket);
+            *locked(&state.keep_alive) = records.client.keep_alive(claim);
             return Ok(Attempt::Granted(lease));
         }
         Outcome::Refused(refusal) => update_queue(records, claim, refusal, seen).await,

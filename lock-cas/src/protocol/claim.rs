@@ -1,11 +1,13 @@
 //! [`ClaimState`]: what the store remembers about a claim.
 
-use std::sync::Mutex;
 use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use lock_core::internal::QueuePoll;
 use lock_core::{Claim, Moment};
+
+use crate::client::KeepAlive;
 
 pub(crate) struct ClaimState<V> {
     /// Set by the release of a claim in doubt, so that an unfinished request cannot grant it afterwards.
@@ -13,6 +15,8 @@ pub(crate) struct ClaimState<V> {
     /// A grant has been drafted, so its write may be in flight.
     pub(crate) may_be_granted: AtomicBool,
     pub(crate) waiter: Mutex<Waiter<V>>,
+    /// Set from the grant to the release.
+    pub(crate) keep_alive: Mutex<Option<Arc<KeepAlive>>>,
 }
 
 /// The progress of a claim through the queue.
@@ -82,6 +86,7 @@ impl<V: Send + 'static> ClaimState<V> {
             is_withdrawn: AtomicBool::new(false),
             may_be_granted: AtomicBool::new(false),
             waiter: Mutex::new(Waiter::new(TicketState::None)),
+            keep_alive: Mutex::default(),
         })
     }
 }

@@ -26,6 +26,7 @@ pub(crate) async fn release<B: Backend>(
     if is_in_doubt {
         state.is_withdrawn.store(true, Ordering::Release);
     }
+    *locked(&state.keep_alive) = None;
     let ticket = locked(&state.waiter).ticket;
     let (ended, left) =
         join(end_lease(records, claim, linger, is_in_doubt, ticket), leave_queue(records, claim, ticket)).await;

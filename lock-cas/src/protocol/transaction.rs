@@ -33,6 +33,8 @@ const MAX_CONFLICTS: u32 = 32;
 const MAX_STEPS: usize = MAX_TOKENS_PER_WRITE as usize;
 /// How long a reply's date is extrapolated with this machine's clock.
 const MAX_CACHE_AGE: Duration = Duration::from_secs(60);
+/// A refusal of access that has lasted longer is reported as such to every step.
+const MAX_BRIEF_DENIAL: Duration = Duration::from_secs(30);
 
 pub(super) struct Transaction<'a, B: Backend> {
     link: Link<'a, B>,
@@ -420,10 +422,12 @@ impl<'a, B: Backend> Transaction<'a, B> {
 
     fn failure(&self, mut error: Error) -> Error {
         if error.kind() == ErrorKind::Denied {
-            if self.link.lane().is_writable.load(Ordering::Relaxed) {
-                // A server that is starting can refuse everybody for minutes, which must end no wait or release.
+            let is_writable = self.link.lane().is_writable.load(Ordering::Relaxed);
+            let only_releases = self.steps.iter().all(|step| matches!(step.access(), Access::Holder | Access::Dequeue));
+            if is_writable && only_releases && self.link.client.denied_for() < MAX_BRIEF_DENIAL {
+                // A server that is starting refuses everybody, and the core would give up a release in the background.
                 error = as_outage(&error);
-            } else if self.link.part == Part::Queue {
+            } else if !is_writable && self.link.part == Part::Queue {
                 self.link.slot.note_queue_denial(error.clone(), self.link.clock.now());
             }
         }

@@ -25,6 +25,10 @@ pub(crate) enum WriteFault {
     AppliedWithError,
     /// The write gets no reply.
     Silent,
+    /// The write is refused with this kind of error.
+    Refused(ErrorKind),
+    /// The write has no fault.
+    Spared,
     /// The write is applied after this time even if its caller has left. Until then, other writes conflict.
     Slow(Duration),
 }
@@ -53,6 +57,8 @@ pub(crate) struct State {
     has_slow_write: bool,
     /// A write checks its condition, waits for this long, and then stores the body.
     pub(crate) write_gap: Option<Duration>,
+    /// Only creates have that gap.
+    pub(crate) has_atomic_replacements: bool,
     /// The time that each call takes.
     pub(crate) latency: Duration,
     pub(crate) clock_step: Duration,
@@ -196,10 +202,14 @@ impl Memory {
             return Ok(None);
         }
         let (before, gap) = (before.copied(), self.state().write_gap);
-        if let Some(gap) = gap {
+        let is_atomic = before.is_some() && self.state().has_atomic_replacements;
+        if let Some(gap) = gap.filter(|_| !is_atomic) {
             return Ok(self.write_in_two_steps(key, before, &update.body, gap).await);
         }
-        let fault = self.state().next_fault();
+        let fault = self.state().next_fault().filter(|fault| *fault != WriteFault::Spared);
+        if let Some(WriteFault::Refused(kind)) = fault {
+            return Err(Error::refused(kind, "refused"));
+        }
         if fault == Some(WriteFault::Silent) {
             return std::future::pending().await;
         }

@@ -21,11 +21,11 @@ fn fail(memory: &Memory, kind: ErrorKind, time: Duration) {
     memory.state().outage = Some((Error::refused(kind, "refused"), Instant::now() + time));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn brief_failures_are_retried_within_the_call() {
     let memory = Memory::new(true);
     let store = open(&memory, LONG).await;
-    for kind in [ErrorKind::Unavailable, ErrorKind::Denied, ErrorKind::InvalidConfig] {
+    for kind in [ErrorKind::Unavailable, ErrorKind::Denied, ErrorKind::InvalidConfig, ErrorKind::Protocol] {
         let claim = claim();
         fail(&memory, kind, Duration::from_millis(100));
         store.request(&claim).await.unwrap();
@@ -34,7 +34,7 @@ async fn brief_failures_are_retried_within_the_call() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn refusal_at_connect_is_final() {
     for kind in [ErrorKind::Denied, ErrorKind::InvalidConfig] {
         let (memory, clock) = (Memory::new(true), Clock::system());
@@ -44,19 +44,34 @@ async fn refusal_at_connect_is_final() {
     }
 }
 
-#[tokio::test]
-async fn lasting_denial_is_an_outage_only_for_a_written_name() {
+#[tokio::test(start_paused = true)]
+async fn lasting_denial_is_reported_with_its_reason() {
     let (memory, claim) = (Memory::new(true), claim());
-    let store = open(&memory, LONG).await;
+    let store = memory.open().await.unwrap();
     grant(&store, &claim).await;
     fail(&memory, ErrorKind::Denied, LONG);
-    let other = Claim::new(name("other"), LONG);
-    let (released, requested) = tokio::join!(store.release(&claim, Duration::ZERO), store.request(&other));
-    assert_eq!(released.unwrap_err().kind(), ErrorKind::Unavailable);
-    assert_eq!(requested.unwrap_err().kind(), ErrorKind::Denied);
+    // These calls wait for each other, and must still end before their callers time out.
+    let started = Instant::now();
+    let job = name("job");
+    let inspect_after = async |seconds| {
+        tokio::time::sleep(Duration::from_secs(seconds)).await;
+        store.inspect(&job, Space::Locks).await.unwrap_err()
+    };
+    for error in futures_util::future::join_all([0, 1, 2].map(&inspect_after)).await {
+        assert!(error.kind() == ErrorKind::Denied && error.to_string().contains("refused"), "{error:?}");
+    }
+    assert!(started.elapsed() < Duration::from_secs(5), "{:?}", started.elapsed());
+    assert_eq!(store.request(&claim).await.unwrap_err().kind(), ErrorKind::Denied);
+
+    // A release is worth retrying until the refusal has lasted for a while.
+    assert!(store.release(&claim, Duration::ZERO).await.unwrap_err().is_retryable());
+    for _ in 0..30 {
+        inspect_after(1).await;
+    }
+    assert_eq!(store.release(&claim, Duration::ZERO).await.unwrap_err().kind(), ErrorKind::Denied);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn release_applied_before_an_error_reports_held() {
     let (memory, claim) = (Memory::new(true), claim());
     let store = open(&memory, LONG).await;
@@ -65,7 +80,7 @@ async fn release_applied_before_an_error_reports_held() {
     assert_eq!(store.release(&claim, Duration::ZERO).await.unwrap(), ReleaseOutcome::Held);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn retry_after_delays_the_next_attempt() {
     let memory = Memory::new(true);
     let store = open(&memory, LONG).await;
@@ -83,22 +98,41 @@ async fn retry_after_delays_the_next_attempt() {
     assert!(retried_after >= Duration::from_secs(1), "{retried_after:?}");
 }
 
-#[tokio::test]
-async fn long_retry_after_stops_later_calls_except_those_of_holders() {
+#[tokio::test(start_paused = true)]
+async fn long_retry_after_slows_calls_down_but_does_not_fail_them() {
     let (memory, claim) = (Memory::new(true), claim());
-    let store = open(&memory, Duration::from_secs(20)).await;
+    let store = memory.open().await.unwrap();
+    let throttle = |time| {
+        let error = with_retry_after(Error::refused(ErrorKind::Unavailable, "429"), Some("32"));
+        memory.state().outage = Some((error, Instant::now() + time));
+    };
+    throttle(Duration::from_millis(100));
     grant(&store, &claim).await;
-    let throttled = with_retry_after(Error::refused(ErrorKind::Unavailable, "429"), Some("60"));
-    memory.state().outage = Some((throttled, Instant::now() + LONG));
-    store.inspect(&name("job"), Space::Locks).await.unwrap_err();
-    memory.state().outage = None;
-    let reads = memory.state().reads;
-    assert!(store.inspect(&name("job"), Space::Locks).await.unwrap_err().is_retryable());
-    assert_eq!(memory.state().reads, reads);
+    throttle(Duration::from_millis(100));
     assert_eq!(store.release(&claim, Duration::ZERO).await.unwrap(), ReleaseOutcome::Held);
+
+    throttle(Duration::from_secs(20));
+    let reads = memory.state().reads;
+    while store.inspect(&name("job"), Space::Locks).await.is_err() {}
+    assert!(memory.state().reads - reads <= 10, "{} reads in 20 s", memory.state().reads - reads);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
+async fn lease_with_rare_renewals_keeps_a_connection_busy_until_its_release() {
+    let (memory, claim) = (Memory::new(true), Claim::queueing(name("job"), LONG));
+    let store = memory.open().await.unwrap();
+    let reads_in_a_minute = async || {
+        let before = memory.state().reads;
+        tokio::time::sleep(Duration::from_secs(61)).await;
+        memory.state().reads - before
+    };
+    grant(&store, &claim).await;
+    assert_eq!(reads_in_a_minute().await, 6);
+    store.release(&claim, Duration::ZERO).await.unwrap();
+    assert_eq!(reads_in_a_minute().await, 0);
+}
+
+#[tokio::test(start_paused = true)]
 async fn silent_write_is_sent_again_on_a_new_connection() {
     let (memory, claim) = (Memory::new(true), claim());
     let store = memory.open().await.unwrap();
@@ -108,7 +142,7 @@ async fn silent_write_is_sent_again_on_a_new_connection() {
     assert!(memory.state().resets > 0);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn next_renewal_does_not_wait_for_a_silent_one() {
     let (memory, claim, clock) = (Memory::new(true), claim(), Clock::system());
     let store = open(&memory, LONG * 10).await;

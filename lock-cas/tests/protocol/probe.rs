@@ -9,7 +9,7 @@ use lock_conformance::steps::{codes, grant, name, warnings};
 use lock_conformance::{Deployment, Factory, Failure, Suite, async_trait};
 use lock_core::{Clock, ErrorKind, Fact, Fault, Faults, LockStore, Locks, Result, Severity, Space};
 
-use crate::memory::Memory;
+use crate::memory::{Memory, WriteFault};
 use crate::protocol::{LONG, claim};
 
 fn durable(memory: &Memory) -> CasConfig {
@@ -41,7 +41,34 @@ async fn diagnosis_races_although_connecting_did_not() {
     assert_eq!((codes(&findings), findings[0].severity), (vec!["conditional-writes"], Severity::Error));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
+async fn diagnosis_finds_racy_creates() {
+    let memory = not_atomic();
+    memory.state().has_atomic_replacements = true;
+    let findings = warnings(&memory.open().await.unwrap()).await;
+    assert_eq!((codes(&findings), findings[0].severity), (vec!["conditional-writes"], Severity::Error));
+    assert!(findings[0].text.contains("creates of one record"), "{findings:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn race_in_which_every_write_fails_is_no_pass() {
+    let memory = Memory::new(true);
+    // The first four writes test the conditions one by one.
+    memory.state().planned_faults.extend([WriteFault::Spared; 4]);
+    memory.state().planned_faults.extend([WriteFault::LostRequest; 16]);
+    let error = CasStore::open(memory.clone(), durable(&memory), &Clock::system()).await.unwrap_err();
+    assert!(error.is_retryable(), "{error:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn briefly_refused_probe_leaves_the_guarantees_intact() {
+    let memory = Memory::new(true);
+    memory.state().planned_faults.extend([WriteFault::Refused(ErrorKind::Denied); 2]);
+    let store = CasStore::open(memory.clone(), durable(&memory), &Clock::system()).await.unwrap();
+    Locks::new(store).for_correctness().unwrap();
+}
+
+#[tokio::test(start_paused = true)]
 async fn server_that_refuses_every_replacement_is_refused() {
     let memory = Memory::new(true);
     memory.state().refuses_replacements = true;
