@@ -33,9 +33,9 @@ enum Outcome {
         lease: Lease,
         spent_ticket: Option<u64>,
     },
-    Refused(Refusal),
+    Refused(Box<Refusal>),
     /// The record is congested, so the claim has changed nothing and backs off for `retry_after`.
-    Yielded(Contention),
+    Yielded(Box<Contention>),
 }
 
 struct Refusal {
@@ -62,10 +62,10 @@ pub(crate) async fn request<B: Backend>(records: &Arc<Records<B>>, claim: &Claim
             *locked(&state.keep_alive) = records.client.keep_alive(claim);
             return Ok(Attempt::Granted(lease));
         }
-        Outcome::Refused(refusal) => update_queue(records, claim, refusal, seen).await,
+        Outcome::Refused(refusal) => update_queue(records, claim, *refusal, seen).await,
         Outcome::Yielded(held) => {
             let pause = held.retry_after;
-            (held, Plan::Yield(pause))
+            (*held, Plan::Yield(pause))
         }
     };
     locked(&state.waiter).plan = Some(plan);
@@ -166,13 +166,15 @@ fn step<B: Backend>(draft: &mut Draft<'_>, claim: &Claim, round_trip: Duration) 
     }
 
     if !draft.queue.admits(&draft.record, limit, position) {
-        return Ok(Outcome::Refused(refuse(draft, claim, &mut waiter, position, round_trip)));
+        let refusal = refuse(draft, claim, &mut waiter, position, round_trip);
+        return Ok(Outcome::Refused(Box::new(refusal)));
     }
     if let Some(pause) = draft.yield_for
         && claim.queues()
         && ticket != Some(0)
     {
-        return Ok(Outcome::Yielded(Contention::new(obstacle(draft, limit, position), pause)));
+        let held = Contention::new(obstacle(draft, limit, position), pause);
+        return Ok(Outcome::Yielded(Box::new(held)));
     }
     state.may_be_granted.store(true, Ordering::Release);
     grant(draft, claim, ticket)

@@ -43,7 +43,7 @@ pub(super) struct Reading<V> {
 
 /// The reply to a write.
 pub(super) enum Written<V> {
-    Applied(Snapshot<V>),
+    Applied(Box<Snapshot<V>>),
     /// If the write was sent more than once, another copy may have been applied.
     Conflict {
         was_repeated: bool,
@@ -138,7 +138,9 @@ impl<'a, B: Backend> Link<'a, B> {
         let reply = self.client.write_counted(&self.lane().key, before.version.clone(), update, policy).await?;
         self.lane().is_writable.store(true, Ordering::Relaxed);
         Ok(match reply.written {
-            Some((version, stamp)) => Written::Applied(Snapshot { version: Some(version), record, stamp, sent }),
+            Some((version, stamp)) => {
+                Written::Applied(Box::new(Snapshot { version: Some(version), record, stamp, sent }))
+            }
             None => Written::Conflict { was_repeated: reply.attempts > 1 },
         })
     }

@@ -271,7 +271,7 @@ impl<'a, B: Backend> Transaction<'a, B> {
     async fn create(&mut self, missing: &Snapshot<B::Version>) -> Result<Base<B::Version>> {
         let policy = self.policy();
         match self.link.write(missing, missing.record.clone(), Occupancy::Free, random_id(), &policy).await? {
-            Written::Applied(snapshot) => Ok(Base { snapshot, is_cached: true }),
+            Written::Applied(snapshot) => Ok(Base { snapshot: *snapshot, is_cached: true }),
             Written::Conflict { .. } => {
                 self.conflicts += 1;
                 self.read().await
@@ -288,7 +288,7 @@ impl<'a, B: Backend> Transaction<'a, B> {
             let written =
                 self.link.write(&base.snapshot, write.record.clone(), write.occupancy.clone(), write.id, &policy);
             let was_repeated = match written.await? {
-                Written::Applied(snapshot) => return Ok(Round::Committed(snapshot)),
+                Written::Applied(snapshot) => return Ok(Round::Committed(*snapshot)),
                 Written::Conflict { was_repeated } => was_repeated,
             };
             self.has_written = true;
@@ -388,7 +388,7 @@ impl<'a, B: Backend> Transaction<'a, B> {
             let occupancy = draft.occupancy();
             let policy = self.policy();
             match self.link.write(&snapshot, draft.record, occupancy, random_id(), &policy).await? {
-                Written::Applied(written) => snapshot = written,
+                Written::Applied(written) => snapshot = *written,
                 Written::Conflict { .. } => break,
             }
         }

@@ -34,9 +34,9 @@ struct Crowd {
 }
 
 impl Crowd {
-    async fn start<F: Future<Output = ()> + Send>(memory: &Memory, size: usize, action: fn(Locks) -> F) -> Crowd
+    async fn start<F>(memory: &Memory, size: usize, action: fn(Locks) -> F) -> Crowd
     where
-        F: 'static,
+        F: Future<Output = ()> + Send + 'static,
     {
         let mut tasks = JoinSet::new();
         let rounds = Arc::new(AtomicU32::new(0));
