@@ -105,7 +105,8 @@ impl Client {
             let mut connection = pool.acquire_urgent().await?;
             send(&mut connection, &config, &[&step]).await.pop().expect("BUG: each step has an outcome")
         };
-        self.pools.run(renewal).await?
+        // Boxed, because this future is nested too deeply for the compiler's default recursion limit.
+        self.pools.run(Box::pin(renewal)).await?
     }
 }
 
