@@ -9,7 +9,8 @@ check() {
 }
 
 check ""
-for feature in $(awk '/^\[/ { on = $0 == "[features]" } on && /^[a-z]/ { print $1 }' Cargo.toml); do
+features=$(awk '/^\[/ { on = $0 == "[features]" } on && /^[a-z]/ { print $1 }' Cargo.toml)
+for feature in $features; do
   case $feature in
     default | *-base | tls-*) ;;
     # These do nothing without a store.
