@@ -1,4 +1,5 @@
-//! Frozen: programs written against `df70faf`, without what conflicts with `13a0f63` (see `docs/upgrading.md`).
+//! Frozen: programs written against `df70faf`, without what conflicts with `13a0f63` (see
+//! `docs/upgrading-early-releases.md`).
 
 use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::Arc;

@@ -131,7 +131,7 @@ fn upgrade_from_the_first_release() {
     today.expect(75, "run --try --read name -- true");
     today.expect(75, "run --try --write name -- true");
     drop(held);
-    // The limit that docs/upgrading.md warns about.
+    // The limit that docs/upgrading-early-releases.md warns about.
     let _writer = today.hold("run --write name");
     old.ok("run --try name -- true");
 }
