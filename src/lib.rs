@@ -138,7 +138,9 @@ pub mod guarantees {
 /// | **share** | the lock mode: exclusive, read, or a semaphore permit |
 /// | **vacant** | not held but not yet available, after a revocation or during a minimum hold time |
 pub mod inspecting {
-    pub use lock_core::{BreakMode, Eviction, Evidence, Finding, HeldBy, Holder, HolderInfo, Severity, Share, Space};
+    pub use lock_core::{
+        BreakMode, Eviction, Evidence, Finding, HeldBy, Holder, HolderInfo, Listing, Severity, Share, Space,
+    };
 }
 
 /// Traits and types for implementing a store.
@@ -156,7 +158,7 @@ pub mod inspecting {
 /// | **retention** | how far back a store remembers its grants |
 pub mod store {
     pub use lock_core::{
-        Attempt, BreakMode, Claim, Contention, Converter, Eviction, Evidence, Fact, Finding, HandOver, Lease,
+        Attempt, BreakMode, Claim, Contention, Converter, Eviction, Evidence, Fact, Finding, HandOver, Lease, Listing,
         LockStore, PendingSession, PollInterval, Publisher, RaiseOutcome, RecordStore, ReleaseOutcome, Renewal,
         RenewalBatch, RenewalOutcome, Retention, RunStore, Session, Severity, StoreCall, StoredRecord, StoredRuns,
         TokenRaiser, async_trait,

@@ -8,8 +8,8 @@ use std::time::Duration;
 use lock_core::kit::locked;
 use lock_core::{
     Attempt, BreakMode, Claim, Clock, Contention, Converter, Error, ErrorKind, Eviction, Evidence, Fact, Faults,
-    Finding, Guarantees, HeldBy, Lease, LockName, LockStore, Publisher, Realm, ReleaseOutcome, RenewalBatch, Result,
-    RunStore, Share, Space, StoredRuns, TokenRaiser, async_trait,
+    Finding, Guarantees, HeldBy, Lease, Listing, LockName, LockStore, Publisher, Realm, ReleaseOutcome, RenewalBatch,
+    Result, RunStore, Share, Space, StoredRuns, TokenRaiser, async_trait,
 };
 use tokio::sync::OnceCell;
 
@@ -184,6 +184,10 @@ impl<B: Backend> LockStore for CasStore<B> {
 
     async fn list(&self, space: Space, after: Option<&LockName>, limit: usize) -> Result<Vec<(LockName, Vec<HeldBy>)>> {
         list::list(&self.records, space, after, limit).await
+    }
+
+    async fn list_all(&self, _timeout: Duration) -> Result<Listing> {
+        list::list_all(&self.records).await
     }
 
     fn bounds_scans(&self) -> bool {

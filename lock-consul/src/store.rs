@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use lock_core::kit::suggest_certificate;
 use lock_core::{
-    Attempt, BreakMode, Claim, Clock, Contention, Eviction, Fact, Finding, Guarantees, HeldBy, Holder, LockName,
-    LockStore, Publisher, Realm, ReleaseOutcome, RenewalBatch, Result, RunStore, Space, StoredRuns, TokenRaiser,
-    async_trait,
+    Attempt, BreakMode, Claim, Clock, Contention, Eviction, Fact, Finding, Guarantees, HeldBy, Holder, Listing,
+    LockName, LockStore, Publisher, Realm, ReleaseOutcome, RenewalBatch, Result, RunStore, Space, StoredRuns,
+    TokenRaiser, async_trait,
 };
 
 use crate::admin::guarantees::Facts;
@@ -122,6 +122,10 @@ impl LockStore for ConsulStore {
 
     async fn list(&self, space: Space, after: Option<&LockName>, limit: usize) -> Result<Vec<(LockName, Vec<HeldBy>)>> {
         list::list(&self.cx, space, after, limit).await
+    }
+
+    async fn list_all(&self, timeout: Duration) -> Result<Listing> {
+        list::list_all(&self.cx, timeout).await
     }
 
     async fn break_lock(&self, name: &LockName, seen: &HeldBy, mode: BreakMode) -> Result<Option<Eviction>> {

@@ -127,9 +127,10 @@ pub use self::compat::*;
 #[doc(no_inline)]
 pub use self::contract::TokenRaiser as Raise;
 pub use self::contract::{
-    Attempt, BreakMode, Claim, Contention, Converter, Eviction, Evidence, Fact, Finding, HandOver, Lease, LockStore,
-    PendingSession, PollInterval, Publisher, RaiseOutcome, RecordStore, ReleaseOutcome, Renewal, RenewalBatch,
-    RenewalOutcome, Retention, RunStore, Session, Severity, StoreCall, StoredRecord, StoredRuns, TokenRaiser,
+    Attempt, BreakMode, Claim, Contention, Converter, Eviction, Evidence, Fact, Finding, HandOver, Lease, Listing,
+    LockStore, PendingSession, PollInterval, Publisher, RaiseOutcome, RecordStore, ReleaseOutcome, Renewal,
+    RenewalBatch, RenewalOutcome, Retention, RunStore, Session, Severity, StoreCall, StoredRecord, StoredRuns,
+    TokenRaiser,
 };
 pub use self::fence::{Fence, FenceMarks, Pass};
 pub use self::filesystem::Filesystem;

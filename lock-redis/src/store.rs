@@ -8,8 +8,8 @@ use std::time::Duration;
 use lock_core::internal::{KeepAlive, is_interruption, opening_error};
 use lock_core::{
     Attempt, BreakMode, Claim, Contention, Converter, Eviction, Fact, Finding, Guarantees, HandOver, HeldBy, Lease,
-    LockName, LockStore, Publisher, RaiseOutcome, Realm, RecordStore, ReleaseOutcome, RenewalBatch, Result, RunStore,
-    Share, Space, StoredRecord, StoredRuns, TokenRaiser, async_trait,
+    Listing, LockName, LockStore, Publisher, RaiseOutcome, Realm, RecordStore, ReleaseOutcome, RenewalBatch, Result,
+    RunStore, Share, Space, StoredRecord, StoredRuns, TokenRaiser, async_trait,
 };
 use tokio::task::JoinSet;
 
@@ -207,6 +207,10 @@ impl LockStore for RedisStore {
         list::list(&self.cx, space, after, limit).await
     }
 
+    async fn list_all(&self, _timeout: Duration) -> Result<Listing> {
+        list::list_all(&self.cx).await
+    }
+
     fn bounds_scans(&self) -> bool {
         true
     }
@@ -261,7 +265,7 @@ impl RunStore for RedisStore {
     }
 
     async fn list_runs(&self, after: Option<&LockName>, limit: usize) -> Result<Vec<LockName>> {
-        list::names(&self.cx, &self.cx.keys.all_runs(), |key| self.cx.keys.job(key), after, limit).await
+        list::list_runs(&self.cx, after, limit).await
     }
 }
 

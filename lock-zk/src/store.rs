@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use lock_core::{
     Attempt, BreakMode, Claim, Clock, Contention, Converter, Eviction, Fact, Finding, Guarantees, HeldBy, Holder,
-    Lease, LockName, LockStore, Publisher, Realm, ReleaseOutcome, RenewalBatch, Result, RunStore, Share, Space,
-    StoredRuns, TokenRaiser, async_trait,
+    Lease, Listing, LockName, LockStore, Publisher, Realm, ReleaseOutcome, RenewalBatch, Result, RunStore, Share,
+    Space, StoredRuns, TokenRaiser, async_trait,
 };
 
 use crate::admin::guarantees::Ensemble;
@@ -137,6 +137,10 @@ impl LockStore for ZkStore {
 
     async fn list(&self, space: Space, after: Option<&LockName>, limit: usize) -> Result<Vec<(LockName, Vec<HeldBy>)>> {
         list::list(&self.cx, space, after, limit).await
+    }
+
+    async fn list_all(&self, timeout: Duration) -> Result<Listing> {
+        list::list_all(&self.cx, timeout).await
     }
 
     async fn break_lock(&self, name: &LockName, seen: &HeldBy, mode: BreakMode) -> Result<Option<Eviction>> {

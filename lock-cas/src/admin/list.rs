@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use futures_util::{StreamExt as _, TryStreamExt as _, future, stream};
-use lock_core::{HeldBy, LockName, Result, Space};
+use lock_core::{HeldBy, Listing, LockName, Result, Space};
 
 use super::inspect::holders;
 use crate::backend::Backend;
@@ -52,6 +52,25 @@ pub(crate) async fn list_runs<B: Backend>(
     Ok(found.into_iter().map(|(name, ..)| name).collect())
 }
 
+/// Lists the keys once. A lock's record also has its run records.
+pub(crate) async fn list_all<B: Backend>(records: &Arc<Records<B>>) -> Result<Listing> {
+    let keys = records.client.keys().await?;
+    let step = |draft: &mut Draft<'_>| Some((holders(draft), draft.record.runs.is_some()));
+    let (mut locks, mut permits, mut with_runs) = (Vec::new(), Vec::new(), Vec::new());
+    for range in Range::ALL {
+        let held = if range.space == Space::Locks { &mut locks } else { &mut permits };
+        for (name, (holders, has_runs), _) in scan_keys(records, keys.clone(), range, Access::Fresh, step).await? {
+            if has_runs {
+                with_runs.push(name.clone());
+            }
+            if !holders.is_empty() {
+                held.push((name, holders));
+            }
+        }
+    }
+    Ok(Listing::new(locks, permits, Ok(with_runs)))
+}
+
 /// Runs a step on each name of the range, until it has returned `range.limit` results.
 pub(super) async fn scan<B: Backend, T: Send + Sync + 'static>(
     records: &Arc<Records<B>>,
@@ -59,8 +78,19 @@ pub(super) async fn scan<B: Backend, T: Send + Sync + 'static>(
     access: Access,
     step: impl Fn(&mut Draft<'_>) -> Option<T> + Copy + Send + Sync + 'static,
 ) -> Result<Vec<(LockName, T, Seen<B::Version>)>> {
+    scan_keys(records, records.client.keys().await?, range, access, step).await
+}
+
+/// Like [`scan`], for keys that have been listed.
+async fn scan_keys<B: Backend, T: Send + Sync + 'static>(
+    records: &Arc<Records<B>>,
+    keys: Vec<String>,
+    range: Range<'_>,
+    access: Access,
+    step: impl Fn(&mut Draft<'_>) -> Option<T> + Copy + Send + Sync + 'static,
+) -> Result<Vec<(LockName, T, Seen<B::Version>)>> {
     let Range { space, after, limit } = range;
-    let names = stream::iter(records.client.keys().await?).map(|key| name_of(records, space, key));
+    let names = stream::iter(keys).map(|key| name_of(records, space, key));
     let mut names: Vec<_> = names.buffered(CONCURRENT_READS).try_filter_map(future::ok).try_collect().await?;
     names.retain(|name| Some(name) > after);
     names.sort();

@@ -1,14 +1,12 @@
 //! Reads holders and waiters across locks and semaphores.
 
+use leasehold::inspecting::Listing;
 use leasehold::{Error, HeldBy, LockName, Locks, Space};
 
 use crate::failure;
 
 /// A lock and a semaphore with the same name are shown together.
 const SPACES: [Space; 2] = [Space::Locks, Space::Permits];
-
-/// Number of names in one request.
-const PAGE_SIZE: usize = 500;
 
 pub(super) async fn inspect(locks: &Locks, name: &LockName) -> Result<Vec<HeldBy>, Error> {
     let mut holders = Vec::new();
@@ -34,19 +32,16 @@ pub(super) fn unreadable_queue(error: &Error) -> String {
 
 /// The holders of all names, in the byte order of the names.
 pub(super) async fn list(locks: &Locks) -> Result<Vec<(LockName, HeldBy)>, Error> {
+    Ok(of_listing(&locks.list_all().await?))
+}
+
+/// The holders of a listing's locks and semaphores, in the byte order of the names.
+pub(super) fn of_listing(listing: &Listing) -> Vec<(LockName, HeldBy)> {
     let mut all = Vec::new();
-    for space in SPACES {
-        let mut after = None;
-        loop {
-            let page = locks.list_in(space, after.as_ref(), PAGE_SIZE).await?;
-            let is_last = page.len() < PAGE_SIZE;
-            after = page.last().map(|(name, _)| name.clone());
-            all.extend(page.into_iter().flat_map(|(name, by)| by.into_iter().map(move |by| (name.clone(), by))));
-            if is_last {
-                break;
-            }
-        }
+    for (name, holders) in listing.locks.iter().chain(&listing.permits) {
+        all.extend(holders.iter().map(|by| (name.clone(), by.clone())));
     }
-    all.sort_by(|(name, _), (other, _)| name.as_str().cmp(other.as_str()));
-    Ok(all)
+    // The sort is stable, so the holders of a lock stay together.
+    all.sort_by(|(name, _), (other, _)| name.cmp(other));
+    all
 }

@@ -9,6 +9,7 @@ mod guarantees;
 mod inspection;
 mod keeping;
 mod linger;
+mod listing;
 mod loss;
 mod marks;
 mod names;
@@ -40,6 +41,7 @@ pub(crate) fn all() -> impl Iterator<Item = &'static Case> {
         raising::CASES,
         keeping::CASES,
         names::CASES,
+        listing::CASES,
         exclusion::CASES,
         shares::CASES,
         permits::CASES,

@@ -86,6 +86,8 @@ flaws! {
     P7 ListIsUnordered "names::are_listed_as_they_are_in_byte_order"
     P7 ListLosesOne "names::are_listed_as_they_are_in_byte_order"
     P7 ListIgnoresAfter "names::are_listed_page_by_page"
+    P7 ListLeavesGapsOfLocks "listing::of_locks_is_complete_while_others_come_and_go"
+    P7 ListLeavesGapsOfPermits "listing::of_permits_is_complete_while_others_come_and_go"
     P7 ListIgnoresTheLimit "names::are_listed_page_by_page"
     P7 DiagnosisIsEmpty "diagnosis::says_what_it_looked_at_also_if_it_is_as_it_should_be"
     P7 DiagnosisOmitsInfoFindings "diagnosis::says_what_it_looked_at_also_if_it_is_as_it_should_be"

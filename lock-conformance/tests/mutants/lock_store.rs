@@ -100,6 +100,8 @@ impl LockStore for Mutant {
         match self.flaw {
             Flaw::ListIsUnordered => listed.reverse(),
             Flaw::ListLosesOne => drop(listed.pop()),
+            Flaw::ListLeavesGapsOfLocks if space == Space::Locks => self.drop_released(space, &mut listed).await?,
+            Flaw::ListLeavesGapsOfPermits if space == Space::Permits => self.drop_released(space, &mut listed).await?,
             _ => {}
         }
         let outside = |by: &HeldBy| by.holder.and_then(|holder| locked(&self.state.claims).get(&holder).cloned());
@@ -176,5 +178,15 @@ impl LockStore for Mutant {
             _ = self.break_vacant().await;
         }
         self.inner.close().await;
+    }
+}
+
+impl Mutant {
+    /// Reads a page again a moment later, and does not replace the names that were released meanwhile.
+    async fn drop_released(&self, space: Space, page: &mut Vec<(LockName, Vec<HeldBy>)>) -> Result<()> {
+        tokio::time::sleep(Duration::from_millis(2)).await;
+        let held = self.inner.list(space, None, usize::MAX).await?;
+        page.retain(|(name, _)| held.iter().any(|(other, _)| other == name));
+        Ok(())
     }
 }

@@ -1,5 +1,6 @@
 //! Transactions and reads of the key-value store.
 
+use hyper::StatusCode;
 use lock_core::{Error, ErrorKind, Result};
 use serde::{Deserialize, Serialize};
 
@@ -18,6 +19,13 @@ struct TxnReply {
 struct Tagged<T> {
     #[serde(rename = "KV")]
     kv: T,
+}
+
+/// The keys with a prefix, as far as the token may read them.
+struct VisibleKeys {
+    keys: Vec<String>,
+    /// Whether Consul has left any out. `None` if it does not say.
+    is_filtered: Option<bool>,
 }
 
 impl Client {
@@ -87,15 +95,44 @@ impl Client {
         self.transact(kind, action, ops, true).await?.map_err(|errors| refused(action, &errors))
     }
 
+    /// Lists the keys with this prefix that the token may read.
     pub(crate) async fn list_keys(&self, prefix: &str) -> Result<Vec<String>> {
+        Ok(self.visible_keys(prefix).await?.keys)
+    }
+
+    /// Lists the keys with this prefix, and fails if the token may not read some of them.
+    pub(crate) async fn list_all_keys(&self, prefix: &str) -> Result<Vec<String>> {
+        let VisibleKeys { keys, is_filtered } = self.visible_keys(prefix).await?;
+        let is_filtered = match is_filtered {
+            Some(is_filtered) => is_filtered,
+            // Only a rule for the whole prefix permits reading a key that is never used.
+            None => self.read_permitted(CallKind::Request, &[format!("{prefix}%unused")]).await?.is_empty(),
+        };
+        if is_filtered {
+            let text = format!(
+                "Consul hides keys under {prefix:?} from this token, so a listing would be incomplete; grant it \
+                 key_prefix {prefix:?} {{ policy = \"read\" }}"
+            );
+            return Err(self.explain_denial(Error::refused(ErrorKind::Denied, text)));
+        }
+        Ok(keys)
+    }
+
+    async fn visible_keys(&self, prefix: &str) -> Result<VisibleKeys> {
         let (kind, action) = (CallKind::Request, "listing keys");
-        match self.get(Call::get(kind, action, format!("/v1/kv/{}?keys&consistent", encode(prefix)))).await {
+        let call = Call::get(kind, action, format!("/v1/kv/{}?keys&consistent", encode(prefix)));
+        let reply = match self.call(&call).await {
             // Agents accept fewer keys in a path than in a transaction, which reads the values too.
             Err(error) if is_rejection(&error) => {
                 let pairs = self.read_ops(kind, action, &[KvOp::get_tree(prefix)]).await?;
-                Ok(pairs.into_iter().map(|pair| pair.key).collect())
+                return Ok(VisibleKeys { keys: pairs.into_iter().map(|pair| pair.key).collect(), is_filtered: None });
             }
-            keys => Ok(keys?.unwrap_or_default()),
-        }
+            reply => reply?,
+        };
+        let keys = if reply.status() == StatusCode::NOT_FOUND { Vec::new() } else { parse(action, &reply)? };
+        // Consul does not tell an anonymous client that there are hidden keys.
+        let has_token = self.token.is_some() || self.config.credentials.is_some();
+        let is_filtered = has_token.then(|| reply.headers().contains_key("x-consul-results-filtered-by-acls"));
+        Ok(VisibleKeys { keys, is_filtered })
     }
 }

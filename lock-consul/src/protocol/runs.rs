@@ -49,11 +49,15 @@ pub(crate) async fn replace(
 }
 
 pub(crate) async fn list(cx: &Context, after: Option<&LockName>, limit: usize) -> Result<Vec<LockName>> {
+    let keys = cx.client.list_all_keys(&cx.keys.runs().prefix).await?;
+    Ok(names_in(cx, &keys).into_iter().filter(|name| Some(name) > after).take(limit).collect())
+}
+
+/// The names whose run records have one of these keys, in order.
+pub(crate) fn names_in(cx: &Context, keys: &[String]) -> Vec<LockName> {
     let runs = cx.keys.runs();
-    let keys = cx.client.list_keys(&runs.prefix).await?;
-    let mut names: Vec<_> = keys.iter().filter_map(|key| runs.name_of_lock(key)).filter(|n| Some(n) > after).collect();
+    let mut names: Vec<_> = keys.iter().filter_map(|key| runs.name_of_lock(key)).collect();
     // Consul sorts by the encoded names.
     names.sort();
-    names.truncate(limit);
-    Ok(names)
+    names
 }

@@ -7,7 +7,7 @@ use super::election::Election;
 use super::lock::{Lock, RwLock, Semaphore};
 use super::multi::{AllOf, AnyOf};
 use super::wait_for::wait_for;
-use crate::contract::{BreakMode, Eviction, Finding};
+use crate::contract::{BreakMode, Eviction, Finding, Listing};
 use crate::locks::{Guard, Sequencer};
 use crate::open::Connect;
 use crate::types::{Guarantees, HeldBy, Holder, LockName, Realm, Result, Space};
@@ -159,13 +159,22 @@ impl<G: Guard> Locks<G> {
     }
 
     /// Returns up to `limit` held locks and their holders, in byte order of their names, starting after
-    /// `after`.
+    /// `after`. A page with fewer than `limit` locks is the last one.
     ///
     /// # Errors
     ///
     /// As [`crate::Locks::inspect`].
     pub fn list(&self, after: Option<&LockName>, limit: usize) -> Result<Vec<(LockName, Vec<HeldBy>)>> {
         wait_for(self.0.list(after, limit))
+    }
+
+    /// Returns all held locks and semaphores, and the names that have run records, in one pass over the store.
+    ///
+    /// # Errors
+    ///
+    /// As [`crate::Locks::list_all`].
+    pub fn list_all(&self) -> Result<Listing> {
+        wait_for(self.0.list_all())
     }
 
     /// Asks the store whether the sequencer's lease is still held.

@@ -5,6 +5,7 @@ pub(crate) mod claim;
 pub(crate) mod deadline;
 pub(crate) mod fact;
 pub(crate) mod finding;
+pub(crate) mod listing;
 pub(crate) mod poll_interval;
 pub(crate) mod refusal;
 pub(crate) mod renewal_batch;
@@ -20,6 +21,7 @@ pub use self::answer::{
 pub use self::claim::Claim;
 pub use self::fact::Fact;
 pub use self::finding::{Evidence, Finding, Severity};
+pub use self::listing::Listing;
 pub use self::poll_interval::PollInterval;
 pub use self::renewal_batch::{Renewal, RenewalBatch, RenewalOutcome};
 pub use self::run_store::{RunStore, StoredRuns};

@@ -40,8 +40,8 @@ pub trait RunStore: Send + Sync {
         text: Option<&str>,
     ) -> Result<bool>;
 
-    /// Returns up to `limit` names that have a text and sort after `after`, in byte order.
-    /// [`bounds_scans`](crate::LockStore::bounds_scans) applies to this call too.
+    /// Returns up to `limit` names that have a text and sort after `after`, in byte order. A shorter page is the
+    /// last one. [`bounds_scans`](crate::LockStore::bounds_scans) applies to this call too.
     ///
     /// # Errors
     ///

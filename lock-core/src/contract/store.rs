@@ -12,10 +12,11 @@ use super::answer::{Attempt, BreakMode, Contention, Eviction, Lease, ReleaseOutc
 use super::claim::Claim;
 use super::fact::Fact;
 use super::finding::Finding;
+use super::listing::{Listing, read_pages};
 use super::renewal_batch::RenewalBatch;
 use super::run_store::RunStore;
 use super::token_raiser::TokenRaiser;
-use crate::types::{FencingToken, Guarantees, HeldBy, LockName, Realm, Result, Share, Space};
+use crate::types::{FencingToken, Guarantees, HeldBy, LockName, Offer, Realm, Result, Share, Space};
 
 /// The trait that a store implements. Each method is a single operation.
 ///
@@ -26,6 +27,8 @@ use crate::types::{FencingToken, Guarantees, HeldBy, LockName, Realm, Result, Sh
 /// Every check-and-act must be **atomic on the server** (a script, transaction or conditional statement) and
 /// conditional on the holder. A store must not panic. If no response arrives, the error must report
 /// [`Effect::Unknown`](crate::Effect::Unknown).
+///
+/// A read is complete, or an error: what the user may not read must never be reported as free or empty.
 ///
 /// Methods for optional capabilities have defaults that report the capability as absent, so a store
 /// that wraps another one must forward those too. The conformance suite (the crate
@@ -129,11 +132,17 @@ pub trait LockStore: Debug + Send + Sync + 'static {
         None
     }
 
+    /// Returns true if the store can contain semaphores. Override it if the [offer](Offer::Permits) depends on the
+    /// user's privileges, so that a user who cannot take permits still sees those of others.
+    fn has_permits(&self) -> bool {
+        self.guarantees().offers.contains(Offer::Permits.into())
+    }
+
     /// Returns the holders of this name, or an empty list if it is free.
     ///
     /// A name that is blocked without a holder has one [vacant](HeldBy::vacant) entry. Here and in
-    /// [`list`](LockStore::list), the core passes the permit space only if permits are
-    /// [offered](crate::Offer::Permits).
+    /// [`list`](LockStore::list), the core passes the permit space only if the store
+    /// [has permits](LockStore::has_permits).
     ///
     /// # Errors
     ///
@@ -153,10 +162,42 @@ pub trait LockStore: Debug + Send + Sync + 'static {
     /// Returns up to `limit` held names in this space that sort after `after`, in byte order, with their
     /// holders.
     ///
+    /// Callers take a page with fewer than `limit` names for the last one. If names are released while a page is
+    /// read, fill it with later ones. No name that is held throughout the call may be skipped.
+    ///
     /// # Errors
     ///
     /// As for [`request`](LockStore::request).
     async fn list(&self, space: Space, after: Option<&LockName>, limit: usize) -> Result<Vec<(LockName, Vec<HeldBy>)>>;
+
+    /// Returns all held names of both spaces, and the names that have run records.
+    ///
+    /// The default pages through [`list`](LockStore::list) and [`list_runs`](RunStore::list_runs). Override it if
+    /// each page costs a pass over the store. The core does not limit the whole call, so apply `timeout`, or the
+    /// store's own, to each request.
+    ///
+    /// # Errors
+    ///
+    /// As for [`request`](LockStore::request).
+    async fn list_all(&self, timeout: Duration) -> Result<Listing> {
+        let timeout = if self.bounds_scans() { Duration::MAX } else { timeout };
+        let list_space = |space| {
+            let read_page =
+                move |after: Option<LockName>, limit| async move { self.list(space, after.as_ref(), limit).await };
+            read_pages(timeout, |(name, _)| name, read_page)
+        };
+        let locks = list_space(Space::Locks).await?;
+        let permits = if self.has_permits() { list_space(Space::Permits).await? } else { Vec::new() };
+        let records = match self.run_store() {
+            Some(runs) => {
+                let read_page =
+                    |after: Option<LockName>, limit| async move { runs.list_runs(after.as_ref(), limit).await };
+                read_pages(timeout, |name| name, read_page).await
+            }
+            None => Ok(Vec::new()),
+        };
+        Ok(Listing { locks, permits, records })
+    }
 
     /// Returns true if [`list`](LockStore::list) and [`new_realm`](LockStore::new_realm) apply a timeout to
     /// each of their requests. The core then does not limit the whole call, which may have to scan much

@@ -263,7 +263,12 @@ impl Engine {
         self.within(if self.store.bounds_scans() { Duration::MAX } else { self.call_timeout }, verb, call).await
     }
 
-    async fn within<T>(&self, limit: Duration, verb: Verb, call: impl Future<Output = Result<T>>) -> Result<T> {
+    pub(crate) async fn within<T>(
+        &self,
+        limit: Duration,
+        verb: Verb,
+        call: impl Future<Output = Result<T>>,
+    ) -> Result<T> {
         check_call_timeout(self.call_timeout)?;
         runtime::background()?;
         let timer = self.meter.call(verb);

@@ -23,6 +23,7 @@ pub use self::server_full::{SERVER_FULL, is_server_full};
 pub use self::simulated_time::{background_runtime, is_time_simulated};
 pub use self::unknown_answer::{UNKNOWN_ANSWER, is_interruption, opening_error};
 use crate::contract::Claim;
+pub use crate::contract::listing::listing_step;
 pub use crate::kit::extra_connection::{ExtraConnection, SharedConnection};
 pub use crate::kit::keep_alive::KeepAlive;
 pub use crate::kit::sql::pools::shared_pools;

@@ -18,12 +18,10 @@ use super::semaphore::Semaphore;
 use super::sequencer::Sequencer;
 use super::settings::{Settings, settings_methods};
 use super::{settings, shutdown};
-use crate::contract::{BreakMode, Eviction, Finding, LockStore};
+use crate::contract::{BreakMode, Eviction, Finding, Listing, LockStore};
 use crate::engine::{Engine, Phase};
 use crate::observe::Verb;
-use crate::types::{
-    Error, ErrorKind, FencingToken, Guarantees, HeldBy, HolderInfo, LockName, Offer, Realm, Result, Space,
-};
+use crate::types::{Error, ErrorKind, FencingToken, Guarantees, HeldBy, HolderInfo, LockName, Realm, Result, Space};
 use crate::{engine, observe, runtime};
 
 /// A handle to one store, from which locks are created. Clones are cheap and share the same state.
@@ -224,7 +222,9 @@ impl<G: Guard> Locks<G> {
     }
 
     /// Returns up to `limit` held locks and their holders, in byte order of their names, starting after
-    /// `after`.
+    /// `after`. A page with fewer than `limit` locks is the last one.
+    ///
+    /// Most stores read all their names for each page, so use [`list_all`](Locks::list_all) to get every lock.
     ///
     /// # Errors
     ///
@@ -235,6 +235,25 @@ impl<G: Guard> Locks<G> {
     /// This method is read-only and cancel safe.
     pub async fn list(&self, after: Option<&LockName>, limit: usize) -> Result<Vec<(LockName, Vec<HeldBy>)>> {
         self.list_in(Space::Locks, after, limit).await
+    }
+
+    /// Returns all held locks and semaphores with their holders, and the names that have run records, in one pass
+    /// over the store. The call timeout applies to each request, and not to the whole call.
+    ///
+    /// # Errors
+    ///
+    /// As [`inspect`](Locks::inspect). It never returns a partial listing.
+    ///
+    /// # Cancel safety
+    ///
+    /// This method is read-only and cancel safe.
+    pub async fn list_all(&self) -> Result<Listing> {
+        let engine = self.engine();
+        let mut listing = engine.within(Duration::MAX, Verb::List, engine.store.list_all(engine.call_timeout)).await?;
+        for (_, holders) in listing.locks.iter_mut().chain(&mut listing.permits) {
+            *holders = holders.drain(..).map(HeldBy::with_token_of_share).collect();
+        }
+        Ok(listing)
     }
 
     /// Asks the store whether the sequencer's lease is still held, with the same token and in the same mode.
@@ -336,7 +355,7 @@ impl<G: Guard> Locks<G> {
 
     /// True if the store has names in this space.
     fn has(&self, space: Space) -> bool {
-        space == Space::Locks || self.guarantees().offers.contains(Offer::Permits.into())
+        space == Space::Locks || self.engine().store.has_permits()
     }
 }
 

@@ -7,7 +7,7 @@ use async_trait::async_trait;
 use serde_json::{Value, json};
 
 use crate::contract::{
-    Attempt, BreakMode, Claim, Contention, Eviction, Fact, Finding, LockStore, RaiseOutcome, RecordStore,
+    Attempt, BreakMode, Claim, Contention, Eviction, Fact, Finding, Listing, LockStore, RaiseOutcome, RecordStore,
     ReleaseOutcome, RenewalBatch, RunStore, StoredRecord, StoredRuns, TokenRaiser,
 };
 use crate::sync::locked;
@@ -136,6 +136,10 @@ impl LockStore for ListedMember {
 
     async fn list(&self, space: Space, after: Option<&LockName>, limit: usize) -> Result<Vec<(LockName, Vec<HeldBy>)>> {
         self.store.list(space, after, limit).await
+    }
+
+    async fn list_all(&self, timeout: Duration) -> Result<Listing> {
+        self.store.list_all(timeout).await
     }
 
     fn bounds_scans(&self) -> bool {

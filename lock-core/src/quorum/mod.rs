@@ -41,7 +41,7 @@ use self::member_set::MemberSet;
 use self::rules::Rules;
 use self::vote::Votes;
 use crate::contract::{
-    Attempt, BreakMode, Claim, Contention, Converter, Eviction, Fact, Finding, Lease, LockStore, Publisher,
+    Attempt, BreakMode, Claim, Contention, Converter, Eviction, Fact, Finding, Lease, Listing, LockStore, Publisher,
     RaiseOutcome, ReleaseOutcome, RenewalBatch, TokenRaiser,
 };
 use crate::types::{
@@ -402,6 +402,10 @@ impl LockStore for Quorum {
 
     async fn list(&self, space: Space, after: Option<&LockName>, limit: usize) -> Result<Vec<(LockName, Vec<HeldBy>)>> {
         self.list_held(space, after, limit).await
+    }
+
+    async fn list_all(&self, timeout: Duration) -> Result<Listing> {
+        self.list_all_held(timeout).await
     }
 
     fn bounds_scans(&self) -> bool {

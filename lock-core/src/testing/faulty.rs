@@ -12,8 +12,9 @@ use super::disturbance::{Call, Disturbance, Mix, Plan};
 use super::late_calls::{LateCalls, sleep};
 use crate::contract::claim::WeakClaim;
 use crate::contract::{
-    Attempt, BreakMode, Claim, Contention, Converter, Eviction, Fact, Finding, HandOver, Lease, LockStore, Publisher,
-    RaiseOutcome, RecordStore, ReleaseOutcome, RenewalBatch, RunStore, StoredRecord, StoredRuns, TokenRaiser,
+    Attempt, BreakMode, Claim, Contention, Converter, Eviction, Fact, Finding, HandOver, Lease, Listing, LockStore,
+    Publisher, RaiseOutcome, RecordStore, ReleaseOutcome, RenewalBatch, RunStore, StoredRecord, StoredRuns,
+    TokenRaiser,
 };
 use crate::sync::locked;
 use crate::types::{
@@ -173,6 +174,10 @@ impl LockStore for Faulty {
         self.store.facts()
     }
 
+    fn has_permits(&self) -> bool {
+        self.store.has_permits()
+    }
+
     fn bounds_scans(&self) -> bool {
         self.store.bounds_scans()
     }
@@ -278,6 +283,10 @@ impl LockStore for Faulty {
 
     async fn list(&self, space: Space, after: Option<&LockName>, limit: usize) -> Result<Vec<(LockName, Vec<HeldBy>)>> {
         self.store.list(space, after, limit).await
+    }
+
+    async fn list_all(&self, timeout: Duration) -> Result<Listing> {
+        self.store.list_all(timeout).await
     }
 
     async fn break_lock(&self, name: &LockName, seen: &HeldBy, how: BreakMode) -> Result<Option<Eviction>> {

@@ -1,16 +1,18 @@
 //! Listing the names that are held.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use etcd_client::{GetOptions, GetResponse};
 use futures_util::future::try_join_all;
-use lock_core::{Error, HeldBy, LockName, Result, Space};
+use lock_core::internal::listing_step;
+use lock_core::{Error, HeldBy, Listing, LockName, Result, Space};
 
 use super::inspect::describe_with_times;
 use crate::client::connect::MAX_IN_FLIGHT;
 use crate::layout::queue::is_entry;
-use crate::protocol::Context;
 use crate::protocol::holders::{read_admitted, scan};
+use crate::protocol::{Context, runs};
 
 /// The maximum number of keys without values in one page.
 const MAX_KEYS_PER_PAGE: i64 = 1_000;
@@ -21,22 +23,48 @@ pub(crate) async fn list(
     after: Option<&LockName>,
     limit: usize,
 ) -> Result<Vec<(LockName, Vec<HeldBy>)>> {
-    // etcd sorts by encoded key, not by name. From etcd 3.7, a reply without values has no leases either.
+    // etcd sorts by encoded key, not by name.
     let mut names = BTreeSet::new();
-    let on_page =
-        |page: &GetResponse| names.extend(page.kvs().iter().filter_map(|kv| cx.keys.name_of(space, kv.key())));
+    let visit = |key: &[u8]| names.extend(cx.keys.name_of(space, key).filter(|name| Some(name) > after));
+    scan_keys(cx, &cx.keys.prefix_of(space), visit).await?;
+    // The core limits the whole call.
+    read_held(cx, space, names, limit, Duration::MAX).await
+}
+
+pub(crate) async fn list_all(cx: &Context, timeout: Duration) -> Result<Listing> {
+    let mut locks = BTreeSet::new();
+    let mut permits = BTreeSet::new();
+    let visit = |key: &[u8]| {
+        locks.extend(cx.keys.name_of(Space::Locks, key));
+        permits.extend(cx.keys.name_of(Space::Permits, key));
+    };
+    listing_step(timeout, scan_keys(cx, cx.keys.prefix(), visit)).await?;
+    let locks = read_held(cx, Space::Locks, locks, usize::MAX, timeout).await?;
+    let permits = read_held(cx, Space::Permits, permits, usize::MAX, timeout).await?;
+    // Unlike the scan, this read checks the realm, so that lost data is not taken for a store without jobs.
+    let records = listing_step(timeout, runs::list(cx, None, usize::MAX)).await;
+    Ok(Listing::new(locks, permits, records))
+}
+
+/// Visits the keys with this prefix. From etcd 3.7, a reply without values has no leases either.
+async fn scan_keys(cx: &Context, prefix: &str, mut visit: impl FnMut(&[u8])) -> Result<()> {
+    let on_page = |page: &GetResponse| page.kvs().iter().for_each(|kv| visit(kv.key()));
     let options = GetOptions::new().with_keys_only().with_limit(MAX_KEYS_PER_PAGE);
-    scan(&cx.client, cx.keys.prefix_of(space).as_bytes(), options, on_page).await?;
-    let names: Vec<_> = names.into_iter().filter(|name| after.is_none_or(|after| name > after)).collect();
+    scan(&cx.client, prefix.as_bytes(), options, on_page).await
+}
+
+/// The first `limit` of these names that are held, with their holders. `timeout` applies to each batch of reads.
+async fn read_held(
+    cx: &Context,
+    space: Space,
+    names: BTreeSet<LockName>,
+    limit: usize,
+    timeout: Duration,
+) -> Result<Vec<(LockName, Vec<HeldBy>)>> {
+    let names: Vec<_> = names.into_iter().collect();
     let mut held = Vec::new();
     for names in names.chunks(MAX_IN_FLIGHT) {
-        let entries = names.iter().map(|name| async move {
-            let range = cx.keys.range(space, name);
-            let (_, mut keys) = read_admitted(&cx.client, &range).await?;
-            keys.retain(|key| is_entry(&range, key));
-            Ok::<_, Error>((name, keys))
-        });
-        let holders = describe_with_times(cx, &try_join_all(entries).await?).await?;
+        let holders = listing_step(timeout, read_holders(cx, space, names)).await?;
         held.extend(names.iter().cloned().zip(holders).filter(|(_, holders)| !holders.is_empty()));
         if held.len() >= limit {
             break;
@@ -44,4 +72,15 @@ pub(crate) async fn list(
     }
     held.truncate(limit);
     Ok(held)
+}
+
+/// The holders of each name.
+async fn read_holders(cx: &Context, space: Space, names: &[LockName]) -> Result<Vec<Vec<HeldBy>>> {
+    let entries = names.iter().map(|name| async move {
+        let range = cx.keys.range(space, name);
+        let (_, mut keys) = read_admitted(&cx.client, &range).await?;
+        keys.retain(|key| is_entry(&range, key));
+        Ok::<_, Error>((name, keys))
+    });
+    describe_with_times(cx, &try_join_all(entries).await?).await
 }

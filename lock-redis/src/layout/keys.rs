@@ -123,7 +123,7 @@ impl Keys {
     }
 
     /// The pattern of all keys of this prefix.
-    fn pattern(&self) -> String {
+    pub(crate) fn pattern(&self) -> String {
         let escape = |c: char| "*?[]\\^-".contains(c).then_some('\\').into_iter().chain([c]);
         self.prefix.chars().flat_map(escape).chain(['*']).collect()
     }

@@ -111,24 +111,25 @@ pub(super) const INSPECT: &str = concat!(
      order by token"
 );
 
-/// The holders of the next `$2` names after `$1`, in both tables.
+/// The holders of the next `$2` names after `$1`, in both tables. Names and holders are selected by the same time,
+/// because a lease that expired in between would shorten the page, and so end the listing.
 pub(super) const LIST: &str = concat!(
     "with n as materialized (
          select name from (
              (select l.name from {t} l where l.name > $1 and {of_space} and l.holder is not null
-                 and l.expires_at > clock_timestamp() and l.expires_at <> {far} order by l.name limit $2)
+                 and l.expires_at > statement_timestamp() and l.expires_at <> {far} order by l.name limit $2)
              union
              (select distinct l.name from {s} l where l.name > $1 and {of_space} and l.token > 0
-                 and l.expires_at > clock_timestamp() order by l.name limit $2)) as names
+                 and l.expires_at > statement_timestamp() order by l.name limit $2)) as names
          order by name limit $2)
      select l.name, ",
     row_columns!(),
     " from n join {t} l on l.name = n.name, {m} m where m.id = 1 and l.holder is not null
-         and l.expires_at > clock_timestamp() and l.expires_at <> {far}
+         and l.expires_at > statement_timestamp() and l.expires_at <> {far}
      union all
      select l.name, ",
     row_columns!(),
-    " from n join {s} l on l.name = n.name, {m} m where m.id = 1 and l.token > 0 and l.expires_at > clock_timestamp()
+    " from n join {s} l on l.name = n.name, {m} m where m.id = 1 and l.token > 0 and l.expires_at > statement_timestamp()
      order by name, token"
 );
 
