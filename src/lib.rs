@@ -101,7 +101,7 @@ pub mod locking {
 
 /// The runs of a [`Job`], and their records.
 pub mod scheduling {
-    pub use lock_core::{JobState, JobStatus, Run, RunOutcome, RunRecord, Start};
+    pub use lock_core::{DueRun, JobState, JobStatus, Run, RunOutcome, RunRecord, Start};
 }
 
 /// Fencing tokens, and what a [`Fence`] works with.

@@ -134,7 +134,7 @@ pub use self::contract::{
 };
 pub use self::fence::{Fence, FenceMarks, Pass};
 pub use self::filesystem::Filesystem;
-pub use self::jobs::{Job, JobState, JobStatus, Period, Run, RunOutcome, RunRecord, Schedule, Start};
+pub use self::jobs::{DueRun, Job, JobState, JobStatus, Period, Run, RunOutcome, RunRecord, Schedule, Start};
 pub use self::locks::{
     AllOf, AnyOf, Election, Fenced, FencedGuard, FencedLeader, FencedLocks, FencedPermit, FencedReadGuard, Guard,
     Leader, Lock, LockGuard, Locks, LocksBuilder, MaybeRan, MultiGuard, Permit, ReadGuard, RwLock, Semaphore,

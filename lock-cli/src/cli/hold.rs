@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::num::NonZeroU32;
 use std::time::Duration;
 
-use clap::{Args, ValueEnum};
+use clap::{Arg, Args, ValueEnum};
 use leasehold::{Profile, Share};
 
 use super::once::Once;
@@ -14,11 +14,14 @@ use crate::failure::{Failure, status};
 /// Options for acquiring and holding a lock.
 #[derive(Debug, Args)]
 pub(crate) struct HoldOptions {
-    /// Maximum time to wait for the lock, such as 30s or 5m (default: from the profile, or no limit)
+    /// Maximum time to wait for the lock, such as 30s or 5m
+    ///
+    /// The default is from the profile, or no limit.
     #[arg(long, value_name = "TIME", value_parser = duration)]
     pub(crate) wait: Option<Duration>,
-    /// Lease duration, renewed automatically; others wait up to this long after a crash (default: from the
-    /// profile, or 30s)
+    /// Lease duration: how long others wait after a crash
+    ///
+    /// The lease is renewed automatically. The default is from the profile, or 30s.
     #[arg(long, value_name = "TIME", value_parser = ttl)]
     pub(crate) ttl: Option<Duration>,
     /// Description of the holder, shown by `status` and `list` (at most 256 bytes)
@@ -50,9 +53,20 @@ impl HoldOptions {
     }
 }
 
+/// The options that `run -h` shows, so that it fits on about one screen. `--help` shows all.
+const COMMON_OPTIONS: [&str; 7] = ["try", "wait", "ttl", "at-most", "schedule", "repeat", "retry"];
+
+fn hide_unless_common(arg: Arg) -> Arg {
+    let is_rare = arg.get_long().is_some_and(|long| !COMMON_OPTIONS.contains(&long));
+    arg.hide_short_help(is_rare)
+}
+
 #[derive(Debug, Args)]
+#[command(mut_args = hide_unless_common)]
 pub(crate) struct Run {
-    /// Do not wait; exit with code 75 if the lock is held or reserved for a waiter
+    /// Do not wait for the lock
+    ///
+    /// Exit with code 75 if it is held, or reserved for a waiter.
     #[arg(short = 'n', long = "try", aliases = ["nonblock", "nonblocking", "nb"], conflicts_with = "wait")]
     pub(crate) try_once: bool,
     /// Exit code if the lock is not acquired in time (default: 75); with --schedule, if another host has the run

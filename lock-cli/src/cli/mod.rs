@@ -63,7 +63,7 @@ pub(crate) struct Cli {
 #[allow(clippy::large_enum_variant, reason = "there is only one value per process")]
 pub(crate) enum Command {
     /// Run a command while holding a lock, and stop it if the lease is lost
-    #[command(after_help = format!("{RUN_EXAMPLES}\n\n{RUN_NOTES}"))]
+    #[command(after_help = RUN_SUMMARY, after_long_help = format!("{RUN_EXAMPLES}\n\n{RUN_NOTES}"))]
     Run(Run),
     /// Run a command each time this process is elected leader
     #[command(after_help = RUN_NOTES)]
@@ -74,7 +74,7 @@ pub(crate) enum Command {
     Status(Status),
     /// List held locks and their waiters
     List(List),
-    /// List scheduled jobs, or check that they ran
+    /// List scheduled jobs, check that they ran, or pause one
     Jobs(Jobs),
     /// Serve a read-only page of locks and jobs, with Prometheus metrics and JSON
     #[cfg(feature = "serve")]
@@ -120,6 +120,10 @@ Examples:
   leasehold run nightly -- ./report.sh   run under the lock \"nightly\"
   leasehold status nightly               show who holds it
   leasehold run --help                   waiting, cron jobs and shared locks";
+
+const RUN_SUMMARY: &str = "\
+Example: leasehold run --wait 5m nightly -- ./report.sh
+`leasehold run --help` has all options, the variables and the exit codes.";
 
 const RUN_EXAMPLES: &str = "\
 Examples:

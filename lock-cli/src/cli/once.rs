@@ -8,7 +8,7 @@ use std::time::Duration;
 use clap::{ArgGroup, Args};
 use leasehold::{Period, Schedule};
 
-use super::time::duration;
+use super::time::{PlannedTime, duration};
 
 const HEADING: &str = "Scheduled jobs";
 const NOT_FOR_JOBS: [&str; 5] = ["read", "write", "slots", "or", "reentrant"];
@@ -17,17 +17,26 @@ const NOT_FOR_JOBS: [&str; 5] = ["read", "write", "slots", "or", "reentrant"];
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("calendar").args(["schedule", "once_per"]))]
 pub(crate) struct Once {
-    /// Run once for each planned time on all hosts, such as '0 3 * * *', @daily or 15m; exit with 0 if another host
-    /// has this run, and with 75 if nobody could start it before the next one
+    /// Run once for each planned time on all hosts, such as '0 3 * * *' or 15m
+    ///
+    /// Exit with 0 if another host has this run, and with 75 if nobody could start it before the next one.
     #[arg(long, value_name = "CRON", value_parser = parse::<Schedule>, group = "once", help_heading = HEADING)]
     #[arg(conflicts_with_all = NOT_FOR_JOBS)]
     pub(crate) schedule: Option<Schedule>,
-    /// Stay running and start each planned run, instead of being started by cron
+    /// Stay running and start each planned run, without cron
     #[arg(long, requires = "schedule", conflicts_with_all = ["once_per", "once_for"], help_heading = HEADING)]
     pub(crate) repeat: bool,
-    /// With --repeat, begin with the latest planned run if no host has started it
+    /// With --repeat, begin with the latest planned run if no host has started it, and it is at most TIME late
+    #[arg(value_name = "TIME", value_parser = duration, require_equals = true)]
     #[arg(long, requires = "repeat", conflicts_with_all = ["once_per", "once_for"], help_heading = HEADING)]
-    pub(crate) catch_up: bool,
+    pub(crate) catch_up: Option<Option<Duration>>,
+    /// Start the run of this planned time by hand, such as 2026-03-29T03:00, even if the job is paused
+    #[arg(long, value_name = "WHEN", requires = "calendar", help_heading = HEADING)]
+    #[arg(conflicts_with_all = ["repeat", "once_for"])]
+    pub(crate) at: Option<PlannedTime>,
+    /// With --at, make one more attempt even if that time has already run
+    #[arg(long, requires = "at", conflicts_with_all = ["repeat", "once_for"], help_heading = HEADING)]
+    pub(crate) again: bool,
     /// Run at most once per calendar period on all hosts, such as 15m, 1h, 1d, 1w or 1mo; exit with code 75 if
     /// the period was already started
     #[arg(long, value_name = "PERIOD", value_parser = parse::<Period>, group = "once", help_heading = HEADING)]
@@ -40,7 +49,7 @@ pub(crate) struct Once {
     #[arg(long, value_name = "ZONE", value_parser = zone, help_heading = HEADING)]
     #[arg(requires = "calendar", conflicts_with = "once_for")]
     pub(crate) time_zone: Option<String>,
-    /// Run again in the same period if the last run failed or its host died
+    /// Try again if the run failed or its host died
     #[arg(long, requires = "once", help_heading = HEADING)]
     retry: bool,
     /// Retry, with at most N attempts on all hosts together (default: 3 for --schedule, otherwise no limit)
@@ -61,14 +70,28 @@ impl Once {
     }
 }
 
+/// `pause` and `resume` are not subcommands, because `jobs --check pause` must still check a job of that name.
+const JOBS_USAGE: &str = "\
+leasehold jobs [OPTIONS] [NAME]...
+       leasehold jobs pause NAME --for TIME
+       leasehold jobs resume NAME";
+
 #[derive(Debug, Args)]
+#[command(override_usage = JOBS_USAGE)]
 pub(crate) struct Jobs {
-    /// Exit with 0 only if the last due run of each job succeeded or is still within its time; print only the others
+    /// Exit with 1 if a run has failed or was missed, and no later one has succeeded; print only these problems
     #[arg(long)]
     pub(crate) check: bool,
-    /// How long after its planned time a run may start before it counts as missed
-    #[arg(long, value_name = "TIME", value_parser = duration, default_value = "5m")]
-    pub(crate) grace: Duration,
+    /// With --check, also fail for a failure or a miss this recent, even if a success has followed
+    #[arg(long, value_name = "TIME", value_parser = duration, requires = "check")]
+    pub(crate) since: Option<Duration>,
+    /// How long after its planned time a run may start before it counts as missed (default: 5m, or half the period if
+    /// that is less)
+    #[arg(long, value_name = "TIME", value_parser = duration)]
+    pub(crate) grace: Option<Duration>,
+    /// With pause, skip the job's planned times for this long, without an alert
+    #[arg(long = "for", value_name = "TIME", value_parser = duration, conflicts_with_all = ["check", "grace", "json"])]
+    pub(crate) pause_for: Option<Duration>,
     /// Print a JSON array
     #[arg(long)]
     pub(crate) json: bool,

@@ -1,9 +1,48 @@
-//! Parsers for durations on the command line.
+//! Parsers for durations and times on the command line.
 
-use std::time::Duration;
+use std::str::FromStr;
+use std::time::{Duration, SystemTime};
 
+use jiff::Timestamp;
+use jiff::civil::DateTime;
+use jiff::tz::TimeZone;
 use leasehold::Lock;
 use leasehold::store::kit::duration_mistake;
+
+/// The value of `--at`.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum PlannedTime {
+    Exact(Timestamp),
+    /// A date, or a date and a time, without an offset.
+    InJobZone(DateTime),
+}
+
+impl PlannedTime {
+    /// Resolves the time in the named zone, or by default the host's. Returns `None` if it is out of range.
+    pub(crate) fn in_zone(self, zone: Option<&str>) -> Option<SystemTime> {
+        let timestamp = match self {
+            PlannedTime::Exact(timestamp) => timestamp,
+            PlannedTime::InJobZone(time) => {
+                let zone = zone.and_then(|name| TimeZone::get(name).ok()).unwrap_or_else(TimeZone::system);
+                zone.to_timestamp(time).ok()?
+            }
+        };
+        timestamp.try_into().ok()
+    }
+}
+
+impl FromStr for PlannedTime {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<PlannedTime, &'static str> {
+        if let Ok(timestamp) = text.parse() {
+            return Ok(PlannedTime::Exact(timestamp));
+        }
+        text.parse()
+            .map(PlannedTime::InJobZone)
+            .map_err(|_| "expected a planned time such as 2026-03-29T03:00, or a period as `leasehold status` shows it")
+    }
+}
 
 /// Parses a duration such as `30s`.
 pub(super) fn duration(text: &str) -> Result<Duration, String> {

@@ -75,9 +75,9 @@ fn write_pages(command: &Command, folder: &Path) -> io::Result<()> {
         write_pages(subcommand, folder)?;
     }
     let mut command = command.clone();
-    let notes = command.get_after_help().map(ToString::to_string).unwrap_or_default();
+    let notes = command.get_after_long_help().or(command.get_after_help()).map(ToString::to_string).unwrap_or_default();
     let usage = command.render_usage().to_string().replace("Usage: ", "");
-    let man = Man::new(command.override_usage(usage).after_help(None::<&str>));
+    let man = Man::new(command.override_usage(usage).after_help(None::<&str>).after_long_help(None::<&str>));
     let man = man.source(concat!("leasehold ", env!("CARGO_PKG_VERSION")));
     let mut page = Vec::new();
     man.render(&mut page)?;

@@ -1,10 +1,12 @@
-//! `leasehold jobs`: lists scheduled jobs, and checks that their runs took place.
+//! `leasehold jobs`: lists scheduled jobs, checks that their runs took place, and pauses them.
 
+use std::ffi::OsStr;
 use std::io::{self, IsTerminal as _};
 use std::process::ExitCode;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use leasehold::scheduling::{JobState, JobStatus};
-use leasehold::{ErrorKind, LockName, RunRecord, Schedule};
+use leasehold::scheduling::{DueRun, JobState, JobStatus};
+use leasehold::{ErrorKind, LockName, RunOutcome, RunRecord, Schedule};
 use serde_json::{Value, json};
 
 use super::runs;
@@ -14,14 +16,52 @@ use crate::{output, store};
 
 const HEADER: [&str; 6] = ["NAME", "SCHEDULE", "STATE", "LAST OUTCOME", "LAST SUCCESS", "NEXT RUN"];
 
-/// Shows one line per schedule of each job.
 pub(crate) async fn run(args: Jobs, store_args: &StoreArgs) -> Result<ExitCode, Failure> {
+    let has_list_option = args.check || args.json || args.grace.is_some();
+    match (args.names.as_slice(), args.pause_for) {
+        ([verb, name], Some(duration)) if verb == "pause" => pause(name, duration, store_args).await,
+        (_, Some(_)) => Err(Failure::usage("--for pauses one job: leasehold jobs pause NAME --for TIME")),
+        ([verb, _], None) if verb == "pause" && !has_list_option => {
+            Err(Failure::usage("a pause needs a length, such as --for 2h, so that it cannot be forgotten"))
+        }
+        ([verb, name], None) if verb == "resume" && !has_list_option => resume(name, store_args).await,
+        _ => list(&args, store_args).await,
+    }
+}
+
+async fn pause(name: &OsStr, duration: Duration, store_args: &StoreArgs) -> Result<ExitCode, Failure> {
+    if duration.is_zero() {
+        return Err(Failure::usage("a pause of 0s has no effect; to end a pause, run `leasehold jobs resume NAME`"));
+    }
+    let name = store::name(name)?;
+    let locks = super::locks(store_args).await?;
+    if !locks.pause_job(&name, duration).await? {
+        let text = format!("\"{name}\" has no run records; `leasehold jobs` lists the known jobs");
+        return Err(Failure::new(status::NOTHING_DONE, text));
+    }
+    let length = output::format_duration(duration);
+    output::print_notice(&format!("\"{name}\" is paused for {length}; a run in progress continues"));
+    Ok(ExitCode::SUCCESS)
+}
+
+async fn resume(name: &OsStr, store_args: &StoreArgs) -> Result<ExitCode, Failure> {
+    let name = store::name(name)?;
+    let locks = super::locks(store_args).await?;
+    if !locks.resume_job(&name).await? {
+        return Err(Failure::new(status::NOTHING_DONE, format!("\"{name}\" is not paused")));
+    }
+    output::print_notice(&format!("\"{name}\" runs again from its next planned time"));
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Shows one line per schedule of each job.
+async fn list(args: &Jobs, store_args: &StoreArgs) -> Result<ExitCode, Failure> {
     let named = args.names.iter().map(|name| store::name(name)).collect::<Result<Vec<_>, _>>()?;
     let (locks, store) = (super::locks(store_args).await?, store::describe(&store::chosen(store_args)?));
     let names = if named.is_empty() { locks.jobs().await? } else { named };
     let (mut jobs, mut problems) = (Vec::new(), Vec::new());
     for name in &names {
-        match locks.job_status(name, args.grace).await {
+        match locks.job_health(name, args.grace).await {
             Ok(statuses) if statuses.is_empty() => {
                 problems
                     .push(format!("\"{name}\" has no run records in {store}; `leasehold jobs` lists the known jobs"));
@@ -43,7 +83,10 @@ pub(crate) async fn run(args: Jobs, store_args: &StoreArgs) -> Result<ExitCode, 
         if args.check { problems.push(text) } else { output::print_advice(&text) }
     }
     if args.check {
-        problems.extend(jobs.iter().filter_map(|(name, job)| problem(name, job)));
+        for (name, job) in &jobs {
+            problems.extend(self::problems(name, job));
+            problems.extend(args.since.and_then(|since| covered_problem(name, job, since)));
+        }
     }
     problems.iter().for_each(|problem| output::print_warning(problem));
     Ok(if problems.is_empty() { ExitCode::SUCCESS } else { ExitCode::from(status::CHECK_FAILED) })
@@ -64,32 +107,92 @@ fn row(name: &LockName, job: &JobStatus) -> Vec<String> {
         (Some(schedule), None) => schedule.to_string(),
         (None, _) => "–".to_owned(),
     };
-    let (state, success) =
-        (if job.state.is_healthy() { "ok".to_owned() } else { job.state.to_string() }, job.last_success());
+    let state = if !job.state.is_healthy() {
+        job.state.to_string()
+    } else if job.paused_until.is_some() {
+        JobState::Paused.to_string()
+    } else {
+        "ok".to_owned()
+    };
     let cells = [name.to_string(), schedule, state, runs::outcome(&job.runs[0])];
-    let times = [time(success.map(RunRecord::started)), time(job.next_run)];
+    let times = [time(job.last_success().map(RunRecord::started)), time(job.next_run)];
     cells.iter().chain(&times).map(|cell| output::escape(cell)).collect()
 }
 
-/// Why a job fails the check.
-fn problem(name: &LockName, job: &JobStatus) -> Option<String> {
-    let period = &job.period;
-    let run = job.runs.iter().find(|run| run.period == *period).unwrap_or(&job.runs[0]);
-    let text = match (job.state, &job.schedule) {
-        (state, _) if state.is_healthy() => return None,
-        (JobState::Failed, _) => format!("the run for {period} on {} is recorded as {}", run.host, runs::outcome(run)),
-        (JobState::Blocked, _) => {
-            format!(
-                "the run for {period} has not started, because an earlier run still holds the lock; see `leasehold status`"
-            )
+/// Why a job fails the check, with the remedy.
+pub(super) fn problems(name: &LockName, job: &JobStatus) -> Vec<String> {
+    let mut problems = Vec::new();
+    if let Some(due) = job.due_runs.iter().find(|due| due.period == job.period && !due.state.is_healthy())
+        && job.problems_since_success() > 0
+    {
+        let mut parts = vec![describe(due)];
+        if job.problems_since_success() > 1 {
+            parts.push(format!("{} runs in a row failed or were missed", job.problems_since_success()));
         }
-        (_, Some(schedule)) => format!(
-            "the run for {period} was missed; if this schedule is no longer used, run `leasehold clear` with the job's \
-             name and --schedule '{schedule}'"
+        parts.extend(remedy(job, due));
+        problems.push(format!("\"{name}\": {}", parts.join("; ")));
+    }
+    if let Some(run) = &job.future_run {
+        problems.push(format!(
+            "\"{name}\": the run for {} on {} began in the future, at {}; check the clock there and on this host, and \
+             delete the record with `leasehold clear` if that time must run again",
+            run.period,
+            run.host,
+            runs::format_utc(run.started())
+        ));
+    }
+    problems
+}
+
+/// Describes a planned time that failed or was missed.
+fn describe(due: &DueRun) -> String {
+    let period = &due.period;
+    match &due.run {
+        Some(run) if run.outcome == RunOutcome::Running => {
+            format!("the run for {period} failed, and attempt {} is running on {}", run.attempt, run.host)
+        }
+        Some(run) if due.state == JobState::Failed => {
+            format!("the run for {period} on {} is recorded as {}", run.host, runs::outcome(run))
+        }
+        _ => format!("the run for {period} was missed"),
+    }
+}
+
+fn remedy(job: &JobStatus, due: &DueRun) -> Option<String> {
+    if job.state == JobState::Blocked {
+        return Some("an earlier run still holds the lock; see `leasehold status`".to_owned());
+    }
+    if job.runs.iter().any(|run| run.outcome == RunOutcome::Running) {
+        return None;
+    }
+    let schedule = job.schedule.as_ref()?;
+    let period = &due.period;
+    Some(match due.state {
+        JobState::Failed => format!("to repeat it, add --at {period} --again to the job's `leasehold run`"),
+        _ => format!(
+            "to run it now, add --at {period} to the job's `leasehold run`; if this schedule is no longer used, run \
+             `leasehold clear` with the job's name and --schedule '{schedule}'"
         ),
-        (_, None) => format!("the run for the period {period} was missed"),
-    };
-    Some(format!("\"{name}\": {text}"))
+    })
+}
+
+/// A problem within `--since` that a success has followed.
+fn covered_problem(name: &LockName, job: &JobStatus, since: Duration) -> Option<String> {
+    if job.problems_since_success() > 0 {
+        return None;
+    }
+    let from = SystemTime::now().checked_sub(since).unwrap_or(UNIX_EPOCH);
+    if let Some(due) = job.problem_since(from) {
+        return Some(format!("\"{name}\": {}; a later run has succeeded", describe(due)));
+    }
+    let oldest_known = job.due_runs.get(RunRecord::KEPT - 1).and_then(|due| due.scheduled_time);
+    if let Some(oldest) = oldest_known.filter(|oldest| *oldest > from) {
+        output::print_notice(&format!(
+            "warning: the records of \"{name}\" reach back only to {}; check more often, with a shorter --since",
+            runs::format_utc(oldest)
+        ));
+    }
+    None
 }
 
 /// One schedule, with the fields that `docs/reference/command.md` lists.
@@ -104,5 +207,17 @@ pub(super) fn to_json(name: &LockName, job: &JobStatus) -> Value {
         "last_run": runs::json(&job.runs[0]),
         "last_success": job.last_success().map(runs::json),
         "next_run": job.next_run.map(runs::format_utc),
+        "paused_until": job.paused_until.map(runs::format_utc),
+        "future_run": job.future_run.as_ref().map(runs::json),
+        "problems_since_success": job.problems_since_success(),
+        "due_runs": job.due_runs.iter().map(due_run_json).collect::<Value>(),
+    })
+}
+
+fn due_run_json(due: &DueRun) -> Value {
+    json!({
+        "period": due.period,
+        "scheduled_time": due.scheduled_time.map(runs::format_utc),
+        "state": due.state.to_string(),
     })
 }

@@ -39,6 +39,11 @@ pub(super) async fn run(mut args: Run, names: &[LockName], store_args: &StoreArg
     let started = SystemTime::now();
     let schedule = in_zone(args.once.schedule.clone(), &args.once, Schedule::in_time_zone)?;
     let store = shared_store(store_args, schedule.is_some())?;
+    if args.once.catch_up == Some(None) && humantime::parse_duration(names[0].as_str()).is_ok() {
+        let name = &names[0];
+        let text = format!("\"{name}\" is used as the lock name; to limit the catch-up, write --catch-up={name}");
+        output::print_mistake(&Mistake::Harmless(text));
+    }
     let own_wait = if args.try_once { Some(Duration::ZERO) } else { args.options.wait };
     args.options.complete(&store);
     let grace = super::acquire::grace(&args.options, args.at_most)?;
@@ -49,18 +54,19 @@ pub(super) async fn run(mut args: Run, names: &[LockName], store_args: &StoreArg
     let uses_profile_wait = schedule.is_none() && !args.once.retries();
     args.options.wait = match &schedule {
         None => own_wait.or(args.options.wait),
+        // A start by hand does not end at the next planned time.
+        Some(_) if args.once.at.is_some() => own_wait,
         Some(schedule) => {
             let left = schedule.period_of_start(started)?.end.duration_since(started).unwrap_or_default();
             Some(if args.once.repeat { Duration::MAX } else { own_wait.unwrap_or(left).min(left) })
         }
     };
+    let is_planned = schedule.is_some() && args.once.at.is_none();
     let (lifecycle, locks) = Lifecycle::connect(&mut args.options, &store).await.map_err(|failure| {
-        match schedule.is_some() && failure.code() == status::UNAVAILABLE {
-            true => {
-                Failure::new(failure.code(), format!("\"{}\" may have missed its run: {}", names[0], failure.message()))
-            }
-            false => failure,
+        if !is_planned || failure.code() != status::UNAVAILABLE {
+            return failure;
         }
+        Failure::new(failure.code(), format!("\"{}\" may have missed its run: {}", names[0], failure.message()))
     })?;
     if args.once.repeat || (own_wait.is_none() && !uses_profile_wait) {
         args.options.wait = own_wait;
@@ -109,8 +115,13 @@ impl Runner<'_> {
         match &self.schedule {
             Some(schedule) if self.args.once.repeat => {
                 let was_due_while_connecting = schedule.next_after(started)? <= SystemTime::now();
-                self.repeat(if self.args.once.catch_up || was_due_while_connecting { job.catch_up() } else { job })
-                    .await
+                let job = match self.args.once.catch_up {
+                    Some(Some(limit)) => job.catch_up_within(limit),
+                    Some(None) => job.catch_up(),
+                    None if was_due_while_connecting => job.catch_up(),
+                    None => job,
+                };
+                self.repeat(job).await
             }
             Some(_) => self.run_planned(&job.started_at(started)).await,
             None => {
@@ -124,15 +135,30 @@ impl Runner<'_> {
         let (args, once) = (self.args, &self.args.once);
         let lock = |name: &LockName| with_run_options(self.locks.lock(name), args, &self.blocker);
         let own = lock(&self.names[0]);
-        let mut job =
-            match (self.schedule.clone(), in_zone(once.once_per.clone(), once, leasehold::Period::in_time_zone)?) {
-                (Some(schedule), _) => own.on_schedule(schedule),
-                (None, Some(period)) => own.once_per(period),
-                (None, None) => own.once_for(once.once_for.clone().unwrap_or_default()),
-            };
-        job = self.names[1..].iter().map(lock).fold(job, Job::also);
-        job = once.max_attempts.into_iter().fold(job, |job, attempts| job.max_attempts(attempts.get()));
-        job = once.retry_delay.into_iter().fold(job, Job::retry_delay);
+        let period = in_zone(once.once_per.clone(), once, leasehold::Period::in_time_zone)?;
+        let mut job = match (self.schedule.clone(), period.clone()) {
+            (Some(schedule), _) => own.on_schedule(schedule),
+            (None, Some(period)) => own.once_per(period),
+            (None, None) => own.once_for(once.once_for.clone().unwrap_or_default()),
+        };
+        for name in &self.names[1..] {
+            job = job.also(lock(name));
+        }
+        if let Some(attempts) = once.max_attempts {
+            job = job.max_attempts(attempts.get());
+        }
+        if let Some(delay) = once.retry_delay {
+            job = job.retry_delay(delay);
+        }
+        if let Some(at) = once.at {
+            let calendar = self.schedule.clone().or(period.map(Schedule::from));
+            let zone = calendar.as_ref().and_then(Schedule::time_zone);
+            let out_of_range = || Error::invalid_config("the time of --at is out of range; check its year");
+            job = job.at(at.in_zone(zone.as_deref()).ok_or_else(out_of_range)?);
+        }
+        if once.again {
+            job = job.again();
+        }
         Ok(if once.retries() { job.retry() } else { job })
     }
 
@@ -171,7 +197,7 @@ impl Runner<'_> {
                     if let Some((_, ended)) = failed.filter(|failed| !is_taken_over(failed)) {
                         return ended;
                     }
-                    output::print_advice(&runs::skipped(&self.names[0], &run));
+                    self.report_skip(&run);
                     return Err(Failure::new(self.args.conflict_exit_code.unwrap_or(0), ""));
                 }
             };
@@ -182,10 +208,24 @@ impl Runner<'_> {
                 // The other codes mean that the command cannot run on this host.
                 Err(failure) => failure.code() != status::LOST,
             };
-            if is_final || !self.args.once.retries() || self.lifecycle.stop_request().is_some() {
+            // No record ends the attempts of --again, so it makes only one.
+            let may_retry = self.args.once.retries() && !self.args.once.again;
+            if is_final || !may_retry || self.lifecycle.stop_request().is_some() {
                 return ended;
             }
             failed = Some((attempt, ended));
+        }
+    }
+
+    /// Says why a planned time is not run. Under cron that is routine, and any output would be mailed.
+    fn report_skip(&self, run: &RunRecord) {
+        let text = runs::skipped(&self.names[0], run);
+        if self.args.once.at.is_some() {
+            output::print_warning(&format!("{text}; add --again to repeat it"));
+        } else if self.args.once.repeat && run.outcome == RunOutcome::Skipped {
+            output::print_notice(&text);
+        } else {
+            output::print_advice(&text);
         }
     }
 
@@ -196,7 +236,12 @@ impl Runner<'_> {
             Some(Start::Skipped(run)) => {
                 let text =
                     runs::skipped(&self.names[0], &runs::refreshed(&self.locks, &self.names[0], run.clone()).await);
-                Err(Failure::new(status::NOT_FREE, text + &self.zone_hint(&run, started).unwrap_or_default()))
+                let hint = match self.args.once.at {
+                    Some(_) => Some("; add --again to repeat it".to_owned()),
+                    None if run.outcome == RunOutcome::Skipped => None,
+                    None => self.zone_hint(&run, started),
+                };
+                Err(Failure::new(status::NOT_FREE, text + &hint.unwrap_or_default()))
             }
             None => Err(obstacle::of_try(&self.locks, self.names, self.args).await),
         }

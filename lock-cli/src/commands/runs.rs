@@ -69,9 +69,10 @@ pub(super) async fn refreshed(locks: &Locks, name: &LockName, run: RunRecord) ->
     runs.into_iter().find(|shown| shown.holder == run.holder).unwrap_or(run)
 }
 
-/// Describes a period that was already started.
+/// Describes a period that was already started, or that is left out on purpose.
 pub(super) fn skipped(name: &LockName, run: &RunRecord) -> String {
     let outcome = match run.outcome {
+        RunOutcome::Skipped => return format!("\"{name}\" skips its run for {}: {}", run.period, run.reason),
         RunOutcome::Running => String::new(),
         RunOutcome::Abandoned => ", and was abandoned".to_owned(),
         outcome => format!(", and {outcome}"),

@@ -49,6 +49,7 @@ mod signals;
 #[cfg(all(feature = "etcd", feature = "mysql", feature = "postgres", feature = "redis"))]
 mod soak;
 mod start;
+mod steering;
 mod steps;
 mod terminal;
 #[cfg(all(feature = "etcd", feature = "mysql", feature = "postgres", feature = "redis", feature = "zk"))]

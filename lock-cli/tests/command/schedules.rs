@@ -9,22 +9,22 @@ use serde_json::json;
 
 use crate::command::sandbox::{CommandOutput, Running, Sandbox, until};
 
-const NIGHTLY: &str = "0 3 * * *";
-const LOG_START: &str = "echo $LEASEHOLD_SCHEDULED_TIME $LEASEHOLD_ATTEMPT >> log";
+pub(super) const NIGHTLY: &str = "0 3 * * *";
+pub(super) const LOG_START: &str = "echo $LEASEHOLD_SCHEDULED_TIME $LEASEHOLD_ATTEMPT >> log";
 
 /// A host whose clock runs from a given time.
-struct Host<'a> {
+pub(super) struct Host<'a> {
     sandbox: &'a Sandbox,
     clock: WallClock,
     zone: &'a str,
 }
 
 impl<'a> Host<'a> {
-    fn new(sandbox: &'a Sandbox, zone: &'a str) -> Host<'a> {
+    pub(super) fn new(sandbox: &'a Sandbox, zone: &'a str) -> Host<'a> {
         Host { sandbox, clock: WallClock::new(), zone }
     }
 
-    fn at(&self, time: &str) -> &Self {
+    pub(super) fn at(&self, time: &str) -> &Self {
         self.clock.set(time.parse::<jiff::Timestamp>().unwrap().as_second() - jiff::Timestamp::now().as_second());
         self
     }
@@ -35,26 +35,26 @@ impl<'a> Host<'a> {
         command
     }
 
-    fn exec(&self, args: &[&str]) -> CommandOutput {
+    pub(super) fn exec(&self, args: &[&str]) -> CommandOutput {
         CommandOutput::of(self.command(args).output().unwrap())
     }
 
-    fn start(&self, options: &[&str], script: &str) -> Running {
+    pub(super) fn start(&self, options: &[&str], script: &str) -> Running {
         Running::spawn(&mut self.command(&[&["run"], options, &["job", "--", "sh", "-c", script]].concat()))
     }
 
-    fn run(&self, options: &[&str], script: &str) -> CommandOutput {
+    pub(super) fn run(&self, options: &[&str], script: &str) -> CommandOutput {
         self.start(options, script).end()
     }
 }
 
 #[track_caller]
-fn assert_silent(result: CommandOutput) {
+pub(super) fn assert_silent(result: CommandOutput) {
     assert_eq!((result.code, result.out.as_str(), result.err.as_str()), (Some(0), "", ""));
 }
 
 #[track_caller]
-fn assert_message(result: CommandOutput, code: i32, text: &str) {
+pub(super) fn assert_message(result: CommandOutput, code: i32, text: &str) {
     assert!(result.code == Some(code) && result.err.contains(text) && result.err.lines().count() == 1, "{result:?}");
 }
 
@@ -62,7 +62,7 @@ fn assert_message(result: CommandOutput, code: i32, text: &str) {
 fn planned_time_runs_once_and_skips_are_silent() {
     let sandbox = Sandbox::new();
     let host = Host::new(&sandbox, "Europe/London");
-    for time in ["2027-03-27T03:00:01Z", "2027-03-27T15:00:00Z", "2027-03-28T01:59:57Z", "2027-03-28T02:00:01Z"] {
+    for time in ["2027-03-27T03:00:01Z", "2027-03-27T04:00:00Z", "2027-03-28T01:59:57Z", "2027-03-28T02:00:01Z"] {
         assert_silent(host.at(time).run(&["--schedule", NIGHTLY], LOG_START));
     }
     assert_eq!(sandbox.read("log"), "2027-03-27T03:00:00+00:00 1\n2027-03-28T03:00:00+01:00 1\n");
@@ -310,6 +310,11 @@ fn bad_schedule_options_are_refused_in_one_line() {
         (&["--schedule", NIGHTLY, "--once-per", "1d"], "--once-per"),
         (&["--schedule", NIGHTLY, "--catch-up"], "--repeat"),
         (&["--schedule", NIGHTLY, "--max-attempts", "0"], "1 or more"),
+        (&["--schedule", NIGHTLY, "--repeat", "--catch-up=soon"], "expected a duration"),
+        (&["--schedule", NIGHTLY, "--at", "03:00"], "such as 2026-03-29T03:00"),
+        (&["--schedule", NIGHTLY, "--at", "2026-03-29T03:00", "--repeat"], "--repeat"),
+        (&["--schedule", NIGHTLY, "--again"], "--at"),
+        (&["--at", "2026-03-29T03:00"], "--schedule"),
         (&["--repeat"], "--schedule"),
         (&["--repeat", "--once-per", "1d"], "--repeat"),
     ] {

@@ -1,6 +1,6 @@
 //! Scheduled jobs beside the released commands, and the upgrade guide's way to change their lines.
 
-use crate::compat::program::Program;
+use crate::compat::program::{FOURTH, Program};
 
 const RELEASE: &str = "c64a118";
 const SCHEDULE: &str = "run --schedule 100y --time-zone UTC";
@@ -53,4 +53,47 @@ fn wrapped_line_excludes_both_the_old_line_and_the_new() {
     let today = Program::today(&format!("sqlite:{}", directory.path().join("locks.db").display()));
     assert_eq!(today.ok(&format!("{SCHEDULE} new -- leasehold run --once-per 100y old -- echo ran")), "ran");
     assert_eq!(today.ok(&format!("{SCHEDULE} new -- echo ran")), "");
+}
+
+#[test]
+#[ignore = "full tier"]
+fn release_ignores_a_pause_but_runs_nothing_twice() {
+    for (release, line) in [(RELEASE, "run -E 0 --once-per 100y"), (FOURTH, SCHEDULE)] {
+        let directory = tempfile::tempdir().unwrap();
+        let store = format!("sqlite:{}", directory.path().join("locks.db").display());
+        let old = Program::released(release, &store);
+        let new = Program::today(&store);
+        let run = |program: &Program, name: &str| program.ok(&format!("{line} {name} -- echo ran"));
+
+        // The period has run before the pause.
+        assert_eq!(run(&new, "done"), "ran");
+        new.ok("jobs pause done --for 1h");
+        assert_eq!([run(&old, "done"), run(&new, "done")], ["", ""], "{release}");
+        new.ok("jobs resume done");
+        assert_eq!([run(&old, "done"), run(&new, "done")], ["", ""], "{release}");
+
+        // The period is still due. The release runs it, and its write drops the pause.
+        new.ok("run --once-for earlier due -- true");
+        new.ok("jobs pause due --for 1h");
+        assert_eq!([run(&new, "due"), run(&old, "due")], ["", "ran"], "{release}");
+        new.expect(1, "jobs resume due");
+        assert_eq!([run(&new, "due"), run(&old, "due")], ["", ""], "{release}");
+    }
+}
+
+#[test]
+#[ignore = "full tier"]
+fn release_reads_the_records_of_an_edit_and_of_a_repeated_run() {
+    let directory = tempfile::tempdir().unwrap();
+    let store = format!("sqlite:{}", directory.path().join("locks.db").display());
+    let old = Program::released(FOURTH, &store);
+    let new = Program::today(&store);
+    assert_eq!(old.ok(&format!("{SCHEDULE} job -- echo ran")), "ran");
+    assert_eq!(new.ok(&format!("{SCHEDULE} --at 2000-01-01 --again job -- printenv LEASEHOLD_ATTEMPT")), "2");
+
+    let edit = "leasehold run --schedule 50y --repeat --catch-up job true &
+        until leasehold status --json job | grep -q skipped; do sleep 0.1; done; kill $!";
+    drop(new.spawn(edit));
+    old.ok("jobs --check job");
+    assert_eq!(old.ok(&format!("{SCHEDULE} job -- echo ran")), "");
 }

@@ -120,10 +120,28 @@ impl<G: Guard> Description<crate::Job<G>> {
         self.map(|job| job.started_at(time))
     }
 
+    /// Starts the run of this planned time by hand, like [`crate::Job::at`].
+    #[must_use]
+    pub fn at(self, time: SystemTime) -> Self {
+        self.map(|job| job.at(time))
+    }
+
+    /// Makes every start run, whatever the records say, like [`crate::Job::again`].
+    #[must_use]
+    pub fn again(self) -> Self {
+        self.map(crate::Job::again)
+    }
+
     /// Makes [`repeat`](Job::repeat) begin with the latest planned time, like [`crate::Job::catch_up`].
     #[must_use]
     pub fn catch_up(self) -> Self {
         self.map(crate::Job::catch_up)
+    }
+
+    /// Catches up only a run that is at most this late, like [`crate::Job::catch_up_within`].
+    #[must_use]
+    pub fn catch_up_within(self, limit: Duration) -> Self {
+        self.map(|job| job.catch_up_within(limit))
     }
 }
 

@@ -317,13 +317,40 @@ impl<G: Guard> Locks<G> {
         wait_for(self.0.jobs())
     }
 
-    /// Returns the status of each schedule that has records under this name.
+    /// Returns the health of each schedule that has records under this name.
+    ///
+    /// # Errors
+    ///
+    /// As [`crate::Locks::job_health`].
+    pub fn job_health(&self, name: impl AsRef<str>, grace: Option<Duration>) -> Result<Vec<crate::JobStatus>> {
+        wait_for(self.0.job_health(name, grace))
+    }
+
+    /// Like [`job_health`](Locks::job_health), with the same `grace` however short the period is.
     ///
     /// # Errors
     ///
     /// As [`crate::Locks::job_status`].
     pub fn job_status(&self, name: impl AsRef<str>, grace: Duration) -> Result<Vec<crate::JobStatus>> {
         wait_for(self.0.job_status(name, grace))
+    }
+
+    /// Stops a job from starting for `duration`. Returns false if the name has no run records.
+    ///
+    /// # Errors
+    ///
+    /// As [`crate::Locks::pause_job`].
+    pub fn pause_job(&self, name: impl AsRef<str>, duration: Duration) -> Result<bool> {
+        wait_for(self.0.pause_job(name, duration))
+    }
+
+    /// Ends a job's pause. Returns false if it was not paused.
+    ///
+    /// # Errors
+    ///
+    /// As [`crate::Locks::resume_job`].
+    pub fn resume_job(&self, name: impl AsRef<str>) -> Result<bool> {
+        wait_for(self.0.resume_job(name))
     }
 
     /// Deletes all records of a schedule that is no longer used.

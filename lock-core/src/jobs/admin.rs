@@ -1,16 +1,20 @@
-//! Showing, clearing and pruning run records.
+//! Showing, pausing, clearing and pruning jobs.
 
 use std::time::Duration;
 
 use futures_util::future::join_all;
 
 use super::calendar::Schedule;
+use super::format::Contents;
+use super::health::History;
+use super::identity;
 use super::log::RunLog;
+use super::pause::{Pause, Pauses};
 use super::record::{self, RunOutcome, RunRecord};
-use super::status::{self, History, JobStatus};
+use super::status::JobStatus;
 use crate::locks::{Guard, Locks};
 use crate::observe::Verb;
-use crate::types::{ErrorKind, Guarantees, LockName, Result};
+use crate::types::{Error, ErrorKind, Guarantees, LockName, Result};
 
 const PAGE_SIZE: usize = 500;
 const MAX_CONCURRENT_READS: usize = 16;
@@ -32,7 +36,7 @@ impl<G: Guard> Locks<G> {
         if log.engine.store.run_store().is_none() {
             return Ok(Vec::new());
         }
-        Ok(log.inspect().await?.into_iter().rev().collect())
+        Ok(log.inspect().await?.runs.into_iter().rev().collect())
     }
 
     /// Returns the names of all jobs that have records, in byte order.
@@ -75,11 +79,13 @@ impl<G: Guard> Locks<G> {
         Ok(names)
     }
 
-    /// Returns the status of each schedule that has records under this name, by this host's clock. The list is empty
+    /// Returns the health of each schedule that has records under this name, by this host's clock. The list is empty
     /// for an unknown job.
     ///
-    /// A run counts as missed if it has not started `grace` after its planned time, or by the next planned time. A
-    /// [`Period`](crate::Period) does not say when its run starts, so that is missed only when the period is over.
+    /// A schedule is unhealthy from a planned time that failed or was missed until a later one has succeeded. A run is
+    /// missed if it has not started `grace` after its planned time, or by the next planned time. The default is 5
+    /// minutes, or half the period if that is less. A job [per period](crate::Lock::once_per) has no planned time, so
+    /// its run is missed only when the period is over.
     ///
     /// # Errors
     ///
@@ -88,11 +94,80 @@ impl<G: Guard> Locks<G> {
     /// # Cancel safety
     ///
     /// This method is read-only and cancel safe.
-    pub async fn job_status(&self, name: impl AsRef<str>, grace: Duration) -> Result<Vec<JobStatus>> {
+    pub async fn job_health(&self, name: impl AsRef<str>, grace: Option<Duration>) -> Result<Vec<JobStatus>> {
         self.require(&Guarantees::NONE.run_records(true))?;
-        // Read first, so that a slow store makes no run look late.
-        let now = self.engine().clock.wall_time();
-        History { runs: &self.runs(name).await?, now, grace }.statuses()
+        let log = self.run_log(LockName::new(name)?);
+        let now = log.engine.clock.wall_time();
+        let mut contents = log.inspect().await?;
+        let read_at = log.engine.clock.wall_time();
+        contents.runs.reverse();
+        History { runs: &contents.runs, pauses: &contents.pauses, now, read_at, grace }.statuses()
+    }
+
+    /// Like [`job_health`](Locks::job_health), with the same `grace` however short the period is.
+    ///
+    /// # Errors
+    ///
+    /// As [`job_health`](Locks::job_health).
+    ///
+    /// # Cancel safety
+    ///
+    /// This method is read-only and cancel safe.
+    pub async fn job_status(&self, name: impl AsRef<str>, grace: Duration) -> Result<Vec<JobStatus>> {
+        self.job_health(name, Some(grace)).await
+    }
+
+    /// Stops all schedules of this job from starting for `duration`, in place of any current pause. Returns false,
+    /// and changes nothing, if the name has no run records.
+    ///
+    /// Planned times in the pause are skipped for good, and do not count as missed. A run in progress continues, an
+    /// earlier failure stands, and a start [by hand](crate::Job::at) still runs. Versions before 0.1.2 do not honour
+    /// a pause, and end it when they record a run.
+    ///
+    /// # Errors
+    ///
+    /// As [`clear_run`](Locks::clear_run); [`InvalidConfig`](ErrorKind::InvalidConfig) if `duration` is zero.
+    ///
+    /// # Cancel safety
+    ///
+    /// If the future is dropped, the job may or may not have been paused.
+    pub async fn pause_job(&self, name: impl AsRef<str>, duration: Duration) -> Result<bool> {
+        if duration.is_zero() {
+            return Err(Error::invalid_config("a pause of 0s has no effect; to end a pause, resume the job"));
+        }
+        let log = self.run_log(LockName::new(name)?);
+        let now_ms = record::unix_millis(log.engine.clock.wall_time());
+        let pause = Pause::new(now_ms, now_ms.saturating_add(record::millis(duration)));
+        let change = |contents: &mut Contents| {
+            let is_job = !contents.runs.is_empty();
+            if is_job {
+                contents.pauses.add(&pause);
+            }
+            is_job
+        };
+        log.update_contents(None, Locks::DEFAULT_CALL_TIMEOUT, change).await
+    }
+
+    /// Ends a [pause](Locks::pause_job), so that the job runs at its next planned time. Returns false if it was not
+    /// paused.
+    ///
+    /// # Errors
+    ///
+    /// As [`clear_run`](Locks::clear_run).
+    ///
+    /// # Cancel safety
+    ///
+    /// If the future is dropped, the job may or may not have been resumed.
+    pub async fn resume_job(&self, name: impl AsRef<str>) -> Result<bool> {
+        let log = self.run_log(LockName::new(name)?);
+        let seen = log.read_contents().await?.pauses;
+        let now_ms = record::unix_millis(log.engine.clock.wall_time());
+        if seen.active(now_ms).is_none() {
+            return Ok(false);
+        }
+        let change = |contents: &mut Contents| contents.pauses.resume(&seen, now_ms);
+        log.update_contents(None, Locks::DEFAULT_CALL_TIMEOUT, change).await?;
+        Ok(true)
     }
 
     /// Deletes all records of a schedule that is no longer used, so that it does not show as missed. Returns false if
@@ -107,7 +182,7 @@ impl<G: Guard> Locks<G> {
     /// As [`clear_run`](Locks::clear_run).
     pub async fn clear_schedule(&self, name: impl AsRef<str>, schedule: &Schedule) -> Result<bool> {
         let log = self.run_log(LockName::new(name)?);
-        let seen = status::take_runs_of(schedule, &mut log.read().await?);
+        let seen = identity::take_runs_of(schedule, &mut log.read().await?);
         remove(&log, &seen).await
     }
 
@@ -127,7 +202,7 @@ impl<G: Guard> Locks<G> {
         remove(&log, seen.as_slice()).await
     }
 
-    /// Deletes the records of jobs whose last run and last calendar period both ended more than `idle` ago, by
+    /// Deletes the records of jobs whose last run, calendar period and pause all ended more than `idle` ago, by
     /// this host's clock. Returns the number of jobs. Records that cannot be parsed are kept.
     ///
     /// # Errors
@@ -170,14 +245,18 @@ async fn remove(log: &RunLog, seen: &[RunRecord]) -> Result<bool> {
 
 async fn prune(log: &RunLog, cutoff_ms: u64) -> Result<bool> {
     let seen = log.inspect().await?;
-    if seen.is_empty() || seen.iter().any(|run| run.outcome == RunOutcome::Running || run.last_use_ms() > cutoff_ms) {
+    let last_use_ms = seen.runs.iter().map(RunRecord::last_use_ms).chain(seen.pauses.last_end_ms()).max();
+    let is_idle = last_use_ms.is_some_and(|last_use_ms| last_use_ms <= cutoff_ms);
+    if !is_idle || seen.runs.iter().any(|run| run.outcome == RunOutcome::Running) {
         return Ok(false);
     }
-    let change = |runs: &mut Vec<RunRecord>| {
-        if runs.iter().all(|run| seen.iter().any(|seen| seen.is(run))) {
-            runs.clear();
+    let change = |contents: &mut Contents| {
+        let has_no_new_run = contents.runs.iter().all(|run| seen.runs.iter().any(|seen| seen.is(run)));
+        if has_no_new_run && contents.pauses == seen.pauses {
+            contents.runs.clear();
+            contents.pauses = Pauses::default();
         }
-        runs.is_empty()
+        contents.runs.is_empty()
     };
-    log.update(None, Locks::DEFAULT_CALL_TIMEOUT, change).await
+    log.update_contents(None, Locks::DEFAULT_CALL_TIMEOUT, change).await
 }

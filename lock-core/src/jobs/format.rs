@@ -1,20 +1,21 @@
 //! The stored text that lists a job's recent runs, and which of them it keeps.
 //!
-//! The text is JSON: `{"format":1,"runs":[…],"missed":[…],"mark":{…}}`, with the runs in the order in which they
-//! started. Version 0.1.0 ignores `missed`, `mark` and the fields of a record that it does not know, and drops them
-//! when it writes.
+//! The text is JSON: `{"format":1,"runs":[…],"missed":[…],"skipped":[…],"pauses":[…],"mark":{…}}`, with the runs in
+//! the order in which they started. Earlier versions ignore the fields that they do not know, and drop them when they
+//! write.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use super::pause::Pauses;
 use super::record::{RunOutcome, RunRecord};
 use crate::contract::StoredRuns;
 use crate::types::{Error, FencingToken, HeldBy, Holder, HolderInfo, LockName, Result};
 
 const FORMAT: u32 = 1;
-/// The number of missed runs that are remembered for each job.
+/// The number of missed and skipped runs that are remembered for each job.
 const MISSED_KEPT: usize = 16;
 
 #[derive(Serialize, Deserialize)]
@@ -24,6 +25,11 @@ struct Stored<R> {
     /// Missed runs, each with its position among all records. In `runs`, version 0.1.0 would refuse their outcome.
     #[serde(default = "Vec::new", skip_serializing_if = "Vec::is_empty")]
     missed: Vec<(usize, R)>,
+    /// Skipped runs, likewise. In `missed`, version 0.1.1 would refuse their outcome.
+    #[serde(default = "Vec::new", skip_serializing_if = "Vec::is_empty")]
+    skipped: Vec<(usize, R)>,
+    #[serde(default, skip_serializing_if = "Pauses::is_empty")]
+    pauses: Pauses,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     mark: Option<Mark>,
 }
@@ -32,6 +38,7 @@ struct Stored<R> {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Contents {
     pub(crate) runs: Vec<RunRecord>,
+    pub(crate) pauses: Pauses,
     pub(crate) mark: Option<Mark>,
 }
 
@@ -39,14 +46,8 @@ impl Contents {
     /// Combines the contents of two stores. Of two records of one period, it keeps the more advanced.
     pub(crate) fn merge(a: Contents, b: Contents) -> Contents {
         let progress = |run: &RunRecord| {
-            let (outcome, has_schedule) = (run.outcome, run.schedule.is_some());
-            (
-                outcome == RunOutcome::Succeeded,
-                run.attempt,
-                run.started_ms,
-                outcome != RunOutcome::Running,
-                has_schedule,
-            )
+            let has_ended = run.outcome != RunOutcome::Running;
+            (run.has_succeeded(), run.attempt, run.started_ms, has_ended, run.schedule.is_some())
         };
         let mut runs = a.runs;
         for run in b.runs {
@@ -62,7 +63,8 @@ impl Contents {
             }
         }
         runs.sort_by_key(|run| run.started_ms);
-        Contents { runs, mark: a.mark.into_iter().chain(b.mark).max_by_key(|mark| mark.written_ms) }
+        let pauses = Pauses::merge(a.pauses, b.pauses);
+        Contents { runs, pauses, mark: a.mark.into_iter().chain(b.mark).max_by_key(|mark| mark.written_ms) }
     }
 }
 
@@ -79,9 +81,13 @@ fn decode(name: &LockName, text: &str) -> Result<Contents> {
     let why = match serde_json::from_str(text) {
         Ok(Version { format }) if format != FORMAT => format!("they have format {format}; upgrade leasehold"),
         _ => match serde_json::from_str(text) {
-            Ok(Stored { mut runs, missed, mark, .. }) => {
-                missed.into_iter().for_each(|(at, run)| runs.insert(at.min(runs.len()), run));
-                return Ok(Contents { runs, mark });
+            Ok(Stored { mut runs, missed, skipped, pauses, mark, .. }) => {
+                let mut not_started: Vec<(usize, RunRecord)> = missed.into_iter().chain(skipped).collect();
+                not_started.sort_by_key(|(at, _)| *at);
+                for (at, run) in not_started {
+                    runs.insert(at.min(runs.len()), run);
+                }
+                return Ok(Contents { runs, pauses, mark });
             }
             Err(error) => format!("{error}; delete them in the store"),
         },
@@ -89,19 +95,25 @@ fn decode(name: &LockName, text: &str) -> Result<Contents> {
     Err(Error::unexpected_reply(format!("cannot read the run records of \"{name}\": {why}")))
 }
 
-/// Encodes the mark and the most recent runs that fit; `None` if there is nothing to store.
-pub(crate) fn encode(Contents { runs, mark }: &Contents) -> Option<String> {
+/// Encodes the mark, the pauses and the most recent runs that fit; `None` if there is nothing to store.
+pub(crate) fn encode(Contents { runs, pauses, mark }: &Contents) -> Option<String> {
     let mut runs: Vec<_> = runs.iter().collect();
-    // Missed runs have their own limit, so that a long outage evicts no real run.
-    for (missed, limit) in [(false, RunRecord::KEPT), (true, MISSED_KEPT)] {
-        while runs.iter().filter(|run| is_missed(run) == missed).count() > limit {
-            evict(&mut runs, |run| is_missed(run) == missed);
+    // Runs that never started have their own limit, so that a long outage evicts no real run.
+    for (was_started, limit) in [(true, RunRecord::KEPT), (false, MISSED_KEPT)] {
+        while runs.iter().filter(|run| run.was_started() == was_started).count() > limit {
+            evict(&mut runs, |run| run.was_started() == was_started);
         }
     }
-    while !runs.is_empty() || mark.is_some() {
-        let missed = runs.iter().copied().enumerate().filter(|(_, run)| is_missed(run)).collect();
-        let started = runs.iter().copied().filter(|run| !is_missed(run)).collect();
-        let text = serde_json::to_string(&Stored { format: FORMAT, runs: started, missed, mark: mark.clone() }).ok()?;
+    while !runs.is_empty() || !pauses.is_empty() || mark.is_some() {
+        let stored = Stored {
+            format: FORMAT,
+            runs: runs.iter().copied().filter(|run| run.was_started()).collect(),
+            missed: with_positions(&runs, RunOutcome::Missed),
+            skipped: with_positions(&runs, RunOutcome::Skipped),
+            pauses: pauses.clone(),
+            mark: mark.clone(),
+        };
+        let text = serde_json::to_string(&stored).ok()?;
         if text.len() <= StoredRuns::MAX_BYTES || runs.is_empty() {
             return Some(text);
         }
@@ -110,12 +122,13 @@ pub(crate) fn encode(Contents { runs, mark }: &Contents) -> Option<String> {
     None
 }
 
-fn is_missed(run: &RunRecord) -> bool {
-    run.outcome == RunOutcome::Missed
+fn with_positions<'r>(runs: &[&'r RunRecord], outcome: RunOutcome) -> Vec<(usize, &'r RunRecord)> {
+    runs.iter().copied().enumerate().filter(|(_, run)| run.outcome == outcome).collect()
 }
 
 /// Removes the oldest candidate of the schedule that has the most, so that a frequent schedule cannot push out a rare
-/// one. The schedule's last success stays while there is an alternative.
+/// one. While there is an alternative, it keeps the schedule's last success, and its last regular run, which many
+/// runs by hand would otherwise let start again.
 fn evict(runs: &mut Vec<&RunRecord>, is_candidate: impl Fn(&RunRecord) -> bool) {
     let mut schedules = BTreeMap::<_, Vec<usize>>::new();
     for (at, run) in runs.iter().enumerate().filter(|(_, run)| is_candidate(run)) {
@@ -123,7 +136,10 @@ fn evict(runs: &mut Vec<&RunRecord>, is_candidate: impl Fn(&RunRecord) -> bool) 
     }
     let Some(own) = schedules.into_values().max_by_key(|own| (own.len(), Reverse(own[0]))) else { return };
     let last_success = own.iter().rfind(|at| runs[**at].outcome == RunOutcome::Succeeded);
-    runs.remove(if last_success == own.first() && own.len() > 2 { own[1] } else { own[0] });
+    let last_regular = own.iter().rfind(|at| !runs[**at].manual);
+    let kept = [last_success, last_regular, own.last()];
+    let oldest = own.iter().find(|at| !kept.contains(&Some(*at))).unwrap_or(&own[0]);
+    runs.remove(*oldest);
 }
 
 /// Shows that a holder has begun its work and has not released the lock. It is stored with the lock's run records.
@@ -160,7 +176,7 @@ mod tests {
     }
 
     fn encode(runs: &[RunRecord]) -> Option<String> {
-        super::encode(&Contents { runs: runs.to_vec(), mark: None })
+        super::encode(&Contents { runs: runs.to_vec(), ..Contents::default() })
     }
 
     #[test]
@@ -169,7 +185,8 @@ mod tests {
         let running = RunRecord { outcome: RunOutcome::Running, ..failed.clone() };
         let retried = RunRecord { attempt: 3, ..running.clone() };
         let earlier = RunRecord { period: "2026-03-28".to_owned(), started_ms: 1, ..failed.clone() };
-        let of = |runs: &[&RunRecord]| Contents { runs: runs.iter().copied().cloned().collect(), mark: None };
+        let of =
+            |runs: &[&RunRecord]| Contents { runs: runs.iter().copied().cloned().collect(), ..Contents::default() };
         for (a, b, merged) in [
             (of(&[&running]), of(&[&failed]), of(&[&failed])),
             (of(&[&failed]), of(&[&earlier, &retried]), of(&[&earlier, &retried])),

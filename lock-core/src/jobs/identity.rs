@@ -1,6 +1,6 @@
 //! [`RunId`]: which period a start belongs to, and which records are of the same period.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::calendar::{Interval, Schedule};
@@ -53,6 +53,10 @@ impl RunId {
             return run.period == self.text();
         };
         if has_interval(run, interval) {
+            // Parsing the record's schedule is slow, and seldom needed.
+            if run.schedule.as_deref() == Some(schedule.text()) {
+                return true;
+            }
             // In one zone, two schedules can share an interval, as "daily" and "on weekdays" do on Tuesday.
             return Schedule::of_run(run).is_none_or(|other| {
                 other.has_same_times(schedule) || other.offset_at(interval.start) != schedule.offset_at(interval.start)
@@ -98,6 +102,15 @@ pub(super) fn adopt(schedule: &Schedule, runs: &mut [RunRecord]) {
     for run in runs.iter_mut().filter(|run| run.schedule.is_none() && is_interval_of(schedule, run)) {
         schedule.describe(run);
     }
+}
+
+/// Removes the records of this schedule from `runs`, and returns them.
+pub(super) fn take_runs_of(schedule: &Schedule, runs: &mut Vec<RunRecord>) -> Vec<RunRecord> {
+    adopt(schedule, runs);
+    // Comparing two schedules is slow, so each spelling is compared once.
+    let mut spellings = BTreeMap::new();
+    let is_same = |run: &RunRecord| Schedule::of_run(run).is_some_and(|other| other.has_same_times(schedule));
+    runs.extract_if(.., |run| *spellings.entry(run.schedule.clone()).or_insert_with(|| is_same(run))).collect()
 }
 
 fn is_interval_of(schedule: &Schedule, run: &RunRecord) -> bool {

@@ -6,10 +6,11 @@ use super::calendar::{Interval, Period, Schedule};
 use super::identity::RunId;
 use super::log::RunLog;
 use super::passed::PassedTimes;
+use super::rules::{Retries, Rules, Trigger};
 use super::run::Start;
-use super::start::{Retries, Starter};
+use super::start::Starter;
 use crate::locks::{Guard, Lock, LockGuard};
-use crate::types::{Guarantees, Result};
+use crate::types::{Error, Guarantees, Result};
 
 /// The defaults of [`Job::retry`] on a schedule.
 const DEFAULT_ATTEMPTS: u32 = 3;
@@ -41,7 +42,11 @@ pub struct Job<G: Guard = LockGuard> {
     also: Vec<Lock<G>>,
     pub(super) plan: Plan,
     pub(super) started_at: Option<SystemTime>,
-    pub(super) catches_up: bool,
+    /// The planned time that an operator named.
+    at: Option<SystemTime>,
+    pub(super) trigger: Trigger,
+    /// How late the first run of a loop may be, if it catches up.
+    pub(super) catch_up_limit: Option<Duration>,
     pub(super) passed: PassedTimes,
     pub(super) retries: bool,
     max_attempts: Option<u32>,
@@ -65,6 +70,7 @@ impl<G: Guard> Lock<G> {
     /// the next planned time or this lock's own [`wait`](Lock::wait) limit. If no host has started the run by then,
     /// it is recorded as [missed](crate::RunOutcome::Missed), and the start fails.
     pub fn on_schedule(mut self, schedule: Schedule) -> Job<G> {
+        schedule.warn_of_mistakes();
         self.ignore_default_wait();
         Job::new(self, Plan::Schedule(schedule))
     }
@@ -87,17 +93,18 @@ impl<G: Guard> Lock<G> {
 /// # Settings
 impl<G: Guard> Job<G> {
     fn new(lock: Lock<G>, plan: Plan) -> Job<G> {
-        let (started_at, max_attempts, retry_delay) = (None, None, None);
         Job {
             lock,
             also: Vec::new(),
             plan,
-            started_at,
-            catches_up: false,
+            started_at: None,
+            at: None,
+            trigger: Trigger::Regular,
+            catch_up_limit: None,
             passed: PassedTimes::default(),
             retries: false,
-            max_attempts,
-            retry_delay,
+            max_attempts: None,
+            retry_delay: None,
         }
     }
 
@@ -121,7 +128,7 @@ impl<G: Guard> Job<G> {
         Job { max_attempts: Some(attempts), ..self.retry() }
     }
 
-    /// Enables [`retry`](Job::retry), with this pause between the end of an attempt and the next.
+    /// Enables [`retry`](Job::retry), with this delay between the end of an attempt and the next.
     #[must_use]
     pub fn retry_delay(self, delay: Duration) -> Self {
         Job { retry_delay: Some(delay), ..self.retry() }
@@ -140,6 +147,28 @@ impl<G: Guard> Job<G> {
     #[must_use]
     pub fn started_at(self, time: SystemTime) -> Self {
         Job { started_at: Some(time), ..self }
+    }
+
+    /// Starts the run of this planned time by hand, however long ago it was, and even if the job is
+    /// [paused](crate::Locks::pause_job). As usual, a time that has a run is skipped unless it may be
+    /// [retried](Job::retry). The start waits like a lock, and records no missed run.
+    ///
+    /// The start fails with [`InvalidConfig`](crate::ErrorKind::InvalidConfig) if `time` is not a planned time, has not
+    /// come yet, or is so old that its record may have been dropped.
+    #[must_use]
+    pub fn at(mut self, time: SystemTime) -> Self {
+        self.at = Some(time);
+        if self.trigger != Trigger::Again {
+            self.trigger = Trigger::Manual;
+        }
+        self
+    }
+
+    /// Makes **every start** run, as the next attempt of its period, whatever the records say. Use it with
+    /// [`at`](Job::at) to repeat a run by hand. The new record replaces the old one.
+    #[must_use]
+    pub fn again(self) -> Self {
+        Job { trigger: Trigger::Again, ..self }
     }
 }
 
@@ -186,15 +215,37 @@ impl<G: Guard> Job<G> {
 
     fn starter(&self) -> Result<Starter<'_, G>> {
         let log = self.run_log()?;
-        let time = self.started_at.unwrap_or_else(|| log.engine.clock.wall_time());
-        let id = match &self.plan {
-            Plan::Schedule(schedule) => RunId::Planned(schedule.clone(), schedule.interval_of_start(time)?),
-            Plan::Period(schedule) => RunId::Planned(schedule.clone(), schedule.interval_at(time)?),
-            Plan::Id(id) => RunId::given(id)?,
+        let now = log.engine.clock.wall_time();
+        let id = self.run_id(now)?;
+        let scheduled = if matches!(self.plan, Plan::Schedule(_)) { id.interval() } else { None };
+        let retries = self.retries(scheduled);
+        let ends_at = if self.trigger.is_manual() { None } else { scheduled.map(|interval| interval.end) };
+        let rules = Rules {
+            id,
+            trigger: self.trigger,
+            retries,
+            started_at: self.started_at.unwrap_or(now),
+            ends_at,
+            unconfirmed: Vec::new(),
+            delayed_after: None,
         };
-        let scheduled = id.interval().filter(|_| matches!(self.plan, Plan::Schedule(_)));
-        let (retries, ends_at) = (self.retries(scheduled), scheduled.map(|interval| interval.end));
-        Ok(Starter::new(&self.lock, &self.also, log, id, retries, ends_at))
+        Ok(Starter::new(&self.lock, &self.also, log, rules))
+    }
+
+    fn run_id(&self, now: SystemTime) -> Result<RunId> {
+        let time = self.started_at.unwrap_or(now);
+        let (schedule, interval) = match (&self.plan, self.at) {
+            (Plan::Id(id), None) => return RunId::given(id),
+            (Plan::Id(_), Some(_)) => {
+                return Err(Error::invalid_config("a job for one ID has no planned times; use on_schedule"));
+            }
+            (Plan::Schedule(schedule) | Plan::Period(schedule), Some(at)) => {
+                (schedule, named_interval(schedule, at, now)?)
+            }
+            (Plan::Schedule(schedule), None) => (schedule, schedule.interval_of_start(time)?),
+            (Plan::Period(schedule), None) => (schedule, schedule.interval_at(time)?),
+        };
+        Ok(RunId::Planned(schedule.clone(), interval))
     }
 
     pub(super) fn retries(&self, scheduled: Option<&Interval>) -> Retries {
@@ -205,6 +256,22 @@ impl<G: Guard> Job<G> {
         };
         Retries { attempts: self.max_attempts.unwrap_or(attempts), delay: self.retry_delay.unwrap_or(delay) }
     }
+}
+
+/// The period that begins at `time`, which must be a planned time that has come.
+fn named_interval(schedule: &Schedule, time: SystemTime, now: SystemTime) -> Result<Interval> {
+    let interval = schedule.interval_at(time)?;
+    if interval.start != time {
+        let next = schedule.interval_at(interval.end)?;
+        let text = format!("'{schedule}' plans no run at that time; the nearest are {} and {}", interval.id, next.id);
+        return Err(Error::invalid_config(text));
+    }
+    let latest = schedule.interval_of_start(now)?;
+    if time > latest.start {
+        let text = format!("the run for {} is not due yet; the latest planned time is {}", interval.id, latest.id);
+        return Err(Error::invalid_config(text));
+    }
+    Ok(interval)
 }
 
 impl<G: Guard> Clone for Job<G> {

@@ -43,21 +43,22 @@ impl RunLog {
         Ok(self.read_contents().await?.runs)
     }
 
-    /// The runs, with those that lost their lock without an outcome shown as abandoned.
-    pub(super) async fn inspect(&self) -> Result<Vec<RunRecord>> {
-        let earlier = self.read().await?;
-        if earlier.iter().all(|run| run.outcome != RunOutcome::Running) {
+    /// The contents, with the runs that lost their lock without an outcome shown as abandoned.
+    pub(super) async fn inspect(&self) -> Result<Contents> {
+        let earlier = self.read_contents().await?;
+        if earlier.runs.iter().all(|run| run.outcome != RunOutcome::Running) {
             return Ok(earlier);
         }
         let holders = self.engine.bounded(Verb::Inspect, self.engine.store.inspect(&self.name, Space::Locks)).await?;
         // A run may have ended, or begun, since the first read.
-        let mut runs = self.read().await?;
-        for run in runs.iter_mut().filter(|run| run.outcome == RunOutcome::Running && earlier.contains(run)) {
-            if !holders.iter().any(|by| by.holder == Some(run.holder) && !by.vacant) {
+        let mut contents = self.read_contents().await?;
+        for run in &mut contents.runs {
+            let was_running = run.outcome == RunOutcome::Running && earlier.runs.contains(run);
+            if was_running && !holders.iter().any(|by| by.holder == Some(run.holder) && !by.vacant) {
                 run.outcome = RunOutcome::Abandoned;
             }
         }
-        Ok(runs)
+        Ok(contents)
     }
 
     /// Applies `change` to the runs and stores the result, retrying for up to `timeout`. With a `lease`, the

@@ -7,10 +7,13 @@
 //! | `identity` | which records belong to a start's period |
 //! | `log` | reads the stored text, and changes it by compare-and-swap |
 //! | `run` | [`Run`]: a started run, which records its outcome |
+//! | `pause` | the times in which a job must not start |
+//! | `rules`, `warnings` | whether a start may run its period; signs of a wrong clock, zone or scheduler |
 //! | `start` | waits for the lock and records a run, or records that it was missed |
 //! | `job`, `work`, `repeat` | [`Job`]: its settings, its forms of `run`, and the loop over planned times |
 //! | `passed`, `unfinished` | what that loop skips after a clock is set back, and retries after a restart |
-//! | `status`, `admin` | [`JobStatus`]; showing, clearing and pruning records |
+//! | `status`, `health` | [`JobStatus`], and how it follows from the records |
+//! | `admin` | showing, pausing, clearing and pruning jobs |
 //! | `abandonment` | the mark that reports a dead holder to the next one; it is stored with the records |
 
 // Rustdoc lists methods in the order of their modules, so those with the most common ones come first.
@@ -25,17 +28,21 @@ mod admin;
 mod abandonment;
 mod calendar;
 pub(crate) mod format;
+mod health;
 mod identity;
 mod log;
 mod passed;
+mod pause;
 mod record;
+mod rules;
 mod run;
 mod start;
 mod status;
 mod unfinished;
+mod warnings;
 
 pub use self::calendar::{Period, Schedule};
 pub use self::job::Job;
 pub use self::record::{RunOutcome, RunRecord};
 pub use self::run::{Run, Start};
-pub use self::status::{JobState, JobStatus};
+pub use self::status::{DueRun, JobState, JobStatus};

@@ -7,13 +7,16 @@ use serde::{Deserialize, Serialize};
 
 use crate::types::Holder;
 
+/// How far the clocks of two hosts may differ before a record counts as coming from the future.
+const MAX_CLOCK_DIFFERENCE: Duration = Duration::from_secs(60);
+
 /// The latest attempt to run a job in one period.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct RunRecord {
     /// The ID of the period.
     pub period: String,
-    /// The number of this attempt, from 1. It is 0 for a missed run.
+    /// The number of this attempt, from 1. It is 0 for a missed or skipped run.
     pub attempt: u32,
     /// The holder of the job's lock.
     pub holder: Holder,
@@ -44,6 +47,15 @@ pub struct RunRecord {
     /// That zone's offset at the end of the period, in seconds east of UTC.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) utc_offset_s: Option<i32>,
+    /// True if `schedule` is a period whose run is due at its start, not at any time within it.
+    #[serde(default, skip_serializing_if = "is_false")]
+    pub(super) planned: bool,
+    /// True if an operator started the run.
+    #[serde(default, skip_serializing_if = "is_false")]
+    pub(super) manual: bool,
+    /// True if this attempt replaced one that had succeeded.
+    #[serde(default, skip_serializing_if = "is_false")]
+    pub(super) repeats_success: bool,
 }
 
 /// The state of a run.
@@ -61,6 +73,9 @@ pub enum RunOutcome {
     Abandoned,
     /// No host could start it in time. A host that still can replaces this record.
     Missed,
+    /// It was left out on purpose, as the [reason](RunRecord::reason) says. A start returns such a record during a
+    /// [pause](crate::Locks::pause_job), and for a time that it does not [catch up](crate::Job::catch_up).
+    Skipped,
 }
 
 impl RunRecord {
@@ -99,6 +114,25 @@ impl RunRecord {
             == (&other.period, other.attempt, other.holder, other.started_ms)
     }
 
+    /// False for a missed or skipped run.
+    pub(super) fn was_started(&self) -> bool {
+        !matches!(self.outcome, RunOutcome::Missed | RunOutcome::Skipped)
+    }
+
+    /// True if this attempt succeeded, or repeats one that did.
+    pub(super) fn has_succeeded(&self) -> bool {
+        self.outcome == RunOutcome::Succeeded || self.repeats_success
+    }
+
+    /// True if a job with this limit makes no further attempt in the period.
+    pub(super) fn is_final(&self, max_attempts: u32) -> bool {
+        self.has_succeeded() || self.outcome == RunOutcome::Skipped || self.attempt >= max_attempts
+    }
+
+    pub(super) fn is_from_future(&self, now: SystemTime) -> bool {
+        self.started().duration_since(now).is_ok_and(|lead| lead > MAX_CLOCK_DIFFERENCE)
+    }
+
     /// The end of the run, or its start if it recorded none.
     pub(super) fn ended_ms(&self) -> u64 {
         self.started_ms.saturating_add(self.duration_ms.unwrap_or(0))
@@ -118,8 +152,13 @@ impl fmt::Display for RunOutcome {
             RunOutcome::Failed => "failed",
             RunOutcome::Abandoned => "abandoned",
             RunOutcome::Missed => "missed",
+            RunOutcome::Skipped => "skipped",
         })
     }
+}
+
+fn is_false(flag: &bool) -> bool {
+    !flag
 }
 
 /// Cuts a reason to [`RunRecord::MAX_TEXT_BYTES`].

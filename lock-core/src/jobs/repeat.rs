@@ -11,6 +11,7 @@ use super::calendar::{Interval, Schedule};
 use super::identity::RunId;
 use super::job::{Job, Plan};
 use super::passed::MAX_CLOCK_STEP;
+use super::rules::Trigger;
 use super::run::Run;
 use super::unfinished::wait_for_unfinished_run;
 use super::work::OnLoss;
@@ -24,14 +25,24 @@ use crate::types::{Error, ErrorKind, Result};
 impl<G: Guard> Job<G> {
     /// Makes [`repeat`](Job::repeat) begin with the latest planned time instead of the next one, so that a run that
     /// was missed while all hosts were down takes place late. A new job therefore runs at once.
+    ///
+    /// A new schedule on a name that has records of another counts as an edit. The time that it planned before the
+    /// edit is recorded as [skipped](crate::RunOutcome::Skipped), because the old schedule has done that work.
     #[must_use]
-    pub fn catch_up(mut self) -> Self {
-        self.catches_up = true;
+    pub fn catch_up(self) -> Self {
+        self.catch_up_within(Duration::MAX)
+    }
+
+    /// Like [`catch_up`](Job::catch_up), but the late run starts at most `limit` after its planned time.
+    #[must_use]
+    pub fn catch_up_within(mut self, limit: Duration) -> Self {
+        self.catch_up_limit = Some(limit);
         self
     }
 
     /// Runs `work` at each planned time that no other host runs, with [retries](Job::retry) if they are enabled, until
     /// the handle is closed. Failed runs, missed runs and outages are logged as warnings, and do not end the loop.
+    /// A panic of `work` does end it.
     ///
     /// [`tick`](Job::tick) describes what happens after a restart, or when the clock is set back.
     ///
@@ -99,7 +110,8 @@ impl<G: Guard> Job<G> {
     /// # Errors
     ///
     /// [`Closed`](ErrorKind::Closed) once the handle is closed; [`InvalidConfig`](ErrorKind::InvalidConfig) for a job
-    /// without a schedule; [`InvalidName`](ErrorKind::InvalidName) or [`TooWeak`](ErrorKind::TooWeak) as for a start.
+    /// without a schedule, or one that is started [by hand](Job::at);
+    /// [`InvalidName`](ErrorKind::InvalidName) or [`TooWeak`](ErrorKind::TooWeak) as for a start.
     ///
     /// # Cancel safety
     ///
@@ -108,8 +120,12 @@ impl<G: Guard> Job<G> {
         let (Plan::Schedule(schedule) | Plan::Period(schedule)) = self.plan.clone() else {
             return Err(Error::invalid_config("a job for one ID cannot be repeated; use on_schedule or once_per"));
         };
+        if self.trigger.is_manual() {
+            return Err(Error::invalid_config("a job that is started by hand cannot be repeated; remove at and again"));
+        }
         let engine = self.run_log()?.engine;
-        let mut latest = engine.clock.wall_time();
+        let began = engine.clock.wall_time();
+        let mut latest = began;
         let mut next = self.next_time(&schedule, latest)?;
         // A process that has just started may replace one that was interrupted in the current period.
         let resumes = self.retries && self.started_at.is_none();
@@ -138,12 +154,19 @@ impl<G: Guard> Job<G> {
             }
         };
         let period = schedule.period_of_start(planned)?;
+        self.trigger = match self.catch_up_limit {
+            Some(max_lateness) if self.started_at.is_none() && period.start < began => {
+                Trigger::CatchUp { max_lateness }
+            }
+            _ => Trigger::Regular,
+        };
         // A period that is over gets no run, so it is still due if the clock returns to it.
         if latest < period.end {
             self.passed.add(period);
         }
         self.lock.ignore_default_wait();
-        (self.plan, self.started_at) = (Plan::Schedule(schedule), Some(planned));
+        self.plan = Plan::Schedule(schedule);
+        self.started_at = Some(planned);
         Ok(())
     }
 
@@ -184,7 +207,9 @@ impl<G: Guard> Job<G> {
 
     fn next_time(&self, schedule: &Schedule, now: SystemTime) -> Result<SystemTime> {
         let current = schedule.interval_at(now)?;
-        let Some(last) = self.started_at else { return Ok(if self.catches_up { now } else { current.end }) };
+        let Some(last) = self.started_at else {
+            return Ok(if self.catch_up_limit.is_some() { now } else { current.end });
+        };
         let next = schedule.interval_of_start(last)?.end;
         if next >= current.start {
             return Ok(next);

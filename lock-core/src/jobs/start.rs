@@ -1,14 +1,20 @@
 //! [`Starter`]: waits for a job's locks and records its run, or records that the run was missed.
+//!
+//! Work begins only after its record is confirmed, and that write requires both the lock and unchanged records. So
+//! every read before it is only a shortcut, and the [`Rules`] are applied again to the text that the write replaces.
 
 use std::pin::pin;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use tokio::time::Instant;
 
+use super::format::Contents;
 use super::identity::{self, RunId};
 use super::log::RunLog;
 use super::record::{self, RunOutcome, RunRecord};
+use super::rules::{Bar, Rules, Trigger, Verdict};
 use super::run::{Run, Start};
+use super::warnings;
 use crate::engine::Phase;
 use crate::input::likely_mistake::MISTAKE_TARGET;
 use crate::internal::{Denials, final_error, is_denial, report_retry};
@@ -19,63 +25,41 @@ use crate::types::{Effect, Error, ErrorKind, FencingToken, Holder, Moment, Resul
 /// The bounds of the interval at which a waiting host checks whether another has started the period.
 const MIN_POLL_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_POLL_INTERVAL: Duration = Duration::from_secs(60);
-/// The pause after an error of the store.
+/// The delay after an error of the store.
 const ERROR_DELAY: Duration = Duration::from_millis(250);
-/// The pause after a refusal of access. It is longer, because servers log and count each one.
+/// The delay after a refusal of access. It is longer, because servers log and count each one.
 const DENIAL_DELAY: Duration = Duration::from_secs(1);
 /// How long a host that has just acquired the lock may need to record its run.
 const RECORD_TIME: Duration = Duration::from_secs(2);
-
-/// The limits on further attempts in one period.
-#[derive(Clone, Copy)]
-pub(super) struct Retries {
-    pub(super) attempts: u32,
-    pub(super) delay: Duration,
-}
 
 /// One start of a job.
 pub(super) struct Starter<'a, G: Guard> {
     lock: &'a Lock<G>,
     also: &'a [Lock<G>],
     log: RunLog,
-    id: RunId,
-    retries: Retries,
-    /// The next planned time, for a job on a schedule.
-    ends_at: Option<SystemTime>,
+    rules: Rules,
     /// The end of the lock's wait limit.
     wait_until: Option<Moment>,
-    /// Holders under which this start tried to write its record. Such a record may exist, but its work never began.
-    unconfirmed: Vec<Holder>,
-    /// The failed attempt that this start's record replaces.
+    /// The attempt that this start's record replaces.
     replaced: Option<RunRecord>,
-    /// The attempt whose retry delay this start has waited out.
-    paused_after: Option<u32>,
 }
 
-/// What the records say about a period.
-enum Verdict {
-    Due,
-    /// This attempt may be retried after a delay.
-    Pause(RunRecord, Duration),
-    /// This run makes another attempt unnecessary.
-    Done(RunRecord),
+/// The result of one try to start the period.
+#[allow(clippy::large_enum_variant, reason = "it is matched at once")]
+enum Attempt<G: Guard> {
+    Started(Run<G>),
+    /// The period needs no run from this start.
+    Skipped(RunRecord),
+    /// This failed attempt may be retried after a delay.
+    Delayed(RunRecord, Duration),
+    /// The next planned time has come.
+    PeriodOver,
 }
-
-/// The result of one acquisition: a run, or the reason why there is none.
-type Attempt<G> = std::result::Result<Run<G>, Verdict>;
 
 impl<'a, G: Guard> Starter<'a, G> {
-    pub(super) fn new(
-        lock: &'a Lock<G>,
-        also: &'a [Lock<G>],
-        log: RunLog,
-        id: RunId,
-        retries: Retries,
-        ends_at: Option<SystemTime>,
-    ) -> Starter<'a, G> {
+    pub(super) fn new(lock: &'a Lock<G>, also: &'a [Lock<G>], log: RunLog, rules: Rules) -> Starter<'a, G> {
         let wait_until = lock.wait_limit().map(|limit| log.engine.clock.now().after(limit));
-        let (unconfirmed, replaced, paused_after) = (Vec::new(), None, None);
-        Starter { lock, also, log, id, retries, ends_at, wait_until, unconfirmed, replaced, paused_after }
+        Starter { lock, also, log, rules, wait_until, replaced: None }
     }
 
     pub(super) async fn start(mut self) -> Result<Start<G>> {
@@ -83,22 +67,22 @@ impl<'a, G: Guard> Starter<'a, G> {
         loop {
             let began = Instant::now();
             let error = match self.attempt().await {
-                Ok(Ok(run)) => return Ok(Start::Started(run)),
-                Ok(Err(Verdict::Done(run))) => return Ok(Start::Skipped(run)),
-                Ok(Err(Verdict::Pause(run, delay))) => {
+                Ok(Attempt::Started(run)) => return Ok(Start::Started(run)),
+                Ok(Attempt::Skipped(run)) => return Ok(Start::Skipped(run)),
+                Ok(Attempt::Delayed(run, delay)) => {
                     if self.time_to_next_run().is_some_and(|left| left <= delay) {
                         return Ok(Start::Skipped(run));
                     }
                     self.sleep(delay).await;
-                    self.paused_after = Some(run.attempt);
+                    self.rules.delayed_after = Some(run.attempt);
                     self.wait_until = self.wait_until.map(|until| until.after(delay));
                     continue;
                 }
-                Ok(Err(Verdict::Due)) => Error::contended("the next planned time has come".to_owned(), None),
+                Ok(Attempt::PeriodOver) => Error::contended("the next planned time has come".to_owned(), None),
                 Err(error) => error,
             };
-            if self.ends_at.is_none() || !(error.is_retryable() || error.kind() == ErrorKind::Lost || is_denial(&error))
-            {
+            let may_pass = error.is_retryable() || error.kind() == ErrorKind::Lost || is_denial(&error);
+            if !self.is_scheduled() || !may_pass {
                 return Err(final_error(error));
             }
             denials.note_after(began, &error)?;
@@ -119,7 +103,7 @@ impl<'a, G: Guard> Starter<'a, G> {
     }
 
     pub(super) async fn try_start(mut self) -> Result<Option<Start<G>>> {
-        if let Some(run) = self.find_done().await? {
+        if let Some(run) = self.find_skip().await? {
             return Ok(Some(Start::Skipped(run)));
         }
         self.log.engine.lifecycle.refuse_from(self.final_phase())?;
@@ -129,51 +113,41 @@ impl<'a, G: Guard> Starter<'a, G> {
         };
         let Some(guards) = guards else { return Ok(None) };
         Ok(match self.record(guards).await? {
-            Ok(run) => Some(Start::Started(run)),
-            Err(Verdict::Done(run)) => Some(Start::Skipped(run)),
-            Err(_) => None,
+            Attempt::Started(run) => Some(Start::Started(run)),
+            Attempt::Skipped(run) => Some(Start::Skipped(run)),
+            Attempt::Delayed(..) | Attempt::PeriodOver => None,
         })
     }
 
     /// Waits for the locks and records a run, unless another host starts the period first.
     async fn attempt(&mut self) -> Result<Attempt<G>> {
-        match self.find_done().await {
-            Ok(Some(run)) => return Ok(Err(Verdict::Done(run))),
+        match self.find_skip().await {
+            Ok(Some(run)) => return Ok(Attempt::Skipped(run)),
             Ok(None) => {}
             // A scheduled start retries a refusal with this call alone, so that no timeout of another hides it.
-            Err(error) if self.ends_at.is_some() && is_denial(&error) => return Err(error),
+            Err(error) if self.is_scheduled() && is_denial(&error) => return Err(error),
             // The acquisition reports an outage.
             Err(error) if error.is_retryable() => {}
             Err(error) => return Err(error),
         }
-        let guards = {
-            let watch = async {
-                let clock = &self.log.engine.clock;
-                let began = clock.now();
-                loop {
-                    let interval = (clock.now().since(began) / 10).clamp(MIN_POLL_INTERVAL, MAX_POLL_INTERVAL);
-                    runtime::on_any_runtime(clock.sleep_until(clock.now().after(interval))).await;
-                    if let Some(done) = self.poll_done().await.transpose() {
-                        return done;
-                    }
-                }
-            };
-            let lifecycle = &self.log.engine.lifecycle;
-            tokio::select! {
-                biased;
-                () = lifecycle.reached(self.final_phase()) => return Err(lifecycle.refusal()),
-                guards = self.acquire() => guards?,
-                run = watch => return Ok(Err(Verdict::Done(run?))),
-            }
+        let lifecycle = &self.log.engine.lifecycle;
+        let guards = tokio::select! {
+            biased;
+            () = lifecycle.reached(self.final_phase()) => return Err(lifecycle.refusal()),
+            guards = self.acquire() => guards?,
+            run = self.wait_for_skip() => return Ok(Attempt::Skipped(run?)),
         };
         self.record(guards).await
     }
 
     async fn acquire(&self) -> Result<Vec<G>> {
         // The lock's own limit reads better in an error than what is left of it after a millisecond.
-        let is_first = self.ends_at.is_none() && self.paused_after.is_none();
+        let is_first = !self.is_scheduled() && self.rules.delayed_after.is_none();
         let limit = if is_first { self.lock.wait_limit() } else { self.time_left() };
-        let limited = |lock: Lock<G>| limit.into_iter().fold(lock, Lock::wait);
+        let limited = |lock: Lock<G>| match limit {
+            Some(limit) => lock.wait(limit),
+            None => lock,
+        };
         match self.also {
             [] => Ok(vec![limited(self.lock.clone()).acquire().await?]),
             _ => Ok(self.all().each(limited).acquire().await?.into_guards()),
@@ -181,74 +155,121 @@ impl<'a, G: Guard> Starter<'a, G> {
     }
 
     fn all(&self) -> AllOf<G> {
-        let mut locks: Vec<_> = [self.lock].into_iter().chain(self.also).cloned().collect();
-        locks[1..].iter_mut().for_each(Lock::ignore_default_wait);
+        let mut locks = vec![self.lock.clone()];
+        for lock in self.also {
+            let mut lock = lock.clone();
+            lock.ignore_default_wait();
+            locks.push(lock);
+        }
         AllOf::new(locks)
     }
 
-    /// Records a run under these guards, or releases them. The verdict is `Due` if the next planned time has come.
+    /// Records a run under these guards, or releases them.
     async fn record(&mut self, mut guards: Vec<G>) -> Result<Attempt<G>> {
         guards.sort_by_key(|guard| *guard.lease().validity().name() != self.log.name);
         let guards = MultiGuard::join(guards);
-        let (first, log) = (&guards.guards()[0], self.log.clone());
-        let (lease, began) = (first.lease().validity(), log.engine.clock.now());
+        let first = &guards.guards()[0];
+        let lease = first.lease().validity();
+        let log = self.log.clone();
+        let began = log.engine.clock.now();
         let mut record = self.new_record(lease.holder(), RunOutcome::Running);
         record.token = first.token_if_any().map(FencingToken::number);
-        self.unconfirmed.push(record.holder);
-        let change = |runs: &mut Vec<RunRecord>| {
-            if runs.iter().any(|run| run.is(&record)) {
+        // Noted before the write, whose reply may be lost.
+        self.rules.unconfirmed.push(record.holder);
+
+        // Returns the verdict that kept the record out, if any.
+        let change = |contents: &mut Contents| {
+            if contents.runs.iter().any(|run| run.is(&record)) {
                 return None;
             }
-            match self.verdict(runs) {
-                Verdict::Due if self.time_to_next_run() != Some(Duration::ZERO) => {}
-                verdict => return Some(verdict),
+            let verdict = self.rules.verdict(contents, log.engine.clock.wall_time());
+            if !matches!(verdict, Verdict::Due) || self.time_to_next_run() == Some(Duration::ZERO) {
+                return Some(verdict);
             }
-            self.remove_earlier_records(runs);
+            self.remove_earlier_records(&mut contents.runs);
             record.attempt = self.replaced.as_ref().map_or(1, |run| run.attempt.saturating_add(1));
-            runs.push(record.clone());
+            record.repeats_success = self.replaced.as_ref().is_some_and(RunRecord::has_succeeded);
+            record.planned |= self.replaced.as_ref().is_some_and(|run| run.planned);
+            contents.runs.push(record.clone());
             None
         };
-        let refused = match log.update(Some(lease), lease.ttl(), change).await {
-            Ok(None) => {
-                let run = Run { guards, log, record, replaced: self.replaced.clone(), began };
-                let Err(lost) = run.check() else { return Ok(Ok(run)) };
+        let Some(refusal) = log.update_contents(Some(lease), lease.ttl(), change).await.transpose() else {
+            let run = Run { guards, log, record, replaced: self.replaced.clone(), began };
+            if let Err(lost) = run.check() {
                 let _ = run.cancel().await;
                 return Err(lost.into());
             }
-            Ok(Some(verdict)) => Ok(Err(verdict)),
-            Err(error) => Err(error),
+            return Ok(Attempt::Started(run));
         };
+
         guards.waive_hold();
         let _ = guards.release().await;
-        refused
+        Ok(match refusal? {
+            Verdict::Due => Attempt::PeriodOver,
+            Verdict::Delayed(run, delay) => Attempt::Delayed(run, delay),
+            Verdict::Done(run) => Attempt::Skipped(run),
+            Verdict::Barred(bar) => Attempt::Skipped(self.skip(bar).await?),
+        })
     }
 
-    /// Makes room for a new record of the period, and remembers the attempt that it retries.
+    /// Makes room for a new record of the period, and remembers the attempt that it replaces.
     fn remove_earlier_records(&mut self, runs: &mut Vec<RunRecord>) {
-        let earlier: Vec<_> = runs.extract_if(.., |run| self.id.matches(run)).collect();
-        if !earlier.iter().any(|run| self.unconfirmed.contains(&run.holder)) {
+        let earlier: Vec<_> = runs.extract_if(.., |run| self.rules.id.matches(run)).collect();
+        if !earlier.iter().any(|run| self.rules.unconfirmed.contains(&run.holder)) {
             self.replaced =
                 earlier.into_iter().filter(|run| run.outcome != RunOutcome::Missed).max_by_key(|run| run.attempt);
         }
-        if let RunId::Planned(schedule, _) = &self.id {
+        if let RunId::Planned(schedule, _) = &self.rules.id {
             identity::adopt(schedule, runs);
         }
     }
 
+    /// Returns the record that tells the caller why this start runs nothing.
+    async fn skip(&self, bar: Bar) -> Result<RunRecord> {
+        match bar {
+            Bar::Paused => Ok(self.skipped_record("the job was paused")),
+            Bar::TooLate => Ok(self.skipped_record("it is too late to catch up")),
+            // Boxed, because it is rare and would enlarge the future of every start.
+            Bar::BeforeEdit => Box::pin(self.record_edit()).await,
+            Bar::Forgotten => Err(Error::invalid_config(format!(
+                "the records of \"{}\" do not reach back to {}, so it may have run; use --again or Job::again to run it anyway",
+                self.log.name,
+                self.rules.id.text()
+            ))),
+        }
+    }
+
+    /// Stores a skipped run as the first record of an edited schedule. Later catch-ups then know that the schedule
+    /// existed, also when the old one's records have been cleared, and monitors expect its next run.
+    async fn record_edit(&self) -> Result<RunRecord> {
+        let skipped = self.skipped_record("planned before the schedule was changed");
+        let change = |runs: &mut Vec<RunRecord>| {
+            if let Some(run) = self.rules.latest(runs) {
+                return run.clone();
+            }
+            runs.retain(|run| !self.rules.id.matches(run));
+            runs.push(skipped.clone());
+            skipped.clone()
+        };
+        let run = self.log.update(None, RECORD_TIME, change).await?;
+        if run.is(&skipped) {
+            tracing::warn!(
+                target: MISTAKE_TARGET,
+                may_not_exclude = true,
+                "\"{}\" has records of another schedule, so the run for {} is not caught up; start it with --at if it is \
+                 needed, and delete a replaced schedule with `leasehold clear --schedule`",
+                self.log.name,
+                run.period
+            );
+        }
+        Ok(run)
+    }
+
     /// Ends a start whose time is over: with another host's run, or by recording that there was none.
     async fn give_up(mut self, cause: Error) -> Result<Start<G>> {
-        let holder = cause.held_by().and_then(|by| by.holder);
-        let until = self.log.engine.clock.now().after(RECORD_TIME.min(self.time_to_next_run().unwrap_or_default()));
-        // A holder without a record may be a host that started at the same moment.
-        while cause.kind() == ErrorKind::Contended
-            && self.log.engine.clock.now() < until
-            && !self.log.engine.lifecycle.has_reached(self.final_phase())
-        {
-            let Ok(runs) = self.log.read().await else { break };
-            if self.latest(&runs).is_some() || runs.iter().any(|run| Some(run.holder) == holder) {
-                break;
-            }
-            self.sleep(ERROR_DELAY).await;
+        let is_contended = cause.kind() == ErrorKind::Contended;
+        if is_contended {
+            self.wait_for_record_of(cause.held_by().and_then(|by| by.holder)).await;
         }
         let why = match cause.held_by() {
             Some(by) => format!("the lock {}", by.obstacle()),
@@ -256,32 +277,35 @@ impl<'a, G: Guard> Starter<'a, G> {
         };
         let mut missed = self.new_record(Holder::fresh(), RunOutcome::Missed);
         // An error of the store is not recorded, because its text may contain secrets.
-        missed.reason = match cause.kind() {
-            ErrorKind::Contended => record::shorten(&why),
-            _ => "the store was unavailable".to_owned(),
-        };
+        missed.reason = if is_contended { record::shorten(&why) } else { "the store was unavailable".to_owned() };
         let log = self.log.clone();
-        let change = |runs: &mut Vec<RunRecord>| {
-            if let Some(run) = self.latest(runs) {
+
+        // Returns the record that shows that the run was not missed after all.
+        let change = |contents: &mut Contents| {
+            if let Some(run) = self.rules.latest(&contents.runs) {
                 return Some(run.clone());
             }
-            if runs.iter().any(|run| self.id.matches(run) && run.outcome == RunOutcome::Missed) {
+            if contents.runs.iter().any(|run| self.rules.id.matches(run) && run.outcome == RunOutcome::Missed) {
                 return None;
             }
-            self.remove_earlier_records(runs);
-            runs.push(self.replaced.clone().unwrap_or_else(|| missed.clone()));
+            self.remove_earlier_records(&mut contents.runs);
+            if self.replaced.is_none() && self.rules.is_paused(contents, log.engine.clock.wall_time()) {
+                return Some(self.skipped_record("the job was paused"));
+            }
+            contents.runs.push(self.replaced.clone().unwrap_or_else(|| missed.clone()));
             None
         };
-        let timeout = if cause.kind() == ErrorKind::Contended { RECORD_TIME } else { Duration::ZERO };
-        let (name, period) = (&log.name, missed.period.as_str());
-        match log.update(None, timeout, change).await {
+        let timeout = if is_contended { RECORD_TIME } else { Duration::ZERO };
+        let name = &log.name;
+        let period = &missed.period;
+        match log.update_contents(None, timeout, change).await {
             Ok(Some(run)) => Ok(Start::Skipped(run)),
             Ok(None) => {
                 let text = format!("\"{name}\" missed its run for {period}: {why}");
-                Err(match cause.kind() {
-                    ErrorKind::Contended => Error::contended(text, cause.held_by().cloned()),
-                    _ => Error::refused(ErrorKind::Unavailable, text),
-                })
+                if is_contended {
+                    return Err(Error::contended(text, cause.held_by().cloned()));
+                }
+                Err(Error::refused(ErrorKind::Unavailable, text))
             }
             Err(error) => {
                 let text = format!("\"{name}\" may have missed its run for {period}: {error}");
@@ -290,8 +314,27 @@ impl<'a, G: Guard> Starter<'a, G> {
         }
     }
 
+    /// Waits briefly for the lock's holder to write a record, since it may be a host that started at the same moment.
+    async fn wait_for_record_of(&self, holder: Option<Holder>) {
+        let engine = &self.log.engine;
+        let until = engine.clock.now().after(RECORD_TIME.min(self.time_to_next_run().unwrap_or_default()));
+        while engine.clock.now() < until && !engine.lifecycle.has_reached(self.final_phase()) {
+            let Ok(runs) = self.log.read().await else { return };
+            if self.rules.latest(&runs).is_some() || runs.iter().any(|run| Some(run.holder) == holder) {
+                return;
+            }
+            self.sleep(ERROR_DELAY).await;
+        }
+    }
+
+    fn skipped_record(&self, reason: &str) -> RunRecord {
+        RunRecord { reason: reason.to_owned(), ..self.new_record(Holder::fresh(), RunOutcome::Skipped) }
+    }
+
     fn new_record(&self, holder: Holder, outcome: RunOutcome) -> RunRecord {
         let engine = &self.log.engine;
+        // A cron expression always has planned times, so only a period needs to say so.
+        let is_period = matches!(&self.rules.id, RunId::Planned(schedule, _) if schedule.is_period());
         let mut record = RunRecord {
             period: String::new(),
             attempt: 0,
@@ -308,66 +351,60 @@ impl<'a, G: Guard> Starter<'a, G> {
             schedule: None,
             time_zone: None,
             utc_offset_s: None,
+            planned: is_period && self.is_scheduled(),
+            manual: self.rules.trigger.is_manual(),
+            repeats_success: false,
         };
-        self.id.describe(&mut record);
+        self.rules.id.describe(&mut record);
         record
     }
 
-    /// Like [`find_done`](Starter::find_done), but leaves an outage or a refusal for the acquisition to report.
-    async fn poll_done(&self) -> Result<Option<RunRecord>> {
-        match self.find_done().await {
-            Err(error) if error.is_retryable() || is_denial(&error) => Ok(None),
-            done => done,
+    /// Polls the records until they show that this start is not needed.
+    async fn wait_for_skip(&self) -> Result<RunRecord> {
+        let clock = &self.log.engine.clock;
+        let began = clock.now();
+        loop {
+            let interval = (clock.now().since(began) / 10).clamp(MIN_POLL_INTERVAL, MAX_POLL_INTERVAL);
+            runtime::on_any_runtime(clock.sleep_until(clock.now().after(interval))).await;
+            match self.find_skip().await {
+                Ok(Some(run)) => return Ok(run),
+                Ok(None) => {}
+                // The acquisition reports an outage or a refusal.
+                Err(error) if error.is_retryable() || is_denial(&error) => {}
+                Err(error) => return Err(error),
+            }
         }
     }
 
-    async fn find_done(&self) -> Result<Option<RunRecord>> {
-        let runs = self.log.read().await?;
-        self.warn_of_other_zone(&runs);
-        Ok(self.latest(&runs).filter(|run| self.is_final(run)).cloned())
-    }
-
-    fn warn_of_other_zone(&self, runs: &[RunRecord]) {
-        let (RunId::Planned(schedule, _), Some(_)) = (&self.id, self.ends_at) else { return };
-        let Some(run) = self.id.find_other_zone(runs) else { return };
-        let [ours, theirs] =
-            [schedule.time_zone(), run.time_zone.clone()].map(|zone| zone.unwrap_or("(unnamed)".into()));
-        tracing::warn!(
-            target: MISTAKE_TARGET,
-            may_not_exclude = true,
-            "\"{}\" last ran on {} in the time zone {theirs}, but this host uses {ours}; set the same time zone on every host",
-            self.log.name,
-            run.host
-        );
-    }
-
-    /// The attempt that decides whether the period needs another. Version 0.1.0 may have recorded several.
-    fn latest<'r>(&self, runs: &'r [RunRecord]) -> Option<&'r RunRecord> {
-        let has_begun = |run: &&RunRecord| run.outcome != RunOutcome::Missed && !self.unconfirmed.contains(&run.holder);
-        runs.iter().filter(has_begun).filter(|run| self.id.matches(run)).max_by_key(|run| self.is_final(run))
-    }
-
-    fn is_final(&self, run: &RunRecord) -> bool {
-        run.outcome == RunOutcome::Succeeded || run.attempt >= self.retries.attempts
-    }
-
-    /// The verdict for the holder of the lock, to whom a running attempt is an abandoned one.
-    fn verdict(&self, runs: &[RunRecord]) -> Verdict {
-        let Some(run) = self.latest(runs) else { return Verdict::Due };
-        if self.is_final(run) {
-            return Verdict::Done(run.clone());
+    /// Reads the records, and returns the one to report if this start need not wait for the lock.
+    async fn find_skip(&self) -> Result<Option<RunRecord>> {
+        let contents = self.log.read_contents().await?;
+        let now = self.log.engine.clock.wall_time();
+        if self.is_scheduled() {
+            warnings::warn_of_other_zone(&self.log.name, &self.rules.id, &contents.runs);
         }
-        // A wrong clock on the other host can change the pause only within these bounds.
-        let ended = record::from_unix_millis(run.ended_ms());
-        let elapsed = self.log.engine.clock.wall_time().duration_since(ended).unwrap_or_default();
-        match self.retries.delay.saturating_sub(elapsed) {
-            delay if delay.is_zero() || self.paused_after == Some(run.attempt) => Verdict::Due,
-            delay => Verdict::Pause(run.clone(), delay),
+        if self.rules.id.interval().is_some() {
+            warnings::warn_of_future_run(&self.log.name, &contents.runs, now);
         }
+        match self.rules.verdict(&contents, now) {
+            Verdict::Done(run) => {
+                if self.is_scheduled() && self.rules.trigger == Trigger::Regular {
+                    warnings::warn_of_unplanned_start(&self.log.name, &self.rules.id, self.rules.started_at, &run);
+                }
+                Ok(Some(run))
+            }
+            Verdict::Barred(bar) => self.skip(bar).await.map(Some),
+            Verdict::Due | Verdict::Delayed(..) => Ok(None),
+        }
+    }
+
+    /// True if this start waits through outages, and gives up at the next planned time.
+    fn is_scheduled(&self) -> bool {
+        self.rules.ends_at.is_some()
     }
 
     fn time_to_next_run(&self) -> Option<Duration> {
-        self.ends_at.map(|end| end.duration_since(self.log.engine.clock.wall_time()).unwrap_or_default())
+        self.rules.ends_at.map(|end| end.duration_since(self.log.engine.clock.wall_time()).unwrap_or_default())
     }
 
     fn time_left(&self) -> Option<Duration> {
@@ -378,7 +415,7 @@ impl<'a, G: Guard> Starter<'a, G> {
     /// The phase of the handle that ends this start. A shutdown ends schedules at once, but running work may still
     /// start a job for a period or an ID.
     fn final_phase(&self) -> Phase {
-        if self.ends_at.is_some() { Phase::Draining } else { Phase::Closed }
+        if self.is_scheduled() { Phase::Draining } else { Phase::Closed }
     }
 
     /// Sleeps, but not past the [final phase](Starter::final_phase), which the next attempt reports.

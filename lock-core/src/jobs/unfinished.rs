@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::identity::RunId;
 use super::log::RunLog;
-use super::record::{RunOutcome, RunRecord};
+use super::record::RunOutcome;
 use crate::runtime;
 
 /// The bounds of the interval at which the records are read while the period has no run.
@@ -18,12 +18,11 @@ const MAX_POLL_INTERVAL: Duration = Duration::from_secs(60);
 pub(super) async fn wait_for_unfinished_run(log: RunLog, id: RunId, attempts: u32) {
     let clock = &log.engine.clock;
     let began = clock.now();
-    let is_final = |run: &RunRecord| run.outcome == RunOutcome::Succeeded || run.attempt >= attempts;
     loop {
         match log.read().await {
             Ok(mut runs) => {
                 runs.retain(|run| run.outcome != RunOutcome::Missed && id.matches(run));
-                if runs.iter().any(is_final) {
+                if runs.iter().any(|run| run.is_final(attempts)) {
                     return pending().await;
                 }
                 if !runs.is_empty() {

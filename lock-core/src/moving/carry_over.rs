@@ -153,6 +153,7 @@ impl Moving {
         let [old, new] = [old, new].map(|own| {
             format::encode(&Contents {
                 runs: all.runs.clone(),
+                pauses: all.pauses.clone(),
                 mark: if is_live { own.mark } else { all.mark.clone() },
             })
         });

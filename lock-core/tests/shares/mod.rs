@@ -6,7 +6,11 @@ mod detached;
 mod elections;
 mod holders;
 #[cfg(feature = "test-util")]
+mod job_health;
+#[cfg(feature = "test-util")]
 mod job_outages;
+#[cfg(feature = "test-util")]
+mod job_steering;
 mod jobs;
 #[cfg(feature = "test-util")]
 mod late_calls;

@@ -9,6 +9,8 @@ use jiff::{Timestamp, ToSpan as _};
 use super::interval::{Interval, out_of_range};
 use crate::types::Result;
 
+const FIELD_NAMES: [&str; 6] = ["second", "minute", "hour", "day", "month", "weekday"];
+
 /// A parsed cron expression.
 #[derive(Debug)]
 pub(super) struct Crontab(Cron);
@@ -20,6 +22,12 @@ impl Crontab {
         let mut parser = CronParser::builder().sloppy_ranges(true).year(Year::Disallowed);
         match fields.as_slice() {
             [name] if name.eq_ignore_ascii_case("@reboot") => return Err("@reboot has no planned time".to_owned()),
+            [first, ..] if first.starts_with("CRON_TZ=") || first.starts_with("TZ=") => {
+                return Err("give the zone separately, with --time-zone or Schedule::in_time_zone".to_owned());
+            }
+            [first, ..] if first.eq_ignore_ascii_case("@every") => {
+                return Err("leave out @every, and give only the period".to_owned());
+            }
             [name] if name.starts_with('@') => {}
             [time @ .., day, _, weekday] if (2..=3).contains(&time.len()) => {
                 // Cron looks only at the first character of a field, so `*/2` counts as unrestricted in both rules.
@@ -34,13 +42,13 @@ impl Crontab {
         }
         let crontab = Crontab(parser.build().parse(text).map_err(|error| match fields.len() {
             1 => "the name is unknown".to_owned(),
-            _ => error.to_string().trim_end_matches('.').to_owned(),
+            _ => describe_invalid_field(&fields).unwrap_or_else(|| error.to_string().trim_end_matches('.').to_owned()),
         })?);
         // Dates and weekdays repeat after 28 years.
-        match date(2001, 1, 1).series(1.day()).take(28 * 366).any(|day| crontab.plans_day(day)) {
-            true => Ok(crontab),
-            false => Err("no such date exists".to_owned()),
+        if !date(2001, 1, 1).series(1.day()).take(28 * 366).any(|day| crontab.plans_day(day)) {
+            return Err("no such date exists".to_owned());
         }
+        Ok(crontab)
     }
 
     /// The interval from the latest planned time at or before `time` to the next.
@@ -68,4 +76,27 @@ impl Crontab {
             && pattern.minute_match(second / 60 % 60).unwrap_or(false)
             && pattern.hour_match(second / 3600).unwrap_or(false)
     }
+}
+
+/// Finds the invalid one of five or six fields by parsing each alone, because the parser's error does not name it.
+fn describe_invalid_field(fields: &[&str]) -> Option<String> {
+    let parser = CronParser::builder().sloppy_ranges(true).year(Year::Disallowed).build();
+    let names = &FIELD_NAMES[FIELD_NAMES.len() - fields.len()..];
+    for (at, (field, name)) in fields.iter().zip(names).enumerate() {
+        let mut alone = vec!["*"; fields.len()];
+        alone[at] = field;
+        let Err(error) = parser.parse(&alone.join(" ")) else { continue };
+        let why = if field.split([',', '/']).any(is_descending_range) {
+            "a range cannot wrap around, so split it as in 22-23,0-2".to_owned()
+        } else {
+            error.to_string().trim_start_matches("Component error: ").trim_end_matches('.').to_owned()
+        };
+        return Some(format!("the {name} '{field}' is invalid: {why}"));
+    }
+    None
+}
+
+fn is_descending_range(text: &str) -> bool {
+    let Some((from, to)) = text.split_once('-') else { return false };
+    matches!((from.parse::<u8>(), to.parse::<u8>()), (Ok(from), Ok(to)) if from > to)
 }

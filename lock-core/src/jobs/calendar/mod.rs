@@ -2,6 +2,7 @@
 
 mod crontab;
 mod interval;
+mod mistakes;
 mod period;
 mod schedule;
 mod zone;

@@ -14,7 +14,7 @@ use serde::{Deserialize, Deserializer};
 use super::crontab::Crontab;
 use super::interval::{Interval, out_of_range};
 use super::period::{Length, Period};
-use super::zone;
+use super::{mistakes, zone};
 use crate::jobs::record::{self, RunRecord};
 use crate::types::{Error, Result};
 
@@ -49,6 +49,8 @@ pub struct Schedule {
     rule: Rule,
     /// `None` for the host's zone.
     zone: Option<TimeZone>,
+    /// True for a period that was written like a time of day, which `text` no longer shows.
+    has_colons: bool,
 }
 
 #[derive(Clone)]
@@ -84,8 +86,8 @@ impl Schedule {
 
     /// Returns the range from the planned time that a start at `time` belongs to, up to the next planned time.
     ///
-    /// A start belongs to the latest planned time, or to the next one if it is early by at most 5 seconds and at
-    /// most a tenth of the time between the two.
+    /// A start belongs to the latest planned time, but may be up to 5 seconds early: 02:59:57 counts as the run of
+    /// 03:00. Short schedules allow less, a tenth of their interval.
     ///
     /// # Errors
     ///
@@ -120,7 +122,20 @@ impl Schedule {
         Ok(interval)
     }
 
-    /// True for a period, which does not say when in each interval the job is started.
+    pub(in crate::jobs) fn text(&self) -> &str {
+        &self.text
+    }
+
+    /// Warns if the schedule probably plans other times than were meant.
+    pub(in crate::jobs) fn warn_of_mistakes(&self) {
+        match self.rule {
+            Rule::Every(_) if self.has_colons => mistakes::warn_of_time_of_day(&self.text),
+            Rule::Every(_) => {}
+            Rule::Cron(_) => mistakes::warn_of_dialects(&self.text),
+        }
+    }
+
+    /// True for a period, as opposed to a cron expression.
     pub(in crate::jobs) fn is_period(&self) -> bool {
         matches!(self.rule, Rule::Every(_))
     }
@@ -189,7 +204,12 @@ impl Rule {
 /// Keeps the period's time zone, which is UTC by default.
 impl From<Period> for Schedule {
     fn from(period: Period) -> Schedule {
-        Schedule { text: period.to_string().into(), rule: Rule::Every(period.length), zone: Some(period.zone) }
+        Schedule {
+            text: period.to_string().into(),
+            rule: Rule::Every(period.length),
+            zone: Some(period.zone),
+            has_colons: false,
+        }
     }
 }
 
@@ -198,7 +218,7 @@ impl FromStr for Schedule {
 
     fn from_str(text: &str) -> Result<Schedule> {
         if let Ok(period) = text.parse::<Period>() {
-            return Ok(Schedule { zone: None, ..period.into() });
+            return Ok(Schedule { zone: None, has_colons: text.contains(':'), ..period.into() });
         }
         let fields = text.split_whitespace().collect::<Vec<_>>().join(" ");
         let parsed = match fields.len() {
@@ -213,7 +233,7 @@ impl FromStr for Schedule {
                 why.replace("\\'", "'")
             ))
         })?;
-        Ok(Schedule { text: fields.into(), rule: Rule::Cron(Arc::new(crontab)), zone: None })
+        Ok(Schedule { text: fields.into(), rule: Rule::Cron(Arc::new(crontab)), zone: None, has_colons: false })
     }
 }
 
@@ -302,6 +322,21 @@ mod tests {
             let error = text.parse::<Schedule>().unwrap_err().to_string();
             assert!(error.starts_with("invalid schedule \"") && error.contains("'0 3 * * *'"), "{error}");
             assert!(!error.contains(char::is_control), "{error:?}");
+        }
+    }
+
+    #[test]
+    fn refusal_names_the_field_or_the_remedy() {
+        for (text, expected) in [
+            ("0 22-2 * * *", "the hour '22-2' is invalid: a range cannot wrap around"),
+            ("0 0 24 * * *", "the hour '24' is invalid"),
+            ("0 3 * 13 *", "the month '13' is invalid"),
+            ("CRON_TZ=Europe/Berlin 0 3 * * *", "--time-zone"),
+            ("TZ=UTC @daily", "--time-zone"),
+            ("@every 1h", "leave out @every"),
+        ] {
+            let error = text.parse::<Schedule>().unwrap_err().to_string();
+            assert!(error.contains(expected), "{error}");
         }
     }
 

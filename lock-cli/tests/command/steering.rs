@@ -1,0 +1,116 @@
+//! What an operator does with a scheduled job: checking it, running it by hand, pausing it and editing its schedule.
+
+use rustix::process::Signal;
+
+use crate::command::sandbox::{Sandbox, until};
+use crate::command::schedules::{Host, LOG_START, NIGHTLY, assert_message, assert_silent};
+
+/// A host in Berlin that has run the night of March 1.
+fn host_with_a_run(sandbox: &Sandbox) -> Host<'_> {
+    let host = Host::new(sandbox, "Europe/Berlin");
+    assert_silent(host.at("2027-03-01T02:00:01Z").run(&["--schedule", NIGHTLY], "true"));
+    host
+}
+
+#[test]
+fn missed_night_is_reported_until_it_is_run_by_hand() {
+    let sandbox = Sandbox::new();
+    let host = host_with_a_run(&sandbox);
+    assert_message(host.at("2027-03-02T09:00:00Z").exec(&["jobs", "--check"]), 1, "add --at 2027-03-02T03:00:00+01:00");
+
+    assert_silent(host.at("2027-03-03T02:00:01Z").run(&["--schedule", NIGHTLY], "true"));
+    assert_silent(host.exec(&["jobs", "--check", "--since", "1h"]));
+    let since = ["jobs", "--check", "--since", "2d"];
+    assert_message(host.exec(&since), 1, "2027-03-02T03:00:00+01:00 was missed; a later run has succeeded");
+
+    assert_silent(host.run(&["--schedule", NIGHTLY, "--at", "2027-03-02T03:00"], LOG_START));
+    assert_eq!(sandbox.read("log"), "2027-03-02T03:00:00+01:00 1\n");
+    assert_silent(host.exec(&since));
+}
+
+#[test]
+fn again_makes_one_more_attempt() {
+    let sandbox = Sandbox::new();
+    let host = host_with_a_run(&sandbox);
+    let at = ["--schedule", NIGHTLY, "--retry", "--at", "2027-03-01T03:00:00+01:00"];
+    assert_message(host.run(&at, LOG_START), 0, "add --again");
+    assert_eq!(host.run(&[&at[..], &["--again"]].concat(), &format!("{LOG_START}; exit 3")).code, Some(3));
+    assert_eq!(sandbox.read("log"), "2027-03-01T03:00:00+01:00 2\n");
+    assert_message(host.run(&["--schedule", NIGHTLY, "--at", "2027-03-01"], "true"), 78, "the nearest are");
+}
+
+#[test]
+fn paused_job_is_silent_and_passes_the_check() {
+    let sandbox = Sandbox::new();
+    let host = host_with_a_run(&sandbox);
+    assert_message(host.exec(&["jobs", "pause", "job"]), 64, "--for 2h");
+    assert_message(host.exec(&["jobs", "pause", "jbo", "--for", "1h"]), 1, "has no run records");
+    assert_message(host.exec(&["jobs", "pause", "job", "--for", "7d"]), 0, "is paused");
+
+    assert_silent(host.at("2027-03-02T02:00:01Z").run(&["--schedule", NIGHTLY], LOG_START));
+    assert_silent(host.at("2027-03-02T09:00:00Z").exec(&["jobs", "--check", "--since", "7d"]));
+    assert_eq!(host.exec(&["jobs"]).out.split('\t').nth(2), Some("paused"));
+
+    assert_message(host.exec(&["jobs", "resume", "job"]), 0, "runs again");
+    assert_message(host.exec(&["jobs", "resume", "job"]), 1, "is not paused");
+    assert_silent(host.at("2027-03-03T02:00:01Z").run(&["--schedule", NIGHTLY], LOG_START));
+    assert_eq!(sandbox.read("log"), "2027-03-03T03:00:00+01:00 1\n");
+}
+
+#[test]
+fn jobs_named_pause_and_resume_can_still_be_checked() {
+    let sandbox = Sandbox::new();
+    for name in ["pause", "resume"] {
+        assert_silent(sandbox.exec(&["run", "--once-for", "a", name, "true"]));
+        assert!(sandbox.exec(&["jobs", name]).out.starts_with(name));
+    }
+    assert_silent(sandbox.exec(&["jobs", "--check", "pause", "resume"]));
+    assert_silent(sandbox.exec(&["jobs", "--check", "resume", "pause"]));
+}
+
+#[test]
+fn edited_schedule_is_not_caught_up() {
+    let sandbox = Sandbox::new();
+    let host = host_with_a_run(&sandbox);
+    let options = ["--schedule", "0 4 * * *", "--repeat", "--catch-up=12h"];
+    let repeating = host.at("2027-03-01T12:00:00Z").start(&options, LOG_START);
+    until("the record of the edit", || {
+        (host.exec(&["status", "--json", "job"]).json()["runs"][0]["outcome"] == "skipped").then_some(())
+    });
+    host.at("2027-03-02T03:00:01Z");
+    assert_eq!(sandbox.line("log"), "2027-03-02T04:00:00+01:00 1");
+    repeating.signal(Signal::TERM);
+    assert!(repeating.end().err.contains("2027-03-01T04:00:00+01:00 is not caught up"));
+}
+
+#[test]
+fn start_far_from_a_planned_time_warns() {
+    let sandbox = Sandbox::new();
+    let host = host_with_a_run(&sandbox);
+    for time in ["2027-03-01T08:00:00Z", "2027-03-02T01:59:00Z"] {
+        assert_message(host.at(time).run(&["-q", "--schedule", NIGHTLY], "false"), 0, "plans no run now");
+    }
+}
+
+#[test]
+fn run_from_the_future_is_reported_by_starts_and_by_the_check() {
+    let sandbox = Sandbox::new();
+    let host = host_with_a_run(&sandbox);
+    host.at("2027-02-28T02:00:01Z");
+    assert_message(host.run(&["-q", "--schedule", NIGHTLY], "true"), 0, "began in the future");
+    assert_message(host.exec(&["jobs", "--check"]), 1, "began in the future");
+}
+
+#[test]
+fn period_written_like_a_time_of_day_warns() {
+    let sandbox = Sandbox::new();
+    assert_message(sandbox.exec(&["run", "--schedule", "03:00:00", "job", "true"]), 0, "runs every 3h");
+}
+
+#[test]
+fn short_help_of_run_fits_on_about_one_screen() {
+    let sandbox = Sandbox::new();
+    let short = sandbox.exec(&["run", "-h"]).out;
+    assert!(short.lines().count() <= 36 && short.contains("--schedule"), "{short}");
+    assert!(sandbox.exec(&["run", "--help"]).out.contains("--lock-delay"));
+}

@@ -1,0 +1,57 @@
+//! Warnings about records which show that hosts disagree about the time, or about the schedule.
+
+use std::time::{Duration, SystemTime};
+
+use super::identity::RunId;
+use super::record::RunRecord;
+use crate::input::likely_mistake::MISTAKE_TARGET;
+use crate::types::LockName;
+
+/// The bounds of how long after a run another host of the same scheduler may start. Cron plans whole minutes, and
+/// timers are often delayed at random by up to an hour.
+const MIN_START_SPREAD: Duration = Duration::from_secs(45);
+const MAX_START_SPREAD: Duration = Duration::from_secs(90 * 60);
+
+/// Warns of a start that `run` made unnecessary, if it came so much later that its scheduler must plan other times.
+pub(super) fn warn_of_unplanned_start(name: &LockName, id: &RunId, started_at: SystemTime, run: &RunRecord) {
+    let RunId::Planned(schedule, interval) = id else { return };
+    // A scheduler that plans twice as many runs starts after half of the period.
+    let spread = (interval.length() / 5 * 2).clamp(MIN_START_SPREAD, MAX_START_SPREAD);
+    let lateness = started_at.duration_since(interval.start.max(run.started())).unwrap_or_default();
+    if lateness <= spread || !run.was_started() {
+        return;
+    }
+    let lateness = humantime::format_duration(Duration::from_secs(lateness.as_secs()));
+    tracing::warn!(
+        target: MISTAKE_TARGET,
+        may_not_exclude = true,
+        "\"{name}\" is skipped, because '{schedule}' plans no run now; the last one began {lateness} ago. Check this host's \
+         clock and the times in its scheduler, or repeat that run with --at {} --again",
+        interval.id
+    );
+}
+
+pub(super) fn warn_of_other_zone(name: &LockName, id: &RunId, runs: &[RunRecord]) {
+    let RunId::Planned(schedule, _) = id else { return };
+    let Some(run) = id.find_other_zone(runs) else { return };
+    let ours = schedule.time_zone().unwrap_or("(unnamed)".into());
+    let theirs = run.time_zone.as_deref().unwrap_or("(unnamed)");
+    tracing::warn!(
+        target: MISTAKE_TARGET,
+        may_not_exclude = true,
+        "\"{name}\" last ran on {} in the time zone {theirs}, but this host uses {ours}; set the same time zone on every host",
+        run.host
+    );
+}
+
+pub(super) fn warn_of_future_run(name: &LockName, runs: &[RunRecord], now: SystemTime) {
+    let Some(run) = runs.iter().rfind(|run| run.is_from_future(now)) else { return };
+    // The text has no times, so that the command prints it once however many such runs follow.
+    tracing::warn!(
+        target: MISTAKE_TARGET,
+        may_not_exclude = true,
+        "\"{name}\" has a run on {} that began in the future, so runs may be skipped or repeated; check the clock there \
+         and on this host, and see `leasehold jobs --check`",
+        run.host
+    );
+}

@@ -1,0 +1,117 @@
+//! The health of a job, in paused time.
+
+use std::time::Duration;
+
+use lock_core::testing::TestStore;
+use lock_core::{FencedGuard, Job, JobState, JobStatus, Run, Start};
+use tokio::time::sleep;
+
+use crate::shares::SECOND;
+use crate::shares::schedules::{HOUR, MINUTE, schedule, time};
+
+/// A store whose clock is at the planned time of [`hourly`].
+pub(crate) fn store() -> TestStore {
+    TestStore::new().at_time(time("2027-03-01T03:00Z"))
+}
+
+pub(crate) fn job(store: &TestStore, text: &str) -> Job<FencedGuard> {
+    store.locks().lock("job").on_schedule(schedule(text, "UTC"))
+}
+
+pub(crate) fn hourly(store: &TestStore) -> Job<FencedGuard> {
+    job(store, "0 * * * *")
+}
+
+pub(crate) async fn start(job: Job<FencedGuard>) -> Run<FencedGuard> {
+    match job.start().await.unwrap() {
+        Start::Started(run) => run,
+        Start::Skipped(run) => panic!("skipped for {run:?}"),
+    }
+}
+
+pub(crate) async fn succeed(job: Job<FencedGuard>) {
+    start(job).await.succeed().await.unwrap();
+}
+
+pub(crate) async fn health(store: &TestStore) -> JobStatus {
+    store.locks().job_health("job", None).await.unwrap().remove(0)
+}
+
+/// The states of the planned times, the latest first.
+pub(crate) async fn marks(store: &TestStore) -> Vec<JobState> {
+    health(store).await.due_runs.iter().map(|due| due.state).collect()
+}
+
+#[tokio::test(start_paused = true)]
+async fn failure_stands_until_a_later_run_has_succeeded() {
+    let store = store();
+    start(hourly(&store)).await.fail("broken").await.unwrap();
+    let retry = start(hourly(&store).retry()).await;
+    assert_eq!(health(&store).await.state, JobState::Failed);
+    retry.fail("broken").await.unwrap();
+
+    sleep(HOUR).await;
+    let next = start(hourly(&store)).await;
+    let status = health(&store).await;
+    assert_eq!((status.state, status.period.as_str()), (JobState::Failed, "2027-03-01T03:00:00+00:00"));
+    next.succeed().await.unwrap();
+    assert_eq!(health(&store).await.state, JobState::Succeeded);
+}
+
+#[tokio::test(start_paused = true)]
+async fn default_grace_fits_the_schedule() {
+    for (text, period, grace) in [
+        ("* * * * *", MINUTE, 30 * SECOND),
+        ("*/5 * * * *", 5 * MINUTE, 150 * SECOND),
+        ("@daily", 24 * HOUR, 5 * MINUTE),
+        ("1d", 24 * HOUR, 5 * MINUTE),
+    ] {
+        let store = TestStore::new().at_time(time("2027-03-01T00:00Z"));
+        succeed(job(&store, text)).await;
+        sleep(period + grace - SECOND).await;
+        assert_eq!(health(&store).await.state, JobState::Succeeded, "{text}");
+        sleep(2 * SECOND).await;
+        assert_eq!(health(&store).await.state, JobState::Missed, "{text}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn covered_miss_keeps_its_mark() {
+    let store = store();
+    succeed(hourly(&store)).await;
+    sleep(3 * HOUR).await;
+    let run = start(hourly(&store)).await;
+    let status = health(&store).await;
+    assert_eq!((status.state, status.problems_since_success()), (JobState::Missed, 2));
+    run.succeed().await.unwrap();
+
+    assert_eq!(marks(&store).await, [JobState::Succeeded, JobState::Missed, JobState::Missed, JobState::Succeeded]);
+    let status = health(&store).await;
+    assert_eq!(status.problem_since(time("2027-03-01T05:04Z")).unwrap().period, "2027-03-01T05:00:00+00:00");
+    assert!(status.state.is_healthy() && status.problem_since(time("2027-03-01T05:06Z")).is_none());
+}
+
+#[tokio::test(start_paused = true)]
+async fn dropped_records_are_not_taken_for_misses() {
+    let store = store();
+    for _ in 0..100 {
+        succeed(job(&store, "* * * * *")).await;
+        succeed(job(&store, "*/30 * * * * *")).await;
+        sleep(30 * SECOND).await;
+        succeed(job(&store, "*/30 * * * * *")).await;
+        sleep(30 * SECOND).await;
+    }
+    for status in store.locks().job_health("job", None).await.unwrap() {
+        assert!(status.due_runs.iter().all(|due| due.state == JobState::Succeeded), "{status:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn run_from_the_future_is_unhealthy() {
+    for (lead, state) in [(Duration::from_secs(30), JobState::Succeeded), (24 * HOUR, JobState::Future)] {
+        let store = store();
+        succeed(hourly(&store.clone().at_time(time("2027-03-01T03:00Z") + lead))).await;
+        let status = health(&store).await;
+        assert_eq!((status.state, status.future_run.is_some()), (state, state == JobState::Future));
+    }
+}
