@@ -31,4 +31,16 @@ impl Driver for SqliteDriver {
         let config = SqliteConfig { existing: true, ..SqliteConfig::from_url(url)? };
         Ok(Arc::new(SqliteStore::open(config).await?))
     }
+
+    /// The script is empty, because the file records the machine that creates it.
+    fn init_script(&self, _url: &StoreUrl) -> Result<Option<String>> {
+        Ok(Some(String::new()))
+    }
+
+    /// Creates a missing file, which the commands that only read would refuse.
+    async fn init(&self, url: &StoreUrl) -> Result<()> {
+        let store = SqliteStore::open(SqliteConfig::from_url(url)?).await?;
+        store.close().await;
+        Ok(())
+    }
 }

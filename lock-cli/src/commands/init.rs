@@ -16,17 +16,19 @@ const INIT_TIMEOUT: Duration = Duration::from_secs(60);
 pub(crate) async fn run(args: Init, store_args: &StoreArgs) -> Result<(), Failure> {
     let url = store::chosen(&store_args.or_at(args.url.as_ref()))?.store_url()?;
     let registry = leasehold::registry();
-    let Some(script) = registry.init_script(&url)? else {
-        // Standard output stays empty, because it may be piped to an SQL client.
-        output::print_notice(&format!("{url} needs no initialization"));
-        return Ok(());
-    };
     if args.print {
-        return output::print(script.trim_end());
+        if let Some(script) = registry.init_script(&url)? {
+            return output::print(script.trim_end());
+        }
+        // Standard output stays empty, because it may be piped to an SQL client.
+        output::print_notice(&format!("{url} needs no initialization script"));
+        return Ok(());
     }
     let late = |_| leasehold::Error::no_answer(&url, INIT_TIMEOUT, Effect::None);
-    tokio::time::timeout(INIT_TIMEOUT, registry.init(&url)).await.map_err(late)??;
-    if io::stderr().is_terminal() {
+    let was_needed = tokio::time::timeout(INIT_TIMEOUT, registry.init(&url)).await.map_err(late)??;
+    if !was_needed {
+        output::print_notice(&format!("{url} needs no initialization"));
+    } else if io::stderr().is_terminal() {
         output::print_notice(&format!("{url} is initialized"));
     }
     Ok(())

@@ -7,12 +7,47 @@ use crate::command::sandbox::with_long_timeouts;
 #[test]
 fn init_prints_only_a_notice_if_not_needed() {
     let sandbox = Sandbox::new();
-    for args in [vec!["init"], vec!["init", "--print"], vec!["init", "memory:"]] {
+    for args in [vec!["init", "--print"], vec!["init", "memory:"]] {
         let result = sandbox.exec(&args);
         assert_eq!((result.code, result.out.as_str()), (Some(0), ""), "{result:?}");
         assert!(result.err.contains("needs no initialization"), "{result:?}");
     }
+    assert!(!sandbox.path("locks.db").exists(), "--print created the file");
     assert_eq!(sandbox.exec(&["init", "nowhere:"]).code, Some(78));
+}
+
+#[test]
+fn init_creates_a_missing_sqlite_file_and_keeps_an_existing_one() {
+    let sandbox = Sandbox::new();
+    let refused = sandbox.exec(&["status", "demo"]);
+    assert!(refused.code == Some(78) && refused.err.contains("leasehold init"), "{refused:?}");
+
+    let created = sandbox.exec(&["init"]);
+    assert_eq!((created.code, created.out.as_str(), created.err.as_str()), (Some(0), "", ""));
+    assert_eq!(sandbox.exec(&["status", "demo"]).out, "free\n");
+
+    let realm = sandbox.exec(&["realm"]).out;
+    assert_eq!(sandbox.exec(&["acquire", "demo", "--ttl", "1h"]).code, Some(0));
+    assert_eq!(sandbox.exec(&["init"]).code, Some(0));
+    assert_eq!(sandbox.exec(&["realm"]).out, realm);
+    assert_eq!(sandbox.exec(&["run", "--try", "demo", "true"]).code, Some(75));
+}
+
+#[test]
+fn init_fails_if_the_sqlite_file_cannot_be_created() {
+    let refused = Sandbox::new().exec(&["init", "sqlite:missing/locks.db"]);
+    assert!(refused.code == Some(78) && refused.err.contains("directory must exist"), "{refused:?}");
+}
+
+#[test]
+fn init_creates_each_sqlite_member_of_a_quorum() {
+    let sandbox = Sandbox::new();
+    let profile = "[locks.app]\nmembers = ['sqlite:a.db', 'sqlite:b.db', 'sqlite:c.db']";
+    std::fs::write(sandbox.path("quorum.toml"), profile).unwrap();
+    assert_eq!(sandbox.exec(&["--config", "quorum.toml", "init"]).code, Some(0));
+    for member in ["a.db", "b.db", "c.db"] {
+        assert!(sandbox.path(member).exists(), "{member} is missing");
+    }
 }
 
 #[cfg(feature = "postgres")]

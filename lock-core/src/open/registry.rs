@@ -47,7 +47,7 @@ pub trait Driver: Send + Sync + 'static {
     }
 
     /// Returns the statements that initialize the store at `url`, without contacting a server. Returns
-    /// `None` if the store needs no initialization.
+    /// `None` if the store needs no initialization, and an empty script if only [`init`](Driver::init) can do it.
     ///
     /// # Errors
     ///
@@ -208,7 +208,7 @@ impl Registry {
         Ok(Arc::new(member_timeout.into_iter().fold(quorum, Quorum::member_timeout)))
     }
 
-    /// Returns the statements that initialize the store at this URL, or `None` if it needs none.
+    /// Returns the statements that initialize the store at this URL, or `None` if it has none.
     ///
     /// # Errors
     ///
@@ -218,7 +218,10 @@ impl Registry {
         let mut scripts = Vec::new();
         for url in servers(url) {
             let (driver, url) = self.driver(url)?;
-            scripts.extend(driver.init_script(&url)?.filter(|script| !scripts.contains(script)));
+            let script = driver.init_script(&url)?.unwrap_or_default();
+            if !script.is_empty() && !scripts.contains(&script) {
+                scripts.push(script);
+            }
         }
         Ok((!scripts.is_empty()).then(|| scripts.join("\n")))
     }

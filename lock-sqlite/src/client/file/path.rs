@@ -42,7 +42,7 @@ impl LockFile {
         }
         let access_error = |failed: io::Error| match failed.kind() {
             io::ErrorKind::NotFound if config.existing => {
-                invalid_file(&path, "does not exist; check the path, or acquire a lock (`leasehold run`) to create it")
+                invalid_file(&path, "does not exist; check the path, or run `leasehold init` to create it")
             }
             _ => error::classify_path(&path, &failed, "cannot access the lock file"),
         };
