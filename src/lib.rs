@@ -1,32 +1,31 @@
 //! Distributed locks with lease renewal and fencing tokens, on Redis, etcd, ZooKeeper, Consul,
 //! PostgreSQL, MySQL, SQLite, Kubernetes, S3 and Azure Blob Storage.
 //!
-//! Enable a store with a Cargo feature and select it with a URL. The API is the same for every store.
+//! Enable a store with a Cargo feature and select it with a URL. The API is the same for every store, though Consul
+//! lacks read-write locks, and Redlock lacks semaphores, elections and jobs.
 //!
 //! ```
 //! # #[tokio::main(flavor = "current_thread")] async fn main() -> std::io::Result<()> {
 //! let locks = leasehold::connect("memory:").await?; // change the URL to switch stores
+//! let lock = locks.lock("invoice/42");
 //!
-//! // Run some work while holding a lock.
-//! locks.lock("invoice/42").run(async |_guard| send_invoice().await).await??;
+//! // Run some work under the lock. It is cancelled if the lock is lost.
+//! lock.run(async |_guard| send_invoice().await).await??;
 //!
-//! // Start the run that was due at 03:00, unless another host has.
-//! let job = locks.lock("report").on_schedule("0 3 * * *".parse()?);
-//! job.run_once(async |_run| build_report().await).await?.transpose()?;
-//!
-//! // Run a task on one host at a time. A standby takes over when the leader stops.
-//! locks.election("scheduler").lead("10.0.0.7", |_leader| schedule()).await?;
-//!
-//! locks.close().await;
+//! // Or hold a guard, as with a mutex.
+//! let guard = lock.acquire().await?;
+//! send_invoice().await?;
+//! guard.release().await?; // fails if the lock was lost meanwhile
 //! # Ok(()) }
 //! # async fn send_invoice() -> std::io::Result<()> { Ok(()) }
-//! # async fn build_report() -> std::io::Result<()> { Ok(()) }
-//! # async fn schedule() {}
 //! ```
 //!
-//! [`Lock::run`] renews the lock in the background, and drops the work if it is lost. Dropping a future does not stop
-//! a file write, a child process or a request in flight, so use [`Lock::run_to_completion`] for those. [`Job`]
-//! describes scheduled work, and [`Election`] leaders.
+//! A held lock is renewed in the background. Cancelling a future does not stop a file write, a child process or a
+//! request in flight, so use [`Lock::run_to_completion`] for those. The other forms of [`Lock::run`] are variants of
+//! these two.
+//!
+//! The same handle also gives a [`Job`] that runs once for each planned time, an [`Election`], a [`Semaphore`] and a
+//! [read-write lock](locking::RwLock). A service ends with [`Locks::shutdown`].
 //!
 //! # Efficiency or correctness
 //!
@@ -60,7 +59,7 @@
 //! These paths are relative to the repository root.
 //!
 //! - `docs/guides/fencing.md`: fencing files, services, databases, Redis, S3 and queues
-//! - `docs/guides/recipes.md`: periodic jobs, leaders, worker pools, queues and multiple locks
+//! - `docs/guides/recipes.md`: leaders, worker pools, queues and multiple locks
 //! - `docs/guides/errors.md`: what each error means, and what to retry
 //! - `examples/`: short, complete programs
 //! - `docs/guides/shutting-down.md`, `docs/guides/runtimes.md`, `docs/guides/testing.md`,
@@ -75,7 +74,8 @@ mod compat;
 mod stores;
 
 pub use lock_core::{
-    Config, Election, Error, ErrorKind, Fence, FencedLocks, Job, Lock, Locks, Period, Result, Schedule,
+    Config, Election, Error, ErrorKind, Fence, FencedLocks, Job, Lock, LockGuard, Locks, Period, Result, Schedule,
+    Semaphore,
 };
 
 #[doc(hidden)]
@@ -172,7 +172,11 @@ pub mod store {
         Credentials, CredentialsProvider, Driver, KeyValue, MemoryDriver, MissingDriver, PemFile, QuorumDriver,
         Registry, StoreKind, StoreParts, StoreUrl, Tls, TlsFiles,
     };
-    pub use lock_core::{kit, random, runtime};
+    pub use lock_core::{random, runtime};
+
+    // `lock_core` documents it for store authors. `scripts/check-semver.sh` would take a hidden item for a removed one.
+    #[cfg_attr(not(semver_checks), doc(hidden))]
+    pub use lock_core::kit;
 }
 
 /// Returns a future that connects to the store at this URL. Equivalent to `registry().connect(url)`.

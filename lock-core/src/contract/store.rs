@@ -128,6 +128,7 @@ pub trait LockStore: Debug + Send + Sync + 'static {
     }
 
     /// **Deprecated.** The core never calls this, so a store need not implement it.
+    #[cfg_attr(not(semver_checks), doc(hidden))]
     fn hand_over(&self) -> Option<&dyn HandOver> {
         None
     }
@@ -317,6 +318,7 @@ pub trait Publisher: Send + Sync {
 ///
 /// **Deprecated.** The core never calls it, and no store of this project offers it. Release one claim and request
 /// the other instead.
+#[cfg_attr(not(semver_checks), doc(hidden))]
 #[async_trait]
 pub trait HandOver: Send + Sync {
     /// Ends the lease of `from` and grants the lock to `to` with a new token, atomically on the server.

@@ -69,7 +69,8 @@ impl<G: Guard> Job<G> {
     ///
     /// # Panics
     ///
-    /// A panic of `work` is recorded as a failure, and resumed.
+    /// A panic of `work` is recorded as a failure, and resumed in this future. That ends the loop on this host, even
+    /// with retries, so a service should await a spawned `repeat` while it runs, and not only at shutdown.
     ///
     /// # Cancel safety
     ///
