@@ -4,8 +4,9 @@
 
 use std::time::Duration;
 
-use leasehold::testing::{Call, Disturbance, Faulty};
-use leasehold::{Clock, Locks, Result};
+use leasehold::Result;
+use leasehold::connecting::StoreUrl;
+use leasehold::testing::{Call, Disturbance};
 
 const DELAY: Duration = Duration::from_millis(50);
 /// A request that arrives after its release holds the lock until the lease expires, so a short TTL keeps the test quick.
@@ -13,15 +14,15 @@ const TTL: Duration = Duration::from_secs(3);
 
 /// The test: despite the fault, a second client is excluded during the work and gets the lock afterwards.
 async fn export_excludes_others(url: &str, call: Call, fault: Disturbance) -> Result<()> {
-    let store = Faulty::new(leasehold::registry().open(&url.parse()?, &Clock::system()).await?);
-    let (ours, theirs) = (Locks::builder_of(store.clone()).ttl(TTL).build(), leasehold::connect(url).await?);
+    let (ours, faults) = leasehold::connect(url).ttl(TTL).faulty().await?;
+    let theirs = leasehold::connect(url).await?;
     let rival = theirs.lock("compare/export").wait(Duration::from_secs(60));
 
-    store.script(call, [fault]);
+    faults.script(call, [fault]);
     let intruder = ours.lock("compare/export").run(async |_guard| rival.try_acquire().await).await??;
     assert!(intruder.is_none(), "two holders");
 
-    store.late_calls_end().await;
+    faults.late_calls_end().await;
     rival.acquire().await?.release().await?;
     ours.close().await;
     Ok(())
@@ -37,7 +38,7 @@ pub(crate) async fn main() -> Result<()> {
         for call in [Call::Request, Call::Release] {
             for fault in [Disturbance::Fail, Disturbance::FailApplied, Disturbance::ApplyLate(DELAY)] {
                 export_excludes_others(url, call, fault).await?;
-                println!("{}: passed with {fault:?} on {call:?}", url.parse::<leasehold::StoreUrl>()?);
+                println!("{}: passed with {fault:?} on {call:?}", url.parse::<StoreUrl>()?);
             }
         }
     }

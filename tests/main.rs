@@ -33,4 +33,6 @@ mod facade;
 ))]
 mod findings;
 #[cfg(feature = "test-util")]
+mod first_attempts;
+#[cfg(feature = "test-util")]
 mod testing;

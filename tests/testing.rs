@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use leasehold::locking::LossReason;
 use leasehold::testing::{Call, Disturbance, TestStore};
-use leasehold::{ErrorKind, Fence, FencedLocks, LossReason, Result};
+use leasehold::{ErrorKind, Fence, FencedLocks, Result};
 
 const HOUR: Duration = Duration::from_secs(3600);
 

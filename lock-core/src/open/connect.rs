@@ -113,7 +113,13 @@ impl<G: Guard> Connect<G> {
 
     settings_methods!();
 
-    async fn connect(mut self) -> Result<Locks<G>> {
+    async fn connect(self) -> Result<Locks<G>> {
+        let (store, settings) = self.open_store().await?;
+        Ok(Locks::of(store, settings))
+    }
+
+    /// Opens the store, and returns it with the settings for its handle.
+    pub(crate) async fn open_store(mut self) -> Result<(Arc<dyn LockStore>, Settings)> {
         runtime::background()?;
         let (url, old_url) = (self.url.clone()?, self.old_url.clone().transpose()?);
         let needed = default_call_timeout(&url).max(old_url.as_ref().map(default_call_timeout).unwrap_or_default());
@@ -140,7 +146,7 @@ impl<G: Guard> Connect<G> {
         };
         let Connect { registry, mut settings, .. } = self;
         settings.alternatives = Some(Alternatives(Arc::new(move |least| registry.suitable_stores(least))));
-        Ok(Locks::of(store, settings))
+        Ok((store, settings))
     }
 
     async fn open(&self, url: &StoreUrl, limit: Duration, side: Option<MoveSide>) -> Result<Arc<dyn LockStore>> {

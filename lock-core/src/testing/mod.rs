@@ -17,6 +17,7 @@
 //! # Ok(()) }
 //! ```
 
+mod connect;
 mod disturbance;
 mod faulty;
 mod late_calls;
