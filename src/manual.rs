@@ -1,10 +1,8 @@
-//! Compiles the Rust snippets of the README and the manual as doctests.
+//! Compiles the Rust snippets of the manual as doctests.
 //!
 //! `scripts/check-links.py` fails if a page with snippets is not named here. The snippets of
-//! "../docs/guides/fencing.md" have no imports, so `tests/stores` compiles and runs them instead.
-
-#[doc = include_str!("../README.md")]
-mod readme {}
+//! "../docs/guides/fencing.md" have no imports, so `tests/stores` compiles and runs them instead. Those of
+//! "../README.md" create files, so `tests/readme.rs` runs them in a temporary directory.
 
 #[cfg(feature = "test-util")]
 #[doc = include_str!("../docs/guides/comparing-backends.md")]
@@ -39,35 +37,3 @@ mod conformance {}
 
 #[doc = include_str!("../docs/reference/metrics.md")]
 mod metrics {}
-
-#[cfg(feature = "consul")]
-#[doc = include_str!("../docs/stores/consul.md")]
-mod consul {}
-
-#[cfg(feature = "etcd")]
-#[doc = include_str!("../docs/stores/etcd.md")]
-mod etcd {}
-
-#[cfg(feature = "mysql")]
-#[doc = include_str!("../docs/stores/mysql.md")]
-mod mysql {}
-
-#[cfg(feature = "postgres")]
-#[doc = include_str!("../docs/stores/postgres.md")]
-mod postgres {}
-
-#[cfg(feature = "redis")]
-#[doc = include_str!("../docs/stores/redis.md")]
-mod redis {}
-
-#[cfg(feature = "redis")]
-#[doc = include_str!("../docs/stores/redlock.md")]
-mod redlock {}
-
-#[cfg(feature = "sqlite")]
-#[doc = include_str!("../docs/stores/sqlite.md")]
-mod sqlite {}
-
-#[cfg(feature = "zk")]
-#[doc = include_str!("../docs/stores/zk.md")]
-mod zk {}

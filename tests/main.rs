@@ -34,5 +34,7 @@ mod facade;
 mod findings;
 #[cfg(feature = "test-util")]
 mod first_attempts;
+#[cfg(all(feature = "sqlite", feature = "test-util"))]
+mod readme;
 #[cfg(feature = "test-util")]
 mod testing;

@@ -1,0 +1,83 @@
+//! Runs the code of the README.
+
+use std::process::Command;
+use std::{env, fs};
+
+const README: &str = include_str!("../README.md");
+/// Set in the child process, which runs in a temporary directory because the README's paths are relative.
+const CHILD_VARIABLE: &str = "LEASEHOLD_TEST_README";
+
+#[tokio::main]
+async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    let refused = leasehold::connect("memory:").for_correctness().await.unwrap_err();
+    println!("{refused}"); // its fencing tokens do not survive: crash, power loss, fail-over
+
+    let locks = leasehold::connect("sqlite:locks.db").for_correctness().await?;
+    let fence = leasehold::Fence::open("ledger.fence")?;
+    let guard = locks.lock("ledger").acquire().await?; // renewed in the background
+    // If this process pauses and a later holder writes, the fence rejects this write.
+    fence.write_blocking(guard.name(), guard.token(), || std::fs::write("ledger", "42")).await??;
+    Ok(guard.release().await?)
+}
+
+async fn swap() -> Result<(), Box<dyn std::error::Error>> {
+    let config: leasehold::Config = toml::from_str("locks.reports.url = 'sqlite:app.db'")?; // or 'redis://10.0.0.1'
+    let locks = config.connect(&leasehold::registry(), "reports")?.await?;
+    locks.lock("nightly").run(async |_guard| println!("cancelled if the lease is lost")).await?;
+    Ok(())
+}
+
+async fn compare() -> leasehold::Result<()> {
+    use leasehold::testing::{Call, Disturbance};
+    for url in ["memory:", "sqlite:test.db"] {
+        let (locks, faults) = leasehold::connect(url).faulty().await?;
+        faults.script(Call::Request, [Disturbance::FailApplied]); // granted, but the reply is lost
+        locks.lock("nightly").acquire().await?.release().await?;
+    }
+    Ok(())
+}
+
+fn rust_blocks() -> Vec<&'static str> {
+    let blocks = README.split("```").skip(1).step_by(2);
+    blocks.filter_map(|block| block.strip_prefix("rust")).collect()
+}
+
+fn lines(code: &str) -> Vec<&str> {
+    code.trim().lines().map(str::trim).collect()
+}
+
+#[test]
+fn readme_shows_only_tested_code() {
+    let tested = lines(include_str!("readme.rs"));
+    let blocks = rust_blocks();
+    assert_eq!(blocks.len(), 3);
+    for block in blocks {
+        let shown = lines(block);
+        assert!(tested.windows(shown.len()).any(|window| window == shown), "tests/readme.rs lacks {block}");
+    }
+}
+
+#[test]
+fn readme_code_runs() {
+    if env::var_os(CHILD_VARIABLE).is_some() {
+        main().unwrap();
+        let runtime = tokio::runtime::Runtime::new().unwrap();
+        runtime.block_on(swap()).unwrap();
+        runtime.block_on(compare()).unwrap();
+        return;
+    }
+
+    let directory = tempfile::tempdir().unwrap();
+    let mut child = Command::new(env::current_exe().unwrap());
+    child.args(["--exact", "readme::readme_code_runs", "--nocapture"]).env(CHILD_VARIABLE, "1");
+    child.env("LEASEHOLD_LOCKS_REPORTS_URL", "sqlite:swapped.db");
+    let output = child.current_dir(&directory).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+
+    let (_, refusal) = README.split_once("println!(\"{refused}\"); // ").unwrap();
+    let refusal = refusal.lines().next().unwrap();
+    assert!(String::from_utf8_lossy(&output.stdout).contains(refusal), "{output:?}");
+    assert_eq!(fs::read_to_string(directory.path().join("ledger")).unwrap(), "42");
+    assert!(directory.path().join("swapped.db").exists());
+    assert!(!directory.path().join("app.db").exists(), "the variable did not replace the profile's store");
+}
