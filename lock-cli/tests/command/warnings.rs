@@ -95,7 +95,8 @@ fn advice_is_printed_only_on_a_terminal() {
         ("url = 'memory:'\nwait = '5M'", "", "months"),
         ("url = 'memory://default:@h'\npassword-file = 'pw'", "right", "pw is not used"),
         ("url = 'memory:'\npassword-file = 'pw'", "\n", "pw is empty"),
-        ("url = 'memory:'\npassword-file = 'pw'", "right\n\n", "more than one line"),
+        ("url = 'memory:'\npassword-file = 'pw'", "right\nmore\n", "more than one line"),
+        ("url = 'memory:'\npassword-file = 'pw'", "right\n\n", ""),
         ("url = 'memory:'\npassword-file = 'pw'", "right \n", "whitespace"),
         ("url = 'memory:'\npassword-file = 'pw'", "\u{feff}right\r\n", ""),
     ] {

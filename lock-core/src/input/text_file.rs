@@ -41,8 +41,8 @@ pub fn read_text(path: &Path, limit: u64) -> io::Result<String> {
     decode(&read(path, limit)?).ok_or_else(|| io::Error::other("it is not text; save it as UTF-8"))
 }
 
-/// Reads a password or token from a file of at most 64 KiB, without its final line end. Logs a warning if
-/// it is empty or has other surrounding whitespace.
+/// Reads a password or token from a file of at most 64 KiB, without its final line end and any blank lines
+/// after it. Logs a warning if it is empty or has other surrounding whitespace.
 ///
 /// # Errors
 ///
@@ -63,8 +63,10 @@ pub fn read_secret(file: &Path) -> Result<String> {
 pub(crate) fn read_secret_silently(file: &Path) -> Result<String> {
     let text = read_text(file, MAX_SECRET_BYTES)
         .map_err(|error| Error::invalid_config(format!("cannot read the password file {}: {error}", file.display())))?;
-    let text = text.strip_suffix('\n').unwrap_or(&text);
-    Ok(text.strip_suffix('\r').unwrap_or(text).to_owned())
+    // Spaces on the last line of text stay, because a password can end with one.
+    let text_end = text.trim_end().len();
+    let line_end = text[text_end..].find(['\r', '\n']).map_or(text.len(), |offset| text_end + offset);
+    Ok(text[..line_end].to_owned())
 }
 
 #[cfg(test)]
@@ -72,9 +74,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn secret_excludes_only_the_final_line_ending() {
+    fn secret_excludes_the_final_line_ending_and_blank_lines() {
         let file = tempfile::NamedTempFile::new().expect("a file");
-        for (text, secret) in [("a b", "a b"), ("a \n", "a "), ("a\r\n", "a"), ("a\n\n", "a\n"), ("", "")] {
+        for (text, secret) in
+            [("a b", "a b"), ("a \n", "a "), ("a\r\n", "a"), ("a\n \r\n\n", "a"), ("a\nb\n", "a\nb"), ("", "")]
+        {
             std::fs::write(file.path(), text).expect("a file");
             assert_eq!(read_secret(file.path()).expect("it is there"), secret);
         }
