@@ -50,6 +50,9 @@ fn hint(error: &clap::Error, command: &clap::Command) -> Option<&'static str> {
         "-u" | "--unlock" => "`run` releases the lock when its command exits; after `acquire`, use `release`",
         "-o" | "--close" if has("try") => "leave it out: the command does not inherit the lock",
         "-F" | "--no-fork" if has("try") => "leave it out: leasehold must keep running to renew the lease",
+        "unlock" | "free" if error.kind() == ErrorKind::InvalidSubcommand => {
+            "after `acquire`, use `leasehold release NAME`; to end another process's lock, use `leasehold break NAME`"
+        }
         "torture" if error.kind() == ErrorKind::InvalidSubcommand && command.get_name() == "leasehold" => {
             "`leasehold torture` is not compiled in; install the command with `--features torture`"
         }
@@ -63,6 +66,14 @@ fn hint(error: &clap::Error, command: &clap::Command) -> Option<&'static str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn unlock_suggests_release_and_break() {
+        let cli = clap::Command::new("leasehold").subcommand(clap::Command::new("run"));
+        let words = ["leasehold", "unlock", "job"].map(OsString::from);
+        let line = describe(&cli.clone().try_get_matches_from(&words).unwrap_err(), &cli, &words);
+        assert!(line.contains("leasehold release") && line.contains("leasehold break"), "{line}");
+    }
 
     #[test]
     fn build_without_torture_names_the_feature() {
