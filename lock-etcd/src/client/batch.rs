@@ -9,7 +9,7 @@ use lock_core::kit::{BatchExecutor, Batcher, PendingOp, Submission};
 use super::Client;
 use super::connect::CallKind;
 use super::identity::RealmMark;
-use super::txn::{TxnReply, txn};
+use super::txn::{TxnReply, require_write, txn};
 use crate::error::Failure;
 
 /// Sends the requests and releases of one runtime.
@@ -62,16 +62,21 @@ impl TxnSender {
     ) -> Outcome {
         let batched = || NameTxn { range: range.to_vec(), mark: mark.take(), txn: std::mem::take(&mut txn) };
         match Batcher::submit(self, batched).await? {
-            Submission::Alone(_permit) => self.send_alone(action, mark.as_deref(), &txn).await,
+            Submission::Alone(_permit) => self.send_alone(action, range, mark.as_deref(), &txn).await,
             Submission::Batched(outcome) => outcome,
         }
     }
 
-    async fn send_alone(&self, action: &str, mark: Option<&RealmMark>, txn: &Txn) -> Outcome {
+    async fn send_alone(&self, action: &str, range: &[u8], mark: Option<&RealmMark>, own: &Txn) -> Outcome {
         // The batcher limits the calls in flight.
         let permit = self.client.unlimited_permit(CallKind::Request)?;
-        let Some(mark) = mark else { return self.client.transact(&permit, action, || txn.clone()).await };
-        Ok(self.client.transact_in_realm(&permit, action, mark, || vec![TxnOp::txn(txn.clone())]).await?.nested(0)?)
+        let Some(mark) = mark else { return self.client.transact(&permit, action, || own.clone()).await };
+        let in_realm = || txn([mark.is_unchanged.clone()], [TxnOp::txn(own.clone())], [require_write(range)]);
+        let reply = self.client.transact(&permit, action, in_realm).await?;
+        if !reply.succeeded {
+            return Err(self.client.refuse_other_realm(mark));
+        }
+        Ok(reply.nested(0)?)
     }
 
     /// Sends transactions on different names in one proposal, and replies to each caller.
@@ -80,7 +85,8 @@ impl TxnSender {
         let mut marks: Vec<_> = batch.iter().filter_map(|pending| pending.op.mark.as_ref()).collect();
         marks.dedup_by_key(|mark| Arc::as_ptr(mark));
         let conditions = || marks.iter().map(|mark| mark.is_unchanged.clone()).collect::<Vec<_>>();
-        let txn = || txn(conditions(), batch.iter().map(nested).collect::<Vec<_>>(), []);
+        let permissions = || batch.iter().map(|pending| require_write(&pending.op.range)).collect::<Vec<_>>();
+        let txn = || txn(conditions(), batch.iter().map(nested).collect::<Vec<_>>(), permissions());
         let outcome = match self.client.unlimited_permit(CallKind::Request) {
             Ok(permit) => self.client.transact(&permit, "acquiring and releasing locks", txn).await,
             Err(error) => Err(error.into()),
@@ -99,7 +105,8 @@ impl TxnSender {
             Err(failed) => failed.error.may_have_taken_effect(),
         };
         let send_alone = async |PendingTxn { op, reply, .. }| {
-            let outcome = self.send_alone("acquiring or releasing a lock", op.mark.as_deref(), &op.txn).await;
+            let action = "acquiring or releasing a lock";
+            let outcome = self.send_alone(action, &op.range, op.mark.as_deref(), &op.txn).await;
             reply.send(Ok(match outcome {
                 Ok(reply) => Ok(TxnReply { in_doubt: reply.in_doubt || in_doubt, ..reply }),
                 Err(failed) => Err(failed.in_doubt_if(in_doubt)),

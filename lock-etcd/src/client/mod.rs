@@ -166,9 +166,14 @@ impl Client {
     ) -> Result<TxnReply, Failure> {
         let reply = self.transact(permit, action, || txn::txn([mark.is_unchanged.clone()], ops(), [])).await?;
         if !reply.succeeded {
-            return Err(self.identity.refuse(&format!("etcd no longer has the data of {}", mark.realm)).into());
+            return Err(self.refuse_other_realm(mark));
         }
         Ok(reply)
+    }
+
+    /// Refuses this call and every later one, because `mark` has changed.
+    pub(crate) fn refuse_other_realm(&self, mark: &RealmMark) -> Failure {
+        self.identity.refuse(&format!("etcd no longer has the data of {}", mark.realm)).into()
     }
 
     /// True if an endpoint has turned out to be a `grpc-proxy`.

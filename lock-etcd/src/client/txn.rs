@@ -44,6 +44,15 @@ pub(crate) fn delete(key: &[u8]) -> TxnOp {
     TxnOp::delete(key, None)
 }
 
+/// An operation without effect that needs write permission in this range. It belongs in the outermost transaction.
+///
+/// Some etcd versions check no permissions in nested transactions, so a read-only user would get a lock that it cannot
+/// release. All versions check both branches of the outermost one.
+pub(crate) fn require_write(range: &[u8]) -> TxnOp {
+    // No entry has this key, which is not valid UTF-8.
+    delete(&[range, &[u8::MAX]].concat())
+}
+
 pub(crate) fn get_prefix(prefix: &[u8], options: GetOptions) -> TxnOp {
     TxnOp::get(prefix, Some(options.with_prefix()))
 }

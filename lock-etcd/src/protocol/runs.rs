@@ -5,6 +5,7 @@ use lock_core::{Claim, Error, LockName, Result, Space, StoredRuns};
 
 use super::Context;
 use super::claim::ClaimState;
+use crate::client::connect::CallKind;
 use crate::client::txn::{delete, modified_at, txn};
 use crate::error::unexpected_results;
 use crate::layout::keys::{LockKey, range_end};
@@ -34,7 +35,16 @@ pub(crate) async fn replace(
     let revision = before.map_or(0, |before| before.version.cast_signed());
     conditions.push(modified_at(&key, revision));
     let write = text.map_or_else(|| delete(&key), |text| TxnOp::put(&key[..], text, None));
-    Ok(cx.run_in_realm("writing run records", TxnOp::txn(txn(conditions, [write], []))).await?.succeeded)
+    // The write is not nested, because some etcd versions would then let a read-only user make it.
+    let mark = cx.mark();
+    conditions.push(mark.is_unchanged.clone());
+    let is_same_realm = TxnOp::txn(txn([mark.is_unchanged.clone()], [], []));
+    let change = txn(conditions, [write], [is_same_realm]);
+    let reply = cx.client.execute(CallKind::Request, "writing run records", change).await?;
+    if !reply.succeeded && !reply.nested(0)?.succeeded {
+        return Err(cx.client.refuse_other_realm(&mark).into());
+    }
+    Ok(reply.succeeded)
 }
 
 pub(crate) async fn list(cx: &Context, after: Option<&LockName>, limit: usize) -> Result<Vec<LockName>> {

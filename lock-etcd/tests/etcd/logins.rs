@@ -3,8 +3,9 @@
 use std::process::Stdio;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use lock_conformance::{Rotation, survive_rotation};
-use lock_core::{Clock, Locks, Registry, Space};
+use lock_core::{Clock, ErrorKind, Locks, Registry, Space};
 use lock_etcd::EtcdDriver;
 use lock_testkit::fixture::openssl;
 use lock_testkit::{Etcd, bounded, eventually};
@@ -29,7 +30,7 @@ async fn open(etcd: &Etcd, ttl: Duration) -> Locks {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn read_only_user_sees_the_waiters() {
+async fn read_only_user_sees_the_waiters_and_gets_no_lock() {
     let etcd = Etcd::start(1);
     enable(&etcd);
     let ours = open(&etcd, secs(60)).await;
@@ -42,8 +43,15 @@ async fn read_only_user_sees_the_waiters() {
     }
     let url = format!("etcd://eye:x@{}/app?response_timeout=10s", etcd.endpoints()[0]);
     let store = Registry::new().with(EtcdDriver).open(&url.parse().unwrap(), &Clock::system()).await.unwrap();
-    let waiters = Locks::builder_of(store).build().waiters_in(Space::Locks, "job").await.unwrap();
+    let reader = Locks::builder_of(store).build();
+    let waiters = reader.waiters_in(Space::Locks, "job").await.unwrap();
     assert!(matches!(&waiters[..], [by] if by.waiting), "{waiters:?}");
+    // The first requests are sent alone, and the others in a batch.
+    let requests = (0..20).map(|number| reader.lock(format!("free {number}")).try_acquire());
+    for outcome in join_all(requests).await {
+        assert_eq!(outcome.unwrap_err().kind(), ErrorKind::Denied);
+    }
+    assert_eq!(ours.list_all().await.unwrap().locks.len(), 1);
 }
 
 async fn survive(mut etcd: Etcd, restart: bool) {
