@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use lock_core::internal::{KeepAlive, is_interruption, opening_error};
 use lock_core::{
-    Attempt, BreakMode, Claim, Contention, Converter, Eviction, Fact, Finding, Guarantees, HandOver, HeldBy, Lease,
-    Listing, LockName, LockStore, Publisher, RaiseOutcome, Realm, RecordStore, ReleaseOutcome, RenewalBatch, Result,
-    RunStore, Share, Space, StoredRecord, StoredRuns, TokenRaiser, async_trait,
+    Attempt, BreakMode, Claim, Contention, Converter, Error, ErrorKind, Eviction, Fact, Finding, Guarantees, HandOver,
+    HeldBy, Lease, Listing, LockName, LockStore, Publisher, RaiseOutcome, Realm, RecordStore, ReleaseOutcome,
+    RenewalBatch, Result, RunStore, Share, Space, StoredRecord, StoredRuns, TokenRaiser, async_trait,
 };
 use tokio::task::JoinSet;
 
@@ -19,7 +19,7 @@ use crate::client::failover::watch_sentinels;
 #[cfg(feature = "redis-connection")]
 use crate::client::own_connection::OwnConnection;
 use crate::config::RedisConfig;
-use crate::protocol::{Context, acquire, convert, publish, quorum, realm, release, renew, runs, wait};
+use crate::protocol::{Context, Rights, acquire, convert, publish, quorum, realm, release, renew, runs, wait};
 
 /// The Redis store.
 ///
@@ -50,6 +50,7 @@ impl RedisStore {
         "persistence",
         "replicas",
         "clock",
+        "memory",
         "guarantees",
         "realm",
         "shares",
@@ -119,15 +120,23 @@ impl RedisStore {
         if let Some(tls) = &connector.tls {
             tls.warn();
         }
-        let cx = Context::new(&connector)?;
+        let mut cx = Context::new(&connector)?;
         let servers = guarantees::probe(&cx).await?;
         let _sentinel_watch = watch_sentinels(&connector)?;
         for finding in servers.iter().flat_map(|server| server.warnings(&cx.config)) {
             tracing::warn!(target: "leasehold", store = "redis", "{finding}");
         }
-        cx.tokens.adopt(&realm::read(&cx).await?);
+        let mut realm_id = realm::read(&cx).await;
+        if realm_id.as_ref().is_err_and(|error| error.kind() == ErrorKind::Denied) {
+            cx.rights = Rights::ReadWithoutScripts;
+            realm_id = realm::read(&cx).await;
+        }
+        cx.tokens.adopt(&realm_id?);
         // A transient failure must not disable the queue permanently. The scripts skip the queue if they are denied.
         let access = guarantees::Access::probe(&cx).await;
+        if cx.rights == Rights::Write && access.as_ref().is_ok_and(|access| access.is_read_only) {
+            cx.rights = Rights::Read;
+        }
         let has_queue = access.map_or_else(|error| is_interruption(&error), |access| access.allows_queue());
         let idle_timeouts = servers.iter().filter_map(|server| server.idle_timeout());
         let ping_interval = idle_timeouts.map(|timeout| timeout / 2).fold(KeepAlive::INTERVAL, Duration::min);
@@ -160,6 +169,15 @@ impl LockStore for RedisStore {
     }
 
     async fn request(&self, claim: &Claim) -> Result<Attempt> {
+        // Even if the privileges have grown since: a holder must not rely on plain reads, which a replica answers too.
+        if self.cx.rights == Rights::ReadWithoutScripts {
+            let text = format!(
+                "permission denied: this Redis user may not run scripts on the keys {}*, so it can only inspect \
+                 locks; grant +evalsha +eval and write access, and reconnect",
+                self.cx.config.prefix
+            );
+            return Err(Error::refused(ErrorKind::Denied, text));
+        }
         self.keep_alive.extend(claim.ttl());
         acquire::request(&self.cx, claim).await
     }

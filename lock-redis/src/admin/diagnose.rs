@@ -10,6 +10,9 @@ use crate::layout::server_info::{ServerInfo, is_older_than};
 use crate::protocol::tokens::realm_from_id;
 use crate::protocol::{Context, realm};
 
+/// The percentage of `maxmemory` from which a server counts as nearly full.
+const NEARLY_FULL_PERCENT: u64 = 90;
+
 /// Returns the findings, or the first server's error if none answers. `declared` is what the store promises.
 pub(crate) async fn diagnose(cx: &Context, declared: &Guarantees) -> Result<Vec<Finding>> {
     let nodes = cx.client()?.masters().await?;
@@ -29,11 +32,17 @@ pub(crate) async fn diagnose(cx: &Context, declared: &Guarantees) -> Result<Vec<
             }
         }
     }
-    findings.extend(servers.iter().flat_map(|server| server.findings(&cx.config)));
+    for server in &servers {
+        findings.extend(server.findings(&cx.config));
+        findings.push(server.memory_finding().about(&server.name));
+    }
     let has_queue = access.as_ref().map_or(declared.waiting == WaitStyle::Queued, Access::allows_queue);
     let guarantees = Finding::guarantees(declared, &assess(&servers, &cx.config, has_queue).1);
     findings.extend([guarantees, realm]);
     findings.extend(match access {
+        Ok(access) if access.is_read_only => {
+            ["shares", "queue"].map(|code| Finding::info(code, "not checked: this user may only read"))
+        }
         Ok(access) => [shares_finding(&access), queue_finding(&access, &cx.config)],
         Err(error) => ["shares", "queue"]
             .map(|code| Finding::warning(code, format!("cannot check this user's privileges: {error}"))),
@@ -104,6 +113,27 @@ impl ServerInfo {
         Finding::info("server", format!("reachable{uptime}{mode}"))
     }
 
+    fn memory_finding(&self) -> Finding {
+        const CODE: &str = "memory";
+        const REMEDY: &str = "free memory or raise maxmemory";
+        let (Some(used), Some(limit)) = (self.used_memory, self.max_memory) else {
+            return Finding::info(CODE, "unknown: this user may not run INFO");
+        };
+        if limit == 0 {
+            return Finding::info(CODE, format!("{used} bytes, without a limit"));
+        }
+        let usage = format!("{used} of {limit} bytes");
+        if used < limit / 100 * NEARLY_FULL_PERCENT {
+            Finding::info(CODE, usage)
+        } else if self.setting("maxmemory-policy") != Some("noeviction") {
+            Finding::warning(CODE, format!("{usage}: at the limit, the server may evict held locks; {REMEDY}"))
+        } else if used < limit {
+            Finding::warning(CODE, format!("{usage}: at the limit, locks cannot be acquired; {REMEDY}"))
+        } else {
+            Finding::error(CODE, format!("{usage}: the server is full, so locks cannot be acquired; {REMEDY}"))
+        }
+    }
+
     fn version_finding(&self) -> Finding {
         if let Some(version) = &self.valkey_version {
             return Finding::info("version", format!("Valkey {version}"));
@@ -167,6 +197,20 @@ mod tests {
             findings.iter().find(|finding| finding.code == REPLICAS).unwrap().severity
         };
         assert_eq!([severity(0), severity(1), severity(2)], [Severity::Warning, Severity::Info, Severity::Error]);
+    }
+
+    #[test]
+    fn memory_is_a_warning_near_its_limit_and_an_error_once_grants_fail() {
+        for (used, limit, policy, expected) in [
+            (5_000, 0, "noeviction", Severity::Info),
+            (899, 1_000, "noeviction", Severity::Info),
+            (900, 1_000, "noeviction", Severity::Warning),
+            (1_001, 1_000, "noeviction", Severity::Error),
+            (1_001, 1_000, "allkeys-lru", Severity::Warning),
+        ] {
+            let server = ServerInfo { used_memory: Some(used), max_memory: Some(limit), ..server("", Some(0), policy) };
+            assert_eq!(server.memory_finding().severity, expected, "{used} of {limit} with {policy}");
+        }
     }
 
     #[test]

@@ -7,7 +7,7 @@ use lock_core::{ClockKind, Error, ErrorKind, Expiry, Fact, Fault, Faults, Guaran
 use crate::config::{RedisConfig, Topology};
 use crate::layout::script::{self, Call};
 use crate::layout::server_info::{CRASH_AND_POWER_LOSS, ServerInfo};
-use crate::protocol::Context;
+use crate::protocol::{Context, Rights};
 
 /// The guarantees of a single server that syncs every write before it replies and has no replica. Keys expire by its
 /// wall clock, so a clock step shortens or extends leases, but does not affect counters.
@@ -41,19 +41,28 @@ pub(crate) struct Access {
     pub(super) missing_commands: Vec<String>,
     pub(super) lacks_inbox: bool,
     pub(super) is_out_of_memory: bool,
+    /// The user cannot take any lock.
+    pub(crate) is_read_only: bool,
 }
 
 impl Access {
     /// Needs the realm key, which reading the realm creates.
     pub(crate) async fn probe(cx: &Context) -> Result<Access> {
+        if cx.rights == Rights::ReadWithoutScripts {
+            let missing_commands = Vec::new();
+            return Ok(Access { missing_commands, lacks_inbox: false, is_out_of_memory: false, is_read_only: true });
+        }
         let key = cx.keys.realm();
         let call = Call::new(&script::MISSING_PRIVILEGES, cx.keys.slot(&key), &[&key], &cx.queue.inbox);
-        let (missing_commands, has_inbox, is_out_of_memory): (_, bool, _) = cx.client()?.run(call).await?.parse()?;
-        Ok(Access { missing_commands, lacks_inbox: !has_inbox && cx.is_notified(), is_out_of_memory })
+        let (missing_commands, has_inbox, is_out_of_memory): (Vec<String>, bool, bool) =
+            cx.client()?.run(call).await?.parse()?;
+        let is_read_only = missing_commands.iter().any(|command| command == "+set");
+        Ok(Access { missing_commands, lacks_inbox: !has_inbox && cx.is_notified(), is_out_of_memory, is_read_only })
     }
 
+    /// A read-only user never waits, so its privileges do not weaken the store's guarantees.
     pub(crate) fn allows_queue(&self) -> bool {
-        self.missing_commands.is_empty() && !self.lacks_inbox
+        self.is_read_only || self.missing_commands.is_empty() && !self.lacks_inbox
     }
 }
 

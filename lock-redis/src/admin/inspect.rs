@@ -7,11 +7,12 @@ use futures_util::future::try_join_all;
 use lock_core::{Error, ErrorKind, HeldBy, LockName, Result, Share, Space};
 use redis::Value;
 
+use super::without_scripts;
 use crate::layout::queue::waiter;
 use crate::layout::record::{LockValue, share_with_limit};
 use crate::layout::reply::{parsed, remaining_from_pttl};
 use crate::layout::script::{self, Call, NO_ARGUMENTS};
-use crate::protocol::Context;
+use crate::protocol::{Context, Rights};
 
 /// The most keys that one call reads.
 const MAX_BATCH: usize = 256;
@@ -23,11 +24,9 @@ pub(crate) async fn inspect(cx: &Context, space: Space, name: &LockName) -> Resu
     Ok(holders_of(cx, space, std::slice::from_ref(name)).await?.pop().map(|(_, holders)| holders).unwrap_or_default())
 }
 
-/// The live entries in a name's queue. None are shown while a slot migration has split the name's keys.
+/// The live entries in a name's queue.
 pub(crate) async fn waiters(cx: &Context, space: Space, name: &LockName) -> Result<Vec<HeldBy>> {
-    let keys = [cx.keys.of_name(space, name), cx.keys.queue(space, name)];
-    let call = Call::new(&script::WAITERS, cx.keys.lock_slot(name), &keys, NO_ARGUMENTS);
-    let reply = cx.client()?.run_splittable(call).await.map_err(|error| match error.kind() {
+    let (holders, entries) = read_queue(cx, space, name).await.map_err(|error| match error.kind() {
         ErrorKind::Denied => {
             let text = format!(
                 "this user may not read the queue of \"{name}\"; grant its key and +time +type +zcard +zrangebyscore +zscore"
@@ -36,8 +35,6 @@ pub(crate) async fn waiters(cx: &Context, space: Space, name: &LockName) -> Resu
         }
         _ => error,
     })?;
-    let Some(reply) = reply else { return Ok(Vec::new()) };
-    let (holders, entries): (u32, Vec<(String, u64, u64)>) = reply.parse()?;
     let waiters = entries.into_iter().zip(holders..).map(|((entry, age, remaining), ahead)| {
         let mut by = waiter(space, &entry);
         (by.held_for, by.remaining) = (Some(Duration::from_millis(age)), Some(Duration::from_millis(remaining)));
@@ -47,8 +44,38 @@ pub(crate) async fn waiters(cx: &Context, space: Space, name: &LockName) -> Resu
     Ok(waiters.collect())
 }
 
+/// The number of holders, and the live entries with their age and remaining time in milliseconds.
+async fn read_queue(cx: &Context, space: Space, name: &LockName) -> Result<(u32, Vec<(String, u64, u64)>)> {
+    if cx.rights != Rights::ReadWithoutScripts {
+        let keys = [cx.keys.of_name(space, name), cx.keys.queue(space, name)];
+        let call = Call::new(&script::WAITERS, cx.keys.lock_slot(name), &keys, NO_ARGUMENTS);
+        // While a slot migration has split the keys, they can only be read one by one.
+        if let Some(reply) = cx.client()?.run_splittable(call).await? {
+            return reply.parse();
+        }
+    }
+    let entries = without_scripts::queue_entries(cx, space, name).await?;
+    if entries.is_empty() {
+        return Ok((0, entries));
+    }
+    let holders = inspect(cx, space, name).await?.len();
+    Ok((u32::try_from(holders).unwrap_or(u32::MAX), entries))
+}
+
 /// The held names among `names` with their holders, sorted by name.
 pub(super) async fn holders_of(cx: &Context, space: Space, names: &[LockName]) -> Result<Vec<(LockName, Vec<HeldBy>)>> {
+    let mut holders = if cx.rights == Rights::ReadWithoutScripts {
+        let holders = try_join_all(names.iter().map(|name| without_scripts::holders(cx, space, name))).await?;
+        names.iter().cloned().zip(holders).collect()
+    } else {
+        holders_by_script(cx, space, names).await?
+    };
+    holders.retain(|(_, holders)| !holders.is_empty());
+    holders.sort_by(|(a, _), (b, _)| a.cmp(b));
+    Ok(holders)
+}
+
+async fn holders_by_script(cx: &Context, space: Space, names: &[LockName]) -> Result<Vec<(LockName, Vec<HeldBy>)>> {
     let mut by_slot: BTreeMap<u16, Vec<&LockName>> = BTreeMap::new();
     for name in names {
         by_slot.entry(cx.keys.lock_slot(name)).or_default().push(name);
@@ -67,10 +94,7 @@ pub(super) async fn holders_of(cx: &Context, space: Space, names: &[LockName]) -
             Ok::<_, Error>((name.clone(), holders))
         });
     }
-    let mut holders = try_join_all(holders).await?;
-    holders.retain(|(_, holders)| !holders.is_empty());
-    holders.sort_by(|(a, _), (b, _)| a.cmp(b));
-    Ok(holders)
+    try_join_all(holders).await
 }
 
 /// Reads the keys of names that share a slot.

@@ -7,3 +7,4 @@ pub(crate) mod inspect;
 pub(crate) mod list;
 pub(crate) mod observe;
 mod sentinels;
+mod without_scripts;

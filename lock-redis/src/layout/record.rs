@@ -5,7 +5,7 @@ use std::num::NonZeroU32;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use lock_core::kit::locked;
+use lock_core::kit::{locked, unix_seconds};
 use lock_core::{Claim, FencingToken, HeldBy, Holder, HolderInfo, Realm, Share, Space};
 use serde_json::Value as Json;
 
@@ -17,6 +17,8 @@ pub(crate) struct LockValue {
     holder: Option<Holder>,
     pub(crate) token: u64,
     info: Option<HolderInfo>,
+    /// The time of the grant by the holder's clock, in Unix seconds. Earlier releases do not record it.
+    since: Option<u64>,
     /// The published value.
     value: Option<Vec<u8>>,
     /// The name is blocked, but has no holder.
@@ -65,6 +67,22 @@ pub(crate) fn information(info: &HolderInfo, value: Option<&[u8]>) -> String {
     format!(".{json}")
 }
 
+/// Precedes the time of the grant. It is the last field, so that scripts can find it without parsing the JSON.
+const SINCE: &str = ",\"since\":";
+
+/// Adds the time of the grant to a suffix, unless that is empty.
+pub(crate) fn with_since(suffix: String, since: Option<u64>) -> String {
+    match (suffix.strip_suffix('}'), since) {
+        (Some(fields), Some(since)) => format!("{fields}{SINCE}{since}}}"),
+        _ => suffix,
+    }
+}
+
+fn since_in(info: &str) -> Option<u64> {
+    let (_, seconds) = info.strip_suffix('}')?.rsplit_once(SINCE)?;
+    seconds.parse().ok()
+}
+
 /// The JSON field with the published value.
 const VALUE: &str = "value";
 
@@ -89,17 +107,24 @@ pub(crate) fn share_with_limit(space: Space, limit: u32) -> Share {
     }
 }
 
-/// Caches the last [`info_suffix`], which most locks of a process share.
+/// Caches the suffix of the last lease, which most locks of a process share for a second.
 #[derive(Debug, Default)]
-pub(crate) struct InfoSuffixCache(Mutex<(HolderInfo, Arc<str>)>);
+pub(crate) struct InfoSuffixCache(Mutex<CachedSuffix>);
+
+#[derive(Debug, Default)]
+struct CachedSuffix {
+    info: HolderInfo,
+    since: Option<u64>,
+    suffix: Arc<str>,
+}
 
 impl InfoSuffixCache {
-    pub(crate) fn get(&self, info: &HolderInfo) -> Arc<str> {
+    pub(crate) fn get(&self, info: &HolderInfo, since: Option<u64>) -> Arc<str> {
         let mut last = locked(&self.0);
-        if last.0 != *info {
-            *last = (info.clone(), info_suffix(info).into());
+        if last.since != since || last.info != *info {
+            *last = CachedSuffix { info: info.clone(), since, suffix: with_since(info_suffix(info), since).into() };
         }
-        last.1.clone()
+        last.suffix.clone()
     }
 }
 
@@ -129,6 +154,7 @@ impl LockValue {
         Some(LockValue {
             holder: Some(holder.parse().ok()?),
             token: token.parse().ok().filter(|_| token.bytes().all(|byte| byte.is_ascii_digit()))?,
+            since: since_in(info).filter(|_| !vacant),
             value: published(info).filter(|_| !vacant),
             info: serde_json::from_str(info).ok().filter(|info| *info != HolderInfo::default()),
             vacant,
@@ -145,6 +171,7 @@ impl LockValue {
         by.holder = self.holder;
         by.token = self.holder.map(|_| FencingToken::new(realm.clone(), self.token));
         by.info = self.info;
+        by.held_for = self.since.and_then(|since| Some(Duration::from_secs(unix_seconds()?.saturating_sub(since))));
         by.remaining = remaining;
         by.value = self.value;
         by.share = share;
@@ -198,7 +225,19 @@ mod tests {
         let cache = InfoSuffixCache::default();
         let (one, other) = (HolderInfo::new("h", 7, "one"), HolderInfo::new("h", 7, "other"));
         for info in [&one, &one, &other, &HolderInfo::default(), &one] {
-            assert_eq!(*cache.get(info), info_suffix(info));
+            for since in [Some(1), Some(2), None] {
+                assert_eq!(*cache.get(info, since), with_since(info_suffix(info), since));
+            }
+        }
+    }
+
+    #[test]
+    fn time_of_the_grant_is_not_confused_with_text() {
+        let info = HolderInfo::new("h", 7, ",\"since\":1}");
+        for since in [Some(9), None] {
+            let suffix = with_since(information(&info, Some(b",\"since\":2}")), since);
+            let read = LockValue::parse(format!("{HOLDER}.5{suffix}").as_bytes());
+            assert_eq!((read.since, read.info.as_ref()), (since, Some(&info)), "{suffix}");
         }
     }
 

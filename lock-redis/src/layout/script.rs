@@ -91,6 +91,9 @@ scripts! {
     MISSING_PRIVILEGES, "checking this user's privileges": [missing_privileges]
 }
 
+/// Stands in for the script of a plain read. It is never sent, since a server only asks for the text of a script.
+static PLAIN_READ: Script = Script { action: "inspecting locks", source: "", hash: OnceLock::new() };
+
 /// The scripts that are loaded on connecting. The others are sent when a server replies `NOSCRIPT`.
 pub(crate) static AT_CONNECT: [&Script; 10] =
     [&REQUEST, &RENEW, &RELEASE, &BATCH, &INSPECT, &RAISE, &REALM, &MOVE_COUNTER, &RECORD, &MISSING_PRIVILEGES];
@@ -119,6 +122,11 @@ impl Call {
         let mut command = Cmd::with_capacity(16, 640);
         command.arg("EVALSHA").arg(hash).arg(keys.len()).arg(keys).arg(arguments);
         Call { script, slot, key_count: keys.len(), command }
+    }
+
+    /// A read command with at most one key, which is routed like a script.
+    pub(crate) fn plain_read(slot: u16, command: Cmd) -> Call {
+        Call { script: &PLAIN_READ, slot, key_count: 1, command }
     }
 
     pub(crate) fn is_renewal(&self) -> bool {

@@ -24,6 +24,10 @@ pub(crate) struct ServerInfo {
     /// `standalone`, `cluster` or `sentinel`.
     pub(crate) mode: Option<String>,
     pub(crate) clock: Option<ClockOffset>,
+    /// The bytes that count towards `max_memory`.
+    pub(crate) used_memory: Option<u64>,
+    /// Zero if there is no limit.
+    pub(crate) max_memory: Option<u64>,
     /// The replies to `CONFIG GET`, supplemented from `INFO`.
     pub(crate) settings: HashMap<String, String>,
 }
@@ -87,6 +91,10 @@ impl ServerInfo {
         server.replicas = connected.map(|connected| connected.saturating_sub(backups));
         server.is_replica = field("role").is_some_and(|role| role != "master");
         server.mode = field("redis_mode").or_else(|| field("server_mode")).map(str::to_owned);
+        let bytes = |name: &str| field(name).and_then(|bytes| bytes.parse::<u64>().ok());
+        let buffers = bytes("mem_not_counted_for_evict").unwrap_or(0);
+        server.used_memory = bytes("used_memory").map(|used| used.saturating_sub(buffers));
+        server.max_memory = bytes("maxmemory");
         // Managed services block CONFIG.
         let appendonly = field("aof_enabled").map(|enabled| if enabled == "1" { "yes" } else { "no" });
         for (name, value) in [("maxmemory-policy", field("maxmemory_policy")), ("appendonly", appendonly)] {

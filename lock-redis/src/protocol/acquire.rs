@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use lock_core::internal::evicted_waiter;
-use lock_core::kit::Submission;
+use lock_core::kit::{Submission, unix_seconds};
 use lock_core::{Attempt, Claim, Contention, Effect, Error, ErrorKind, HeldBy, Lease, Result};
 
 use super::Context;
@@ -18,7 +18,7 @@ use crate::client::connection::Reply;
 use crate::client::watch::current_version;
 use crate::config::RedisConfig;
 use crate::layout::queue::waiter;
-use crate::layout::record::{holder_prefix, information, millis, share_with_limit};
+use crate::layout::record::{holder_prefix, information, millis, share_with_limit, with_since};
 use crate::layout::reply::{Outcome, QueuePosition, status};
 use crate::layout::script::{self, Call};
 
@@ -132,7 +132,7 @@ async fn send_plain(cx: &Context, batchers: &Batchers, slot: u16, key: &str, cla
     let call = |counter: &Counter| {
         let keys = [key, &counter.key, &cx.keys.tombstone(slot, tombstone_id(claim)), &cx.keys.queue_of(claim)];
         let place = cx.queue.exclusive_place(claim);
-        let (holder, suffix) = (holder_prefix(claim.holder()), cx.info_suffixes.get(claim.info()));
+        let (holder, suffix) = (holder_prefix(claim.holder()), cx.info_suffixes.get(claim.info(), unix_seconds()));
         let arguments = (holder, millis(claim.ttl()), &*suffix, counter.known, counter.may_be_new, place);
         Call::new(&script::REQUEST, slot, &keys, arguments)
     };
@@ -156,7 +156,8 @@ async fn send_general(cx: &Context, slot: u16, key: &str, claim: &Claim) -> Resu
     let (share, name, value) = (claim.share(), claim.name(), claim.value());
     let (shares, mark) = (cx.keys.shares(share.space(), name), cx.keys.mark(share.space(), name));
     let tombstone = cx.keys.tombstone(slot, tombstone_id(claim));
-    let (holder, information) = (String::from(claim.holder()), information(claim.info(), value.as_deref()));
+    let holder = String::from(claim.holder());
+    let information = with_since(information(claim.info(), value.as_deref()), unix_seconds());
     let (queue, entry) = (cx.keys.queue_of(claim), cx.queue.entry(claim));
     let mark_ms = if claim.leaves_mark() { millis(2 * mark_interval(claim)) } else { 0 };
     let call = |counter: &Counter| {

@@ -12,7 +12,7 @@ use super::tokens::{Counter, TokenReply, Tokens};
 use crate::client::Client;
 use crate::client::connection::Reply;
 use crate::layout::keys::Keys;
-use crate::layout::record::{holder_prefix, info_suffix, millis, owner, tombstone_ttl_ms};
+use crate::layout::record::{holder_prefix, info_suffix, millis, owner, tombstone_ttl_ms, with_since};
 use crate::layout::reply::status;
 use crate::layout::script::{self, Call};
 
@@ -118,12 +118,13 @@ impl SlotBatcher {
         keys.extend(released().map(lock).chain(released().map(queue)).chain(of(Op::Withdraw).map(tombstone)));
         let header = (counter.known, of(Op::Request).count(), of(Op::Withdraw).count());
         let mut call = Call::new(&script::BATCH, self.slot, &keys, header);
+        let since = lock_core::kit::unix_seconds();
         let mut previous = None;
         for claim in of(Op::Request) {
             call.command.arg(holder_prefix(claim.holder())).arg(millis(claim.ttl()));
             match previous.replace(claim.info()) {
                 Some(previous) if previous == claim.info() => call.command.arg("="),
-                _ => call.command.arg(info_suffix(claim.info())),
+                _ => call.command.arg(with_since(info_suffix(claim.info()), since)),
             };
             call.command.arg(self.queue.exclusive_place(claim));
         }

@@ -4,6 +4,7 @@ pub(crate) mod acquire;
 mod batch;
 mod claim;
 pub(crate) mod convert;
+pub(crate) mod plain_read;
 pub(crate) mod publish;
 mod queue;
 pub(crate) mod quorum;
@@ -31,7 +32,17 @@ use crate::config::{RedisConfig, Topology};
 use crate::layout::keys::Keys;
 use crate::layout::record::InfoSuffixCache;
 
+/// What the user was allowed to do at connect.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Rights {
+    Write,
+    Read,
+    /// As with `+@read`, which has no scripts, or with `%R~*`, under which a script counts as a write.
+    ReadWithoutScripts,
+}
+
 pub(crate) struct Context {
+    pub(crate) rights: Rights,
     pub(crate) config: Arc<RedisConfig>,
     pub(crate) keys: Keys,
     pub(crate) tokens: Arc<Tokens>,
@@ -57,7 +68,17 @@ impl Context {
             })
         };
         let (info_suffixes, has_warned_of_token) = Default::default();
-        Ok(Context { config, keys, tokens, queue, batchers, servers, info_suffixes, has_warned_of_token })
+        Ok(Context {
+            rights: Rights::Write,
+            config,
+            keys,
+            tokens,
+            queue,
+            batchers,
+            servers,
+            info_suffixes,
+            has_warned_of_token,
+        })
     }
 
     /// The client of the current runtime.
@@ -75,6 +96,14 @@ impl Context {
         match self.config.wait {
             0 => Ok(0),
             _ => self.client()?.replicas.count(&reply.connection, self.keys.ack_marker(reply.slot)).await,
+        }
+    }
+
+    /// Like [`acknowledge`](Context::acknowledge), after a read. A read-only user has no write to confirm.
+    async fn acknowledge_read(&self, what: &str, reply: &Reply) -> Result<()> {
+        match self.acknowledge(what, reply).await {
+            Err(error) if error.kind() == ErrorKind::Denied && self.rights == Rights::Read => Ok(()),
+            acknowledged => acknowledged,
         }
     }
 

@@ -2,9 +2,9 @@
 
 use lock_core::{Claim, Error, ErrorKind, RaiseOutcome, Result, StoredRecord, random};
 
-use super::Context;
-use super::realm::run_with_realm;
+use super::realm::{self, run_with_realm};
 use super::tokens::{Counter, is_realm_id, realm_from_id};
+use super::{Context, Rights, plain_read};
 use crate::layout::record::holder_prefix;
 use crate::layout::reply::status;
 use crate::layout::script::{self, Call};
@@ -42,10 +42,18 @@ pub(crate) async fn replace_record(cx: &Context, before: &StoredRecord, text: &s
 
 /// Returns the record, after applying `change`: the expected realm id, the expected text and the new text.
 pub(crate) async fn record(cx: &Context, change: Option<(&str, &str, &str)>) -> Result<StoredRecord> {
+    if change.is_none() && cx.rights == Rights::ReadWithoutScripts {
+        let realm = realm_from_id(&realm::read(cx).await?);
+        let text = plain_read::get(cx, &cx.keys.quorum_record()).await?;
+        return Ok(StoredRecord { realm, text: text.filter(|text| !text.is_empty()) });
+    }
     let (realm, record) = (cx.keys.realm(), cx.keys.quorum_record());
     let call = Call::new(&script::RECORD, cx.keys.slot(&realm), &[&realm, &record], (random::hex128(), change));
     let reply = cx.client()?.run(call).await?;
-    cx.acknowledge("the quorum record", &reply).await?;
+    match change {
+        Some(_) => cx.acknowledge("the quorum record", &reply).await?,
+        None => cx.acknowledge_read("the quorum record", &reply).await?,
+    }
     match reply.parse::<(String, String)>() {
         Ok((realm, text)) if is_realm_id(&realm) => {
             Ok(StoredRecord { realm: realm_from_id(&realm), text: Some(text).filter(|text| !text.is_empty()) })

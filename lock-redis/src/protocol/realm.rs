@@ -7,8 +7,8 @@ use futures_util::FutureExt as _;
 use futures_util::future::try_join_all;
 use lock_core::{Effect, Error, ErrorKind, Realm, Result, random};
 
-use super::Context;
 use super::tokens::{Counter, TokenReply, is_realm_id, realm_from_id};
+use super::{Context, Rights, plain_read};
 use crate::layout::reply::status;
 use crate::layout::script::{self, Call, NO_ARGUMENTS};
 
@@ -17,7 +17,27 @@ const MAX_REALM_CHANGES: usize = 4;
 
 /// The id of the realm, which is created if there is none.
 pub(crate) async fn read(cx: &Context) -> Result<String> {
+    if cx.rights == Rights::ReadWithoutScripts {
+        return read_existing(cx).await;
+    }
     read_id(cx, &cx.keys.realm(), false).await
+}
+
+/// The id of the realm, for a user who cannot create one.
+async fn read_existing(cx: &Context) -> Result<String> {
+    let key = cx.keys.realm();
+    match plain_read::get(cx, &key).await? {
+        Some(id) if is_realm_id(&id) => Ok(id),
+        Some(_) => Err(Error::refused(ErrorKind::Protocol, format!("the key {key:?} does not contain a valid realm"))),
+        None => {
+            let text = format!(
+                "Redis has no store with prefix={}, and this user may not create one; check the prefix and the \
+                 database, or connect once as a user who may take locks",
+                cx.config.prefix
+            );
+            Err(Error::refused(ErrorKind::Denied, text))
+        }
+    }
 }
 
 /// The random id at a key. A new one is written if there is none, or with `replace`.

@@ -2,16 +2,19 @@
 
 use lock_core::{Claim, LockName, Result, StoredRuns};
 
-use super::Context;
+use super::{Context, Rights, plain_read};
 use crate::layout::record::owner;
 use crate::layout::script::{self, Call, NO_ARGUMENTS};
 
 pub(crate) async fn read(cx: &Context, name: &LockName) -> Result<Option<StoredRuns>> {
+    if cx.rights == Rights::ReadWithoutScripts {
+        return Ok(plain_read::get(cx, &cx.keys.runs(name)).await?.map(StoredRuns::new));
+    }
     let call = Call::new(&script::READ_RUNS, cx.keys.lock_slot(name), &[cx.keys.runs(name)], NO_ARGUMENTS);
     let reply = cx.client()?.run(call).await?;
     let Some(text) = reply.parse::<Option<String>>()? else { return Ok(None) };
     // After a write with an unknown outcome, the core takes the text that it reads as proof of success.
-    cx.acknowledge("a run record", &reply).await?;
+    cx.acknowledge_read("a run record", &reply).await?;
     Ok(Some(StoredRuns::new(text)))
 }
 

@@ -1,12 +1,12 @@
--- Returns the share and queue commands that this user may not run, whether it may use the inbox, and
--- whether the server is out of memory. On a string key, the writing commands only fail.
+-- Returns which of SET and the share and queue commands this user may not run, whether it may use the
+-- inbox, and whether the server is out of memory. On a string key, none of these writes has an effect.
 -- KEYS: a string key. ARGV: the inbox.
 local missing, text, is_full = {}, KEYS[1], 0
 if redis.call('EXISTS', text) == 0 then
   return redis.error_reply('ERR the realm key is missing')
 end
 for _, call in ipairs({
-  {'TIME'}, {'TYPE', text},
+  {'SET', text, '', 'NX'}, {'TIME'}, {'TYPE', text},
   {'ZADD', text, 0, ''}, {'ZCARD', text}, {'ZRANGE', text, 0, 0}, {'ZRANGEBYSCORE', text, 0, 0},
   {'ZREM', text, ''}, {'ZSCORE', text, ''},
   {'HSET', text, '', ''}, {'HGET', text, ''}, {'HDEL', text, ''}, {'HVALS', text},

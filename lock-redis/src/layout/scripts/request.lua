@@ -15,7 +15,11 @@ if redis.call('EXISTS', lock, tombstone, queue_key) > 0 then
     return {'withdrawn'}
   end
   if not value or place ~= '' then
-    queue = open_queue(queue_key, place ~= '' and (entry or holder .. place .. ending) or '')
+    if place ~= '' and not entry then
+      -- Every request of a claim must name the same entry, so it has no time.
+      entry = holder .. place .. (string.gsub(ending, ',"since":%d+}$', '}'))
+    end
+    queue = open_queue(queue_key, place ~= '' and entry or '')
   end
   if is_own then
     redis.call('PEXPIRE', lock, ttl)
