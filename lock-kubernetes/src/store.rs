@@ -163,15 +163,17 @@ impl Backend for Leases {
                 Err(error) => return vec![Finding::warning("privileges", format!("cannot be checked: {error}"))],
             }
         }
-        let (missing, namespace) = (missing.join(", "), &self.0.namespace);
-        vec![match missing.is_empty() {
-            true => Finding::info("privileges", format!("this user may manage the Leases in {namespace:?}")),
-            false => Finding::warning(
-                "privileges",
-                format!(
-                    "this user may not {missing} all Leases in {namespace:?}; allow that on leases.coordination.k8s.io"
-                ),
-            ),
+        let namespace = &self.0.namespace;
+        let lacking = format!(
+            "this user may not {} all Leases in {namespace:?}; allow that on leases.coordination.k8s.io",
+            missing.join(", ")
+        );
+        vec![match missing[..] {
+            [] => Finding::info("privileges", format!("this user may manage the Leases in {namespace:?}")),
+            ["create", "update", "delete"] => {
+                Finding::info("privileges", format!("this user may only read the Leases in {namespace:?}"))
+            }
+            _ => Finding::warning("privileges", lacking),
         }]
     }
 }

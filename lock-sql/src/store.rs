@@ -59,6 +59,11 @@ macro_rules! impl_store {
                     Some(self)
                 }
 
+                // A semaphore that is in use must not look free to a user who may not read its permits.
+                fn has_permits(&self) -> bool {
+                    true
+                }
+
                 async fn inspect(&self, name: &LockName, space: Space) -> Result<Vec<HeldBy>> {
                     $crate::inspect(&*self.context, name, space).await
                 }

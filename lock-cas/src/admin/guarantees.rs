@@ -41,7 +41,7 @@ pub(crate) fn guarantees(config: &CasConfig, has_clock: bool) -> Guarantees {
 /// Returns the fact that conditions are honoured, and fails if the server cannot hold locks at all. The race is skipped
 /// for a store that promises no durability, because it cannot hold correctness locks.
 pub(crate) async fn probe_at_connect<B: Backend>(client: &Client<B>, config: &CasConfig) -> Result<Fact> {
-    conclude(client, config, || async move {
+    conclude(client, config, untested, || async move {
         check_conditions(client, config.kind).await?;
         if config.survived_faults().is_empty() {
             return Ok(Fact::confirmed(CODE, CONDITIONS_HOLD));
@@ -57,7 +57,8 @@ pub(crate) async fn probe_in_diagnosis<B: Backend>(
     config: &CasConfig,
     may_create: bool,
 ) -> Result<Fact> {
-    conclude(client, config, || async move {
+    let if_denied = if may_create { untested } else { left_to_writers };
+    conclude(client, config, if_denied, || async move {
         if !may_create && client.read(PROBE, &Policy::SETUP).await?.stored.is_none() {
             let reason = format!("the test of conditional writes would create {PROBE}");
             return Ok(Fact::unknown(CODE, reason, "run \"leasehold doctor\" without --read-only").protects(ALL_FAULTS));
@@ -80,11 +81,25 @@ pub(crate) async fn probe_in_diagnosis<B: Backend>(
     .await
 }
 
+/// The fact for a handle that takes locks, but may not write the probe record.
+fn untested(denial: &Error) -> Fact {
+    let reason = format!("cannot test conditional writes ({denial})");
+    Fact::unknown(CODE, reason, format!("allow writes to {PROBE}")).protects(ALL_FAULTS)
+}
+
+/// The fact for a handle that has only read. Its first request for a lock would repeat the test.
+fn left_to_writers(_denial: &Error) -> Fact {
+    let reason =
+        format!("not tested, because this user may not write {PROBE}; each process that takes locks tests them");
+    Fact::documented(CODE, reason)
+}
+
 /// Runs the test. Only a missing privilege for the probe record makes the fact unknown, and any other failure is an
 /// error, because a store keeps its guarantees for as long as it is open.
 async fn conclude<B: Backend, F: Future<Output = Result<Fact>>>(
     client: &Client<B>,
     config: &CasConfig,
+    if_denied: fn(&Error) -> Fact,
     test: impl Fn() -> F,
 ) -> Result<Fact> {
     if !config.probes_writes {
@@ -101,8 +116,7 @@ async fn conclude<B: Backend, F: Future<Output = Result<Fact>>>(
         client.read(REALM, &Policy::SETUP).await?;
         denials += 1;
         if denials == MAX_DENIALS {
-            let reason = format!("cannot test conditional writes ({error})");
-            return Ok(Fact::unknown(CODE, reason, format!("allow writes to {PROBE}")).protects(ALL_FAULTS));
+            return Ok(if_denied(&error));
         }
         tokio::time::sleep(backoff.next_delay()).await;
     }

@@ -4,7 +4,7 @@ use leasehold::{Error, ErrorKind, FencingToken, HeldBy, LockName, Locks, RunReco
 use serde_json::Value;
 
 use super::{holders, runs};
-use crate::output;
+use crate::{failure, output};
 
 /// A snapshot of a lock's holders, waiters and runs.
 pub(super) struct NameStatus {
@@ -12,7 +12,8 @@ pub(super) struct NameStatus {
     held: Vec<HeldBy>,
     /// An error if this user can read the holders, but not the queue.
     waiting: Result<Vec<HeldBy>, Error>,
-    runs: Vec<RunRecord>,
+    /// An error if this user may not read the run records, which also have the mark of an abandoned lock.
+    runs: Result<Vec<RunRecord>, Error>,
     abandoned_by: Option<HeldBy>,
 }
 
@@ -23,18 +24,25 @@ impl NameStatus {
             Err(error) if error.is_retryable() => return Err(error),
             waiting => waiting,
         };
-        let (runs, abandoned_by) = tokio::join!(runs::read(locks, name), locks.abandoned_by(name));
-        let abandoned_by = match abandoned_by {
-            // The mark is stored with the run records, which this user may not be allowed to read.
-            Err(error) if error.kind() == ErrorKind::Denied => None,
-            abandoned_by => abandoned_by?,
+        let (runs, abandoned_by) = tokio::join!(locks.runs(name), locks.abandoned_by(name));
+        let runs = match runs {
+            Err(error) if error.kind() != ErrorKind::Denied => return Err(error),
+            runs => runs,
         };
-        Ok(NameStatus { name: name.clone(), held, waiting, runs: runs?, abandoned_by })
+        let abandoned_by = if runs.is_ok() { abandoned_by? } else { None };
+        Ok(NameStatus { name: name.clone(), held, waiting, runs, abandoned_by })
     }
 
-    /// Returns a notice if the waiters could not be read.
+    /// Returns a notice if the waiters or the runs could not be read.
     pub(super) fn notice(&self) -> Option<String> {
-        self.waiting.as_ref().err().map(holders::unreadable_queue)
+        let mut notices = Vec::new();
+        if let Err(error) = &self.waiting {
+            notices.push(holders::unreadable_queue(error));
+        }
+        if let Err(error) = &self.runs {
+            notices.push(format!("cannot read the runs, so none are shown: {}", failure::with_causes(error)));
+        }
+        (!notices.is_empty()).then(|| notices.join("; "))
     }
 
     /// Returns true if the holders, waiters or values differ. Times are ignored.
@@ -54,7 +62,7 @@ impl NameStatus {
         let mut value = output::json_of(&self.name, self.held.first());
         value["holders"] = self.held.iter().map(|by| output::json_of(&self.name, Some(by))).collect();
         value["waiters"] = output::json_of_waiters(&self.name, self.waiting.as_deref().ok());
-        value["runs"] = self.runs.iter().map(runs::json).collect();
+        value["runs"] = self.runs.as_ref().map_or(Value::Null, |all| all.iter().map(runs::json).collect());
         let dead = |by: &HeldBy| {
             let mut value = output::json_of(&self.name, Some(by));
             value["held"] = false.into();
@@ -86,8 +94,8 @@ impl NameStatus {
         if let Some(by) = &self.abandoned_by {
             parts.push(format!("abandoned  by {}, which did not finish its work", output::escape(&by.to_string())));
         }
-        if !self.runs.is_empty() {
-            parts.push(runs::table(&self.runs));
+        if let Ok(all @ [_, ..]) = self.runs.as_deref() {
+            parts.push(runs::table(all));
         }
         parts.join("\n\n")
     }
@@ -132,6 +140,8 @@ fn describe(mut by: HeldBy) -> String {
 fn describe_waiter(mut by: HeldBy) -> String {
     // The label already says so.
     by.waiting = false;
+    // The order of the lines shows the position. This number includes the holders, so it would look too high.
+    by.ahead = None;
     let share = if by.share == Share::Lock { String::new() } else { format!(", for {}", by.share) };
     let id = by.holder.map(|holder| format!("; ID {holder}")).unwrap_or_default();
     format!("waiting    {}{share}{id}", output::escape(&by.to_string()))
@@ -151,7 +161,7 @@ mod tests {
             name: LockName::new("demo").unwrap(),
             held: by(held),
             waiting: Ok(by(waiting)),
-            runs: Vec::new(),
+            runs: Ok(Vec::new()),
             abandoned_by: None,
         }
     }
@@ -164,6 +174,20 @@ mod tests {
         for other in [status(&[], &[]), status(&[2], &[]), status(&[1], &[2]), status(&[1, 2], &[])] {
             assert!(other.differs(&later));
         }
+    }
+
+    #[test]
+    fn waiters_are_listed_without_a_count_that_includes_the_holder() {
+        let mut second = HeldBy::holder(Holder::from_u128(3));
+        second.ahead = Some(2);
+        assert!(!describe_waiter(second).contains("ahead"));
+    }
+
+    #[test]
+    fn unreadable_runs_are_not_shown_as_none() {
+        let denied = NameStatus { runs: Err(Error::refused(ErrorKind::Denied, "no")), ..status(&[], &[]) };
+        assert!(denied.json()["runs"].is_null() && denied.notice().is_some());
+        assert_eq!(status(&[], &[]).json()["runs"], serde_json::json!([]));
     }
 
     #[test]

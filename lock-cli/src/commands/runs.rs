@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 use std::time::SystemTime;
 
-use leasehold::{Error, ErrorKind, LockName, Locks, RunOutcome, RunRecord};
+use leasehold::{LockName, Locks, RunOutcome, RunRecord};
 use serde_json::{Value, json};
 
 use crate::cli::{Clear, StoreArgs};
@@ -47,17 +47,6 @@ pub(crate) async fn clear(args: Clear, store_args: &StoreArgs) -> Result<ExitCod
         ));
     }
     Ok(ExitCode::SUCCESS)
-}
-
-/// The runs of a name, the latest first. A user who may only read locks can still see their status.
-pub(super) async fn read(locks: &Locks, name: &LockName) -> Result<Vec<RunRecord>, Error> {
-    match locks.runs(name).await {
-        Err(error) if error.kind() == ErrorKind::Denied => {
-            tracing::debug!(%error, "run records are not shown");
-            Ok(Vec::new())
-        }
-        runs => runs,
-    }
 }
 
 /// Reads the run again as `status` does, which distinguishes running from abandoned.

@@ -78,6 +78,9 @@ async fn datacenter_findings(cx: &Context, at_connect: &Facts) -> [Finding; 8] {
         },
         match ttl_range {
             Ok(range) => Finding::shortest_ttl(range.shortest, "session_ttl_min"),
+            Err(error) if error.kind() == ErrorKind::Denied && !cx.shares_sessions => {
+                Finding::info("shortest-ttl", "unknown: this token may only read")
+            }
             Err(error) => {
                 Finding::error("shortest-ttl", format!("cannot open a session, so locks cannot be acquired: {error}"))
             }

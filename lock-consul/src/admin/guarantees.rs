@@ -171,8 +171,14 @@ impl Probes<'_> {
         const CODE: &str = "leaving";
         let (usable, range) = match self.limited(self.ttl_range(Some(NODE))).await {
             Ok(range) => (self.retried(|| self.client.ensure_node()).await, Ok(range)),
-            // The token may be limited to the sessions of its agent.
-            Err(error) if error.kind() == ErrorKind::Denied => (Err(error), self.limited(self.ttl_range(None)).await),
+            Err(error) if error.kind() == ErrorKind::Denied => match self.limited(self.ttl_range(None)).await {
+                // A read-only token opens no sessions, so the fact describes those of the other clients.
+                Err(denial) if denial.kind() == ErrorKind::Denied => {
+                    (self.retried(|| self.client.ensure_node()).await, Err(denial))
+                }
+                // The token is limited to the sessions of its agent.
+                range => (Err(error), range),
+            },
             Err(error) => (Err(error.clone()), Err(error)),
         };
         let fact = match usable {

@@ -52,7 +52,7 @@ pub(crate) struct Context {
     /// Sessions belong to [`NODE`], and outlive their agent.
     has_node: bool,
     /// False if each claim needs a dedicated session, because the token may not withdraw requests.
-    shares_sessions: bool,
+    pub(crate) shares_sessions: bool,
     neighbour_checks: AtomicU32,
     mark: Mutex<Arc<RealmMark>>,
     /// Set once the realm turns out to have changed.

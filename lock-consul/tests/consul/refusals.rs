@@ -46,6 +46,28 @@ async fn denied_name_does_not_affect_other_locks() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn listing_with_hidden_keys_is_denied() -> Result<()> {
+    let consul = shared_acl_server();
+    let connect = async |rules: &str| {
+        let token = consul.create_token(&format!(r#"session_prefix "" {{ policy = "write" }} {rules}"#));
+        locks_at(&format!("{token}@{}/hiding", consul.server(0).endpoint())).await
+    };
+    let whole_prefix = r#"key_prefix "hiding/" { policy = "write" }"#;
+    let owner = connect(whole_prefix).await;
+    let _guard = owner.lock("secret").acquire().await?;
+    assert_eq!(owner.list_all().await?.locks.len(), 1);
+    for rules in [
+        format!(r#"{whole_prefix} key "hiding/secret" {{ policy = "deny" }}"#),
+        r#"key "hiding/%realm" { policy = "write" }"#.to_owned(),
+    ] {
+        let limited = connect(&rules).await;
+        assert_eq!(limited.list_all().await.unwrap_err().kind(), ErrorKind::Denied, "{rules}");
+        assert_eq!(limited.list(None, 9).await.unwrap_err().kind(), ErrorKind::Denied, "{rules}");
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn single_key_token_can_lock_its_key() -> Result<()> {
     let consul = shared_acl_server();
     let rules = r#"key "app/%realm" { policy = "write" } key "app/single" { policy = "write" }

@@ -32,9 +32,18 @@ impl Quorum {
         while let Some((at, answer)) = answers.recv().await {
             members[at] = answer;
         }
+        // A denial by only some of the members is a fault.
+        let is_denied = |vote: &Result<()>| vote.as_ref().is_err_and(|error| error.kind() == ErrorKind::Denied);
+        let is_read_only = members.iter().all(|(answer, vote)| answer.is_err() || is_denied(vote));
         let (mut votes, mut findings) = (0, Vec::new());
         for (at, (answer, vote)) in members.into_iter().enumerate() {
-            let vote = self.vote_finding(at, &answer, vote);
+            let vote = if is_read_only {
+                let untested =
+                    |_| Finding::info("vote", "reachable; this user may only read, so its vote was not tested");
+                self.vote_finding(at, &answer, Ok(())).map(untested)
+            } else {
+                self.vote_finding(at, &answer, vote)
+            };
             votes += usize::from(vote.is_ok());
             let vote = vote.unwrap_or_else(|lacking| lacking);
             let own = std::iter::once(vote).chain(answer.unwrap_or_default()).map(|finding| match finding.code {

@@ -40,6 +40,20 @@ const CRASH_OR_POWER_LOSS: Faults = Faults::of(&[Fault::Crash, Fault::PowerLoss]
 const WHICH_SERVER: &str = "select concat_ws(' ', @@hostname, @@port, @@server_id) as which,
     timestampdiff(microsecond, '1970-01-01', utc_timestamp(6)) as clock";
 
+/// Returns true if this user's waiters are queued. For a read-only user, it describes those of the others.
+async fn has_queue(client: &Arc<Client>) -> bool {
+    // An interruption must not disable the queue, nor a locked table prevent opening. A request checks again.
+    if !is_refused(client, queue::PROBE).await {
+        return true;
+    }
+    let is_read_only = is_refused(client, "explain update {t} set token = 0 where false").await;
+    is_read_only && !is_refused(client, "select 1 from {q} where false").await
+}
+
+async fn is_refused(client: &Arc<Client>, sql: &str) -> bool {
+    matches!(client.probe(sql).await, Ok(None))
+}
+
 impl ServerStatus {
     pub(crate) async fn read(client: &Arc<Client>) -> Result<ServerStatus> {
         let names = [&DURABILITY[..], &CLUSTER_VARIABLES, &["binlog_format", "gtid_slave_pos", "version"]].concat();
@@ -51,8 +65,7 @@ impl ServerStatus {
         let clock = writer.as_ref().and_then(|reply| number(reply.rows().next()?, "clock"));
         let clock = clock.map(|micros| ClockOffset::of(Duration::from_micros(micros), asked));
         let which = |reply: Option<Reply>| Some(text(reply?.rows().next()?, "which")??.to_owned());
-        // An interruption must not disable the queue, nor a locked table prevent opening. A request checks again.
-        let has_queue = !matches!(client.probe(queue::PROBE).await, Ok(None));
+        let has_queue = has_queue(client).await;
         Ok(ServerStatus {
             server: shown.map_or_else(|| "mysql".to_owned(), |reply| reply.server.to_string()),
             replicas: Replicas::read(client, &variables).await?,

@@ -81,9 +81,8 @@ impl ServerStatus {
             facts: facts.map(|fact| fact.about(&*reply.server)).into(),
             version: reply.get(row, "version")?,
             connection: client.kind(),
-            shares: table.map_or(SharesTable::Missing, |table| table.shares),
-            // The statements for the queue also read the shares.
-            has_queue: table.is_some_and(|table| table.may_queue && table.shares == SharesTable::Ready),
+            shares: table.map_or(SharesTable::Missing, TableInfo::described_shares),
+            has_queue: table.is_some_and(TableInfo::has_queue),
             clock: (config.mode == Mode::Rows).then_some(clock),
         })
     }

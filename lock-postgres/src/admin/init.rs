@@ -26,6 +26,8 @@ const META: &str = "select m.version, m.mode, m.realm, to_jsonb(m) ->> 'standby_
     (select bool_and(has_table_privilege(to_regclass('{q}'), p))
      from unnest(array['select', 'insert', 'update', 'delete']) as p) is true as may_queue,
     has_table_privilege(to_regclass('{s}'), 'select') is true as may_read_shares,
+    has_table_privilege(to_regclass('{t}'), 'insert, update') is false as is_read_only,
+    to_regclass('{q}') is not null as has_queue_table,
     coalesce((select c.relpersistence = 'p' from pg_class c join pg_namespace n on n.oid = c.relnamespace
      where n.nspname = $1 and c.relname = $3), true) as shares_logged,
     (row_security_active(to_regclass('{t}')) or row_security_active(to_regclass('{m}'))
@@ -47,11 +49,28 @@ pub(crate) struct TableInfo {
     pub(crate) has_seen_standby: bool,
     pub(crate) shares: SharesTable,
     /// The queue table exists, and this user may use it.
-    pub(crate) may_queue: bool,
+    may_queue: bool,
+    has_queue_table: bool,
     pub(crate) may_read_shares: bool,
+    /// This user cannot take any lock.
+    is_read_only: bool,
 }
 
 impl TableInfo {
+    /// The state of the shares table for the guarantees. A read-only user needs no privileges to write.
+    pub(crate) fn described_shares(&self) -> SharesTable {
+        if self.is_read_only && self.may_read_shares { SharesTable::Ready } else { self.shares }
+    }
+
+    /// Returns true if this user's waiters are queued. For a read-only user, it describes those of the others.
+    pub(crate) fn has_queue(&self) -> bool {
+        if self.is_read_only {
+            return self.has_queue_table;
+        }
+        // The statements for the queue also read the shares.
+        self.may_queue && self.shares == SharesTable::Ready
+    }
+
     /// The error for an operation that needs the shares table, if that cannot be used.
     pub(crate) fn shares_error(&self, config: &PostgresConfig) -> Option<Error> {
         let (kind, remedy) = match self.shares {
@@ -142,6 +161,8 @@ pub(crate) async fn read(client: &Client) -> Result<TableInfo> {
         origin,
         may_queue: reply.get(row, "may_queue")?,
         may_read_shares: reply.get(row, "may_read_shares")?,
+        is_read_only: reply.get(row, "is_read_only")?,
+        has_queue_table: reply.get(row, "has_queue_table")?,
         has_seen_standby: reply.get(row, "standby_seen")?,
         is_logged: persistence == "p" && reply.get(row, "shares_logged")?,
         shares: match (mode, reply.get::<Option<bool>>(row, "may_share")?) {

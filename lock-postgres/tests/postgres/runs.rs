@@ -31,7 +31,10 @@ async fn unusable_shares_table_fails_only_run_records() {
         let (store, claim) = (open(&as_app(&server.url())).await, Claim::new(name(change), LONG_TTL));
         grant(&*store, &claim).await;
         let runs = store.run_store().unwrap();
-        assert_eq!(runs.read_runs(claim.name()).await.unwrap(), None);
+        // A missing table has no records, but an unreadable one may.
+        let found = if kind == ErrorKind::Denied { Err(kind) } else { Ok(false) };
+        assert_eq!(runs.read_runs(claim.name()).await.map(|text| text.is_some()).map_err(|error| error.kind()), found);
+        assert_eq!(runs.list_runs(None, 9).await.map(|names| !names.is_empty()).map_err(|error| error.kind()), found);
         let error = runs.replace_runs(claim.name(), Some(&claim), None, Some("text")).await.unwrap_err();
         assert!(error.kind() == kind && error.to_string().contains(says), "{error}");
     }

@@ -88,6 +88,15 @@ async fn only_locks_work_without_privileges_on_shares() {
     grant(&*table.open().await, &reader).await;
     let denied = store.request(&claim_of(Share::Lock)).await.unwrap_err();
     assert_eq!(denied.kind(), ErrorKind::Denied, "{denied}");
+
+    let locks = locks(&store);
+    let listing = locks.list_all().await.unwrap();
+    assert_eq!((listing.locks.len(), listing.permits.len()), (1, 0), "{listing:?}");
+    assert_eq!(listing.records.unwrap_err().kind(), ErrorKind::Denied);
+    grant(&*table.open().await, &claim_of(TWO)).await;
+    assert_eq!(locks.inspect_in(Space::Permits, "job").await.unwrap_err().kind(), ErrorKind::Denied);
+    assert_eq!(locks.list_all().await.unwrap_err().kind(), ErrorKind::Denied);
+    assert!(locks.inspect_in(Space::Permits, "unused").await.unwrap().is_empty());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use lock_core::kit::sql::{Home, before_first, name_of_row, row_name};
-use lock_core::{BreakMode, ErrorKind, Eviction, FencingToken, HeldBy, Holder, LockName, Result, Share, Space};
+use lock_core::{BreakMode, Error, ErrorKind, Eviction, FencingToken, HeldBy, Holder, LockName, Result, Share, Space};
 
 use crate::client::Response as _;
 use crate::layout::record::to_micros;
@@ -14,7 +14,23 @@ use crate::protocol::queue::{prune_entries, read_position};
 /// Returns the holders of a name.
 pub async fn inspect<D: Dialect>(dialect: &D, name: &LockName, space: Space) -> Result<Vec<HeldBy>> {
     let reply = dialect.run(&dialect.statements().inspect, &[row_name(name, space).into()]).await?;
-    reply.rows().map(|row| dialect.held_by(&reply, row).ok_or_else(|| reply.unexpected())).collect()
+    let mut holders = Vec::new();
+    for row in reply.rows() {
+        let by = dialect.held_by(&reply, row).ok_or_else(|| reply.unexpected())?;
+        check_readable(dialect, name, space, &by)?;
+        holders.push(by);
+    }
+    Ok(holders)
+}
+
+/// Fails for a semaphore whose permits this user may not read. Its own row says only that it has been in use, and
+/// stays that way if its holders die.
+fn check_readable<D: Dialect>(dialect: &D, name: &LockName, space: Space, by: &HeldBy) -> Result<()> {
+    if space == Space::Permits && by.holder.is_none() && dialect.shares_error().is_some() {
+        let text = format!("this user may not read the permits of \"{name}\"; grant select on all the lock tables");
+        return Err(Error::refused(ErrorKind::Denied, text));
+    }
+    Ok(())
 }
 
 /// Returns the waiters for a name, in order. Reading them needs only the `select` privilege.
@@ -54,6 +70,7 @@ pub async fn list<D: Dialect>(
     for row in reply.rows() {
         let name = reply.text(row, "name").and_then(name_of_row);
         let (name, by) = name.zip(dialect.held_by(&reply, row)).ok_or_else(|| reply.unexpected())?;
+        check_readable(dialect, &name, space, &by)?;
         match names.last_mut().filter(|(last, _)| *last == name) {
             Some((_, holders)) => holders.push(by),
             None => names.push((name, vec![by])),

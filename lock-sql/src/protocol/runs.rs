@@ -1,19 +1,23 @@
 //! Run records of jobs, which are rows of the shares table that belong to no lease.
 
-use lock_core::{Claim, LockName, Result, StoredRuns};
+use lock_core::{Claim, Error, ErrorKind, LockName, Result, StoredRuns};
 
 use crate::client::Response as _;
 use crate::protocol::dialect::Dialect;
 
 /// Reads a job's run record.
 pub async fn read_runs<D: Dialect>(dialect: &D, name: &LockName) -> Result<Option<StoredRuns>> {
-    // `status` must work without the table. A job fails at its first write.
+    let mut statements = &dialect.statements().read_runs[..];
     if dialect.shares_error().is_some() {
-        return Ok(None);
+        // The later statements confirm a write, which this user cannot have made, and may need its privileges.
+        statements = &statements[..1];
     }
     let mut record = None;
-    for statement in &dialect.statements().read_runs {
-        let reply = dialect.run(statement, &[name.to_string().into()]).await?;
+    for statement in statements {
+        let reply = match dialect.run(statement, &[name.to_string().into()]).await {
+            Err(error) if is_table_missing(dialect, &error) => return Ok(None),
+            reply => reply?,
+        };
         let Some(row) = reply.rows().next() else { return Ok(None) };
         record = Some(StoredRuns::new(reply.text(row, "value").ok_or_else(|| reply.unexpected())?));
     }
@@ -48,11 +52,18 @@ pub async fn replace_runs<D: Dialect>(
 
 /// Lists the next jobs that have a run record.
 pub async fn list_runs<D: Dialect>(dialect: &D, after: Option<&LockName>, limit: usize) -> Result<Vec<LockName>> {
-    if dialect.shares_error().is_some() {
-        return Ok(Vec::new());
-    }
     let values = [after.map_or("", LockName::as_str).to_owned().into(), (limit as u64).into()];
-    let reply = dialect.run(&dialect.statements().list_runs, &values).await?;
+    let reply = match dialect.run(&dialect.statements().list_runs, &values).await {
+        Err(error) if is_table_missing(dialect, &error) => return Ok(Vec::new()),
+        reply => reply?,
+    };
     let names = reply.rows().map(|row| LockName::new(reply.text(row, "job")?).ok());
     names.collect::<Option<_>>().ok_or_else(|| reply.unexpected())
+}
+
+/// Returns true if a read failed because the tables are from a release without run records. `status` must work
+/// there, and a job fails at its first write.
+fn is_table_missing<D: Dialect>(dialect: &D, error: &Error) -> bool {
+    let was_missing = dialect.shares_error().is_some_and(|cause| cause.kind() == ErrorKind::InvalidConfig);
+    was_missing && error.kind() == ErrorKind::InvalidConfig
 }

@@ -1,11 +1,11 @@
 //! Opening the store: checks the servers, chooses the ACL, and loads or creates the realm.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use lock_core::internal::{FirstConnection, opening_error};
-use lock_core::kit::Sessions;
+use lock_core::kit::{Sessions, locked};
 use lock_core::{Clock, Error, ErrorKind, Result};
-use zookeeper_client::{Acls, Client as ZkClient};
+use zookeeper_client::{Acl, Acls, Client as ZkClient, Error as ZkError, Permission};
 
 use super::guarantees::Ensemble;
 use crate::client::connect::is_authenticated;
@@ -13,7 +13,7 @@ use crate::client::nodes::is_open_to_all;
 use crate::client::server_time::ServerTime;
 use crate::client::{Client, tls};
 use crate::config::ZkConfig;
-use crate::error::Reply as _;
+use crate::error::{CallResult, Reply as _};
 use crate::layout::keys::Layout;
 use crate::protocol::Context;
 use crate::protocol::realm::RealmNode;
@@ -52,7 +52,8 @@ pub(crate) async fn connect(config: ZkConfig, clock: &Clock) -> Result<(Context,
     Ok((context, ensemble))
 }
 
-/// Returns the ACL for new nodes: the connection's user if it is authenticated, and otherwise everyone.
+/// Returns the ACL for new nodes: the connection's user and the readers of the prefix if it is authenticated, and
+/// otherwise everyone.
 async fn node_acls(client: &Arc<Client>, path: &str) -> Result<Acls<'static>> {
     let has_login = client.config().login.is_some();
     let is_logged_in = (has_login || client.config().tls.is_some())
@@ -68,5 +69,32 @@ async fn node_acls(client: &Arc<Client>, path: &str) -> Result<Acls<'static>> {
     if matches!(client.read_retrying(|client| is_open_to_all(client, own)).await, Ok(Some(true))) {
         tracing::warn!(path, "any client can delete nodes under this ZooKeeper path, regardless of their own ACLs");
     }
-    Ok(Acls::creator_all())
+    let own = path.to_owned();
+    let readers = client.read_retrying(|client| readers_of(client, own)).await?;
+    Ok(intern([&Acls::creator_all()[..], &readers].concat()))
+}
+
+/// Returns the entries of a node's ACL that let a user read and nothing else. ZooKeeper does not pass them on to new
+/// nodes.
+async fn readers_of(client: ZkClient, path: String) -> CallResult<Vec<Acl>> {
+    let acl = match client.get_acl(&path).await {
+        Err(ZkError::NoNode | ZkError::NoAuth) => return Ok(Vec::new()),
+        acl => acl.reading("reading the ACL")?.0,
+    };
+    // A user without ADMIN sees `x` in place of each password hash.
+    let is_user = |entry: &Acl| entry.scheme() != "world" && !entry.id().ends_with(":x");
+    Ok(acl.into_iter().filter(|entry| entry.permission() == Permission::READ && is_user(entry)).collect())
+}
+
+/// Keeps an ACL for the life of the process, because requests borrow it and can outlive their store. Each distinct
+/// ACL is kept once.
+fn intern(acl: Vec<Acl>) -> Acls<'static> {
+    static KEPT: Mutex<Vec<&'static [Acl]>> = Mutex::new(Vec::new());
+    let mut kept = locked(&KEPT);
+    if let Some(same) = kept.iter().copied().find(|kept| **kept == *acl) {
+        return Acls::new(same);
+    }
+    let acl: &'static [Acl] = acl.leak();
+    kept.push(acl);
+    Acls::new(acl)
 }

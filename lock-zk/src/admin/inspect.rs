@@ -5,7 +5,7 @@ use lock_core::{Error, ErrorKind, HeldBy, Holder, LockName, Result, Space};
 use crate::layout::record::ListedEntry;
 use crate::protocol::Context;
 use crate::protocol::queue::read_entries;
-use crate::protocol::vacancy::current_queue;
+use crate::protocol::vacancy::{local_millis, observed_queue};
 
 /// The maximum number of attempts to read holders whose nodes keep disappearing.
 const MAX_HOLDER_READS: usize = 5;
@@ -14,14 +14,17 @@ const MAX_HOLDER_READS: usize = 5;
 pub(super) async fn holders(cx: &Context, name: &LockName, space: Space) -> Result<Vec<ListedEntry>> {
     let dir = cx.layout.dir(name, space);
     for _ in 0..MAX_HOLDER_READS {
-        let (queue, _) = current_queue(cx, &dir).await?;
+        let queue = observed_queue(cx, &dir).await?;
         if queue.holders().is_empty() {
             return Ok(Vec::new());
         }
         let holders = read_entries(&cx.client, &dir, queue.holders().to_vec(), false).await?;
         if holders.iter().any(ListedEntry::is_vacant) {
-            // Its remaining time is computed from this reading.
-            cx.server_now().await?;
+            // Its remaining time is computed from this reading, which takes a write.
+            match cx.server_now().await {
+                Err(error) if error.kind() != ErrorKind::Denied => return Err(error),
+                _ => {}
+            }
         }
         if !holders.is_empty() {
             return Ok(holders);
@@ -31,13 +34,20 @@ pub(super) async fn holders(cx: &Context, name: &LockName, space: Space) -> Resu
 }
 
 pub(crate) async fn inspect(cx: &Context, name: &LockName, space: Space) -> Result<Vec<HeldBy>> {
-    Ok(holders(cx, name, space).await?.iter().map(|holder| cx.held_by(holder)).collect())
+    let describe = |holder: &ListedEntry| {
+        let mut by = cx.held_by(holder);
+        if by.vacant && by.remaining.is_none() {
+            by.remaining = Some(holder.vacant_for(local_millis()));
+        }
+        by
+    };
+    Ok(holders(cx, name, space).await?.iter().map(describe).collect())
 }
 
 /// Returns the waiters in queue order.
 pub(crate) async fn waiters(cx: &Context, name: &LockName, space: Space) -> Result<Vec<HeldBy>> {
     let dir = cx.layout.dir(name, space);
-    let (queue, _) = current_queue(cx, &dir).await?;
+    let queue = observed_queue(cx, &dir).await?;
     let waiters = read_entries(&cx.client, &dir, queue.entries[queue.holders().len()..].to_vec(), false).await?;
     let describe = |waiter: &ListedEntry| {
         let mut by = cx.held_by(waiter);

@@ -5,9 +5,9 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
-use lock_core::{Claim, Holder, Result};
+use lock_core::{Claim, ErrorKind, Holder, Result};
 use zookeeper_client::{Acls, Client as ZkClient, CreateMode, Error as ZkError};
 
 use super::Context;
@@ -63,6 +63,27 @@ pub(crate) async fn current_queue(cx: &Context, dir: &QueueDir) -> Result<(Arc<Q
     let left = without_ended(cx, dir, read.clone()).await?;
     let had_ended = left.entries.len() < read.entries.len();
     Ok((left, had_ended))
+}
+
+/// Like [`current_queue`], but also for a read-only user, who can neither delete vacancies nor read the servers' clock.
+/// For that user, a vacancy ends by this host's clock.
+pub(crate) async fn observed_queue(cx: &Context, dir: &QueueDir) -> Result<Arc<Queue>> {
+    match current_queue(cx, dir).await {
+        Err(error) if error.kind() == ErrorKind::Denied => {}
+        current => return current.map(|(queue, _)| queue),
+    }
+    let own = dir.clone();
+    let queue = cx.client.read(|client| async move { read_queue(&client, &own, true).await }).await?;
+    let mut lasting = read_entries(&cx.client, dir, queue.vacancies().cloned().collect(), false).await?;
+    lasting.retain(|vacancy| !vacancy.vacant_for(local_millis()).is_zero());
+    let stays = |entry: &&EntryName| entry.form != Form::Vacancy || lasting.iter().any(|it| it.entry_name == **entry);
+    Ok(Arc::new(Queue { entries: queue.entries.iter().filter(stays).cloned().collect(), vacant_for: None }))
+}
+
+/// This host's wall clock, in the unit of the servers' time stamps.
+pub(crate) fn local_millis() -> i64 {
+    let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+    i64::try_from(now.as_millis()).unwrap_or(i64::MAX)
 }
 
 /// Deletes the queue's ended vacancies, and returns the rest of it.

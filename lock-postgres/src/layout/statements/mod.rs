@@ -232,17 +232,19 @@ const RAISE: &str = "with u as (
         where name = $1 and holder = $2 and token <= $3 and expires_at > clock_timestamp() returning 1)
     select exists (select from u) as changed";
 
+/// For a user who may not read the shares. The row of a semaphore that is in use has no holder.
 const INSPECT: &str = concat!(
     "select ",
     row_columns!(),
-    " from {t} l, {m} m where m.id = 1 and l.name = $1 and l.holder is not null and l.expires_at > clock_timestamp()"
+    " from {t} l, {m} m where m.id = 1 and l.name = $1 and (l.holder is not null or l.expires_at = {far})
+     and l.expires_at > clock_timestamp()"
 );
 
 const LIST: &str = concat!(
     "select l.name, ",
     row_columns!(),
-    " from {t} l, {m} m where m.id = 1 and l.name > $1 and l.holder is not null and l.expires_at > clock_timestamp()
-     order by l.name limit $2"
+    " from {t} l, {m} m where m.id = 1 and l.name > $1 and {of_space}
+     and (l.holder is not null or l.expires_at = {far}) and l.expires_at > clock_timestamp() order by l.name limit $2"
 );
 
 /// Consumes a token, and blocks the name with a placeholder holder until the lease would have expired. It waits for any
