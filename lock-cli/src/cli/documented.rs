@@ -65,6 +65,7 @@ fn deployment_files_use_valid_commands() {
     let has_no_commands = |file: &PathBuf| {
         ["Dockerfile", "kubernetes-role.yaml", "s3-policy.json"].iter().any(|name| file.ends_with(name))
             || file.extension().is_some_and(|of| of == "timer")
+            || file.parent().is_some_and(|directory| directory.ends_with("read-only"))
     };
     for file in files("docs/deploy").into_iter().filter(|file| !has_no_commands(file)) {
         let text = fs::read_to_string(&file).unwrap();

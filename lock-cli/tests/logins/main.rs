@@ -7,6 +7,7 @@ mod cloud;
 mod consensus;
 mod deployment;
 mod host;
+mod read_only;
 mod redis;
 mod scenario;
 mod serve_token;
