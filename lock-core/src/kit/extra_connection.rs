@@ -50,6 +50,7 @@ struct State<C> {
     connection: Option<Arc<C>>,
     is_opening: bool,
     last_attempt: Option<Instant>,
+    last_replacement: Option<Instant>,
     window_start: Instant,
     /// The calls since `window_start` that found no connection.
     calls: u32,
@@ -68,8 +69,14 @@ impl<C: SharedConnection> ExtraConnection<C> {
     }
 
     fn new(purpose: Purpose) -> ExtraConnection<C> {
-        let state =
-            State { connection: None, is_opening: false, last_attempt: None, window_start: Instant::now(), calls: 0 };
+        let state = State {
+            connection: None,
+            is_opening: false,
+            last_attempt: None,
+            last_replacement: None,
+            window_start: Instant::now(),
+            calls: 0,
+        };
         ExtraConnection { purpose, state: Arc::new(Mutex::new(state)) }
     }
 
@@ -97,15 +104,30 @@ impl<C: SharedConnection> ExtraConnection<C> {
         connection
     }
 
-    /// Starts `open`, unless an attempt is running or was started a moment ago. The current connection stays in use
-    /// until the new one is open.
-    pub fn start<F>(&self, open: impl FnOnce() -> F)
+    /// Starts `open` to replace a silent connection, which stays in use until the new one is open.
+    pub fn replace<F>(&self, open: impl FnOnce() -> F)
+    where
+        F: Future<Output = Result<Arc<C>>> + Send + 'static,
+    {
+        let mut state = locked(&self.state);
+        if state.is_opening || is_recent(state.last_replacement) {
+            return;
+        }
+        state.last_replacement = Some(Instant::now());
+        // Only other replacements delay this one: a connection can fall silent just after it has opened.
+        state.last_attempt = None;
+        drop(state);
+        self.start(open);
+    }
+
+    /// Starts `open`, unless an attempt is running or was started a moment ago.
+    fn start<F>(&self, open: impl FnOnce() -> F)
     where
         F: Future<Output = Result<Arc<C>>> + Send + 'static,
     {
         let Some(runtime) = self.runtime() else { return };
         let mut state = locked(&self.state);
-        if state.is_opening || state.last_attempt.is_some_and(|at| at.elapsed() < REOPEN_INTERVAL) {
+        if state.is_opening || is_recent(state.last_attempt) {
             return;
         }
         state.is_opening = true;
@@ -143,6 +165,10 @@ impl<C: SharedConnection> ExtraConnection<C> {
             Purpose::BusyRuntime => for_caller().ok().filter(|caller| caller.id() != background.id()),
         }
     }
+}
+
+fn is_recent(attempt: Option<Instant>) -> bool {
+    attempt.is_some_and(|attempt| attempt.elapsed() < REOPEN_INTERVAL)
 }
 
 #[cfg(test)]
@@ -187,9 +213,26 @@ mod tests {
         extra.start(open);
         sleep(REOPEN_INTERVAL).await;
         let first = extra.get().expect("a connection");
-        extra.start(pending);
+        extra.replace(pending);
         sleep(REOPEN_INTERVAL).await;
         assert!(Arc::ptr_eq(&first, &extra.get().expect("a connection")));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn new_connection_is_replaced_at_once_and_its_replacement_after_a_pause() {
+        let extra = ExtraConnection::for_busy_runtime();
+        extra.start(open);
+        yield_now().await;
+        let is_replaced = async || {
+            let before = extra.get().expect("a connection");
+            extra.replace(open);
+            yield_now().await;
+            !Arc::ptr_eq(&before, &extra.get().expect("a connection"))
+        };
+        assert!(is_replaced().await);
+        assert!(!is_replaced().await);
+        sleep(REOPEN_INTERVAL).await;
+        assert!(is_replaced().await);
     }
 
     #[tokio::test(start_paused = true)]

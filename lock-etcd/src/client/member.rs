@@ -93,7 +93,7 @@ impl Member {
     /// TTL. The old one is used until then, because the member may only be slow.
     pub(super) fn replace_for_heartbeats(&self) {
         if !self.is_borrowed {
-            self.for_heartbeats.start(|| self.open());
+            self.for_heartbeats.replace(|| self.open());
         }
     }
 
