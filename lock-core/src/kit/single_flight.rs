@@ -1,12 +1,12 @@
 //! [`SingleFlight`]: shares one call among concurrent callers.
 //!
-//! This is a background task and a tokio `watch` channel. Tokio's `OnceCell` would cancel the call when its
-//! first caller is dropped, and would keep the result for later callers.
+//! This is a background task and a [`Notify`]. Tokio's `OnceCell` would cancel the call when its first caller is
+//! dropped, and would keep the result for later callers. A `watch` channel would wake the callers in random order.
 
 use std::future::Future;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 
-use tokio::sync::watch;
+use tokio::sync::Notify;
 
 use crate::runtime;
 use crate::sync::locked;
@@ -17,11 +17,24 @@ use crate::types::{Effect, Error, ErrorKind, Result};
 /// The call runs in the background, so a caller that is dropped, or whose runtime is idle, delays no other.
 #[derive(Debug)]
 pub struct SingleFlight<T> {
-    in_flight: Arc<Mutex<Option<Pending<T>>>>,
+    in_flight: Arc<Slot<T>>,
 }
 
-/// The result of a call in flight, once it is there.
-type Pending<T> = watch::Receiver<Option<Result<T>>>;
+type Slot<T> = Mutex<Option<Arc<Flight<T>>>>;
+
+/// One call.
+#[derive(Debug)]
+struct Flight<T> {
+    result: OnceLock<Result<T>>,
+    ended: Notify,
+}
+
+/// Ends a flight when its task is dropped, which includes a panic and a cancellation.
+struct Delivery<T> {
+    slot: Arc<Slot<T>>,
+    flight: Arc<Flight<T>>,
+    result: Option<Result<T>>,
+}
 
 impl<T> Default for SingleFlight<T> {
     fn default() -> SingleFlight<T> {
@@ -44,36 +57,54 @@ impl<T: Clone + Send + Sync + 'static> SingleFlight<T> {
     where
         F: Future<Output = Result<T>> + Send + 'static,
     {
-        let mut result = self.join(call)?;
-        let delivered = result.wait_for(Option::is_some).await.ok().and_then(|result| result.clone());
-        delivered.unwrap_or_else(|| {
-            let text = "a background call was cancelled; the outcome is unknown";
-            Err(Error::new(ErrorKind::Unavailable, Effect::Unknown, text))
-        })
+        let flight = self.join(call)?;
+        loop {
+            // Registered before the check, so that no notification is missed.
+            let ended = flight.ended.notified();
+            if let Some(result) = flight.result.get() {
+                return result.clone();
+            }
+            ended.await;
+        }
     }
 
-    fn join<F>(&self, call: impl FnOnce() -> F) -> Result<Pending<T>>
+    fn join<F>(&self, call: impl FnOnce() -> F) -> Result<Arc<Flight<T>>>
     where
         F: Future<Output = Result<T>> + Send + 'static,
     {
         let background = runtime::for_engine()?;
         let mut in_flight = locked(&self.in_flight);
-        // Without a sender its task was cancelled.
-        if let Some(pending) = in_flight.as_ref().filter(|result| result.has_changed().is_ok()) {
-            return Ok(pending.clone());
+        if let Some(flight) = &*in_flight {
+            return Ok(flight.clone());
         }
-        let (sender, result) = watch::channel(None);
-        let (call, slot) = (call(), self.in_flight.clone());
-        background.spawn(async move {
-            let outcome = call.await;
-            // Clear the slot before delivering, so that later callers start a new call and this result is not
-            // retained.
-            drop(locked(&slot).take());
-            sender.send_replace(Some(outcome));
-        });
-        *in_flight = Some(result.clone());
-        Ok(result)
+        let call = call();
+        let flight = Arc::new(Flight { result: OnceLock::new(), ended: Notify::new() });
+        *in_flight = Some(flight.clone());
+        // A runtime that is shutting down drops the task at once, and its delivery then locks the slot.
+        drop(in_flight);
+        let delivery = Delivery { slot: self.in_flight.clone(), flight: flight.clone(), result: None };
+        background.spawn(delivery.deliver(call));
+        Ok(flight)
     }
+}
+
+impl<T> Delivery<T> {
+    async fn deliver(mut self, call: impl Future<Output = Result<T>>) {
+        self.result = Some(call.await);
+    }
+}
+
+impl<T> Drop for Delivery<T> {
+    fn drop(&mut self) {
+        // Clear the slot before delivering, so that later callers start a new call and this result is not retained.
+        drop(locked(&self.slot).take());
+        self.flight.result.get_or_init(|| self.result.take().unwrap_or_else(|| Err(cancelled())));
+        self.flight.ended.notify_waiters();
+    }
+}
+
+fn cancelled() -> Error {
+    Error::new(ErrorKind::Unavailable, Effect::Unknown, "a background call was cancelled; the outcome is unknown")
 }
 
 #[cfg(test)]
@@ -108,6 +139,27 @@ mod tests {
         assert!(first.is_err());
         let second = flight.run(|| async { Ok("another call") }).await;
         assert_eq!(second.expect("an answer"), "answer");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn callers_resume_in_order_of_arrival() {
+        let flight = Arc::new(SingleFlight::default());
+        let resumed = Arc::new(Mutex::new(Vec::new()));
+        let mut callers = tokio::task::JoinSet::new();
+        for number in 0..20 {
+            let flight = flight.clone();
+            let resumed = resumed.clone();
+            callers.spawn(async move {
+                let call = || async {
+                    tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+                    Ok(())
+                };
+                flight.run(call).await.expect("an answer");
+                locked(&resumed).push(number);
+            });
+        }
+        callers.join_all().await;
+        assert_eq!(*locked(&resumed), Vec::from_iter(0..20));
     }
 
     #[tokio::test(start_paused = true)]
