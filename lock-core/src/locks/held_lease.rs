@@ -116,7 +116,7 @@ impl HeldLease {
         let now = self.engine.clock.now();
         let valid_until = now.after(self.validity.remaining_at(now));
         let lost = self.end(now);
-        if lost == Some(LossReason::NotHeld) && !self.claim().is_in_doubt() {
+        if self.settle_if_gone(lost) {
             return Err(self.validity.loss_error(LossReason::NotHeld));
         }
         let withdrawal = Withdrawal::start(&self.engine, self.claim().clone(), now);
@@ -294,9 +294,21 @@ impl HeldLease {
             self.mark_abandoned();
         }
         let lost = self.end(self.engine.clock.now());
-        if lost != Some(LossReason::NotHeld) || self.claim().is_in_doubt() {
+        if !self.settle_if_gone(lost) {
             self.engine.withdraw(self.claim().clone(), None);
         }
+    }
+
+    /// Returns true if the store is known to have nothing to release.
+    ///
+    /// The claim then leaves its session. A [`Validity`] can outlive the guard, and would otherwise keep the session
+    /// renewed, together with any entry that a late request adds.
+    fn settle_if_gone(&self, lost: Option<LossReason>) -> bool {
+        let is_gone = lost == Some(LossReason::NotHeld) && !self.claim().is_in_doubt();
+        if is_gone {
+            self.claim().settle();
+        }
+        is_gone
     }
 }
 

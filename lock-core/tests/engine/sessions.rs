@@ -157,6 +157,27 @@ async fn late_grant_is_deleted_despite_a_live_validity() {
     assert!(other.is_valid());
 }
 
+#[tokio::test(start_paused = true)]
+async fn late_grant_after_a_break_is_deleted_despite_a_live_validity() {
+    for is_dropped in [false, true] {
+        let (memory, store) = sessions();
+        store.script(Call::Request, [Disturbance::ApplyTwice(5 * SECOND)]);
+        let locks = store.locks();
+        let guard = locks.lock("job").ttl(3 * SECOND).acquire().await.unwrap();
+        let validity = guard.validity();
+        let seen = locks.inspect("job").await.unwrap().pop().unwrap();
+        locks.break_lock("job", &seen, BreakMode::Now).await.unwrap().unwrap();
+        assert_eq!(guard.lost().await, LossReason::NotHeld);
+        if is_dropped {
+            drop(guard);
+        } else {
+            assert_eq!(guard.release().await.unwrap_err().kind(), ErrorKind::Lost);
+        }
+        sleep(15 * SECOND).await;
+        assert_eq!(memory.inspect(validity.name(), Space::Locks).await.unwrap(), []);
+    }
+}
+
 /// Notes the remaining validity of one guard when it is woken for the loss of another.
 struct Noted {
     lost: Validity,
