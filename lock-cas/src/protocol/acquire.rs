@@ -190,6 +190,10 @@ fn grant(draft: &mut Draft<'_>, claim: &Claim, ticket: Option<usize>) -> Result<
         "a grant exceeds a limit"
     );
     debug_assert!(draft.holders().all(|entry| entry.token < token), "a grant's token is not the greatest");
+    debug_assert!(
+        ticket.is_none_or(|at| draft.queue.live.tickets[at].holder == claim.holder()),
+        "a grant spends another waiter's ticket"
+    );
     let spent_ticket = ticket.map(|at| draft.queue.live.tickets[at].id);
     draft.queue.spend(&mut draft.record, ticket);
     draft.record.embedded_queue = None;

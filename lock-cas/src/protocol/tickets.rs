@@ -100,6 +100,7 @@ fn apply(draft: &mut Draft<'_>, change: &Change) {
 
 /// Inserts the ticket in order, and drops the last ones if the queue is then too large.
 pub(super) fn insert(queue: &mut Queue, ticket: Ticket) {
+    debug_assert!(queue.find(ticket.holder).is_none(), "a waiter joins the queue twice");
     let position = queue.position_of(ticket.since);
     queue.tickets.insert(position, ticket);
     let mut bytes = 0;

@@ -246,6 +246,7 @@ impl<'a, B: Backend> Transaction<'a, B> {
             }
         }
         priority.serve(&mut draft.record, now);
+        debug_assert!(self.steps.len() <= MAX_STEPS, "a write could issue more tokens than the backend allows for");
 
         let beats = draft.record.entries.iter().map(|entry| entry.term.beat);
         let only_renews = self.steps.iter().all(|step| step.access() == Access::Renewal);

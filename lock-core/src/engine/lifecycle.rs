@@ -101,8 +101,9 @@ impl Lifecycle {
     }
 
     pub(crate) fn remove_lease(&self) {
-        let was_last = self.leases.fetch_sub(1, Ordering::SeqCst) == 1;
-        if was_last && self.has_reached(Phase::Draining) {
+        let leases = self.leases.fetch_sub(1, Ordering::SeqCst);
+        debug_assert!(leases > 0, "each lease is removed once, after it was added");
+        if leases == 1 && self.has_reached(Phase::Draining) {
             // Closed here and not by the waiting task, or a loop could take its next lock first, again and again.
             self.advance(Phase::Closed);
             self.idle.notify_waiters();
