@@ -1,14 +1,11 @@
 //! The protocol under lost, late and duplicated writes, and with damaged or foreign records.
 
 use std::num::NonZeroU32;
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use lock_cas::Rival;
-use lock_conformance::Random;
 use lock_conformance::steps::{grant, grant_eventually, name};
 use lock_core::{Attempt, BreakMode, Claim, ErrorKind, Guarantees, LockStore, Locks, ReleaseOutcome, Share, Space};
-use tokio::task::JoinSet;
 
 use crate::memory::{Memory, WriteFault};
 
@@ -68,53 +65,6 @@ async fn duplicated_release_reports_held() {
     grant(&store, &claim).await;
     memory.state().planned_faults.push_back(WriteFault::Duplicated);
     assert_eq!(store.release(&claim, Duration::ZERO).await.unwrap(), ReleaseOutcome::Held);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn exclusion_and_token_order_survive_write_faults() {
-    const ALL: &[WriteFault] = &[
-        WriteFault::LostRequest,
-        WriteFault::LostReply,
-        WriteFault::Late,
-        WriteFault::Duplicated,
-        WriteFault::AppliedWithError,
-    ];
-    for seed in 0..4 {
-        let memory = Memory::new(true);
-        let mut handles = Vec::new();
-        for _ in 0..3 {
-            handles.push(Locks::builder(memory.open().await.unwrap()).ttl(LONG).build());
-        }
-        memory.state().random_faults = Some((Random::new(seed), ALL));
-        // The readers inside, whether a writer is, and the last writer's token.
-        let inside = Arc::new(Mutex::new((0, false, 0)));
-        let mut tasks = JoinSet::new();
-        for (task, locks) in handles.iter().cycle().take(6).enumerate() {
-            let (lock, inside, memory, writes) = (locks.rw_lock("job"), inside.clone(), memory.clone(), task < 4);
-            tasks.spawn(async move {
-                for _ in 0..15 {
-                    let (writer, reader) = match writes {
-                        true => (Some(lock.write().await.unwrap()), None),
-                        false => (None, Some(lock.read().await.unwrap())),
-                    };
-                    {
-                        let mut inside = inside.lock().unwrap();
-                        assert!(!inside.1 && (!writes || inside.0 == 0), "seed {seed}: {inside:?}");
-                        match writer.as_ref().map(|guard| guard.token_if_any().unwrap().number()) {
-                            Some(token) => assert!(std::mem::replace(&mut *inside, (0, true, token)).2 < token),
-                            None => inside.0 += 1,
-                        }
-                    }
-                    deliver_late_write(&memory);
-                    tokio::time::sleep(Duration::from_millis(1)).await;
-                    let mut inside = inside.lock().unwrap();
-                    *inside = (inside.0 - u32::from(!writes), false, inside.2);
-                    drop((writer, reader));
-                }
-            });
-        }
-        tasks.join_all().await;
-    }
 }
 
 #[tokio::test]

@@ -16,7 +16,6 @@ const CLOCK_RESOLUTION: Duration = Duration::from_millis(50);
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum WriteFault {
     LostRequest,
-    LostReply,
     /// The caller gets an error, and the write stays in `State::late`.
     Late,
     /// The write is sent twice, and the caller gets the second reply.

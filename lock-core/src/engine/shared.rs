@@ -1,6 +1,6 @@
 //! [`Engine`]: the state that all locks of one `Locks` share.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -59,8 +59,8 @@ pub(crate) struct Engine {
     pub(super) withdrawing: AtomicUsize,
     /// Number of acquisitions that have neither a lease nor an error yet.
     acquiring: AtomicUsize,
-    /// Claims of the acquisitions that wait.
-    pub(super) waiters: Mutex<HashMap<Holder, Claim>>,
+    /// Claims of the acquisitions that wait. They are ordered, so that a seeded test repeats exactly.
+    pub(super) waiters: Mutex<BTreeMap<Holder, Claim>>,
     /// Notified when `withdrawing` or `acquiring` reaches zero.
     pub(super) settled: Notify,
     /// Tracks the responses to releases.

@@ -2,8 +2,10 @@
 
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, SystemTime};
+
+use crate::sync::locked;
 
 /// The clock that measures lease validity. It never steps, and keeps counting while the machine is
 /// suspended.
@@ -30,7 +32,7 @@ enum Suspended {
 struct TestTime {
     suspended_nanos: AtomicU64,
     /// The time of day at one moment. From there it advances with tokio's clock.
-    origin: (SystemTime, Moment),
+    origin: Mutex<(SystemTime, Moment)>,
 }
 
 /// An instant on a [`Clock`]. All clocks in a process share the same origin.
@@ -45,6 +47,13 @@ impl Suspender {
     /// Suspends the machine for this long: time passes, and timers do not run.
     pub fn suspend(&self, time: Duration) {
         self.0.suspended_nanos.fetch_add(nanos(time), Ordering::SeqCst);
+    }
+
+    /// Steps the clock's time of day. It is for this workspace's tests, and not part of the stable API.
+    #[doc(hidden)]
+    pub fn set_wall_time(&self, time: SystemTime) {
+        let suspended = self.0.suspended_nanos.load(Ordering::SeqCst);
+        *locked(&self.0.origin) = (time, Moment(awake().saturating_add(suspended)));
     }
 }
 
@@ -66,7 +75,8 @@ impl Clock {
 
     /// Like [`for_tests`](Clock::for_tests), with this as the current time of day.
     pub(crate) fn for_tests_at(now: SystemTime) -> (Clock, Suspender) {
-        let time = Arc::new(TestTime { suspended_nanos: AtomicU64::new(0), origin: (now, Moment(awake())) });
+        let origin = Mutex::new((now, Moment(awake())));
+        let time = Arc::new(TestTime { suspended_nanos: AtomicU64::new(0), origin });
         (Clock { suspended: Suspended::Test(time.clone()), margin: None }, Suspender(time))
     }
 
@@ -74,7 +84,10 @@ impl Clock {
     pub(crate) fn wall_time(&self) -> SystemTime {
         match &self.suspended {
             Suspended::Machine => SystemTime::now(),
-            Suspended::Test(time) => time.origin.0 + self.now().since(time.origin.1),
+            Suspended::Test(time) => {
+                let (wall_time, moment) = *locked(&time.origin);
+                wall_time + self.now().since(moment)
+            }
         }
     }
 
@@ -276,6 +289,17 @@ mod tests {
         assert_eq!(clock.now().since(start), SECOND);
         suspender.suspend(60 * SECOND);
         assert_eq!(clock.now().since(start), 61 * SECOND);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn setting_the_time_of_day_does_not_move_the_clock() {
+        let (clock, suspender) = Clock::for_tests();
+        suspender.suspend(60 * SECOND);
+        let start = clock.now();
+        suspender.set_wall_time(SystemTime::UNIX_EPOCH);
+        tokio::time::advance(SECOND).await;
+        assert_eq!(clock.wall_time(), SystemTime::UNIX_EPOCH + SECOND);
+        assert_eq!(clock.now().since(start), SECOND);
     }
 
     #[tokio::test(start_paused = true)]

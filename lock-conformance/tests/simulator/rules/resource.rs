@@ -34,7 +34,7 @@ pub(crate) struct Anomalies {
     pub(crate) refusals: u64,
 }
 
-/// The anomalies of one or more schedules.
+/// The anomalies of one or more runs.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct FenceAnomalies {
     pub(crate) two_marks: Anomalies,

@@ -1,0 +1,87 @@
+//! [`Batch`]: the combined result of many seeds.
+
+use std::collections::BTreeMap;
+
+use crate::rules::FenceAnomalies;
+use crate::simulation::Outcome;
+use crate::timeline::RarePath;
+use crate::workloads::{self, Workload};
+
+/// A smaller batch may miss a rare path by chance.
+const MIN_SEEDS_FOR_COVERAGE: u64 = 1_500;
+/// The same for a batch of one workload.
+const MIN_SEEDS_OF_ONE_WORKLOAD: u64 = 200;
+/// A long batch reports its progress after this many seeds.
+const REPORT_INTERVAL: u64 = 5_000;
+/// The number of events that are shown before a failure.
+const SHOWN_EVENTS: usize = 20;
+
+#[derive(Default)]
+pub(crate) struct Batch {
+    seeds: u64,
+    /// The number of seeds that reached each path.
+    paths: BTreeMap<RarePath, u64>,
+    fence_anomalies: FenceAnomalies,
+    /// The failures, by the assertion that failed and the store.
+    failures: BTreeMap<String, u64>,
+}
+
+impl Batch {
+    /// Adds a run, and prints its failure if it is the first of its kind.
+    pub(crate) fn add(&mut self, outcome: Outcome) {
+        self.seeds += 1;
+        self.fence_anomalies.add(outcome.fence_anomalies);
+        for path in &outcome.paths {
+            *self.paths.entry(*path).or_default() += 1;
+        }
+        if self.seeds.is_multiple_of(REPORT_INTERVAL) {
+            println!("{} seeds have run", self.seeds);
+        }
+        let Some(failure) = &outcome.failure else { return };
+        let count = self.failures.entry(format!("{} on {:?}", failure.location, outcome.scenario.store)).or_default();
+        *count += 1;
+        if *count > 1 {
+            return;
+        }
+        let seed = outcome.seed;
+        println!("\nseed {seed}, number {} of the batch, failed at {}", self.seeds, failure.location);
+        println!("{}", failure.message);
+        println!(
+            "repeat it: LEASEHOLD_SEED={seed} cargo test -p lock-conformance --test simulator seeds_keep -- --nocapture"
+        );
+        println!("{}; workloads: {}", outcome.scenario, outcome.workloads.join(", "));
+        let events: Vec<_> = outcome.events.iter().filter(|event| !event.is_call).collect();
+        for event in &events[events.len().saturating_sub(SHOWN_EVENTS)..] {
+            println!("{event}");
+        }
+    }
+
+    /// Fails if a seed has failed, or if the batch was too tame to prove anything. If the seeds were chosen for
+    /// `only` one workload, they need to reach only its paths.
+    pub(crate) fn conclude(self, only: Option<&Workload>) {
+        println!("\n{} seeds; those that reached each rare path: {:?}", self.seeds, self.paths);
+        assert!(self.failures.is_empty(), "failed seeds: {:#?}", self.failures);
+        match only {
+            Some(workload) if self.seeds >= MIN_SEEDS_OF_ONE_WORKLOAD => self.check_paths(workload.rare_paths),
+            None if self.seeds >= MIN_SEEDS_FOR_COVERAGE => self.check_coverage(),
+            _ => {}
+        }
+    }
+
+    fn check_paths(&self, paths: &[RarePath]) {
+        for path in paths {
+            assert!(self.paths.contains_key(path), "no seed reached the path {path:?}");
+        }
+    }
+
+    fn check_coverage(&self) {
+        self.check_paths(RarePath::COMMON);
+        for workload in workloads::ALL {
+            self.check_paths(workload.rare_paths);
+        }
+        let FenceAnomalies { no_fence, one_mark, exclusive_mark, .. } = self.fence_anomalies;
+        assert!(no_fence.conflicts > 0, "without a fence there was no conflict");
+        assert!(one_mark.refusals > 0, "a fence with one mark refused no live holder");
+        assert!(exclusive_mark.conflicts > 0, "a fence with only the exclusive mark had no conflict");
+    }
+}

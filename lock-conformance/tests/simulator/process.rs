@@ -1,0 +1,140 @@
+//! [`Process`]: the tasks of one program, which crash and pause together.
+
+use std::borrow::Cow;
+use std::future::poll_fn;
+use std::pin::pin;
+use std::sync::{Arc, Mutex};
+use std::task::{Poll, Waker};
+use std::time::Duration;
+
+use lock_core::kit::locked;
+use tokio::sync::Notify;
+use tokio::task::{AbortHandle, JoinHandle};
+
+use crate::timeline::Timeline;
+
+pub(crate) struct Process {
+    pub(crate) id: usize,
+    pub(crate) timeline: Arc<Timeline>,
+    state: Mutex<State>,
+    stopping: Notify,
+}
+
+#[derive(Clone, Copy, Default, PartialEq)]
+pub(crate) enum Phase {
+    #[default]
+    Running,
+    Closing,
+    Crashed,
+}
+
+#[derive(Default)]
+struct State {
+    phase: Phase,
+    /// The number of pauses in progress, which may overlap.
+    pauses: u32,
+    /// The tasks that were woken during a pause.
+    parked: Vec<Waker>,
+    tasks: Vec<AbortHandle>,
+    partitioned_until: Duration,
+    /// When its last fault stops having an effect.
+    troubled_until: Option<Duration>,
+}
+
+impl Process {
+    pub(crate) fn new(id: usize, timeline: Arc<Timeline>) -> Arc<Process> {
+        Arc::new(Process { id, timeline, state: Mutex::default(), stopping: Notify::new() })
+    }
+
+    /// The text by which the store shows its holders and waiters.
+    pub(crate) fn name(&self) -> String {
+        format!("p{}", self.id)
+    }
+
+    pub(crate) fn note(&self, text: impl Into<Cow<'static, str>>) {
+        self.timeline.note(Some(self.id), text);
+    }
+
+    pub(crate) fn phase(&self) -> Phase {
+        locked(&self.state).phase
+    }
+
+    /// Spawns a task that is not polled during a pause, and is dropped in a crash.
+    pub(crate) fn spawn<F>(self: &Arc<Self>, task: F) -> JoinHandle<()>
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        let process = self.clone();
+        let task = Box::pin(task);
+        let handle = tokio::spawn(async move { process.run(task).await });
+        let mut state = locked(&self.state);
+        if state.phase == Phase::Crashed {
+            handle.abort();
+        }
+        state.tasks.push(handle.abort_handle());
+        handle
+    }
+
+    /// Polls `future` only while the process is not paused.
+    pub(crate) async fn run<F: Future>(self: &Arc<Self>, future: F) -> F::Output {
+        let mut future = pin!(future);
+        poll_fn(|context| {
+            let mut state = locked(&self.state);
+            if state.pauses > 0 {
+                state.parked.push(context.waker().clone());
+                return Poll::Pending;
+            }
+            drop(state);
+            future.as_mut().poll(context)
+        })
+        .await
+    }
+
+    pub(crate) async fn pause_until(&self, end: Duration) {
+        locked(&self.state).pauses += 1;
+        self.timeline.sleep_until(end).await;
+        let mut state = locked(&self.state);
+        state.pauses -= 1;
+        state.parked.drain(..).for_each(Waker::wake);
+    }
+
+    /// Drops the tasks. The links are dead from now on, so the dropped guards release nothing.
+    pub(crate) fn crash(&self) {
+        let mut state = locked(&self.state);
+        state.phase = Phase::Crashed;
+        state.troubled_until = Some(Duration::MAX);
+        state.tasks.drain(..).for_each(|task| task.abort());
+    }
+
+    pub(crate) fn begin_closing(&self) {
+        locked(&self.state).phase = Phase::Closing;
+        self.stopping.notify_waiters();
+    }
+
+    /// Completes when the process begins to close its handle.
+    pub(crate) async fn closing(&self) {
+        let stopping = self.stopping.notified();
+        if self.phase() == Phase::Running {
+            stopping.await;
+        }
+    }
+
+    pub(crate) fn partition_until(&self, end: Duration) {
+        let mut state = locked(&self.state);
+        state.partitioned_until = state.partitioned_until.max(end);
+    }
+
+    pub(crate) fn is_partitioned(&self) -> bool {
+        self.timeline.now() < locked(&self.state).partitioned_until
+    }
+
+    pub(crate) fn trouble_until(&self, end: Duration) {
+        let mut state = locked(&self.state);
+        state.troubled_until = state.troubled_until.max(Some(end));
+    }
+
+    /// True if no fault of this process or its links can have had an effect since `time`.
+    pub(crate) fn is_healthy_since(&self, time: Duration) -> bool {
+        locked(&self.state).troubled_until.is_none_or(|end| end < time)
+    }
+}

@@ -1,0 +1,19 @@
+//! The rules that compare what different processes observe. A violation is a panic.
+//!
+//! The rules about a single wait or lease are in `app.rs` and `tenure.rs`, and those about the end of a run in
+//! `simulation.rs`.
+
+mod evictions;
+mod progress;
+mod resource;
+mod safety;
+
+use lock_core::{LockName, Space};
+
+pub(crate) use self::evictions::Evictions;
+pub(crate) use self::progress::{Progress, Wait};
+pub(crate) use self::resource::FenceAnomalies;
+pub(crate) use self::safety::Safety;
+
+/// A name in its space.
+pub(crate) type Key = (Space, LockName);

@@ -1,0 +1,188 @@
+//! [`Progress`]: once the faults have stopped, a free name goes to a waiter soon, and in order.
+//!
+//! Together, the two rules bound a wait by the holds of the earlier waiters. Without a queue there is no order, and a
+//! wait is bounded only because every workload is finite.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use lock_core::{LockName, Share, Space};
+
+use crate::scenario::{Scenario, StoreKind};
+use crate::timeline::{RarePath, Timeline};
+
+/// One call that waits for a name, or for a set of names.
+#[derive(Clone)]
+pub(crate) struct Wait {
+    /// Unique in the run.
+    pub(crate) id: u64,
+    pub(crate) process: usize,
+    pub(crate) round_trip: Duration,
+    pub(crate) share: Share,
+    pub(crate) start: Duration,
+    /// A set takes its names one by one, so it is unknown which of them it holds or waits for.
+    pub(crate) is_for_set: bool,
+}
+
+pub(crate) struct Progress {
+    scenario: Arc<Scenario>,
+    timeline: Arc<Timeline>,
+    names: BTreeMap<(Space, LockName), Name>,
+}
+
+#[derive(Default)]
+struct Name {
+    holders: usize,
+    /// The waits in progress, oldest first.
+    waiting: Vec<Wait>,
+    /// The number of waits that ended without a grant, by process.
+    abandoned: BTreeMap<usize, u32>,
+    /// When a holder or a waiter last left.
+    last_departure: Duration,
+    /// An exclusive wait that began after the faults has been served, so no dead holder or waiter is left.
+    has_recovered: bool,
+}
+
+impl Name {
+    /// True if the process may be serving its newest waiter first, because so many have given up.
+    fn may_be_overloaded(&self, process: usize) -> bool {
+        self.abandoned.get(&process).is_some_and(|count| *count >= 4)
+    }
+}
+
+impl Progress {
+    pub(crate) fn new(scenario: Arc<Scenario>, timeline: Arc<Timeline>) -> Progress {
+        Progress { scenario, timeline, names: BTreeMap::new() }
+    }
+
+    /// The names that have been used.
+    pub(crate) fn names(&self) -> Vec<(Space, LockName)> {
+        self.names.keys().cloned().collect()
+    }
+
+    pub(crate) fn name_is_used(&mut self, name: &LockName, share: Share) {
+        self.name(name, share);
+    }
+
+    fn name(&mut self, name: &LockName, share: Share) -> &mut Name {
+        self.names.entry((share.space(), name.clone())).or_default()
+    }
+
+    pub(crate) fn begin_wait(&mut self, name: &LockName, wait: &Wait) {
+        self.check_idle_time(name, wait.share);
+        self.name(name, wait.share).waiting.push(wait.clone());
+    }
+
+    /// Checks both rules for a wait that has returned or is about to be dropped.
+    pub(crate) fn check_end(&self, name: &LockName, wait: &Wait, is_served: bool) {
+        self.check_idle_time(name, wait.share);
+        // Two stores have two queues.
+        let is_ordered = self.scenario.store.is_ordered() && self.scenario.second_store.is_none();
+        if is_served && !wait.is_for_set && is_ordered {
+            self.check_order(name, wait);
+        }
+    }
+
+    pub(crate) fn end_wait(&mut self, name: &LockName, wait: &Wait, is_served: bool) {
+        let now = self.timeline.now();
+        let is_after_faults = wait.start >= self.scenario.settled_at();
+        if is_served && is_after_faults && self.scenario.has_faults() {
+            self.timeline.reach(RarePath::ServedAfterFaults);
+        }
+        let state = self.name(name, wait.share);
+        state.waiting.retain(|other| other.id != wait.id);
+        state.last_departure = now;
+        state.has_recovered |= is_served && is_after_faults && wait.share.is_exclusive() && !wait.is_for_set;
+        if !is_served || wait.is_for_set {
+            *state.abandoned.entry(wait.process).or_default() += 1;
+        }
+    }
+
+    pub(crate) fn begin_hold(&mut self, name: &LockName, share: Share) {
+        self.name(name, share).holders += 1;
+    }
+
+    pub(crate) fn end_hold(&mut self, name: &LockName, share: Share) {
+        let now = self.timeline.now();
+        let state = self.name(name, share);
+        state.holders -= 1;
+        state.last_departure = now;
+    }
+
+    pub(crate) fn has_waiters(&mut self, name: &LockName, share: Share) -> bool {
+        !self.name(name, share).waiting.is_empty()
+    }
+
+    /// Checks how long the name has been free while a caller was waiting for it.
+    fn check_idle_time(&self, name: &LockName, share: Share) {
+        let scenario = &self.scenario;
+        let Some(state) = self.names.get(&(share.space(), name.clone())) else { return };
+        let Some(oldest) = state.waiting.first() else { return };
+        if state.holders > 0 || state.waiting.iter().any(|wait| wait.is_for_set) {
+            return;
+        }
+        let since = state.last_departure.max(oldest.start).max(scenario.settled_at());
+        let idle = self.timeline.now().saturating_sub(since);
+        let mut limit = handover_limit(scenario, scenario.store);
+        if let Some(second_store) = scenario.second_store {
+            limit += handover_limit(scenario, second_store);
+        }
+        if scenario.store.is_cas() && scenario.has_faults() && !state.has_recovered {
+            // This server expires nothing. The first waiter must itself outwait the dead holders and tickets.
+            limit += scenario.recovery_time();
+        }
+        assert!(
+            idle <= limit,
+            "{name} has been free for {idle:?} while p{} waits; the limit is {limit:?}",
+            oldest.process
+        );
+    }
+
+    /// Checks that no conflicting wait was in the queue before `served` began.
+    fn check_order(&self, name: &LockName, served: &Wait) {
+        let scenario = &self.scenario;
+        let state = &self.names[&(served.share.space(), name.clone())];
+        if state.may_be_overloaded(served.process) {
+            return;
+        }
+        for wait in &state.waiting {
+            let conflicts = wait.share.is_exclusive() || served.share.is_exclusive();
+            let is_ordered = !wait.is_for_set && !state.may_be_overloaded(wait.process);
+            if !conflicts || !is_ordered || wait.start < scenario.settled_at() {
+                continue;
+            }
+            if wait.start > served.start + joining_limit(scenario, served) {
+                self.timeline.reach(RarePath::ServedInOrder);
+            }
+            assert!(
+                served.start <= wait.start + joining_limit(scenario, wait),
+                "p{} has waited for {name} since {:?}, but was overtaken by p{}, which began at {:?}",
+                wait.process,
+                wait.start,
+                served.process,
+                served.start
+            );
+        }
+    }
+}
+
+/// The longest time from the start of a release to the next grant.
+fn handover_limit(scenario: &Scenario, store: StoreKind) -> Duration {
+    let calls = 4 * scenario.slowest_round_trip();
+    match store {
+        StoreKind::Queued | StoreKind::TwoStepQueue | StoreKind::Sessions => calls,
+        // Waiters poll after each third of the TTL.
+        StoreKind::Polled | StoreKind::PolledSessions | StoreKind::IdleSessions => calls + scenario.ttl / 2,
+        // Votes can split several times in a row.
+        StoreKind::Quorum { .. } => calls + 2 * scenario.ttl,
+        // The first waiter polls at least once a second, and a call can take several round trips.
+        StoreKind::Cas { .. } => 3 * calls + Duration::from_secs(2),
+    }
+}
+
+/// The longest time that a caller needs to get its place in the queue.
+fn joining_limit(scenario: &Scenario, wait: &Wait) -> Duration {
+    // On `lock-cas`, a writer asks for priority after it has lost for a second, and may first wait for another's.
+    if scenario.store.is_cas() { 10 * wait.round_trip + Duration::from_secs(2) } else { 2 * wait.round_trip }
+}

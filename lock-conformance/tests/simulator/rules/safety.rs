@@ -1,0 +1,124 @@
+//! [`Safety`]: exclusion, rising tokens and fencing. These rules hold at all times.
+
+use std::collections::{BTreeMap, HashMap};
+use std::time::Duration;
+
+use lock_conformance::contention::{Observation, Observations, Subject};
+use lock_conformance::history::Access;
+use lock_core::{BreakMode, FencingToken, Holder, LockName, Share, Space, Validity};
+
+use super::resource::{Anomalies, FenceAnomalies, Resource, Seen};
+
+#[derive(Default)]
+pub(crate) struct Safety {
+    /// The guards that were valid at the last check.
+    guards: BTreeMap<Holder, (Share, Validity)>,
+    /// The latest observation of each lease, by holder and number of conversions.
+    leases: BTreeMap<(Holder, u32), Observation>,
+    breaks: BTreeMap<Holder, Break>,
+    resources: BTreeMap<(Space, LockName), Resource>,
+    /// The accesses that the real fence admitted.
+    admitted: HashMap<Subject, Vec<Access>>,
+}
+
+struct Break {
+    /// When an operator first began to break the lease with [`BreakMode::Now`], which ends its exclusion.
+    freed_at: Option<Duration>,
+}
+
+impl Safety {
+    /// Notes that a guard has at most `share` from now on, and checks that the valid guards of its name do not exceed
+    /// their smallest limit.
+    pub(crate) fn note_guard(&mut self, guard: &Validity, share: Share) {
+        self.guards.insert(guard.holder(), (share, guard.validity()));
+        self.guards.retain(|_, (_, guard)| guard.is_valid());
+        let rivals = self.guards.values().filter(|(other_share, other)| {
+            other.name() == guard.name() && other_share.space() == share.space() && self.is_entitled(other)
+        });
+        let shares: Vec<Share> = rivals.map(|(share, _)| *share).collect();
+        let limit = shares.iter().map(|share| share.limit()).min().unwrap_or_default();
+        assert!(shares.len() <= limit as usize, "these guards of {} are valid at once: {shares:?}", guard.name());
+    }
+
+    pub(crate) fn note_lease(&mut self, observation: &Observation) {
+        self.leases.insert((observation.holder, observation.conversions), observation.clone());
+    }
+
+    /// Notes that the holder's guard was dropped, unless its release has been noted.
+    pub(crate) fn note_drop(&mut self, holder: Holder, now: Duration) {
+        for (_, observation) in self.leases.range_mut((holder, 0)..=(holder, u32::MAX)) {
+            observation.lease.released.get_or_insert(now);
+        }
+    }
+
+    /// Notes that an operator is about to break the holder's lease.
+    pub(crate) fn note_break(&mut self, holder: Holder, mode: BreakMode, now: Duration) {
+        let broken = self.breaks.entry(holder).or_insert(Break { freed_at: None });
+        if mode == BreakMode::Now {
+            broken.freed_at.get_or_insert(now);
+        }
+    }
+
+    pub(crate) fn is_broken(&self, holder: Holder) -> bool {
+        self.breaks.contains_key(&holder)
+    }
+
+    fn freed_at(&self, holder: Holder) -> Option<Duration> {
+        self.breaks.get(&holder)?.freed_at
+    }
+
+    /// True if the guard may rely on having its share.
+    fn is_entitled(&self, guard: &Validity) -> bool {
+        guard.is_valid() && self.freed_at(guard.holder()).is_none()
+    }
+
+    /// Begins an access to the resource of the guard's name.
+    pub(crate) fn read(&mut self, guard: &Validity, share: Share, token: &FencingToken) -> Seen {
+        let is_valid = self.is_entitled(guard);
+        self.resource(guard, share).read(token, is_valid)
+    }
+
+    /// Completes an access, and returns true if the real fence admitted it.
+    pub(crate) fn finish(&mut self, guard: &Validity, share: Share, token: &FencingToken, seen: Seen) -> bool {
+        let is_valid = self.is_entitled(guard);
+        let is_admitted = self.resource(guard, share).finish(token, is_valid, seen);
+        if is_admitted {
+            let subject = Subject { realm: token.realm().clone(), space: share.space(), name: guard.name().clone() };
+            self.admitted.entry(subject).or_default().push(Access { token: token.number(), share });
+        }
+        is_admitted
+    }
+
+    fn resource(&mut self, guard: &Validity, share: Share) -> &mut Resource {
+        self.resources.entry((share.space(), guard.name().clone())).or_insert_with(Resource::new)
+    }
+
+    /// Checks the history and the fence of every name, and returns the anomalies behind the weaker fences. A holder's
+    /// own estimate of its expiry may be late by `drift`.
+    pub(crate) fn conclude(&mut self, drift: Duration) -> FenceAnomalies {
+        self.guards.clear();
+        let mut observations = Observations::default();
+        for mut observation in std::mem::take(&mut self.leases).into_values() {
+            let lease = &mut observation.lease;
+            lease.expires = lease.expires.saturating_sub(drift);
+            if let Some(freed_at) = self.freed_at(observation.holder) {
+                lease.expires = lease.expires.min(freed_at);
+                lease.believed_until = lease.believed_until.min(freed_at);
+                lease.confirmed.retain(|sent| *sent < freed_at);
+            }
+            observations.note(observation);
+        }
+        for (subject, mut history) in observations.histories() {
+            history.admitted = self.admitted.remove(&subject).unwrap_or_default();
+            if let Err(violation) = history.check() {
+                panic!("in the history of {}, {violation}", subject.name);
+            }
+        }
+        let mut anomalies = FenceAnomalies::default();
+        for resource in self.resources.values() {
+            anomalies.add(resource.fence_anomalies());
+        }
+        assert_eq!(anomalies.two_marks, Anomalies::default(), "the real fence allowed an anomaly");
+        anomalies
+    }
+}

@@ -1,0 +1,51 @@
+//! [`Deployment`]: which stores a process uses.
+
+use std::sync::Arc;
+
+use lock_core::{Clock, Connect, Driver, LockStore, Registry, Result, StoreKind, StoreUrl, async_trait};
+
+/// One of the two stores of a run. Most runs have only the first.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) enum Side {
+    First,
+    Second,
+}
+
+impl Side {
+    pub(crate) fn other(self) -> Side {
+        match self {
+            Side::First => Side::Second,
+            Side::Second => Side::First,
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) enum Deployment {
+    Only(Side),
+    /// Both stores, with `move_from` naming the other one.
+    Moving {
+        to: Side,
+    },
+}
+
+/// Begins to connect to two open stores, in the way that an application does during a move.
+pub(crate) fn connect_moving(old: Arc<dyn LockStore>, new: Arc<dyn LockStore>) -> Connect {
+    Registry::new().with(OpenStores { old, new }).connect("simulated:new").move_from("simulated:old")
+}
+
+struct OpenStores {
+    old: Arc<dyn LockStore>,
+    new: Arc<dyn LockStore>,
+}
+
+#[async_trait]
+impl Driver for OpenStores {
+    fn kind(&self) -> StoreKind {
+        StoreKind { schemes: &["simulated"], example: "simulated:new", at_best: self.new.guarantees(), provided: "" }
+    }
+
+    async fn open(&self, url: &StoreUrl, _all: &Registry, _clock: &Clock) -> Result<Arc<dyn LockStore>> {
+        Ok(if url.path() == "old" { self.old.clone() } else { self.new.clone() })
+    }
+}

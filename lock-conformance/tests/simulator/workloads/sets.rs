@@ -1,0 +1,41 @@
+//! Callers take all or any of overlapping sets of names, and must not deadlock.
+
+use lock_core::{AllOf, AnyOf, MultiGuard, Share};
+use tokio::time::sleep;
+
+use super::workload::{Caller, Workload, run_callers};
+use crate::app::Patience;
+
+pub(super) const WORKLOAD: Workload = Workload {
+    name: "sets",
+    weight: |scenario| usize::from(!scenario.is_large),
+    run: |hosts, random| Box::pin(run_callers(hosts, random, 3, take_sets)),
+    ..Workload::DEFAULT
+};
+
+/// The workload `callers` uses "stock" too.
+const SETS: &[&[&str]] = &[&["orders", "stock"], &["stock", "orders"], &["stock", "users"], &["users", "orders"]];
+
+async fn take_sets(mut caller: Caller) {
+    let app = caller.app.clone();
+    let pace = app.world.scenario.pace;
+    sleep(caller.random.duration_below(pace)).await;
+    while caller.next_round() {
+        let names = caller.random.one_of(SETS);
+        let patience = Patience::choose(&app.world.scenario, &mut caller.random);
+        let invoked = app.world.now();
+        let acquired = if caller.random.one_in(3) {
+            let any = patience.apply(app.locks.any_of(names), AnyOf::wait);
+            app.wait(names, Share::Lock, patience, any.acquire()).await.map(|guard| MultiGuard::join([guard]))
+        } else {
+            let all = patience.apply(app.locks.all(names), AllOf::wait);
+            app.wait(names, Share::Lock, patience, all.acquire()).await
+        };
+        let Some(set) = acquired else { continue };
+        let mut tenures: Vec<_> = set.guards().iter().map(|guard| app.tenure(guard, invoked)).collect();
+        for tenure in &mut tenures {
+            tenure.work(caller.random.duration_below(pace / 2)).await;
+        }
+        drop((tenures, set));
+    }
+}
