@@ -1,50 +1,146 @@
--- A fence for data on this server, whichever store its locks are in. Install it once, with
+-- A fence for data on this server, whichever store its locks are in. Install it with
 -- `mariadb orders < fence.sql` or `mysql`, and give the programs what they need:
 --     grant select, insert, update on orders.fence_marks to app;
 --     grant execute on procedure orders.enter_fence to app;
+-- To upgrade it, run this file again, which keeps the marks. MariaDB replaces the procedure in place. MySQL has
+-- to drop it first: calls fail for that moment, and `grant execute on procedure` must be repeated.
 --
--- Then a transaction that writes begins with the lock's name and its token as text:
+-- A transaction that writes begins with the lock's name and its sequencer, or its token as text:
 --     call enter_fence('invoice/42', 'x.42.sqlite:6f0c');
 -- It fails with SQLSTATE LATE0 if a later holder was here, or the token is of another realm: roll back.
--- Nobody else enters for that name until the transaction ends.
+-- Nobody else enters for that name until the transaction ends. During a move between stores, pass the
+-- sequencer, which has the token of each store.
+--
+-- To switch all names with a prefix to another realm, call this outside a transaction:
+--     call adopt_fence_realm('mysql:7a1b', 'invoice/');
 create table if not exists fence_marks (
     name varbinary(512) not null primary key,
+    -- The realm. Once the name has met a second one, this has all its marks, and the numbers below are 0:
+    --     v2:x.0.upgrade=needed current=NEW last=OLD+NEW OLD/EXCLUSIVE/HIGHEST NEW/EXCLUSIVE/HIGHEST
+    -- Earlier versions of enter_fence take that for another realm, and refuse every token.
     realm varbinary(1024) not null,
     -- The highest number of a holder that was alone, and the highest of all.
     exclusive bigint unsigned not null,
     highest bigint unsigned not null
 ) engine = innodb;
 
-drop procedure if exists enter_fence;
+-- Only MySQL runs a comment with this version, and only MariaDB one that starts with M.
+/*!80000 drop procedure if exists enter_fence */;
 
 delimiter //
-create procedure enter_fence(
+-- The rule and the stored form are described in docs/internals/fences.md.
+create /*M! or replace */ procedure enter_fence(
     lock_name varchar(512) character set utf8mb4,
-    token varchar(1100) character set ascii collate ascii_bin
+    token varchar(4096) character set ascii collate ascii_bin
 )
     modifies sql data
     sql security invoker
 begin
+    declare header varbinary(32) default 'v2:x.0.upgrade=needed';
     -- Names are compared byte for byte.
     declare lock_id varbinary(2048) default lock_name;
-    declare is_shared boolean default left(token, 1) = 's';
-    declare token_realm, seen_realm varbinary(1024);
-    declare token_number, refused_below bigint unsigned;
-    declare is_multi_primary boolean;
-    if token is null or token not regexp '^[xs][.][0-9]{1,20}[.][^ ]+$' then
+    -- One token, or OLD+NEW.
+    declare tokens varchar(4096) character set ascii collate ascii_bin default token;
+    declare first_token, second_token, this_token, first_realm, second_realm, this_realm varbinary(4096);
+    -- Lists of realms, joined by +.
+    declare realms, current_realms, last_realms varbinary(4096);
+    -- One REALM/EXCLUSIVE/HIGHEST for each realm, with a space on both sides.
+    declare marks varbinary(8192);
+    declare stored_realm, mark, raised_mark varbinary(8192);
+    declare this_number, seen_exclusive, seen_highest bigint unsigned;
+    declare is_shared, is_first_current, is_second_current, is_comparable_with_last, is_multi_primary boolean;
+    declare is_raised boolean default false;
+
+    -- A sequencer is ls1.TOKENS.NAME.HOLDER.
+    if token regexp '^ls1[.].+[.][^.]+[.][^.]+$' then
+        set tokens = substring(token, 5, length(token) - length(substring_index(token, '.', -2)) - 5);
+    end if;
+    set is_shared = left(tokens, 1) = 's';
+    set first_token = substring_index(tokens, '+', 1);
+    set second_token = if(locate('+', tokens) > 0, substring_index(tokens, '+', -1), null);
+    set first_realm = substring(first_token, locate('.', first_token, 3) + 1);
+    set second_realm = substring(second_token, locate('.', second_token, 3) + 1);
+    if tokens is null or tokens not regexp '^[xs][.][0-9]{1,20}[.][^ +]+([+][xs][.][0-9]{1,20}[.][^ +]+)?$'
+        or left(second_token, 1) <> left(first_token, 1) or second_realm = first_realm or length(tokens) > 1024
+    then
         signal sqlstate '22023' set message_text = 'this is no fencing token: it is one word, such as x.42.sqlite:6f0c';
     end if;
-    set token_number = substring_index(substring(token, 3), '.', 1);
-    set token_realm = substring(token, locate('.', token, 3) + 1);
+    set realms = concat_ws('+', first_realm, second_realm);
+
+    -- A new name admits both realms of a move, until a lease has only one.
+    set stored_realm = if(second_realm is null, first_realm,
+        concat(header, ' current=', realms, ' last=', realms, ' ', first_realm, '/0/0 ', second_realm, '/0/0'));
     -- Locks the row, which a plain reading would not.
-    insert into fence_marks values (lock_id, token_realm, 0, 0) on duplicate key update highest = highest;
-    select realm, if(is_shared, exclusive, highest) into seen_realm, refused_below
+    insert into fence_marks values (lock_id, stored_realm, 0, 0) on duplicate key update highest = highest;
+    select realm, exclusive, highest into stored_realm, seen_exclusive, seen_highest
         from fence_marks where name = lock_id for update;
-    if seen_realm <> token_realm or token_number < refused_below then
-        signal sqlstate 'LATE0' set message_text = 'the fence refuses this token: a later holder was here, or another realm';
+    if substring_index(stored_realm, ' ', 1) = header then
+        set current_realms = substring_index(substring_index(stored_realm, ' ', 2), '=', -1);
+        set last_realms = substring_index(substring_index(stored_realm, ' ', 3), '=', -1);
+        set marks = concat(substring(stored_realm, length(substring_index(stored_realm, ' ', 3)) + 1), ' ');
+    else
+        set current_realms = stored_realm;
+        set last_realms = stored_realm;
+        set marks = concat(' ', stored_realm, '/', seen_exclusive, '/', seen_highest, ' ');
     end if;
-    update fence_marks set exclusive = if(is_shared, exclusive, token_number), highest = greatest(highest, token_number)
-        where name = lock_id;
+
+    set is_first_current = locate(concat('+', first_realm, '+'), concat('+', current_realms, '+')) > 0;
+    set is_second_current = (locate(concat('+', second_realm, '+'), concat('+', current_realms, '+')) > 0) is true;
+    if not is_first_current and not is_second_current then
+        signal sqlstate 'LATE0' set message_text =
+            'the fence refuses this token: a later holder was here, or another realm; pass the sequencer, or call adopt_fence_realm';
+    elseif not is_second_current then
+        set current_realms = first_realm;
+    elseif not is_first_current then
+        set current_realms = second_realm;
+    end if;
+    set is_comparable_with_last = (locate(concat('+', first_realm, '+'), concat('+', last_realms, '+')) > 0
+        or locate(concat('+', second_realm, '+'), concat('+', last_realms, '+')) > 0) is true;
+
+    set this_token = first_token;
+    set this_realm = first_realm;
+    while this_token is not null do
+        set this_number = substring_index(substring(this_token, 3), '.', 1);
+        if locate(concat(' ', this_realm, '/'), marks) = 0 then
+            set mark = concat(this_realm, '/0/0');
+            set marks = concat(marks, mark, ' ');
+            set seen_exclusive = 0;
+            set seen_highest = 0;
+            set is_raised = true;
+        else
+            set mark = substring_index(substring(marks, locate(concat(' ', this_realm, '/'), marks) + 1), ' ', 1);
+            set seen_exclusive = substring_index(substring_index(mark, '/', -2), '/', 1);
+            set seen_highest = substring_index(mark, '/', -1);
+            if this_number < if(is_shared, seen_exclusive, seen_highest)
+                -- This holder was here before, and one from another realm has replaced it.
+                or (this_number = seen_highest and not is_shared and not is_comparable_with_last)
+            then
+                signal sqlstate 'LATE0'
+                    set message_text = 'the fence refuses this token: a later holder was here, or another realm';
+            end if;
+        end if;
+        set seen_exclusive = if(is_shared, seen_exclusive, this_number);
+        set seen_highest = greatest(seen_highest, this_number);
+        set raised_mark = concat(this_realm, '/', seen_exclusive, '/', seen_highest);
+        set is_raised = is_raised or raised_mark <> mark;
+        set marks = replace(marks, concat(' ', mark, ' '), concat(' ', raised_mark, ' '));
+        set this_token = if(this_token = first_token, second_token, null);
+        set this_realm = second_realm;
+    end while;
+
+    if stored_realm = realms then
+        -- The name has only ever had this realm.
+        update fence_marks set exclusive = seen_exclusive, highest = seen_highest where name = lock_id;
+    else
+        set stored_realm = concat(header, ' current=', current_realms, ' last=', if(is_raised, realms, last_realms),
+            left(marks, length(marks) - 1));
+        -- Without a strict sql_mode, the server would cut marks off.
+        if length(stored_realm) > 1024 then
+            signal sqlstate '22001' set message_text = 'this name has marks of too many realms; reset its row in fence_marks';
+        end if;
+        update fence_marks set realm = stored_realm, exclusive = 0, highest = 0 where name = lock_id;
+    end if;
+
     if version() like '%MariaDB%' then
         -- Only MariaDB runs this comment. MySQL would reject the table even in this branch.
         set is_multi_primary = true /*M! and exists (select 1 from information_schema.global_variables
@@ -59,5 +155,48 @@ begin
         insert into fence_marks values (concat(x'00', sha2(lock_id, 256)), '', 0, 0)
             on duplicate key update highest = highest + 1;
     end if;
+end //
+
+drop procedure if exists adopt_fence_realm //
+create procedure adopt_fence_realm(
+    new_realm varchar(1024) character set ascii collate ascii_bin,
+    name_prefix varchar(512) character set utf8mb4
+)
+    modifies sql data
+    sql security invoker
+begin
+    declare header varbinary(32) default 'v2:x.0.upgrade=needed';
+    declare prefix varbinary(2048) default name_prefix;
+    declare lock_id varbinary(512);
+    declare stored_realm, adopted varbinary(8192);
+    declare seen_exclusive, seen_highest bigint unsigned;
+    if new_realm is null or new_realm not regexp '^[A-Za-z0-9_:%-]+$' or prefix is null then
+        signal sqlstate '22023'
+            set message_text = 'cannot adopt this realm: pass the output of "leasehold realm", and an empty prefix for all names';
+    end if;
+    select min(name) into lock_id from fence_marks where name >= prefix;
+    while left(lock_id, length(prefix)) = prefix do
+        -- Holding several rows would stall their writers behind one slow transaction, or deadlock with it.
+        start transaction;
+        set stored_realm = null;
+        select realm, exclusive, highest into stored_realm, seen_exclusive, seen_highest
+            from fence_marks where name = lock_id for update;
+        -- The counters of a cluster have no realm.
+        if stored_realm <> '' and stored_realm <> new_realm then
+            if substring_index(stored_realm, ' ', 1) = header then
+                set adopted = concat(header, ' current=', new_realm, substring(stored_realm, locate(' last=', stored_realm)));
+            else
+                set adopted = concat(header, ' current=', new_realm, ' last=', stored_realm,
+                    ' ', stored_realm, '/', seen_exclusive, '/', seen_highest);
+            end if;
+            if length(adopted) > 1024 then
+                rollback;
+                signal sqlstate '22001' set message_text = 'a name has marks of too many realms; reset its row in fence_marks';
+            end if;
+            update fence_marks set realm = adopted, exclusive = 0, highest = 0 where name = lock_id;
+        end if;
+        commit;
+        select min(name) into lock_id from fence_marks where name > lock_id;
+    end while;
 end //
 delimiter ;

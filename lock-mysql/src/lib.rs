@@ -58,4 +58,7 @@ pub use self::store::MySqlStore;
 /// table `fence_marks` and the procedure `enter_fence(name, token)`, which a writing transaction calls
 /// first. Run it with the `mariadb` or `mysql` command, because it sets a delimiter. If the locks are on the
 /// same server, [`FenceCondition`] is stronger and needs no extra table.
+///
+/// For a move between stores, pass the [sequencer](lock_core::Sequencer) as the token, and switch the realm with the
+/// procedure `adopt_fence_realm(realm, name_prefix)`. Running the SQL again upgrades an installed fence.
 pub const FENCE_SQL: &str = include_str!("fence.sql");

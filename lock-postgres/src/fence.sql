@@ -1,37 +1,149 @@
--- A fence for data in this database, whichever store its locks are in. Install it once, with `psql -f`,
+-- A fence for data in this database, whichever store its locks are in. Install it with `psql -f`,
 -- and give the programs what they need:
 --     grant select, insert, update on fence_marks to app;
+-- To upgrade it, run this file again. That keeps the marks and the privileges, and writers can continue.
 --
--- Then a transaction that writes begins with the lock's name and its token as text:
+-- A transaction that writes begins with the lock's name and its sequencer, or its token as text:
 --     select enter_fence('invoice/42', 'x.42.sqlite:6f0c');
 -- It fails with SQLSTATE LATE0 if a later holder was here, or the token is of another realm. Nobody else
--- enters for that name until the transaction ends.
+-- enters for that name until the transaction ends. During a move between stores, pass the sequencer,
+-- which has the token of each store.
+--
+-- To switch all names with a prefix to another realm, call this outside a transaction:
+--     call adopt_fence_realm('postgres:7a1b', 'invoice/');
 create table if not exists fence_marks (
     name text primary key,
+    -- The realm. Once the name has met a second one, this has all its marks, and the numbers below are 0:
+    --     v2:x.0.upgrade=needed current=NEW last=OLD+NEW OLD/EXCLUSIVE/HIGHEST NEW/EXCLUSIVE/HIGHEST
+    -- Earlier versions of enter_fence take that for another realm, and refuse every token.
     realm text not null,
     -- The highest number of a holder that was alone, and the highest of all.
     exclusive numeric(20) not null,
     highest numeric(20) not null
 );
 
+-- The rule and the stored form are described in docs/internals/fences.md.
 create or replace function enter_fence(lock_name text, token text) returns void
 language plpgsql set search_path from current as $$
 declare
-    parts constant text[] := regexp_match(token, '^([xs])\.(\d{1,20})\.(\S+)$');
+    header constant text := 'v2:x.0.upgrade=needed';
+    -- A sequencer is ls1.TOKENS.NAME.HOLDER, and TOKENS is one token or OLD+NEW.
+    tokens constant text := coalesce(substring(token from '^ls1\.(\S+)\.[^.]+\.[^.]+$'), token);
+    parts constant text[] :=
+        regexp_match(tokens, '^([xs])\.(\d{1,20})\.([^\s+]+)(?:\+([xs])\.(\d{1,20})\.([^\s+]+))?$');
     is_shared constant boolean := parts[1] = 's';
-    number constant numeric := parts[2];
+    numbers constant numeric[] := array_remove(array[parts[2], parts[5]], null);
+    realms constant text[] := array_remove(array[parts[3], parts[6]], null);
+    refusal constant text := 'the fence refuses token %s for %s: a later holder was here, or another realm';
+    stored fence_marks;
+    words text[];
+    current_realms text[];
+    last_realms text[];
+    -- One REALM/EXCLUSIVE/HIGHEST for each realm.
+    marks text[];
+    mark_index integer;
+    raised_mark text;
+    seen_exclusive numeric;
+    seen_highest numeric;
+    is_raised boolean := false;
 begin
-    if parts is null then
+    if parts is null or parts[4] <> parts[1] or parts[6] = parts[3] then
         raise exception '% is no fencing token: it is one word, such as x.42.sqlite:6f0c', quote_nullable(token)
             using errcode = 'invalid_parameter_value';
     end if;
-    insert into fence_marks as seen values (lock_name, parts[3], case when is_shared then 0 else number end, number)
-    on conflict (name) do update
-        set exclusive = greatest(seen.exclusive, excluded.exclusive), highest = greatest(seen.highest, excluded.highest)
-        where seen.realm = excluded.realm
-            and excluded.highest >= case when is_shared then seen.exclusive else seen.highest end;
-    if not found then
-        raise exception 'the fence refuses token % for %: a later holder was here, or another realm', token, lock_name
-            using errcode = 'LATE0', hint = 'Acquire the lock again, and begin anew.';
+
+    if cardinality(realms) = 1 then
+        -- One statement is enough for a name that has only ever had this realm.
+        insert into fence_marks as seen
+            values (lock_name, realms[1], case when is_shared then 0 else numbers[1] end, numbers[1])
+        on conflict (name) do update
+            set exclusive = greatest(seen.exclusive, excluded.exclusive),
+                highest = greatest(seen.highest, excluded.highest)
+            where seen.realm = excluded.realm
+                and excluded.highest >= case when is_shared then seen.exclusive else seen.highest end;
+        if found then
+            return;
+        end if;
+    else
+        -- A new name admits both realms, until a lease has only one.
+        insert into fence_marks (name, exclusive, highest, realm)
+            values (lock_name, 0, 0,
+                format('%s current=%2$s+%3$s last=%2$s+%3$s %2$s/0/0 %3$s/0/0', header, realms[1], realms[2]))
+        on conflict (name) do nothing;
     end if;
+
+    select * into strict stored from fence_marks where name = lock_name for update;
+    words := string_to_array(stored.realm, ' ');
+    if words[1] = header then
+        current_realms := string_to_array(substring(words[2] from '=(.*)'), '+');
+        last_realms := string_to_array(substring(words[3] from '=(.*)'), '+');
+        marks := words[4:];
+    else
+        current_realms := array[stored.realm];
+        last_realms := current_realms;
+        marks := array[format('%s/%s/%s', stored.realm, stored.exclusive, stored.highest)];
+    end if;
+
+    current_realms := array(select known from unnest(current_realms) as known where known = any(realms));
+    if cardinality(current_realms) = 0 then
+        raise exception using errcode = 'LATE0', message = format(refusal, token, lock_name),
+            hint = 'The realm differs. During a move, pass the sequencer. To change the realm, call adopt_fence_realm.';
+    end if;
+
+    for i in 1 .. cardinality(realms) loop
+        select place, split_part(mark, '/', 2), split_part(mark, '/', 3) into mark_index, seen_exclusive, seen_highest
+            from unnest(marks) with ordinality as known (mark, place) where split_part(mark, '/', 1) = realms[i];
+        if not found then
+            mark_index := cardinality(marks) + 1;
+            seen_exclusive := 0;
+            seen_highest := 0;
+        elsif numbers[i] < (case when is_shared then seen_exclusive else seen_highest end)
+            -- This holder was here before, and one from another realm has replaced it.
+            or numbers[i] = seen_highest and not is_shared and not last_realms && realms
+        then
+            raise exception using errcode = 'LATE0', message = format(refusal, token, lock_name),
+                hint = 'Acquire the lock again, and begin anew.';
+        end if;
+        raised_mark := format('%s/%s/%s',
+            realms[i], case when is_shared then seen_exclusive else numbers[i] end, greatest(seen_highest, numbers[i]));
+        is_raised := is_raised or raised_mark is distinct from marks[mark_index];
+        marks[mark_index] := raised_mark;
+    end loop;
+    if is_raised then
+        last_realms := realms;
+    end if;
+
+    update fence_marks
+        set realm = format('%s current=%s last=%s %s', header,
+                array_to_string(current_realms, '+'), array_to_string(last_realms, '+'), array_to_string(marks, ' ')),
+            exclusive = 0,
+            highest = 0
+        where name = lock_name;
 end $$;
+
+-- A procedure that commits cannot fix its search path, so the table's schema is written into its text.
+do $install$ begin execute replace($procedure$
+create or replace procedure adopt_fence_realm(new_realm text, name_prefix text)
+language plpgsql as $$
+declare
+    header constant text := 'v2:x.0.upgrade=needed';
+    lock_name text;
+begin
+    if new_realm is null or new_realm !~ '^[A-Za-z0-9_:%-]+$' or name_prefix is null then
+        raise exception 'cannot adopt % for the prefix %: pass the output of "leasehold realm", and '''' for all names',
+            quote_nullable(new_realm), quote_nullable(name_prefix) using errcode = 'invalid_parameter_value';
+    end if;
+    for lock_name in select name from THIS_SCHEMA.fence_marks where starts_with(name, name_prefix) loop
+        update THIS_SCHEMA.fence_marks
+            set realm = case
+                    when starts_with(realm, header) then regexp_replace(realm, ' current=\S+', ' current=' || new_realm)
+                    else format('%s current=%s last=%3$s %3$s/%4$s/%5$s', header, new_realm, realm, exclusive, highest)
+                end,
+                exclusive = 0,
+                highest = 0
+            where name = lock_name and realm <> new_realm;
+        -- Holding several rows would stall their writers behind one slow transaction, or deadlock with it.
+        commit;
+    end loop;
+end $$
+$procedure$, 'THIS_SCHEMA', quote_ident(current_schema())); end $install$;

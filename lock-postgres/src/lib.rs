@@ -61,4 +61,7 @@ pub use self::store::PostgresStore;
 /// SQL that installs a fence for data in PostgreSQL, whichever store holds the locks. It creates the table
 /// `fence_marks` and the function `enter_fence(name, token)`, which a writing transaction calls first. If
 /// the locks are in the same database, [`FenceCondition`] is stronger and needs no extra table.
+///
+/// For a move between stores, pass the [sequencer](lock_core::Sequencer) as the token, and switch the realm with the
+/// procedure `adopt_fence_realm(realm, name_prefix)`. Running the SQL again upgrades an installed fence.
 pub const FENCE_SQL: &str = include_str!("fence.sql");

@@ -58,15 +58,16 @@ pub use self::store::RedisStore;
 /// whichever store holds the locks.
 ///
 /// Its keys are the data key and a fence key, which stores the highest token. Its arguments are the
-/// [token](lock_core::FencingToken) as text, the command, and the command's arguments after the key. It
-/// returns the command's reply, or an error with the code `FENCED`.
+/// [sequencer](lock_core::Sequencer) as text, the command, and the command's arguments after the key. It
+/// returns the command's reply, or an error with the code `FENCED`. Outside a move between stores, the
+/// [token](lock_core::FencingToken) can take the sequencer's place.
 ///
 /// ```no_run
 /// # use redis::aio::MultiplexedConnection;
 /// # async fn write(mut redis: MultiplexedConnection, guard: lock_core::FencedGuard) -> redis::RedisResult<()> {
 /// let fence = redis::Script::new(lock_redis::FENCE_SCRIPT);
 /// let keys = ["stock", "stock:fence"]; // in a cluster "{stock}:fence", for the same slot
-/// fence.key(&keys).arg(guard.token().to_string()).arg("SET").arg(41).invoke_async(&mut redis).await
+/// fence.key(&keys).arg(guard.sequencer().to_string()).arg("SET").arg(41).invoke_async(&mut redis).await
 /// # }
 /// ```
 ///
@@ -77,3 +78,7 @@ pub use self::store::RedisStore;
 /// after data loss it may admit a holder that it had rejected. The fence key must not expire or be evicted.
 pub const FENCE_SCRIPT: &str =
     concat!(include_str!("layout/scripts/compare.lua"), include_str!("layout/scripts/fence.lua"));
+
+/// A Lua script that switches a fence of [`FENCE_SCRIPT`] to another realm, like
+/// [`Fence::adopt`](lock_core::Fence::adopt). Its key is the fence key, and its argument is the realm.
+pub const ADOPT_FENCE_SCRIPT: &str = include_str!("layout/scripts/adopt_fence.lua");

@@ -16,7 +16,7 @@ pub(crate) enum FenceCommand {
     Run(FenceRun),
     /// Reject all tokens below the given one, such as the token printed by `leasehold break`
     Raise(FenceRaise),
-    /// Switch the fence to another realm, after the store was replaced or restored
+    /// Switch the fence to another realm, during a move or after the store was replaced or restored
     Adopt(FenceAdopt),
     /// Show the highest token seen for each lock
     Show(FenceShow),
@@ -89,6 +89,9 @@ pub(crate) struct FenceAdopt {
     /// Fence file
     #[arg(long, value_name = "FILE")]
     pub(crate) file: PathBuf,
+    /// Create the fence file if no writer has done so yet
+    #[arg(long)]
+    pub(crate) create: bool,
     /// Realm as printed by `leasehold realm`
     #[arg(value_name = "REALM")]
     pub(crate) realm: OsString,

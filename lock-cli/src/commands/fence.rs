@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use leasehold::{Fence, FencingToken, Filesystem, LockName, Pass, Realm};
+use leasehold::{Error, Fence, FencingToken, Filesystem, LockName, Pass, Realm};
 use serde_json::json;
 
 use crate::cli::{FenceAdopt, FenceCommand, FenceRaise, FenceRun, FenceShow, TokenArg};
@@ -27,9 +27,9 @@ pub(crate) async fn run(command: FenceCommand) -> Result<ExitCode, Failure> {
 async fn run_writer(args: FenceRun) -> Result<ExitCode, Failure> {
     let mut leases = leases(&args)?;
     let fence = Fence::open(&args.file)?;
-    // During a move, the command runs under one lease from each store.
+    // Nested runs can hold the same name in different stores.
     let realm = fence.realm()?;
-    let of_realm = leases.iter().position(|(_, token)| Some(token.realm()) == realm.as_ref());
+    let of_realm = realm.and_then(|realm| leases.iter().position(|(_, token)| in_realm(token, &realm).is_some()));
     let (name, token) = leases.swap_remove(of_realm.unwrap_or_default());
     if let Some(warning) = warning(&fence) {
         let may_not_exclude = matches!(fence.filesystem(), Some(Filesystem::Shared(_)));
@@ -65,13 +65,43 @@ fn leases(args: &FenceRun) -> Result<Vec<(LockName, FencingToken)>, Failure> {
         Some(name) => name,
         None => store::name(&variable("--name", environment::NAME)?)?,
     };
+    let token = with_both_stores(&name, given_token(args)?);
+    Ok(vec![(name, token)])
+}
+
+/// Returns the token that the individual options and variables describe.
+fn given_token(args: &FenceRun) -> Result<FencingToken, Failure> {
     let number = match &args.token {
-        Some(TokenArg::Whole(token)) => return Ok(vec![(name, token.clone())]),
+        Some(TokenArg::Whole(token)) => return Ok(token.clone()),
         Some(TokenArg::Number(number)) => *number,
         None => parse_token(&variable("--token", environment::TOKEN)?)?,
     };
     let realm = args.realm.clone().map_or_else(|| variable("--realm", environment::REALM), Ok)?;
-    Ok(vec![(name, FencingToken::new(Realm::new(utf8(&realm)?), number))])
+    Ok(FencingToken::new(Realm::new(utf8(&realm)?), number))
+}
+
+/// Completes one token of an enclosing run's lease with its other one, during a move. Any other token is unchanged.
+fn with_both_stores(name: &LockName, token: FencingToken) -> FencingToken {
+    if token.in_new_store().is_some() {
+        return token;
+    }
+    // The token was given explicitly, so invalid variables are not an error here.
+    let enclosing = environment::sequencers(Some(name.clone())).unwrap_or_default();
+    for sequencer in enclosing {
+        let held = sequencer.token();
+        if held.is_shared() == token.is_shared() && in_realm(held, token.realm()).as_ref() == Some(&token) {
+            return held.clone();
+        }
+    }
+    token
+}
+
+/// Returns the lease's token from `realm`, if it has one.
+fn in_realm(token: &FencingToken, realm: &Realm) -> Option<FencingToken> {
+    if token.realm() == realm {
+        return Some(token.clone());
+    }
+    token.in_new_store().filter(|token| token.realm() == realm)
 }
 
 /// Returns a warning if the fence is on an unsuitable file system.
@@ -152,7 +182,8 @@ fn check_increase(fence: &Fence, name: &LockName, token: &FencingToken) -> Resul
         Some(highest) => Some((name.clone(), highest)),
         None => fence.list()?.into_iter().max_by_key(|(_, highest)| highest.number()),
     };
-    let Some((of, highest)) = seen.filter(|(_, highest)| highest.realm() == token.realm()) else { return Ok(()) };
+    let Some((of, highest)) = seen else { return Ok(()) };
+    let Some(token) = in_realm(token, highest.realm()) else { return Ok(()) };
     let (number, highest) = (token.number(), highest.number());
     if number / 10 < highest || number - highest <= 1_000 {
         return Ok(());
@@ -164,8 +195,13 @@ fn check_increase(fence: &Fence, name: &LockName, token: &FencingToken) -> Resul
 }
 
 fn adopt(args: FenceAdopt) -> Result<(), Failure> {
-    let fence = Fence::open_existing(&args.file)?;
     let realm = Realm::new(utf8(&args.realm)?);
+    if !args.create && matches!(args.file.try_exists(), Ok(false)) {
+        let file = args.file.display();
+        let text = format!("there is no fence file {file}; check the path, or pass --create if nobody has used it yet");
+        return Err(Error::invalid_config(text).into());
+    }
+    let fence = if args.create { Fence::open(&args.file)? } else { Fence::open_existing(&args.file)? };
     fence.adopt(&realm)?;
     output::print(&format!("tokens of {} are admitted from now on, and no others", output::escape(realm.as_str())))
 }

@@ -140,7 +140,96 @@ fn readopted_realm_still_rejects_stale_holders() {
     adopt("b:1");
     assert_eq!(enter("b:1", "1"), Some(0));
     adopt("a:1");
-    assert_eq!((enter("a:1", "3"), enter("a:1", "7")), (Some(77), Some(0)));
+    assert_eq!([enter("a:1", "3"), enter("a:1", "7"), enter("a:1", "8")], [Some(77), Some(77), Some(0)]);
+}
+
+/// The options of the three deployments of a move, and the realms of its two stores.
+struct Move {
+    old: Vec<String>,
+    both: Vec<String>,
+    new: Vec<String>,
+    old_realm: String,
+    new_realm: String,
+}
+
+impl Move {
+    fn new(sandbox: &Sandbox) -> Move {
+        let [old, new] = ["old.db", "new.db"].map(|file| format!("sqlite:{}", sandbox.path(file).display()));
+        let realm = |store: &str| {
+            // The first lock creates the file.
+            assert_eq!(sandbox.exec(&["run", "--store", store, "setup", "--", "true"]).code, Some(0));
+            sandbox.exec(&["realm", "--store", store]).out.trim().to_owned()
+        };
+        Move {
+            old: vec![format!("--store={old}")],
+            both: vec![format!("--store={new}"), format!("--move-from={old}")],
+            new: vec![format!("--store={new}")],
+            old_realm: realm(&old),
+            new_realm: realm(&new),
+        }
+    }
+}
+
+/// Runs `fence run` with these options under the lock `demo`, and returns its exit code.
+fn write_in(sandbox: &Sandbox, deployment: &[String], options: &str) -> Option<i32> {
+    let mut args: Vec<&str> = deployment.iter().map(String::as_str).collect();
+    args.push("demo");
+    let script = format!("echo $LEASEHOLD_SEQUENCER > last; \"$LEASEHOLD\" fence run --file f {options} -- true");
+    sandbox.run(&args, &script).end().code
+}
+
+#[test]
+fn every_way_to_pass_a_token_works_after_the_adoption() {
+    let sandbox = Sandbox::new();
+    let stores = Move::new(&sandbox);
+    assert_eq!(write_in(&sandbox, &stores.old, ""), Some(0));
+    assert_eq!(sandbox.exec(&["fence", "adopt", "--file", "f", &stores.new_realm]).code, Some(0));
+    for options in [
+        "",
+        "--sequencer $LEASEHOLD_SEQUENCER",
+        "--token $LEASEHOLD_TOKEN",
+        "--name demo --token $LEASEHOLD_TOKEN --realm $LEASEHOLD_REALM",
+        "--token x.$LEASEHOLD_TOKEN.$LEASEHOLD_REALM",
+        "--token $(echo $LEASEHOLD_SEQUENCER | cut -d. -f2-6)",
+    ] {
+        assert_eq!(write_in(&sandbox, &stores.both, options), Some(0), "{options}");
+    }
+    assert_eq!(write_in(&sandbox, &stores.both, "--token 1"), Some(77), "another lease's token was completed");
+    assert_eq!(write_in(&sandbox, &stores.old, ""), Some(77));
+}
+
+#[test]
+fn delayed_write_is_refused_after_moving_back() {
+    for is_written_by_both in [true, false] {
+        let sandbox = Sandbox::new();
+        let stores = Move::new(&sandbox);
+        let adopt = |realm: &str| assert_eq!(sandbox.exec(&["fence", "adopt", "--file", "f", realm]).code, Some(0));
+        assert_eq!(write_in(&sandbox, &stores.old, ""), Some(0));
+        let delayed = sandbox.read("last");
+        adopt(&stores.new_realm);
+        assert_eq!(write_in(&sandbox, if is_written_by_both { &stores.both } else { &stores.new }, ""), Some(0));
+        adopt(&stores.old_realm);
+        let late = sandbox.exec(&["fence", "run", "--file", "f", "--sequencer", delayed.trim(), "--", "true"]);
+        assert_eq!(late.code, Some(77), "{late:?}");
+        assert_eq!(write_in(&sandbox, &stores.old, ""), Some(0));
+    }
+}
+
+#[test]
+fn fence_that_is_created_during_a_move_needs_no_adoption() {
+    let sandbox = Sandbox::new();
+    let stores = Move::new(&sandbox);
+    let codes = [&stores.both, &stores.new, &stores.both, &stores.old].map(|options| write_in(&sandbox, options, ""));
+    assert_eq!(codes, [Some(0), Some(0), Some(0), Some(77)]);
+}
+
+#[test]
+fn adopt_creates_a_missing_fence_on_request() {
+    let sandbox = Sandbox::new();
+    let refusal = sandbox.exec(&["fence", "adopt", "--file", "f", "b:1"]);
+    assert!(refusal.code == Some(78) && refusal.err.contains("--create"), "{refusal:?}");
+    assert_eq!(sandbox.exec(&["fence", "adopt", "--create", "--file", "f", "b:1"]).code, Some(0));
+    assert_eq!(sandbox.exec(&["fence", "show", "--file", "f"]).out, "realm b:1\n");
 }
 
 #[test]

@@ -15,6 +15,7 @@ mod command_lines;
 mod consul;
 mod etcd;
 mod fence;
+mod fence_moves;
 mod job_lines;
 mod moves;
 mod mysql;

@@ -37,7 +37,9 @@ fn release_and_this_version_share_a_move() {
     for (holder, other, name) in [(&released, &today, "a"), (&today, &released, "b")] {
         let sequencer = holder.ok(&format!("run {moving} {name} -- printenv LEASEHOLD_SEQUENCER"));
         assert!(sequencer.contains('+'), "{sequencer}");
-        other.ok(&format!("fence run --file {}/fence --sequencer {sequencer} -- true", directory.path().display()));
+        // The release refuses a fence file that has recorded both tokens, so each version has its own.
+        let fence = directory.path().join(format!("{name}.fence"));
+        other.ok(&format!("fence run --file {} --sequencer {sequencer} -- true", fence.display()));
 
         holder.ok(&format!("run {moving} --once-for first {name} -- true"));
         for options in ["", &moving, &only_old] {

@@ -1,22 +1,21 @@
-//! [`HighestTokens`]: the highest tokens of each name, for each realm, and the realm whose tokens
-//! are admitted.
+//! [`HighestTokens`]: the marks of each name, and the realm whose tokens are admitted.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::marks::Marks;
-use crate::types::{Error, ErrorKind, FencingToken, LockName, Realm, Result, Share};
+use super::rule::{self, Marks, NameMarks};
+use crate::types::{FencingToken, LockName, Realm, Result};
 
-/// The highest tokens of each name, for each realm, and the realm whose tokens are admitted.
+/// The marks of each name, and the realm whose tokens are admitted.
 #[derive(Clone, Default)]
 pub(super) struct HighestTokens {
-    realm: Option<Realm>,
-    numbers: HashMap<Realm, Numbers>,
+    /// Empty for a new fence. There are two while every lease so far had both.
+    current: Vec<Realm>,
+    names: BTreeMap<LockName, NameMarks>,
+    /// Number of marks in all names and realms.
+    len: usize,
 }
-
-/// The marks of each name in one realm.
-type Numbers = BTreeMap<LockName, Marks>;
 
 /// One change of a fence. Each record has a realm: tokens of the last record's realm are admitted.
 #[derive(Clone, Serialize, Deserialize)]
@@ -29,116 +28,149 @@ pub(super) struct Record {
     /// The highest number of an exclusive token, if it is not the highest of all.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     exclusive: Option<u64>,
+    /// Set only during a move. Releases up to a936a44 record one token per lease, and refuse a file with this field.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    also: Option<SecondRealm>,
 }
 
-impl Marks {
-    fn record(self, realm: &Realm, name: &LockName) -> Record {
-        let exclusive = (self.exclusive != self.all).then_some(self.exclusive);
-        Record { realm: realm.clone(), seen: Some((name.clone(), self.all)), exclusive }
+/// The marks in a lease's second realm. They share a record with the first, so that a crash cannot separate the two.
+#[derive(Clone, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct SecondRealm {
+    realm: Realm,
+    seen: u64,
+    exclusive: u64,
+    /// True if this realm is current too.
+    current: bool,
+}
+
+impl Record {
+    fn adoption(realm: &Realm) -> Record {
+        Record { realm: realm.clone(), seen: None, exclusive: None, also: None }
     }
 
-    fn token(self, realm: &Realm) -> FencingToken {
-        let share = if self.exclusive == self.all { Share::Lock } else { Share::Read };
-        FencingToken::new(realm.clone(), self.all).of_share(share)
+    /// The record of one lease's marks in its one or two realms.
+    fn of_lease(name: &LockName, mut raised: Vec<(Realm, Marks)>, current: &[Realm]) -> Record {
+        // The record's realm becomes the current one, so it goes first.
+        raised.sort_by_key(|(realm, _)| current.first() != Some(realm));
+        let mut raised = raised.into_iter();
+        let (realm, marks) = raised.next().expect("BUG: a lease has a token");
+        let exclusive = (marks.exclusive != marks.all).then_some(marks.exclusive);
+        let also = raised.next().map(|(realm, marks)| SecondRealm {
+            current: current.contains(&realm),
+            realm,
+            seen: marks.all,
+            exclusive: marks.exclusive,
+        });
+        Record { realm, seen: Some((name.clone(), marks.all)), exclusive, also }
     }
 }
 
 impl HighestTokens {
     /// The record to store before this token is admitted; `None` if the token is already known.
     pub(super) fn admit(&self, name: &LockName, token: &FencingToken) -> Result<Option<Record>> {
-        // During a move, a later holder may have written before the fence changed its realm.
-        for token in token.in_each_store().filter(|_| token.in_new_store().is_some()) {
-            if let Some(marks) = self.numbers.get(token.realm()).and_then(|numbers| numbers.get(name)) {
-                marks.admit(&token, format_args!(" for {name:?}"))?;
-            }
-        }
-        let of_realm = self.realm.as_ref().and_then(|realm| token.in_realm(realm));
-        let token = of_realm.as_ref().unwrap_or(token);
-        if let Some(realm) = self.realm.as_ref().filter(|realm| *realm != token.realm()) {
-            let highest = match self.highest(name) {
-                Some(highest) => format!("has seen {highest}"),
-                None => format!("belongs to realm {realm}"),
+        let unused = NameMarks::default();
+        let seen = self.names.get(name).unwrap_or(&unused);
+        let admission = rule::admit(&self.current, seen, token).map_err(|refusal| {
+            let has_seen = match (self.highest(name), self.realm()) {
+                (Some(highest), _) => format!("has seen {highest}"),
+                (None, Some(realm)) => format!("belongs to realm {realm}"),
+                (None, None) => "is unused".to_owned(),
             };
-            return Err(Error::refused(
-                ErrorKind::Fenced,
-                format!(
-                    "the fence refuses token {token} for {name:?}: it {highest}, and tokens from different realms are \
-                     not comparable; if the store was replaced, restored or upgraded, stop its old lock holders and \
-                     run: leasehold fence adopt --file FILE \"$(leasehold realm)\""
-                ),
-            ));
-        }
-        let before = self.marks(name);
-        let after = before.unwrap_or_default().admit(token, format_args!(" for {name:?}"))?;
-        Ok((before != Some(after)).then(|| after.record(token.realm(), name)))
+            let adopt = "run: leasehold fence adopt --file FILE \"$(leasehold realm)\"";
+            refusal.into_error(token, format_args!(" for {name:?}"), has_seen, adopt)
+        })?;
+        Ok(match admission.raised {
+            Some(raised) => Some(Record::of_lease(name, raised, &admission.current)),
+            None if admission.current == self.current => None,
+            // A known token has decided between two current realms.
+            None => admission.current.first().map(Record::adoption),
+        })
     }
 
-    /// The record to store before this realm is adopted; `None` if it already is the fence's realm.
+    /// The record to store before this realm is adopted; `None` if it already is the fence's only realm.
     pub(super) fn adopt(&self, realm: &Realm) -> Option<Record> {
-        (self.realm.as_ref() != Some(realm)).then(|| Record { realm: realm.clone(), seen: None, exclusive: None })
+        (self.current != std::slice::from_ref(realm)).then(|| Record::adoption(realm))
     }
 
     pub(super) fn apply(&mut self, record: Record) {
-        if self.realm.as_ref() != Some(&record.realm) {
-            self.realm = Some(record.realm.clone());
+        // Share the text of the realm between the names.
+        let realm = self.current.iter().find(|known| **known == record.realm).cloned().unwrap_or(record.realm);
+        self.current.clear();
+        self.current.push(realm.clone());
+        let Some((name, all)) = record.seen else { return };
+        let mut raised = vec![(realm, Marks { exclusive: record.exclusive.unwrap_or(all), all })];
+        if let Some(second) = record.also {
+            if second.current {
+                self.current.push(second.realm.clone());
+            }
+            raised.push((second.realm, Marks { exclusive: second.exclusive, all: second.seen }));
         }
-        if let Some((name, number)) = record.seen {
-            let marks = self.numbers.entry(record.realm).or_default().entry(name).or_default();
-            marks.all = number.max(marks.all);
-            marks.exclusive = record.exclusive.unwrap_or(number).max(marks.exclusive);
-        }
+        let marks = self.names.entry(name).or_default();
+        let len_before = marks.realms.len();
+        marks.raise(raised);
+        self.len += marks.realms.len() - len_before;
     }
 
+    /// The current realm. Of two, it is the old store's.
     pub(super) fn realm(&self) -> Option<&Realm> {
-        self.realm.as_ref()
+        self.current.first()
     }
 
     pub(super) fn highest(&self, name: &LockName) -> Option<FencingToken> {
-        Some(self.marks(name)?.token(self.realm.as_ref()?))
+        let seen = self.names.get(name)?.in_realm(self.realm()?)?;
+        Some(seen.marks.highest(&seen.realm))
     }
 
     pub(super) fn list(&self) -> Vec<(LockName, FencingToken)> {
-        let Some((realm, numbers)) = self.admitted() else { return Vec::new() };
-        numbers.iter().map(|(name, marks)| (name.clone(), marks.token(realm))).collect()
+        self.names.keys().filter_map(|name| Some((name.clone(), self.highest(name)?))).collect()
     }
 
-    fn marks(&self, name: &LockName) -> Option<Marks> {
-        self.admitted()?.1.get(name).copied()
-    }
-
-    /// The realm whose tokens are admitted, with its numbers, if it has any.
-    fn admitted(&self) -> Option<(&Realm, &Numbers)> {
-        self.numbers.get_key_value(self.realm.as_ref()?)
-    }
-
-    /// Number of names in all realms.
+    /// Number of marks in all names and realms.
     pub(super) fn len(&self) -> usize {
-        self.numbers.values().map(BTreeMap::len).sum()
+        self.len
     }
 
-    /// The shortest list of records with this content. The realm whose tokens are admitted comes
-    /// last.
-    pub(super) fn records(&self) -> impl Iterator<Item = Record> {
-        let admitted = self.realm.as_ref();
-        let earlier = self.numbers.keys().filter(move |realm| Some(*realm) != admitted);
-        let seen = earlier.chain(admitted).flat_map(|realm| {
-            let numbers = self.numbers.get(realm).into_iter().flatten();
-            numbers.map(|(name, marks)| marks.record(realm, name))
-        });
-        let adopted = admitted.filter(|realm| !self.numbers.contains_key(realm));
-        seen.chain(adopted.map(|realm| Record { realm: realm.clone(), seen: None, exclusive: None }))
+    /// A short list of records with this content.
+    pub(super) fn records(&self) -> Vec<Record> {
+        // A name's last record says which realms its last lease had, so the other realms go before it.
+        let mut records = Vec::new();
+        let mut last_leases = Vec::new();
+        for (name, marks) in &self.names {
+            let mut last_lease = Vec::new();
+            for seen in &marks.realms {
+                let raised = (seen.realm.clone(), seen.marks);
+                if seen.is_last {
+                    last_lease.push(raised);
+                } else {
+                    records.push(Record::of_lease(name, vec![raised], &self.current));
+                }
+            }
+            last_leases.push(Record::of_lease(name, last_lease, &self.current));
+        }
+        // Release df70faf forgets its marks whenever the realm changes, so those of the current realm go last.
+        last_leases.sort_by_key(|record| Some(&record.realm) == self.realm());
+        records.append(&mut last_leases);
+        if let Some(realm) = self.realm()
+            && records.last().is_none_or(|last| last.realm != *realm)
+        {
+            records.push(Record::adoption(realm));
+        }
+        records
     }
 
     /// True if no mark in `earlier` is missing or lower here.
     pub(super) fn includes(&self, earlier: &HighestTokens) -> bool {
-        let knows = |realm: &Realm, name: &LockName, marks: &Marks| {
-            let later = self.numbers.get(realm).and_then(|numbers| numbers.get(name));
-            later.is_some_and(|later| later.all >= marks.all && later.exclusive >= marks.exclusive)
-        };
-        (earlier.realm.is_none() || self.realm.is_some())
-            && earlier
-                .numbers
-                .iter()
-                .all(|(realm, numbers)| numbers.iter().all(|(name, marks)| knows(realm, name, marks)))
+        if self.current.is_empty() && !earlier.current.is_empty() {
+            return false;
+        }
+        earlier.names.iter().all(|(name, marks)| {
+            marks.realms.iter().all(|seen| {
+                let later = self.names.get(name).and_then(|marks| marks.in_realm(&seen.realm));
+                later.is_some_and(|later| {
+                    later.marks.all >= seen.marks.all && later.marks.exclusive >= seen.marks.exclusive
+                })
+            })
+        })
     }
 }

@@ -41,6 +41,7 @@ mod journal;
 mod marks;
 #[cfg(unix)]
 mod path;
+mod rule;
 #[cfg(test)]
 mod tests;
 
@@ -63,7 +64,9 @@ mod tests;
 /// holders that write.
 ///
 /// Tokens are comparable only within one realm. The first token sets the fence's realm, and tokens
-/// from other realms are refused until you call [`adopt`](Fence::adopt).
+/// from other realms are refused until you call [`adopt`](Fence::adopt). During a [move](crate::Connect::move_from), a
+/// lease has a token from each store. The fence checks and records both, and one of them must be from its realm. A
+/// fence that has seen only such leases admits either realm, until a lease has only one.
 ///
 /// ```
 /// # use lock_core as leasehold;
@@ -360,9 +363,13 @@ impl Fence {
     /// Switches the fence to `realm`, after the store was replaced or restored from a backup.
     ///
     /// Stop all holders from the old realm first, because tokens from different realms have no
-    /// order. Holders that [use both stores](crate::Connect::move_from) may continue. All names start from zero, unless
-    /// the fence used this realm before, in which case its tokens apply again. Adopting the current realm does nothing.
+    /// order. Holders that [use both stores](crate::Connect::move_from) may continue. The fence keeps the tokens of
+    /// every realm, so those that it has seen from this one apply again. Adopting the current realm does nothing.
     /// Blocks while the file is locked.
+    ///
+    /// When a realm is adopted for the second time, a token from its first time cannot be compared with the other
+    /// realm's. It is admitted if it is above the tokens that the fence has seen from its own realm (or, if it is
+    /// shared, not below the exclusive ones). To rule that out, let a holder that uses both stores enter each name first.
     ///
     /// # Errors
     ///
@@ -399,7 +406,8 @@ impl Fence {
         self.with_tokens(|tokens| tokens.list())
     }
 
-    /// Returns the realm whose tokens are admitted, or `None` for a new fence.
+    /// Returns the realm whose tokens are admitted, or `None` for a new fence. If the fence still admits both realms of a
+    /// move, this is the old store's.
     ///
     /// # Errors
     ///

@@ -75,11 +75,7 @@ fn parse(text: &str) -> Option<Sequencer> {
     let (rest, holder) = rest.rsplit_once('.')?;
     let (token, name) = rest.rsplit_once('.')?;
     let name = percent_decode_str(name).decode_utf8().ok()?;
-    let token = match token.split_once('+') {
-        Some((old, new)) => old.parse::<FencingToken>().ok()?.with_new_store(&new.parse().ok()?),
-        None => token.parse().ok()?,
-    };
-    Some(Sequencer { name: LockName::new(name).ok()?, token, holder: holder.parse().ok()? })
+    Some(Sequencer { name: LockName::new(name).ok()?, token: token.parse().ok()?, holder: holder.parse().ok()? })
 }
 
 impl TryFrom<String> for Sequencer {

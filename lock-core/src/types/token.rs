@@ -75,7 +75,8 @@ impl fmt::Debug for Realm {
 ///
 /// Its text form is one ASCII word, such as `x.42.sqlite:6f0c…`: `x` for exclusive or `s` for shared, the
 /// decimal number, and the realm. Realm bytes other than letters, digits, `-`, `_` and `:` are
-/// percent-encoded. This form is canonical and stable, so it may be stored and compared as text.
+/// percent-encoded. This form is canonical and stable, so it may be stored and compared as text. Parsing also
+/// accepts `OLD+NEW`, the [two tokens](FencingToken::in_new_store) of a lease during a move.
 ///
 /// ```
 /// # use lock_core as leasehold;
@@ -132,8 +133,8 @@ impl FencingToken {
     /// Returns the same lease's token in the new store, during a [move](crate::Connect::move_from). This token is
     /// then the old store's.
     ///
-    /// A [`Fence`](crate::Fence) checks both, and a [`Sequencer`](crate::Sequencer) carries both. This token's text,
-    /// serialized form and comparisons ignore the second one.
+    /// Every fence checks both. This token's text, serialized form and comparisons ignore the second one, so send a
+    /// [`Sequencer`](crate::Sequencer), which carries both, to a fence in another process or in a database.
     pub fn in_new_store(&self) -> Option<FencingToken> {
         let (realm, number) = self.in_new_store.as_deref()?;
         Some(FencingToken { shared: self.shared, ..FencingToken::new(realm.clone(), *number) })
@@ -187,9 +188,19 @@ impl FromStr for FencingToken {
     type Err = ParseTokenError;
 
     fn from_str(text: &str) -> Result<FencingToken, ParseTokenError> {
-        // Only the canonical spelling is accepted, because some resources compare tokens as text.
-        parse(text).filter(|token| token.to_string() == text).ok_or_else(|| ParseTokenError(text.to_owned()))
+        let token = match text.split_once('+') {
+            Some((old, new)) => parse_pair(old, new),
+            None => parse(text),
+        };
+        token.ok_or_else(|| ParseTokenError(text.to_owned()))
     }
+}
+
+fn parse_pair(old: &str, new: &str) -> Option<FencingToken> {
+    let old = parse(old)?;
+    let new = parse(new)?;
+    let is_one_lease = old.shared == new.shared && old.realm != new.realm;
+    is_one_lease.then(|| old.with_new_store(&new))
 }
 
 fn parse(text: &str) -> Option<FencingToken> {
@@ -201,7 +212,9 @@ fn parse(text: &str) -> Option<FencingToken> {
         _ => return None,
     };
     let realm = percent_decode_str(realm).decode_utf8().ok().filter(|realm| !realm.is_empty())?;
-    Some(FencingToken::new(Realm::new(realm), number.parse().ok()?).of_share(share))
+    let token = FencingToken::new(Realm::new(realm), number.parse().ok()?).of_share(share);
+    // Only the canonical spelling is accepted, because some resources compare tokens as text.
+    (token.to_string() == text).then_some(token)
 }
 
 /// Error for a text that is not a fencing token.
@@ -297,6 +310,11 @@ mod tests {
             "x.1.a.b",
             "X.1.r",
             "x.1.%ff",
+            // Not the two tokens of one lease.
+            "x.1.a+",
+            "x.1.a+s.2.b",
+            "x.1.a+x.2.a",
+            "x.1.a+x.2.b+x.3.c",
         ];
         for text in wrong {
             let refusal = text.parse::<FencingToken>().expect_err(text).to_string();

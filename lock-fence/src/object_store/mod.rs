@@ -15,7 +15,7 @@ use ::object_store::{
     Attribute, Attributes, Error as StoreError, GetOptions, ObjectStore, PutMode, PutOptions, PutPayload, UpdateVersion,
 };
 use bytes::Bytes;
-use lock_core::{Effect, Error, ErrorKind, FenceMarks, FencingToken, Result, random};
+use lock_core::{Effect, Error, ErrorKind, FenceMarks, FencingToken, Realm, Result, random};
 
 use self::error::{MAX_ATTEMPTS, failed, is_conflict, missing_bucket, too_many_conflicts};
 use self::history::History;
@@ -122,6 +122,24 @@ impl FencedObjects {
         self.write(object, token, true, |content| change(content).into()).await
     }
 
+    /// Switches the object's fence to `realm`, like [`Fence::adopt`](lock_core::Fence::adopt). Writers may continue,
+    /// and the object need not exist yet.
+    ///
+    /// The realm is stored in the object `NAME.leasehold`, which all writers must be able to read and write. It
+    /// overrides the realm in the object's metadata. Upgrade all writers first: earlier releases cannot follow it.
+    ///
+    /// # Errors
+    ///
+    /// As [`put`](FencedObjects::put), except that it is never [`Fenced`](ErrorKind::Fenced).
+    ///
+    /// # Cancel safety
+    ///
+    /// If the future is dropped, the realm may have been adopted. The call can be repeated.
+    pub async fn adopt(&self, object: &Path, realm: &Realm) -> Result<()> {
+        let sidecar = Sidecar::read(&*self.0, object, Effect::None).await?;
+        sidecar.adopt(&*self.0, object, realm).await
+    }
+
     async fn write(
         &self,
         object: &Path,
@@ -129,14 +147,14 @@ impl FencedObjects {
         reads: bool,
         mut change: impl FnMut(Option<Bytes>) -> PutPayload,
     ) -> Result<()> {
-        let (store, realm, write) = (&*self.0, token.realm(), random::hex128());
+        let store = &*self.0;
+        let write = random::hex128();
         let mut effect = Effect::None;
         let mut seen = self.fetch(object, reads).await.map_err(|error| failed(object, error, effect))?;
         for _ in 0..MAX_ATTEMPTS {
             let refused = |error: Error| Error::new(error.kind(), effect, format!("{object}: {error}"));
-            let marks = seen.marks().and_then(|marks| marks.admit(token)).map_err(refused)?;
-            let sidecar = Sidecar::read(store, object, realm, effect).await?;
-            sidecar.marks.admit(token).map_err(refused)?;
+            let sidecar = Sidecar::read(store, object, effect).await?;
+            let marks = seen.marks().and_then(|marks| sidecar.admit(marks, token)).map_err(refused)?;
             let before = seen.history();
             let history = before.with(&write, seen.e_tag());
             let (content, options) = seen.replace(&marks, &write, &history);
@@ -153,14 +171,14 @@ impl FencedObjects {
                     } else if after.continues(&before) {
                         continue;
                     } else {
-                        return Err(in_doubt(object, seen.marks().and_then(|marks| marks.admit(token))));
+                        return Err(in_doubt(object, seen.marks().and_then(|marks| sidecar.admit(marks, token))));
                     }
                 }
                 Err(error @ StoreError::NotFound { .. }) => return Err(missing_bucket(store, object, error)),
                 Err(error) => return Err(failed(object, error, Effect::Unknown)),
             };
             return match repeats || sidecar.exists() {
-                true => sidecar.raise(store, object, realm, &marks).await,
+                true => sidecar.raise(store, object, &marks).await,
                 false => Ok(()),
             };
         }

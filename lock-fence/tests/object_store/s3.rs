@@ -189,6 +189,26 @@ async fn stale_write_over_equal_content_does_not_reopen_the_fence() {
 }
 
 #[tokio::test]
+async fn write_in_flight_does_not_undo_an_adoption() {
+    let server = S3::start();
+    let object = Path::from("report");
+    let objects = FencedObjects::new(server.client());
+    let operator = FencedObjects::new(server.client());
+    objects.put(&object, &token(6), "old").await.unwrap();
+    let both = "x.7.test:one+x.1.test:two".parse().unwrap();
+    let new_realm = lock_core::Realm::new("test:two");
+    let adopted_meanwhile = |_| {
+        elsewhere(operator.adopt(&object, &new_realm)).unwrap();
+        "both"
+    };
+    objects.update(&object, &both, adopted_meanwhile).await.unwrap();
+    assert_eq!(objects.put(&object, &token(8), "old").await.unwrap_err().kind(), ErrorKind::Fenced);
+    objects.put(&object, &"x.2.test:two".parse().unwrap(), "new").await.unwrap();
+    assert_eq!(objects.put(&object, &both, "late").await.unwrap_err().kind(), ErrorKind::Fenced);
+    assert_eq!(server.content(&object).await, "new");
+}
+
+#[tokio::test]
 async fn content_that_does_not_repeat_needs_no_second_object() {
     let (server, object) = (S3::start(), Path::from("report"));
     for number in 1..=3 {

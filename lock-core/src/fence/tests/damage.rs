@@ -274,8 +274,10 @@ fn readopted_realm_keeps_its_tokens() {
         fence.raise(&name("a"), &foreign(2)).unwrap();
         fence.adopt(token(0).realm()).unwrap();
         assert_eq!(kind(fence.enter_blocking(&name("a"), &token(3))), ErrorKind::Fenced);
-        drop(fence.enter_blocking(&name("a"), &token(7)).unwrap());
         assert_eq!(fence.list().unwrap(), [(name("a"), token(7))]);
+        // The other realm's holder has replaced this one.
+        assert_eq!(kind(fence.enter_blocking(&name("a"), &token(7))), ErrorKind::Fenced);
+        drop(fence.enter_blocking(&name("a"), &token(8)).unwrap());
     });
 }
 

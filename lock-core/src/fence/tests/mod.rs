@@ -2,6 +2,7 @@
 
 mod damage;
 mod files;
+mod moves;
 mod processes;
 mod syncs;
 

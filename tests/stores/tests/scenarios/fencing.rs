@@ -17,6 +17,7 @@ use sqlx::{Connection, MySqlConnection, PgConnection};
 type Result<T = (), E = Box<dyn std::error::Error + Send + Sync>> = std::result::Result<T, E>;
 
 const GUIDE: &str = include_str!("../../../../docs/guides/fencing.md");
+const INTERNALS: &str = include_str!("../../../../docs/internals/fences.md");
 
 async fn add_line(fence: &Fence, ledger: &Path, guard: &FencedGuard, line: &str) -> Result {
     let (ledger, line) = (ledger.to_owned(), line.to_owned());
@@ -31,7 +32,8 @@ async fn add_line(fence: &Fence, ledger: &Path, guard: &FencedGuard, line: &str)
 
 async fn pay(database: &mut PgConnection, guard: &FencedGuard) -> Result {
     let mut transaction = database.begin().await?;
-    let enter = sqlx::query("select enter_fence($1, $2)").bind(guard.name().as_str()).bind(guard.token().to_string());
+    let sequencer = guard.sequencer().to_string();
+    let enter = sqlx::query("select enter_fence($1, $2)").bind(guard.name().as_str()).bind(sequencer);
     enter.execute(&mut *transaction).await?; // fails if the token is stale
     sqlx::query("update invoice set payments = payments + 1").execute(&mut *transaction).await?;
     Ok(transaction.commit().await?)
@@ -40,7 +42,7 @@ async fn pay(database: &mut PgConnection, guard: &FencedGuard) -> Result {
 async fn set_stock(redis: &mut MultiplexedConnection, guard: &FencedGuard, stock: u32) -> Result {
     let fence = redis::Script::new(leasehold::redis::FENCE_SCRIPT);
     let keys = ["stock", "stock:fence"]; // on a cluster, use "{stock}:fence" to share the slot
-    Ok(fence.key(&keys).arg(guard.token().to_string()).arg("SET").arg(stock).invoke_async(redis).await?)
+    Ok(fence.key(&keys).arg(guard.sequencer().to_string()).arg("SET").arg(stock).invoke_async(redis).await?)
 }
 
 async fn publish(store: Arc<dyn ObjectStore>, guard: &FencedGuard, rows: u32) -> Result {
@@ -95,11 +97,11 @@ async fn holders(name: &str) -> Result<(FencedGuard, FencedGuard)> {
     Ok((late, store.locks().lock(name).acquire().await?))
 }
 
-/// A holder in another store, and the guide's text that sets this kind of fence to its realm.
-async fn moved(name: &str, kind: &str) -> Result<(FencedGuard, String)> {
+/// A holder in another store, and the text on `page` that sets this kind of fence to its realm.
+async fn moved(page: &str, name: &str, kind: &str) -> Result<(FencedGuard, String)> {
     let guard = TestStore::new().locks().lock(name).acquire().await?;
-    let row = GUIDE.lines().find(|line| line.starts_with(&format!("| {kind} |")));
-    let text = row.and_then(|row| row.rsplit('`').nth(1)).ok_or("the guide has no row for this fence")?;
+    let row = page.lines().find(|line| line.starts_with(&format!("| {kind} |")));
+    let text = row.and_then(|row| row.rsplit('`').nth(1)).ok_or("the page has no row for this fence")?;
     let text = text.replace("REALM", guard.token().realm().as_str());
     Ok((guard, text))
 }
@@ -131,10 +133,13 @@ async fn postgres() -> Result {
     assert!(refusal.to_string().contains("a later holder was here"), "{refusal}");
     assert_eq!(server.psql("select payments from invoice"), "1");
 
-    let (moved, adopt) = moved("invoice", "SQL").await?;
-    server.psql(&adopt);
-    pay(&mut database, &late).await.expect_err("a holder of the old realm wrote");
-    pay(&mut database, &moved).await
+    for page in [GUIDE, INTERNALS] {
+        let (moved, adopt) = moved(page, "invoice", "SQL").await?;
+        server.psql(&adopt);
+        pay(&mut database, &next).await.expect_err("a holder of the old realm wrote");
+        pay(&mut database, &moved).await?;
+    }
+    Ok(())
 }
 
 #[tokio::test]
@@ -169,14 +174,17 @@ async fn mariadb() -> Result {
     server.sql(leasehold::mysql::FENCE_SQL);
     let mut database = MySqlConnection::connect(&server.url()).await?;
     let mut enters = async |guard: &FencedGuard| {
-        let enter = sqlx::query("call enter_fence(?, ?)").bind(guard.name().as_str()).bind(guard.token().to_string());
+        let enter =
+            sqlx::query("call enter_fence(?, ?)").bind(guard.name().as_str()).bind(guard.sequencer().to_string());
         enter.execute(&mut database).await.is_ok()
     };
     assert_eq!((enters(&next).await, enters(&late).await), (true, false));
 
-    let (moved, adopt) = moved("invoice", "SQL").await?;
-    server.sql(&adopt);
-    assert_eq!((enters(&late).await, enters(&moved).await), (false, true));
+    for page in [GUIDE, INTERNALS] {
+        let (moved, adopt) = moved(page, "invoice", "SQL").await?;
+        server.sql(&adopt);
+        assert_eq!((enters(&next).await, enters(&moved).await), (false, true));
+    }
     Ok(())
 }
 
@@ -189,7 +197,14 @@ async fn redis_keys() -> Result {
     assert!(refusal.to_string().contains("a later holder was here"), "{refusal}");
     assert_eq!(server.cli(&["GET", "stock"]), "41");
 
-    let (moved, adopt) = moved("stock", "Redis").await?;
+    let (adopted, command) = moved(GUIDE, "stock", "Redis").await?;
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../../lock-redis/src/layout/scripts/adopt_fence.lua");
+    let words = command.split(' ').skip(1).map(|word| if word == "adopt_fence.lua" { script } else { word });
+    assert_eq!(server.cli(&words.collect::<Vec<_>>()), "OK");
+    set_stock(&mut redis, &next, 42).await.expect_err("a holder of the old realm wrote");
+    set_stock(&mut redis, &adopted, 43).await?;
+
+    let (moved, adopt) = moved(INTERNALS, "stock", "Redis").await?;
     server.cli(&adopt.split(' ').collect::<Vec<_>>());
     set_stock(&mut redis, &late, 42).await.expect_err("a holder of the old realm wrote");
     set_stock(&mut redis, &moved, 43).await
@@ -203,7 +218,7 @@ async fn object_rejects_a_stale_holder() -> Result {
     let report = store.get(&"report.json".into()).await?.bytes().await?;
     assert_eq!(serde_json::from_slice::<serde_json::Value>(&report)?["rows"], 1000);
 
-    let (moved, marks) = moved("report", "Object").await?;
+    let (moved, marks) = moved(INTERNALS, "report", "Object").await?;
     let metadata = Attributes::from_iter([(Attribute::Metadata("leasehold".into()), marks)]);
     store.put_opts(&"report.json".into(), report.into(), metadata.into()).await?;
     assert_refused(publish(store.clone(), &late, 0).await);
@@ -233,7 +248,7 @@ async fn versioned_record_rejects_a_stale_holder() -> Result {
     assert_eq!((written.version, written.value.as_str()), (1, "10.0.0.2"));
     assert_refused(replace(&written, &late, "10.0.0.1").map(drop));
 
-    let (moved, fence) = moved("leader", "`FenceMarks`").await?;
+    let (moved, fence) = moved(INTERNALS, "leader", "`FenceMarks`").await?;
     let adopted = Record { fence, ..written };
     assert_refused(replace(&adopted, &late, "10.0.0.1").map(drop));
     replace(&adopted, &moved, "10.0.0.3").map(drop)

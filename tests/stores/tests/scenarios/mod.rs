@@ -30,6 +30,7 @@ mod defaults;
 mod diagnosis;
 mod faults;
 mod fence_condition;
+mod fence_moves;
 mod fencing;
 mod holders;
 mod opening;

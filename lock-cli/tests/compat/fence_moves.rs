@@ -1,0 +1,135 @@
+//! The released fences beside a move. The `fence-script` fixtures are their `FENCE_SQL` and `FENCE_SCRIPT`; c64a118 has
+//! those of a936a44, and PostgreSQL's is the same in every release.
+
+use lock_testkit::{MariaDb, PostgresServer, RedisServer};
+
+use crate::compat::program::{FOURTH, Program, RELEASES, SECOND};
+use crate::compat::text::fixture;
+
+fn sequencer(tokens: &str) -> String {
+    format!("ls1.{tokens}.a.{:032x}", 7)
+}
+
+/// Upgrades a released SQL fence, moves it, and installs the released one again. `call` is the statement that calls
+/// `enter_fence`.
+fn upgrade_and_downgrade(sql: impl Fn(&str) -> Result<String, String>, call: &str, released: &str, today: &str) {
+    let enter = |name: &str, token: &str| sql(&format!("{call} enter_fence('{name}', '{token}')"));
+    let stored = || sql("select * from fence_marks order by name").unwrap();
+    let both = sequencer("x.8.test:one+x.3.test:two");
+    sql(released).unwrap();
+    enter("a", "x.7.test:one").unwrap();
+    let before = stored();
+    for name in ["a", "unused"] {
+        let refusal = enter(name, &both).unwrap_err();
+        assert!(refusal.contains("is no fencing token"), "{refusal}");
+    }
+    let refusal = sql("call adopt_fence_realm('test:two', '')").unwrap_err();
+    assert!(refusal.contains("adopt_fence_realm") && refusal.contains("does not exist"), "{refusal}");
+
+    sql(today).unwrap();
+    enter("a", &sequencer("x.7.test:one")).unwrap();
+    assert_eq!(stored(), before);
+    enter("a", "x.6.test:one").unwrap_err();
+    enter("a", &both).unwrap();
+    enter("unmoved", &sequencer("x.5.test:one")).unwrap();
+
+    sql(released).unwrap();
+    let before = stored();
+    for token in ["x.7.test:one", "x.9.test:one", "x.9.test:two", "x.9.test:one+x.9.test:two"] {
+        let refusal = enter("a", token).unwrap_err();
+        assert!(refusal.contains("the fence refuses"), "{refusal}");
+    }
+    assert_eq!(stored(), before);
+    enter("unmoved", "x.4.test:one").unwrap_err();
+    enter("unmoved", "x.5.test:one").unwrap();
+}
+
+#[test]
+fn postgres_fence_is_upgraded_in_place() {
+    let server = PostgresServer::start(&[]);
+    let released = fixture("fence-script-postgres-13a0f63.txt");
+    upgrade_and_downgrade(|sql| server.try_psql(sql), "select", &released, leasehold::postgres::FENCE_SQL);
+
+    server.psql("create role app; grant select, insert, update on fence_marks to app");
+    server.psql(leasehold::postgres::FENCE_SQL);
+    server.psql("set role app; select enter_fence('a', 'x.9.test:one+x.9.test:two')");
+}
+
+#[test]
+fn mysql_fence_is_upgraded_in_place() {
+    let server = MariaDb::start(&[]);
+    for release in [SECOND, FOURTH] {
+        server.sql(&format!("create database of_{release}"));
+        let sql = |sql: &str| server.try_sql(&format!("use of_{release};\n{sql}"));
+        let released = fixture(&format!("fence-script-mysql-{release}.txt"));
+        upgrade_and_downgrade(sql, "call", &released, leasehold::mysql::FENCE_SQL);
+    }
+
+    // Only MariaDB can replace a procedure, which keeps its privileges.
+    server.sql(&format!("create user writer; grant execute on procedure of_{FOURTH}.enter_fence to writer"));
+    server.sql(&format!("use of_{FOURTH};\n{}", leasehold::mysql::FENCE_SQL));
+    let grants = server.sql("show grants for writer");
+    let is_mariadb = server.sql("select version()").contains("MariaDB");
+    assert_eq!(grants.contains("enter_fence"), is_mariadb, "{grants}");
+}
+
+#[test]
+fn released_redis_scripts_share_a_fence_until_it_moves() {
+    let server = RedisServer::start(&[]);
+    let today = leasehold::redis::FENCE_SCRIPT;
+    for release in [SECOND, FOURTH] {
+        let released = fixture(&format!("fence-script-redis-{release}.txt"));
+        let enter = |script: &str, token: &str| server.cli(&["EVAL", script, "2", "a", release, token, "SET", "1"]);
+        let both = sequencer("x.9.test:one+x.3.test:two");
+        assert!(enter(&released, &both).starts_with("BADTOKEN"));
+        assert_eq!(enter(&released, "x.7.test:one"), "OK");
+        assert_eq!(enter(today, &sequencer("x.8.test:one")), "OK");
+        assert!(enter(&released, "x.7.test:one").starts_with("FENCED"));
+        assert_eq!(enter(&released, "x.8.test:one"), "OK");
+
+        assert_eq!(enter(today, &both), "OK");
+        for token in ["x.8.test:one", "x.10.test:one", "s.10.test:two", "x.10.test:one+x.10.test:two"] {
+            let reply = enter(&released, token);
+            assert!(reply.starts_with("FENCED"), "{release}, {token}: {reply}");
+        }
+        assert_eq!(enter(today, &both), "OK");
+    }
+}
+
+#[test]
+#[ignore = "full tier"]
+fn releases_share_a_fence_file_until_it_moves() {
+    let today = Program::today("");
+    for release in RELEASES {
+        let released = Program::released(release, "");
+        let directory = tempfile::tempdir().unwrap();
+        let run = format!("fence run --file {}/fence --name a", directory.path().display());
+        let write = |number: u64| format!("{run} --token {number} --realm test:one -- true");
+        released.ok(&write(7));
+        today.ok(&write(8));
+        released.expect(77, &write(7));
+
+        today.ok(&format!("{run} --token x.9.test:one+x.3.test:two -- true"));
+        released.expect(78, &write(8));
+        released.expect(78, &write(10));
+        today.ok(&write(10));
+    }
+}
+
+#[test]
+#[ignore = "full tier"]
+fn move_that_the_release_began_is_continued() {
+    let directory = tempfile::tempdir().unwrap();
+    let file = format!("--file {}/fence", directory.path().display());
+    let write = |tokens: &str| format!("fence run {file} --sequencer {} -- true", sequencer(tokens));
+    let released = Program::released(FOURTH, "");
+    released.ok(&write("x.7.test:one+x.3.test:two"));
+    released.ok(&format!("fence adopt {file} test:two"));
+    released.ok(&write("x.8.test:one+x.4.test:two"));
+
+    let today = Program::today("");
+    today.expect(77, &write("x.7.test:one+x.3.test:two"));
+    today.expect(77, &write("x.9.test:one"));
+    today.ok(&write("x.8.test:one+x.4.test:two"));
+    today.ok(&write("x.5.test:two"));
+}
