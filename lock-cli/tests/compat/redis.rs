@@ -6,7 +6,7 @@ use serde_json::json;
 use crate::compat::program::{FIRST, FOURTH, SECOND, THIRD};
 use crate::compat::side_by_side::{after_first_release, exclude_each_other, new_kinds_exclude};
 use crate::compat::stored::{Store, assert_taken, store_tests};
-use crate::compat::text::{fixture, pinned};
+use crate::compat::text::{fixture, pinned, replace};
 
 pub(crate) struct Redis(pub(crate) RedisServer);
 
@@ -19,6 +19,11 @@ impl Store for Redis {
 
     fn url(&self) -> String {
         format!("{}?connect_timeout=30s&response_timeout=30s", self.0.url())
+    }
+
+    /// The time of the grant is an addition to the holder's information, which the releases ignore.
+    fn mask(dump: &str) -> String {
+        replace(dump, r#",\\"since\\":\d+\}"#, |_| "}".to_owned())
     }
 
     fn can_load_waiters(_release: &str) -> bool {

@@ -39,7 +39,8 @@ impl Store for Redlock {
 
     /// A majority is enough for each step, so members may differ in their keys and tokens.
     fn mask(dump: &str) -> String {
-        let dump = replace(dump, r#"\.\d+\.|ID","\d+""#, |token| replace(token, r"\d+", |_| "N".to_owned()));
+        let dump = Redis::mask(dump);
+        let dump = replace(&dump, r#"\.\d+\.|ID","\d+""#, |token| replace(token, r"\d+", |_| "N".to_owned()));
         let lines: BTreeSet<_> = dump.lines().filter(|line| !line.contains("withdrawn:")).collect();
         Vec::from_iter(lines).join("\n")
     }

@@ -39,6 +39,10 @@ fn with_release<S: Store>(release: &str) {
     for (holder, other, name) in [(&old, &today, "old"), (&today, &old, "new")] {
         holder.ok(&format!("run --hold-at-least 1m job-{name} -- true"));
         other.expect(75, &format!("run --try job-{name} -- true"));
+        let described = holder.hold(&format!("run --info from-{name} described-{name}"));
+        let status = other.ok(&format!("status described-{name}"));
+        assert!(status.contains(&format!("from-{name}")), "{status}");
+        drop(described);
         if S::HAS_ELECTIONS {
             let _leader = holder.hold(&format!("elect --value {name} leader-{name}"));
             assert_eq!(other.ok(&format!("leader leader-{name}")), name);
