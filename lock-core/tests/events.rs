@@ -164,3 +164,15 @@ fn stretched_hold_is_warned_about_once() {
         assert_eq!(log.matches("longer than hold_at_least").count(), warnings, "{log}");
     }
 }
+
+#[test]
+fn scheduled_start_reports_that_it_cannot_record_its_run() {
+    let log = logged(Level::DEBUG, async {
+        let store = Faulty::new(Arc::new(MemoryStore::new()));
+        let locks = Locks::builder_of(store.clone()).ttl(5 * SECOND).build();
+        store.always(Call::ReplaceRuns, Disturbance::Fail);
+        let job = locks.lock("job").on_schedule("100y".parse().unwrap());
+        assert!(tokio::time::timeout(30 * SECOND, job.start()).await.is_err(), "the start stopped retrying");
+    });
+    assert!(log.contains("is_lasting=true"), "{log}");
+}

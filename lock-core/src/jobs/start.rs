@@ -64,6 +64,7 @@ impl<'a, G: Guard> Starter<'a, G> {
 
     pub(super) async fn start(mut self) -> Result<Start<G>> {
         let mut denials = Denials::default();
+        let mut failing_since = None;
         loop {
             let began = Instant::now();
             let error = match self.attempt().await {
@@ -74,6 +75,7 @@ impl<'a, G: Guard> Starter<'a, G> {
                         return Ok(Start::Skipped(run));
                     }
                     self.sleep(delay).await;
+                    failing_since = None;
                     self.rules.delayed_after = Some(run.attempt);
                     self.wait_until = self.wait_until.map(|until| until.after(delay));
                     continue;
@@ -98,6 +100,11 @@ impl<'a, G: Guard> Starter<'a, G> {
             self.sleep(self.time_left().unwrap_or_default().min(ERROR_DELAY)).await;
             if self.time_left() == Some(Duration::ZERO) {
                 return self.give_up(error).await;
+            }
+            // The acquisition reports only its own failures, and the next planned time may be a day away.
+            if error.kind() != ErrorKind::Contended {
+                let lasted = failing_since.get_or_insert(began).elapsed();
+                report_retry(&error, lasted, self.lock.wait_limit());
             }
         }
     }
