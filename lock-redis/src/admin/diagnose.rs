@@ -117,7 +117,10 @@ impl ServerInfo {
         const CODE: &str = "memory";
         const REMEDY: &str = "free memory or raise maxmemory";
         let (Some(used), Some(limit)) = (self.used_memory, self.max_memory) else {
-            return Finding::info(CODE, "unknown: this user may not run INFO");
+            return Finding::warning(
+                CODE,
+                "unknown, so a full server goes unnoticed; allow this user to run INFO memory",
+            );
         };
         if limit == 0 {
             return Finding::info(CODE, format!("{used} bytes, without a limit"));
@@ -211,6 +214,12 @@ mod tests {
             let server = ServerInfo { used_memory: Some(used), max_memory: Some(limit), ..server("", Some(0), policy) };
             assert_eq!(server.memory_finding().severity, expected, "{used} of {limit} with {policy}");
         }
+    }
+
+    #[test]
+    fn unknown_memory_is_a_warning() {
+        let server = ServerInfo { used_memory: None, max_memory: None, ..server("", Some(0), "noeviction") };
+        assert_eq!(server.memory_finding().severity, Severity::Warning);
     }
 
     #[test]
