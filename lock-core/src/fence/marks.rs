@@ -177,17 +177,18 @@ fn decode(text: &str) -> Option<Realm> {
 mod tests {
     use super::*;
     use crate::fence::Fence;
-    use crate::types::random::bits128;
+    use crate::testing::Random;
     use crate::types::{ErrorKind, LockName};
 
     #[test]
     fn marks_stored_as_text_agree_with_a_fence() {
         let name = LockName::new("a").unwrap();
+        let mut random = Random::new(0);
         for _ in 0..300 {
             let (fence, mut stored) = (Fence::in_memory(), String::new());
-            for byte in bits128().to_be_bytes() {
-                let share = if byte & 1 == 0 { Share::Lock } else { Share::Read };
-                let token = FencingToken::new(Realm::new("test:one"), u64::from(byte >> 1) % 8).of_share(share);
+            for _ in 0..16 {
+                let share = random.one_of(&[Share::Lock, Share::Read]);
+                let token = FencingToken::new(Realm::new("test:one"), random.below(8)).of_share(share);
                 let admitted = stored.parse::<FenceMarks>().unwrap().admit(&token);
                 let entered = fence.enter_blocking(&name, &token).map(drop);
                 assert_eq!(admitted.is_ok(), entered.is_ok(), "{token} after {stored:?}: {entered:?}");

@@ -242,7 +242,7 @@ impl fmt::Debug for FencingToken {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::types::random::bits128;
+    use crate::testing::Random;
 
     #[test]
     fn tokens_of_one_realm_compare_by_number() {
@@ -265,15 +265,13 @@ mod tests {
     #[test]
     fn token_round_trips_through_text() {
         let characters: Vec<char> = "aZ09-_:.%/ +\"'\\\n\0é☃𝄞".chars().collect();
+        let mut random = Random::new(0);
         for _ in 0..2_000 {
-            let bits = bits128().to_be_bytes();
-            let realm: String = bits[..=usize::from(bits[15] % 12)]
-                .iter()
-                .map(|at| characters[usize::from(*at) % characters.len()])
-                .collect();
-            let share = if bits[14].is_multiple_of(2) { Share::Lock } else { Share::Read };
+            let length = 1 + random.below(12);
+            let realm: String = (0..length).map(|_| random.one_of(&characters)).collect();
+            let share = random.one_of(&[Share::Lock, Share::Read]);
             // All lengths of a number.
-            let number = (bits128() as u64) >> (bits[13] % 64);
+            let number = random.next_u64() >> random.below(64);
             let token = FencingToken::new(Realm::new(realm), number).of_share(share);
             let text = token.to_string();
             assert!(text.bytes().all(|byte| byte.is_ascii_graphic()), "{text:?}");
