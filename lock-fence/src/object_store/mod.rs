@@ -177,10 +177,10 @@ impl FencedObjects {
                 Err(error @ StoreError::NotFound { .. }) => return Err(missing_bucket(store, object, error)),
                 Err(error) => return Err(failed(object, error, Effect::Unknown)),
             };
-            return match repeats || sidecar.exists() {
-                true => sidecar.raise(store, object, &marks).await,
-                false => Ok(()),
-            };
+            if repeats || sidecar.exists() {
+                sidecar.raise(store, object, &marks).await?;
+            }
+            return Ok(());
         }
         Err(too_many_conflicts(object))
     }

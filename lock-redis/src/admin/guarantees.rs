@@ -62,7 +62,7 @@ impl Access {
 
     /// A read-only user never waits, so its privileges do not weaken the store's guarantees.
     pub(crate) fn allows_queue(&self) -> bool {
-        self.is_read_only || self.missing_commands.is_empty() && !self.lacks_inbox
+        self.is_read_only || (self.missing_commands.is_empty() && !self.lacks_inbox)
     }
 }
 

@@ -19,7 +19,8 @@ const MAX_READS: usize = 3;
 const NO_KEY: i64 = -2;
 
 pub(super) async fn holders(cx: &Context, space: Space, name: &LockName) -> Result<Vec<HeldBy>> {
-    let (key, slot) = (cx.keys.of_name(space, name), cx.keys.lock_slot(name));
+    let key = cx.keys.of_name(space, name);
+    let slot = cx.keys.lock_slot(name);
     let mut remaining = None;
     for _ in 0..MAX_READS {
         // Unlike `GET`, this does not fail on a key of another type.
@@ -44,7 +45,8 @@ pub(super) async fn holders(cx: &Context, space: Space, name: &LockName) -> Resu
 
 /// The sharers of a name, sorted by token. `None` if its key does not hold sharers, or no longer does.
 async fn sharers(cx: &Context, space: Space, name: &LockName) -> Result<Option<Vec<HeldBy>>> {
-    let (key, slot) = (cx.keys.of_name(space, name), cx.keys.lock_slot(name));
+    let key = cx.keys.of_name(space, name);
+    let slot = cx.keys.lock_slot(name);
     // Before the leases, so that none looks expired because the read was slow.
     let Some(now) = server_millis(cx, slot, &key).await? else { return Ok(None) };
     let leases = match members(cx, slot, &key).await {
@@ -60,9 +62,12 @@ async fn sharers(cx: &Context, space: Space, name: &LockName) -> Result<Option<V
     let mut sharers = Vec::new();
     for (holder, expiry) in leases {
         let remaining = expiry as i64 - now;
+        if remaining <= 0 {
+            continue;
+        }
         let record = records.get(&holder).and_then(|record| record.split_once('.'));
         // A sharer without a record has just left.
-        let Some((limit, rest)) = record.filter(|_| remaining > 0) else { continue };
+        let Some((limit, rest)) = record else { continue };
         let share = share_with_limit(space, limit.parse().unwrap_or(1));
         let value = LockValue::parse(format!("{holder}.{rest}").as_bytes());
         sharers.push(value.into_held_by(&cx.tokens.realm(), share, remaining_from_pttl(remaining)));
@@ -74,7 +79,8 @@ async fn sharers(cx: &Context, space: Space, name: &LockName) -> Result<Option<V
 /// The live entries of a queue in order, each with its age and its remaining time in milliseconds.
 /// `scripts/queue.lua` describes the members.
 pub(super) async fn queue_entries(cx: &Context, space: Space, name: &LockName) -> Result<Vec<(String, u64, u64)>> {
-    let (key, slot) = (cx.keys.queue(space, name), cx.keys.lock_slot(name));
+    let key = cx.keys.queue(space, name);
+    let slot = cx.keys.lock_slot(name);
     let Some(now) = server_millis(cx, slot, &key).await? else { return Ok(Vec::new()) };
     let members = members(cx, slot, &key).await?;
     let mut lapse_times = HashMap::new();

@@ -154,8 +154,8 @@ impl LockValue {
         Some(LockValue {
             holder: Some(holder.parse().ok()?),
             token: token.parse().ok().filter(|_| token.bytes().all(|byte| byte.is_ascii_digit()))?,
-            since: since_in(info).filter(|_| !vacant),
-            value: published(info).filter(|_| !vacant),
+            since: if vacant { None } else { since_in(info) },
+            value: if vacant { None } else { published(info) },
             info: serde_json::from_str(info).ok().filter(|info| *info != HolderInfo::default()),
             vacant,
             is_text: true,

@@ -132,7 +132,8 @@ async fn send_plain(cx: &Context, batchers: &Batchers, slot: u16, key: &str, cla
     let call = |counter: &Counter| {
         let keys = [key, &counter.key, &cx.keys.tombstone(slot, tombstone_id(claim)), &cx.keys.queue_of(claim)];
         let place = cx.queue.exclusive_place(claim);
-        let (holder, suffix) = (holder_prefix(claim.holder()), cx.info_suffixes.get(claim.info(), unix_seconds()));
+        let holder = holder_prefix(claim.holder());
+        let suffix = cx.info_suffixes.get(claim.info(), unix_seconds());
         let arguments = (holder, millis(claim.ttl()), &*suffix, counter.known, counter.may_be_new, place);
         Call::new(&script::REQUEST, slot, &keys, arguments)
     };
