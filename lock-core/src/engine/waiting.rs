@@ -14,7 +14,7 @@ use super::wait_queue::{Ticket, WaitMode};
 use crate::contract::{Claim, Contention, Session};
 use crate::internal::{Backoff, final_error};
 use crate::observe::{self, Waiter};
-use crate::types::{Error, HeldBy, Moment, Result};
+use crate::types::{Error, HeldBy, LossReason, Moment, Result};
 
 /// An acquire that waits.
 ///
@@ -217,6 +217,7 @@ impl<'e> WaitingAcquire<'e> {
                 }
                 () = ticket.woken() => {}
                 () = session_lost(holder.as_ref().map(|(_, session)| session)) => {}
+                () = lease_broken(holder.as_ref().map(|(claim, _)| claim)) => {}
                 () = self.sleep_until(held_back) => {}
             }
         }
@@ -301,5 +302,19 @@ async fn session_lost(session: Option<&Session>) {
     match session {
         Some(session) => drop(session.lost().await),
         None => std::future::pending().await,
+    }
+}
+
+/// Completes when the store no longer has this lease. Its session may live on, and no release follows that would wake
+/// the waiters.
+async fn lease_broken(claim: Option<&Claim>) {
+    let Some(claim) = claim else { return std::future::pending().await };
+    loop {
+        // Subscribed before the check, so that a loss in between is not missed.
+        let changed = claim.deadline().changed();
+        if claim.deadline().ended_by() == Some(LossReason::NotHeld) {
+            return;
+        }
+        changed.await;
     }
 }

@@ -69,6 +69,26 @@ async fn break_affects_only_one_lease_of_a_session() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn local_waiter_proceeds_when_a_local_holder_is_broken() {
+    let locks = Locks::new(MemoryStore::with_sessions(Clock::system()).without_queue());
+    let lock = locks.lock("a").ttl(9 * SECOND);
+    let first = lock.clone().acquire().await.unwrap();
+    let second = tokio::spawn(lock.clone().acquire());
+    sleep(SECOND).await;
+    let third = tokio::spawn(lock.clone().acquire());
+    sleep(SECOND).await;
+    // The process's queue serves the second, so the third waits for it without any request.
+    first.release().await.unwrap();
+    let second = second.await.unwrap().unwrap();
+    sleep(SECOND).await;
+    let seen = locks.inspect("a").await.unwrap().pop().unwrap();
+    locks.break_lock("a", &seen, BreakMode::Now).await.unwrap().unwrap();
+    assert_eq!(second.lost().await, LossReason::NotHeld);
+    let third = timeout(SECOND, third).await.expect("the waiter should be woken by the loss");
+    assert!(third.unwrap().unwrap().is_valid());
+}
+
+#[tokio::test(start_paused = true)]
 async fn orphan_is_deleted_at_the_next_session_renewal() {
     let (memory, store) = sessions();
     let _other = store.locks().lock("b").ttl(9 * SECOND).acquire().await.unwrap();
