@@ -108,7 +108,7 @@ impl Link {
                 _ => Duration::ZERO,
             };
             let reply = self.deliver(delay, operation()).await.expect("the server panicked");
-            self.receive(fate).await;
+            self.receive(fate).await?;
             reply
         };
         self.process.run(exchange).await
@@ -124,7 +124,7 @@ impl Link {
             }
             self.server.check(self.process.timeline.now())?;
             change.await?;
-            self.receive(fate).await;
+            self.receive(fate).await?;
             match fate {
                 Fate::FailedButApplied(_) => Err(broken_connection()),
                 _ => Ok(()),
@@ -135,10 +135,7 @@ impl Link {
 
     /// Decides a call's fate, and returns it if the call will reach the server.
     async fn send(&self, verb: &'static str) -> Result<Fate> {
-        if self.process.phase() == Phase::Crashed {
-            // A final error ends the background work of a dead process soonest.
-            return Err(Error::refused(ErrorKind::Closed, "the process has crashed"));
-        }
+        self.check_process()?;
         let timeline = &self.process.timeline;
         let fate = self.choose_fate();
         if matches!(fate, Fate::Delivered) {
@@ -196,15 +193,25 @@ impl Link {
     }
 
     /// Completes when the reply has arrived, which may be never.
-    async fn receive(&self, fate: Fate) {
+    async fn receive(&self, fate: Fate) -> Result<()> {
         match fate {
             Fate::LostReply => pending().await,
             Fate::DelayedReply(delay) => sleep(self.latency() + delay).await,
             _ => sleep(self.latency()).await,
         }
         if self.process.is_partitioned() {
-            pending().await
+            pending::<()>().await;
         }
+        self.check_process()
+    }
+
+    /// Fails if the process has crashed. The library's tasks outlive it, and must neither call nor act on a reply.
+    fn check_process(&self) -> Result<()> {
+        if self.process.phase() == Phase::Crashed {
+            // A final error ends that background work soonest.
+            return Err(Error::refused(ErrorKind::Closed, "the process has crashed"));
+        }
+        Ok(())
     }
 
     /// The time that one message takes. It varies, so messages can overtake each other.
