@@ -10,7 +10,7 @@ use lock_core::{Error, ErrorKind, LockGuard, LockName, LockStore, Locks, Result,
 
 use crate::process::{Phase, Process};
 use crate::rules::Wait;
-use crate::scenario::Scenario;
+use crate::scenario::{IncidentKind, Scenario};
 use crate::stores::{Deployment, Side};
 use crate::tenure::Tenure;
 use crate::timeline::RarePath;
@@ -141,11 +141,19 @@ impl App {
                 let is_due = matches!(patience, Patience::Limit(limit) if waited + 3 * world.max_drift() >= limit);
                 assert!(is_due, "a wait with {patience:?} ended after {waited:?}: {error}");
             }
+            ErrorKind::Unavailable if self.may_be_learning_seats(patience) => {}
             ErrorKind::Unavailable | ErrorKind::TimedOut => {
                 assert!(start < world.scenario.settled_at(), "an acquire failed without any fault: {error}");
             }
             _ => panic!("neither contention nor a fault explains {error:?}"),
         }
+    }
+
+    /// After a quorum has lost data, an idle handle learns the new seats only from a request that fails. Returns true
+    /// if the wait limit may leave no time to form the quorum and repeat that request.
+    fn may_be_learning_seats(&self, patience: Patience) -> bool {
+        let is_short = matches!(patience, Patience::Limit(limit) if limit < 10 * self.round_trip);
+        is_short && self.world.scenario.has_incident(IncidentKind::DataLoss)
     }
 
     async fn check_eviction(&self, waiting: &Waiting<'_>) {

@@ -27,7 +27,7 @@ const SHED_CALLERS: RarePath = RarePath::Named("an overload shed most callers");
 /// The length of each measurement, in sections at the name's full rate.
 const SECTIONS: u32 = 12;
 /// So few sections give only a rough rate. If it seems too low, the measurement is extended up to this many times.
-const MAX_MEASUREMENTS: u32 = 4;
+const MAX_MEASUREMENTS: u32 = 8;
 
 /// One critical section.
 #[derive(Clone, Copy)]
@@ -63,7 +63,7 @@ async fn overload(hosts: Arc<Hosts>, mut random: Random) {
         share => share,
     };
     let section = Section { share, work: round_trip + random.duration_below(2 * round_trip) };
-    let cycle = measure_cycle(&apps, section).await;
+    let cycle = measure_cycle(&apps, section, SECTIONS).await;
 
     let load = random.one_of(&[0.5, 1.0, 2.0, 4.0, 6.0, 10.0]);
     let limit = cycle * section.share.limit() * (3 + random.below(3) as u32);
@@ -75,6 +75,7 @@ async fn overload(hosts: Arc<Hosts>, mut random: Random) {
     let served = Arc::new(AtomicU32::new(0));
     let mut callers = Vec::new();
     let mut arrival = world.now();
+    let mut shortfall = None;
     for measurement in 1..=MAX_MEASUREMENTS {
         let end = start + measurement * SECTIONS * cycle;
         while arrival < end {
@@ -89,16 +90,23 @@ async fn overload(hosts: Arc<Hosts>, mut random: Random) {
             arrival += gap / 2 + random.duration_below(gap);
         }
         world.timeline.sleep_until(end).await;
-        let served = served.load(Ordering::Relaxed);
+        let count = served.load(Ordering::Relaxed);
         let possible = (f64::from(measurement * SECTIONS) * load.min(1.0)) as u32;
-        if 2 * served >= possible {
+        shortfall = (2 * count < possible).then_some(count);
+        if shortfall.is_none() {
             break;
         }
-        assert!(measurement < MAX_MEASUREMENTS, "at {load} times its rate, a name served {served} of {possible}");
     }
     let arrived = callers.len() as u32;
     for caller in callers {
         caller.await.unwrap();
+    }
+    if let Some(count) = shortfall {
+        // The first estimate may have been a lucky burst, so the patient callers are measured for as long.
+        let sections = MAX_MEASUREMENTS * SECTIONS;
+        let patient_cycle = measure_cycle(&apps, section, sections).await;
+        let possible = (sections * cycle).div_duration_f64(patient_cycle.max(gap)) as u32;
+        assert!(2 * count >= possible, "at {load} times its rate, a name served {count} of {possible}");
     }
     if arrived > 4 * served.load(Ordering::Relaxed) {
         world.timeline.reach(SHED_CALLERS);
@@ -106,7 +114,7 @@ async fn overload(hosts: Arc<Hosts>, mut random: Random) {
 }
 
 /// Returns the time from one grant to the next while patient callers keep the name busy.
-async fn measure_cycle(apps: &[App], section: Section) -> Duration {
+async fn measure_cycle(apps: &[App], section: Section, sections: u32) -> Duration {
     let grants = Arc::new(Mutex::new(Vec::new()));
     let holders = section.share.limit() as usize;
     let mut callers = Vec::new();
@@ -114,7 +122,7 @@ async fn measure_cycle(apps: &[App], section: Section) -> Duration {
         let app = app.clone();
         let grants = grants.clone();
         callers.push(app.process.clone().spawn(async move {
-            while locked(&grants).len() <= SECTIONS as usize {
+            while locked(&grants).len() <= sections as usize {
                 let granted = section.run(&app, Patience::Unlimited).await.expect("a patient caller was not served");
                 locked(&grants).push(granted);
             }
@@ -125,5 +133,5 @@ async fn measure_cycle(apps: &[App], section: Section) -> Duration {
     }
     let mut grants = locked(&grants);
     grants.sort();
-    (grants[SECTIONS as usize] - grants[0]) / SECTIONS
+    (grants[sections as usize] - grants[0]) / sections
 }
