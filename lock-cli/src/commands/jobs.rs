@@ -144,6 +144,21 @@ pub(super) fn problems(name: &LockName, job: &JobStatus) -> Vec<String> {
     problems
 }
 
+/// What `status` adds to a job's records: the result of the check, a pause, and the planned times that no host started.
+pub(super) fn notes(name: &LockName, job: &JobStatus) -> Vec<String> {
+    let mut notes: Vec<_> = problems(name, job).iter().map(|problem| format!("unhealthy  {problem}")).collect();
+    if let Some(until) = job.paused_until {
+        notes.push(format!("paused     until {}", runs::format_utc(until)));
+    }
+    let missed: Vec<_> = job.due_runs.iter().filter(|due| due.state == JobState::Missed && due.run.is_none()).collect();
+    if let Some(latest) = missed.first() {
+        let (count, total) = (missed.len(), job.due_runs.len());
+        notes
+            .push(format!("missed     {count} of {total} planned times had no start, most recently {}", latest.period));
+    }
+    notes
+}
+
 /// Describes a planned time that failed or was missed.
 fn describe(due: &DueRun) -> String {
     let period = &due.period;
@@ -197,18 +212,24 @@ fn covered_problem(name: &LockName, job: &JobStatus, since: Duration) -> Option<
 
 /// One schedule, with the fields that `docs/reference/command.md` lists.
 pub(super) fn to_json(name: &LockName, job: &JobStatus) -> Value {
+    let mut value = health_json(job);
+    value["name"] = name.as_str().into();
+    value["last_run"] = runs::json(&job.runs[0]);
+    value["last_success"] = job.last_success().map(runs::json).into();
+    value["future_run"] = job.future_run.as_ref().map(runs::json).into();
+    value
+}
+
+/// The fields of one schedule that `status` adds. They repeat no record, because scripts search its output for outcomes.
+pub(super) fn health_json(job: &JobStatus) -> Value {
     json!({
-        "name": name.as_str(),
         "schedule": job.schedule.as_ref().map(Schedule::to_string),
         "time_zone": job.schedule.as_ref().and_then(Schedule::time_zone),
         "ok": job.state.is_healthy(),
         "state": job.state.to_string(),
         "period": job.period,
-        "last_run": runs::json(&job.runs[0]),
-        "last_success": job.last_success().map(runs::json),
         "next_run": job.next_run.map(runs::format_utc),
         "paused_until": job.paused_until.map(runs::format_utc),
-        "future_run": job.future_run.as_ref().map(runs::json),
         "problems_since_success": job.problems_since_success(),
         "due_runs": job.due_runs.iter().map(due_run_json).collect::<Value>(),
     })

@@ -7,6 +7,7 @@ use leasehold::{LockName, Locks};
 use tokio::time::Instant;
 
 use super::changes::Changes;
+use super::jobs;
 use super::name_status::NameStatus;
 use super::outage::Failures;
 use crate::cli::{Status, StoreArgs};
@@ -30,15 +31,27 @@ pub(crate) async fn run(args: Status, store_args: &StoreArgs) -> Result<(), Fail
         output::print_notice(&notice);
     }
     let mut json = status.json();
+    let mut text = status.text();
+    // A name without readable runs needs no further request.
+    let has_runs = json["runs"].as_array().is_some_and(|runs| !runs.is_empty());
+    let health = if has_runs { locks.job_health(&name, None).await? } else { Vec::new() };
+    if !json["runs"].is_null() {
+        json["jobs"] = health.iter().map(jobs::health_json).collect();
+    }
+    let notes: Vec<_> =
+        health.iter().flat_map(|job| jobs::notes(&name, job)).map(|note| output::escape(&note)).collect();
+    if !notes.is_empty() {
+        text = format!("{text}\n\n{}", notes.join("\n"));
+    }
     if old_store.is_some() {
         (json["store"], json["move_from"]) = (store.as_str().into(), old_store.as_deref().into());
     }
     let store = output::escape(&store);
     output::print(&match old_store {
         _ if args.json => json.to_string(),
-        Some(old) => format!("store      {store}\nmove from  {}\n{}", output::escape(&old), status.text()),
-        None if io::stdout().is_terminal() => format!("store      {store}\n{}", status.text()),
-        None => status.text(),
+        Some(old) => format!("store      {store}\nmove from  {}\n{text}", output::escape(&old)),
+        None if io::stdout().is_terminal() => format!("store      {store}\n{text}"),
+        None => text,
     })
 }
 

@@ -18,6 +18,9 @@ fn missed_night_is_reported_until_it_is_run_by_hand() {
     let host = host_with_a_run(&sandbox);
     assert_message(host.at("2027-03-02T09:00:00Z").exec(&["jobs", "--check"]), 1, "add --at 2027-03-02T03:00:00+01:00");
 
+    assert_eq!(host.exec(&["status", "--json", "job"]).json()["jobs"][0]["state"], "missed");
+    assert!(host.exec(&["status", "job"]).out.contains("1 of 2 planned times had no start"));
+
     assert_silent(host.at("2027-03-03T02:00:01Z").run(&["--schedule", NIGHTLY], "true"));
     assert_silent(host.exec(&["jobs", "--check", "--since", "1h"]));
     let since = ["jobs", "--check", "--since", "2d"];
