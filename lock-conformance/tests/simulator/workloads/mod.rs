@@ -3,6 +3,7 @@
 mod callers;
 mod contenders;
 mod elections;
+mod jobs;
 mod overload;
 mod sets;
 mod shutdown;
@@ -18,6 +19,7 @@ pub(crate) const ALL: &[&Workload] = &[
     &callers::WORKLOAD,
     &contenders::WORKLOAD,
     &elections::WORKLOAD,
+    &jobs::WORKLOAD,
     &overload::WORKLOAD,
     &sets::WORKLOAD,
     &shutdown::WORKLOAD,
