@@ -60,6 +60,12 @@ fn parse_error(file: &Path, words: &[String]) -> Option<String> {
     parsed.err().map(|error| format!("{}: {words:?}: {error}", file.display()))
 }
 
+/// Returns false if the command needs a feature that is off.
+fn is_built(words: &[String]) -> bool {
+    let optional = [("serve", cfg!(feature = "serve")), ("torture", cfg!(feature = "torture"))];
+    optional.iter().all(|(name, is_on)| *is_on || words.get(1).is_none_or(|verb| verb != name))
+}
+
 #[test]
 fn deployment_files_use_valid_commands() {
     let has_no_commands = |file: &PathBuf| {
@@ -71,7 +77,8 @@ fn deployment_files_use_valid_commands() {
         let text = fs::read_to_string(&file).unwrap();
         let commands = [commands_in_text(&text), commands_in_yaml(&text)].concat();
         assert!(!commands.is_empty(), "{}", file.display());
-        assert_eq!(commands.iter().find_map(|words| parse_error(&file, words)), None);
+        let mut built = commands.iter().filter(|words| is_built(words));
+        assert_eq!(built.find_map(|words| parse_error(&file, words)), None);
     }
 }
 
@@ -83,8 +90,7 @@ fn documentation_uses_valid_commands() {
         let lines = commands_in_text(&shell_blocks(&fs::read_to_string(&page).unwrap()));
         // Skip synopses, which contain `[OPTIONS]`.
         for words in lines.iter().filter(|words| !words.iter().any(|word| word.starts_with('['))) {
-            let optional = [("serve", cfg!(feature = "serve")), ("torture", cfg!(feature = "torture"))];
-            if optional.iter().all(|(name, is_built)| *is_built || words.get(1).is_none_or(|verb| verb != name)) {
+            if is_built(words) {
                 errors.extend(parse_error(&page, words));
             }
             commands += 1;

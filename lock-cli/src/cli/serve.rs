@@ -1,5 +1,6 @@
 //! `leasehold serve`.
 
+use std::ffi::OsString;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -10,7 +11,7 @@ use super::time::duration;
 
 #[derive(Debug, Args)]
 pub(crate) struct Serve {
-    /// IP address and port to listen on; any but a loopback address needs --token-file or --no-auth
+    /// IP address or localhost, and port, to listen on; any but a loopback address needs --token-file or --no-auth
     #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1:9185", value_parser = address)]
     pub(crate) listen: SocketAddr,
     /// Require the token in this file, as a bearer token or as the password of any user name
@@ -25,13 +26,23 @@ pub(crate) struct Serve {
     /// Pause between scans of the store
     #[arg(long, value_name = "TIME", default_value = "5s", value_parser = interval)]
     pub(crate) interval: Duration,
-    /// How long after its planned time a run may start before it counts as missed
-    #[arg(long, value_name = "TIME", default_value = "5m", value_parser = duration)]
-    pub(crate) grace: Duration,
+    /// How long after its planned time a run may start before it counts as missed [default: 5m, or half the period]
+    #[arg(long, value_name = "TIME", value_parser = duration)]
+    pub(crate) grace: Option<Duration>,
+    /// Report this job as missing while it has no run records (repeatable)
+    #[arg(long, value_name = "NAME")]
+    pub(crate) expect_job: Vec<OsString>,
+    /// Do not report long holds of these locks; * stands for any text, as in 'shard/*' (repeatable)
+    #[arg(long, value_name = "PATTERN")]
+    pub(crate) ignore_hold: Vec<String>,
 }
 
 fn address(text: &str) -> Result<SocketAddr, &'static str> {
-    text.parse().map_err(|_| "expected an IP address and a port, such as 127.0.0.1:9185 or [::1]:9185")
+    let address = match text.split_once(':') {
+        Some((host, port)) if host.eq_ignore_ascii_case("localhost") => format!("127.0.0.1:{port}").parse(),
+        _ => text.parse(),
+    };
+    address.map_err(|_| "expected an IP address or localhost, and a port, such as 127.0.0.1:9185 or [::1]:9185")
 }
 
 fn host_name(text: &str) -> Result<String, &'static str> {

@@ -1,37 +1,32 @@
 //! `leasehold serve`: scans the store for the HTTP server in [`crate::serve`].
 
-use std::cmp::Reverse;
 use std::convert::Infallible;
 use std::net::TcpListener;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
-use leasehold::{Error, ErrorKind, Locks, StoreUrl};
-use serde_json::Value;
+use leasehold::scheduling::JobStatus;
+use leasehold::{Error, LockName, Locks, StoreUrl};
+use serde_json::{Value, json};
 use tokio::time::sleep;
 
 use super::doctor::Diagnosis;
 use super::{holders, jobs, runs};
 use crate::cli::{Serve, StoreArgs};
 use crate::failure::{self, Failure, status};
-use crate::serve::{self, Access, FirstSeen, HeldName, Job, Monitor, Scan};
+use crate::serve::{self, Access, FirstSeen, HeldName, Job, Monitor, QueueReader, RecordReader, Scan};
 use crate::supervise::Signals;
 use crate::{output, secrets, store};
 
-/// Each queue takes a call, so a scan reads only this many, and only for this long.
-const MAX_QUEUES: usize = 250;
-const MAX_QUEUE_TIME: Duration = Duration::from_secs(2);
-/// The share of those queues that one viewer's filter can claim.
-const MAX_QUEUES_PER_FILTER: usize = 20;
-/// This also bounds the number of metric series.
-const MAX_JOBS: usize = 500;
-const SHOWN_RUNS: usize = 20;
-/// A diagnosis probes every server, and its findings rarely change.
-const DIAGNOSIS_INTERVAL: Duration = Duration::from_secs(300);
+const SHOWN_DUE_RUNS: usize = 20;
+/// A diagnosis probes every server, so it is repeated only after this many scan intervals, or this time.
+const INTERVALS_PER_DIAGNOSIS: u32 = 6;
+const MAX_DIAGNOSIS_AGE: Duration = Duration::from_secs(300);
 
 /// Serves until a signal arrives.
 pub(crate) async fn run(args: Serve, store_args: &StoreArgs) -> Result<(), Failure> {
     let access = Access::new(&args)?;
+    let expected = args.expect_job.iter().map(|name| store::name(name)).collect::<Result<Vec<_>, _>>()?;
     let profile = store::chosen(store_args)?;
     let (url, mut signals) = (profile.store_url()?, Signals::new()?);
     let cannot_listen =
@@ -41,11 +36,18 @@ pub(crate) async fn run(args: Serve, store_args: &StoreArgs) -> Result<(), Failu
     let monitor = Arc::new(Monitor::new(store::describe(&profile), args.interval));
     output::print_notice(&format!("serving {} at http://{address}/", monitor.store));
     let scanning = async {
-        let locks = connect(store_args, &monitor).await?;
-        let ttl = profile.ttl.unwrap_or(Locks::DEFAULT_TTL);
-        let old_url = store::describe_old(&profile);
-        let scanner =
-            Scanner { locks, url, old_url, ttl, grace: args.grace, diagnosis: None, first_seen: FirstSeen::default() };
+        let scanner = Scanner {
+            locks: connect(store_args, &monitor).await?,
+            url,
+            old_url: store::describe_old(&profile),
+            ttl: profile.ttl.unwrap_or(Locks::DEFAULT_TTL),
+            ignored_holds: args.ignore_hold.clone(),
+            first_seen: FirstSeen::default(),
+            queues: QueueReader::default(),
+            records: RecordReader { grace: args.grace, expected, describe: describe_job },
+            diagnosis: None,
+            max_diagnosis_age: MAX_DIAGNOSIS_AGE.min(args.interval * INTERVALS_PER_DIAGNOSIS),
+        };
         Ok::<_, Failure>(scanner.run(&monitor).await)
     };
     tokio::select! {
@@ -74,9 +76,17 @@ struct Scanner {
     url: StoreUrl,
     old_url: Option<String>,
     ttl: Duration,
-    grace: Duration,
-    diagnosis: Option<(Instant, Result<Value, String>)>,
+    ignored_holds: Vec<String>,
     first_seen: FirstSeen,
+    queues: QueueReader,
+    records: RecordReader,
+    diagnosis: Option<LastDiagnosis>,
+    max_diagnosis_age: Duration,
+}
+
+struct LastDiagnosis {
+    made: Instant,
+    json: Value,
 }
 
 impl Scanner {
@@ -93,88 +103,54 @@ impl Scanner {
         }
     }
 
+    /// A temporary error fails the scan. A part that the store refuses is reported beside the others.
     async fn scan(&mut self, filters: &[String]) -> Result<Scan, Error> {
-        let (started, time) = (Instant::now(), SystemTime::now());
-        let mut locks = HeldName::group(holders::list(&self.locks).await?);
+        let started = Instant::now();
+        let time = SystemTime::now();
+        let listing = self.locks.list_all().await?;
+        let mut locks = HeldName::group(holders::of_listing(&listing), &self.ignored_holds);
         self.first_seen.update(&mut locks, Instant::now());
-        let queue_notice = self.read_queues(&mut locks, filters).await?;
-        let mut job_notices = Vec::new();
-        let jobs = match self.read_jobs(&mut job_notices).await {
-            Ok(jobs) => Some(jobs),
+        let queue_error = match self.queues.read(&self.locks, &mut locks, filters).await {
+            Ok(()) => None,
             Err(error) if error.is_retryable() => return Err(error),
-            Err(error) => {
-                job_notices = vec![format!("cannot read the jobs: {}", failure::with_causes(&error))];
-                None
-            }
+            Err(error) => Some(secrets::in_message(&holders::unreadable_queue(&error))),
         };
+        let records = self.records.read(&self.locks, listing.records).await?;
         let doctor = self.diagnose().await;
-        Ok(Scan { started, time, duration: started.elapsed(), locks, queue_notice, jobs, job_notices, doctor })
-    }
-
-    /// Reads the queues that viewers have searched for, then those of the longest holds. Returns why some are unread.
-    async fn read_queues(&self, locks: &mut [HeldName], filters: &[String]) -> Result<Option<String>, Error> {
-        let mut order = Vec::new();
-        for filter in filters {
-            order.extend((0..locks.len()).filter(|at| locks[*at].name.matches(filter)).take(MAX_QUEUES_PER_FILTER));
-        }
-        let mut by_age: Vec<_> = (0..locks.len()).collect();
-        by_age.sort_by_cached_key(|at| Reverse(locks[*at].held_for()));
-        let (started, mut read) = (Instant::now(), 0);
-        for at in order.into_iter().chain(by_age) {
-            if locks[at].waiters.is_some() {
-                continue;
-            }
-            if read == MAX_QUEUES || started.elapsed() > MAX_QUEUE_TIME {
-                return Ok(Some(format!("only {read} queues were read; filter by name to see another")));
-            }
-            match self.locks.waiters_in(locks[at].space, &locks[at].name.stored).await {
-                Ok(waiters) => locks[at].waiters = Some(waiters),
-                Err(error) if error.is_retryable() => return Err(error),
-                Err(error) => return Ok(Some(holders::unreadable_queue(&error))),
-            }
-            read += 1;
-        }
-        Ok(None)
-    }
-
-    async fn read_jobs(&self, notices: &mut Vec<String>) -> Result<Vec<Job>, Error> {
-        let mut all = Vec::new();
-        if !self.locks.guarantees().run_records {
-            return Ok(all);
-        }
-        let names = self.locks.jobs().await?;
-        if names.len() > MAX_JOBS {
-            notices.push(format!(
-                "only the first {MAX_JOBS} of {} jobs were read; `leasehold prune` deletes those that are idle",
-                names.len()
-            ));
-        }
-        for name in names.iter().take(MAX_JOBS) {
-            match self.locks.job_status(name, self.grace).await {
-                Ok(statuses) => all.extend(statuses.into_iter().map(|status| Job {
-                    name: name.clone().into(),
-                    json: jobs::to_json(name, &status),
-                    runs: status.runs.iter().take(SHOWN_RUNS).map(runs::json).collect(),
-                    status,
-                })),
-                Err(error) if error.is_retryable() => return Err(error),
-                // One damaged record must not hide the other jobs.
-                Err(error) if error.kind() == ErrorKind::Protocol => notices.push(error.to_string()),
-                Err(error) => notices.push(format!("cannot read \"{name}\": {}", failure::with_causes(&error))),
-            }
-        }
-        Ok(all)
+        Ok(Scan { started, time, duration: started.elapsed(), locks, queue_error, records, doctor })
     }
 
     async fn diagnose(&mut self) -> Result<Value, String> {
-        if let Some((_, result)) = self.diagnosis.as_ref().filter(|(made, _)| made.elapsed() < DIAGNOSIS_INTERVAL) {
-            return result.clone();
+        if let Some(last) = &self.diagnosis
+            && last.made.elapsed() < self.max_diagnosis_age
+        {
+            return Ok(last.json.clone());
         }
-        let result = match Diagnosis::of(&self.locks, self.ttl, true).await {
-            Ok(diagnosis) => Ok(diagnosis.json(&self.url, self.old_url.as_deref())),
+        match Diagnosis::of(&self.locks, self.ttl, true).await {
+            Ok(diagnosis) => {
+                let json = diagnosis.json(&self.url, self.old_url.as_deref());
+                self.diagnosis = Some(LastDiagnosis { made: Instant::now(), json: json.clone() });
+                Ok(json)
+            }
             Err(failure) => Err(secrets::in_message(&format!("cannot diagnose the store: {}", failure.message()))),
-        };
-        self.diagnosis = Some((Instant::now(), result.clone()));
-        result
+        }
+    }
+}
+
+fn describe_job(name: &LockName, status: JobStatus) -> Job {
+    let due_runs = status.due_runs.iter().take(SHOWN_DUE_RUNS).map(|due| {
+        json!({
+            "period": due.period,
+            "scheduled_time": due.scheduled_time.map(runs::format_utc),
+            "state": due.state.to_string(),
+            "run": due.run.as_ref().map(runs::json),
+        })
+    });
+    Job {
+        name: name.clone().into(),
+        json: jobs::to_json(name, &status),
+        due_runs: due_runs.collect(),
+        problems: jobs::problems(name, &status).iter().map(|problem| secrets::in_message(problem)).collect(),
+        status,
     }
 }

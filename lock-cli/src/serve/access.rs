@@ -42,8 +42,10 @@ impl Access {
     /// Checks the `Host` header. Any website can point its own name at this server, and would then be allowed to read
     /// the responses in a visitor's browser. It cannot do that with an IP address, and it does not have the token.
     pub(super) fn allows_host(&self, headers: &HeaderMap) -> bool {
-        let authority = headers.get(HOST).and_then(|host| Authority::try_from(host.as_bytes()).ok());
-        let Some(host) = authority.as_ref().map(Authority::host) else { return false };
+        // Browsers always send the header, but a load balancer's probe may not.
+        let Some(header) = headers.get(HOST) else { return true };
+        let Ok(authority) = Authority::try_from(header.as_bytes()) else { return false };
+        let host = authority.host();
         let is_listed = |name: &str| name.eq_ignore_ascii_case(host);
         if is_listed("localhost") || self.hosts.iter().any(|name| is_listed(name)) {
             return true;
@@ -119,7 +121,9 @@ mod tests {
             no_auth,
             allow_host: Vec::new(),
             interval: Default::default(),
-            grace: Default::default(),
+            grace: None,
+            expect_job: Vec::new(),
+            ignore_hold: Vec::new(),
         };
         assert_eq!([false, true].map(|no_auth| Access::new(&args(no_auth)).is_ok()), [false, true]);
     }

@@ -4,16 +4,15 @@ use leasehold::HeldBy;
 use serde_json::{Value, json};
 
 use super::monitor::{Monitor, State};
-use super::scan::{HeldName, Job, Scan};
+use super::records::{Abandoned, Job};
+use super::scan::{self, HeldName, MAX_PAGE_ROWS, Scan};
 use crate::{output, secrets};
 
 const MAX_LIST_ROWS: usize = 1_000;
 const MAX_LIST_WAITERS: usize = 100;
-/// For locks and for jobs.
-const MAX_PAGE_ROWS: usize = 200;
 /// For the holders and for the waiters of a name.
 const MAX_PAGE_CLAIMS: usize = 5;
-const MAX_PAGE_NOTICES: usize = 10;
+const MAX_PAGE_RECORD_ERRORS: usize = 5;
 const MAX_PAGE_VALUE_CHARS: usize = 200;
 
 /// The output of `list --json PREFIX`, and its number of rows before the limit.
@@ -42,32 +41,54 @@ pub(super) fn page(monitor: &Monitor, state: &State, filter: &str) -> Value {
 }
 
 fn page_scan(scan: &Scan, filter: &str) -> Value {
-    let mut locks: Vec<_> = scan.locks.iter().filter(|lock| lock.name.matches(filter)).collect();
-    locks.sort_by_key(|lock| lock.queue_length() == 0);
-    let mut jobs: Vec<_> = scan.jobs.iter().flatten().filter(|job| job.name.matches(filter)).collect();
-    jobs.sort_by_key(|job| job.status.state.is_healthy());
-    let unhealthy = scan.jobs.iter().flatten().filter(|job| !job.status.state.is_healthy());
-    let longest = scan.longest_holds().first().map(|(name, time)| json!({ "name": name, "ms": output::millis(*time) }));
-    let job_notices = scan.job_notices.iter().take(MAX_PAGE_NOTICES).map(|notice| secrets::in_message(notice));
+    let order = scan::page_order(&scan.locks, |lock| lock.queue_length() > 0);
+    let locks: Vec<_> = order.into_iter().map(|at| &scan.locks[at]).filter(|lock| lock.name.matches(filter)).collect();
+    let records = &scan.records;
+    let mut jobs: Vec<_> = records.jobs.iter().filter(|job| job.name.matches(filter)).collect();
+    jobs.sort_by_key(|job| (job.status.state.is_healthy(), job.status.paused_until.is_none()));
+    let unhealthy = records.jobs.iter().filter(|job| !job.status.state.is_healthy());
+    let missing = records.missing.iter().filter(|name| name.matches(filter));
+    let abandoned: Vec<_> = records.abandoned.iter().filter(|lock| lock.name.matches(filter)).collect();
     json!({
         "time": humantime::format_rfc3339_millis(scan.time).to_string(),
         "duration_ms": output::millis(scan.duration),
+        "read_errors": read_errors(scan),
         "held": scan.held(),
         "waiters": scan.waiters(),
         "unread_queues": scan.unread_queues(),
-        "longest_hold": longest,
+        "longest_hold": longest_hold(scan),
         "has_estimated_ages": scan.locks.iter().any(|lock| !lock.seen_for.is_empty()),
         "matching_locks": locks.len(),
         "locks": locks.into_iter().take(MAX_PAGE_ROWS).map(page_lock).collect::<Value>(),
-        "queue_notice": scan.queue_notice.as_deref().map(secrets::in_message),
-        "all_jobs": scan.jobs.as_ref().map(Vec::len),
-        "unhealthy_jobs": unhealthy.count(),
+        "matching_abandoned": abandoned.len(),
+        "abandoned": abandoned.into_iter().take(MAX_PAGE_ROWS).map(page_abandoned).collect::<Value>(),
+        "all_jobs": records.jobs.len() + records.missing.len(),
+        "are_all_jobs_read": records.errors.is_empty(),
+        "unhealthy_jobs": unhealthy.count() + records.missing.len(),
+        "missing_jobs": missing.map(|name| name.shown.as_str()).collect::<Value>(),
         "matching_jobs": jobs.len(),
         "jobs": jobs.into_iter().take(MAX_PAGE_ROWS).map(page_job).collect::<Value>(),
-        "job_notices": job_notices.collect::<Value>(),
         "doctor": scan.doctor.as_ref().ok(),
-        "doctor_notice": scan.doctor.as_ref().err(),
     })
+}
+
+fn read_errors(scan: &Scan) -> Vec<String> {
+    let record_errors = &scan.records.errors;
+    let mut errors: Vec<_> = record_errors.iter().take(MAX_PAGE_RECORD_ERRORS).cloned().collect();
+    if record_errors.len() > errors.len() {
+        errors.push(format!("records with further errors: {}", record_errors.len() - errors.len()));
+    }
+    errors.extend(scan.queue_error.clone());
+    errors.extend(scan.doctor.as_ref().err().cloned());
+    errors
+}
+
+fn longest_hold(scan: &Scan) -> Value {
+    let holds = scan.longest_holds();
+    let Some((name, longest)) = holds.first() else { return Value::Null };
+    // Holds that were first seen in the same scan have the same age, and any of them may be the longest.
+    let others = holds[1..].iter().take_while(|(_, time)| time == longest).count();
+    json!({ "name": name, "ms": output::millis(*longest), "others": others })
 }
 
 fn page_lock(lock: &HeldName) -> Value {
@@ -92,8 +113,15 @@ fn page_lock(lock: &HeldName) -> Value {
     })
 }
 
+fn page_abandoned(lock: &Abandoned) -> Value {
+    let mut row = output::json_of(&lock.name.stored, Some(&lock.by));
+    row["name"] = lock.name.shown.as_str().into();
+    row
+}
+
 fn page_job(job: &Job) -> Value {
     let mut row = job.json.clone();
-    row["runs"] = job.runs.clone().into();
+    row["due_runs"] = job.due_runs.clone().into();
+    row["problems"] = job.problems.clone().into();
     row
 }

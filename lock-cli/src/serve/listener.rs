@@ -1,8 +1,8 @@
 //! Accepts connections, and limits their number and duration.
 
 use std::convert::Infallible;
-use std::sync::Arc;
-use std::time::Duration;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
 use std::{io, net, thread};
 
 use hyper::Request;
@@ -10,8 +10,10 @@ use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
+use leasehold::store::kit::locked;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{Semaphore, oneshot};
+use tokio::sync::oneshot;
+use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
 use super::access::Access;
@@ -23,7 +25,24 @@ const MAX_CONNECTIONS: usize = 128;
 const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
 /// A connection serves one request, so this also limits a client that stops reading.
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(60);
+/// At the connection limit, a client that has stalled for this long is dropped. A probe may allow only a second.
+const MAX_STALL_AT_LIMIT: Duration = Duration::from_millis(250);
+const ROOM_POLL_INTERVAL: Duration = Duration::from_millis(10);
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
+
+/// Since when a connection has waited for its client to send or read; `None` while its response is prepared.
+type WaitingSince = Arc<Mutex<Option<Instant>>>;
+
+struct Connection {
+    task: JoinHandle<()>,
+    waiting_since: WaitingSince,
+}
+
+impl Connection {
+    fn stalled_for(&self) -> Duration {
+        locked(&self.waiting_since).map_or(Duration::ZERO, |since| since.elapsed())
+    }
+}
 
 /// Serves requests on a dedicated thread. On the scanner's, each call to the store would queue behind every viewer.
 pub(crate) async fn listen(
@@ -42,16 +61,15 @@ pub(crate) async fn listen(
 async fn accept(listener: net::TcpListener, access: Access, monitor: Arc<Monitor>) -> io::Result<Infallible> {
     listener.set_nonblocking(true)?;
     let listener = TcpListener::from_std(listener)?;
-    let (access, slots) = (Arc::new(access), Arc::new(Semaphore::new(MAX_CONNECTIONS)));
+    let access = Arc::new(access);
+    let mut connections = Vec::new();
     loop {
-        let slot = slots.clone().acquire_owned().await;
         match listener.accept().await {
             Ok((stream, _)) => {
-                let (access, monitor) = (access.clone(), monitor.clone());
-                tokio::spawn(async move {
-                    let _ = timeout(CONNECTION_TIMEOUT, serve(stream, access, monitor)).await;
-                    drop(slot);
-                });
+                make_room(&mut connections).await;
+                let waiting_since = Arc::new(Mutex::new(Some(Instant::now())));
+                let task = tokio::spawn(serve(stream, access.clone(), monitor.clone(), waiting_since.clone()));
+                connections.push(Connection { task, waiting_since });
             }
             Err(error) => {
                 tracing::debug!(%error, "cannot accept a connection");
@@ -61,14 +79,43 @@ async fn accept(listener: net::TcpListener, access: Access, monitor: Arc<Monitor
     }
 }
 
-async fn serve(stream: TcpStream, access: Arc<Access>, monitor: Arc<Monitor>) {
+/// Waits until one more connection is allowed. Stalled clients give way, so that they cannot delay a probe.
+async fn make_room(connections: &mut Vec<Connection>) {
+    loop {
+        connections.retain(|connection| !connection.task.is_finished());
+        if connections.len() < MAX_CONNECTIONS {
+            return;
+        }
+        let slowest = (0..connections.len()).max_by_key(|index| connections[*index].stalled_for());
+        if let Some(index) = slowest
+            && connections[index].stalled_for() >= MAX_STALL_AT_LIMIT
+        {
+            let stalled = connections.swap_remove(index);
+            stalled.task.abort();
+            // Its descriptor is closed only once the task has ended.
+            let _ = stalled.task.await;
+            return;
+        }
+        sleep(ROOM_POLL_INTERVAL).await;
+    }
+}
+
+async fn serve(stream: TcpStream, access: Arc<Access>, monitor: Arc<Monitor>, waiting_since: WaitingSince) {
     let service = service_fn(move |request: Request<Incoming>| {
-        let (access, monitor, (request, _)) = (access.clone(), monitor.clone(), request.into_parts());
-        async move { Ok::<_, Infallible>(routes::respond(&request, &access, &monitor).await) }
+        let access = access.clone();
+        let monitor = monitor.clone();
+        let waiting_since = waiting_since.clone();
+        let (request, _body) = request.into_parts();
+        async move {
+            *locked(&waiting_since) = None;
+            let response = routes::respond(&request, &access, &monitor).await;
+            *locked(&waiting_since) = Some(Instant::now());
+            Ok::<_, Infallible>(response)
+        }
     });
     let mut http = http1::Builder::new();
     http.keep_alive(false).timer(TokioTimer::new()).header_read_timeout(HEADER_TIMEOUT);
-    if let Err(error) = http.serve_connection(TokioIo::new(stream), service).await {
+    if let Ok(Err(error)) = timeout(CONNECTION_TIMEOUT, http.serve_connection(TokioIo::new(stream), service)).await {
         tracing::debug!(%error, "a connection failed");
     }
 }

@@ -5,13 +5,42 @@ use std::fmt::Write as _;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use leasehold::RunRecord;
+use leasehold::scheduling::{JobState, JobStatus};
 
 use super::monitor::State;
-use super::scan::{Job, Scan};
+use super::records::{Job, Records};
+use super::scan::Scan;
+use crate::secrets;
 
-/// Lock names are unbounded, so only a few long holds get a series.
-const MAX_NAMED_HOLDS: usize = 10;
+/// Lock names are unbounded, so only this many long holds get a series, and as many abandoned locks.
+const MAX_NAMED_LOCKS: usize = 100;
 const MIN_NAMED_HOLD: Duration = Duration::from_secs(60);
+
+/// The reasons why a job is unhealthy. Several can apply at once, so that a miss does not resolve the alert for a
+/// failure.
+#[derive(Default)]
+struct Unhealthy {
+    failed: bool,
+    missed: bool,
+    future: bool,
+    missing: bool,
+}
+
+impl Unhealthy {
+    fn of(status: &JobStatus) -> Unhealthy {
+        if status.state.is_healthy() {
+            return Unhealthy::default();
+        }
+        let since_success = status.due_runs.iter().map(|due| due.state).take_while(|due| *due != JobState::Succeeded);
+        let states: Vec<_> = since_success.chain([status.state]).collect();
+        Unhealthy {
+            failed: states.contains(&JobState::Failed),
+            missed: states.contains(&JobState::Missed) || states.contains(&JobState::Blocked),
+            future: status.future_run.is_some(),
+            missing: false,
+        }
+    }
+}
 
 /// The samples of each metric by their labels, with its help text.
 #[derive(Default)]
@@ -44,10 +73,62 @@ impl Metrics {
         self.add("leasehold_store_unread_queues", "Queues that were not read.", &[], scan.unread_queues() as f64);
         let holds = scan.longest_holds();
         let longest = holds.first().map_or(0.0, |(_, time)| time.as_secs_f64());
-        self.add("leasehold_store_longest_hold_seconds", "The longest current hold, except of leaders.", &[], longest);
-        for (name, time) in holds.into_iter().take(MAX_NAMED_HOLDS).filter(|(_, time)| *time >= MIN_NAMED_HOLD) {
+        self.add(
+            "leasehold_store_longest_hold_seconds",
+            "The longest current hold, except of leaders and ignored names.",
+            &[],
+            longest,
+        );
+        for (name, time) in holds.into_iter().take(MAX_NAMED_LOCKS).filter(|(_, time)| *time >= MIN_NAMED_HOLD) {
             let help = "The age of one of the longest holds.";
             self.add("leasehold_lock_held_seconds", help, &[("name", name)], time.as_secs_f64());
+        }
+    }
+
+    fn add_diagnosis(&mut self, scan: &Scan) {
+        for (part, is_unreadable) in [("queues", scan.queue_error.is_some()), ("diagnosis", scan.doctor.is_err())] {
+            let help = "Whether this part of the store could not be read.";
+            self.add("leasehold_store_unreadable", help, &[("part", part)], flag(is_unreadable));
+        }
+        for finding in scan.adverse_findings() {
+            let field = |name: &str| finding[name].as_str().unwrap_or_default();
+            let subject = secrets::in_result(field("subject"));
+            let labels = [("code", field("code")), ("severity", field("severity")), ("subject", subject.as_str())];
+            self.add("leasehold_store_finding", "A warning or error of the diagnosis.", &labels, 1.0);
+        }
+    }
+
+    fn add_records(&mut self, records: &Records) {
+        let help = "Whether every job and abandonment mark was read.";
+        self.add("leasehold_store_all_jobs_read", help, &[], flag(records.errors.is_empty()));
+        let mut jobs: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        for job in &records.jobs {
+            jobs.entry(&job.name.shown).or_default().push(job);
+        }
+        // A count of what happened to be readable could say that there is nothing.
+        if records.errors.is_empty() {
+            self.add("leasehold_store_jobs", "Jobs that have records.", &[], jobs.len() as f64);
+            let help = "Locks whose last holder did not finish.";
+            self.add("leasehold_store_abandoned_locks", help, &[], records.abandoned.len() as f64);
+        }
+        for schedules in jobs.values() {
+            self.add_job(schedules);
+        }
+        for name in &records.missing {
+            self.add_unhealthy(&name.shown, &Unhealthy { missing: true, ..Unhealthy::default() });
+        }
+        for lock in records.abandoned.iter().take(MAX_NAMED_LOCKS) {
+            let help = "A lock whose last holder did not finish.";
+            self.add("leasehold_lock_abandoned", help, &[("name", &lock.name.shown)], 1.0);
+        }
+    }
+
+    /// Zeros are exported too, so that the alert rules can tell a healthy job from one that was not read.
+    fn add_unhealthy(&mut self, name: &str, unhealthy: &Unhealthy) {
+        let Unhealthy { failed, missed, future, missing } = *unhealthy;
+        for (state, applies) in [("failed", failed), ("missed", missed), ("future", future), ("missing", missing)] {
+            let help = "Whether the job is unhealthy for this reason.";
+            self.add("leasehold_job_unhealthy", help, &[("name", name), ("state", state)], flag(applies));
         }
     }
 
@@ -56,7 +137,14 @@ impl Metrics {
         let name = ("name", schedules[0].name.shown.as_str());
         for job in schedules {
             let state = job.status.state.to_string();
-            self.add("leasehold_job_state", "The state of the last due run.", &[name, ("state", &state)], 1.0);
+            self.add("leasehold_job_state", "The state of a schedule.", &[name, ("state", &state)], 1.0);
+            self.add_unhealthy(&job.name.shown, &Unhealthy::of(&job.status));
+            let help = "Failed and missed runs since the last success.";
+            self.add("leasehold_job_problems_since_success", help, &[name], job.status.problems_since_success() as f64);
+            if let Some(end) = job.status.paused_until {
+                let help = "When the job's pause ends.";
+                self.add("leasehold_job_paused_until_timestamp_seconds", help, &[name], unix_seconds(end));
+            }
             if let Some(run) = job.status.last_success() {
                 let help = "When the last successful run started.";
                 self.add("leasehold_job_last_success_timestamp_seconds", help, &[name], unix_seconds(run.started()));
@@ -78,7 +166,7 @@ impl Metrics {
 /// During an outage this leaves out the locks and jobs, so that no old value looks current.
 pub(super) fn text(state: &State) -> String {
     let mut metrics = Metrics::default();
-    metrics.add("leasehold_store_up", "Whether the last scan succeeded.", &[], u8::from(state.scan().is_ok()).into());
+    metrics.add("leasehold_store_up", "Whether the last scan succeeded.", &[], flag(state.scan().is_ok()));
     metrics.add("leasehold_store_scans_total", "Scans, including failed ones.", &[], state.scans as f64);
     if let Some(scan) = &state.last_scan {
         let help = "When the last successful scan started.";
@@ -86,15 +174,14 @@ pub(super) fn text(state: &State) -> String {
     }
     if let Ok(scan) = state.scan() {
         metrics.add_locks(scan);
-        let is_complete = u8::from(scan.job_notices.is_empty()).into();
-        metrics.add("leasehold_store_all_jobs_read", "Whether every job was read.", &[], is_complete);
-        let mut jobs: BTreeMap<_, Vec<_>> = BTreeMap::new();
-        for job in scan.jobs.iter().flatten() {
-            jobs.entry(&job.name.shown).or_default().push(job);
-        }
-        jobs.values().for_each(|schedules| metrics.add_job(schedules));
+        metrics.add_records(&scan.records);
+        metrics.add_diagnosis(scan);
     }
     metrics.text()
+}
+
+fn flag(is_set: bool) -> f64 {
+    u8::from(is_set).into()
 }
 
 fn escape(label: &str) -> String {
@@ -125,10 +212,9 @@ mod tests {
             started: Instant::now(),
             time: UNIX_EPOCH,
             duration: Duration::ZERO,
-            locks: HeldName::group(holds.into_iter().map(holder).collect()),
-            queue_notice: None,
-            jobs: None,
-            job_notices: Vec::new(),
+            locks: HeldName::group(holds.into_iter().map(holder).collect(), &["shard/*".to_owned()]),
+            queue_error: None,
+            records: Records::default(),
             doctor: Err(String::new()),
         });
         metrics
@@ -141,8 +227,15 @@ mod tests {
 
     #[test]
     fn only_the_longest_holds_are_named() {
-        let named = named_holds((100..200).map(|seconds| (format!("n{seconds}"), seconds, None)));
-        assert_eq!((named.len(), named[0].as_str()), (MAX_NAMED_HOLDS, r#"{name="n190"} 190"#));
+        let named = named_holds((100..300).map(|seconds| (format!("n{seconds}"), seconds, None)));
+        assert_eq!((named.len(), named[0].as_str()), (MAX_NAMED_LOCKS, r#"{name="n200"} 200"#));
+    }
+
+    #[test]
+    fn ignored_holds_do_not_count_towards_the_limit() {
+        let intended = (0..2 * MAX_NAMED_LOCKS).map(|shard| (format!("shard/{shard}"), 900_000, None));
+        let named = named_holds(intended.chain([("stuck".to_owned(), 18_000, None)]));
+        assert_eq!(named, [r#"{name="stuck"} 18000"#]);
     }
 
     #[test]

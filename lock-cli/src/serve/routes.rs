@@ -3,15 +3,14 @@
 use hyper::header::{self, HeaderName, HeaderValue};
 use hyper::http::request::Parts;
 use hyper::{Method, StatusCode};
-use leasehold::LockName;
-use percent_encoding::percent_decode_str;
 use serde_json::{Value, json};
 
 use super::access::Access;
 use super::monitor::Monitor;
+use super::probe::{self, Probe};
 use super::scan::Scan;
 use super::{json, metrics};
-use crate::{output, secrets};
+use crate::output;
 
 type Response = hyper::Response<String>;
 
@@ -29,36 +28,39 @@ const COMMON_HEADERS: [(&str, &str); 5] = [
 ];
 
 pub(super) async fn respond(request: &Parts, access: &Access, monitor: &Monitor) -> Response {
-    let response = match refusal(request, access) {
-        Some(refusal) => refusal,
-        None => route(request.uri.path(), request.uri.query().unwrap_or_default(), monitor).await,
-    };
-    COMMON_HEADERS.into_iter().fold(response, |response, (name, value)| {
-        with_header(response, HeaderName::from_static(name), HeaderValue::from_static(value))
-    })
+    let mut response = admit_and_route(request, access, monitor).await;
+    for (name, value) in COMMON_HEADERS {
+        response.headers_mut().insert(HeaderName::from_static(name), HeaderValue::from_static(value));
+    }
+    response
 }
 
-fn refusal(request: &Parts, access: &Access) -> Option<Response> {
+async fn admit_and_route(request: &Parts, access: &Access, monitor: &Monitor) -> Response {
     if !access.allows_host(&request.headers) {
-        return Some(line(
-            StatusCode::FORBIDDEN,
-            "this host name is not allowed; use localhost, or add --allow-host NAME",
-        ));
+        return line(StatusCode::FORBIDDEN, "this host name is not allowed; use localhost, or add --allow-host NAME");
     }
-    // A probe may have no way to send a secret, and learns only whether the store answers.
-    if request.uri.path() != "/healthz" && !access.is_authorized(&request.headers) {
+    let path = request.uri.path();
+    let query = request.uri.query().unwrap_or_default();
+    let probe = Probe::parse(path, query);
+    if probe.is_none() && !access.is_authorized(&request.headers) {
         let response = line(StatusCode::UNAUTHORIZED, "send the token as a bearer token, or as any user's password");
-        return Some(with_header(
-            response,
-            header::WWW_AUTHENTICATE,
-            HeaderValue::from_static("Basic realm=\"leasehold\""),
-        ));
+        return with_header(response, header::WWW_AUTHENTICATE, HeaderValue::from_static("Basic realm=\"leasehold\""));
     }
-    if ![Method::GET, Method::HEAD].contains(&request.method) {
+    let is_read = request.method == Method::GET || request.method == Method::HEAD;
+    // HAProxy probes with OPTIONS unless it is given a method.
+    let is_default_probe = probe.is_some() && request.method == Method::OPTIONS;
+    if !is_read && !is_default_probe {
         let response = line(StatusCode::METHOD_NOT_ALLOWED, "this server is read-only; use GET");
-        return Some(with_header(response, header::ALLOW, HeaderValue::from_static("GET, HEAD")));
+        return with_header(response, header::ALLOW, HeaderValue::from_static("GET, HEAD"));
     }
-    None
+    match probe {
+        Some(Ok(probe)) => match probe.check(monitor).await {
+            Ok(()) => new(StatusCode::OK, "text/plain; charset=utf-8", probe.success().to_owned()),
+            Err(reason) => line(StatusCode::SERVICE_UNAVAILABLE, reason),
+        },
+        Some(Err(problem)) => line(StatusCode::BAD_REQUEST, &problem),
+        None => route(path, query, monitor).await,
+    }
 }
 
 async fn route(path: &str, query: &str, monitor: &Monitor) -> Response {
@@ -70,18 +72,14 @@ async fn route(path: &str, query: &str, monitor: &Monitor) -> Response {
         "/icon.svg" => ok("image/svg+xml", include_str!("assets/icon.svg")),
         "/page.json" => page(query, monitor).await,
         "/metrics" => ok("text/plain; version=0.0.4; charset=utf-8", &metrics::text(&monitor.state().await)),
-        "/healthz" => match monitor.state().await.scan() {
-            Ok(_) => line(StatusCode::OK, "ok"),
-            Err(_) => line(StatusCode::SERVICE_UNAVAILABLE, "cannot read the store"),
-        },
         "/api/list" => match parameter(query, "prefix") {
             Ok(prefix) => from_scan(monitor, |scan| Ok(list(scan, &prefix.unwrap_or_default()))).await,
             Err(problem) => line(StatusCode::BAD_REQUEST, &problem),
         },
-        "/api/jobs" => from_scan(monitor, jobs).await,
+        "/api/jobs" => from_scan(monitor, |scan| Ok(jobs(scan))).await,
         "/api/doctor" => from_scan(monitor, |scan| Ok(of_json(StatusCode::OK, scan.doctor.clone()?))).await,
         _ => match path.strip_prefix("/leader/") {
-            Some(name) => leader(name, query, monitor).await,
+            Some(name) => leader(name, monitor).await,
             None => line(
                 StatusCode::NOT_FOUND,
                 "no such path; try /, /metrics, /healthz, /leader/NAME, /api/list, /api/jobs or /api/doctor",
@@ -114,33 +112,28 @@ fn list(scan: &Scan, prefix: &str) -> Response {
     with_header(of_json(StatusCode::OK, rows), HeaderName::from_static("x-total-count"), total.into())
 }
 
-fn jobs(scan: &Scan) -> Result<Response, String> {
-    let jobs = scan.jobs.as_ref().ok_or_else(|| secrets::in_message(&scan.job_notices.concat()))?;
-    Ok(of_json(StatusCode::OK, jobs.iter().map(|job| job.json.clone()).collect()))
-}
-
-async fn leader(name: &str, query: &str, monitor: &Monitor) -> Response {
-    let name = percent_decode_str(name).decode_utf8().map_err(|_| "the name is not valid UTF-8".to_owned());
-    let name = name.and_then(|name| LockName::new(name).map_err(|error| error.to_string()));
-    let (name, expected) = match (name, parameter(query, "is")) {
-        (Ok(name), Ok(expected)) => (name, expected),
-        (Err(problem), _) | (_, Err(problem)) => return line(StatusCode::BAD_REQUEST, &problem),
-    };
-    let value = match monitor.leader(&name).await {
-        Ok(leader) => leader.as_ref().map(output::leader_value),
-        Err(error) => return line(StatusCode::SERVICE_UNAVAILABLE, &error),
-    };
-    match (value, expected) {
-        (None, None) => line(StatusCode::NOT_FOUND, "there is no leader"),
-        (None, Some(_)) => line(StatusCode::SERVICE_UNAVAILABLE, "there is no leader"),
-        (Some(value), Some(expected)) if value != expected => {
-            line(StatusCode::SERVICE_UNAVAILABLE, "the leader has another value")
-        }
-        (Some(value), _) => new(StatusCode::OK, "text/plain; charset=utf-8", value),
+/// An incomplete list is an error, because a program would take the missing jobs for healthy ones.
+fn jobs(scan: &Scan) -> Response {
+    let jobs: Value = scan.records.jobs.iter().map(|job| job.json.clone()).collect();
+    match scan.records.errors.first() {
+        None => of_json(StatusCode::OK, jobs),
+        Some(error) => of_json(StatusCode::SERVICE_UNAVAILABLE, json!({ "error": error, "jobs": jobs })),
     }
 }
 
-/// The value of a route's only parameter. Others are refused: a mistyped `is` would make every replica ready.
+async fn leader(encoded_name: &str, monitor: &Monitor) -> Response {
+    let name = match probe::election_name(encoded_name) {
+        Ok(name) => name,
+        Err(problem) => return line(StatusCode::BAD_REQUEST, &problem),
+    };
+    match monitor.leader(&name).await {
+        Ok(Some(leader)) => new(StatusCode::OK, "text/plain; charset=utf-8", output::leader_value(&leader)),
+        Ok(None) => line(StatusCode::NOT_FOUND, "there is no leader"),
+        Err(error) => line(StatusCode::SERVICE_UNAVAILABLE, &error),
+    }
+}
+
+/// The value of a route's only parameter. Others are refused, because they are probably mistyped.
 fn parameter(query: &str, name: &str) -> Result<Option<String>, String> {
     match &form_urlencoded::parse(query.as_bytes()).collect::<Vec<_>>()[..] {
         [] => Ok(None),

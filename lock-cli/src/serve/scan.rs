@@ -1,13 +1,17 @@
 //! [`Scan`]: the locks, jobs and diagnosis of a store.
 
+use std::cmp::Reverse;
 use std::collections::HashMap;
 use std::time::{Duration, Instant, SystemTime};
 
-use leasehold::scheduling::JobStatus;
 use leasehold::{FencingToken, HeldBy, Holder, LockName, Space};
 use serde_json::Value;
 
-use crate::secrets;
+use super::name::Name;
+use super::records::Records;
+
+/// For locks and for jobs.
+pub(super) const MAX_PAGE_ROWS: usize = 200;
 
 /// The result of one successful scan.
 pub(crate) struct Scan {
@@ -17,12 +21,9 @@ pub(crate) struct Scan {
     pub(crate) duration: Duration,
     /// In the byte order of the names.
     pub(crate) locks: Vec<HeldName>,
-    /// Why some queues were not read.
-    pub(crate) queue_notice: Option<String>,
-    /// `None` if they cannot be listed.
-    pub(crate) jobs: Option<Vec<Job>>,
-    /// Why some jobs were not read.
-    pub(crate) job_notices: Vec<String>,
+    /// Why the store refused to show a queue.
+    pub(crate) queue_error: Option<String>,
+    pub(crate) records: Records,
     /// The output of `doctor --json`.
     pub(crate) doctor: Result<Value, String>,
 }
@@ -42,51 +43,48 @@ impl Scan {
         self.locks.iter().filter(|lock| lock.waiters.is_none()).count()
     }
 
-    /// The holds of known age, the longest first. Leaders are left out, because they are meant to stay.
+    /// The holds of known age that are meant to end, the longest first.
     pub(super) fn longest_holds(&self) -> Vec<(&str, Duration)> {
-        let locks = self.locks.iter().filter(|lock| lock.holders.iter().all(|by| by.value.is_none()));
+        let locks = self.locks.iter().filter(|lock| !lock.is_lasting);
         let mut holds: Vec<_> = locks.filter_map(|lock| Some((lock.name.shown.as_str(), lock.held_for()?))).collect();
-        holds.sort_by_key(|(_, time)| std::cmp::Reverse(*time));
+        holds.sort_by_key(|(_, time)| Reverse(*time));
         holds
     }
-}
 
-/// The name of a lock or job.
-pub(crate) struct Name {
-    pub(crate) stored: LockName,
-    /// Without secrets. Searches use it too, so that they cannot reveal one.
-    pub(super) shown: String,
-    lowercase: String,
-}
-
-impl Name {
-    /// Returns true if it contains `filter`, which must be in lowercase.
-    pub(crate) fn matches(&self, filter: &str) -> bool {
-        self.lowercase.contains(filter)
+    /// The findings of the diagnosis that are warnings or errors.
+    pub(super) fn adverse_findings(&self) -> Vec<&Value> {
+        let findings = self.doctor.as_ref().ok().and_then(|doctor| doctor["findings"].as_array());
+        findings.into_iter().flatten().filter(|finding| finding["severity"] != "info").collect()
     }
 }
 
-impl From<LockName> for Name {
-    fn from(stored: LockName) -> Name {
-        let shown = secrets::in_result(stored.as_str());
-        Name { stored, lowercase: shown.to_lowercase(), shown }
-    }
+/// The indexes of `locks` in the page's order: contended locks, then the longest holds, and lasting ones at the end.
+pub(super) fn page_order(locks: &[HeldName], is_contended: impl Fn(&HeldName) -> bool) -> Vec<usize> {
+    let mut order: Vec<_> = (0..locks.len()).collect();
+    order.sort_by_cached_key(|index| {
+        let lock = &locks[*index];
+        (!is_contended(lock), lock.is_lasting, Reverse(lock.held_for()))
+    });
+    order
 }
 
 /// A lock or a semaphore that is held or blocked.
 pub(crate) struct HeldName {
-    pub(crate) name: Name,
-    pub(crate) space: Space,
+    pub(super) name: Name,
+    pub(super) space: Space,
     pub(super) holders: Vec<HeldBy>,
+    /// True if a long hold is intended: for a leader, and for a name that the operator has excluded.
+    is_lasting: bool,
     /// For each holder whose age the store does not record, how long this server has seen it.
     pub(super) seen_for: HashMap<Holder, Duration>,
     /// `None` if the queue was not read.
-    pub(crate) waiters: Option<Vec<HeldBy>>,
+    pub(super) waiters: Option<Vec<HeldBy>>,
 }
 
 impl HeldName {
-    /// Groups a list in which the holders of each lock and semaphore are adjacent.
-    pub(crate) fn group(holders: Vec<(LockName, HeldBy)>) -> Vec<HeldName> {
+    /// Groups a list in which the holders of each lock and semaphore are adjacent. `ignored` has the patterns of
+    /// `--ignore-hold`.
+    pub(crate) fn group(holders: Vec<(LockName, HeldBy)>, ignored: &[String]) -> Vec<HeldName> {
         let mut groups: Vec<HeldName> = Vec::new();
         for (name, by) in holders {
             let space = by.share.space();
@@ -96,16 +94,21 @@ impl HeldName {
                     name: name.into(),
                     space,
                     holders: vec![by],
+                    is_lasting: false,
                     seen_for: HashMap::new(),
                     waiters: None,
                 }),
             }
         }
+        for lock in &mut groups {
+            let is_leader = lock.holders.iter().any(|by| by.value.is_some());
+            lock.is_lasting = is_leader || ignored.iter().any(|pattern| lock.name.fits(pattern));
+        }
         groups
     }
 
     /// The age of its oldest hold, or a lower bound.
-    pub(crate) fn held_for(&self) -> Option<Duration> {
+    fn held_for(&self) -> Option<Duration> {
         let recorded = self.holders.iter().filter(|by| !by.vacant).filter_map(|by| by.held_for);
         recorded.chain(self.seen_for.values().copied()).max()
     }
@@ -136,16 +139,6 @@ impl FirstSeen {
     }
 }
 
-/// One schedule of a job.
-pub(crate) struct Job {
-    pub(crate) name: Name,
-    pub(crate) status: JobStatus,
-    /// Its element in the output of `jobs --json`.
-    pub(crate) json: Value,
-    /// Its recent runs as in `status --json`, the latest first.
-    pub(crate) runs: Vec<Value>,
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -155,7 +148,7 @@ mod tests {
         let (mut first_seen, start) = (FirstSeen::default(), Instant::now());
         let ages = [(1, 0), (1, 5), (2, 10), (1, 15)].map(|(holder, seconds)| {
             let by = HeldBy::holder(Holder::from_u128(holder));
-            let mut locks = HeldName::group(vec![(LockName::new("demo").unwrap(), by)]);
+            let mut locks = HeldName::group(vec![(LockName::new("demo").unwrap(), by)], &[]);
             first_seen.update(&mut locks, start + Duration::from_secs(seconds));
             locks[0].held_for().unwrap().as_secs()
         });

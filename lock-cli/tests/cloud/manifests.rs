@@ -71,3 +71,15 @@ fn cronjob_manifest_runs_its_job_on_kubernetes() {
     let cronjob = apply("cronjob", include_str!("../../../docs/deploy/cronjob.yaml"));
     run_pod("cronjob", &cronjob["spec"]["jobTemplate"]["spec"]["template"], "nightly-report");
 }
+
+#[test]
+fn serve_manifests_are_accepted_by_kubernetes() {
+    for (namespace, manifest, container, path) in [
+        ("serve", include_str!("../../../docs/deploy/serve.yaml"), 0, "/healthz"),
+        ("probe", include_str!("../../../docs/deploy/leader-probe.yaml"), 1, "/leader/scheduler?on=this-host"),
+    ] {
+        let deployment = apply(namespace, manifest);
+        let container = &deployment["spec"]["template"]["spec"]["containers"][container];
+        assert_eq!(container["readinessProbe"]["httpGet"]["path"], path);
+    }
+}

@@ -40,7 +40,7 @@ impl Store {
         self.directory.path().join(name)
     }
 
-    fn command(&self, args: &[&str]) -> Command {
+    pub(crate) fn command(&self, args: &[&str]) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_leasehold"));
         command.args(args).current_dir(&self.directory).env("LEASEHOLD_STORE", &self.url).stdin(Stdio::null());
         command
@@ -82,7 +82,10 @@ impl Store {
 
     pub(crate) fn serve(&self, args: &[&str]) -> Server {
         let log = NamedTempFile::new().unwrap();
-        let mut command = self.command(&["serve", "--listen", "127.0.0.1:0"]);
+        let mut command = self.command(&["serve"]);
+        if !args.contains(&"--listen") {
+            command.args(["--listen", "127.0.0.1:0"]);
+        }
         if !args.contains(&"--interval") {
             command.args(["--interval", "200ms"]);
         }
@@ -122,6 +125,12 @@ impl Server {
     #[track_caller]
     pub(crate) fn wait_for_status(&self, path: &str, status: u16) -> Response {
         self.wait_for(path, |response| response.status == status)
+    }
+
+    /// Waits until a series, given with its labels, has this value. Returns all metrics of that moment.
+    #[track_caller]
+    pub(crate) fn wait_for_sample(&self, series: &str, value: f64) -> Response {
+        self.wait_for("/metrics", |metrics| sample(metrics, series) == Some(value))
     }
 
     pub(crate) fn log(&self) -> String {

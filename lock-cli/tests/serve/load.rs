@@ -43,10 +43,10 @@ fn viewers_of_10_000_redis_locks_share_each_scan() {
     view(&server, 1);
     let (list, metrics) = (server.get("/api/list"), server.get("/metrics"));
     assert_eq!(counts(), one_scan, "viewers caused calls");
-    // At most 250 queues, two calls per page of 500 locks, and the diagnosis.
-    assert!(one_scan[0] > 0 && one_scan[1] < 350, "{one_scan:?}");
-    assert!(sample(&metrics, "leasehold_store_unread_queues").unwrap() >= 9_750.0);
-    assert!(metrics.body.lines().count() < 50, "{}", metrics.body);
+    // At most 700 queues, a call per batch of locks, and the diagnosis.
+    assert!(one_scan[0] > 0 && one_scan[1] < 800, "{one_scan:?}");
+    assert!(sample(&metrics, "leasehold_store_unread_queues").unwrap() >= 9_300.0);
+    assert!(metrics.body.lines().count() < 200, "{}", metrics.body);
     assert_eq!((list.json().as_array().unwrap().len(), list.headers["x-total-count"].as_str()), (1_000, "10000"));
     drop(server);
 
@@ -63,4 +63,29 @@ fn viewers_of_10_000_redis_locks_share_each_scan() {
     let _waiter = store.start_waiter();
     let page = server.wait_for("/page.json?filter=queued", |page| page.json()["scan"]["locks"][0]["all_waiters"] == 1);
     assert_eq!(page.json()["scan"]["locks"][0]["name"], QUEUED_NAME);
+}
+
+#[test]
+#[ignore = "full tier"]
+fn contended_one_of_10_000_redis_locks_comes_first_without_a_filter() {
+    let redis = RedisServer::start(&[]);
+    let store = Store::redis(&redis);
+    hold_many(&redis, &store);
+    let _waiter = store.start_waiter();
+    let server = store.serve(&[]);
+    let page = server.wait_for("/page.json", |page| page.json()["scan"]["waiters"] == 1).json();
+    assert_eq!(page["scan"]["locks"][0]["name"], QUEUED_NAME);
+}
+
+#[test]
+fn scan_walks_the_redis_database_once() {
+    let redis = RedisServer::start(&[]);
+    let store = Store::redis(&redis);
+    store.run_job("sync", "true");
+    store.acquire("deploy");
+    redis.cli(&["CONFIG", "RESETSTAT"]);
+    let server = store.serve(&["--interval", "1h"]);
+    server.wait_for_status("/healthz", 200);
+    // A database this small takes one call.
+    assert_eq!(calls(&redis, "scan"), 1);
 }

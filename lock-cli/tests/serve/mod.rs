@@ -1,10 +1,13 @@
 //! `leasehold serve` on real stores: its routes, its load on the store, and its page in a browser.
 
 mod access;
+mod alerts;
 mod browser;
 mod fixture;
+mod health;
 mod http;
 mod load;
 mod page;
+mod probes;
 mod prometheus;
 mod routes;

@@ -76,14 +76,27 @@ fn page_follows_a_redis_through_changes_and_an_outage() {
 
 #[test]
 #[ignore = "full tier"]
-fn page_finds_one_of_10_000_redis_locks() {
+fn page_finds_one_of_40_jobs_and_of_10_000_redis_locks() {
     let browser = Browser::start();
     let redis = RedisServer::start(&[]);
     let store = Store::redis(&redis);
     hold_many(&redis, &store);
-    let server = store.serve(&["--interval", "1h"]);
+    for number in 0..40 {
+        store.run_job(&format!("job-{number}"), if number == 39 { "false" } else { "true" });
+    }
+    let server = store.serve(&["--interval", "1h", "--expect-job", "lost"]);
     browser.open(&format!("http://127.0.0.1:{}/", server.port));
     browser.wait_for("#locks .heading", "Showing 200 of 10,000");
+    browser.wait_for("#jobs .missing", "lost");
+    browser.wait_for("#jobs summary", "job-39");
+    browser.wait_for("#jobs .more", "35 more jobs, all healthy");
+
     browser.press("/bulk/9998");
     browser.wait_for("#locks tbody", "bulk/9998");
+    assert_eq!(browser.evaluate("location.search"), "?filter=bulk%2F9998");
+
+    // An alert links to its job like this.
+    browser.open(&format!("http://127.0.0.1:{}/?filter=job-27", server.port));
+    browser.wait_for("#jobs summary", "job-27");
+    assert_eq!(browser.errors(), json!([]));
 }

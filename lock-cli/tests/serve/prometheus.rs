@@ -30,6 +30,27 @@ fn alerts_use_only_metrics_that_the_server_has() {
 }
 
 #[test]
+fn each_alert_links_to_its_section_of_the_guide() {
+    let guide = include_str!("../../../docs/guides/operators.md");
+    let headings = guide.lines().filter_map(|line| line.strip_prefix("### "));
+    let anchors: Vec<_> = headings.map(|heading| heading.to_lowercase().replace(' ', "-")).collect();
+    let rules = include_str!("../../../examples/prometheus/serve-alerts.yml");
+    for alert in rules.split("- alert: ").skip(1) {
+        let link = alert.lines().find_map(|line| line.trim().strip_prefix("runbook_url: docs/guides/operators.md#"));
+        assert!(link.is_some_and(|link| anchors.iter().any(|anchor| anchor == link)), "{alert}");
+    }
+}
+
+#[test]
+fn every_metric_is_documented() {
+    let source = include_str!("../../src/serve/metrics.rs");
+    let manual = include_str!("../../../docs/reference/metrics.md");
+    for name in source.split('"').filter(|text| text.starts_with("leasehold_")) {
+        assert!(manual.contains(&format!("`{name}`")), "{name} is not documented");
+    }
+}
+
+#[test]
 #[ignore = "full tier"]
 fn prometheus_accepts_the_metrics() {
     let store = Store::sqlite();

@@ -3,6 +3,10 @@
 const REQUEST_TIMEOUT_MS = 10_000;
 const FILTER_DELAY_MS = 150;
 const BAR_LEVELS = 6;
+// Longer lists are folded, so that every section stays within reach.
+const UNFOLDED_JOBS = 6;
+const UNFOLDED_LOCKS = 10;
+const UNFOLDED_ABANDONED = 5;
 // Each state has a symbol, so that colour is never the only difference.
 const STATES = {
   succeeded: ["✓", "good"],
@@ -11,6 +15,10 @@ const STATES = {
   abandoned: ["?", "bad"],
   missed: ["○", "warn"],
   blocked: ["■", "warn"],
+  missing: ["!", "bad"],
+  future: ["»", "warn"],
+  paused: ["‖", "active"],
+  skipped: ["–", "muted"],
   error: ["✕", "bad"],
   warning: ["▲", "warn"],
   info: ["·", "muted"],
@@ -23,6 +31,7 @@ let latest = null; // The last response, with its filter and the time of its arr
 let serverError = null;
 let request = null;
 let timer = null;
+let filterTimer = null;
 
 // Formatting
 
@@ -91,7 +100,6 @@ function update(node, wanted) {
 }
 
 const setText = (id, text) => patch(byId(id), [document.createTextNode(visible(text))]);
-const notice = (text) => text && h("p.notice", capitalize(text));
 const heading = (title, note) => h("div.heading", h("h2", title), h("p.muted", note));
 const styleOf = (state) => STATES[state] ?? STATES.info;
 const shownOf = (shown, matching) =>
@@ -107,75 +115,125 @@ function disclosure(key, summary, content) {
   return h("details", { "data-key": key, ...(isOpen && { open: "" }) }, summary, isOpen && content());
 }
 
+/** The first `limit` items as rows, and the others behind a disclosure. */
+function folded(key, items, limit, label, rows) {
+  // Folding a single row would save no space.
+  if (items.length <= limit + 1) return rows(items);
+  const rest = items.slice(limit);
+  return [rows(items.slice(0, limit)), disclosure(key, h("summary.more", label(rest)), () => rows(rest))].flat();
+}
+
 // Sections
 
 function summary(scan) {
   const tile = (label, value, note, tone = "plain") => h("div", h("dt", label), h(`dd.figure.${tone}`, value), h("dd.note", note));
-  const { all_jobs: jobs, unhealthy_jobs: unhealthy, unread_queues: unread, longest_hold: longest } = scan;
-  const queued = unread > 0 && scan.waiters === 0 ? "–" : count(scan.waiters) + (unread ? "+" : "");
+  const { unhealthy_jobs: unhealthy, unread_queues: unread, longest_hold: longest } = scan;
+  // A count of what could be read is only a lower bound, and zero would claim that all is well.
+  const partial = (number) => (number === 0 ? "?" : `${count(number)}+`);
+  const longestName = longest?.others ? `${count(longest.others + 1)} locks, first seen together` : longest?.name;
   return [
-    jobs === null
-      ? tile("Late or failed jobs", "–", "not readable")
-      : tile("Late or failed jobs", count(unhealthy), `of ${count(jobs)}`, unhealthy ? "bad" : "plain"),
+    scan.are_all_jobs_read
+      ? tile("Unhealthy jobs", count(unhealthy), `of ${count(scan.all_jobs)}`, unhealthy ? "bad" : "plain")
+      : tile("Unhealthy jobs", partial(unhealthy), "some were not read", "bad"),
     tile("Held locks", count(scan.held), "including semaphores"),
-    tile("Waiters", queued, unread ? `queues not read: ${count(unread)}` : "behind held locks"),
-    tile("Longest hold", longest ? (scan.has_estimated_ages ? atLeast : duration)(longest.ms) : "–", longest?.name ?? "leaders do not count"),
+    unread
+      ? tile("Waiters", partial(scan.waiters), `${count(unread)} queues not read`)
+      : tile("Waiters", count(scan.waiters), "behind held locks"),
+    tile("Longest hold", longest ? (scan.has_estimated_ages ? atLeast : duration)(longest.ms) : "–", longestName ?? "leaders do not count"),
   ];
 }
 
-/** The recent runs, oldest first. A bar's height is its duration. */
+const finding = ({ severity, code, subject, text }) =>
+  h("li", badge(severity), h("code", code), h("span", subject && `${subject}: `, text));
+
+/** What stops all work, and what could not be read. No filter hides these. */
+function errors(scan) {
+  const unreadable = scan.read_errors.map((text) => ({ severity: "error", code: "not read", text }));
+  const all = [...(scan.doctor?.findings ?? []).filter(({ severity }) => severity === "error"), ...unreadable];
+  return [all.length > 0 && h("ul.card.findings", all.map(finding))];
+}
+
+/** An abandoned run counts as failed, but keeps its own symbol. */
+const markOf = (due) => (due.run?.outcome === "abandoned" ? "abandoned" : due.state);
+
+/** A mark for each recent planned time, oldest first. A bar's height is the duration of its run. */
 function strip(job) {
-  const runs = [...job.runs].reverse();
-  // A run that no host attempted has no record.
-  if (!job.ok && !runs.some((run) => run.period === job.period)) {
-    runs.push({ period: job.period, outcome: job.state, duration_ms: null });
-  }
-  const longest = Math.max(1, ...runs.map((run) => run.duration_ms ?? 0));
-  const marks = runs.map((run) => {
-    const [symbol, tone] = styleOf(run.outcome);
-    const level = Math.ceil(((run.duration_ms ?? 0) / longest) * BAR_LEVELS);
-    const title = [run.period, run.outcome, run.duration_ms !== null && duration(run.duration_ms)].filter(Boolean).join(", ");
-    return h(`span.run.${tone}`, { title }, h(`span.bar.level-${level}`), symbol);
+  const dueRuns = [...job.due_runs].reverse();
+  const longest = Math.max(1, ...dueRuns.map((due) => due.run?.duration_ms ?? 0));
+  const marks = dueRuns.map((due) => {
+    const [symbol, tone] = styleOf(markOf(due));
+    const took = due.run?.duration_ms ?? 0;
+    const title = [due.period, markOf(due), took > 0 && duration(took)].filter(Boolean).join(", ");
+    return h(`span.run.${tone}`, { title }, h(`span.bar.level-${Math.ceil((took / longest) * BAR_LEVELS)}`), symbol);
   });
-  const succeeded = runs.filter((run) => run.outcome === "succeeded").length;
-  return h("span.strip", { role: "img", "aria-label": `${succeeded} of the last ${runs.length} runs succeeded` }, marks);
+  const succeeded = dueRuns.filter((due) => due.state === "succeeded").length;
+  return h("span.strip", { role: "img", "aria-label": `${succeeded} of the last ${dueRuns.length} due runs succeeded` }, marks);
 }
 
 function runTable(job) {
-  const row = (run) => h("tr", { "data-key": run.period },
-    h("td", badge(run.outcome)),
-    h("td", { title: `Period ${run.period}` }, time(run.started)),
-    h("td.number", duration(run.duration_ms)),
-    h("td", run.host),
-    h("td", [run.reason, run.attempt > 1 && `attempt ${run.attempt}`].filter(Boolean).join(", ")));
-  const head = h("tr", h("th", "Outcome"), h("th", "Started"), h("th.number", "Duration"), h("th", "Host"), h("th", "Reason"));
-  return h("table.runs", h("thead", head), h("tbody", job.runs.map(row)));
+  const row = ({ run, ...due }) => {
+    const wasStarted = run && !["missed", "skipped"].includes(run.outcome);
+    const notes = [due.state === "failed" && run?.outcome === "running" && "running again", run?.reason, run?.attempt > 1 && `attempt ${run.attempt}`];
+    return h("tr", { "data-key": due.period },
+      h("td", badge(markOf({ run, ...due }))),
+      h("td", due.period),
+      h("td", wasStarted && time(run.started)),
+      h("td.number", wasStarted && duration(run.duration_ms)),
+      h("td", run?.host),
+      h("td", notes.filter(Boolean).join(", ")));
+  };
+  const head = h("tr", h("th", "Outcome"), h("th", "Period"), h("th", "Started"), h("th.number", "Duration"), h("th", "Host"), h("th", "Reason"));
+  return h("table.runs", h("thead", head), h("tbody", job.due_runs.map(row)));
 }
 
 function jobRow(job, now) {
   const cell = (name, label, value, note) => h(`span.${name}`, h("span.label", label), value, h("span.note", note));
+  const relative = (text) => {
+    const ms = Date.parse(text) - now;
+    // A time from this second may be rounded to either side of the scan.
+    return ms > 1000 ? `in ${duration(ms)}` : `${duration(Math.max(1000, -ms))} ago`;
+  };
   const last = job.last_run;
-  const ago = `${duration(Math.max(1000, now - Date.parse(last.started)))} ago`;
-  const took = last.duration_ms === null ? last.outcome : `took ${duration(last.duration_ms)}`;
+  const took = last && (last.duration_ms === null || last.attempt === 0 ? last.outcome : `took ${duration(last.duration_ms)}`);
   const next = job.next_run && `in ${duration(Math.max(1000, Date.parse(job.next_run) - now))}`;
+  const streak = !job.ok && job.problems_since_success > 1 && `${job.problems_since_success} in a row`;
   const row = h("summary.job",
-    h("span.state", badge(job.state)),
+    h("span.state", badge(job.state), h("span.note", streak)),
     h("span.title", h("span.name", job.name), h("span.note", [job.schedule ?? "no schedule", job.time_zone].filter(Boolean).join(" · "))),
     strip(job),
-    cell("last", "Last run ", ago, [took, last.reason].filter(Boolean).join(", ")),
-    cell("next", "Next run ", next ?? "–", job.next_run && time(job.next_run)));
-  return disclosure(JSON.stringify([job.name, job.schedule, job.time_zone]), row, () => runTable(job));
+    cell("last", "Last run ", last ? relative(last.started) : "–", [took, last?.reason].filter(Boolean).join(", ")),
+    job.paused_until
+      ? cell("next", "Next run ", h("span.active", "paused until"), time(job.paused_until))
+      : cell("next", "Next run ", next ?? "–", job.next_run && time(job.next_run)));
+  const content = () => [...job.problems.map((problem) => h("p.problem", problem)), runTable(job)];
+  return disclosure(JSON.stringify([job.name, job.schedule, job.time_zone]), row, content);
+}
+
+function missingJobRow(name) {
+  return h("div.job.missing", { "data-key": name },
+    h("span.state", badge("missing")),
+    h("span.title", h("span.name", name), h("span.note", "named by --expect-job")),
+    h("span.explanation", "No run records: it has never run, or the store has lost them."));
 }
 
 function jobs(scan, isFiltered) {
   const now = Date.parse(scan.time);
-  const titles = ["State", "Name", "Recent runs", "Last run", "Next run"].map((title) => h("span", title));
-  const isEmpty = scan.jobs.length === 0;
+  const title = heading("Jobs", shownOf(scan.jobs.length, scan.matching_jobs));
+  if (scan.jobs.length === 0 && scan.missing_jobs.length === 0) {
+    const none = isFiltered ? "No job matches the filter." : "No job has run records.";
+    return [title, h("p.card.empty", scan.are_all_jobs_read ? none : "The jobs could not be read completely.")];
+  }
+  const titles = ["State", "Name", "Recent planned times", "Last run", "Next run"].map((text) => h("span", text));
+  // These come first, and are never folded.
+  const notable = scan.jobs.filter((job) => !job.ok || job.paused_until).length;
+  const limit = Math.max(notable, UNFOLDED_JOBS - scan.missing_jobs.length);
+  const rows = (list) => list.map((job) => jobRow(job, now));
   return [
-    heading("Jobs", shownOf(scan.jobs.length, scan.matching_jobs)),
-    scan.job_notices.map(notice),
-    !isEmpty && h("div.card", h("div.job.columns", { "aria-hidden": "true" }, titles), scan.jobs.map((job) => jobRow(job, now))),
-    isEmpty && !scan.job_notices.length && h("p.card.empty", isFiltered ? "No job matches the filter." : "No job has run records."),
+    title,
+    h("div.card",
+      h("div.job.columns", { "aria-hidden": "true" }, titles),
+      scan.missing_jobs.map(missingJobRow),
+      folded("more jobs", scan.jobs, limit, (rest) => `${count(rest.length)} more jobs, all healthy`, rows)),
   ];
 }
 
@@ -190,13 +248,20 @@ function ageOf(holder) {
   return duration(holder.vacant ? null : holder.held_for_ms);
 }
 
+function whoCell(claim, details) {
+  const process = claim.host === null ? "Unknown process" : `${claim.host} pid ${claim.pid}`;
+  // `break --holder` takes this ID.
+  const id = claim.holder && h("span.note", "ID ", h("span.id", claim.holder));
+  return h("td.who", process, " ", h("span.muted", details), id);
+}
+
 function claimCells(claim, label, isWaiter) {
-  const who = claim.host === null ? (claim.holder ?? "Unknown") : `${claim.host} pid ${claim.pid}`;
   const details = [claim.vacant && "former holder", claim.info, !isWaiter && claim.value].filter(Boolean).join(" · ");
+  const wanted = isWaiter && { read: "to read", write: "to write", permit: "for a permit" }[claim.share];
   const number = (name, text) => h("td.number", { "data-label": text === "" ? "" : name }, text);
   return [
-    h("td.role", label),
-    h("td.who", { title: `ID ${claim.holder ?? "unknown"}` }, who, " ", h("span.muted", details)),
+    h("td.role", label, wanted && h("span.note", wanted)),
+    whoCell(claim, details),
     number("Age", isWaiter ? duration(claim.waiting_for_ms) : ageOf(claim)),
     number("Time left", isWaiter ? "" : duration(claim.remaining_ms)),
     number("Token", isWaiter ? "" : (claim.token ?? "–")),
@@ -219,25 +284,37 @@ function lockRows(lock) {
 }
 
 function locks(scan, isFiltered) {
-  const head = h("tr", ["Name", "Role", "Process"].map((title) => h("th", title)),
-    ["Age", "Time left", "Token"].map((title) => h("th.number", title)));
+  const title = heading("Locks", shownOf(scan.locks.length, scan.matching_locks));
+  if (scan.locks.length === 0) {
+    return [title, h("p.card.empty", isFiltered ? "No held lock matches the filter." : "No lock is held.")];
+  }
+  const table = (list) => {
+    const head = h("tr", ["Name", "Role", "Process"].map((text) => h("th", text)),
+      ["Age", "Time left", "Token"].map((text) => h("th.number", text)));
+    return h("table.locks", h("thead", head), list.map(lockRows));
+  };
+  const label = (rest) => `${count(rest.length)} more locks; contended locks and long holds come first`;
+  return [title, h("div.card", folded("more locks", scan.locks, UNFOLDED_LOCKS, label, table))];
+}
+
+function abandoned(scan) {
+  if (scan.abandoned.length === 0) return [];
+  const row = (mark) => h("tbody", { "data-key": mark.name },
+    h("tr", h("th", { scope: "row" }, h("span.name", mark.name)), h("td.role", badge("abandoned")), whoCell(mark, mark.info)));
+  const table = (list) => h("table.locks", list.map(row));
+  const note = shownOf(scan.abandoned.length, scan.matching_abandoned) || "Their last holder did not finish its work";
   return [
-    heading("Locks", shownOf(scan.locks.length, scan.matching_locks)),
-    notice(scan.queue_notice),
-    scan.locks.length
-      ? h("div.card", h("table.locks", h("thead", head), scan.locks.map(lockRows)))
-      : h("p.card.empty", isFiltered ? "No held lock matches the filter." : "No lock is held."),
+    heading("Abandoned locks", note),
+    h("div.card", folded("more abandoned", scan.abandoned, UNFOLDED_ABANDONED, (rest) => `${count(rest.length)} more`, table)),
   ];
 }
 
-function store({ doctor, doctor_notice: problem }) {
-  if (!doctor) return [heading("Store"), notice(problem)];
+function store({ doctor }) {
+  if (!doctor) return [heading("Store"), h("p.card.empty", "The store could not be diagnosed.")];
   const faults = (list) => list.map((fault) => fault.replace("fail-over", "failover").replace("-", " ")).join(", ") || "no fault";
   const fact = (label, value) => h("div", h("dt", label), h("dd", value));
-  const finding = ({ severity, code, subject, text }) =>
-    h("li", badge(severity), h("code", code), h("span", subject && `${subject}: `, text));
   const { records_survive: records, tokens_survive: tokens, waiting } = doctor.guarantees;
-  const warnings = doctor.findings.filter(({ severity }) => severity !== "info");
+  const warnings = doctor.findings.filter(({ severity }) => severity === "warning");
   const passed = doctor.findings.filter(({ severity }) => severity === "info");
   return [
     heading("Store"),
@@ -248,7 +325,7 @@ function store({ doctor, doctor_notice: problem }) {
         fact("Token order survives", tokens ? faults(tokens) : "no tokens"),
         fact("Waiters are", waiting)),
       warnings.length > 0 && h("ul.findings", warnings.map(finding)),
-      disclosure("checks", h("summary.checks", `Checks without a warning: ${passed.length}`), () => h("ul.findings", passed.map(finding)))),
+      disclosure("checks", h("summary.more", `Checks without a warning: ${passed.length}`), () => h("ul.findings", passed.map(finding)))),
   ];
 }
 
@@ -259,8 +336,10 @@ function drawScan() {
   // Without a scan, empty lists would claim that nothing is held.
   document.querySelector("main").hidden = !scan;
   if (!scan) return;
+  patch(byId("errors"), errors(scan));
   patch(byId("summary"), summary(scan));
   patch(byId("jobs"), jobs(scan, latest.filter !== ""));
+  patch(byId("abandoned"), abandoned(scan));
   patch(byId("locks"), locks(scan, latest.filter !== ""));
   patch(byId("store"), store(scan));
   // A row loses the focus when it moves.
@@ -287,6 +366,20 @@ function drawFreshness() {
 
 // Updating
 
+/** The server explains itself in plain text. A proxy's error page would only show as markup. */
+async function describeRefusal(response) {
+  const status = `HTTP ${response.status} ${response.statusText}`.trim();
+  if (!response.headers.get("content-type")?.startsWith("text/plain")) return status;
+  return `${status}: ${(await response.text()).trim().slice(0, 200)}`;
+}
+
+/** Keeps the filter in the address, so that an alert or a colleague can link to a job. */
+function applyFilter() {
+  const text = filter.value.trim();
+  refresh();
+  history.replaceState(null, "", text ? `?${new URLSearchParams({ filter: text })}` : "./");
+}
+
 async function refresh() {
   clearTimeout(timer);
   request?.abort();
@@ -299,7 +392,7 @@ async function refresh() {
     // Unlike a relative URL, this has no credentials from the address bar, which fetch refuses.
     const url = new URL(`page.json?${new URLSearchParams({ filter: text })}`, location.origin + location.pathname);
     const response = await fetch(url, { signal: own.signal });
-    if (!response.ok) throw new Error(`HTTP ${response.status}: ${(await response.text()).trim().slice(0, 200)}`);
+    if (!response.ok) throw new Error(await describeRefusal(response));
     data = await response.json();
   } catch (error) {
     failure = own.signal.aborted ? "the request timed out" : error.message;
@@ -315,8 +408,8 @@ async function refresh() {
 }
 
 filter.addEventListener("input", () => {
-  clearTimeout(timer);
-  timer = setTimeout(refresh, FILTER_DELAY_MS);
+  clearTimeout(filterTimer);
+  filterTimer = setTimeout(applyFilter, FILTER_DELAY_MS);
 });
 
 document.addEventListener("keydown", (event) => {
@@ -336,5 +429,6 @@ document.addEventListener("click", (event) => {
 });
 
 document.addEventListener("visibilitychange", () => document.hidden || refresh());
+filter.value = new URLSearchParams(location.search).get("filter") ?? "";
 setInterval(drawFreshness, 1000);
 refresh();

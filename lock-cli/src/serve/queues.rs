@@ -1,0 +1,101 @@
+//! [`QueueReader`]: which queues a scan reads.
+
+use std::collections::HashSet;
+use std::time::{Duration, Instant};
+
+use leasehold::{Error, LockName, Locks, Space};
+
+use super::scan::{self, HeldName, MAX_PAGE_ROWS};
+
+/// Each queue takes a call, so each of a scan's two rounds reads only this many, and only for this long.
+const MAX_QUEUES_PER_ROUND: usize = 500;
+const MAX_ROUND_TIME: Duration = Duration::from_millis(1500);
+/// This many matches of each filter go first, so that a search is answered on a slow store too.
+const FIRST_MATCHES: usize = 20;
+
+/// Reads the queues that viewers see and those that had waiters. A listing does not tell which other locks have
+/// waiters, so each scan also searches a part of them, and the next one continues there.
+#[derive(Default)]
+pub(crate) struct QueueReader {
+    /// The locks that had waiters when their queue was last read.
+    contended: HashSet<(LockName, Space)>,
+    last_searched: Option<LockName>,
+}
+
+impl QueueReader {
+    /// Sets the waiters of `locks`, which are in the byte order of their names.
+    pub(crate) async fn read(
+        &mut self,
+        store: &Locks,
+        locks: &mut [HeldName],
+        filters: &[String],
+    ) -> Result<(), Error> {
+        let wanted = self.wanted(locks, filters);
+        read_round(store, locks, wanted).await?;
+        let search_order = self.search_order(locks);
+        if let Some(last) = read_round(store, locks, search_order).await? {
+            self.last_searched = Some(locks[last].name.stored.clone());
+        }
+        let contended = locks.iter().filter(|lock| match &lock.waiters {
+            Some(waiters) => !waiters.is_empty(),
+            None => self.was_contended(lock),
+        });
+        self.contended = contended.map(key).collect();
+        Ok(())
+    }
+
+    fn was_contended(&self, lock: &HeldName) -> bool {
+        self.contended.contains(&key(lock))
+    }
+
+    /// The indexes of the rows that viewers see and of the contended locks, the most wanted first.
+    fn wanted(&self, locks: &[HeldName], filters: &[String]) -> Vec<usize> {
+        let rows = scan::page_order(locks, |lock| self.was_contended(lock));
+        let matches = |filter: &str, limit: usize| -> Vec<usize> {
+            rows.iter().copied().filter(|index| locks[*index].name.matches(filter)).take(limit).collect()
+        };
+        let mut wanted = Vec::new();
+        for filter in filters {
+            wanted.extend(matches(filter, FIRST_MATCHES));
+        }
+        wanted.extend(rows.iter().take(MAX_PAGE_ROWS));
+        wanted.extend(rows.iter().take_while(|index| self.was_contended(&locks[**index])));
+        for filter in filters {
+            wanted.extend(matches(filter, MAX_PAGE_ROWS));
+        }
+        wanted
+    }
+
+    /// All indexes, beginning after the lock at which the previous search stopped.
+    fn search_order(&self, locks: &[HeldName]) -> Vec<usize> {
+        let start = match &self.last_searched {
+            Some(last) => locks.partition_point(|lock| lock.name.stored.as_str() <= last.as_str()),
+            None => 0,
+        };
+        (start..locks.len()).chain(0..start).collect()
+    }
+}
+
+fn key(lock: &HeldName) -> (LockName, Space) {
+    (lock.name.stored.clone(), lock.space)
+}
+
+/// Reads the unread queues among `indexes`, up to the limits. Returns the index of the last one that it read.
+async fn read_round(store: &Locks, locks: &mut [HeldName], indexes: Vec<usize>) -> Result<Option<usize>, Error> {
+    let started = Instant::now();
+    let mut count = 0;
+    let mut last = None;
+    for index in indexes {
+        let lock = &mut locks[index];
+        if lock.waiters.is_some() {
+            continue;
+        }
+        if count == MAX_QUEUES_PER_ROUND || started.elapsed() > MAX_ROUND_TIME {
+            break;
+        }
+        lock.waiters = Some(store.waiters_in(lock.space, &lock.name.stored).await?);
+        count += 1;
+        last = Some(index);
+    }
+    Ok(last)
+}
