@@ -118,8 +118,8 @@ pub mod fencing {
 /// Ways to open a store: URLs, profiles, credentials and builders.
 pub mod connecting {
     pub use lock_core::{
-        Clock, Connect, Credentials, CredentialsProvider, LocksBuilder, Member, MemoryStore, Profile, Purpose, Quorum,
-        Registry, Require, StoreUrl, Tls,
+        CarryOver, CarryOverReport, Clock, Connect, Credentials, CredentialsProvider, LocksBuilder, Member,
+        MemoryStore, Profile, Purpose, Quorum, Registry, Require, StoreUrl, Tls,
     };
 }
 

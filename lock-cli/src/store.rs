@@ -1,11 +1,12 @@
 //! Selects the store, and parses lock names.
 
+use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::OnceLock;
+use std::sync::{Mutex, OnceLock};
 
-use leasehold::store::kit::{read_text, resembles_store_url};
+use leasehold::store::kit::{locked, read_text, resembles_store_url};
 use leasehold::{Config, HolderInfo, LockName, Profile, StoreUrl};
 
 use crate::cli::StoreArgs;
@@ -17,6 +18,9 @@ const MAX_CONFIG_BYTES: u64 = 1024 * 1024;
 
 /// Variables that a user may expect to select the store.
 const IGNORED_VARIABLES: [&str; 4] = ["LEASEHOLD_URL", "LEASEHOLD_STORE_URL", "ETCDCTL_ENDPOINTS", "CONSUL_HTTP_ADDR"];
+
+/// The old store of this process, if the command line names it.
+static MOVE_OPTION: OnceLock<String> = OnceLock::new();
 
 /// Returns the profile of the [`named`] store. The default is an SQLite file in the user's state directory, which is
 /// created if it is missing.
@@ -75,19 +79,60 @@ pub(crate) fn named(args: &StoreArgs) -> Result<Option<Profile>, Failure> {
     selected(args)?.map(|store| with_old_store(store, args)).transpose()
 }
 
-/// Applies `--move-from` or `LEASEHOLD_MOVE_FROM`, however the store was selected.
+/// Adds the old store of a move: from `--move-from`, the environment or the profile, in that order.
 fn with_old_store(mut store: Profile, args: &StoreArgs) -> Result<Profile, Failure> {
     if args.ignores_old_store {
         store.move_from = None;
         return Ok(store);
     }
-    let not_text = |_| Failure::config("LEASEHOLD_MOVE_FROM is not valid UTF-8; percent-encode the URL");
     let url = match &args.move_from {
-        Some(url) => Some(url.clone()),
-        None => variable("LEASEHOLD_MOVE_FROM", false)?.map(OsString::into_string).transpose().map_err(not_text)?,
+        Some(url) => {
+            MOVE_OPTION.get_or_init(|| url.clone());
+            Some(url.clone())
+        }
+        None => old_url_in_environment(&store, args)?,
     };
-    store.move_from = url.map(|url| Box::new(Profile::at(url))).or(store.move_from);
+    if let Some(url) = url {
+        store.move_from = Some(Box::new(Profile::at(url)));
+    }
     Ok(store)
+}
+
+/// Returns the old store that the environment gives to this store.
+///
+/// An old store belongs to one new store. Any other would share its locks and run records with the whole fleet.
+fn old_url_in_environment(store: &Profile, args: &StoreArgs) -> Result<Option<String>, Failure> {
+    let description = describe(store);
+    if std::env::var(environment::OUTER_MOVE_TO).is_ok_and(|new| new == description)
+        && let Ok(url) = std::env::var(environment::OUTER_MOVE_FROM)
+    {
+        return Ok(Some(url));
+    }
+    let Some(url) = variable("LEASEHOLD_MOVE_FROM", false)? else { return Ok(None) };
+    let not_text = |_| Failure::config("LEASEHOLD_MOVE_FROM is not valid UTF-8; percent-encode the URL");
+    let url = url.into_string().map_err(not_text)?;
+    if args.url.is_none() && args.config.is_none() && args.profile.is_none() {
+        return Ok(Some(url));
+    }
+    // An environment that is not enough to select a store, such as a file with several profiles, names none.
+    let Ok(Some(new_store)) = selected(&StoreArgs::default()) else { return Ok(Some(url)) };
+    let new_description = describe(&new_store);
+    if new_description == description {
+        return Ok(Some(url));
+    }
+    // The store may be the new one under another spelling, which would then not exclude the old deployment.
+    if store.move_from.is_none() && describe(&Profile::at(url)) != description {
+        output::print_mistake(&Mistake::MayNotExclude(format!(
+            "LEASEHOLD_MOVE_FROM belongs to {new_description}, so it is ignored for {description}; pass --move-from if \
+             this store is moving too, or unset the variable for this command"
+        )));
+    }
+    Ok(None)
+}
+
+/// The value of `--move-from`, for nested commands. They can read the other sources of a move themselves.
+pub(crate) fn move_option() -> Option<&'static str> {
+    MOVE_OPTION.get().map(String::as_str)
 }
 
 fn selected(args: &StoreArgs) -> Result<Option<Profile>, Failure> {
@@ -136,10 +181,11 @@ fn variable(name: &str, has_file: bool) -> Result<Option<OsString>, Failure> {
 
 /// Reads a profile from a file. Without a name, the file must have exactly one.
 fn profile(file: &Path, name: Option<String>) -> Result<Profile, Failure> {
-    // Read once, because the file may be a pipe.
-    static CONFIG: OnceLock<Result<Config, String>> = OnceLock::new();
+    // Each is read once, because it may be a pipe.
+    static CONFIGS: Mutex<BTreeMap<PathBuf, Result<Config, String>>> = Mutex::new(BTreeMap::new());
     let refused = |why: String| Failure::config(format!("configuration file {}: {why}", file.display()));
-    let config = CONFIG.get_or_init(|| read_config(file)).clone().map_err(refused)?;
+    let config = locked(&CONFIGS).entry(file.to_owned()).or_insert_with(|| read_config(file)).clone();
+    let config = config.map_err(refused)?;
     if config.locks.is_empty() {
         return Err(refused("no profile is defined; add a [locks.NAME] section".to_owned()));
     }

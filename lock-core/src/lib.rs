@@ -141,6 +141,7 @@ pub use self::locks::{
     Sequencer, Validity,
 };
 pub use self::memory::{MemoryDriver, MemoryStore};
+pub use self::moving::{CarryOver, CarryOverReport};
 pub use self::open::{
     Config, Connect, Credentials, CredentialsProvider, Driver, KeyValue, MissingDriver, PemFile, Profile, Purpose,
     QuorumDriver, Registry, Require, StoreKind, StoreParts, StoreUrl, Tls, TlsFiles,

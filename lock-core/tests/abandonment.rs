@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use lock_core::internal::moving_store;
-use lock_core::{BreakMode, ErrorKind, Holder, Lock, LockName, LockStore, Locks, MemoryStore};
+use lock_core::{BreakMode, CarryOver, ErrorKind, Holder, Lock, LockName, LockStore, Locks, MemoryStore};
 
 fn ledger(locks: &Locks) -> Lock {
     locks.lock("ledger").detect_abandonment()
@@ -111,11 +111,14 @@ async fn move_carries_over_the_mark_of_a_dead_holder_but_not_of_a_live_one() {
     let both = || Locks::builder_of(moving_store(stores[0].clone(), stores[1].clone())).build();
     let [old, new] = stores.clone().map(|store| Locks::builder_of(store).build());
 
-    ledger(&old).run(async |_| both().close().await).await.unwrap();
+    ledger(&old)
+        .run(async |_| assert!(!both().carry_over(CarryOver::new()).await.unwrap().is_complete()))
+        .await
+        .unwrap();
     assert_eq!(reported(&new).await, None);
 
     let dead = abandon(&old).await;
-    both().close().await;
+    assert!(both().carry_over(CarryOver::new()).await.unwrap().is_complete());
     assert_eq!(new.abandoned_by("ledger").await.unwrap().unwrap().holder, Some(dead));
     assert_eq!(reported(&both()).await, Some(dead));
     assert_eq!((reported(&old).await, reported(&new).await), (None, None));

@@ -6,8 +6,8 @@ use std::time::Duration;
 use lock_core::internal::moving_store;
 use lock_core::testing::{Call, Disturbance, Faulty};
 use lock_core::{
-    BreakMode, Clock, Config, ErrorKind, Fence, FencingToken, LockName, LockStore, Locks, LossReason, MemoryDriver,
-    MemoryStore, Registry, Sequencer, Severity, Space,
+    BreakMode, CarryOver, Clock, Config, ErrorKind, Fence, FencingToken, LockName, LockStore, Locks, LossReason,
+    MemoryDriver, MemoryStore, Registry, Sequencer, Severity, Space,
 };
 use tokio::time::{sleep, timeout};
 
@@ -198,7 +198,7 @@ async fn no_period_runs_twice_in_either_direction() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn connect_and_close_carry_over_untouched_names() {
+async fn only_carry_over_copies_untouched_names() {
     let registry = Registry::new().with(MemoryDriver);
     let (old, new) = (registry.connect("memory:old").await.unwrap(), registry.connect("memory:new").await.unwrap());
     let connect = || registry.connect("memory:new").move_from("memory:old");
@@ -209,7 +209,12 @@ async fn connect_and_close_carry_over_untouched_names() {
     assert!(has_backlog(&connect().existing().await.unwrap()).await);
     assert_eq!(new.runs("job").await.unwrap(), [], "a read-only connection copied records");
 
+    connect().await.unwrap().close().await;
+    assert_eq!(new.runs("job").await.unwrap(), [], "connecting or closing copied records");
+
     let both = connect().await.unwrap();
+    assert_eq!(both.carry_over(CarryOver::new().prefix("other")).await.unwrap().copied, 0);
+    assert_eq!(both.carry_over(CarryOver::new()).await.unwrap().copied, 2);
     assert!(!has_backlog(&both).await && !runs(&new, "monday").await);
     assert!(new.lock("report").try_acquire().await.unwrap().is_none());
 
@@ -217,7 +222,7 @@ async fn connect_and_close_carry_over_untouched_names() {
     assert!(has_backlog(&both).await);
     holder.release().await.unwrap();
     assert!(runs(&old, "tuesday").await);
-    both.close().await;
+    assert!(both.carry_over(CarryOver::new()).await.unwrap().is_complete());
     assert!(!runs(&new, "tuesday").await);
     sleep(hold + Duration::from_secs(1)).await;
     assert!(new.lock("report").try_acquire().await.unwrap().is_some());
@@ -227,8 +232,12 @@ async fn connect_and_close_carry_over_untouched_names() {
 async fn hold_of_a_permit_is_copied_once_and_broken_in_both_stores() {
     let Fleet { stores: [a, b], old, both, new } = Fleet::plain();
     old.semaphore("pool", 3).hold_at_least(TTL * 10).acquire().await.unwrap().release().await.unwrap();
-    for _ in 0..3 {
-        moving(&a, &b).close().await;
+    let copiers = [(); 3].map(|()| {
+        let locks = moving(&a, &b);
+        tokio::spawn(async move { locks.carry_over(CarryOver::new()).await })
+    });
+    for copier in copiers {
+        assert!(copier.await.unwrap().unwrap().is_complete());
     }
     let blocked = async |locks: &Locks| locks.inspect_in(Space::Permits, "pool").await.unwrap();
     assert_eq!([blocked(&old).await.len(), blocked(&both).await.len(), blocked(&new).await.len()], [1; 3]);
@@ -259,6 +268,93 @@ async fn fence_adopts_the_new_realm_without_admitting_a_stale_write() {
             stale.push(current);
         }
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn lease_that_was_extended_in_one_store_is_pending() {
+    let Fleet { old, both, .. } = Fleet::plain();
+    let holder = both.lock("deploy").fixed().acquire().await.unwrap().detach().unwrap();
+    assert!(both.carry_over(CarryOver::new()).await.unwrap().is_complete());
+
+    old.extend_holder("deploy", holder, TTL * 100).await.unwrap();
+    let report = both.carry_over(CarryOver::new()).await.unwrap();
+    assert!(report.pending.len() == 1 && has_backlog(&both).await, "{report:?}");
+    assert!(both.carry_over(CarryOver::new().back()).await.unwrap().is_complete());
+
+    both.extend_holder("deploy", holder, TTL * 100).await.unwrap();
+    assert!(both.carry_over(CarryOver::new()).await.unwrap().is_complete());
+}
+
+#[tokio::test(start_paused = true)]
+async fn renewed_leases_do_not_delay_a_carry_over() {
+    for Fleet { both, new, .. } in Fleet::all() {
+        let _leader = both.election("scheduler").campaign("first").await.unwrap();
+        let _other_service = new.lock("other").acquire().await.unwrap();
+        for _ in 0..5 {
+            sleep(TTL / 7).await;
+            let report = both.carry_over(CarryOver::new()).await.unwrap();
+            assert!(report.is_complete(), "{report:?}");
+        }
+        assert_eq!(both.carry_over(CarryOver::new().back()).await.unwrap().pending.len(), 1);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn record_that_one_store_deleted_stays_deleted() {
+    let Fleet { old, both, new, .. } = Fleet::plain();
+    // More periods than records and deletions are remembered.
+    for period in (0..150).map(|number| number.to_string()) {
+        assert!(runs(&both, &period).await);
+        sleep(Duration::from_secs(1)).await;
+    }
+    for (period, clears) in [("149", &old), ("148", &new), ("147", &both)] {
+        assert!(clears.clear_run("job", period).await.unwrap());
+        for locks in [&both, &old, &new] {
+            assert!(locks.runs("job").await.unwrap().iter().all(|run| run.period != period), "{period} came back");
+        }
+        assert!(runs(&both, period).await && !runs(&new, period).await && !runs(&old, period).await);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn clear_that_one_store_misses_is_completed() {
+    let stores = [(); 2].map(|()| Faulty::new(Arc::new(MemoryStore::new())));
+    let both = Locks::builder_of(moving_store(stores[0].clone(), stores[1].clone())).build();
+    assert!(runs(&both, "monday").await);
+    stores[1].script(Call::ReplaceRuns, [Disturbance::Fail]);
+    assert!(both.clear_run("job", "monday").await.unwrap());
+    for store in stores {
+        assert_eq!(Locks::builder_of(store).build().runs("job").await.unwrap(), []);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn mark_that_one_store_removed_stays_removed_and_leaves_no_text() {
+    let Fleet { old, both, new, .. } = Fleet::plain();
+    let is_told = async |locks: &Locks| {
+        locks.lock("ledger").detect_abandonment().run(async |guard| guard.abandoned_by().is_some()).await.unwrap()
+    };
+    for repairs in [&old, &new] {
+        both.lock("ledger").detect_abandonment().run(async |guard| guard.mark_abandoned()).await.unwrap();
+        assert!(is_told(repairs).await);
+        assert!(both.carry_over(CarryOver::new()).await.unwrap().is_complete());
+        assert_eq!([is_told(&new).await, is_told(&old).await, is_told(&both).await], [false; 3]);
+    }
+    // Pruning uses the real time of day, and each write may have been stamped a millisecond ahead of it.
+    std::thread::sleep(Duration::from_millis(100));
+    both.prune_runs(Duration::ZERO).await.unwrap();
+    assert_eq!(both.list_all().await.unwrap().records.unwrap(), []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn holder_that_does_no_work_leaves_the_previous_mark_to_be_cleared() {
+    let Fleet { both, .. } = Fleet::plain();
+    both.lock("ledger").detect_abandonment().run(async |guard| guard.mark_abandoned()).await.unwrap();
+    let refused = lock_core::internal::keep_previous_mark(both.lock("ledger")).acquire().await.unwrap();
+    assert!(refused.abandoned_by().is_some() && both.clear_abandoned("ledger").await.unwrap());
+    refused.waive_hold();
+    refused.release().await.unwrap();
+    assert_eq!(both.abandoned_by("ledger").await.unwrap(), None);
 }
 
 #[tokio::test]

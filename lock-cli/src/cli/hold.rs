@@ -182,6 +182,22 @@ pub(crate) enum OnAbandoned {
     Warn,
     /// Exit with code 65 until `leasehold clear --abandoned NAME` is run
     Fail,
+    /// Like warn, and every run that does not exit with 0 counts as abandoned
+    WarnStrict,
+    /// Like fail, and every run that does not exit with 0 counts as abandoned
+    FailStrict,
+}
+
+impl OnAbandoned {
+    /// True if the command does not start after an abandoned run.
+    pub(crate) fn refuses(self) -> bool {
+        matches!(self, OnAbandoned::Fail | OnAbandoned::FailStrict)
+    }
+
+    /// True if only a success removes the mark.
+    pub(crate) fn is_strict(self) -> bool {
+        matches!(self, OnAbandoned::WarnStrict | OnAbandoned::FailStrict)
+    }
 }
 
 #[derive(Debug, Args)]

@@ -6,6 +6,7 @@ mod fence;
 mod generate;
 mod hold;
 mod likely_mistakes;
+mod moving;
 mod once;
 mod operators;
 mod parse_error;
@@ -26,6 +27,7 @@ use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 pub(crate) use self::fence::{FenceAdopt, FenceCommand, FenceRaise, FenceRun, FenceShow, TokenArg};
 pub(crate) use self::generate::{Completions, Generate};
 pub(crate) use self::hold::{Elect, HoldOptions, OnAbandoned, OnFailure, Run};
+pub(crate) use self::moving::Move;
 pub(crate) use self::once::{Clear, Jobs, Once};
 pub(crate) use self::operators::{Break, Doctor, Init, Leader, List, Prune, Realm, Status, Stores, Wait};
 #[cfg(feature = "serve")]
@@ -100,6 +102,8 @@ pub(crate) enum Command {
     Torture(Torture),
     /// Create or migrate the store's tables; safe to repeat
     Init(Init),
+    /// Copy what only the old store of a move has; exit with 0 if that store can be dropped
+    Move(Move),
     /// Delete the records of locks and jobs that are no longer used
     Prune(Prune),
     /// Show the realm of the store's tokens, or start a new one after restoring a backup

@@ -47,7 +47,11 @@ pub(super) use {with_hold_options, with_hold_times};
 /// Sets all options of `run` on a plain lock.
 pub(super) fn with_run_options(lock: Lock, args: &Run, blocker: &Blocker) -> Lock {
     let lock = with_hold_times!(lock, args, blocker);
-    if args.on_abandoned.is_some() { lock.detect_abandonment() } else { lock }
+    match args.on_abandoned {
+        Some(reaction) if reaction.refuses() => leasehold::internal::keep_previous_mark(lock),
+        Some(_) => lock.detect_abandonment(),
+        None => lock,
+    }
 }
 
 /// Returns the time between SIGTERM and SIGKILL. It is limited to half of the TTL, or the command would get SIGTERM

@@ -5,6 +5,8 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use anstyle::{AnsiColor, Style};
+use leasehold::connecting::{CarryOver, CarryOverReport};
+use leasehold::internal::carry_over_finding;
 use leasehold::{ErrorKind, Finding, Guarantees, LeaseLimits, Locks, Severity, StoreUrl};
 use serde_json::{Value, json};
 
@@ -65,7 +67,16 @@ impl Diagnosis {
     async fn open(store_args: &StoreArgs, ttl: Duration, is_read_only: bool) -> Result<Diagnosis, Failure> {
         let locks =
             if is_read_only { super::locks(store_args).await? } else { super::prepared_locks(store_args).await? };
-        Diagnosis::of(&locks, ttl, is_read_only).await
+        if store::chosen(store_args)?.move_from.is_none() {
+            return Diagnosis::of(&locks, ttl, is_read_only).await;
+        }
+        let carried = carry_over_finding(carry_over(&locks, is_read_only).await);
+        let mut diagnosis = Diagnosis::of(&locks, ttl, is_read_only).await?;
+        // The store's own comparison has a time limit, which a large store exceeds.
+        diagnosis.findings.retain(|finding| finding.code != carried.code);
+        diagnosis.findings.insert(0, carried);
+        diagnosis.findings.sort_by_key(|finding| Reverse(finding.severity));
+        Ok(diagnosis)
     }
 
     pub(super) async fn of(locks: &Locks, ttl: Duration, is_read_only: bool) -> Result<Diagnosis, Failure> {
@@ -136,6 +147,14 @@ impl Diagnosis {
             "findings": self.findings.iter().map(finding).collect::<Vec<_>>(),
         })
     }
+}
+
+/// Copies in both directions, because `doctor` is not told which store will be dropped.
+async fn carry_over(locks: &Locks, is_read_only: bool) -> leasehold::Result<[CarryOverReport; 2]> {
+    let options = if is_read_only { CarryOver::new().read_only() } else { CarryOver::new() };
+    let forward = locks.carry_over(options.clone()).await?;
+    let back = locks.carry_over(options.back()).await?;
+    Ok([forward, back])
 }
 
 fn style(severity: Severity) -> Style {

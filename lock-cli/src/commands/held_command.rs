@@ -54,21 +54,21 @@ impl<'a> HeldCommand<'a> {
     /// Runs the command and releases the locks. Before running it again, check [`Lifecycle::stop_request`].
     pub(super) async fn run(&self, holding: Holding, lifecycle: &mut Lifecycle) -> Outcome {
         if let Err(refusal) = self.check_abandoned(&holding) {
-            // This keeps the dead holder's mark. So does a release that fails.
+            // No work was done, so the lock is not held for a minimum time.
             holding.waive_hold();
             let _ = lifecycle.release(holding, Work::NotStarted).await;
             return Outcome::Ended(Err(refusal));
         }
         let began = Instant::now();
         let leases = holding.leases();
-        let job = environment::describe(&holding, Job::new(self.command).env(environment::OUTER_STORE, &self.store));
+        let job = environment::describe(&holding, self.job());
         let length = self.at_most.map_or(leases.ttl(), |limit| limit.min(leases.ttl()));
         let policy = StopPolicy::new(length, self.grace);
         let ending = lifecycle.run(job, &leases, policy).await;
         if self.frees(&ending) {
             holding.waive_hold();
         }
-        if ending.as_ref().is_ok_and(Ending::is_abrupt) {
+        if self.keeps_mark(&ending) {
             holding.mark_abandoned();
         }
         let lease = Lease::new(leases.first_to_end().unwrap_or(&holding.first()));
@@ -96,11 +96,28 @@ impl<'a> HeldCommand<'a> {
         }
     }
 
+    /// The command, with the variables that describe the store to nested commands.
+    fn job(&self) -> Job {
+        let job = Job::new(self.command).env(environment::OUTER_STORE, &self.store);
+        match store::move_option() {
+            Some(old) => job.env(environment::OUTER_MOVE_TO, &self.store).env(environment::OUTER_MOVE_FROM, old),
+            None => job,
+        }
+    }
+
+    /// Returns true if the next holder must be told that this command did not finish its work.
+    fn keeps_mark(&self, ending: &Result<Ending, Failure>) -> bool {
+        if self.on_abandoned.is_some_and(OnAbandoned::is_strict) {
+            return matches!(work(ending, false), Work::Failed(_));
+        }
+        ending.as_ref().is_ok_and(Ending::is_abrupt)
+    }
+
     /// Warns of previous holders that ended without a release, or refuses to start after them.
     fn check_abandoned(&self, holding: &Holding) -> Result<(), Failure> {
         for (name, by) in holding.abandoned() {
             let text = format!("\"{name}\" was abandoned by {by}, which did not finish its work");
-            if self.on_abandoned == Some(OnAbandoned::Fail) {
+            if self.on_abandoned.is_some_and(OnAbandoned::refuses) {
                 let remedy = "check the protected data, then run `leasehold clear --abandoned` with this name";
                 return Err(Failure::new(status::ABANDONED, format!("{text}; {remedy}")));
             }

@@ -15,6 +15,7 @@ mod jobs;
 mod leader;
 mod lifecycle;
 mod list;
+mod move_store;
 mod name_status;
 mod obstacle;
 mod outage;
@@ -85,6 +86,7 @@ async fn dispatch(cli: Cli) -> Result<ExitCode, Failure> {
         Command::Torture(args) => return torture::run(args, store).await,
         Command::Fence(command) => return fence::run(command).await,
         Command::Init(args) => init::run(args, store).await?,
+        Command::Move(args) => move_store::run(args, store).await?,
         Command::Prune(args) => prune::run(args, store).await?,
         Command::Realm(args) => realm::run(args, store).await?,
     }
@@ -105,7 +107,7 @@ async fn locks_within(store: &StoreArgs, wait: &mut Option<Duration>) -> Result<
 /// Like [`locks`], but an unused bucket or namespace gets its realm and its test of conditional writes.
 async fn prepared_locks(store: &StoreArgs) -> Result<Locks, Failure> {
     let chosen = store::chosen(store)?;
-    // Only a connection that may write carries over the records of a move.
+    // The new store of a move may not exist yet.
     if chosen.store_url()?.scheme() == "sqlite" && chosen.move_from.is_none() {
         locks(store).await
     } else {

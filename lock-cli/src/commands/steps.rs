@@ -78,7 +78,7 @@ pub(crate) async fn release(args: Release, store_args: &StoreArgs) -> Result<(),
         Some(own) => end_lease(&locks, &name, own, &mut wait).await,
         None => Err(LossReason::NotHeld.into()),
     };
-    explain_loss(&locks, &name, released).await
+    explain_loss(&locks, &name, args.holder, released).await
 }
 
 async fn end_lease(locks: &Locks, name: &LockName, own: &HeldBy, wait: &mut Option<Duration>) -> Result<(), Error> {
@@ -99,15 +99,24 @@ async fn end_lease(locks: &Locks, name: &LockName, own: &HeldBy, wait: &mut Opti
 pub(crate) async fn extend(args: Extend, store_args: &StoreArgs) -> Result<(), Failure> {
     let name = store::name(&args.name)?;
     let locks = super::locks(store_args).await?;
-    explain_loss(&locks, &name, locks.extend_holder(&name, args.holder, args.ttl).await).await
+    explain_loss(&locks, &name, args.holder, locks.extend_holder(&name, args.holder, args.ttl).await).await
 }
 
 /// Adds the current holder to the error for a lease that is gone.
-async fn explain_loss(locks: &Locks, name: &LockName, result: leasehold::Result<()>) -> Result<(), Failure> {
+async fn explain_loss(
+    locks: &Locks,
+    name: &LockName,
+    holder: leasehold::Holder,
+    result: leasehold::Result<()>,
+) -> Result<(), Failure> {
     match result {
         Err(error) if error.kind() == ErrorKind::Lost => {
             let now = holders::inspect(locks, name).await?;
-            let text = format!("this holder no longer holds \"{name}\", which {}", output::held_by(&now));
+            let text = if now.iter().any(|by| by.holder == Some(holder) && !by.vacant) {
+                format!("this holder has \"{name}\" in only one store of the move; pass only that store")
+            } else {
+                format!("this holder no longer holds \"{name}\", which {}", output::held_by(&now))
+            };
             Err(Failure::new(status::LOST, text))
         }
         result => Ok(result?),

@@ -54,6 +54,22 @@ fn command_that_crashes_or_is_stopped_counts_as_abandoned() {
 }
 
 #[test]
+fn strict_mark_is_removed_only_by_exit_code_zero() {
+    let sandbox = Sandbox::new();
+    let run = |mode: &str, script: &str| sandbox.run(&["--on-abandoned", mode, "ledger"], script).end();
+    for script in ["sh -c 'kill -KILL $$'; exit $?", "exit 1", "kill -TERM $$"] {
+        run("warn-strict", script);
+        assert_eq!(run("fail-strict", "true").code, Some(65), "{script}");
+        let failed_repair = run("warn-strict", &format!("{REPORT}; exit 1"));
+        assert_ne!(failed_repair.out, "nobody\n", "{script}");
+        assert_ne!(run("warn-strict", REPORT).out, "nobody\n", "{script}");
+        assert_eq!(run("fail-strict", REPORT).out, "nobody\n", "{script}");
+    }
+    assert_eq!(sandbox.exec(&["run", "--on-abandoned", "fail-strict", "ledger", "./missing"]).code, Some(127));
+    assert_eq!(run("fail-strict", "true").code, Some(0), "a command that never started left a mark");
+}
+
+#[test]
 fn fail_refuses_until_the_mark_is_cleared() {
     let sandbox = Sandbox::new();
     let pid = kill_holder(&sandbox, &["--once-for", "monday"]);

@@ -26,6 +26,8 @@ mod init;
 mod input;
 mod loss;
 mod mistakes;
+#[cfg(all(feature = "postgres", feature = "redis"))]
+mod move_guide;
 mod moving;
 mod once;
 mod operators;

@@ -33,6 +33,40 @@ fn option_variable_and_profile_all_hold_both_stores() {
 }
 
 #[test]
+fn variable_applies_only_to_the_store_of_the_environment() {
+    let (sandbox, old) = sandbox();
+    let other = format!("sqlite:{}", sandbox.path("other.db").display());
+    let _holder = sandbox.run(&["--store", &old, "job"], &format!("echo yes > started; {UNTIL_GO}"));
+    sandbox.line("started");
+    let attempt = |store: &str| {
+        let mut command = sandbox.leasehold(&["run", "--try", "--store", store, "job", "true"]);
+        command.env("LEASEHOLD_MOVE_FROM", &old);
+        command
+    };
+    let end = |command: &mut std::process::Command| CommandOutput::of(command.output().unwrap());
+
+    assert_eq!(end(&mut attempt(&sandbox.store())).code, Some(75));
+    let unrelated = end(&mut attempt(&other));
+    assert!(unrelated.code == Some(0) && unrelated.err.contains("is ignored for"), "{unrelated:?}");
+    assert_eq!(end(attempt(&other).env_remove("LEASEHOLD_STORE")).code, Some(75));
+
+    let status = end(sandbox.leasehold(&["status", "--store", &old, "job"]).env("LEASEHOLD_MOVE_FROM", &old));
+    assert_eq!((status.code, status.err.as_str()), (Some(0), ""), "{status:?}");
+}
+
+#[test]
+fn nested_command_inherits_the_move_with_the_store() {
+    let (sandbox, old) = sandbox();
+    let _holder = sandbox.run(&["--store", &old, "job"], &format!("echo yes > started; {UNTIL_GO}"));
+    sandbox.line("started");
+    for (options, code) in [("", 75), ("--store \"$LEASEHOLD_STORE\"", 75), ("--store sqlite:other.db", 0)] {
+        let script = format!("\"$LEASEHOLD\" run --try {options} job true");
+        let result = sandbox.run(&["--move-from", &old, "outer"], &script).end();
+        assert_eq!(result.code, Some(code), "{options}: {result:?}");
+    }
+}
+
+#[test]
 fn status_and_doctor_show_both_stores() {
     let (sandbox, old) = sandbox();
     let holder = sandbox.run(&["--move-from", &old, "job"], &format!("echo yes > started; {UNTIL_GO}"));
@@ -80,11 +114,50 @@ fn procedure_of_the_guide_moves_a_job_and_a_fence() {
     assert_eq!(run(&old, "monday"), Some(0));
 
     let guide = include_str!("../../../docs/guides/changing-stores.md");
-    let lines = guide.split("```").find_map(|block| block.strip_prefix("sh\n")).unwrap();
-    let script = format!("leasehold() {{ \"$LEASEHOLD\" \"$@\"; }}; OLD='{old}' NEW='{new}'\n{lines}");
+    // The blocks of the way forward, without the SQL fence.
+    let blocks = guide.split("```").filter_map(|block| block.strip_prefix("sh\n")).take(3);
+    let lines: Vec<_> = blocks.flat_map(str::lines).filter(|line| !line.contains("psql")).collect();
+    let lines = lines.join("\n");
+    let script = format!("set -e; leasehold() {{ \"$LEASEHOLD\" \"$@\"; }}; OLD='{old}' NEW='{new}'\n{lines}");
     let moved = sandbox.run(&["operator"], &script).end();
-    assert!(moved.code == Some(0) && moved.out.contains("both stores have the same"), "{moved:?}");
+    assert!(moved.code == Some(0) && moved.out.contains("the old store can be dropped"), "{moved:?}");
     assert_eq!([run(&new, "monday"), run(&new, "tuesday"), run(&old, "friday")], [75, 0, 77].map(Some));
+}
+
+#[test]
+fn move_succeeds_only_if_the_store_can_be_dropped() {
+    let (sandbox, old) = sandbox();
+    let gate = |options: &[&str]| sandbox.exec(&[&["move", "--json", "--move-from", &old], options].concat());
+    assert_eq!(sandbox.exec(&["move"]).code, Some(64));
+    assert_eq!(gate(&[]).code, Some(78), "a mistyped path counts as an empty store");
+
+    assert_eq!(sandbox.exec(&["run", "--store", &old, "--once-for", "monday", "app/job", "true"]).code, Some(0));
+    let holder = sandbox.run(&["--store", &old, "straggler"], &format!("echo yes > started; {UNTIL_GO}"));
+    sandbox.line("started");
+    assert_eq!(gate(&["--prefix", "app/", "--read-only"]).code, Some(75));
+    let copied = gate(&["--prefix", "app/"]);
+    assert_eq!((copied.code, copied.json()["copied"].as_u64()), (Some(0), Some(1)), "{copied:?}");
+    let waiting = gate(&[]);
+    assert!(waiting.code == Some(75) && waiting.json()["pending"][0]["name"] == "straggler", "{waiting:?}");
+    assert_eq!(gate(&["--back"]).code, Some(0));
+    sandbox.go();
+    holder.end();
+    assert_eq!(gate(&[]).code, Some(0));
+}
+
+#[test]
+fn move_to_a_quorum_names_what_would_be_lost() {
+    let (sandbox, old) = sandbox();
+    assert_eq!(sandbox.exec(&["run", "--store", &old, "--once-for", "monday", "job", "true"]).code, Some(0));
+    let members = ["a", "b", "c"].map(|name| format!("sqlite:{}", sandbox.path(name).display()));
+    std::fs::write(sandbox.path("locks.toml"), format!("[locks.app]\nmembers = {members:?}\nmove-from = {old:?}"))
+        .unwrap();
+
+    let findings = sandbox.exec(&["doctor", "--config", "locks.toml"]).out;
+    assert!(findings.contains("capabilities") && !findings.contains("both stores have the same"), "{findings}");
+    let result = sandbox.exec(&["move", "--config", "locks.toml"]);
+    assert_eq!(result.code, Some(78), "{result:?}");
+    assert!(result.out.contains("lost: \"job\"") && result.out.contains("keeps no run records"), "{result:?}");
 }
 
 #[test]

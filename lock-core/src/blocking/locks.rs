@@ -381,6 +381,18 @@ impl<G: Guard> Locks<G> {
     }
 }
 
+/// # Changing stores
+impl<G: Guard> Locks<G> {
+    /// Copies what only the old store of a move has, and reports whether that store can be dropped.
+    ///
+    /// # Errors
+    ///
+    /// As [`crate::Locks::carry_over`].
+    pub fn carry_over(&self, options: crate::CarryOver) -> Result<crate::CarryOverReport> {
+        wait_for(self.0.carry_over(options))
+    }
+}
+
 /// # Abandoned locks
 impl<G: Guard> Locks<G> {
     /// Returns the holder that abandoned this lock, if no later one has taken over.

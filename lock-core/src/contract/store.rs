@@ -248,6 +248,12 @@ pub trait LockStore: Debug + Send + Sync + 'static {
         false
     }
 
+    /// Lets the core recognize a store of its own.
+    #[doc(hidden)]
+    fn as_any(&self) -> Option<&dyn std::any::Any> {
+        None
+    }
+
     /// Closes the store's open resources, for example so that a database file is self-contained.
     ///
     /// [`Locks::close`](crate::Locks::close) calls this last. It must not end leases or reject later calls:

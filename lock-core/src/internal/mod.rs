@@ -24,10 +24,11 @@ pub use self::simulated_time::{background_runtime, is_time_simulated};
 pub use self::unknown_answer::{UNKNOWN_ANSWER, is_interruption, opening_error};
 use crate::contract::Claim;
 pub use crate::contract::listing::listing_step;
+pub use crate::jobs::keep_previous_mark;
 pub use crate::kit::extra_connection::{ExtraConnection, SharedConnection};
 pub use crate::kit::keep_alive::KeepAlive;
 pub use crate::kit::sql::pools::shared_pools;
-pub use crate::moving::moving_store;
+pub use crate::moving::{carry_over_finding, moving_store};
 pub use crate::open::login::{CredentialHelper, Login, Reloading, Renewal};
 use crate::types::{Error, LockName};
 

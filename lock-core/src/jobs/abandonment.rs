@@ -1,6 +1,6 @@
 //! Telling the next holder that the previous one ended without a release.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use super::format::{Contents, Mark};
@@ -10,6 +10,7 @@ use crate::contract::StoreCall;
 use crate::locks::options::HasOptions as _;
 use crate::locks::{Guard, HeldLease, Lock, Locks, Marked};
 use crate::observe::Verb;
+use crate::sync::locked;
 use crate::types::{HeldBy, LockName, Result, Space};
 
 /// How long one attempt to release retries the removal of the mark.
@@ -41,20 +42,41 @@ impl<G: Guard> Lock<G> {
     /// ```
     #[must_use]
     pub fn detect_abandonment(mut self) -> Self {
-        self.options_mut().write_mark = Some(|lease| Box::pin(write_mark(lease)));
+        self.options_mut().write_mark = Some(|lease| Box::pin(write_mark(lease, PreviousMark::Replace)));
         self
     }
 }
 
-async fn write_mark(mut lease: HeldLease) -> Result<HeldLease> {
+/// Like [`Lock::detect_abandonment`], for a caller that does no work after a report. Its guard then leaves the previous
+/// mark in place, where an operator can clear it at any time.
+pub fn keep_previous_mark<G: Guard>(mut lock: Lock<G>) -> Lock<G> {
+    lock.options_mut().write_mark = Some(|lease| Box::pin(write_mark(lease, PreviousMark::Keep)));
+    lock
+}
+
+/// What a holder does with the mark of an earlier one.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum PreviousMark {
+    Replace,
+    Keep,
+}
+
+async fn write_mark(mut lease: HeldLease, treatment: PreviousMark) -> Result<HeldLease> {
     let log = RunLog { engine: lease.engine().clone(), name: lease.claim().name().clone() };
-    let (holder, info, token) = (lease.claim().holder(), lease.claim().info().clone(), lease.token().cloned());
-    // The first read finds the previous mark. Later ones may find this holder's, after a lost reply.
-    let previous = Arc::new(OnceLock::<Option<Mark>>::new());
+    let holder = lease.claim().holder();
+    let info = lease.claim().info().clone();
+    let token = lease.token().cloned();
+    let previous = Arc::new(Mutex::new(None::<Mark>));
+    // The mark of the latest attempt to write one.
+    let own = Arc::new(Mutex::new(None::<Mark>));
     let remove = {
-        let (log, previous) = (log.clone(), previous.clone());
+        let (log, previous, own) = (log.clone(), previous.clone(), own.clone());
         move |restores_previous: bool| -> StoreCall<()> {
-            let (log, restored) = (log.clone(), previous.get().cloned().flatten().filter(|_| restores_previous));
+            if locked(&own).is_none() {
+                return Box::pin(async { Ok(()) });
+            }
+            let log = log.clone();
+            let restored = if restores_previous { locked(&previous).clone() } else { None };
             let change = move |contents: &mut Contents| {
                 if contents.mark.as_ref().is_some_and(|mark| mark.holder == holder) {
                     contents.mark.clone_from(&restored);
@@ -68,14 +90,23 @@ async fn write_mark(mut lease: HeldLease) -> Result<HeldLease> {
     let now_ms = record::unix_millis(log.engine.clock.wall_time());
     // Each attempt changes the text, so only a confirmed write ends the retries.
     let change = |contents: &mut Contents| {
-        previous.get_or_init(|| contents.mark.clone());
+        let mut own = locked(&own);
+        // After a lost reply, a retry finds this holder's mark. After a refused write, the previous one may be cleared.
+        let is_own = own.is_some() && contents.mark.as_ref().is_some_and(|mark| mark.holder == holder);
+        if !is_own {
+            locked(&previous).clone_from(&contents.mark);
+            if treatment == PreviousMark::Keep && contents.mark.is_some() {
+                return;
+            }
+        }
         let written_ms = contents.mark.as_ref().map_or(0, |mark| mark.written_ms.wrapping_add(1)).max(now_ms);
-        contents.mark = Some(Mark { holder, info: info.clone(), token: token.clone(), written_ms });
+        *own = Some(Mark { holder, info: info.clone(), token: token.clone(), written_ms });
+        contents.mark.clone_from(&own);
     };
     log.update_contents(Some(lease.validity()), lease.validity().ttl(), change).await?;
     lease.validity().require()?;
     if let Some(marked) = &mut lease.marked {
-        marked.abandoned_by = previous.get().cloned().flatten().map(Mark::held_by);
+        marked.abandoned_by = locked(&previous).clone().map(Mark::held_by);
     }
     Ok(lease)
 }
@@ -96,7 +127,7 @@ impl<G: Guard> Locks<G> {
     }
 
     /// Removes the mark of a holder that [abandoned](Lock::detect_abandonment) this lock, so that the next holder gets
-    /// no report. Returns false if there was none. The mark of a live holder stays.
+    /// no report. Returns false if there was none, or if a new holder has taken it over. The mark of a live holder stays.
     ///
     /// # Errors
     ///
@@ -108,9 +139,12 @@ impl<G: Guard> Locks<G> {
     pub async fn clear_abandoned(&self, name: impl AsRef<str>) -> Result<bool> {
         let log = self.run_log(LockName::new(name)?);
         let Some(seen) = abandoned_mark(&log).await? else { return Ok(false) };
-        let change = |contents: &mut Contents| drop(contents.mark.take_if(|mark| *mark == seen));
-        log.update_contents(None, Locks::DEFAULT_CALL_TIMEOUT, change).await?;
-        Ok(true)
+        let change = |contents: &mut Contents| {
+            contents.mark.take_if(|mark| *mark == seen);
+            // A holder that has replaced the mark puts it back if its work fails.
+            contents.mark.is_none()
+        };
+        log.update_contents(None, Locks::DEFAULT_CALL_TIMEOUT, change).await
     }
 }
 

@@ -9,6 +9,7 @@ use super::format::Contents;
 use super::health::History;
 use super::identity;
 use super::log::RunLog;
+use super::merged;
 use super::pause::{Pause, Pauses};
 use super::record::{self, RunOutcome, RunRecord};
 use super::status::JobStatus;
@@ -245,6 +246,9 @@ async fn remove(log: &RunLog, seen: &[RunRecord]) -> Result<bool> {
 
 async fn prune(log: &RunLog, cutoff_ms: u64) -> Result<bool> {
     let seen = log.inspect().await?;
+    if seen.is_empty() {
+        merged::forget_old(log, &seen, cutoff_ms).await?;
+    }
     let last_use_ms = seen.runs.iter().map(RunRecord::last_use_ms).chain(seen.pauses.last_end_ms()).max();
     let is_idle = last_use_ms.is_some_and(|last_use_ms| last_use_ms <= cutoff_ms);
     if !is_idle || seen.runs.iter().any(|run| run.outcome == RunOutcome::Running) {

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use super::copies::Copies;
 use super::pause::Pauses;
 use super::record::{RunOutcome, RunRecord};
 use crate::contract::StoredRuns;
@@ -32,6 +33,8 @@ struct Stored<R> {
     pauses: Pauses,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     mark: Option<Mark>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    copies: Option<Copies>,
 }
 
 /// What the text of one name contains.
@@ -40,9 +43,16 @@ pub(crate) struct Contents {
     pub(crate) runs: Vec<RunRecord>,
     pub(crate) pauses: Pauses,
     pub(crate) mark: Option<Mark>,
+    /// Written only during a move. Other writers keep it as it is.
+    pub(crate) copies: Option<Copies>,
 }
 
 impl Contents {
+    /// True if there is no record, pause or mark.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.runs.is_empty() && self.pauses.is_empty() && self.mark.is_none()
+    }
+
     /// Combines the contents of two stores. Of two records of one period, it keeps the more advanced.
     pub(crate) fn merge(a: Contents, b: Contents) -> Contents {
         let progress = |run: &RunRecord| {
@@ -64,7 +74,8 @@ impl Contents {
         }
         runs.sort_by_key(|run| run.started_ms);
         let pauses = Pauses::merge(a.pauses, b.pauses);
-        Contents { runs, pauses, mark: a.mark.into_iter().chain(b.mark).max_by_key(|mark| mark.written_ms) }
+        let mark = a.mark.into_iter().chain(b.mark).max_by_key(|mark| mark.written_ms);
+        Contents { runs, pauses, mark, copies: None }
     }
 }
 
@@ -81,13 +92,13 @@ fn decode(name: &LockName, text: &str) -> Result<Contents> {
     let why = match serde_json::from_str(text) {
         Ok(Version { format }) if format != FORMAT => format!("they have format {format}; upgrade leasehold"),
         _ => match serde_json::from_str(text) {
-            Ok(Stored { mut runs, missed, skipped, pauses, mark, .. }) => {
+            Ok(Stored { mut runs, missed, skipped, pauses, mark, copies, .. }) => {
                 let mut not_started: Vec<(usize, RunRecord)> = missed.into_iter().chain(skipped).collect();
                 not_started.sort_by_key(|(at, _)| *at);
                 for (at, run) in not_started {
                     runs.insert(at.min(runs.len()), run);
                 }
-                return Ok(Contents { runs, pauses, mark });
+                return Ok(Contents { runs, pauses, mark, copies });
             }
             Err(error) => format!("{error}; delete them in the store"),
         },
@@ -96,7 +107,7 @@ fn decode(name: &LockName, text: &str) -> Result<Contents> {
 }
 
 /// Encodes the mark, the pauses and the most recent runs that fit; `None` if there is nothing to store.
-pub(crate) fn encode(Contents { runs, pauses, mark }: &Contents) -> Option<String> {
+pub(crate) fn encode(Contents { runs, pauses, mark, copies }: &Contents) -> Option<String> {
     let mut runs: Vec<_> = runs.iter().collect();
     // Runs that never started have their own limit, so that a long outage evicts no real run.
     for (was_started, limit) in [(true, RunRecord::KEPT), (false, MISSED_KEPT)] {
@@ -104,7 +115,7 @@ pub(crate) fn encode(Contents { runs, pauses, mark }: &Contents) -> Option<Strin
             evict(&mut runs, |run| run.was_started() == was_started);
         }
     }
-    while !runs.is_empty() || !pauses.is_empty() || mark.is_some() {
+    while !runs.is_empty() || !pauses.is_empty() || mark.is_some() || copies.is_some() {
         let stored = Stored {
             format: FORMAT,
             runs: runs.iter().copied().filter(|run| run.was_started()).collect(),
@@ -112,6 +123,7 @@ pub(crate) fn encode(Contents { runs, pauses, mark }: &Contents) -> Option<Strin
             skipped: with_positions(&runs, RunOutcome::Skipped),
             pauses: pauses.clone(),
             mark: mark.clone(),
+            copies: copies.clone(),
         };
         let text = serde_json::to_string(&stored).ok()?;
         if text.len() <= StoredRuns::MAX_BYTES || runs.is_empty() {

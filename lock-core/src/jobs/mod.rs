@@ -15,6 +15,7 @@
 //! | `status`, `health` | [`JobStatus`], and how it follows from the records |
 //! | `admin` | showing, pausing, clearing and pruning jobs |
 //! | `abandonment` | the mark that reports a dead holder to the next one; it is stored with the records |
+//! | `merged`, `copies` | merging the texts of the two stores of a move, so that a deletion stays deleted |
 
 // Rustdoc lists methods in the order of their modules, so those with the most common ones come first.
 mod work;
@@ -27,10 +28,12 @@ mod admin;
 
 mod abandonment;
 mod calendar;
+mod copies;
 pub(crate) mod format;
 mod health;
 mod identity;
 mod log;
+pub(crate) mod merged;
 mod passed;
 mod pause;
 mod record;
@@ -41,6 +44,7 @@ mod status;
 mod unfinished;
 mod warnings;
 
+pub use self::abandonment::keep_previous_mark;
 pub use self::calendar::{Period, Schedule};
 pub use self::job::Job;
 pub use self::record::{RunOutcome, RunRecord};

@@ -1,209 +1,229 @@
-//! Copies the run records and minimum holds that only one store has to the other.
-//!
-//! It copies in both directions, so that the deployments can also be undone in reverse order.
+//! [`Locks::carry_over`]: copies what only one store of a move has, and reports whether that store can be dropped.
 
+use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
 
 use super::Moving;
-use super::holders::pairs;
 use super::parts::{NEW, OLD};
-use super::runs::decode;
-use crate::contract::{Attempt, Claim, Finding, RunStore as _};
-use crate::jobs::format::{self, Contents};
-use crate::locks::settings::DEFAULT_TTL;
-use crate::observe::ClassMeter;
-use crate::types::{Effect, Error, FencingToken, HeldBy, Holder, HolderInfo, LockName, Offer, Result, Space};
+use super::report::{CarryOverReport, Outcome};
+use super::weaker;
+use crate::locks::{Guard, Lock, Locks};
+use crate::runtime;
+use crate::types::{Effect, Error, ErrorKind, HeldBy, LockName, Offer, Result, Space};
 
-const PAGE_SIZE: usize = 500;
 const MAX_CONCURRENT_NAMES: usize = 16;
+/// The time for one name, in call timeouts.
+const CALLS_PER_NAME: u32 = 4;
 
-/// The holder's description in a copied hold. A copy is never copied back, because stores round times up.
-const COPIED_HOLD: &str = "minimum hold, carried over";
-/// Not every store keeps that description, so the last moments of a hold are not copied either.
-const MIN_COPIED_HOLD: Duration = Duration::from_secs(1);
+/// The lock under which the holds of permits are copied. Two processes at once would each block a slot.
+const PERMITS_LOCK: &str = "leasehold move";
+const PERMITS_LOCK_TTL: Duration = Duration::from_secs(15);
 
-/// Whether a pass over the names copies, or only compares.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Pass {
-    Copy,
-    Check,
+/// The options of [`Locks::carry_over`].
+#[derive(Clone, Default)]
+pub struct CarryOver {
+    prefix: String,
+    is_back: bool,
+    is_read_only: bool,
+    on_progress: Option<Arc<dyn Fn(usize, usize) + Send + Sync>>,
 }
 
-impl Moving {
-    /// Copies what it can. Fails only if a retry may help.
-    pub(crate) async fn carry_over(&self) -> Result<()> {
-        if !self.copies {
-            return Ok(());
+impl CarryOver {
+    /// Copies all names from the old store to the new one.
+    pub fn new() -> CarryOver {
+        CarryOver::default()
+    }
+
+    /// Covers only the names that start with this prefix.
+    #[must_use]
+    pub fn prefix(mut self, prefix: impl Into<String>) -> CarryOver {
+        self.prefix = prefix.into();
+        self
+    }
+
+    /// Copies from the new store to the old one, to undo a move.
+    #[must_use]
+    pub fn back(mut self) -> CarryOver {
+        self.is_back = true;
+        self
+    }
+
+    /// Only compares the stores. What would be copied is reported as pending.
+    #[must_use]
+    pub fn read_only(mut self) -> CarryOver {
+        self.is_read_only = true;
+        self
+    }
+
+    /// Calls `report` with the number of names that are done, and the number of all names.
+    #[must_use]
+    pub fn on_progress(mut self, report: impl Fn(usize, usize) + Send + Sync + 'static) -> CarryOver {
+        self.on_progress = Some(Arc::new(report));
+        self
+    }
+}
+
+impl fmt::Debug for CarryOver {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("CarryOver")
+            .field("prefix", &self.prefix)
+            .field("is_back", &self.is_back)
+            .field("is_read_only", &self.is_read_only)
+            .finish_non_exhaustive()
+    }
+}
+
+/// # Changing stores
+impl<G: Guard> Locks<G> {
+    /// Copies the run records, abandonment marks and minimum holds of the old store of a
+    /// [move](crate::Connect::move_from) to the new one, and compares their leases.
+    ///
+    /// Call it when no process uses only the old store any more, and repeat it until the report
+    /// [is complete](CarryOverReport::is_complete). Processes may then drop the old store. If the new store does not
+    /// report how long a lease lasts, this waits up to 11 seconds to see that the lease is being renewed.
+    ///
+    /// ```
+    /// # use lock_core as leasehold;
+    /// # #[tokio::main(flavor = "current_thread")] async fn main() -> leasehold::Result<()> {
+    /// # let registry = leasehold::Registry::new().with(leasehold::MemoryDriver);
+    /// let both = registry.connect("memory:new").move_from("memory:old").await?;
+    /// let report = both.carry_over(leasehold::CarryOver::new().prefix("billing/")).await?;
+    /// assert!(report.is_complete());
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// As [`list`](Locks::list); [`InvalidConfig`](ErrorKind::InvalidConfig) if this handle has only one store.
+    ///
+    /// # Cancel safety
+    ///
+    /// What was copied stays, and another call copies the rest. A name whose hold was being copied may stay blocked
+    /// in the new store for 30 seconds.
+    pub async fn carry_over(&self, options: CarryOver) -> Result<CarryOverReport> {
+        let Some(moving) = self.engine().store.as_any().and_then(|store| store.downcast_ref::<Moving>()) else {
+            return Err(Error::invalid_config("there is no old store to carry over; set --move-from or move-from"));
+        };
+        let ttl = moving.guarantees.limits.longest_ttl.map_or(PERMITS_LOCK_TTL, |limit| limit.min(PERMITS_LOCK_TTL));
+        let permits_lock = self.unfenced().lock(PERMITS_LOCK).ttl(ttl).wait(4 * ttl);
+        let pass = Pass::new(moving, &options);
+        runtime::on_any_runtime(Box::pin(pass.run(Some(permits_lock)))).await
+    }
+}
+
+/// One pass over the names of the store that is to be dropped.
+pub(super) struct Pass<'m> {
+    pub(super) moving: &'m Moving,
+    options: &'m CarryOver,
+    /// The side that is to be dropped.
+    pub(super) from: usize,
+    /// The side that stays.
+    pub(super) to: usize,
+    pub(super) may_copy: bool,
+}
+
+/// What is compared under one name.
+#[derive(Clone, Copy)]
+enum Subject {
+    Records,
+    Holders(Space),
+}
+
+impl<'m> Pass<'m> {
+    pub(super) fn new(moving: &'m Moving, options: &'m CarryOver) -> Pass<'m> {
+        let (from, to) = if options.is_back { (NEW, OLD) } else { (OLD, NEW) };
+        Pass { moving, options, from, to, may_copy: !options.is_read_only }
+    }
+
+    /// Without `permits_lock`, this is the quick pass of a diagnosis, which waits for nothing.
+    pub(super) async fn run(&self, permits_lock: Option<Lock>) -> Result<CarryOverReport> {
+        let source = &self.moving.stores[self.from];
+        let mut listing = source.list_all(self.moving.call_timeout).await?;
+        let is_covered = |name: &LockName| name.as_str().starts_with(&self.options.prefix);
+        listing.locks.retain(|(name, _)| is_covered(name) && name.as_str() != PERMITS_LOCK);
+        listing.permits.retain(|(name, _)| is_covered(name));
+        let mut records = listing.records?;
+        records.retain(is_covered);
+        let has_permit_holds = listing.permits.iter().any(|(_, holders)| holders.iter().any(|by| by.vacant));
+
+        let mut report = CarryOverReport::new(
+            records.len() + listing.locks.len() + listing.permits.len(),
+            weaker::losses(&source.guarantees(), &self.moving.stores[self.to].guarantees()),
+        );
+        self.visit_all(Subject::Records, records, self.may_copy, &mut report).await?;
+
+        let can_hold = self.may_copy && self.moving.guarantees.offers.contains(Offer::Linger.into());
+        self.visit_all(Subject::Holders(Space::Locks), names_of(listing.locks), can_hold, &mut report).await?;
+
+        let can_hold_permits = can_hold && self.moving.guarantees.offers.contains(Offer::Permits.into());
+        let guard = match &permits_lock {
+            Some(lock) if can_hold_permits && has_permit_holds => Some(lock.acquire().await?),
+            _ => None,
+        };
+        let permits = names_of(listing.permits);
+        self.visit_all(Subject::Holders(Space::Permits), permits, guard.is_some(), &mut report).await?;
+        if let Some(guard) = guard {
+            guard.release().await?;
         }
-        for passed in [self.pass_over_runs(Pass::Copy).await, self.pass_over_holders(Pass::Copy).await] {
-            match passed {
-                Err(error) if error.is_retryable() => return Err(error),
-                Err(error) => tracing::warn!(%error, "could not carry over between the stores"),
-                Ok(_) => {}
+
+        let unverified = std::mem::take(&mut report.unverified);
+        if permits_lock.is_some() {
+            report.pending.extend(self.await_renewals(unverified).await?);
+        }
+        Ok(report)
+    }
+
+    async fn visit_all(
+        &self,
+        subject: Subject,
+        names: Vec<LockName>,
+        may_copy: bool,
+        report: &mut CarryOverReport,
+    ) -> Result<()> {
+        let pass = Pass { may_copy, ..*self };
+        for names in names.chunks(MAX_CONCURRENT_NAMES) {
+            let visits: Vec<_> = names.iter().map(|name| pass.visit(subject, name)).collect();
+            for (name, outcome) in names.iter().zip(join_all(visits).await) {
+                report.add(name, outcome?);
+            }
+            if let Some(on_progress) = &self.options.on_progress {
+                on_progress(report.visited, report.names);
             }
         }
         Ok(())
     }
 
-    /// The finding `carry-over`: whether a process could now drop either store.
-    pub(super) async fn backlog_finding(&self) -> Finding {
-        const CODE: &str = "carry-over";
-        let check = async {
-            Ok::<_, Error>((self.pass_over_runs(Pass::Check).await?, self.pass_over_holders(Pass::Check).await?))
+    async fn visit(&self, subject: Subject, name: &LockName) -> Result<Outcome> {
+        let visit = async {
+            match subject {
+                Subject::Records => self.carry_records(name).await,
+                Subject::Holders(space) => self.carry_holds(name, space).await,
+            }
         };
-        // The engine's timeout applies to the whole diagnosis.
-        let (runs, held) = match tokio::time::timeout(self.call_timeout / 4 * 3, check).await {
-            Ok(Ok(names)) => names,
-            Ok(Err(error)) => return Finding::warning(CODE, format!("unknown: {error}")),
-            Err(_) => return Finding::warning(CODE, "unknown: comparing the stores timed out; raise call-timeout"),
-        };
-        let describe = |what: &str, names: &[LockName]| {
-            let (first, count) = (names.first()?, names.len());
-            Some(format!("only one store has the {what} of \"{first}\" (names in all: {count})"))
-        };
-        let parts = [describe("run records", &runs), describe("lease or minimum hold", &held)];
-        let parts: Vec<_> = parts.into_iter().flatten().collect();
-        match parts.is_empty() {
-            true => Finding::info(CODE, "both stores have the same leases, minimum holds and run records"),
-            false => {
-                let text =
-                    format!("{}; wait and run `leasehold doctor` again before you drop a store", parts.join("; "));
-                Finding::warning(CODE, text)
+        let limit = self.moving.call_timeout.saturating_mul(CALLS_PER_NAME);
+        match tokio::time::timeout(limit, visit).await {
+            // A damaged record, or a name that the other store refuses, spares the other names.
+            Ok(Err(error)) if matches!(error.kind(), ErrorKind::Protocol | ErrorKind::InvalidConfig) => {
+                Ok(Outcome::Lost(error.to_string()))
             }
+            Ok(outcome) => outcome,
+            Err(_) => Err(Error::no_answer(format_args!("carrying over \"{name}\""), limit, Effect::None)),
         }
-    }
-
-    /// Returns the names whose records differ.
-    async fn pass_over_runs(&self, pass: Pass) -> Result<Vec<LockName>> {
-        if !self.guarantees.run_records {
-            return Ok(Vec::new());
-        }
-        let (mut after, mut differing) = (None, Vec::new());
-        loop {
-            let names = self.list_runs(after.as_ref(), PAGE_SIZE).await?;
-            for names in names.chunks(MAX_CONCURRENT_NAMES) {
-                let calls: Vec<_> = names.iter().map(|name| self.visit(name, self.compare_runs(name, pass))).collect();
-                differing.extend(join_all(calls).await.into_iter().collect::<Result<Vec<_>>>()?.into_iter().flatten());
-            }
-            after = names.get(PAGE_SIZE - 1).cloned();
-            if after.is_none() {
-                break;
-            }
-        }
-        Ok(differing)
-    }
-
-    /// Returns the names that only one store blocks.
-    async fn pass_over_holders(&self, pass: Pass) -> Result<Vec<LockName>> {
-        let has_permits = self.guarantees.offers.contains(Offer::Permits.into());
-        let mut differing = Vec::new();
-        for space in [Space::Locks, Space::Permits].into_iter().take(1 + usize::from(has_permits)) {
-            let mut after = None;
-            loop {
-                let page = self.list_sides(space, after.as_ref(), PAGE_SIZE).await?;
-                for (name, sides) in &page {
-                    let mut lone = one_sided(sides.clone());
-                    lone.retain(|(_, by)| pass == Pass::Check || by.vacant);
-                    if !lone.is_empty() {
-                        differing.extend(self.visit(name, self.compare_holders(name, space, &lone, pass)).await?);
-                    }
-                }
-                after = page.get(PAGE_SIZE - 1).map(|(name, _)| name.clone());
-                if after.is_none() {
-                    break;
-                }
-            }
-        }
-        Ok(differing)
-    }
-
-    /// Returns the name unless `is_equal` confirms it. A lasting error, such as a damaged record, spares other names.
-    async fn visit(&self, name: &LockName, is_equal: impl Future<Output = Result<bool>>) -> Result<Option<LockName>> {
-        let late = |_| Error::no_answer(format_args!("carrying over \"{name}\""), self.call_timeout, Effect::None);
-        match tokio::time::timeout(self.call_timeout, is_equal).await.map_err(late)? {
-            Ok(is_equal) => Ok((!is_equal).then(|| name.clone())),
-            Err(error) if error.is_retryable() => Err(error),
-            Err(error) => {
-                tracing::warn!(%name, %error, "could not carry over between the stores");
-                Ok(Some(name.clone()))
-            }
-        }
-    }
-
-    /// Returns true if both stores have the same records afterwards.
-    async fn compare_runs(&self, name: &LockName, pass: Pass) -> Result<bool> {
-        let texts = self.read_texts(name).await?;
-        let [old, new] = decode(name, &texts)?;
-        if old == new {
-            return Ok(true);
-        }
-        let all = Contents::merge(old.clone(), new.clone());
-        let holders = self.holders(name, Space::Locks).await?;
-        // A writer was between the two stores. Whoever holds the name now is counted as a lease.
-        let again = self.read_texts(name).await?;
-        if again != texts || pass == Pass::Check {
-            let [old, new] = decode(name, &again)?;
-            return Ok(old == new);
-        }
-        // A live holder on one store will remove its mark only there.
-        let is_live = all.mark.as_ref().is_some_and(|mark| mark.is_among(&holders));
-        let [old, new] = [old, new].map(|own| {
-            format::encode(&Contents {
-                runs: all.runs.clone(),
-                pauses: all.pauses.clone(),
-                mark: if is_live { own.mark } else { all.mark.clone() },
-            })
-        });
-        self.write_texts(name, None, &texts, [old.as_deref(), new.as_deref()]).await
-    }
-
-    /// Returns true if none of these entries is in only one store afterwards.
-    async fn compare_holders(
-        &self,
-        name: &LockName,
-        space: Space,
-        seen: &[(usize, HeldBy)],
-        pass: Pass,
-    ) -> Result<bool> {
-        // A second read skips those that were between the two stores, and has current times.
-        let mut lone = one_sided(self.both(|store| store.inspect(name, space)).await?);
-        lone.retain(|(_, now)| seen.iter().any(|(_, by)| (by.holder, by.vacant) == (now.holder, now.vacant)));
-        let may_copy = pass == Pass::Copy && self.guarantees.offers.contains(Offer::Linger.into());
-        let mut is_equal = true;
-        for (side, by) in lone {
-            is_equal &= match by.remaining.filter(|time| by.vacant && may_copy && *time >= MIN_COPIED_HOLD) {
-                Some(remaining) => self.copy_hold(if side == OLD { NEW } else { OLD }, name, &by, remaining).await?,
-                None => false,
-            };
-        }
-        Ok(is_equal)
-    }
-
-    /// Blocks the name in one store, by acquiring it and releasing it with a hold.
-    async fn copy_hold(&self, side: usize, name: &LockName, by: &HeldBy, remaining: Duration) -> Result<bool> {
-        let (store, limits) = (&self.stores[side], self.guarantees.limits);
-        let info = by.info.clone().unwrap_or_default();
-        let info = Arc::new(HolderInfo::new(info.host, info.pid, COPIED_HOLD));
-        let ttl = limits.longest_ttl.map_or(DEFAULT_TTL, |longest| longest.min(DEFAULT_TTL));
-        let holder = by.holder.unwrap_or_else(Holder::fresh);
-        let claim = Claim::of(holder, name.clone(), ttl, false, false, info, ClassMeter::none()).with_share(by.share);
-        let Attempt::Granted(lease) = store.request(&claim).await? else { return Ok(false) };
-        claim.set_token(lease.token.as_ref().map(FencingToken::number));
-        store.release(&claim, limits.longest_hold.map_or(remaining, |longest| longest.min(remaining))).await?;
-        Ok(true)
     }
 }
 
-/// Returns the entries that the other store lacks, each with its side.
-fn one_sided(sides: [Vec<HeldBy>; 2]) -> Vec<(usize, HeldBy)> {
-    let is_copy = |by: &HeldBy| by.vacant && by.info.as_ref().is_some_and(|info| info.text == COPIED_HOLD);
-    let lone = pairs(sides).into_iter().filter_map(|pair| match pair {
-        [Some(by), None] => Some((OLD, by)),
-        [None, Some(by)] => Some((NEW, by)),
-        _ => None,
-    });
-    lone.filter(|(_, by)| !is_copy(by)).collect()
+fn names_of(held: Vec<(LockName, Vec<HeldBy>)>) -> Vec<LockName> {
+    held.into_iter().map(|(name, _)| name).collect()
+}
+
+impl Moving {
+    /// Compares the stores in both directions.
+    pub(super) async fn compare(&self) -> Result<[CarryOverReport; 2]> {
+        let forward = CarryOver::new().read_only();
+        let back = forward.clone().back();
+        Ok([Pass::new(self, &forward).run(None).await?, Pass::new(self, &back).run(None).await?])
+    }
 }

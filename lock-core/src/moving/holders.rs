@@ -1,6 +1,6 @@
 //! The holders of two stores: showing them, their published values, and evicting them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -9,7 +9,8 @@ use futures_util::future::{select, try_join};
 use super::Moving;
 use super::parts::{NEW, OLD};
 use crate::contract::has_news;
-use crate::contract::{BreakMode, Claim, Eviction, LockStore, Publisher};
+use crate::contract::listing::listing_step;
+use crate::contract::{BreakMode, Claim, Eviction, Listing, LockStore, Publisher};
 use crate::types::{Effect, Error, ErrorKind, FencingToken, HeldBy, LockName, Result, Space};
 
 impl Moving {
@@ -52,23 +53,44 @@ impl Moving {
         after: Option<&LockName>,
         limit: usize,
     ) -> Result<Vec<(LockName, Vec<HeldBy>)>> {
-        let names = self.list_sides(space, after, limit).await?;
-        Ok(names.into_iter().map(|(name, [old, new])| (name, self.merge(old, new))).collect())
+        let pages = self.both(|store| self.scan(store, store.list(space, after, limit))).await?;
+        self.merge_lists(space, pages, limit).await
     }
 
-    /// Returns the next names that either store holds, with the holders in each.
-    pub(super) async fn list_sides(
+    pub(super) async fn list_all_of_both(&self, timeout: Duration) -> Result<Listing> {
+        let [old, new] = self.both(|store| store.list_all(timeout)).await?;
+        let locks = self.merge_lists(Space::Locks, [old.locks, new.locks], usize::MAX).await?;
+        let mut permits = Vec::new();
+        if self.has_permits() {
+            permits = self.merge_lists(Space::Permits, [old.permits, new.permits], usize::MAX).await?;
+        }
+        let records = match (old.records, new.records) {
+            _ if self.run_store().is_none() => Ok(Vec::new()),
+            (Ok(old), Ok(new)) => Ok(old.into_iter().chain(new).collect::<BTreeSet<_>>().into_iter().collect()),
+            (Err(error), _) | (_, Err(error)) => Err(error),
+        };
+        Ok(Listing::new(locks, permits, records))
+    }
+
+    /// Returns the first names that either store holds, with the holders of both.
+    async fn merge_lists(
         &self,
         space: Space,
-        after: Option<&LockName>,
+        lists: [Vec<(LockName, Vec<HeldBy>)>; 2],
         limit: usize,
-    ) -> Result<Vec<(LockName, [Vec<HeldBy>; 2])>> {
-        let pages = self.both(|store| self.scan(store, store.list(space, after, limit))).await?;
+    ) -> Result<Vec<(LockName, Vec<HeldBy>)>> {
         let mut names = BTreeMap::<_, [Vec<HeldBy>; 2]>::new();
-        for (side, page) in pages.into_iter().enumerate() {
-            page.into_iter().for_each(|(name, holders)| names.entry(name).or_default()[side] = holders);
+        for (side, list) in lists.into_iter().enumerate() {
+            for (name, holders) in list {
+                names.entry(name).or_default()[side] = holders;
+            }
         }
-        Ok(names.into_iter().take(limit).collect())
+        let mut merged = Vec::new();
+        for (name, [old, new]) in names.into_iter().take(limit) {
+            let holders = listing_step(self.call_timeout, self.without_waiters(&name, space, old, new)).await?;
+            merged.push((name, holders));
+        }
+        Ok(merged)
     }
 
     /// Applies the call timeout to a listing, unless its store limits each request.
@@ -147,7 +169,7 @@ impl Publisher for Moving {
 type Pair = [Option<HeldBy>; 2];
 
 /// Matches the entries of two stores. Those of only the new one come first, because the others may be waiting for them.
-pub(super) fn pairs([old, new]: [Vec<HeldBy>; 2]) -> Vec<Pair> {
+fn pairs([old, new]: [Vec<HeldBy>; 2]) -> Vec<Pair> {
     let mut new: Vec<_> = new.into_iter().map(Some).collect();
     let mut take = |is_match: &dyn Fn(&HeldBy) -> bool| new.iter_mut().find_map(|it| it.take_if(|it| is_match(it)));
     let mut matched = Vec::new();

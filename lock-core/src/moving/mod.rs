@@ -7,38 +7,43 @@
 //! | `renewal`, `convert` | renewing, upgrading and downgrading both leases |
 //! | `holders` | showing and evicting the holders of both stores |
 //! | `runs` | run records, which are read from both stores and written to both |
-//! | `carry_over` | copying what processes on only one store have left |
+//! | `carry_over` | the pass that copies what only one store has, before that store is dropped |
+//! | `carry_records`, `carry_holds`, `report` | its work on one name, and its result |
 //! | `weaker` | the guarantees that both stores have |
 
+mod carry_holds;
 mod carry_over;
+mod carry_records;
 mod convert;
 mod holders;
 mod parts;
 mod renewal;
+mod report;
 mod request;
 mod runs;
 mod weaker;
 
+use std::any::Any;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use futures_util::future::{join, join3, try_join};
 
+pub use self::carry_over::CarryOver;
 use self::parts::{NEW, OLD, Parts};
+pub use self::report::{CarryOverReport, carry_over_finding};
 use crate::contract::{
-    Attempt, BreakMode, Claim, Contention, Converter, Eviction, Fact, Finding, LockStore, Publisher, ReleaseOutcome,
-    RenewalBatch, RunStore, TokenRaiser,
+    Attempt, BreakMode, Claim, Contention, Converter, Eviction, Fact, Finding, Listing, LockStore, Publisher,
+    ReleaseOutcome, RenewalBatch, RunStore, TokenRaiser,
 };
 use crate::locks::settings::DEFAULT_CALL_TIMEOUT;
 use crate::sync::locked;
-use crate::types::{Clock, Error, Guarantees, HeldBy, LockName, Realm, Result, Space, WaitStyle};
+use crate::types::{Clock, Effect, Error, Guarantees, HeldBy, LockName, Realm, Result, Space, WaitStyle};
 
 /// The subjects of findings, by side.
 const SUBJECTS: [&str; 2] = ["old store", "new store"];
-
-/// The time that closing may spend on the last carry-over. The engine allows two seconds in all.
-const LAST_CARRY_OVER_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// Two stores as one. Its holders exclude those that use only the old store, and those that use only the new one.
 ///
@@ -49,8 +54,8 @@ pub(crate) struct Moving {
     guarantees: Guarantees,
     clock: Clock,
     call_timeout: Duration,
-    /// False for read-only tools, which copy nothing between the stores.
-    copies: bool,
+    /// Whether a read copies run records between the stores. It is false for tools, until they write some.
+    copies: AtomicBool,
 }
 
 /// Combines two open stores as [`Connect::move_from`](crate::Connect::move_from) does, for the conformance suite.
@@ -67,7 +72,7 @@ impl Moving {
         copies: bool,
     ) -> Moving {
         let guarantees = weaker::of(&old.guarantees(), &new.guarantees());
-        Moving { stores: [old, new], guarantees, clock, call_timeout, copies }
+        Moving { stores: [old, new], guarantees, clock, call_timeout, copies: copies.into() }
     }
 
     fn parts<'c>(&self, claim: &'c Claim) -> &'c Parts {
@@ -82,6 +87,25 @@ impl Moving {
 
     fn has_queue(&self) -> bool {
         self.guarantees.waiting == WaitStyle::Queued
+    }
+
+    async fn backlog_finding(&self) -> Finding {
+        // The engine's timeout applies to the whole diagnosis.
+        let limit = self.call_timeout / 4 * 3;
+        let compared = tokio::time::timeout(limit, Box::pin(self.compare())).await;
+        carry_over_finding(
+            compared.unwrap_or_else(|_| Err(Error::no_answer("comparing the stores", limit, Effect::None))),
+        )
+    }
+
+    /// The finding `capabilities`, if the new store lacks something that the old one has.
+    fn capabilities_finding(&self) -> Option<Finding> {
+        let losses = weaker::losses(&self.stores[OLD].guarantees(), &self.stores[NEW].guarantees());
+        if losses.is_empty() {
+            return None;
+        }
+        let losses: Vec<_> = losses.iter().map(ToString::to_string).collect();
+        Some(Finding::info("capabilities", format!("the new store is weaker than the old: {}", losses.join("; "))))
     }
 
     /// Makes a call to each store concurrently.
@@ -144,6 +168,10 @@ impl LockStore for Moving {
         self.stores.iter().all(|store| store.run_store().is_some()).then_some(self)
     }
 
+    fn has_permits(&self) -> bool {
+        self.stores.iter().all(|store| store.has_permits())
+    }
+
     async fn inspect(&self, name: &LockName, space: Space) -> Result<Vec<HeldBy>> {
         self.holders(name, space).await
     }
@@ -156,6 +184,10 @@ impl LockStore for Moving {
 
     async fn list(&self, space: Space, after: Option<&LockName>, limit: usize) -> Result<Vec<(LockName, Vec<HeldBy>)>> {
         self.list_both(space, after, limit).await
+    }
+
+    async fn list_all(&self, timeout: Duration) -> Result<Listing> {
+        self.list_all_of_both(timeout).await
     }
 
     fn bounds_scans(&self) -> bool {
@@ -174,6 +206,7 @@ impl LockStore for Moving {
         let (old, new, backlog) =
             join3(self.stores[OLD].diagnose(), self.stores[NEW].diagnose(), self.backlog_finding()).await;
         let mut findings = vec![backlog];
+        findings.extend(self.capabilities_finding());
         for (found, subject) in [old, new].into_iter().zip(SUBJECTS) {
             let found = found.unwrap_or_else(|error| vec![Finding::error("connection", error.to_string())]);
             findings.extend(found.into_iter().map(|finding| finding.about(subject)));
@@ -185,11 +218,11 @@ impl LockStore for Moving {
         self.stores.iter().any(|store| store.migrates_on_write())
     }
 
+    fn as_any(&self) -> Option<&dyn Any> {
+        Some(self)
+    }
+
     async fn close(&self) {
-        // A process on one store may have finished a job since this one connected.
-        if !matches!(tokio::time::timeout(LAST_CARRY_OVER_TIMEOUT, self.carry_over()).await, Ok(Ok(()))) {
-            tracing::debug!("the carry-over at closing did not finish");
-        }
         join(self.stores[OLD].close(), self.stores[NEW].close()).await;
     }
 }

@@ -1,7 +1,9 @@
 //! The run records of two stores.
 //!
 //! Processes on one store write only there, so a read merges both texts. A write replaces the old store's first, which
-//! decides between concurrent writers.
+//! decides between concurrent writers. [`Merged`] has the rules.
+
+use std::sync::atomic::Ordering;
 
 use async_trait::async_trait;
 use futures_util::future::try_join;
@@ -10,16 +12,17 @@ use super::Moving;
 use super::parts::{NEW, OLD};
 use crate::contract::{Claim, RunStore, StoredRuns};
 use crate::jobs::format::{self, Contents};
+use crate::jobs::merged::Merged;
 use crate::types::{Error, ErrorKind, LockName, Result};
 
 /// How often a read tries to copy records that others keep changing.
-const MAX_COPY_ATTEMPTS: usize = 5;
+pub(super) const MAX_COPY_ATTEMPTS: usize = 5;
 
 /// The text of one name in each store.
 pub(super) type Texts = [Option<StoredRuns>; 2];
 
 impl Moving {
-    fn runs_of(&self, side: usize) -> Result<&dyn RunStore> {
+    pub(super) fn runs_of(&self, side: usize) -> Result<&dyn RunStore> {
         let refusal = || Error::refused(ErrorKind::TooWeak, "one of the two stores does not keep run records");
         self.stores[side].run_store().ok_or_else(refusal)
     }
@@ -30,7 +33,7 @@ impl Moving {
     }
 
     /// Replaces the text of each store that does not have its new one yet. Returns false if a store refuses.
-    pub(super) async fn write_texts(
+    async fn write_texts(
         &self,
         name: &LockName,
         holder: Option<&Claim>,
@@ -48,15 +51,17 @@ impl Moving {
         Ok(true)
     }
 
-    /// Gives both stores the same runs. Each keeps its holder's mark, which a process on one store removes only there.
-    async fn copy_runs(&self, name: &LockName, texts: &Texts) -> Result<bool> {
-        let Ok([old, new]) = decode(name, texts) else { return Ok(true) };
-        if old.runs == new.runs {
-            return Ok(true);
-        }
-        let runs = Contents::merge(old.clone(), new.clone()).runs;
-        let [old, new] = [old, new].map(|own| format::encode(&Contents { runs: runs.clone(), ..own }));
-        self.write_texts(name, None, texts, [old.as_deref(), new.as_deref()]).await
+    /// Replaces the `merged` texts, so that they mean `contents`. Returns false if a store refuses.
+    pub(super) async fn write_merged(
+        &self,
+        name: &LockName,
+        holder: Option<&Claim>,
+        before: &Texts,
+        merged: &Merged,
+        contents: &Contents,
+    ) -> Result<bool> {
+        let [old, new] = merged.changed_to(contents, &self.clock).map(|own| format::encode(&own));
+        self.write_texts(name, holder, before, [old.as_deref(), new.as_deref()]).await
     }
 }
 
@@ -66,8 +71,10 @@ impl RunStore for Moving {
     async fn read_runs(&self, name: &LockName) -> Result<Option<StoredRuns>> {
         for _ in 0..MAX_COPY_ATTEMPTS {
             let texts = self.read_texts(name).await?;
-            if !self.copies || self.copy_runs(name, &texts).await? {
-                return Ok(merged(name, &texts).map(StoredRuns::new));
+            let Ok(merged) = merge(name, &texts) else { return Ok(damaged(name, &texts).map(StoredRuns::new)) };
+            let needs_copy = self.copies.load(Ordering::Relaxed) && !merged.is_settled();
+            if !needs_copy || self.write_merged(name, None, &texts, &merged, merged.contents()).await? {
+                return Ok(format::encode(&as_read(&merged)).map(StoredRuns::new));
             }
         }
         let text = format!("the run records of \"{name}\" kept changing while they were copied; try again");
@@ -81,11 +88,21 @@ impl RunStore for Moving {
         before: Option<&StoredRuns>,
         text: Option<&str>,
     ) -> Result<bool> {
+        // If only the old store takes this write, the read of the retry must complete it.
+        self.copies.store(true, Ordering::Relaxed);
         let texts = self.read_texts(name).await?;
-        if merged(name, &texts).as_ref() != before.map(|before| &before.text) {
+        let merged = merge(name, &texts);
+        let current = match &merged {
+            Ok(merged) => format::encode(&as_read(merged)),
+            Err(_) => damaged(name, &texts),
+        };
+        if current.as_ref() != before.map(|before| &before.text) {
             return Ok(false);
         }
-        self.write_texts(name, holder, &texts, [text; 2]).await
+        match (merged, format::decode_stored(name, text.map(StoredRuns::new).as_ref())) {
+            (Ok(merged), Ok(contents)) => self.write_merged(name, holder, &texts, &merged, &contents).await,
+            _ => self.write_texts(name, holder, &texts, [text; 2]).await,
+        }
     }
 
     async fn list_runs(&self, after: Option<&LockName>, limit: usize) -> Result<Vec<LockName>> {
@@ -100,19 +117,24 @@ impl RunStore for Moving {
     }
 }
 
-pub(super) fn decode(name: &LockName, texts: &Texts) -> Result<[Contents; 2]> {
-    Ok([format::decode_stored(name, texts[OLD].as_ref())?, format::decode_stored(name, texts[NEW].as_ref())?])
+pub(super) fn merge(name: &LockName, texts: &Texts) -> Result<Merged> {
+    let old = format::decode_stored(name, texts[OLD].as_ref())?;
+    let new = format::decode_stored(name, texts[NEW].as_ref())?;
+    Ok(Merged::new([old, new]))
 }
 
-/// The text that stands for both. One that cannot be parsed wins, because it must not count as "not run yet".
-fn merged(name: &LockName, texts: &Texts) -> Option<String> {
-    let text = |side: usize| texts[side].as_ref().map(|stored| stored.text.clone());
-    if text(OLD) == text(NEW) {
-        return text(OLD);
+/// The contents that a reader gets. The time of the last copy is left out unless there is nothing else, so that a copy
+/// does not look like a change.
+fn as_read(merged: &Merged) -> Contents {
+    let mut contents = merged.contents().clone();
+    if !contents.is_empty() {
+        contents.copies = None;
     }
-    match texts.each_ref().map(|stored| format::decode_stored(name, stored.as_ref())) {
-        [Ok(old), Ok(new)] => format::encode(&Contents::merge(old, new)),
-        [Err(_), _] => text(OLD),
-        [_, Err(_)] => text(NEW),
-    }
+    contents
+}
+
+/// The text that cannot be parsed. It stands for both, because it must not count as "not run yet".
+fn damaged(name: &LockName, texts: &Texts) -> Option<String> {
+    let stored = texts.iter().flatten().find(|stored| format::decode_stored(name, Some(stored)).is_err())?;
+    Some(stored.text.clone())
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::types::{ClockKind, Expiry, Faults, Guarantees, LeaseLimits, Offers};
+use crate::types::{ClockKind, Expiry, Faults, Guarantees, LeaseLimits, LeaseNeeds, Offer, Offers, Shortfall};
 
 /// Returns what both stores guarantee.
 pub(super) fn of(a: &Guarantees, b: &Guarantees) -> Guarantees {
@@ -27,6 +27,25 @@ pub(super) fn of(a: &Guarantees, b: &Guarantees) -> Guarantees {
         numeric_names: a.numeric_names || b.numeric_names,
         leases: Guarantees::NONE.leases,
     }
+}
+
+/// Returns what a program could rely on in the store `before`, and cannot in the store `after`.
+pub(super) fn losses(before: &Guarantees, after: &Guarantees) -> Vec<Shortfall> {
+    let limits = before.limits;
+    let has_holds = before.offers.contains(Offer::Linger.into());
+    let leases = LeaseNeeds {
+        shortest_ttl: Some(limits.shortest_ttl.unwrap_or_default()),
+        longest_ttl: Some(limits.longest_ttl.unwrap_or(Duration::MAX)),
+        longest_hold: has_holds.then_some(limits.longest_hold.unwrap_or(Duration::MAX)),
+        exact_hold: has_holds && !limits.stretches_hold,
+        outlives_process: !limits.ends_with_process && before.expiry != Some(Expiry::Connection),
+        individual_ttl: matches!(before.expiry, Some(Expiry::Ttl(_))),
+        upgrade_before_waiters: before.offers.contains(Offer::Upgrade.into()) && !before.upgrade_yields,
+        holder_times: before.holder_times,
+        any_name: !before.numeric_names,
+    };
+    // Another kind of expiry is no loss in itself.
+    after.shortfalls(&Guarantees { expiry: None, leases, ..*before })
 }
 
 fn expiry(a: Expiry, b: Expiry) -> Expiry {

@@ -94,8 +94,8 @@ impl<G: Guard> Connect<G> {
     ///
     /// The old store is acquired first. A lease is valid while it is valid in both, and the guarantees are those that
     /// both have. Tokens are the old store's, and [carry the new store's](crate::FencingToken::in_new_store).
-    /// Connecting and closing copy the run records and minimum holds that only one store has, unless the connection is
-    /// to [`existing`](Connect::existing) stores. The manual's guide to changing stores has the whole procedure.
+    /// A process merges the run records of the names that it uses. Call [`carry_over`](Locks::carry_over) for the rest
+    /// before the last deployment. The manual's guide to changing stores has the whole procedure.
     ///
     /// Connecting fails with [`InvalidConfig`](crate::ErrorKind::InvalidConfig) if both stores have the same realm,
     /// or if a quorum on one side has a member that the other side also uses.
@@ -139,9 +139,7 @@ impl<G: Guard> Connect<G> {
                 let new = self.open(&url, open_limit(&url), Some(new_side)).await?;
                 let old = self.open(&old_url, open_limit(&old_url), Some(old_side.clone())).await;
                 old_side.check()?;
-                let moving = Moving::new(old?, new, self.settings.clock.clone(), limit, !self.existing);
-                moving.carry_over().await?;
-                Arc::new(moving)
+                Arc::new(Moving::new(old?, new, self.settings.clock.clone(), limit, !self.existing))
             }
         };
         let Connect { registry, mut settings, .. } = self;

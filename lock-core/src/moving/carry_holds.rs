@@ -1,0 +1,186 @@
+//! Comparing the leases of one name, and carrying over its minimum holds.
+
+use std::cmp::Reverse;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::SUBJECTS;
+use super::carry_over::Pass;
+use super::report::{Outcome, Unverified};
+use crate::contract::listing::listing_step;
+use crate::contract::{Attempt, Claim};
+use crate::locks::settings::DEFAULT_TTL;
+use crate::observe::ClassMeter;
+use crate::types::{Expiry, FencingToken, HeldBy, Holder, HolderInfo, LockName, Result, Space};
+
+/// How much the remaining times of one lease or hold may differ, because stores round them to seconds.
+const ROUNDING: Duration = Duration::from_secs(2);
+/// The holder's description in a copied hold. A copy outlasts its original a little, and that rest is not copied back.
+const COPIED_HOLD: &str = "minimum hold, carried over";
+/// Not every store keeps that description, so the last moments of a hold are not copied either.
+const MIN_COPIED_HOLD: Duration = Duration::from_secs(1);
+/// How often leases are inspected for a renewal, at intervals of a second. The default TTL is renewed every ten.
+const RENEWAL_CHECKS: usize = 11;
+
+/// An entry of the store that is dropped, which the other store does not cover.
+struct Gap {
+    entry: HeldBy,
+    /// The remaining time of its counterpart, if it has one that ends too early.
+    covered_for: Option<Duration>,
+}
+
+/// The entries of one name in the store that is dropped, compared with the other store's.
+#[derive(Default)]
+struct Comparison {
+    gaps: Vec<Gap>,
+    unverified: Vec<Unverified>,
+    /// True if the other store has a lease that this one lacks. It may be about to become the counterpart of a hold.
+    has_other_lease: bool,
+}
+
+impl Pass<'_> {
+    pub(super) async fn carry_holds(&self, name: &LockName, space: Space) -> Result<Outcome> {
+        let mut comparison = self.compare_entries(name, space).await?;
+        if !comparison.gaps.is_empty() {
+            // A second look skips the requests, renewals and releases that were between the two stores.
+            let earlier = comparison.gaps;
+            comparison = self.compare_entries(name, space).await?;
+            comparison
+                .gaps
+                .retain(|gap| earlier.iter().any(|seen| seen.entry.holder == gap.entry.holder || gap.entry.vacant));
+        }
+        let mut outcome = Outcome::Same;
+        let mut pending = None;
+        for gap in &comparison.gaps {
+            let is_missing_hold = gap.entry.vacant && gap.covered_for.is_none();
+            let may_copy = self.may_copy && is_missing_hold && !comparison.has_other_lease;
+            if may_copy && self.copy_hold(name, &gap.entry).await? {
+                outcome = Outcome::Copied;
+            } else {
+                pending = Some(self.describe(gap));
+            }
+        }
+        Ok(match pending {
+            Some(why) => Outcome::Pending(why),
+            None if comparison.unverified.is_empty() => outcome,
+            None => Outcome::Unverified(comparison.unverified),
+        })
+    }
+
+    async fn compare_entries(&self, name: &LockName, space: Space) -> Result<Comparison> {
+        let source = &self.moving.stores[self.from];
+        let target = &self.moving.stores[self.to];
+        // The source is read first, so that a renewal between the reads can only make the target look longer.
+        let began = self.moving.clock.now();
+        let mut entries = source.inspect(name, space).await?;
+        let can_have_entries = space == Space::Locks || target.has_permits();
+        let mut others = if can_have_entries { target.inspect(name, space).await? } else { Vec::new() };
+        let now = self.moving.clock.now();
+        let tolerance = ROUNDING + now.since(began);
+        // Only a lease with its own TTL can have been extended by a process on one store.
+        let may_be_extended = matches!(source.guarantees().expiry, Some(Expiry::Ttl(_)));
+
+        // Holds have no holder to match them by, so the longest are paired first.
+        entries.sort_by_key(|entry| Reverse(entry.remaining));
+        others.sort_by_key(|entry| Reverse(entry.remaining));
+        let mut comparison = Comparison::default();
+        for entry in entries {
+            let Some(at) = others.iter().position(|other| is_counterpart(&entry, other)) else {
+                if !is_rest_of_copy(&entry) {
+                    comparison.gaps.push(Gap { entry, covered_for: None });
+                }
+                continue;
+            };
+            let other = others.remove(at);
+            if !entry.vacant && !may_be_extended {
+                continue;
+            }
+            match (entry.remaining, other.remaining) {
+                (Some(needed), Some(covered)) if covered.saturating_add(tolerance) < needed => {
+                    comparison.gaps.push(Gap { entry, covered_for: Some(covered) });
+                }
+                (Some(needed), None) if !entry.vacant => {
+                    let end = now.after(needed);
+                    comparison.unverified.push(Unverified { name: name.clone(), space, holder: entry.holder, end });
+                }
+                _ => {}
+            }
+        }
+        comparison.has_other_lease = others.iter().any(|other| !other.vacant);
+        Ok(comparison)
+    }
+
+    /// Blocks the name in the store that stays, by acquiring it and releasing it with a hold. Returns false unless the
+    /// copy lasts as long as the original.
+    async fn copy_hold(&self, name: &LockName, hold: &HeldBy) -> Result<bool> {
+        let Some(remaining) = hold.remaining.filter(|time| *time >= MIN_COPIED_HOLD) else { return Ok(false) };
+        let store = &self.moving.stores[self.to];
+        let limits = store.guarantees().limits;
+        let info = hold.info.clone().unwrap_or_default();
+        let info = Arc::new(HolderInfo::new(info.host, info.pid, COPIED_HOLD));
+        let ttl = limits.longest_ttl.map_or(DEFAULT_TTL, |longest| longest.min(DEFAULT_TTL));
+        let holder = hold.holder.unwrap_or_else(Holder::fresh);
+        let claim = Claim::of(holder, name.clone(), ttl, false, false, info, ClassMeter::none()).with_share(hold.share);
+        let Attempt::Granted(lease) = store.request(&claim).await? else { return Ok(false) };
+        claim.set_token(lease.token.as_ref().map(FencingToken::number));
+        let length = limits.longest_hold.map_or(remaining, |longest| longest.min(remaining));
+        store.release(&claim, length).await?;
+        Ok(length == remaining)
+    }
+
+    fn describe(&self, gap: &Gap) -> String {
+        let (source, target) = (SUBJECTS[self.from], SUBJECTS[self.to]);
+        let what = if gap.entry.vacant { "a minimum hold".to_owned() } else { format!("the lease of {}", gap.entry) };
+        let left = gap.entry.remaining.map(|time| format!(" has {} left and", in_seconds(time))).unwrap_or_default();
+        match gap.covered_for {
+            Some(time) => format!("{what}{left} ends after {} in the {target}; wait for it to end", in_seconds(time)),
+            None => format!("{what}{left} is only in the {source}; wait for it to end"),
+        }
+    }
+
+    /// Returns the leases that neither end nor are renewed soon. A holder that renews its lease does so in both stores.
+    pub(super) async fn await_renewals(&self, mut leases: Vec<Unverified>) -> Result<Vec<(LockName, String)>> {
+        let clock = &self.moving.clock;
+        for _ in 0..RENEWAL_CHECKS {
+            if leases.is_empty() {
+                break;
+            }
+            clock.sleep_until(clock.now().after(Duration::from_secs(1))).await;
+            for lease in std::mem::take(&mut leases) {
+                let sent = clock.now();
+                let inspect = self.moving.stores[self.from].inspect(&lease.name, lease.space);
+                let holders = listing_step(self.moving.call_timeout, inspect).await?;
+                let Some(by) = holders.iter().find(|by| by.holder == lease.holder && !by.vacant) else { continue };
+                let is_renewed = by.remaining.is_some_and(|time| sent.after(time) > lease.end.after(ROUNDING));
+                if !is_renewed {
+                    leases.push(lease);
+                }
+            }
+        }
+        let target = SUBJECTS[self.to];
+        let pending = leases.into_iter().map(|lease| {
+            let left = in_seconds(clock.until(lease.end));
+            (
+                lease.name,
+                format!("a lease has {left} left, which the {target} cannot confirm; wait for its renewal or end"),
+            )
+        });
+        Ok(pending.collect())
+    }
+}
+
+fn is_counterpart(entry: &HeldBy, other: &HeldBy) -> bool {
+    if entry.vacant {
+        return other.vacant && other.share.limit() == entry.share.limit();
+    }
+    entry.holder.is_some() && other.holder == entry.holder
+}
+
+fn is_rest_of_copy(entry: &HeldBy) -> bool {
+    let is_copy = entry.vacant && entry.info.as_ref().is_some_and(|info| info.text == COPIED_HOLD);
+    is_copy && entry.remaining.is_some_and(|time| time <= 2 * ROUNDING)
+}
+
+fn in_seconds(time: Duration) -> humantime::FormattedDuration {
+    humantime::format_duration(Duration::from_secs(time.as_secs().max(1)))
+}

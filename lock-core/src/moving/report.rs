@@ -1,0 +1,91 @@
+//! [`CarryOverReport`]: what a carry-over has copied, and what keeps a store from being dropped.
+
+use crate::contract::Finding;
+use crate::types::{Holder, LockName, Moment, Result, Shortfall, Space};
+
+/// The result of [`Locks::carry_over`](crate::Locks::carry_over).
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct CarryOverReport {
+    /// The number of names that were compared. A name with both records and holders counts twice.
+    pub names: usize,
+    /// How many of them were copied.
+    pub copied: usize,
+    /// The names that are not safe in the other store yet, each with what to wait for.
+    pub pending: Vec<(LockName, String)>,
+    /// The names that cannot be copied, each with the reason. Waiting does not help.
+    pub lost: Vec<(LockName, String)>,
+    /// What the store that stays lacks, compared with the one that is dropped. Only the application knows whether it
+    /// needs these, so they do not make the report incomplete.
+    pub shortfalls: Vec<Shortfall>,
+    pub(super) visited: usize,
+    pub(super) unverified: Vec<Unverified>,
+}
+
+/// The result for one name.
+pub(super) enum Outcome {
+    Same,
+    Copied,
+    Pending(String),
+    Lost(String),
+    Unverified(Vec<Unverified>),
+}
+
+/// A lease in both stores, of which the one that stays does not report the remaining time.
+#[derive(Clone, Debug)]
+pub(super) struct Unverified {
+    pub(super) name: LockName,
+    pub(super) space: Space,
+    pub(super) holder: Option<Holder>,
+    /// The latest time at which it ends in the other store, unless it is renewed.
+    pub(super) end: Moment,
+}
+
+impl CarryOverReport {
+    /// True if the store can be dropped without losing a record, a mark, a minimum hold or a lease.
+    pub fn is_complete(&self) -> bool {
+        self.pending.is_empty() && self.lost.is_empty()
+    }
+
+    pub(super) fn new(names: usize, shortfalls: Vec<Shortfall>) -> CarryOverReport {
+        CarryOverReport {
+            names,
+            copied: 0,
+            pending: Vec::new(),
+            lost: Vec::new(),
+            shortfalls,
+            visited: 0,
+            unverified: Vec::new(),
+        }
+    }
+
+    pub(super) fn add(&mut self, name: &LockName, outcome: Outcome) {
+        self.visited += 1;
+        match outcome {
+            Outcome::Same => {}
+            Outcome::Copied => self.copied += 1,
+            Outcome::Pending(why) => self.pending.push((name.clone(), why)),
+            Outcome::Lost(why) => self.lost.push((name.clone(), why)),
+            Outcome::Unverified(leases) => self.unverified.extend(leases),
+        }
+    }
+}
+
+/// The finding `carry-over`, from the reports of both directions: whether a process could now drop either store.
+pub fn carry_over_finding(reports: Result<[CarryOverReport; 2]>) -> Finding {
+    const CODE: &str = "carry-over";
+    let reports = match reports {
+        Ok(reports) => reports,
+        Err(error) => return Finding::warning(CODE, format!("unknown: {error}; run `leasehold move`")),
+    };
+    let lost = reports.iter().flat_map(|report| &report.lost);
+    let open: Vec<_> = lost.chain(reports.iter().flat_map(|report| &report.pending)).collect();
+    let Some((name, why)) = open.first() else {
+        return Finding::info(CODE, "both stores have the same leases, minimum holds and run records");
+    };
+    let count = open.len();
+    Finding::warning(
+        CODE,
+        format!("\"{name}\": {why} (names in all: {count}); run `leasehold move` before you drop a store"),
+    )
+}
