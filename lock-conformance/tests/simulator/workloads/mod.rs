@@ -4,6 +4,7 @@ mod callers;
 mod contenders;
 mod elections;
 mod jobs;
+mod moves;
 mod overload;
 mod sets;
 mod shutdown;
@@ -20,6 +21,7 @@ pub(crate) const ALL: &[&Workload] = &[
     &contenders::WORKLOAD,
     &elections::WORKLOAD,
     &jobs::WORKLOAD,
+    &moves::WORKLOAD,
     &overload::WORKLOAD,
     &sets::WORKLOAD,
     &shutdown::WORKLOAD,
