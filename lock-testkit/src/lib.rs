@@ -17,6 +17,7 @@
 //! | `folder.rs`, `disk.rs` | data directories; full disks and power loss |
 //! | `authority.rs` | certificates |
 //! | `proxy.rs` | a TCP proxy that holds, cuts, delays and loses replies |
+//! | `counting_proxy.rs` | a TCP proxy that counts round trips |
 //! | `server.rs` | operations that all servers share |
 //! | `release.rs` | current server releases |
 //! | `maintenance/` | the scenario that runs during routine operations |
@@ -30,6 +31,7 @@ mod cluster;
 mod compat;
 mod conclude;
 mod consul;
+mod counting_proxy;
 mod curl;
 mod daemon;
 mod disk;
@@ -63,6 +65,7 @@ pub use self::cluster::Cluster;
 pub use self::compat::*;
 pub use self::conclude::{Inconclusive, conclude, conclude_async};
 pub use self::consul::{Consul, ConsulServer};
+pub use self::counting_proxy::{CountingProxy, Traffic};
 pub use self::disk::Disk;
 pub use self::etcd::{Etcd, EtcdGrpcProxy, EtcdMember};
 pub use self::folder::new_folder;

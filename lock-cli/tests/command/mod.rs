@@ -41,6 +41,8 @@ mod recipes;
 mod redis;
 mod releases;
 mod repeat;
+#[cfg(all(feature = "etcd", feature = "postgres", feature = "redis", feature = "zk"))]
+mod round_trips;
 mod run;
 mod sandbox;
 mod schedules;

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join;
 use lock_core::internal::is_interruption;
 use lock_core::{Fact, Fault, Guarantees, LeaseLimits, Offers, Result};
 use zookeeper_client::{Client as ZkClient, Error as ZkError};
@@ -27,18 +28,32 @@ pub(crate) struct Ensemble {
     pub(crate) durable: Option<bool>,
 }
 
+/// The servers that the ensemble's configuration lists.
+pub(super) struct Members {
+    voters: Result<usize, String>,
+    is_standalone: bool,
+}
+
+impl Members {
+    /// A refused probe leaves its part unknown, and an interrupted one fails.
+    pub(super) async fn probe(client: &Arc<Client>) -> Result<Members> {
+        let (voters, standalone) = join(client.read_retrying(read_voters), client.read_retrying(is_standalone)).await;
+        Ok(Members {
+            voters: unless_interrupted(voters)?.unwrap_or_else(Err),
+            is_standalone: unless_interrupted(standalone)?.unwrap_or(false),
+        })
+    }
+}
+
 impl Ensemble {
-    /// Learns what it can about the servers. A refused probe leaves its part unknown, and an interrupted one fails.
-    pub(super) async fn probe(client: &Arc<Client>) -> Result<Ensemble> {
+    /// Completes what the first session has shown. Unless the tick is configured, this takes another session.
+    pub(super) async fn probe(client: &Arc<Client>, members: Members, longest: Duration) -> Result<Ensemble> {
         let config = client.config();
-        let longest = retry_unavailable(config.connect_timeout / 2, || client.longest_session()).await;
-        let longest = unless_interrupted(longest)?.ok();
         let tick = match config.tick {
             Some(tick) => tick,
-            None => probe_tick(client, longest).await?,
+            None => probe_tick(client, Some(longest), members.is_standalone).await?,
         };
-        let voters = unless_interrupted(client.read_retrying(read_voters).await)?.unwrap_or_else(Err);
-        Ok(Ensemble { voters, tick, longest_session: longest, durable: config.durable })
+        Ok(Ensemble { voters: members.voters, tick, longest_session: Some(longest), durable: config.durable })
     }
 
     /// Without a declaration there is no fact about `forceSync`: the client protocol does not show it, so its
@@ -81,10 +96,10 @@ fn unless_interrupted<T>(outcome: Result<T>) -> Result<Result<T, String>> {
     }
 }
 
-async fn probe_tick(client: &Arc<Client>, longest: Option<Duration>) -> Result<Duration> {
+async fn probe_tick(client: &Arc<Client>, longest: Option<Duration>, is_standalone: bool) -> Result<Duration> {
     let shortest = retry_unavailable(client.config().connect_timeout / 2, || client.shortest_session()).await?;
     let (tick, standalone) = (estimate_tick(shortest, longest), estimate_standalone_tick(shortest, longest));
-    if tick != standalone && unless_interrupted(client.read_retrying(is_standalone).await)?.unwrap_or(false) {
+    if tick != standalone && is_standalone {
         return Ok(standalone);
     }
     if is_tick_doubtful(shortest, longest) {

@@ -2,12 +2,13 @@
 
 use std::sync::{Arc, Mutex};
 
+use futures_util::future::try_join;
 use lock_core::internal::{FirstConnection, opening_error};
 use lock_core::kit::{Sessions, locked};
 use lock_core::{Clock, Error, ErrorKind, Result};
 use zookeeper_client::{Acl, Acls, Client as ZkClient, Error as ZkError, Permission};
 
-use super::guarantees::Ensemble;
+use super::guarantees::{Ensemble, Members};
 use crate::client::connect::is_authenticated;
 use crate::client::nodes::is_open_to_all;
 use crate::client::server_time::ServerTime;
@@ -18,24 +19,41 @@ use crate::layout::keys::Layout;
 use crate::protocol::Context;
 use crate::protocol::realm::RealmNode;
 
+/// Loads or creates the realm, and returns the ACL for new nodes.
+async fn prepare(client: &Arc<Client>, realm: &Arc<RealmNode>, base: &str) -> Result<Acls<'static>> {
+    let acls = node_acls(client, base).await?;
+    let (node, base) = (realm.clone(), base.to_owned());
+    let load = move |client: ZkClient| async move {
+        // Renewals need this request, which servers before 3.6 lack. It shares the round trip of the next.
+        let listed = client.list_ephemerals(&base);
+        let loaded = node.load_or_create(&client, &base, acls).await;
+        listed.await.reading("connecting")?;
+        Ok(loaded?)
+    };
+    client.read_retrying(load).await.map_err(opening_error)?;
+    Ok(acls)
+}
+
 pub(crate) async fn connect(config: ZkConfig, clock: &Clock) -> Result<(Context, Ensemble)> {
     let layout = Layout::new(&config.prefix)?;
     let realm = Arc::new(RealmNode::new(&layout));
     let client = Client::new(config, clock, realm.clone())?;
     let first = FirstConnection::new(client.config().has_explicit_connect_timeout());
     // A server must answer within a part of the session timeout, so an attempt can only be repeated, not extended.
-    if let Err(error) = first.connect(client.config().connect_timeout, |_| client.reader()).await {
-        return Err(tls::explain(error, client.config()).await);
-    }
-    let ensemble = Ensemble::probe(&client).await?;
-    let acls = node_acls(&client, layout.base()).await?;
-    let (node, base) = (realm.clone(), layout.base().to_owned());
-    let prepare = move |client: ZkClient| async move {
-        // Renewals need this request, which servers before 3.6 lack.
-        client.list_ephemerals(&base).await.reading("connecting")?;
-        Ok(node.load_or_create(&client, &base, acls).await?)
+    let longest_session = match first.connect(client.config().connect_timeout, |_| client.open_first()).await {
+        Ok(longest) => longest,
+        Err(error) => return Err(tls::explain(error, client.config()).await),
     };
-    client.read_retrying(prepare).await.map_err(opening_error)?;
+    let reads = try_join(Members::probe(&client), prepare(&client, &realm, layout.base()));
+    let limit = client.first_session_limit();
+    let Ok(answers) = tokio::time::timeout(limit, reads).await else {
+        let text = format!("ZooKeeper opened a session, but did not answer on it within {limit:?}");
+        return Err(Error::refused(ErrorKind::Unavailable, text));
+    };
+    let (members, acls) = answers?;
+    // Each session is closed before the next is opened, so that one free connection per server is enough.
+    client.close_reader().await;
+    let ensemble = Ensemble::probe(&client, members, longest_session).await?;
     realm.check_one_ensemble(&client).await?;
     let context = Context {
         client,

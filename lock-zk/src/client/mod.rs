@@ -4,6 +4,7 @@ pub(crate) mod batch;
 pub(crate) mod connect;
 pub(crate) mod heartbeat;
 pub(crate) mod nodes;
+mod reader;
 mod resolve;
 pub(crate) mod server_time;
 pub(crate) mod session;
@@ -11,15 +12,17 @@ pub(crate) mod session;
 pub(crate) mod tls;
 
 use std::future::ready;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use lock_core::kit::{SingleFlight, locked};
+use lock_core::kit::SingleFlight;
 use lock_core::{Clock, ErrorKind, Result, async_trait};
-use tokio::sync::Semaphore;
-use zookeeper_client::Client as ZkClient;
+use tokio::sync::{RwLock, Semaphore};
+use zookeeper_client::{Client as ZkClient, StateWatcher};
 
 use self::connect::{Dialer, MAX_SESSION_TTL, OpenedSession, READ_SESSION_TTL};
+use self::reader::ReadSession;
 use self::session::{Call, SessionClient, run_limited};
 use crate::config::ZkConfig;
 use crate::error::CallResult;
@@ -27,6 +30,10 @@ use crate::error::CallResult;
 /// The shortest TTL that is requested. A busy machine cannot open a shorter session in time.
 const MIN_REQUESTED_TTL: Duration = Duration::from_secs(1);
 const MAX_CONCURRENT_OPENS: usize = 16;
+/// The longest wait for a session to close before the next is opened.
+const MAX_CLOSE_WAIT: Duration = Duration::from_secs(1);
+/// The sessions on which a read is tried. That of a fixed lease ends with the lease, at any time.
+const MAX_READ_SESSIONS: usize = 3;
 /// The pause before a read is repeated.
 pub(crate) const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -36,22 +43,32 @@ pub(crate) trait SessionCheck: Send + Sync {
     async fn check(&self, client: &ZkClient) -> CallResult<()>;
 }
 
-/// Opens sessions, each with a dedicated connection, and keeps one for reads on which no lease depends.
+/// Opens sessions, each with a dedicated connection, and chooses one for the calls on which no lease depends.
 ///
 /// Sessions live on the background runtime, because their leases can outlive the caller's runtime.
 pub(crate) struct Client {
     dialer: Dialer,
     check: Arc<dyn SessionCheck>,
     open_permits: Arc<Semaphore>,
-    reader: Mutex<Option<SessionClient>>,
+    reader: ReadSession,
     opening_reader: SingleFlight<SessionClient>,
+    /// Read-locked while a session for leases is opened, so that reads wait for it instead of opening another.
+    opening: RwLock<()>,
+    /// The latest attempt to open a session for leases succeeded.
+    has_opened_for_leases: AtomicBool,
 }
 
 impl Client {
     pub(crate) fn new(config: ZkConfig, clock: &Clock, check: Arc<dyn SessionCheck>) -> Result<Arc<Client>> {
-        let (dialer, open_permits) = (Dialer::new(config, clock)?, Arc::new(Semaphore::new(MAX_CONCURRENT_OPENS)));
-        let (reader, opening_reader) = Default::default();
-        Ok(Arc::new(Client { dialer, check, open_permits, reader, opening_reader }))
+        Ok(Arc::new(Client {
+            dialer: Dialer::new(config, clock)?,
+            check,
+            open_permits: Arc::new(Semaphore::new(MAX_CONCURRENT_OPENS)),
+            reader: ReadSession::default(),
+            opening_reader: SingleFlight::default(),
+            opening: RwLock::default(),
+            has_opened_for_leases: AtomicBool::new(false),
+        }))
     }
 
     pub(crate) fn config(&self) -> &ZkConfig {
@@ -61,24 +78,80 @@ impl Client {
     /// Opens a session with the nearest TTL that the server grants. A detached one is not closed on drop, and
     /// lasts until it expires.
     pub(crate) async fn open(self: &Arc<Self>, ttl: Duration, is_detached: bool) -> Result<OpenedSession> {
-        self.open_with(move |_| ttl, is_detached, |opened| ready(Ok(opened))).await
+        let this = self.clone();
+        let opening = async move { this.open_checked(ttl, is_detached).await };
+        self.run_opening(self.config().connect_timeout, opening).await
     }
 
-    /// Opens a session and runs `then` on it, both within `connect_timeout`. `ttl` is given the number of
-    /// attempts that have timed out.
-    pub(crate) async fn open_with<T: Send + 'static, F: Call<T>>(
+    async fn open_checked(&self, ttl: Duration, is_detached: bool) -> CallResult<OpenedSession> {
+        let opened = self.dialer.open(|_| ttl, is_detached).await?;
+        self.check.check(&opened.client).await?;
+        Ok(opened)
+    }
+
+    /// Opens a session for leases and runs `establish` on it, both within `connect_timeout`. The session replaces a
+    /// dedicated read session.
+    pub(crate) async fn open_for_leases<T: Send + 'static, F: Call<(T, SessionClient)>>(
         self: &Arc<Self>,
-        ttl: impl Fn(u32) -> Duration + Send + 'static,
-        is_detached: bool,
-        then: impl FnOnce(OpenedSession) -> F + Send + 'static,
+        ttl: Duration,
+        is_fixed: bool,
+        establish: impl FnOnce(OpenedSession) -> F + Send + 'static,
     ) -> Result<T> {
         let this = self.clone();
         let opening = async move {
-            let opened = this.dialer.open(ttl, is_detached).await?;
-            this.check.check(&opened.client).await?;
-            then(opened).await
+            let _opening = this.opening.read().await;
+            // A program that takes one fixed lease after another would reopen the read session for each. It keeps
+            // that session while the servers have room for both.
+            let had_room = this.has_opened_for_leases.swap(false, Ordering::Relaxed);
+            if !is_fixed || !had_room {
+                this.close_reader().await;
+            }
+            // Decided before the check, whose `sync` then covers all that earlier reads have seen.
+            let takes_reads = this.reader.current().is_none();
+            let opened = this.open_checked(ttl, false).await?;
+            let (established, session) = establish(opened).await?;
+            if takes_reads {
+                this.reader.share(session);
+            }
+            this.has_opened_for_leases.store(true, Ordering::Relaxed);
+            Ok(established)
         };
         self.run_opening(self.config().connect_timeout, opening).await
+    }
+
+    /// Opens the first session, unchecked, and returns the longest session timeout that the servers grant.
+    ///
+    /// It is the read session until [`close_reader`](Client::close_reader), which must follow soon: after a
+    /// disconnect, calls wait for as long as that timeout.
+    pub(crate) async fn open_first(self: &Arc<Self>) -> Result<Duration> {
+        let this = self.clone();
+        let opening = async move { this.dialer.open(|_| MAX_SESSION_TTL, false).await };
+        let opened = self.run_opening(self.config().connect_timeout, opening).await?;
+        self.reader.set_dedicated(SessionClient::new(opened.client));
+        Ok(opened.ttl)
+    }
+
+    /// The time limit for the calls on the first session, in which one on an ordinary read session would have failed.
+    pub(crate) fn first_session_limit(&self) -> Duration {
+        self.config().connect_timeout + READ_SESSION_TTL * 3 / 2
+    }
+
+    /// Closes the read session, if it is a dedicated one.
+    pub(crate) async fn close_reader(&self) {
+        if let Some(states) = self.reader.end_dedicated() {
+            self.until_closed(states).await;
+        }
+    }
+
+    /// Waits briefly for the end of a session whose client was dropped, so that the next can have its connection.
+    async fn until_closed(&self, mut states: StateWatcher) {
+        let closed = async {
+            while !states.peek_state().is_terminated() {
+                states.changed().await;
+            }
+        };
+        // Without an answer the session expires, so there is nothing to report.
+        _ = tokio::time::timeout(MAX_CLOSE_WAIT.min(self.config().connect_timeout / 4), closed).await;
     }
 
     /// Makes a call on a temporary, unchecked session with one server.
@@ -89,7 +162,14 @@ impl Client {
         call: impl FnOnce(ZkClient) -> F + Send + 'static,
     ) -> Result<T> {
         let (this, server) = (self.clone(), server.to_owned());
-        self.run_opening(limit, async move { call(this.dialer.connect_to(server, limit).await?).await }).await
+        let calling = async move {
+            let client = this.dialer.connect_to(server, limit).await?;
+            let states = client.state_watcher();
+            Ok((call(client).await?, states))
+        };
+        let (answer, states) = self.run_opening(limit, calling).await?;
+        self.until_closed(states).await;
+        Ok(answer)
     }
 
     async fn run_opening<T: Send + 'static>(self: &Arc<Self>, limit: Duration, work: impl Call<T>) -> Result<T> {
@@ -103,28 +183,38 @@ impl Client {
     pub(crate) async fn shortest_session(self: &Arc<Self>) -> Result<Duration> {
         // The client waits for a server for only a part of the timeout that it requests.
         let ttl = |timeouts: u32| MIN_REQUESTED_TTL * 2_u32.saturating_pow(timeouts.saturating_sub(1));
-        self.open_with(ttl, false, |opened| ready(Ok(opened.ttl))).await
+        let this = self.clone();
+        let probe = async move {
+            let opened = this.dialer.open(ttl, false).await?;
+            Ok((opened.ttl, opened.client.state_watcher()))
+        };
+        let (shortest, states) = self.run_opening(self.config().connect_timeout, probe).await?;
+        self.until_closed(states).await;
+        Ok(shortest)
     }
 
     pub(crate) async fn longest_session(self: &Arc<Self>) -> Result<Duration> {
         Ok(self.open(MAX_SESSION_TTL, false).await?.ttl)
     }
 
-    /// Returns the read session, opening it if there is none or it has ended.
+    /// Returns the read session. If there is none or it has ended, opens a dedicated one.
     pub(crate) async fn reader(self: &Arc<Self>) -> Result<SessionClient> {
-        let current = |this: &Client| locked(&this.reader).clone().filter(SessionClient::may_be_alive);
-        if let Some(reader) = current(self) {
+        if let Some(reader) = self.reader.current() {
             return Ok(reader);
         }
         let this = self.clone();
-        let open = move || async move {
+        let opening = async move {
+            let _opening = this.opening.write().await;
             // Another opening may have just completed.
-            if let Some(reader) = current(&this) {
+            if let Some(reader) = this.reader.current() {
                 return Ok(reader);
             }
-            let reader = SessionClient::new(this.open(READ_SESSION_TTL, false).await?.client);
-            Ok(locked(&this.reader).insert(reader).clone())
+            let reader = SessionClient::new(this.open_checked(READ_SESSION_TTL, false).await?.client);
+            this.reader.set_dedicated(reader.clone());
+            Ok(reader)
         };
+        let this = self.clone();
+        let open = move || async move { this.run_opening(this.config().connect_timeout, opening).await };
         Box::pin(self.opening_reader.run(open)).await
     }
 
@@ -133,13 +223,14 @@ impl Client {
         self: &Arc<Self>,
         call: impl FnOnce(ZkClient) -> F + Clone + Send + 'static,
     ) -> Result<T> {
-        match self.reader().await?.call(call.clone()).await {
-            Err(failed) if failed.session_is_gone => {
-                locked(&self.reader).take();
-                Ok(self.reader().await?.call(call).await?)
+        for _ in 1..MAX_READ_SESSIONS {
+            let reader = self.reader().await?;
+            match reader.call(call.clone()).await {
+                Err(failed) if failed.session_is_gone => self.reader.forget(&reader),
+                answer => return Ok(answer?),
             }
-            answer => Ok(answer?),
         }
+        Ok(self.reader().await?.call(call).await?)
     }
 
     /// Like [`read`](Client::read), but retries for up to `connect_timeout` while the connection is lost.

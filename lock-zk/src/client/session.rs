@@ -94,6 +94,10 @@ impl SessionClient {
         locked(&self.client).as_ref().is_some_and(|client| !client.state().is_terminated())
     }
 
+    pub(super) fn is_same(&self, other: &SessionClient) -> bool {
+        Arc::ptr_eq(&self.client, &other.client)
+    }
+
     /// Ends the session once the requests in flight are answered. Calls that wait for a permit are not sent.
     pub(crate) fn close(&self) {
         self.permits.close();

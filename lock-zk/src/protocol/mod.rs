@@ -135,8 +135,9 @@ impl Context {
                 return Err(realm::stale_data().into());
             }
             latest_zxid.fetch_max(created, Ordering::AcqRel);
-            Ok(session)
+            let client = session.client.clone();
+            Ok((session, client))
         };
-        self.client.open_with(move |_| ttl, false, establish).await
+        self.client.open_for_leases(ttl, is_fixed, establish).await
     }
 }

@@ -136,6 +136,13 @@ impl ZkSession {
     }
 }
 
+impl Drop for ZkSession {
+    /// Reads may share the session, and must not keep its nodes alive.
+    fn drop(&mut self) {
+        self.client.close();
+    }
+}
+
 /// Closes a session that has expired locally, which its client would keep alive forever. Also ends it locally
 /// as soon as a server reports its expiry, so that its guards are lost immediately.
 async fn end_on_expiry(session: Weak<ZkSession>, mut states: StateWatcher) {

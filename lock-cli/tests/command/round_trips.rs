@@ -1,0 +1,110 @@
+//! The round trips and connections of one `run`.
+
+use std::time::Duration;
+
+use lock_testkit::fixture::{unique_etcd_url, unique_postgres_url, unique_zookeeper_url};
+use lock_testkit::{CountingProxy, RedisServer, Traffic, ZooKeeper};
+
+use super::sandbox::{Running, Sandbox, UNTIL_GO, until};
+
+const REPLY_DELAY: Duration = Duration::from_millis(50);
+/// A busy machine can only add round trips, so the cheapest of these runs counts.
+const RUNS: usize = 4;
+
+/// Returns the URL of the same store through a new proxy.
+fn counted(url: &str) -> (String, CountingProxy) {
+    let (_, rest) = url.split_once("127.0.0.1:").unwrap();
+    let port: u16 = rest.split(['/', '?']).next().unwrap().parse().unwrap();
+    let proxy = CountingProxy::to(port, REPLY_DELAY);
+    (url.replace(&format!(":{port}"), &format!(":{}", proxy.port())), proxy)
+}
+
+/// Measures `run job true` on a store that has been used before.
+fn cost_of_run(url: &str) -> Traffic {
+    let run = |url: String| {
+        let result = Sandbox::at(url).exec(&["run", "--wait", "1m", "job", "true"]);
+        assert_eq!(result.code, Some(0), "{result:?}");
+    };
+    run(url.to_owned());
+    let measure = |_| {
+        let (url, proxy) = counted(url);
+        run(url);
+        proxy.traffic()
+    };
+    let cost = (0..RUNS).map(measure).min().unwrap();
+    println!("{url}: {cost:?}");
+    cost
+}
+
+fn initialized_postgres_url() -> String {
+    let url = unique_postgres_url();
+    let created = Sandbox::at(url.clone()).exec(&["init"]);
+    assert_eq!(created.code, Some(0), "{created:?}");
+    url
+}
+
+#[test]
+fn run_on_redis_is_cheap() {
+    let server = RedisServer::start(&[]);
+    let cost = cost_of_run(&server.url());
+    assert!(cost.round_trips <= 7 && cost.connections == 1, "{cost:?}");
+}
+
+#[test]
+fn run_on_postgres_is_cheap() {
+    let cost = cost_of_run(&initialized_postgres_url());
+    assert!(cost.round_trips <= 16 && cost.connections == 1, "{cost:?}");
+}
+
+#[test]
+fn run_on_etcd_is_cheap() {
+    let cost = cost_of_run(&unique_etcd_url());
+    assert!(cost.round_trips <= 8 && cost.connections <= 2, "{cost:?}");
+}
+
+#[test]
+fn run_on_zk_is_cheap() {
+    let url = unique_zookeeper_url();
+    let cost = cost_of_run(&url);
+    assert!(cost.round_trips <= 13 && cost.connections <= 3, "{cost:?}");
+    let cost = cost_of_run(&format!("{url}?tick=2s"));
+    assert!(cost.round_trips <= 10 && cost.connections <= 2, "{cost:?}");
+}
+
+#[test]
+fn twelve_commands_take_turns_on_a_zk_that_admits_six_connections() {
+    let zookeeper = ZooKeeper::start_stock(1, &["maxClientCnxns=6"], &[]);
+    let sandbox = Sandbox::at(format!("zk://{}/app?tick=2s", zookeeper.endpoints()[0]));
+    let holder = sandbox.run(&["--wait", "10m", "job"], &format!("echo > held; {UNTIL_GO}"));
+    sandbox.line("held");
+    let start = |index| {
+        let log = std::fs::File::create(sandbox.path(&format!("log{index}"))).unwrap();
+        sandbox.run_with_stderr(&["--wait", "10m", "job"], "echo >> ran", log.into())
+    };
+    let waiters: Vec<Running> = (0..12).map(start).collect();
+    // Each of the other five connections must be enough for a place in the queue.
+    let is_queued = |index: &usize| sandbox.read(&format!("log{index}")).contains("held by");
+    until("five queued commands", || ((0..12).filter(is_queued).count() >= 5).then_some(()));
+    sandbox.go();
+    for command in waiters.into_iter().chain([holder]) {
+        let result = command.end();
+        assert_eq!(result.code, Some(0), "{result:?}");
+    }
+    assert_eq!(sandbox.read("ran").lines().count(), 12);
+}
+
+#[test]
+fn commands_need_one_zk_connection() {
+    let zookeeper = ZooKeeper::start_stock(1, &["maxClientCnxns=1"], &[]);
+    let sandbox = Sandbox::at(format!("zk://{}/app", zookeeper.endpoints()[0]));
+    for args in [
+        &["run", "--wait", "1m", "--hold-at-least", "2s", "job", "true"][..],
+        // It reads the vacancy and the servers' clock while it waits.
+        &["run", "--wait", "1m", "job", "true"],
+        &["run", "--wait", "1m", "--schedule", "* * * * *", "scheduled", "true"],
+        &["acquire", "--wait", "1m", "--ttl", "20s", "fixed"],
+    ] {
+        let result = sandbox.exec(args);
+        assert_eq!(result.code, Some(0), "{args:?}: {result:?}");
+    }
+}
