@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
 # Benchmarks every store beside its bare client and other locks, and generates docs/reference/performance.md.
 #
-#   scripts/compare.sh                      everything; under 12 minutes on a quiet machine, after the build
-#   scripts/compare.sh --minutes 30         allow more time; what has not started by the limit is left out
+#   scripts/compare.sh                      everything; about 25 minutes on a quiet machine, after the build
+#   scripts/compare.sh --minutes 60         allow more than 40; what has not started by the limit is left out
 #   scripts/compare.sh --page               only regenerate the page from docs/performance/figures.json
 #   scripts/compare.sh --store redis,etcd   only these stores
-#   scripts/compare.sh --only serial,fleet  only these workloads, of serial, names, fleet, held and crash
+#   scripts/compare.sh --only serial,fleet  only these workloads, of serial, names, fleet, command, overload, held and crash
 #   scripts/compare.sh --trial              one short turn with little warm-up, to check that everything works
 #
 # The published page comes from one whole run, so the last three write to target/performance instead.
@@ -13,7 +13,7 @@
 # `cargo bench -p store-benches --all-features --no-run` prints the path of a benchmark executable.
 #
 #   LEASEHOLD_BENCH_BASELINE  an earlier build's executable, measured as one more client but not shown on the page
-#   LEASEHOLD_BENCH_PROGRAM   the executable to run; nothing is then installed or built
+#   LEASEHOLD_BENCH_PROGRAM   the executable to run; nothing is then installed or built; ../leasehold is its command
 #   LEASEHOLD_BENCH_PEERS     the directory of the built peers, if not target/peers
 #   TMPDIR                    where the servers keep their data, by default /var/tmp; it should be on a disk
 set -euo pipefail
@@ -50,6 +50,7 @@ if [ "$measures" = 1 ]; then
     { type -P mvn && type -P javac; } >/dev/null ||
       echo "the JVM peers will be missing; as root, run: apt-get install maven default-jdk-headless"
     [ -n "${LEASEHOLD_BENCH_PEERS:-}" ] || benches/peers/build
+    cargo build --locked --release --package lock-cli
     cargo bench --locked --package store-benches --all-features --bench stores --no-run
     benchmark=(cargo bench --quiet --locked --package store-benches --all-features --bench stores --)
   fi

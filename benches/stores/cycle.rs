@@ -9,14 +9,24 @@ use crate::turns::{Outcome, Turn, WARM_UP_STEP};
 
 /// The number of tasks of [`Part::Names`](crate::store::Part::Names).
 pub(crate) const MANY_TASKS: usize = 64;
-const TURN: Duration = Duration::from_millis(300);
-const TURNS: usize = 3;
+
+/// The number of turns, and the length of each.
+fn turns(field: &Field) -> (usize, Duration) {
+    if field.schedule.is_trial {
+        (1, Duration::from_millis(300))
+    } else if field.store.is_main() {
+        (5, Duration::from_secs(2))
+    } else {
+        (3, Duration::from_secs(1))
+    }
+}
 
 pub(crate) fn run(field: &mut Field, tasks: usize) -> Vec<Outcome> {
     let clients = field.clients.clone().into_iter().filter(|client| client.cycles);
     let mut entrants: Vec<_> = clients.map(|client| (client, warm(field, client, tasks))).collect();
-    let outcomes = field.schedule.take_turns(TURNS, &mut entrants, |(client, contender)| {
-        Ok(Turn::from([("rate", rate(*client, contender, tasks, TURN)?)]))
+    let (count, length) = turns(field);
+    let outcomes = field.schedule.take_turns(count, &mut entrants, |(client, contender)| {
+        Ok(Turn::from([("rate", rate(*client, contender, tasks, length)?), ("seconds", length.as_secs_f64())]))
     });
     for (client, contender) in entrants.into_iter().flat_map(|(_, state)| state) {
         field.keep(client, contender);

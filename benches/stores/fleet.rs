@@ -14,6 +14,9 @@ use crate::worker::now;
 const WORK: Duration = Duration::from_millis(5);
 /// The numbers of processes, each with its number of turns. [`Fleets::Small`] has only the first.
 const SIZES: [(usize, usize); 2] = [(16, 3), (64, 2)];
+/// The main stores have this many more turns at each size, and windows of at least this length.
+const MAIN_EXTRA_TURNS: usize = 2;
+const MAIN_SHORTEST_WINDOW: Duration = Duration::from_secs(4);
 /// A window has room for this many rounds at the expected rate, so that it has at least three.
 const ROUNDS: f64 = 3.8;
 /// The shortest window, in TTLs. A lease is renewed after a third of its TTL.
@@ -48,6 +51,7 @@ pub(crate) fn run(
                 *entrant = Err(reason);
             }
         }
+        let turns = if field.store.is_main() { turns + MAIN_EXTRA_TURNS } else { turns };
         let outcomes = field.schedule.take_turns(turns, &mut fleets, |fleet| fleet.turn(field));
         if !outcomes.is_empty() {
             report(field, Some(processes), outcomes)?;
@@ -133,7 +137,9 @@ impl Fleet {
                 Duration::from_secs_f64(ROUNDS * self.size as f64 / self.rate).max(field.ttl().mul_f64(SHORTEST_WINDOW))
             }
         };
-        let window = window.min(LONGEST_WINDOW);
+        let is_long = field.store.is_main() && !field.schedule.is_trial;
+        let shortest = if is_long { MAIN_SHORTEST_WINDOW } else { Duration::ZERO };
+        let window = window.clamp(shortest, LONGEST_WINDOW);
         // The members start before the window and stop after it, so that the server is read under the same load.
         let lead_in = Duration::from_millis(20 + self.size as u64);
         let duration = lead_in + window + Duration::from_millis(50);

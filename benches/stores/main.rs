@@ -7,6 +7,7 @@
 //! client in `clients/`.
 
 mod clients;
+mod command;
 mod contender;
 mod cpu;
 mod crash;
@@ -17,6 +18,7 @@ mod field;
 mod fleet;
 mod held;
 mod options;
+mod overload;
 mod results;
 mod store;
 mod turns;
@@ -94,6 +96,8 @@ fn measure_part(field: &mut Field, part: Part, results: &mut Results) -> Result<
         Part::Fleet => return Ok(fleet::run(field, report)?),
         Part::Serial => cycle::run(field, 1),
         Part::Names => cycle::run(field, cycle::MANY_TASKS),
+        Part::Command => vec![command::run(field)],
+        Part::Overload => overload::run(field),
         Part::Held => vec![held::run(field)],
         Part::Crash => unreachable!("takeovers are measured last"),
     };

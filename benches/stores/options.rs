@@ -26,7 +26,7 @@ pub(crate) struct Options {
 impl Options {
     pub(crate) fn parse(arguments: &[String]) -> Result<Options, String> {
         let (mut stores, mut parts, mut data) = (Vec::new(), Vec::new(), None);
-        let (mut peers, mut is_trial, mut time_limit) = (false, false, Duration::from_secs(11 * 60));
+        let (mut peers, mut is_trial, mut time_limit) = (false, false, Duration::from_secs(40 * 60));
         let mut arguments = arguments.iter();
         while let Some(argument) = arguments.next() {
             let mut value = || arguments.next().ok_or_else(|| format!("{argument} needs a value"));

@@ -12,25 +12,39 @@ pub(crate) struct Store {
     pub(crate) clients: &'static [Client],
 }
 
+impl Store {
+    /// The main stores have every workload, and more and longer turns.
+    pub(crate) fn is_main(&self) -> bool {
+        self.parts == Part::ALL
+    }
+}
+
 /// A workload.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Part {
     Serial,
     Names,
     Fleet,
+    Command,
+    Overload,
     Crash,
     Held,
 }
 
 impl Part {
     /// `Held` is the last on its server, because it leaves its locks there. `Crash` gets a new server.
-    pub(crate) const ALL: &[Part] = &[Part::Serial, Part::Names, Part::Fleet, Part::Held, Part::Crash];
+    pub(crate) const ALL: &[Part] =
+        &[Part::Serial, Part::Names, Part::Fleet, Part::Command, Part::Overload, Part::Held, Part::Crash];
+    /// Without those that only the main stores have.
+    const COMMON: &[Part] = &[Part::Serial, Part::Names, Part::Fleet, Part::Held, Part::Crash];
 
     pub(crate) fn name(self) -> &'static str {
         match self {
             Part::Serial => "serial",
             Part::Names => "names",
             Part::Fleet => "fleet",
+            Part::Command => "command",
+            Part::Overload => "overload",
             Part::Crash => "crash",
             Part::Held => "held",
         }
@@ -92,8 +106,7 @@ pub(crate) const BASELINE: Client = Client::new(Program::Baseline, "baseline", "
 const ADVISORY_LOCK: Client = builtin("pg-advisory-lock", "`pg_advisory_lock`");
 const GET_LOCK: Client = builtin("get-lock", "`GET_LOCK`").only_in_fleets();
 
-/// The stores that `scripts/performance/summary.py` has aims for come first, because the time limit cuts off the
-/// end of a run.
+/// In the order of the run and of the page.
 pub(crate) const STORES: &[Store] = &[
     Store {
         name: "postgres",
@@ -106,7 +119,7 @@ pub(crate) const STORES: &[Store] = &[
         name: "mysql",
         title: "MariaDB",
         start: deployment::mysql,
-        parts: Part::ALL,
+        parts: Part::COMMON,
         clients: &[LEASEHOLD, builtin("bare-mysql", "two bare updates"), GET_LOCK],
     },
     Store {
@@ -120,7 +133,7 @@ pub(crate) const STORES: &[Store] = &[
         name: "consul",
         title: "Consul",
         start: deployment::consul,
-        parts: Part::ALL,
+        parts: Part::COMMON,
         clients: &[LEASEHOLD, builtin("bare-consul", "bare acquire, delete")],
     },
     Store {
@@ -167,14 +180,14 @@ pub(crate) const STORES: &[Store] = &[
         name: "sqlite",
         title: "SQLite",
         start: deployment::sqlite,
-        parts: Part::ALL,
+        parts: Part::COMMON,
         clients: &[LEASEHOLD, builtin("bare-sqlite", "two bare transactions")],
     },
     Store {
         name: "advisory",
         title: "PostgreSQL, advisory mode",
         start: deployment::advisory,
-        parts: Part::ALL,
+        parts: Part::COMMON,
         clients: &[LEASEHOLD.fleets(Fleets::Small), ADVISORY_LOCK.fleets(Fleets::Small)],
     },
     Store {

@@ -19,7 +19,7 @@ pub(crate) type Entrant<T> = (Client, Result<T, Reason>);
 pub(crate) const WARM_UP_STEP: Duration = Duration::from_millis(250);
 
 /// A workload gets no further turn once its turns have taken this long per client.
-const TIME_PER_CLIENT: Duration = Duration::from_secs(12);
+const TIME_PER_CLIENT: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Copy)]
 pub(crate) struct Schedule {

@@ -39,6 +39,10 @@ pub(crate) async fn serve<L: Lock>(version: &str, lock: impl Fn(String) -> L) ->
             ["contend", duration, work, name] => {
                 contend(lock(name.to_owned()), seconds(duration)?, seconds(work)?).await
             }
+            ["crowd", tasks, duration, work, limit, name] => {
+                let locks = (0..tasks.parse::<usize>()?).map(|_| lock(name.to_owned())).collect();
+                crowd(locks, seconds(duration)?, seconds(work)?, seconds(limit)?).await
+            }
             ["hold", count, prefix] => {
                 let locks = (0..count.parse()?).map(|number| lock(format!("{prefix}-{number}"))).collect();
                 hold(locks, &mut held).await
@@ -98,6 +102,38 @@ async fn contend<L: Lock>(lock: L, duration: Duration, work: Duration) -> Result
         answer += &format!(" {asked:.6} {granted:.6}");
     }
     Ok(answer)
+}
+
+/// Acquires, works and releases until the time is up, with one task per lock. A task gives up after `limit`, and calls
+/// again.
+async fn crowd<L: Lock>(locks: Vec<L>, duration: Duration, work: Duration, limit: Duration) -> Result<String> {
+    let start = Instant::now();
+    let count = locks.len() as f64;
+    let mut tasks = JoinSet::new();
+    for (task, lock) in locks.into_iter().enumerate() {
+        tasks.spawn(async move {
+            // Otherwise all would arrive and give up at the same moments.
+            tokio::time::sleep(limit.min(duration / 10).mul_f64(task as f64 / count)).await;
+            let (mut grants, mut timeouts) = (0_u64, 0_u64);
+            while start.elapsed() < duration {
+                let Ok(held) = tokio::time::timeout(limit, lock.acquire()).await else {
+                    timeouts += u64::from(start.elapsed() < duration);
+                    continue;
+                };
+                let held = held?;
+                if start.elapsed() < duration {
+                    grants += 1;
+                    tokio::time::sleep(work).await;
+                }
+                lock.release(held).await?;
+            }
+            Result::Ok((grants, timeouts))
+        });
+    }
+    let ended = tasks.join_all().await.into_iter().collect::<Result<Vec<_>>>()?;
+    let grants: u64 = ended.iter().map(|(grants, _)| grants).sum();
+    let timeouts: u64 = ended.iter().map(|(_, timeouts)| timeouts).sum();
+    Ok(format!("crowded {} {grants} {timeouts}", duration.as_secs_f64()))
 }
 
 /// Seconds on the wall clock, which processes in every language share.

@@ -31,6 +31,8 @@ from figures import (
 )
 
 FORMAT = 2
+CYCLES = {"1 task": "serial", "64 tasks on 64 names": "names"}
+NOT_MEASURED = "This run did not measure it."
 
 
 def table(header: list[str], lines: Iterable[list[str]]) -> str:
@@ -44,13 +46,19 @@ def by_client(rows: list[Row]) -> Iterable[tuple[list[str], list[Row]]]:
             yield [store if index == 0 else "", "**leasehold**" if client == "leasehold" else client], own
 
 
-def speedup(row: Row | None) -> str:
-    return with_range(row, "speedup", hundredths)
+def ratio_table(rows: list[Row], columns: dict[str, dict[str, object]]) -> str:
+    """leasehold's rate divided by each other client's. `columns` has the fields that select each column's row."""
+    lines = []
+    for store, of_store in grouped((row for row in rows if values(row, "speedup")), "store_title").items():
+        for index, (client, own) in enumerate(grouped(of_store, "client_title").items()):
+            cells = [with_range(find(own, **fields), "speedup", hundredths) for fields in columns.values()]
+            lines.append([store if index == 0 else "", f"leasehold ÷ {client}", *cells])
+    return table(["Store", "Ratio of rates", *columns], lines)
 
 
 def fleet_table(rows: list[Row]) -> str:
     columns: dict[str, Callable[[Row], str]] = {
-        "Speed-up": speedup,
+        "Grants per second": lambda row: with_range(row, "rate", count),
         "Calls per grant": lambda row: median(row, "calls", tenths),
         "Server CPU per grant, ms": lambda row: with_range(row, "server_cpu_ms", tenths),
         "Longest wait": longest_wait,
@@ -71,11 +79,42 @@ def fleet_table(rows: list[Row]) -> str:
 
 
 def cycle_table(rows: list[Row]) -> str:
-    def cells(row: Row | None) -> list[str]:
-        return [median(row, "rate", count), speedup(row)]
+    lines = (
+        names + [with_range(find(own, part=part), "rate", count) for part in CYCLES.values()]
+        for names, own in by_client(rows)
+    )
+    return table(["Store", "Client", *CYCLES], lines)
 
-    lines = (names + cells(find(own, part="serial")) + cells(find(own, part="names")) for names, own in by_client(rows))
-    return table(["Store", "Client", "1 task", "Speed-up", "64 tasks on 64 names", "Speed-up"], lines)
+
+def command_table(rows: list[Row]) -> str:
+    lines = (
+        [
+            row["store_title"],
+            median(row, "round_trips", count),
+            median(row, "connections", count),
+            with_range(row, "ms", count),
+        ]
+        for row in rows
+    )
+    return table(["Store", "Round trips", "Connections opened", "Time, ms"], lines) if rows else NOT_MEASURED
+
+
+def overload_table(rows: list[Row]) -> str:
+    columns = {
+        "4 callers, grants/s": ("patient_rate", count),
+        "200 callers, calls/s": ("offered", count),
+        "200 callers, grants/s": ("rate", count),
+        "Rate kept": ("kept", hundredths),
+    }
+    lines = ([row["store_title"], *(with_range(row, *column) for column in columns.values())] for row in rows)
+    return table(["Store", *columns], lines) if rows else NOT_MEASURED
+
+
+def turns(rows: list[Row]) -> str:
+    """How many turns these rows have, and how long they are."""
+    text = span([len(row["turns"]) for row in rows if "turns" in row], count, "turns")
+    seconds = [seconds for row in rows for seconds in values(row, "seconds")]
+    return f"{text} of {span(seconds, tenths, 's')}" if seconds else text
 
 
 def cost_table(rows: list[Row]) -> str:
@@ -108,11 +147,15 @@ def failures(rows: list[Row]) -> str:
 
 
 def span(found: list[float], show: Callable[[float], str], unit: str) -> str:
-    return f"{show(min(found))} to {show(max(found))} {unit}" if found else MISSING
+    if not found:
+        return MISSING
+    least, most = show(min(found)), show(max(found))
+    return f"{least} {unit}" if least == most else f"{least} to {most} {unit}"
 
 
 def render(run: dict[str, Any], rows: list[Row]) -> str:
     fleets = select(rows, part="fleet")
+    cycles = [row for row in rows if row.get("part") in CYCLES.values()]
     counters = {row["counter"]: row["store_title"] for row in reversed(fleets) if row["counter"]}
     peers = (row for row in rows if row.get("version") and not row["client"].startswith("bare-"))
     versions = {row["client_title"]: row["version"] for row in peers}
@@ -123,9 +166,14 @@ def render(run: dict[str, Any], rows: list[Row]) -> str:
         machine=f"{run['cores']} cores ({run['cpu']})",
         file_system=run["file_system"] or "an unknown file system",
         fleets=fleet_table(fleets),
-        windows=span([seconds for row in fleets for seconds in values(row, "seconds")], count, "s"),
+        fleet_ratios=ratio_table(fleets, {f"{size} processes": {"processes": size} for size in SIZES}),
+        fleet_turns=turns(fleets),
         delay=span([row["round_trip_ms"] for row in rows if row.get("round_trip_ms")], hundredths, "ms"),
-        cycles=cycle_table([row for row in rows if row.get("part") in ("serial", "names")]),
+        cycles=cycle_table(cycles),
+        cycle_ratios=ratio_table(cycles, {title: {"part": part} for title, part in CYCLES.items()}),
+        cycle_turns=turns(cycles),
+        command=command_table(select(rows, part="command")),
+        overload=overload_table(select(rows, part="overload")),
         costs=cost_table([row for row in rows if row.get("part") in ("held", "crash")]),
         counters="; ".join(f"{store}: {counter}" for counter, store in reversed(counters.items())) or MISSING,
         versions=", ".join(f"{client} {version}" for client, version in versions.items()),

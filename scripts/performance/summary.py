@@ -16,10 +16,14 @@ AT_MOST: list[Aim] = [
 ]
 AT_LEAST: list[Aim] = [
     ("PostgreSQL against the bare client, 1 task", "postgres", "bare-postgres", None, "speedup", 1.0),
-    ("PostgreSQL against pg_advisory_lock, 16 processes", "postgres", "pg-advisory-lock", 16, "speedup", 0.7),
+    ("PostgreSQL against pg_advisory_lock, 16 processes", "postgres", "pg-advisory-lock", 16, "speedup", 0.75),
+    ("PostgreSQL against pg_advisory_lock, 64 processes", "postgres", "pg-advisory-lock", 64, "speedup", 0.6),
+    ("etcd against the Lock RPC, 16 processes", "etcd", "lock-rpc", 16, "speedup", 0.9),
     ("MariaDB against GET_LOCK, 16 processes", "mysql", "get-lock", 16, "speedup", 0.7),
 ]
 MAX_WAIT = 3
+# A ratio whose range is wider than this share of its median says little.
+MAX_SPREAD = 0.15
 QUEUED_STORES = ["postgres", "mysql", "mysql-advisory", "consul", "kubernetes", "s3", "redis", "etcd", "sqlite", "zk"]
 
 
@@ -54,5 +58,15 @@ def extremes(rows: list[Row]) -> Iterator[str]:
             yield f"{label:8} {workload}: {ratio} on {row['store_title']} against {row['client_title']}{size}"
 
 
+def uncertain(rows: list[Row]) -> Iterator[str]:
+    for row in rows:
+        ratios = values(row, "speedup")
+        if ratios and max(ratios) - min(ratios) > MAX_SPREAD * statistics.median(ratios):
+            size = f" of {row['processes']}" if "processes" in row else ""
+            ratio = with_range(row, "speedup", hundredths)
+            yield f"{row['store_title']} against {row['client_title']}, {row['part']}{size}: {ratio}"
+
+
 def render(rows: list[Row]) -> str:
-    return "\n".join(["Aims:", *aims(rows), "", "leasehold's speed-up, for the README:", *extremes(rows)])
+    wide = [f"Ratios with a range above {MAX_SPREAD:.0%}:", *(list(uncertain(rows)) or ["none"])]
+    return "\n".join(["Aims:", *aims(rows), "", *wide, "", "leasehold's ratios, for the README:", *extremes(rows)])
