@@ -13,6 +13,7 @@ use lock_core::{
 };
 use tokio::task::JoinSet;
 
+use crate::admin::opening::{self, Opening};
 use crate::admin::{break_lock, diagnose, guarantees, inspect, list, observe};
 use crate::client::connect::Connector;
 use crate::client::failover::watch_sentinels;
@@ -121,22 +122,27 @@ impl RedisStore {
             tls.warn();
         }
         let mut cx = Context::new(&connector)?;
-        let servers = guarantees::probe(&cx).await?;
+        let Opening { servers, known } = opening::probe(&cx, &connector).await?;
         let _sentinel_watch = watch_sentinels(&connector)?;
         for finding in servers.iter().flat_map(|server| server.warnings(&cx.config)) {
             tracing::warn!(target: "leasehold", store = "redis", "{finding}");
         }
-        let mut realm_id = realm::read(&cx).await;
-        if realm_id.as_ref().is_err_and(|error| error.kind() == ErrorKind::Denied) {
-            cx.rights = Rights::ReadWithoutScripts;
-            realm_id = realm::read(&cx).await;
-        }
-        cx.tokens.adopt(&realm_id?);
-        // A transient failure must not disable the queue permanently. The scripts skip the queue if they are denied.
-        let access = guarantees::Access::probe(&cx).await;
+        let access = if let Some((realm_id, access)) = known {
+            cx.tokens.adopt(&realm_id);
+            Ok(access)
+        } else {
+            let mut realm_id = realm::read(&cx).await;
+            if realm_id.as_ref().is_err_and(|error| error.kind() == ErrorKind::Denied) {
+                cx.rights = Rights::ReadWithoutScripts;
+                realm_id = realm::read(&cx).await;
+            }
+            cx.tokens.adopt(&realm_id?);
+            guarantees::Access::probe(&cx).await
+        };
         if cx.rights == Rights::Write && access.as_ref().is_ok_and(|access| access.is_read_only) {
             cx.rights = Rights::Read;
         }
+        // A transient failure must not disable the queue permanently. The scripts skip the queue if they are denied.
         let has_queue = access.map_or_else(|error| is_interruption(&error), |access| access.allows_queue());
         let idle_timeouts = servers.iter().filter_map(|server| server.idle_timeout());
         let ping_interval = idle_timeouts.map(|timeout| timeout / 2).fold(KeepAlive::INTERVAL, Duration::min);

@@ -47,7 +47,8 @@ fn initialized_postgres_url() -> String {
 fn run_on_redis_is_cheap() {
     let server = RedisServer::start(&[]);
     let cost = cost_of_run(&server.url());
-    assert!(cost.round_trips <= 7 && cost.connections == 1, "{cost:?}");
+    assert!(cost.round_trips <= 4 && cost.connections == 1, "{cost:?}");
+    assert!(cost.bytes_sent < 4_000, "the scripts were sent again: {cost:?}");
 }
 
 #[test]

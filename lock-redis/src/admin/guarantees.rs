@@ -52,12 +52,18 @@ impl Access {
             let missing_commands = Vec::new();
             return Ok(Access { missing_commands, lacks_inbox: false, is_out_of_memory: false, is_read_only: true });
         }
+        Ok(Access::decode(cx, cx.client()?.run(Access::call(cx)).await?.parse()?))
+    }
+
+    pub(super) fn call(cx: &Context) -> Call {
         let key = cx.keys.realm();
-        let call = Call::new(&script::MISSING_PRIVILEGES, cx.keys.slot(&key), &[&key], &cx.queue.inbox);
-        let (missing_commands, has_inbox, is_out_of_memory): (Vec<String>, bool, bool) =
-            cx.client()?.run(call).await?.parse()?;
+        Call::new(&script::MISSING_PRIVILEGES, cx.keys.slot(&key), &[&key], &cx.queue.inbox)
+    }
+
+    pub(super) fn decode(cx: &Context, reply: (Vec<String>, bool, bool)) -> Access {
+        let (missing_commands, has_inbox, is_out_of_memory) = reply;
         let is_read_only = missing_commands.iter().any(|command| command == "+set");
-        Ok(Access { missing_commands, lacks_inbox: !has_inbox && cx.is_notified(), is_out_of_memory, is_read_only })
+        Access { missing_commands, lacks_inbox: !has_inbox && cx.is_notified(), is_out_of_memory, is_read_only }
     }
 
     /// A read-only user never waits, so its privileges do not weaken the store's guarantees.
@@ -91,12 +97,17 @@ pub(crate) async fn probe(cx: &Context) -> Result<Vec<ServerInfo>> {
             Probe::Down(_) => servers.push(ServerInfo::parse(&node.name, Vec::new())),
         }
     }
+    refuse_replicas(&servers)?;
+    Ok(servers)
+}
+
+pub(super) fn refuse_replicas(servers: &[ServerInfo]) -> Result<()> {
     if let Some(replica) = servers.iter().find(|server| server.is_replica) {
         // During a failover, an address leads to the demoted master for a while.
         let text = format!("{} is a read-only replica; use the address of its master", replica.name);
         return Err(Error::refused(ErrorKind::Unavailable, text));
     }
-    Ok(servers)
+    Ok(())
 }
 
 /// The code of the fact that no server can take over without the last writes.

@@ -6,5 +6,6 @@ pub(crate) mod guarantees;
 pub(crate) mod inspect;
 pub(crate) mod list;
 pub(crate) mod observe;
+pub(crate) mod opening;
 mod sentinels;
 mod without_scripts;

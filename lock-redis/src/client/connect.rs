@@ -1,7 +1,7 @@
 //! Opening connections: address, login, TLS, and finding the master through sentinels.
 
 use std::collections::HashMap;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
@@ -9,7 +9,7 @@ use lock_core::internal::FirstConnection;
 use lock_core::{Effect, Error, ErrorKind, Result};
 use redis::io::tcp::{TcpSettings, socket2::TcpKeepalive};
 use redis::{
-    AsyncConnectionConfig, Client, Cmd, ConnectionAddr, FromRedisValue, IntoConnectionInfo, ProtocolVersion,
+    AsyncConnectionConfig, Client, Cmd, ConnectionAddr, FromRedisValue, IntoConnectionInfo, Pipeline, ProtocolVersion,
     RedisConnectionInfo, RedisError, RedisResult,
 };
 
@@ -32,6 +32,9 @@ pub(crate) struct Connector {
     pub(super) first: Arc<FirstConnection>,
     /// The application's connection, which is used instead of new ones.
     pub(super) own: Option<Handle>,
+    /// Commands without effect, which the next connection sends with its own queries. It then loads the scripts only
+    /// if one of these commands lacks its script.
+    pub(crate) opening_queries: Arc<Mutex<Option<Pipeline>>>,
 }
 
 impl Connector {
@@ -54,7 +57,7 @@ impl Connector {
         let (tls, primary) = (TlsSettings::load(&config)?, (!config.is_cluster()).then(Arc::default));
         let is_own = config.topology == Topology::OwnConnection;
         let first = Arc::new(FirstConnection::new(is_own || config.has_explicit_connect_timeout()));
-        Ok(Connector { config, endpoint, tls, primary, first, own: None })
+        Ok(Connector { config, endpoint, tls, primary, first, own: None, opening_queries: Arc::default() })
     }
 
     /// The same settings for another server.

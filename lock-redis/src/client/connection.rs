@@ -2,7 +2,7 @@
 
 use std::ops::{Deref, DerefMut};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
 use futures_util::FutureExt as _;
@@ -19,6 +19,7 @@ use super::endpoint::Endpoint;
 use super::primary::Primary;
 use super::watch::{Channel, Subscriptions};
 use crate::error::{self, CallError};
+use crate::layout::server_info::ServerInfo;
 
 /// The most channels in one `SUBSCRIBE`.
 const MAX_SUBSCRIBE_BATCH: usize = 512;
@@ -120,6 +121,15 @@ pub(crate) struct Connection {
     /// The server's retention, if it has any, and when that was read. Reading it once is enough, because a restart
     /// ends the connection.
     pub(super) retention: OnceLock<(Retention, Instant)>,
+    /// Set if it has sent the connector's opening queries.
+    pub(crate) opening_replies: Mutex<Option<OpeningReplies>>,
+}
+
+/// What a store's first connection has learnt.
+pub(crate) struct OpeningReplies {
+    pub(crate) server: ServerInfo,
+    /// The replies to the opening queries, which may be errors.
+    pub(crate) answers: Vec<Value>,
 }
 
 impl Connection {

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::pin::pin;
 use std::sync::{Arc, Mutex, Weak};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use futures_util::FutureExt as _;
 use futures_util::future::join_all;
@@ -11,9 +11,10 @@ use lock_core::internal::SharedConnection as _;
 use lock_core::kit::locked;
 use lock_core::runtime::background;
 use lock_core::{Error, ErrorKind, Result, Retention};
+use redis::{Pipeline, Value};
 
 use super::connect::Connector;
-use super::connection::{Connection, Role};
+use super::connection::{Connection, OpeningReplies, Role};
 use super::watch::Subscriptions;
 use crate::error;
 use crate::layout::script::AT_CONNECT;
@@ -186,6 +187,7 @@ impl Server {
             subscribing: role.subscription_batcher(),
             is_stalled: false.into(),
             retention: Default::default(),
+            opening_replies: Mutex::default(),
         });
         if self.traffic == Traffic::Scripts {
             let run_id = self.prepare(&connection).await?.run_id;
@@ -200,21 +202,36 @@ impl Server {
         Ok(connection)
     }
 
-    /// Reads the server's state and settings, and loads the scripts, in one round trip.
+    /// Reads the server's state and settings, and loads the scripts, in one round trip. A store's first connection
+    /// sends its opening queries instead of the scripts, which the server usually has.
     async fn prepare(&self, connection: &Connection) -> Result<ServerInfo> {
-        const ACTION: &str = "inspecting the server and loading scripts";
-        let (mut pipeline, config) = (ServerInfo::queries(), &self.connector.config);
+        let config = &self.connector.config;
+        let opening_queries = locked(&self.connector.opening_queries).take();
+        let mut pipeline = ServerInfo::queries();
         let query_count = pipeline.len();
-        for script in AT_CONNECT {
-            pipeline.cmd("SCRIPT").arg("LOAD").arg(&*script.text());
+        match &opening_queries {
+            Some(queries) => append(&mut pipeline, queries),
+            None => append_script_loads(&mut pipeline),
         }
-        let answers = connection.within(ACTION, self.response_timeout, connection.send_pipeline(&pipeline)).await;
-        let mut answers = answers.map_err(|failure| failure.classify(&self.name, ACTION))?;
+        let asked = SystemTime::now();
+        let mut answers = self.ask(connection, &pipeline).await?;
+        let mut others = answers.split_off(query_count.min(answers.len()));
         // Only a refusal is tolerated. A server that refuses a query has no known retention, and no vote in a quorum.
-        // Without `SCRIPT`, as behind some proxies, each script is loaded by its first `EVAL`.
-        error::check_not_interrupted(&self.name, ACTION, &answers)?;
-        answers.truncate(query_count);
-        let server = ServerInfo::parse(&self.name, answers);
+        error::check_not_interrupted(&self.name, PREPARING, &answers)?;
+        let server = ServerInfo::read(&self.name, asked, answers);
+        if let Some(queries) = opening_queries {
+            if others.iter().any(lacks_script) {
+                let mut again = redis::pipe();
+                append_script_loads(&mut again);
+                append(&mut again, &queries);
+                let mut loaded = self.ask(connection, &again).await?;
+                others = loaded.split_off(AT_CONNECT.len().min(loaded.len()));
+            }
+            *locked(&connection.opening_replies) = Some(OpeningReplies { server: server.clone(), answers: others });
+        } else {
+            // Without `SCRIPT`, as behind some proxies, each script is loaded by its first `EVAL`.
+            error::check_not_interrupted(&self.name, PREPARING, &others)?;
+        }
         match server.mode.as_deref() {
             Some("cluster") if !config.is_cluster() => {
                 return Err(Error::invalid_config(self.connector.endpoint.cluster_hint()));
@@ -232,4 +249,27 @@ impl Server {
         }
         Ok(server)
     }
+
+    async fn ask(&self, connection: &Connection, pipeline: &Pipeline) -> Result<Vec<Value>> {
+        let answers = connection.within(PREPARING, self.response_timeout, connection.send_pipeline(pipeline)).await;
+        answers.map_err(|failure| failure.classify(&self.name, PREPARING))
+    }
+}
+
+const PREPARING: &str = "inspecting the server and loading scripts";
+
+fn append(pipeline: &mut Pipeline, commands: &Pipeline) {
+    for command in commands.cmd_iter() {
+        pipeline.add_command(command.clone());
+    }
+}
+
+fn append_script_loads(pipeline: &mut Pipeline) {
+    for script in AT_CONNECT {
+        pipeline.cmd("SCRIPT").arg("LOAD").arg(&*script.text());
+    }
+}
+
+fn lacks_script(answer: &Value) -> bool {
+    answer.clone().extract_error().is_err_and(|error| error.code() == Some("NOSCRIPT"))
 }
