@@ -54,7 +54,7 @@ fn run_on_redis_is_cheap() {
 #[test]
 fn run_on_postgres_is_cheap() {
     let cost = cost_of_run(&initialized_postgres_url());
-    assert!(cost.round_trips <= 16 && cost.connections == 1, "{cost:?}");
+    assert!(cost.round_trips <= 6 && cost.connections == 1, "{cost:?}");
 }
 
 #[test]

@@ -5,7 +5,7 @@ use lock_core::kit::sql::connections_finding;
 use lock_core::{Finding, Guarantees, Realm, Result};
 use sqlx::Row as _;
 
-use crate::admin::guarantees::{ServerStatus, probe};
+use crate::admin::guarantees::{Probes, ServerStatus, probe};
 use crate::admin::init::{self, TableInfo};
 use crate::client::Client;
 use crate::config::Mode;
@@ -28,9 +28,19 @@ pub(crate) const FINDING_CODES: &[&str] = &[
 
 /// Checks the tables and the server for a new store, and logs warnings.
 pub(crate) async fn check(client: &Client) -> Result<(TableInfo, ServerStatus)> {
-    let table = init::open(client).await.map_err(opening_error)?;
-    let server = ServerStatus::read(client, Some(&table)).await.map_err(opening_error)?;
+    let (table, server) = inspect(client).await.map_err(opening_error)?;
     lock_sql::log_warnings("postgres", &server.findings());
+    Ok((table, server))
+}
+
+async fn inspect(client: &Client) -> Result<(TableInfo, ServerStatus)> {
+    let (table, probes) = match Probes::run_with(client, &init::query(client.config())).await? {
+        Some((reply, probes)) => (init::decode(client, reply).await?, probes),
+        // Separate statements show what was refused, and whether that matters.
+        None => (init::read(client).await?, Probes::run(client).await?),
+    };
+    let table = init::adopt(client, table).await?;
+    let server = ServerStatus::assess(client, probes, Some(&table)).await?;
     Ok((table, server))
 }
 
@@ -40,7 +50,7 @@ pub(crate) async fn findings(client: &Client, promised: &Guarantees, known: &Rea
         Err(error) if is_interruption(&error) => return Err(error),
         table => table,
     };
-    let server = ServerStatus::read(client, table.as_ref().ok()).await?;
+    let server = ServerStatus::assess(client, Probes::run(client).await?, table.as_ref().ok()).await?;
     let mut findings = server.findings();
     findings.push(match client.config().mode {
         Mode::Rows => lock_sql::queue_finding(server.has_queue),

@@ -14,6 +14,7 @@ use crate::admin::init::{SharesTable, TableInfo};
 use crate::admin::standbys::{READ_SENDERS, READ_SIGNS, Senders, Standbys, record_hidden_sign, record_standby};
 use crate::client::Client;
 use crate::client::connection::ConnectionKind;
+use crate::client::reply::Reply;
 use crate::config::Mode;
 use crate::config::key_form::KeyForm;
 use crate::error;
@@ -49,21 +50,68 @@ const OLDEST_VERSION: i32 = 130_000;
 
 const ACTION: &str = "inspecting the server";
 
-impl ServerStatus {
-    /// Reads the status. `table` is `None` if the tables could not be read.
-    pub(crate) async fn read(client: &Client, table: Option<&TableInfo>) -> Result<ServerStatus> {
+/// The server's answers about itself. An `Err` says why it refused a probe.
+pub(crate) struct Probes {
+    status: Reply,
+    clock: ClockOffset,
+    senders: Result<Senders, String>,
+    signs: Result<Vec<String>, String>,
+}
+
+impl Probes {
+    /// Runs the probes one by one, so that each may be refused.
+    pub(crate) async fn run(client: &Client) -> Result<Probes> {
         let asked = SystemTime::now();
-        let reply = client.run(&Statement::new(ACTION, READ_STATUS), &[]).await?;
+        let status = client.run(&Statement::new(ACTION, READ_STATUS), &[]).await?;
+        Ok(Probes {
+            clock: clock_offset(&status, asked)?,
+            status,
+            senders: probe(client, READ_SENDERS, Senders::decode).await?,
+            signs: probe(client, READ_SIGNS, decode_signs).await?,
+        })
+    }
+
+    /// Runs `query`, which returns one row, and the probes in one round trip. Returns `None` if the server refuses
+    /// any of them.
+    pub(crate) async fn run_with(client: &Client, query: &str) -> Result<Option<(Reply, Probes)>> {
+        let all = Statement::several(ACTION, &[query, READ_STATUS, READ_SENDERS, READ_SIGNS]);
+        let asked = SystemTime::now();
+        let [reply, status, senders, signs] = match client.run(&all, &[]).await {
+            Ok(reply) => reply.split::<4>()?,
+            Err(failed) if failed.is_refusal => return Ok(None),
+            Err(failed) => return Err(failed.error),
+        };
+        let probes = Probes {
+            clock: clock_offset(&status, asked)?,
+            status,
+            senders: decode_probe(&senders, Senders::decode),
+            signs: decode_probe(&signs, decode_signs),
+        };
+        Ok(Some((reply, probes)))
+    }
+}
+
+fn clock_offset(status: &Reply, asked: SystemTime) -> Result<ClockOffset> {
+    let micros: i64 = status.get(status.first()?, "clock")?;
+    Ok(ClockOffset::of(Duration::from_micros(micros.unsigned_abs()), asked))
+}
+
+fn decode_signs(row: &PgRow) -> sqlx::Result<Vec<String>> {
+    row.try_get("signs")
+}
+
+impl ServerStatus {
+    /// Evaluates the probes, and records a standby that they show. `table` is `None` if the tables could not be read.
+    pub(crate) async fn assess(client: &Client, probes: Probes, table: Option<&TableInfo>) -> Result<ServerStatus> {
+        let Probes { status: reply, clock, senders, signs } = probes;
         let row = reply.first()?;
         let config = client.config();
-        let micros: i64 = reply.get(row, "clock")?;
-        let clock = ClockOffset::of(Duration::from_micros(micros.unsigned_abs()), asked);
         let standbys = Standbys {
             setting: reply.get(row, "names")?,
             hosts: config.hosts.len(),
             was_seen: table.is_some_and(|table| table.has_seen_standby),
-            senders: probe(client, READ_SENDERS, Senders::decode).await?,
-            signs: probe(client, READ_SIGNS, |row| row.try_get("signs")).await?,
+            senders,
+            signs,
         };
         if standbys.senders.as_ref().is_ok_and(|senders| senders.connected > 0) {
             record_standby(client).await;
@@ -205,7 +253,11 @@ pub(crate) async fn probe<T>(
         Err(failed) if failed.is_refusal => return Ok(Err(error::cause(&failed.error))),
         Err(failed) => return Err(failed.error),
     };
-    Ok(reply.rows.first().ok_or(sqlx::Error::RowNotFound).and_then(decode).map_err(|failed| failed.to_string()))
+    Ok(decode_probe(&reply, decode))
+}
+
+fn decode_probe<T>(reply: &Reply, decode: fn(&PgRow) -> sqlx::Result<T>) -> Result<T, String> {
+    reply.rows.first().ok_or(sqlx::Error::RowNotFound).and_then(decode).map_err(|failed| failed.to_string())
 }
 
 #[cfg(test)]

@@ -6,6 +6,7 @@ use sqlx::Row as _;
 use crate::admin::row_security;
 use crate::admin::standbys::record_hidden_sign;
 use crate::client::Client;
+use crate::client::reply::Reply;
 use crate::config::{Mode, PostgresConfig};
 use crate::error;
 use crate::layout::realm::{RealmId, origin};
@@ -97,9 +98,8 @@ impl TableInfo {
 
 const NEW_REALM_ACTION: &str = "starting a new realm";
 
-/// As [`read`], but starts a new realm first if the data is a copy, whose tokens the original also issues.
-pub(crate) async fn open(client: &Client) -> Result<TableInfo> {
-    let table = read(client).await?;
+/// Starts a new realm if the data is a copy, whose tokens the original also issues. Returns the facts after that.
+pub(crate) async fn adopt(client: &Client, table: TableInfo) -> Result<TableInfo> {
     if !RealmId::has_moved(&table.id, &table.system, table.origin) {
         return Ok(table);
     }
@@ -132,10 +132,22 @@ pub(crate) enum SharesTable {
 
 /// Checks that the tables exist and match the configuration.
 pub(crate) async fn read(client: &Client) -> Result<TableInfo> {
+    let statement = Statement::new(READ_ACTION, query(client.config()));
+    decode(client, client.run(&statement, &[]).await?).await
+}
+
+const READ_ACTION: &str = "inspecting the tables";
+
+/// The query whose reply [`decode`] takes.
+pub(crate) fn query(config: &PostgresConfig) -> String {
+    let table = &config.table;
+    let statement = Statement::new(READ_ACTION, table.with_names(&META.replace("{origin}", &origin())));
+    statement.inlined(&[table.schema().to_owned(), table.name().to_owned(), table.shares_name()].map(Value::Text))
+}
+
+/// The second half of [`read`].
+pub(crate) async fn decode(client: &Client, reply: Reply) -> Result<TableInfo> {
     let (table, mode) = (&client.config().table, client.config().mode);
-    let statement = Statement::new("inspecting the tables", table.with_names(&META.replace("{origin}", &origin())));
-    let values = [table.schema().to_owned(), table.name().to_owned(), table.shares_name()].map(Value::Text);
-    let reply = client.run(&statement, &values).await?;
     let refuse = |text: String| Error::invalid_config(format!("{}: {text}", reply.server));
     let row = reply.first()?;
     if reply.get(row, "has_row_security")? {
@@ -203,7 +215,7 @@ pub async fn init(config: PostgresConfig) -> Result<()> {
         }
         _ => failed,
     })?;
-    open(&client).await?;
+    adopt(&client, read(&client).await?).await?;
     record_hidden_sign(&client).await;
     Ok(())
 }

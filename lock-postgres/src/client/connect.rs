@@ -8,7 +8,7 @@ use std::sync::Arc;
 use lock_core::internal::FirstConnection;
 use lock_core::kit::sql::TlsMode;
 use lock_core::{Effect, Error, ErrorKind, Result, random};
-use sqlx::postgres::{PgConnectOptions, PgSslMode};
+use sqlx::postgres::{PgConnectOptions, PgRow, PgSslMode};
 use sqlx::{ConnectOptions as _, Connection as _, PgConnection, Row as _};
 use tokio::time::{Instant, timeout};
 
@@ -24,6 +24,8 @@ const SERVER_CHECK: &str = "select current_setting('leasehold.connection', true)
      has_function_privilege('pg_control_system()', 'execute') as may_ask, \
      has_table_privilege('pg_db_role_setting', 'select') as may_read_defaults, \
      ceil(date_part('epoch', clock_timestamp()))::bigint as clock";
+
+const SYSTEM_IDENTIFIER: &str = "(select system_identifier::text from pg_control_system())";
 
 /// Connects to the primary with the current credentials, trying the last known primary first. Each host gets the full
 /// connect timeout. A read-only role gets the server with the latest timeline.
@@ -208,6 +210,31 @@ async fn open_client(endpoint: &Endpoint) -> sqlx::Result<PgConnection> {
     endpoint.open(|options| async move { PgConnection::connect_with(&options).await }).await
 }
 
+/// The reply to a connection's first message.
+struct FirstReply {
+    /// The result of [`SERVER_CHECK`].
+    row: PgRow,
+    /// The [`ServerState`] and the system identifier, unless this role may not read all that they need.
+    state_row: Option<PgRow>,
+}
+
+/// Asks in one round trip, which needs privileges that every role has unless they were revoked.
+async fn ask_server(client: &mut Socket) -> sqlx::Result<FirstReply> {
+    let check = format!("{}; {SERVER_CHECK}", set_local(SEARCH_PATH));
+    let both = format!("{check}; {}, {SYSTEM_IDENTIFIER} as system", ServerState::query(true));
+    match client.send(both.into(), None).await {
+        Ok(mut rows) => {
+            let state_row = rows.pop();
+            let row = rows.pop().ok_or(sqlx::Error::RowNotFound)?;
+            Ok(FirstReply { row, state_row })
+        }
+        Err(failed) if error::sqlstate(&failed).as_deref() == Some("42501") => {
+            Ok(FirstReply { row: client.fetch_one(check.into()).await?, state_row: None })
+        }
+        Err(failed) => Err(failed),
+    }
+}
+
 /// Checks that a new connection leads to the primary, and is of the expected kind.
 pub(crate) async fn check_server(
     config: &PostgresConfig,
@@ -219,8 +246,7 @@ pub(crate) async fn check_server(
 ) -> Result<Connection> {
     let failure = |failure: sqlx::Error| error::classify_connect(server, &failure);
     let unexpected = |_: sqlx::Error| error::unexpected_reply(server, "inspecting the server");
-    let sql = format!("{}; {SERVER_CHECK}", set_local(SEARCH_PATH));
-    let row = client.fetch_one(sql.into()).await.map_err(failure)?;
+    let FirstReply { row, state_row } = ask_server(&mut client).await.map_err(failure)?;
     let seen: Option<String> = row.try_get("mark").map_err(unexpected)?;
     let isolation: String = row.try_get("isolation").map_err(unexpected)?;
     if kind == ConnectionKind::Direct && (seen.as_deref() != Some(mark) || isolation != "read committed") {
@@ -239,8 +265,13 @@ pub(crate) async fn check_server(
         ConnectionKind::Pooled => format!("{}; {query}", set_local(SEARCH_PATH)),
     };
     let sql = with_search_path(ServerState::query(may_read_defaults));
-    let system = if may("may_ask")? { "(select system_identifier::text from pg_control_system())" } else { "''" };
-    let found = client.fetch_one(format!("{sql}, {system} as system").into()).await.map_err(failure)?;
+    let found = match state_row {
+        Some(found) => found,
+        None => {
+            let system = if may("may_ask")? { SYSTEM_IDENTIFIER } else { "''" };
+            client.fetch_one(format!("{sql}, {system} as system").into()).await.map_err(failure)?
+        }
+    };
     let state = ServerState::decode(&found).map_err(unexpected)?;
     let mut read_only = None;
     if state.is_read_only {
@@ -259,7 +290,7 @@ pub(crate) async fn check_server(
         ConnectionKind::Pooled => format!("starts_with(query, '{tag}')"),
     };
     let check = PrimaryCheck { primary: Arc::default(), sql: Arc::from(sql), state, read_only };
-    let backend = Backend::new(check, format!("{tag} {}", pooled_settings(config)), condition);
+    let backend = Backend::new(check, format!("{tag} {}", pooled_settings(config)), condition, config.mode);
     Ok(Connection {
         client,
         system: Arc::from(system),

@@ -1,5 +1,6 @@
 //! [`Connection`]: one connection to the primary.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,8 +11,9 @@ use tokio::time::Instant;
 use crate::client::failover::{CurrentPrimary, PrimaryCheck};
 use crate::client::socket::Socket;
 use crate::client::tls::Endpoint;
+use crate::config::Mode;
 use crate::error;
-use crate::layout::statement::{Statement, Value};
+use crate::layout::statement::{Form, Statement, Value};
 
 /// How a connection reaches the server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,11 +48,31 @@ pub(crate) struct Backend {
     /// The condition that finds this backend in `pg_stat_activity`.
     condition: String,
     is_busy: bool,
+    /// The statements that it has run. `None` if each is prepared at its first use.
+    used: Option<HashSet<Arc<str>>>,
 }
 
 impl Backend {
-    pub(crate) fn new(check: PrimaryCheck, preamble: String, condition: String) -> Backend {
-        Backend { check, checked: Instant::now(), preamble, condition, is_busy: false }
+    pub(crate) fn new(check: PrimaryCheck, preamble: String, condition: String, mode: Mode) -> Backend {
+        // The statements for advisory locks are not written to take literals.
+        let used = (mode == Mode::Rows).then(HashSet::new);
+        Backend { check, checked: Instant::now(), preamble, condition, is_busy: false, used }
+    }
+
+    /// Notes a use of the statement, and returns true if it is to be prepared.
+    ///
+    /// Preparing takes a round trip, and a short-lived process uses most statements once. So that waits for the second
+    /// use.
+    fn should_prepare(&mut self, statement: &Statement, values: &[Value]) -> bool {
+        if statement.form == Form::Several {
+            return false;
+        }
+        let Some(used) = &mut self.used else { return true };
+        if used.contains(&statement.sql) {
+            return true;
+        }
+        used.insert(statement.sql.clone());
+        !values.iter().all(Value::is_small)
     }
 }
 
@@ -145,7 +167,10 @@ impl Connection {
     ) -> Result<Vec<PgRow>, sqlx::Error> {
         self.backend.is_busy = true;
         let rows = match kind {
-            ConnectionKind::Direct => self.client.send(statement.sql.clone(), Some(values)).await,
+            ConnectionKind::Direct if self.backend.should_prepare(statement, values) => {
+                self.client.send(statement.sql.clone(), Some(values)).await
+            }
+            ConnectionKind::Direct => self.client.send(statement.inlined(values).into(), None).await,
             ConnectionKind::Pooled => {
                 // One message is one transaction, and one transaction is on one server connection.
                 // The settings are local to it.

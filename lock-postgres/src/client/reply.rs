@@ -27,6 +27,12 @@ impl Reply {
         Reply { rows, system, server, action: statement.action, was_resent: false }
     }
 
+    /// Divides the reply to `N` statements, each of which returns one row.
+    pub(crate) fn split<const N: usize>(mut self) -> Result<[Reply; N]> {
+        let rows: [PgRow; N] = std::mem::take(&mut self.rows).try_into().map_err(|_| self.unexpected())?;
+        Ok(rows.map(|row| Reply { rows: vec![row], system: self.system.clone(), server: self.server.clone(), ..self }))
+    }
+
     pub(crate) fn unexpected(&self) -> Error {
         error::unexpected_reply(&self.server, self.action)
     }

@@ -17,7 +17,19 @@ pub(crate) struct Statement {
     /// Set if the reply counts only once the synchronous standbys have caught up: a harmless write, whose
     /// commit waits for them.
     pub(crate) barrier: Option<Arc<str>>,
+    pub(crate) form: Form,
 }
+
+/// How a statement may be sent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Form {
+    Single,
+    /// Several statements in one message, which cannot be prepared.
+    Several,
+}
+
+/// The longest text that is worth sending as a literal, which doubles its size.
+const MAX_LITERAL_BYTES: usize = 4_096;
 
 /// The value of a parameter.
 #[derive(Clone, Debug)]
@@ -30,7 +42,12 @@ pub(crate) enum Value {
 
 impl Statement {
     pub(crate) fn new(action: &'static str, sql: impl Into<Arc<str>>) -> Statement {
-        Statement { action, sql: sql.into(), barrier: None }
+        Statement { action, sql: sql.into(), barrier: None, form: Form::Single }
+    }
+
+    /// Statements without parameters that share a round trip and a transaction. The reply has the rows of all.
+    pub(crate) fn several(action: &'static str, statements: &[&str]) -> Statement {
+        Statement { form: Form::Several, ..Statement::new(action, statements.join(";\n")) }
     }
 
     /// A statement that changes a lease in `table`, or decides a request.
@@ -50,6 +67,16 @@ impl Statement {
 impl Value {
     pub(crate) fn text(text: impl ToString) -> Value {
         Value::Text(text.to_string())
+    }
+
+    /// Returns true if a literal costs the server little more than a parameter.
+    pub(crate) fn is_small(&self) -> bool {
+        match self {
+            Value::Text(text) => text.len() <= MAX_LITERAL_BYTES,
+            Value::Number(_) => true,
+            Value::Texts(texts) => texts.len() <= 1 && texts.iter().all(|text| text.len() <= MAX_LITERAL_BYTES),
+            Value::Numbers(numbers) => numbers.len() <= 1,
+        }
     }
 
     fn write_literal(&self, sql: &mut String) {
