@@ -1,11 +1,11 @@
 //! The round trips and connections of one `run`.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use lock_testkit::fixture::{unique_etcd_url, unique_postgres_url, unique_zookeeper_url};
 use lock_testkit::{CountingProxy, RedisServer, Traffic, ZooKeeper};
 
-use super::sandbox::{Running, Sandbox, UNTIL_GO, until};
+use super::sandbox::{Running, Sandbox, UNTIL_GO, WAIT_TIMEOUT, until};
 
 const REPLY_DELAY: Duration = Duration::from_millis(50);
 /// A busy machine can only add round trips, so the cheapest of these runs counts.
@@ -55,6 +55,45 @@ fn run_on_redis_is_cheap() {
 fn run_on_postgres_is_cheap() {
     let cost = cost_of_run(&initialized_postgres_url());
     assert!(cost.round_trips <= 6 && cost.connections == 1, "{cost:?}");
+}
+
+/// The holder has been silent for over a second, and both commands use their statement for the first time.
+#[test]
+fn handover_on_postgres_takes_one_round_trip_on_each_side() {
+    let url = initialized_postgres_url();
+    let measure = |run: u32| {
+        let (holder_url, holder_proxy) = counted(&url);
+        let (waiter_url, waiter_proxy) = counted(&url);
+        let (first, second) = (Sandbox::at(holder_url), Sandbox::at(waiter_url));
+        let script = format!("echo > held; {UNTIL_GO}");
+        let holder = first.run(&["--ttl", "1m", "job"], &script);
+        first.line("held");
+        let log = std::fs::File::create(second.path("log")).unwrap();
+        let waiter = second.run_with_stderr(&["--ttl", "1m", "job"], &script, log.into());
+        // The notice comes after a second. The waiter is ready once it has been quiet for a while.
+        second.line("log");
+        until("a quiet waiter", || (waiter_proxy.quiet_for() > 6 * REPLY_DELAY).then_some(()));
+        // Varies the time between the waiter's refresh and the release, so that they cannot coincide in every run.
+        std::thread::sleep(3 * REPLY_DELAY * run);
+        let holder_before = holder_proxy.traffic().round_trips;
+        first.go();
+        // The waiter refreshes its entry meanwhile, so its count begins with the release. Its notification is delayed.
+        let deadline = Instant::now() + WAIT_TIMEOUT;
+        while holder_proxy.traffic().round_trips == holder_before {
+            assert!(Instant::now() < deadline, "the holder sent no release");
+            std::thread::sleep(Duration::from_millis(1));
+        }
+        let waiter_before = waiter_proxy.traffic().round_trips;
+        second.line("held");
+        let waiter_count = waiter_proxy.traffic().round_trips - waiter_before;
+        assert_eq!(holder.end().code, Some(0));
+        second.go();
+        assert_eq!(waiter.end().code, Some(0));
+        [holder_proxy.traffic().round_trips - holder_before, waiter_count]
+    };
+    let mut counts = Vec::new();
+    let is_cheap = (0..8).map(measure).inspect(|count| counts.push(*count)).any(|count| count == [1, 1]);
+    assert!(is_cheap, "round trips of the holder and the waiter: {counts:?}");
 }
 
 #[test]

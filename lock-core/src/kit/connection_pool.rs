@@ -119,7 +119,22 @@ impl<C: Connector> ConnectionPool<C> {
     /// If the future is dropped, the caller leaves the queue, and nothing was sent for it.
     pub async fn acquire(self: &Arc<Self>) -> Result<PooledConnection<C>> {
         let turn = permit_of(&self.queue).await;
-        self.acquire_next(Some(turn)).await
+        self.acquire_next(Some(turn), MAX_UNCHECKED_IDLE).await
+    }
+
+    /// As [`acquire`](ConnectionPool::acquire), without the round trip that checks an idle connection.
+    ///
+    /// # Errors
+    ///
+    /// As for `acquire`.
+    ///
+    /// # Cancel safety
+    ///
+    /// As for `acquire`.
+    #[doc(hidden)]
+    pub async fn acquire_unchecked(self: &Arc<Self>) -> Result<PooledConnection<C>> {
+        let turn = permit_of(&self.queue).await;
+        self.acquire_next(Some(turn), Duration::MAX).await
     }
 
     /// As [`acquire`](ConnectionPool::acquire), before all callers that are not urgent.
@@ -132,13 +147,17 @@ impl<C: Connector> ConnectionPool<C> {
     ///
     /// As for `acquire`.
     pub async fn acquire_urgent(self: &Arc<Self>) -> Result<PooledConnection<C>> {
-        self.acquire_next(None).await
+        self.acquire_next(None, MAX_UNCHECKED_IDLE).await
     }
 
-    async fn acquire_next(self: &Arc<Self>, turn: Option<OwnedSemaphorePermit>) -> Result<PooledConnection<C>> {
+    async fn acquire_next(
+        self: &Arc<Self>,
+        turn: Option<OwnedSemaphorePermit>,
+        max_unchecked: Duration,
+    ) -> Result<PooledConnection<C>> {
         loop {
             let permit = permit_of(&self.permits).await;
-            let found = match self.take_idle().await {
+            let found = match self.take_idle(max_unchecked).await {
                 Some(connection) => Ok((connection, true)),
                 None => {
                     let pool = self.clone();
@@ -154,7 +173,7 @@ impl<C: Connector> ConnectionPool<C> {
             // none.
             let is_shared = self.in_use.load(Ordering::Acquire) > 0;
             let found = match found {
-                Err(error) => self.take_idle().await.map(|connection| (connection, true)).ok_or(error),
+                Err(error) => self.take_idle(max_unchecked).await.map(|connection| (connection, true)).ok_or(error),
                 found => found,
             };
             match found {
@@ -216,9 +235,9 @@ impl<C: Connector> ConnectionPool<C> {
     }
 
     /// The idle connection that was used last, if it was used just now or still answers.
-    async fn take_idle(&self) -> Option<C::Connection> {
+    async fn take_idle(&self, max_unchecked: Duration) -> Option<C::Connection> {
         let (mut connection, unused) = self.idle.take()?;
-        if unused < MAX_UNCHECKED_IDLE || self.connector.is_alive(&mut connection).await {
+        if unused < max_unchecked || self.connector.is_alive(&mut connection).await {
             return Some(connection);
         }
         // The others were idle for longer still.

@@ -289,7 +289,8 @@ pub(crate) async fn check_server(
         }
         ConnectionKind::Pooled => format!("starts_with(query, '{tag}')"),
     };
-    let check = PrimaryCheck { primary: Arc::default(), sql: Arc::from(sql), state, read_only };
+    let guard = Arc::from(state.guard(may_read_defaults));
+    let check = PrimaryCheck { primary: Arc::default(), sql: Arc::from(sql), guard, state, read_only };
     let backend = Backend::new(check, format!("{tag} {}", pooled_settings(config)), condition, config.mode);
     Ok(Connection {
         client,

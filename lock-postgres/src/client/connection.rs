@@ -158,6 +158,37 @@ impl Connection {
         Ok(is_primary)
     }
 
+    /// Returns true if [`run`](Connection::run) makes a check that is due, so that none has to precede it.
+    pub(crate) fn checks_with(&self, statement: &Statement, values: &[Value]) -> bool {
+        let Backend { check, checked, .. } = &self.backend;
+        let is_due = statement.form == Form::Handover && checked.elapsed() >= PRIMARY_CHECK_INTERVAL;
+        is_due && check.read_only.is_none() && values.iter().all(Value::is_small)
+    }
+
+    /// Returns false if the connection is known to have ended, or to lead to a former primary.
+    pub(crate) fn may_be_primary(&self) -> bool {
+        !self.client.is_closed() && self.backend.check.is_current()
+    }
+
+    /// Checks the primary and runs the statement, in one message.
+    async fn run_guarded(
+        &mut self,
+        kind: ConnectionKind,
+        statement: &Statement,
+        values: &[Value],
+    ) -> Result<Vec<PgRow>, sqlx::Error> {
+        let mut text = format!("{}; {}", self.backend.check.guard, statement.inlined(values));
+        if kind == ConnectionKind::Pooled {
+            text = format!("{}; {text}", self.backend.preamble);
+        }
+        let mut rows = self.client.send(text.into(), None).await?.into_iter();
+        let state = rows.next().ok_or(sqlx::Error::RowNotFound)?;
+        if self.backend.check.update(&state)? {
+            self.backend.checked = Instant::now();
+        }
+        Ok(rows.collect())
+    }
+
     /// Runs one statement, without a time limit.
     pub(crate) async fn run(
         &mut self,
@@ -167,6 +198,7 @@ impl Connection {
     ) -> Result<Vec<PgRow>, sqlx::Error> {
         self.backend.is_busy = true;
         let rows = match kind {
+            _ if self.checks_with(statement, values) => Box::pin(self.run_guarded(kind, statement, values)).await,
             ConnectionKind::Direct if self.backend.should_prepare(statement, values) => {
                 self.client.send(statement.sql.clone(), Some(values)).await
             }

@@ -86,6 +86,17 @@ impl ServerState {
         )
     }
 
+    /// Like [`query`](ServerState::query), but also makes the rest of its transaction read-only if the server is no
+    /// longer this writable one. A write in the same message then fails as it would on a standby.
+    pub(crate) fn guard(self, may_read_defaults: bool) -> String {
+        format!(
+            "select state.*, case when state.read_only or state.started <> {}
+                then set_config('transaction_read_only', 'on', true) end from ({}) as state",
+            self.started,
+            ServerState::query(may_read_defaults)
+        )
+    }
+
     pub(crate) fn decode(row: &PgRow) -> Result<ServerState, sqlx::Error> {
         Ok(ServerState {
             started: row.try_get("started")?,
@@ -131,6 +142,8 @@ pub(crate) struct PrimaryCheck {
     pub(crate) primary: Arc<CurrentPrimary>,
     /// The message that reads the [`ServerState`].
     pub(crate) sql: Arc<str>,
+    /// The [statement](ServerState::guard) that does so in front of a write.
+    pub(crate) guard: Arc<str>,
     pub(crate) state: ServerState,
     pub(crate) read_only: Option<ReadOnlySession>,
 }

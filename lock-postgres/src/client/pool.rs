@@ -80,7 +80,7 @@ impl RunStatement for PooledConnection {
         let (mut conflicts, mut termination, mut has_moved) = (0, None, false);
         loop {
             // This future now owns the connection, so dropping it closes the connection.
-            let (mut connection, was_idle) = match take_primary(self).await {
+            let (mut connection, was_idle) = match take_for(self, statement, values).await {
                 Ok(taken) => taken,
                 // The statement that was sent before may have been executed.
                 Err(error) => return Err(termination.unwrap_or_else(|| StepError::from(error))),
@@ -118,11 +118,33 @@ impl RunStatement for PooledConnection {
     }
 }
 
+/// Like [`take_primary`], but leaves the check to a statement that can make it.
+async fn take_for(
+    pooled: &mut PooledConnection,
+    statement: &Statement,
+    values: &[Value],
+) -> Result<(Connection, bool)> {
+    let was_idle = pooled.is_reused();
+    let connection = pooled.take().await?;
+    if connection.checks_with(statement, values) && connection.may_be_primary() {
+        return Ok((connection, was_idle));
+    }
+    check_or_replace(pooled, connection, was_idle).await
+}
+
 /// Takes the connection out, or replaces it if its server is no longer the primary. Also returns whether it
 /// was idle.
 pub(crate) async fn take_primary(pooled: &mut PooledConnection) -> Result<(Connection, bool)> {
     let was_idle = pooled.is_reused();
-    let mut connection = pooled.take().await?;
+    let connection = pooled.take().await?;
+    check_or_replace(pooled, connection, was_idle).await
+}
+
+async fn check_or_replace(
+    pooled: &mut PooledConnection,
+    mut connection: Connection,
+    was_idle: bool,
+) -> Result<(Connection, bool)> {
     if pooled.connector().is_alive(&mut connection).await {
         return Ok((connection, was_idle));
     }

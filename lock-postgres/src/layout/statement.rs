@@ -24,6 +24,8 @@ pub(crate) struct Statement {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Form {
     Single,
+    /// A write for which the next holder waits. A check of the primary goes into its message instead of before it.
+    Handover,
     /// Several statements in one message, which cannot be prepared.
     Several,
 }
@@ -55,6 +57,10 @@ impl Statement {
         // A row lock is WAL-logged, and this one blocks no other statement.
         let barrier = table.with_names("select 1 from {m} where id = 1 for key share");
         Statement { barrier: Some(barrier.into()), ..Statement::new(action, table.with_names(sql)) }
+    }
+
+    pub(crate) fn for_handover(self) -> Statement {
+        Statement { form: Form::Handover, ..self }
     }
 
     /// Returns the statement with literal values, for the simple query protocol. Strings are hex-encoded, so they are

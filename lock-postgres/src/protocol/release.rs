@@ -30,8 +30,16 @@ fn may_skip_sync(claim: &Claim) -> bool {
 }
 
 /// Releases leases in one table. Those whose rows are locked follow in a task.
-pub(super) async fn execute(cx: Arc<Context>, home: Home, batch: Vec<Release>) {
-    let Some((mut connection, releases)) = cx.client.pool.acquire_for(batch).await else { return };
+pub(super) async fn execute(cx: Arc<Context>, home: Home, mut releases: Vec<Release>) {
+    // The next holder is waiting, and the release checks the connection itself.
+    let mut connection = match cx.client.pool.acquire_unchecked().await {
+        Ok(connection) => connection,
+        Err(error) => return PendingOp::reject_all(releases, &error),
+    };
+    releases.retain(|pending| pending.reply.is_wanted());
+    if releases.is_empty() {
+        return;
+    }
     // Only the statement for a single lock waits for a locked row.
     let is_single = home == Home::Name && releases.len() == 1;
     let rest = release(&cx, &mut connection, home, is_single, releases).await;

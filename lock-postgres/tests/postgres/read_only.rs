@@ -30,6 +30,27 @@ async fn a_read_only_server_grants_nothing_and_ends_advisory_locks() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_release_that_carries_the_primary_check_writes_nothing_on_a_former_primary() {
+    let server = server_with_app(&[]).await;
+    let pooler = PgBouncer::start(&server);
+    let mut held = Vec::new();
+    for url in [as_app(&server.url()), as_app(&pooler.url())] {
+        let store = open(&url).await;
+        let claim = Claim::new(name(&url), LONG_TTL);
+        grant(&*store, &claim).await;
+        held.push((store, claim));
+    }
+    // The open sessions stay writable, so only the check can stop them. It is due after a second.
+    server.psql("alter database postgres set default_transaction_read_only = on");
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    for (store, claim) in held {
+        let error = store.release(&claim, Duration::ZERO).await.unwrap_err();
+        assert!(error.kind() == ErrorKind::Unavailable && error.to_string().contains("read-only"), "{error}");
+    }
+    assert_eq!(server.psql("select count(holder) from leasehold"), "2");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "full tier"]
 async fn holders_waiters_and_watchers_move_to_the_new_primary() {
     // The second form reaches only new sessions.

@@ -302,13 +302,16 @@ impl Statements {
                 [SINGLE_CLAIM, CLAIM_BATCH].map(|claims| write("acquiring a lock", &sql.replace("{claims}", claims)));
             SingleOrBatch { single, batch }
         };
-        let releases =
-            |make: &dyn Fn(&str) -> Statement| SingleOrBatch { single: make(RELEASE), batch: make(RELEASE_BATCH) };
+        let releases = |make: &dyn Fn(&str) -> Statement| SingleOrBatch {
+            single: make(RELEASE).for_handover(),
+            batch: make(RELEASE_BATCH),
+        };
         Statements {
             common: common(table, has_shares, may_read_shares),
             request: ByTurn::new(|turn| of_claims(&for_turn(REQUEST, turn, "w.name", "", true))),
             insert: of_claims(INSERT),
-            admit: write("acquiring a lock", &for_turn(ADMIT, Turn::Admitted, "$1", "select holder from u", true)),
+            admit: write("acquiring a lock", &for_turn(ADMIT, Turn::Admitted, "$1", "select holder from u", true))
+                .for_handover(),
             release: releases(&|sql| write("releasing a lock", &sql.replace("{unsynced}", ""))),
             release_unsynced: releases(&|sql| make("releasing a lock", &sql.replace("{unsynced}", UNSYNCED))),
             connection_limits: make("counting connections", CONNECTION_LIMITS),
@@ -326,7 +329,7 @@ impl Statements {
             register_share_waiter: make("waiting for a lock", shares::REGISTER_WAITER),
             renew: write("renewing", RENEW),
             renew_shares: write("renewing", shares::RENEW),
-            release_shares: write("releasing a shared lock", shares::RELEASE),
+            release_shares: write("releasing a shared lock", shares::RELEASE).for_handover(),
             downgrade: write("converting a lease", grants::DOWNGRADE),
             upgrade: write("converting a lease", grants::UPGRADE),
             announce: make("publishing a value", ANNOUNCE),
