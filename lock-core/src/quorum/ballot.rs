@@ -8,21 +8,37 @@ use crate::contract::{Attempt, Contention, Lease, RaiseOutcome, Retention};
 use crate::types::{Effect, Error, ErrorKind, FencingToken, HeldBy, Realm, Result};
 
 /// The vote tally of one attempt.
+///
+/// While votes are counted, each member is either outstanding or in exactly one of `granted`, `held` and `failed`. The
+/// ballot is won once `granted` is a majority, and lost once the outstanding members cannot make it one. Refused raises
+/// are added to `held` and `failed` afterwards, and only explain the refusal.
 pub(super) struct Ballot {
     rules: Rules,
     /// The number of the token previously issued for this claim.
     issued: Option<u64>,
-    granted: Vec<(usize, Lease)>,
-    /// Members that granted the lock but have no vote.
+    granted: Vec<Grant>,
+    /// Members that granted the lock but have no vote. Each also has an error in `failed`.
     voteless: Vec<usize>,
     held: Vec<HeldBy>,
     failed: Vec<Error>,
 }
 
+/// A member's lease that counts as a vote.
+struct Grant {
+    at: usize,
+    lease: Lease,
+}
+
+/// The token that a majority must acknowledge.
+pub(super) struct ProposedToken {
+    pub(super) token: FencingToken,
+    /// The granting members whose tokens do not exceed it.
+    pub(super) members: Vec<usize>,
+}
+
 impl Ballot {
     pub(super) fn new(rules: Rules, issued: Option<u64>) -> Ballot {
-        let (granted, voteless, held, failed) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
-        Ballot { rules, issued, granted, voteless, held, failed }
+        Ballot { rules, issued, granted: Vec::new(), voteless: Vec::new(), held: Vec::new(), failed: Vec::new() }
     }
 
     /// Counts one member's response. Returns the member's realm if it has no seat.
@@ -31,7 +47,7 @@ impl Ballot {
             Ok(Attempt::Held(waiting)) => self.held.push(waiting.by),
             Err(error) => self.failed.push(error),
             Ok(Attempt::Granted(lease)) => match self.why_no_vote(&lease) {
-                None => self.granted.push((at, lease)),
+                None => self.granted.push(Grant { at, lease }),
                 Some(why) => {
                     tracing::debug!(member = at + 1, why, "a member cannot vote");
                     self.voteless.push(at);
@@ -47,7 +63,8 @@ impl Ballot {
     fn why_no_vote(&self, lease: &Lease) -> Option<&'static str> {
         match self.rules.vote_in(lease) {
             Err(why) => Some(why),
-            Ok(Duration::ZERO) => self.is_duplicate(lease).then_some("it is the same store as another member"),
+            Ok(Duration::ZERO) if self.is_duplicate(lease) => Some("it is the same store as another member"),
+            Ok(Duration::ZERO) => None,
             Ok(_) => Some("it restarted less than the longest TTL ago and may have lost leases"),
         }
     }
@@ -55,8 +72,7 @@ impl Ballot {
     /// True if a member with the same data has voted.
     fn is_duplicate(&self, lease: &Lease) -> bool {
         let realm = |lease: &Lease| lease.token.as_ref().map(|token| token.realm().clone());
-        let voted = |(_, other): &(usize, Lease)| realm(other) == realm(lease);
-        self.rules.membership.seat_map.is_some() && self.granted.iter().any(voted)
+        self.has_token() && self.granted.iter().any(|grant| realm(&grant.lease) == realm(lease))
     }
 
     fn outstanding(&self) -> usize {
@@ -70,24 +86,29 @@ impl Ballot {
     /// True if no further response can change the result. A claim that has a token waits for the majority that
     /// acknowledged it, while that majority is still possible.
     pub(super) fn is_decided(&self) -> bool {
-        let keeps_token = self.issued.is_none_or(|issued| {
-            let acknowledged = self.acknowledged(issued).count();
-            acknowledged >= self.rules.majority || acknowledged + self.outstanding() < self.rules.majority
-        });
-        let is_lost = self.granted.len() + self.outstanding() < self.rules.majority;
-        is_lost || self.is_won() && keeps_token
+        let majority = self.rules.majority;
+        let is_lost = self.granted.len() + self.outstanding() < majority;
+        if is_lost {
+            return true;
+        }
+        if !self.is_won() {
+            return false;
+        }
+        let Some(issued) = self.issued else { return true };
+        let acknowledged = self.acknowledged(issued).count();
+        acknowledged >= majority || acknowledged + self.outstanding() < majority
     }
 
     /// The members that have granted the lock.
     pub(super) fn granted(&self) -> Vec<usize> {
-        self.granted.iter().map(|(at, _)| *at).chain(self.voteless.iter().copied()).collect()
+        self.granted.iter().map(|grant| grant.at).chain(self.voteless.iter().copied()).collect()
     }
 
     /// The lease of a won ballot, with the token that a majority acknowledged.
     pub(super) fn lease(&self, token: Option<FencingToken>) -> Option<Lease> {
-        let ttl = self.granted.iter().map(|(_, lease)| lease.ttl).min()?;
-        let retentions = self.granted.iter().map(|(_, lease)| lease.retention);
-        Some(Lease::new(ttl, token, retentions.reduce(less).unwrap_or(Retention::Complete)))
+        let ttl = self.granted.iter().map(|grant| grant.lease.ttl).min()?;
+        let retention = self.granted.iter().map(|grant| grant.lease.retention).reduce(shorter_retention)?;
+        Some(Lease::new(ttl, token, retention))
     }
 
     /// True if its lease has a token.
@@ -95,19 +116,23 @@ impl Ballot {
         self.rules.membership.seat_map.is_some()
     }
 
-    /// The token that a majority must acknowledge, and the members whose tokens do not exceed it. It is the
-    /// highest token among the granting members. A token previously issued for this claim is reused if a
+    /// Proposes the highest token among the granting members. A token previously issued for this claim is reused if a
     /// majority has had no other holder since.
-    pub(super) fn proposed_token(&self) -> Option<(FencingToken, Vec<usize>)> {
+    pub(super) fn proposed_token(&self) -> Option<ProposedToken> {
         let greatest = self.numbers().map(|(_, number)| number).max()?;
-        let issued = self.issued.filter(|issued| self.acknowledged(*issued).count() >= self.rules.majority);
-        let token = issued.unwrap_or(greatest);
-        Some((self.rules.token(token), self.acknowledged(token).collect()))
+        let number = match self.issued {
+            Some(issued) if self.acknowledged(issued).count() >= self.rules.majority => issued,
+            _ => greatest,
+        };
+        Some(ProposedToken { token: self.rules.token(number), members: self.acknowledged(number).collect() })
     }
 
     /// The members that granted the lock, with the numbers of their tokens.
     fn numbers(&self) -> impl Iterator<Item = (usize, u64)> {
-        self.granted.iter().filter_map(|(at, lease)| Some((*at, lease.token.as_ref()?.number())))
+        self.granted.iter().filter_map(|grant| {
+            let token = grant.lease.token.as_ref()?;
+            Some((grant.at, token.number()))
+        })
     }
 
     /// The members that granted the lock with a token that is not greater than this.
@@ -143,13 +168,15 @@ impl Ballot {
             Some(by) => (by, taken),
             None => (first(1).unwrap_or_default(), split),
         };
-        let retry_after = random_between(delay.start, delay.end);
-        let retry_after = by.remaining.map_or(retry_after, |remaining| retry_after.min(remaining));
+        let mut retry_after = random_between(delay.start, delay.end);
+        if let Some(remaining) = by.remaining {
+            retry_after = retry_after.min(remaining);
+        }
         Ok(Contention::new(by, retry_after))
     }
 }
 
-fn less(a: Retention, b: Retention) -> Retention {
+fn shorter_retention(a: Retention, b: Retention) -> Retention {
     match (a, b) {
         (Retention::Complete, other) | (other, Retention::Complete) => other,
         (Retention::Since(a), Retention::Since(b)) => Retention::Since(a.min(b)),

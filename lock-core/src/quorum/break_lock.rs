@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use super::Quorum;
+use super::rules::Rules;
 use crate::contract::{BreakMode, Eviction, LockStore};
-use crate::types::{Effect, HeldBy, LockName, Result};
+use crate::types::{Effect, FencingToken, HeldBy, LockName, Result};
 
 impl Quorum {
     /// Evicts the holder that was seen from every member that has it; `None` if no majority had it.
@@ -15,42 +16,58 @@ impl Quorum {
             return Ok(None);
         }
         let answers = self.all(|store| {
-            let (name, seen) = (name.clone(), seen.clone());
+            let name = name.clone();
+            let seen = seen.clone();
             async move { evict_from(&*store, &name, seen, how).await }
         });
-        let (mut evicted, mut failed) = (Vec::new(), Vec::new());
+        let mut evicted = Vec::new();
+        let mut failed = Vec::new();
         for answer in answers.await {
             match answer {
-                Ok(broken) => evicted.extend(broken),
+                Ok(Some(eviction)) => evicted.push(eviction),
+                Ok(None) => {}
                 Err(error) => failed.push(error),
             }
         }
+        if evicted.len() + failed.len() < self.majority() {
+            return Ok(None);
+        }
         if evicted.len() < self.majority() {
-            return if evicted.len() + failed.len() < self.majority() {
-                Ok(None)
-            } else {
-                Err(self.too_few(self.len() - failed.len(), &failed, Effect::Unknown))
-            };
+            // The members that failed could complete a majority.
+            return Err(self.too_few(self.len() - failed.len(), &failed, Effect::Unknown));
         }
         let free_in = evicted.iter().map(|broken| broken.free_in).max().unwrap_or(Duration::ZERO);
         let rules = self.rules();
         let by = rules.shown(evicted.iter().map(|broken| broken.evicted.clone()), 1).into_iter().next();
         let by = by.unwrap_or_else(|| seen.clone());
-        // The minimum of a majority's highest tokens. Every later majority overlaps this one, and so issues a
-        // greater token.
-        let mut used: Vec<_> = evicted.iter().filter_map(|broken| rules.number(broken.token.as_ref()?)).collect();
-        used.sort_unstable_by(|a, b| b.cmp(a));
-        let known = by.token.as_ref().or(seen.token.as_ref()).map(|token| token.number());
-        // Fallback if no majority reports the holder's token. A majority acknowledged it, and at least this
-        // many of those members evicted the holder, each with that number or a greater one.
-        let acknowledged = evicted.len() + self.majority() - self.len();
-        let mut shown: Vec<_> =
-            evicted.iter().filter_map(|broken| rules.number(broken.evicted.token.as_ref()?)).collect();
-        shown.sort_unstable_by(|a, b| b.cmp(a));
-        let before = known.or(shown.get(acknowledged - 1).copied()).unwrap_or(0);
-        let used = used.get(self.majority() - 1).copied().filter(|used| rules.has_tokens && *used > before);
-        Ok(Some(Eviction::new(by, used.map(|number| rules.token(number)), free_in)))
+        let known = by.token.as_ref().or(seen.token.as_ref()).map(FencingToken::number);
+        let token = eviction_token(&rules, &evicted, known);
+        Ok(Some(Eviction::new(by, token, free_in)))
     }
+}
+
+/// The token of an eviction by a majority: greater than the evicted holder's, and less than that of any later holder.
+/// `known` is the number of the evicted holder's token, if it is known.
+fn eviction_token(rules: &Rules, evicted: &[Eviction], known: Option<u64>) -> Option<FencingToken> {
+    if !rules.has_tokens {
+        return None;
+    }
+    // The minimum of a majority's highest tokens. Every later majority overlaps this one, and so issues a
+    // greater token.
+    let mut used: Vec<_> = evicted.iter().filter_map(|broken| rules.number(broken.token.as_ref()?)).collect();
+    used.sort_unstable_by(|a, b| b.cmp(a));
+    let used = *used.get(rules.majority - 1)?;
+
+    // Fallback if no majority reports the holder's token. A majority acknowledged it, and at least this
+    // many of those members evicted the holder, each with that number or a greater one.
+    let acknowledged = evicted.len() + rules.majority - rules.members;
+    let mut shown: Vec<_> = evicted.iter().filter_map(|broken| rules.number(broken.evicted.token.as_ref()?)).collect();
+    shown.sort_unstable_by(|a, b| b.cmp(a));
+    let before = known.or(shown.get(acknowledged - 1).copied()).unwrap_or(0);
+    if used <= before {
+        return None;
+    }
+    Some(rules.token(used))
 }
 
 async fn evict_from(store: &dyn LockStore, name: &LockName, seen: HeldBy, how: BreakMode) -> Result<Option<Eviction>> {

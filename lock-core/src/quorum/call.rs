@@ -8,14 +8,17 @@ use crate::types::{Effect, Error, ErrorKind, Result, random};
 
 /// Makes one call to one member, within its timeout.
 pub(super) async fn bounded<T>(at: usize, limit: Duration, call: impl Future<Output = Result<T>>) -> Result<T> {
-    let late = |_| Err(Error::no_answer(format_args!("member {}", at + 1), limit, Effect::Unknown));
-    tokio::time::timeout(limit, call).await.unwrap_or_else(late)
+    match tokio::time::timeout(limit, call).await {
+        Ok(answer) => answer,
+        Err(_) => Err(Error::no_answer(format_args!("member {}", at + 1), limit, Effect::Unknown)),
+    }
 }
 
 /// Returns a random duration in this range, so that callers do not split the vote repeatedly.
 pub(super) fn random_between(least: Duration, most: Duration) -> Duration {
-    let part = random::bits128() as u32;
-    least + (most.saturating_sub(least) / 1024) * (part % 1025)
+    let step = most.saturating_sub(least) / 1024;
+    let steps = random::bits128() as u32 % 1025;
+    least + step * steps
 }
 
 /// Prefixes a member's error with its name.
@@ -36,16 +39,11 @@ pub(super) fn too_few(there: usize, of: usize, failed: &[Error], effect: Effect)
 
 /// The error when the result depends on members that did not respond.
 pub(super) fn undecided(text: String, failed: &[Error], effect: Effect) -> Error {
-    let kinds: Vec<_> = failed.iter().map(Error::kind).collect();
-    let kind = match kinds.split_first() {
-        Some((first, rest)) if rest.iter().all(|kind| kind == first) => *first,
-        _ => ErrorKind::Unavailable,
+    let Some(first) = failed.first() else {
+        return Error::new(ErrorKind::Unavailable, effect, text);
     };
-    match failed.first() {
-        Some(first) => {
-            let each: Vec<_> = failed.iter().map(ToString::to_string).collect();
-            Error::new(kind, effect, format!("{text}: {}", each.join("; "))).with_source(first.clone())
-        }
-        None => Error::new(kind, effect, text),
-    }
+    let is_same_kind = failed.iter().all(|error| error.kind() == first.kind());
+    let kind = if is_same_kind { first.kind() } else { ErrorKind::Unavailable };
+    let each: Vec<_> = failed.iter().map(ToString::to_string).collect();
+    Error::new(kind, effect, format!("{text}: {}", each.join("; "))).with_source(first.clone())
 }

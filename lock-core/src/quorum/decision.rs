@@ -1,4 +1,8 @@
 //! Assigns seats by running Paxos over the members' records.
+//!
+//! A round has three steps: a majority *promises* to ignore earlier proposals, a majority *accepts* a seat map, and
+//! the seated members *learn* it. A seat map is decided once a majority has accepted it. A proposer adopts the latest
+//! seat map that its promising majority has accepted, so a later round cannot undo a decision.
 
 use std::time::Duration;
 
@@ -13,6 +17,21 @@ use super::seat_map::SeatMap;
 /// Maximum number of rounds before the caller continues without a decision.
 const MAX_ROUNDS: u32 = 12;
 
+/// Why the membership is refreshed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Trigger {
+    /// The quorum is being opened, or an excluded member is retried. An active quorum is kept.
+    Routine,
+    /// The members have started new realms, so they must form a new quorum.
+    NewRealm,
+}
+
+/// The reachable members after all possible decisions, and the resulting state of the quorum.
+pub(super) struct Decided {
+    pub(super) reachable: Vec<ReachableMember>,
+    pub(super) state: FormingState,
+}
+
 /// Makes the membership decisions for a quorum of this size.
 #[derive(Clone, Copy)]
 pub(super) struct Decisions {
@@ -22,44 +41,38 @@ pub(super) struct Decisions {
 }
 
 impl Decisions {
-    /// Makes every pending decision that is currently possible. Returns the members and the resulting quorum
-    /// state.
-    pub(super) async fn decide_all(
-        &self,
-        mut reachable: Vec<ReachableMember>,
-        has_new_realm: bool,
-    ) -> (Vec<ReachableMember>, FormingState) {
-        let latest = |reachable: &[ReachableMember]| {
-            reachable.iter().map(|member| member.record.generation()).max().unwrap_or(0)
-        };
-        let before = latest(&reachable);
+    /// Makes every pending decision that is currently possible.
+    pub(super) async fn decide_all(&self, mut reachable: Vec<ReachableMember>, trigger: Trigger) -> Decided {
+        let initial_generation = latest_generation(&reachable);
         for round in 0..MAX_ROUNDS {
             let mut state = self.classify(&reachable);
-            if has_new_realm && state.active.as_ref().is_none_or(|seat_map| seat_map.generation <= before) {
-                state = FormingState { active: None, next: Some(Next::Form(latest(&reachable) + 1)) };
+            let has_new_quorum = state.active.as_ref().is_some_and(|seat_map| seat_map.generation > initial_generation);
+            if trigger == Trigger::NewRealm && !has_new_quorum {
+                let generation = latest_generation(&reachable) + 1;
+                state = FormingState { active: None, next: Some(Next::Form(generation)) };
             }
             let Some(next) = state.next.clone() else {
-                reachable = match &state.active {
-                    Some(seat_map) => self.distribute(reachable, seat_map).await,
-                    None => reachable,
-                };
-                return (reachable, state);
-            };
-            let seat_map;
-            (reachable, seat_map) = self.decide(reachable, &next).await;
-            match seat_map {
-                Some(seat_map) => reachable = self.distribute(reachable, &seat_map).await,
-                // The quorum is usable, so leave the decision to the competing clients.
-                None if state.active.is_some() && round >= 2 => break,
-                None => {
-                    let longest = Duration::from_millis(10) * (round + 1);
-                    tokio::time::sleep(random_between(Duration::from_millis(1), longest)).await;
-                    reachable = refreshed(reachable).await;
+                // A member may have missed the last decision.
+                if let Some(seat_map) = &state.active {
+                    self.distribute(&mut reachable, seat_map).await;
                 }
+                return Decided { reachable, state };
+            };
+            if let Some(seat_map) = self.decide(&mut reachable, &next).await {
+                self.distribute(&mut reachable, &seat_map).await;
+                continue;
             }
+            // The quorum is usable, so leave the decision to the competing clients.
+            if state.active.is_some() && round >= 2 {
+                break;
+            }
+            // A random pause keeps two proposers from outbidding each other in every round.
+            let longest = Duration::from_millis(10) * (round + 1);
+            tokio::time::sleep(random_between(Duration::from_millis(1), longest)).await;
+            reachable = refreshed(reachable).await;
         }
         let state = self.classify(&reachable);
-        (reachable, state)
+        Decided { reachable, state }
     }
 
     fn classify(&self, reachable: &[ReachableMember]) -> FormingState {
@@ -71,33 +84,41 @@ impl Decisions {
     }
 
     /// Runs one Paxos round: a majority promises, then accepts. Returns `None` if it does not.
-    async fn decide(&self, reachable: Vec<ReachableMember>, next: &Next) -> (Vec<ReachableMember>, Option<SeatMap>) {
+    async fn decide(&self, reachable: &mut Vec<ReachableMember>, next: &Next) -> Option<SeatMap> {
         let proposal = Record::propose(reachable.iter().map(|member| &member.record));
         let asked: Vec<_> =
             reachable.iter().filter(|member| next.asks(member.realm())).map(|member| member.at).collect();
-        let (reachable, promised) = {
-            let (next, proposal) = (next.clone(), proposal.clone());
-            changed(reachable, &asked, move |record| next.part(record).is_some_and(|part| part.promise(&proposal)))
-                .await
+        let promise = {
+            let next = next.clone();
+            let proposal = proposal.clone();
+            move |record: &mut Record| next.part(record).is_some_and(|part| part.promise(&proposal))
         };
+        let promised = change_records(reachable, &asked, promise).await;
         if !next.is_decided_by(self.members, promised.len()) {
-            return (reachable, None);
+            return None;
         }
-        let promising = reachable.iter().filter(|member| promised.contains(&member.at));
-        let promising: Vec<_> = promising.map(|member| (member.realm(), &member.record)).collect();
+
+        // Choose the seat map only now: the promises have revealed what these members accepted earlier.
+        let promising: Vec<_> = reachable
+            .iter()
+            .filter(|member| promised.contains(&member.at))
+            .map(|member| (member.realm(), &member.record))
+            .collect();
         let seat_map = next.seat_map(self.members, &promising);
-        let (reachable, accepted) = {
-            let (next, seat_map) = (next.clone(), seat_map.clone());
-            let accept =
-                move |record: &mut Record| next.part(record).is_some_and(|part| part.accept(&proposal, &seat_map));
-            changed(reachable, &promised, accept).await
+        let accept = {
+            let next = next.clone();
+            let seat_map = seat_map.clone();
+            move |record: &mut Record| next.part(record).is_some_and(|part| part.accept(&proposal, &seat_map))
         };
-        let decided = next.is_decided_by(self.members, accepted.len());
-        (reachable, decided.then_some(seat_map))
+        let accepted = change_records(reachable, &promised, accept).await;
+        if !next.is_decided_by(self.members, accepted.len()) {
+            return None;
+        }
+        Some(seat_map)
     }
 
     /// Distributes this seat map to the members that have a seat in it.
-    async fn distribute(&self, reachable: Vec<ReachableMember>, seat_map: &SeatMap) -> Vec<ReachableMember> {
+    async fn distribute(&self, reachable: &mut Vec<ReachableMember>, seat_map: &SeatMap) {
         let seated: Vec<_> =
             reachable.iter().filter(|member| seat_map.has(member.realm())).map(|member| member.at).collect();
         let seat_map = seat_map.clone();
@@ -105,7 +126,7 @@ impl Decisions {
             record.learn(&seat_map);
             true
         };
-        changed(reachable, &seated, learn).await.0
+        change_records(reachable, &seated, learn).await;
     }
 }
 
@@ -114,14 +135,24 @@ pub(super) fn seat_maps(reachable: &[ReachableMember]) -> impl Iterator<Item = &
     reachable.iter().filter_map(|member| member.record.seat_map.as_ref())
 }
 
-/// Changes the records of the members with these indices. Returns all members, and the indices at
+/// The latest generation that any of these members belongs to; 0 for none.
+fn latest_generation(reachable: &[ReachableMember]) -> u64 {
+    reachable.iter().map(|member| member.record.generation()).max().unwrap_or(0)
+}
+
+/// Changes the records of the members with these indices, and updates them in `reachable`. Returns the indices at
 /// which the change was made.
-async fn changed(
-    reachable: Vec<ReachableMember>,
+///
+/// # Cancel safety
+///
+/// The members that have not answered are missing from `reachable` if the future is dropped.
+async fn change_records(
+    reachable: &mut Vec<ReachableMember>,
     which: &[usize],
     change: impl Fn(&mut Record) -> bool + Clone + Send + Sync + 'static,
-) -> (Vec<ReachableMember>, Vec<usize>) {
-    let (asked, mut all): (Vec<_>, Vec<_>) = reachable.into_iter().partition(|member| which.contains(&member.at));
+) -> Vec<usize> {
+    let (asked, others): (Vec<_>, Vec<_>) = reachable.drain(..).partition(|member| which.contains(&member.at));
+    *reachable = others;
     let mut changing = JoinSet::new();
     for member in asked {
         let change = change.clone();
@@ -141,10 +172,10 @@ async fn changed(
                 tracing::debug!(target: "leasehold", store = "quorum", member = member.at + 1, %error, "a member did not take part in a decision");
             }
         }
-        all.push(member);
+        reachable.push(member);
     }
-    all.sort_unstable_by_key(|member| member.at);
-    (all, done)
+    reachable.sort_unstable_by_key(|member| member.at);
+    done
 }
 
 /// Reads the records again. A member that does not answer keeps its last known record.
@@ -154,8 +185,9 @@ async fn refreshed(reachable: Vec<ReachableMember>) -> Vec<ReachableMember> {
         asking.spawn(async move { ReachableMember::ask(member.at, member.store.clone()).await.unwrap_or(member) });
     }
     let mut all = Vec::new();
-    while let Some(member) = asking.join_next().await {
-        all.extend(member.ok());
+    while let Some(answer) = asking.join_next().await {
+        let Ok(member) = answer else { continue };
+        all.push(member);
     }
     all.sort_unstable_by_key(|member| member.at);
     all

@@ -14,6 +14,19 @@ use crate::types::{Error, ErrorKind, Fault, Faults, LockName, Result, random};
 /// below the store's call timeout.
 const MEMBER_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// The diagnosis of one member.
+struct MemberDiagnosis {
+    findings: Result<Vec<Finding>>,
+    /// An error if its grant would not count now.
+    vote: Result<()>,
+}
+
+impl MemberDiagnosis {
+    fn is_vote_denied(&self) -> bool {
+        self.vote.as_ref().is_err_and(|error| error.kind() == ErrorKind::Denied)
+    }
+}
+
 impl Quorum {
     /// The finding codes that every diagnosis includes. Each member's findings are added, with that member as
     /// their subject.
@@ -25,57 +38,71 @@ impl Quorum {
             async move {
                 let findings = bounded(at, MEMBER_TIMEOUT, async { store.clone()?.diagnose().await });
                 let vote = bounded(at, MEMBER_TIMEOUT, async { check_vote(&*store.clone()?, &rules).await });
-                join(findings, vote).await
+                let (findings, vote) = join(findings, vote).await;
+                MemberDiagnosis { findings, vote }
             }
         });
-        let mut members: Vec<_> = (0..self.len()).map(|_| (Ok(Vec::new()), Ok(()))).collect();
+        let mut members: Vec<_> =
+            (0..self.len()).map(|_| MemberDiagnosis { findings: Ok(Vec::new()), vote: Ok(()) }).collect();
         while let Some((at, answer)) = answers.recv().await {
             members[at] = answer;
         }
         // A denial by only some of the members is a fault.
-        let is_denied = |vote: &Result<()>| vote.as_ref().is_err_and(|error| error.kind() == ErrorKind::Denied);
-        let is_read_only = members.iter().all(|(answer, vote)| answer.is_err() || is_denied(vote));
-        let (mut votes, mut findings) = (0, Vec::new());
-        for (at, (answer, vote)) in members.into_iter().enumerate() {
-            let vote = if is_read_only {
-                let untested =
-                    |_| Finding::info("vote", "reachable; this user may only read, so its vote was not tested");
-                self.vote_finding(at, &answer, Ok(())).map(untested)
+        let is_read_only = members.iter().all(|member| member.findings.is_err() || member.is_vote_denied());
+        let mut votes = 0;
+        let mut member_findings = Vec::new();
+        for (at, mut member) in members.into_iter().enumerate() {
+            if is_read_only {
+                // The denial says nothing about the member's vote.
+                member.vote = Ok(());
+            }
+            let vote = if let Some(error) = self.why_no_vote(at, &member) {
+                Finding::warning("vote", format!("cannot vote: {error}"))
             } else {
-                self.vote_finding(at, &answer, vote)
+                votes += 1;
+                if is_read_only {
+                    Finding::info("vote", "reachable; this user may only read, so its vote was not tested")
+                } else {
+                    Finding::info("vote", "reachable and voting")
+                }
             };
-            votes += usize::from(vote.is_ok());
-            let vote = vote.unwrap_or_else(|lacking| lacking);
-            let own = std::iter::once(vote).chain(answer.unwrap_or_default()).map(|finding| match finding.code {
-                "queue" => Finding::info("queue", "not relevant: a quorum does not use its members' queues"),
-                _ => finding,
-            });
-            findings.extend(own.map(|finding| finding.about(self.member_set.describe(at))));
+            member_findings.push(vote.about(self.member_set.describe(at)));
+            for mut finding in member.findings.unwrap_or_default() {
+                if finding.code == "queue" {
+                    finding = Finding::info("queue", "not relevant: a quorum does not use its members' queues");
+                }
+                member_findings.push(finding.about(self.member_set.describe(at)));
+            }
         }
-        findings.splice(0..0, [self.majority_finding(votes), self.realm_finding(), self.ttl_finding()]);
+        let mut findings = vec![self.majority_finding(votes), self.realm_finding(), self.ttl_finding()];
+        findings.extend(member_findings);
         findings
     }
 
-    /// The finding about the vote of one member: `Err` if it has none.
-    fn vote_finding(&self, at: usize, answer: &Result<Vec<Finding>>, vote: Result<()>) -> Result<Finding, Finding> {
-        match answer.as_ref().err().cloned().or_else(|| self.member_set.exclusion(at)).or(vote.err()) {
-            Some(error) => Err(Finding::warning("vote", format!("cannot vote: {error}"))),
-            None => Ok(Finding::info("vote", "reachable and voting")),
+    /// The reason why a member has no vote, if it has none.
+    fn why_no_vote(&self, at: usize, member: &MemberDiagnosis) -> Option<Error> {
+        if let Err(error) = &member.findings {
+            return Some(error.clone());
         }
+        if let Some(exclusion) = self.member_set.exclusion(at) {
+            return Some(exclusion);
+        }
+        member.vote.clone().err()
     }
 
     fn majority_finding(&self, votes: usize) -> Finding {
         let text = format!("{votes} of {} members are reachable and voting, {} required", self.len(), self.majority());
-        match votes {
-            votes if votes < self.majority() => Finding::error("majority", text),
-            votes if votes < self.len() => Finding::warning("majority", text),
-            votes if votes.is_multiple_of(2) => {
-                let text = format!(
-                    "{text}; use an odd number, since an even one tolerates no more failures than one member fewer"
-                );
-                Finding::warning("majority", text)
-            }
-            _ => Finding::info("majority", text),
+        if votes < self.majority() {
+            Finding::error("majority", text)
+        } else if votes < self.len() {
+            Finding::warning("majority", text)
+        } else if votes.is_multiple_of(2) {
+            let text = format!(
+                "{text}; use an odd number, since an even one tolerates no more failures than one member fewer"
+            );
+            Finding::warning("majority", text)
+        } else {
+            Finding::info("majority", text)
         }
     }
 
@@ -85,9 +112,10 @@ impl Quorum {
 
     fn realm_finding(&self) -> Finding {
         let rules = self.rules();
-        match rules.has_tokens && rules.membership.seat_map.is_none() {
-            true => Finding::error("realm", rules.membership.refusal().to_string()),
-            false => Finding::info("realm", rules.membership.realm.to_string()),
+        if rules.has_tokens && rules.membership.seat_map.is_none() {
+            Finding::error("realm", rules.membership.refusal().to_string())
+        } else {
+            Finding::info("realm", rules.membership.realm.to_string())
         }
     }
 }

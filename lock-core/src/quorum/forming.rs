@@ -5,6 +5,13 @@ use super::seat_map::SeatMap;
 use crate::types::Realm;
 
 /// The state of a quorum, derived from its reachable members.
+///
+/// | `active` | `next` | state |
+/// |---|---|---|
+/// | `None` | `None` | Unusable until more members respond, or an operator starts a new realm. |
+/// | `None` | `Some` | Usable once the decision is made. |
+/// | `Some` | `Some` | Usable, and the decision will seat more members. |
+/// | `Some` | `None` | Usable, with nothing to decide. |
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct FormingState {
     /// The active seat map: a majority of all members is reachable and has a seat in it.
@@ -20,7 +27,7 @@ pub(super) enum Next {
     Form(u64),
     /// These members join the quorum. A majority of the founders decides, so that any two decisions share a
     /// founder. A member that has no seat yet, or may have lost it, does not vote.
-    Join(SeatMap, Vec<Realm>),
+    Join { seat_map: SeatMap, joining: Vec<Realm> },
 }
 
 /// A reachable member: the realm of its data, and its record.
@@ -36,22 +43,32 @@ impl FormingState {
     /// guaranteed to survive a crash; data loss is then exceptional, and an operator must decide.
     pub(super) fn of(members: usize, reachable: &[MemberRecord<'_>], is_durable: bool) -> FormingState {
         let enough = majority(members);
-        let form = |generation| (reachable.len() >= enough).then_some(Next::Form(generation));
         let seat_maps = seat_maps(reachable);
         let seated = |seat_map: &SeatMap| reachable.iter().filter(|(member, _)| seat_map.has(member)).count();
         let founders = |seat_map: &SeatMap| reachable.iter().filter(|(member, _)| seat_map.is_founder(member)).count();
-        // An accepted seat map whose founders have since lost their data would be proposed forever, because no
-        // reachable member learns it.
-        let abandoned = |record: &Record| {
-            let seat_map = record.forming.accepted.as_ref().map(|(_, seat_map)| seat_map)?;
-            let may_stand = seated(seat_map) >= enough || seat_map.is_decided_by(founders(seat_map));
-            (!is_durable && !may_stand).then_some(seat_map.generation)
+
+        let mut latest = 0;
+        for (_, record) in reachable {
+            latest = latest.max(record.generation());
+            // An accepted seat map whose founders have since lost their data would be proposed forever, because no
+            // reachable member learns it. Skip its generation.
+            if let Some((_, accepted)) = &record.forming.accepted {
+                let may_stand = seated(accepted) >= enough || accepted.is_decided_by(founders(accepted));
+                if !is_durable && !may_stand {
+                    latest = latest.max(accepted.generation);
+                }
+            }
+        }
+        let form = || {
+            if reachable.len() < enough {
+                return None;
+            }
+            Some(Next::Form(latest + 1))
         };
-        let generations = |record: &Record| record.generation().max(abandoned(record).unwrap_or(0));
-        let latest = reachable.iter().map(|(_, record)| generations(record)).max().unwrap_or(0);
+
         let active = seat_maps.iter().find(|seat_map| seated(seat_map) >= enough).copied();
         let Some(seat_map) = active.or_else(|| seat_maps.first().copied()) else {
-            return FormingState { active: None, next: form(latest + 1) };
+            return FormingState { active: None, next: form() };
         };
         // A member of another quorum of this generation, or of a later one, cannot join.
         let newcomers: Vec<_> = reachable
@@ -64,11 +81,11 @@ impl FormingState {
             && seat_map.is_decided_by(founders(seat_map))
             && seated(seat_map) + joining.len() >= enough;
         let next = if joins {
-            Some(Next::Join(seat_map.clone(), joining))
+            Some(Next::Join { seat_map: seat_map.clone(), joining })
         } else if !is_durable && (active.is_none() || newcomers.len() > seat_map.free()) {
             // Members without persistence lose their seats at each restart, and these losses must
             // not accumulate.
-            form(latest + 1)
+            form()
         } else {
             None
         };
@@ -101,8 +118,9 @@ impl Next {
                     SeatMap::formed(*generation, members, founders)
                 }
             },
-            Next::Join(seat_map, joining) => {
-                accepted(promised, |record| &record.joining).unwrap_or(seat_map).joined_by(joining)
+            Next::Join { seat_map, joining } => {
+                let latest = accepted(promised, |record| &record.joining).unwrap_or(seat_map);
+                latest.joined_by(joining)
             }
         }
     }
@@ -111,7 +129,7 @@ impl Next {
     pub(super) fn asks(&self, member: &Realm) -> bool {
         match self {
             Next::Form(_) => true,
-            Next::Join(seat_map, _) => seat_map.is_founder(member),
+            Next::Join { seat_map, .. } => seat_map.is_founder(member),
         }
     }
 
@@ -119,7 +137,7 @@ impl Next {
     pub(super) fn part<'r>(&self, record: &'r mut Record) -> Option<&'r mut Decision> {
         match self {
             Next::Form(generation) => record.forming(*generation),
-            Next::Join(seat_map, _) => record.joining(seat_map),
+            Next::Join { seat_map, .. } => record.joining(seat_map),
         }
     }
 
@@ -127,7 +145,7 @@ impl Next {
     pub(super) fn is_decided_by(&self, members: usize, by: usize) -> bool {
         match self {
             Next::Form(_) => by >= majority(members),
-            Next::Join(seat_map, _) => seat_map.is_decided_by(by),
+            Next::Join { seat_map, .. } => seat_map.is_decided_by(by),
         }
     }
 }

@@ -11,8 +11,8 @@ use super::reachable::ReachableMember;
 use crate::internal::FirstConnection;
 use crate::types::{Effect, Error, ErrorKind};
 
-/// How long a quorum waits for a majority, besides the time for first connections. It is shorter than the core's connect timeout, whose error
-/// would not name the missing members.
+/// How long a quorum waits for a majority, besides the time for first connections. It is shorter than the core's
+/// connect timeout, whose error would not name the missing members.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(4);
 /// How long to wait for the rest once a majority has responded. The wait is at least as long as the majority
 /// took.
@@ -20,12 +20,22 @@ const STRAGGLER_TIMEOUT: Duration = Duration::from_millis(250);
 /// The same for a quorum that is not yet formed, since a member that misses the forming must join later.
 const FORMING_STRAGGLER_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// The result of asking all members for their records.
+pub(super) struct Gathered {
+    /// Ordered by index.
+    pub(super) reachable: Vec<ReachableMember>,
+    /// Indexed by member: the error of each one that is not reachable.
+    pub(super) exclusions: Vec<Option<Error>>,
+}
+
 impl MemberSet {
-    /// Returns the reachable members in order, and an error for each of the others.
-    pub(super) async fn gather(&self) -> (Vec<ReachableMember>, Vec<Option<Error>>) {
+    /// Opens the members that are not open yet, and reads all records.
+    pub(super) async fn gather(&self) -> Gathered {
         let mut asked = JoinSet::new();
         for (at, slot) in self.members.iter().enumerate() {
-            let (open, member, label) = (slot.store.get().cloned(), slot.member.clone(), self.describe(at));
+            let open = slot.store.get().cloned();
+            let member = slot.member.clone();
+            let label = self.describe(at);
             asked.spawn(async move {
                 let answer = async {
                     let store = match open {
@@ -34,7 +44,8 @@ impl MemberSet {
                     };
                     ReachableMember::ask(at, store).await
                 };
-                (at, answer.await.map_err(|error| explained(&label, &error)))
+                let answer = answer.await.map_err(|error| explained(&label, &error));
+                (at, answer)
             });
         }
         let started = Instant::now();
@@ -49,9 +60,11 @@ impl MemberSet {
                 Some(Error::new(ErrorKind::TimedOut, Effect::None, text))
             })
             .collect();
-        while let Ok(Some(answer)) = tokio::time::timeout_at(until, asked.join_next()).await {
+        while let Ok(Some(joined)) = tokio::time::timeout_at(until, asked.join_next()).await {
+            // A member whose task failed counts as not responding.
+            let Ok((at, answer)) = joined else { continue };
             match answer {
-                Ok((at, Ok(member))) => {
+                Ok(member) => {
                     exclusions[at] = None;
                     reachable.push(member);
                     if reachable.len() == self.majority {
@@ -60,11 +73,10 @@ impl MemberSet {
                         until = until.min(Instant::now() + grace.max(started.elapsed()));
                     }
                 }
-                Ok((at, Err(error))) => exclusions[at] = Some(error),
-                Err(_) => {}
+                Err(error) => exclusions[at] = Some(error),
             }
         }
         reachable.sort_unstable_by_key(|member| member.at);
-        (reachable, exclusions)
+        Gathered { reachable, exclusions }
     }
 }

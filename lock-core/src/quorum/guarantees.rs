@@ -17,14 +17,19 @@ pub(crate) const OFFERS: Offers = Offers::of(&[Offer::Read, Offer::Linger]);
 /// model finds duplicate tokens as soon as one member in three loses its counter.
 pub(super) fn of(reachable: &[(usize, &dyn LockStore)], members: usize) -> Result<Guarantees> {
     let minority = if members >= 3 { Fault::MinorityLoss.into() } else { Faults::NONE };
-    let (mut records, mut tokens, mut clock) = (Faults::ALL, Some(Faults::ALL), ClockKind::BootTime);
+    let mut records = Faults::ALL;
+    let mut tokens = Some(Faults::ALL);
+    let mut clock = ClockKind::BootTime;
     let mut offers = OFFERS;
     for (at, member) in reachable {
         let promised = member.guarantees();
         clock = weaker(clock, expiry_clock(*at, &promised)?);
         records = common(records, promised.records_survive);
         offers = offers - (Offers::ALL - promised.offers);
-        tokens = tokens.zip(tokens_of(*member)).map(|(all, theirs)| common(all, theirs));
+        tokens = match (tokens, tokens_of(*member)) {
+            (Some(so_far), Some(theirs)) => Some(common(so_far, theirs)),
+            _ => None,
+        };
     }
     let promised = Guarantees::NONE
         .records_survive(records | minority)
@@ -44,9 +49,10 @@ pub(super) fn check_member(at: usize, member: &dyn LockStore, quorum: &Guarantee
     let clock = expiry_clock(at, &promised)?;
     let has_clock = matches!(quorum.expiry, Some(Expiry::Ttl(least)) if weaker(least, clock) == least);
     let keeps_records = promised.records_survive.contains(quorum.records_survive - minority);
-    let keeps_tokens = quorum
-        .tokens_survive
-        .is_none_or(|least| tokens_of(member).is_some_and(|tokens| tokens.contains(least - minority)));
+    let keeps_tokens = match quorum.tokens_survive {
+        Some(least) => tokens_of(member).is_some_and(|tokens| tokens.contains(least - minority)),
+        None => true,
+    };
     if has_clock && keeps_records && keeps_tokens && promised.offers.contains(quorum.offers) {
         return Ok(());
     }
@@ -68,7 +74,8 @@ fn expiry_clock(at: usize, promised: &Guarantees) -> Result<ClockKind> {
 
 /// Faults that the tokens of a member survive, if it can raise them.
 fn tokens_of(member: &dyn LockStore) -> Option<Faults> {
-    member.guarantees().tokens_survive.filter(|_| member.token_raiser().is_some())
+    let faults = member.guarantees().tokens_survive?;
+    if member.token_raiser().is_some() { Some(faults) } else { None }
 }
 
 fn common(a: Faults, b: Faults) -> Faults {
@@ -89,9 +96,13 @@ pub(super) fn realm(members: impl Iterator<Item = Realm>) -> Realm {
     realms.sort_by(|a, b| a.as_str().cmp(b.as_str()));
     // 128-bit FNV-1a prevents accidental collisions, and forging a realm gains nothing. Each realm is
     // terminated by a byte that is invalid in UTF-8, so different lists never hash the same bytes.
-    let bytes = realms.iter().flat_map(|realm| realm.as_str().bytes().chain([0xff]));
-    let hash = bytes.fold(0x6c62_272e_07bb_0142_62b8_2175_6295_c58d_u128, |hash, byte| {
-        (hash ^ u128::from(byte)).wrapping_mul(0x0000_0000_0100_0000_0000_0000_0000_013b)
-    });
+    const FNV_OFFSET_BASIS: u128 = 0x6c62_272e_07bb_0142_62b8_2175_6295_c58d;
+    const FNV_PRIME: u128 = 0x0000_0000_0100_0000_0000_0000_0000_013b;
+    let mut hash = FNV_OFFSET_BASIS;
+    for realm in &realms {
+        for byte in realm.as_str().bytes().chain([0xff]) {
+            hash = (hash ^ u128::from(byte)).wrapping_mul(FNV_PRIME);
+        }
+    }
     Realm::new(format!("quorum:{hash:032x}"))
 }

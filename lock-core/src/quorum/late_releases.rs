@@ -15,7 +15,9 @@ use crate::types::{Holder, LockName};
 /// A release returns when a majority has answered. If the same holder then acquires the name again, a slower
 /// member could grant the old lease once more and apply the release afterwards, so it must not vote meanwhile.
 #[derive(Default)]
-pub(super) struct LateReleases(Mutex<State>);
+pub(super) struct LateReleases {
+    state: Mutex<State>,
+}
 
 #[derive(Default)]
 struct State {
@@ -25,20 +27,30 @@ struct State {
     prune_at: usize,
 }
 
-type Key = (Holder, LockName, usize);
+#[derive(PartialEq, Eq, Hash)]
+struct Key {
+    holder: Holder,
+    name: LockName,
+    at: usize,
+}
 
 /// One pending release. It stays pending for a TTL unless it is [`settled`](LateReleases::settled).
-pub(super) struct LateRelease(Key, Instant);
+pub(super) struct LateRelease {
+    key: Key,
+    end: Instant,
+}
 
 fn key(claim: &Claim, at: usize) -> Key {
-    (claim.holder(), claim.name().clone(), at)
+    Key { holder: claim.holder(), name: claim.name().clone(), at }
 }
 
 impl LateReleases {
     /// Records a release that will have been sent within `delay`.
     pub(super) fn begin(&self, claim: &Claim, at: usize, delay: Duration) -> LateRelease {
         const MAX_PENDING_TIME: Duration = Duration::from_secs(365 * 24 * 3600);
-        let (now, mut state) = (Instant::now(), locked(&self.0));
+        let now = Instant::now();
+        let mut state = locked(&self.state);
+        // Pruning only when the size has doubled keeps the average cost of a release constant.
         if state.pending.len() >= state.prune_at {
             state.pending.retain(|_, ends| ends.iter().any(|end| *end > now));
             state.prune_at = 2 * state.pending.len() + 16;
@@ -47,12 +59,13 @@ impl LateReleases {
         let ends = state.pending.entry(key(claim, at)).or_default();
         ends.retain(|end| *end > now);
         ends.push(end);
-        LateRelease(key(claim, at), end)
+        LateRelease { key: key(claim, at), end }
     }
 
     /// Forgets a release whose outcome is known.
-    pub(super) fn settled(&self, LateRelease(key, end): LateRelease) {
-        let mut state = locked(&self.0);
+    pub(super) fn settled(&self, release: LateRelease) {
+        let LateRelease { key, end } = release;
+        let mut state = locked(&self.state);
         let Some(ends) = state.pending.get_mut(&key) else { return };
         if let Some(at) = ends.iter().position(|other| *other == end) {
             ends.swap_remove(at);
@@ -64,6 +77,8 @@ impl LateReleases {
 
     /// True if this member may still apply a release of the claim's holder and name.
     pub(super) fn is_pending(&self, claim: &Claim, at: usize) -> bool {
-        locked(&self.0).pending.get(&key(claim, at)).is_some_and(|ends| ends.iter().any(|end| *end > Instant::now()))
+        let state = locked(&self.state);
+        let Some(ends) = state.pending.get(&key(claim, at)) else { return false };
+        ends.iter().any(|end| *end > Instant::now())
     }
 }

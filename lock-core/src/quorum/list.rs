@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::Quorum;
+use super::{Answered, Quorum};
 use crate::contract::Listing;
 use crate::types::{HeldBy, LockName, Result, Space};
 
@@ -13,10 +13,15 @@ impl Quorum {
             let name = name.clone();
             async move { store.inspect(&name, space).await }
         });
-        let (shown, missing) = self.answered(answers.await)?;
-        // If it is unknown whether a majority has it, the lock is shown as held.
-        let least = self.majority().saturating_sub(missing).max(1);
+        let Answered { answers: shown, missing } = self.answered(answers.await)?;
+        let least = self.least_reports(missing);
         Ok(self.rules().shown(shown.into_iter().flatten(), least))
+    }
+
+    /// The number of members that must report a holder. If it is unknown whether a majority has the lock, because
+    /// `missing` members did not respond, it is shown as held.
+    fn least_reports(&self, missing: usize) -> usize {
+        self.majority().saturating_sub(missing).max(1)
     }
 
     pub(super) async fn list_held(
@@ -43,7 +48,7 @@ impl Quorum {
     pub(super) async fn list_all_held(&self, timeout: Duration) -> Result<Listing> {
         // Each member applies the timeout to its requests.
         let answers = self.all_unless_bounded(|_| true, |store| async move { store.list_all(timeout).await });
-        let (listings, missing) = self.answered(answers.await)?;
+        let Answered { answers: listings, missing } = self.answered(answers.await)?;
         let locks = listings.into_iter().flat_map(|listing| listing.locks);
         Ok(Listing::new(self.held_by_majority(locks, missing), Vec::new(), Ok(Vec::new())))
     }
@@ -63,7 +68,8 @@ impl Quorum {
                 async move { store.list(space, after.as_ref(), size).await }
             },
         );
-        let (pages, missing) = self.answered(answers.await)?;
+        let Answered { answers: pages, missing } = self.answered(answers.await)?;
+        // A member with a full page may have more names, so the votes are complete only up to the earliest end of one.
         let full = pages.iter().filter(|page| page.len() >= size);
         let horizon = full.filter_map(|page| page.last()).map(|(name, _)| name.clone()).min();
         let complete = pages.into_iter().flatten().filter(|(name, _)| horizon.as_ref().is_none_or(|last| name <= last));
@@ -81,9 +87,15 @@ impl Quorum {
         for (name, by) in listed {
             shown.entry(name).or_default().extend(by);
         }
-        let least = self.majority().saturating_sub(missing).max(1);
+        let least = self.least_reports(missing);
         let rules = self.rules();
-        let shown = shown.into_iter().map(|(name, by)| (name, rules.shown(by, least)));
-        shown.filter(|(_, by)| !by.is_empty()).collect()
+        let mut held = Vec::new();
+        for (name, reported) in shown {
+            let holders = rules.shown(reported, least);
+            if !holders.is_empty() {
+                held.push((name, holders));
+            }
+        }
+        held
     }
 }

@@ -27,6 +27,13 @@ pub(crate) struct ListedMember {
     seen_in: Mutex<Option<Realm>>,
 }
 
+/// The result of reading the quorum's record.
+struct Reading {
+    /// The run record that wraps it, which a compare-and-set must match.
+    stored: Option<StoredRuns>,
+    record: StoredRecord,
+}
+
 impl ListedMember {
     /// Returns the store unchanged if it has a record store, or cannot be given one.
     pub(crate) fn wrap(store: Arc<dyn LockStore>) -> Arc<dyn LockStore> {
@@ -41,15 +48,16 @@ impl ListedMember {
         self.store.run_store().expect("BUG: only a store with run records is wrapped")
     }
 
-    async fn read(&self) -> Result<(Option<StoredRuns>, StoredRecord)> {
+    async fn read(&self) -> Result<Reading> {
         let stored = self.runs().read_runs(&LockName::new(RECORD_NAME)?).await?;
-        let (realm, mut seen_in) = (self.store.realm(), locked(&self.seen_in));
+        let realm = self.store.realm();
+        let mut seen_in = locked(&self.seen_in);
         let Some(stored) = stored else {
             // A store learns of new data only with its next token. Until then it must not vote under its old realm.
             if seen_in.as_ref() == Some(&realm) {
                 return Err(Error::refused(ErrorKind::Unavailable, "the member has lost its quorum record"));
             }
-            return Ok((None, StoredRecord { realm, text: None }));
+            return Ok(Reading { stored: None, record: StoredRecord { realm, text: None } });
         };
         let parsed = serde_json::from_str::<Value>(&stored.text).unwrap_or_default();
         let Some(text) = parsed["quorum"].as_str() else {
@@ -58,29 +66,34 @@ impl ListedMember {
             return Err(Error::refused(ErrorKind::Protocol, text));
         };
         *seen_in = Some(realm.clone());
-        Ok((Some(stored), StoredRecord { realm, text: Some(text.to_owned()) }))
+        Ok(Reading { stored: Some(stored), record: StoredRecord { realm, text: Some(text.to_owned()) } })
     }
 }
 
 #[async_trait]
 impl RecordStore for ListedMember {
     async fn read_record(&self) -> Result<StoredRecord> {
-        Ok(self.read().await?.1)
+        Ok(self.read().await?.record)
     }
 
     async fn replace_record(&self, before: &StoredRecord, text: &str) -> Result<bool> {
         let is_written = |now: &StoredRecord| now.realm == before.realm && now.text.as_deref() == Some(text);
-        let (stored, now) = self.read().await?;
-        if now != *before || is_written(&now) {
-            return Ok(is_written(&now));
+        let Reading { stored, record: now } = self.read().await?;
+        if is_written(&now) {
+            return Ok(true);
         }
-        let (name, wrapped) =
-            (LockName::new(RECORD_NAME)?, json!({ "format": 1, "runs": [], "quorum": text }).to_string());
+        if now != *before {
+            return Ok(false);
+        }
+        let name = LockName::new(RECORD_NAME)?;
+        let wrapped = json!({ "format": 1, "runs": [], "quorum": text }).to_string();
         if self.runs().replace_runs(&name, None, stored.as_ref(), Some(wrapped.as_str())).await? {
             *locked(&self.seen_in) = Some(now.realm);
             return Ok(true);
         }
-        Ok(is_written(&self.read().await?.1))
+        // The conflicting write may have stored the same text.
+        let after = self.read().await?;
+        Ok(is_written(&after.record))
     }
 }
 

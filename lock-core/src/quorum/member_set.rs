@@ -9,7 +9,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::call::{explained, interrupted, random_between, too_few};
-use super::decision::{Decisions, seat_maps};
+use super::decision::{Decided, Decisions, Trigger, seat_maps};
 use super::forming::majority;
 use super::guarantees;
 use super::member::Member;
@@ -45,8 +45,13 @@ pub(super) struct Slot {
     exclusion: Mutex<Option<Error>>,
 }
 
+/// The schedule of background refreshes.
+///
+/// `maintain` starts one if the set is incomplete, none is running and `next` has passed. `retry_ended` schedules the
+/// next one. So at most one background refresh runs at a time.
 struct Retry {
-    now: bool,
+    is_running: bool,
+    /// The earliest start of the next refresh; `None` if it may start at once.
     next: Option<Instant>,
     backoff: Backoff,
 }
@@ -64,7 +69,10 @@ impl MemberSet {
             return Err(Error::invalid_config("a quorum needs at least one member"));
         }
         let slot = |member: Member| {
-            let store = member.store().map_or_else(OnceLock::new, OnceLock::from);
+            let store = match member.store() {
+                Some(store) => OnceLock::from(store),
+                None => OnceLock::new(),
+            };
             Slot { member, store, seen: Mutex::default(), exclusion: Mutex::default() }
         };
         let member_set = Arc::new(MemberSet {
@@ -73,9 +81,9 @@ impl MemberSet {
             guarantees: OnceLock::new(),
             membership: Mutex::new(Arc::new(Membership::none(String::new()))),
             is_complete: AtomicBool::new(false),
-            retry: Mutex::new(Retry { now: false, next: None, backoff: retry_backoff() }),
+            retry: Mutex::new(Retry { is_running: false, next: None, backoff: retry_backoff() }),
         });
-        member_set.refresh(false).await?;
+        member_set.refresh(Trigger::Routine).await?;
         member_set.retry_ended();
         Ok(member_set)
     }
@@ -95,8 +103,8 @@ impl MemberSet {
     /// True if no member has a queue, where the claim of a lost ballot would block others. A waiting claim may
     /// then leave its mark at every member.
     pub(super) fn takes_marks(&self) -> bool {
-        let stores = self.members.iter().filter_map(|slot| slot.store.get());
-        stores.into_iter().all(|store| store.guarantees().waiting != WaitStyle::Queued)
+        let mut stores = self.members.iter().filter_map(|slot| slot.store.get());
+        stores.all(|store| store.guarantees().waiting != WaitStyle::Queued)
     }
 
     pub(super) fn membership(&self) -> Arc<Membership> {
@@ -105,12 +113,13 @@ impl MemberSet {
 
     /// The store of a member, or the reason why there is none.
     pub(super) fn store(&self, at: usize) -> Result<Arc<dyn LockStore>> {
-        self.members[at].store.get().cloned().ok_or_else(|| {
-            let exclusion = locked(&self.members[at].exclusion).clone();
-            exclusion.unwrap_or_else(|| {
-                Error::refused(ErrorKind::Unavailable, format!("{} is unavailable", self.describe(at)))
-            })
-        })
+        if let Some(store) = self.members[at].store.get() {
+            return Ok(store.clone());
+        }
+        match self.exclusion(at) {
+            Some(exclusion) => Err(exclusion),
+            None => Err(Error::refused(ErrorKind::Unavailable, format!("{} is unavailable", self.describe(at)))),
+        }
     }
 
     /// Why a member is excluded, if it is.
@@ -130,7 +139,10 @@ impl MemberSet {
         self.is_complete.store(false, Ordering::Release);
         let mut retry = locked(&self.retry);
         retry.backoff = retry_backoff();
-        retry.next = retry.next.map(|next| next.min(Instant::now() + MIN_RETRY_DELAY));
+        if let Some(next) = retry.next {
+            retry.next = Some(next.min(Instant::now() + MIN_RETRY_DELAY));
+        }
+        // `maintain` locks it again.
         drop(retry);
         self.maintain();
     }
@@ -141,16 +153,16 @@ impl MemberSet {
             return;
         }
         let mut retry = locked(&self.retry);
-        if retry.now || retry.next.is_some_and(|next| Instant::now() < next) {
+        if retry.is_running || retry.next.is_some_and(|next| Instant::now() < next) {
             return;
         }
         // If there is no background thread, a later call retries.
         let Ok(background) = runtime::for_engine() else { return };
-        retry.now = true;
+        retry.is_running = true;
         drop(retry);
         let member_set = self.clone();
         background.spawn(async move {
-            if let Err(error) = member_set.refresh(false).await {
+            if let Err(error) = member_set.refresh(Trigger::Routine).await {
                 tracing::debug!(target: "leasehold", store = "quorum", %error, "could not establish quorum membership");
             }
             member_set.retry_ended();
@@ -160,9 +172,10 @@ impl MemberSet {
     /// Schedules the next retry.
     fn retry_ended(&self) {
         let mut retry = locked(&self.retry);
-        retry.now = false;
+        retry.is_running = false;
         if self.is_complete.load(Ordering::Acquire) {
-            (retry.next, retry.backoff) = (None, retry_backoff());
+            retry.next = None;
+            retry.backoff = retry_backoff();
         } else {
             let pause = retry.backoff.next_delay();
             retry.next = Some(Instant::now() + random_between(pause / 2, pause));
@@ -175,9 +188,11 @@ impl MemberSet {
         for store in self.members.iter().filter_map(|slot| slot.store.get().cloned()) {
             beginning.spawn(async move { store.new_realm().await });
         }
-        let (mut begun, mut failed) = (0, Vec::new());
-        while let Some(answer) = beginning.join_next().await {
-            match answer.unwrap_or_else(|_| Err(interrupted())) {
+        let mut begun = 0;
+        let mut failed = Vec::new();
+        while let Some(joined) = beginning.join_next().await {
+            let answer = joined.unwrap_or_else(|_| Err(interrupted()));
+            match answer {
                 Ok(_) => begun += 1,
                 Err(error) => failed.push(error),
             }
@@ -185,7 +200,7 @@ impl MemberSet {
         if begun < self.majority {
             return Err(too_few(begun, self.len(), &failed, Effect::Unknown));
         }
-        self.refresh(true).await?;
+        self.refresh(Trigger::NewRealm).await?;
         let membership = self.membership();
         match &membership.seat_map {
             Some(_) => Ok(membership.realm.clone()),
@@ -195,10 +210,12 @@ impl MemberSet {
 
     /// Refreshes the membership: opens the remaining members, reads their records, and makes the pending
     /// decisions.
-    async fn refresh(&self, has_new_realm: bool) -> Result<()> {
+    async fn refresh(&self, trigger: Trigger) -> Result<()> {
         // Anything suspected from here on is checked by the next call.
         self.is_complete.store(true, Ordering::Release);
-        let (reachable, mut exclusions) = self.gather().await;
+        let gathered = self.gather().await;
+        let reachable = gathered.reachable;
+        let mut exclusions = gathered.exclusions;
         if reachable.len() < self.majority {
             self.is_complete.store(false, Ordering::Release);
             let failed: Vec<_> = exclusions.iter().flatten().cloned().collect();
@@ -212,7 +229,7 @@ impl MemberSet {
         let membership = if !self.has_tokens() {
             Membership::of(guarantees::realm(reachable.iter().map(|member| member.realm().clone())))
         } else if reachable.iter().all(|member| reachable::record_store(&*member.store).is_some()) {
-            self.membership_by_seat_map(reachable, has_new_realm, &mut exclusions).await
+            self.membership_by_seat_map(reachable, trigger, &mut exclusions).await
         } else {
             self.membership_of_all(&reachable, &exclusions)?
         };
@@ -271,6 +288,7 @@ impl MemberSet {
     ) -> Result<Vec<ReachableMember>> {
         let mut different: Vec<ReachableMember> = Vec::with_capacity(reachable.len());
         let is_open = |member: &ReachableMember| self.members[member.at].store.get().is_some();
+        // Open members come first, so that a late duplicate cannot displace one that is voting.
         let (open, new): (Vec<_>, Vec<_>) = reachable.into_iter().partition(is_open);
         for member in open.into_iter().chain(new) {
             let Some(duplicate) = different.iter().find(|duplicate| duplicate.realm() == member.realm()) else {
@@ -314,35 +332,14 @@ impl MemberSet {
     async fn membership_by_seat_map(
         &self,
         reachable: Vec<ReachableMember>,
-        has_new_realm: bool,
+        trigger: Trigger,
         exclusions: &mut [Option<Error>],
     ) -> Membership {
         let is_durable = self.guarantees().tokens_survive.is_some_and(|faults| faults.contains(Fault::Crash.into()));
         let decisions = Decisions { members: self.len(), is_durable };
-        let (reachable, state) = decisions.decide_all(reachable, has_new_realm).await;
+        let Decided { reachable, state } = decisions.decide_all(reachable, trigger).await;
         let Some(seat_map) = state.active else {
-            let has_seat =
-                |member: &&ReachableMember| seat_maps(&reachable).any(|seat_map| seat_map.has(member.realm()));
-            let seated = reachable.iter().filter(has_seat).count();
-            let missing = reachable.iter().filter(|member| !has_seat(member)).map(|member| {
-                let joins =
-                    member.record.seat_map.is_none() && seat_maps(&reachable).any(|seat_map| seat_map.free() > 0);
-                let why = match joins {
-                    true => "will join once a majority of the original members responds",
-                    false => "does not have the data of a registered member",
-                };
-                format!("{} {why}", self.describe(member.at))
-            });
-            let missing: Vec<_> = exclusions.iter().flatten().map(ToString::to_string).chain(missing).collect();
-            let other = seat_maps(&reachable).find(|seat_map| seat_map.of != self.len()).map(|seat_map| seat_map.of);
-            let why = match other {
-                Some(of) => format!("the quorum was formed with {of} members but is being opened with {}", self.len()),
-                None => format!(
-                    "{seated} original members of the quorum responded, {} required: {}",
-                    self.majority,
-                    missing.join("; ")
-                ),
-            };
+            let why = self.why_no_seat_map(&reachable, exclusions);
             let remedy = "if they cannot be restored with their data, start a new realm (`leasehold realm --new`)";
             for member in &reachable {
                 exclusions[member.at].get_or_insert_with(|| Error::refused(ErrorKind::Unavailable, why.clone()));
@@ -364,19 +361,42 @@ impl MemberSet {
         Membership::by(seat_map)
     }
 
+    /// Explains why these members have no active seat map.
+    fn why_no_seat_map(&self, reachable: &[ReachableMember], exclusions: &[Option<Error>]) -> String {
+        if let Some(other) = seat_maps(reachable).find(|seat_map| seat_map.of != self.len()) {
+            return format!("the quorum was formed with {} members but is being opened with {}", other.of, self.len());
+        }
+        let has_free_seat = seat_maps(reachable).any(|seat_map| seat_map.free() > 0);
+        let mut seated = 0;
+        let mut missing: Vec<_> = exclusions.iter().flatten().map(ToString::to_string).collect();
+        for member in reachable {
+            if seat_maps(reachable).any(|seat_map| seat_map.has(member.realm())) {
+                seated += 1;
+                continue;
+            }
+            let why = if member.record.seat_map.is_none() && has_free_seat {
+                "will join once a majority of the original members responds"
+            } else {
+                "does not have the data of a registered member"
+            };
+            missing.push(format!("{} {why}", self.describe(member.at)));
+        }
+        format!("{seated} original members of the quorum responded, {} required: {}", self.majority, missing.join("; "))
+    }
+
     /// Records why members are excluded, and logs the changes.
     fn report(&self, exclusions: Vec<Option<Error>>) {
         for (at, exclusion) in exclusions.into_iter().enumerate() {
             let mut known = locked(&self.members[at].exclusion);
-            let text = |error: &Option<Error>| error.as_ref().map(ToString::to_string);
-            match (text(&known), text(&exclusion)) {
-                (before, Some(now)) if before.as_ref() != Some(&now) => {
-                    tracing::warn!(target: "leasehold", store = "quorum", "{now}");
+            let before = known.as_ref().map(ToString::to_string);
+            let now = exclusion.as_ref().map(ToString::to_string);
+            if now != before {
+                match now {
+                    Some(now) => tracing::warn!(target: "leasehold", store = "quorum", "{now}"),
+                    None => {
+                        tracing::info!(target: "leasehold", store = "quorum", "{} is now voting", self.describe(at))
+                    }
                 }
-                (Some(_), None) => {
-                    tracing::info!(target: "leasehold", store = "quorum", "{} is now voting", self.describe(at));
-                }
-                _ => {}
             }
             *known = exclusion;
         }

@@ -1,4 +1,13 @@
 //! [`Quorum`]: a store over several independent stores, of which a majority decides.
+//!
+//! A request takes these steps:
+//!
+//! 1. **Vote.** All members are asked, until the ballot is won or lost.
+//! 2. **Raise.** If the ballot is won and the quorum has tokens, a majority raises its counters to the lease's token.
+//!    Any two majorities share a member, so the next holder gets a greater token.
+//! 3. **Withdraw.** If either step fails, the claim is released at every member that may hold it.
+//!
+//! Throughout this module, `at` is the index of a member, and `limit` is the timeout of one call to it.
 
 mod ballot;
 mod break_lock;
@@ -31,7 +40,7 @@ use futures_util::FutureExt;
 use tokio::sync::mpsc;
 use tokio::task::unconstrained;
 
-use self::ballot::Ballot;
+use self::ballot::{Ballot, ProposedToken};
 use self::call::{bounded, too_few};
 pub(crate) use self::guarantees::OFFERS;
 use self::late_releases::LateReleases;
@@ -81,6 +90,13 @@ pub struct Quorum {
     longest_ttl: Duration,
     member_timeout: Option<Duration>,
     late_releases: Arc<LateReleases>,
+}
+
+/// The answers of at least a majority of the members.
+struct Answered<T> {
+    answers: Vec<T>,
+    /// Number of members that failed or did not respond.
+    missing: usize,
 }
 
 impl Quorum {
@@ -175,24 +191,27 @@ impl Quorum {
         if !ballot.is_won() {
             return None;
         }
-        let token = match ballot.has_token() {
-            false => None,
-            true => Some(self.raise(ballot, votes, limit).await?),
-        };
-        ballot.lease(token)
+        if !ballot.has_token() {
+            return ballot.lease(None);
+        }
+        let token = self.raise(ballot, votes, limit).await?;
+        ballot.lease(Some(token))
     }
 
     /// The second phase: a majority raises its tokens to the greatest one of the granting majority.
     async fn raise(&self, ballot: &mut Ballot, votes: &Arc<Votes>, limit: Duration) -> Option<FencingToken> {
-        let (token, asked) = ballot.proposed_token()?;
-        let (number, mut left, mut raised) = (token.number(), asked.len(), 0);
-        let mut answers = self.each_of(asked, |at, store| {
+        let ProposedToken { token, members } = ballot.proposed_token()?;
+        let number = token.number();
+        let mut outstanding = members.len();
+        let mut raised = 0;
+        let mut answers = self.each_of(members, |at, store| {
             let vote = votes.each[at].clone();
             async move { vote.raise(at, &*store?, number, limit).await }
         });
-        while raised < self.majority() && raised + left >= self.majority() {
+        // Stop as soon as a majority is reached or impossible.
+        while raised < self.majority() && raised + outstanding >= self.majority() {
             let (_, answer) = answers.recv().await?;
-            left -= 1;
+            outstanding -= 1;
             match answer {
                 Ok(RaiseOutcome::Raised) => raised += 1,
                 refused => ballot.count_refused_raise(refused),
@@ -205,12 +224,13 @@ impl Quorum {
         Some(token)
     }
 
+    /// The claim's state at each member. It is created on first use.
     fn votes(&self, claim: &Claim) -> Arc<Votes> {
-        claim
-            .store_state(|| {
-                Arc::new(Votes::new(claim, self.len(), self.member_set.takes_marks(), self.late_releases.clone()))
-            })
-            .clone()
+        let votes = claim.store_state(|| {
+            let leave_marks = self.member_set.takes_marks();
+            Arc::new(Votes::new(claim, self.len(), leave_marks, self.late_releases.clone()))
+        });
+        votes.clone()
     }
 
     /// Calls all members concurrently. Each call runs to completion in a task, even if its result is no longer
@@ -233,12 +253,14 @@ impl Quorum {
         F: Future<Output = T> + Send + 'static,
     {
         self.member_set.maintain();
-        let (answer, answers) = mpsc::unbounded_channel();
+        let (sender, answers) = mpsc::unbounded_channel();
         for at in members {
-            let (answer, call) = (answer.clone(), call(at, self.member_set.store(at)));
+            let sender = sender.clone();
+            let call = call(at, self.member_set.store(at));
             let mut call = Box::pin(async move {
+                let answer = call.await;
                 // The receiver is gone if the ballot was decided without this answer.
-                let _ = answer.send((at, call.await));
+                let _ = sender.send((at, answer));
             });
             // Poll once here, so that a member receives calls in the order they were made, whichever task runs
             // first. Otherwise a release could overtake the request that it undoes.
@@ -270,7 +292,8 @@ impl Quorum {
     {
         let limit = self.member_timeout.unwrap_or(Duration::from_millis(500));
         let mut answers = self.each(|at, store| {
-            let limit = if store.as_ref().is_ok_and(|store| is_bounded(&**store)) { Duration::MAX } else { limit };
+            let has_timeout = store.as_ref().is_ok_and(|store| is_bounded(&**store));
+            let limit = if has_timeout { Duration::MAX } else { limit };
             let call = store.map(&call);
             async move { bounded(at, limit, call?).await }
         });
@@ -282,18 +305,19 @@ impl Quorum {
     }
 
     /// The answers, if there is a majority of them, and the number of missing ones.
-    fn answered<T>(&self, answers: Vec<Result<T>>) -> Result<(Vec<T>, usize)> {
-        let (mut came, mut failed) = (Vec::with_capacity(answers.len()), Vec::new());
-        for answer in answers {
-            match answer {
-                Ok(answer) => came.push(answer),
+    fn answered<T>(&self, results: Vec<Result<T>>) -> Result<Answered<T>> {
+        let mut answers = Vec::with_capacity(results.len());
+        let mut failed = Vec::new();
+        for result in results {
+            match result {
+                Ok(answer) => answers.push(answer),
                 Err(error) => failed.push(error),
             }
         }
-        if came.len() < self.majority() {
-            return Err(self.too_few(came.len(), &failed, Effect::None));
+        if answers.len() < self.majority() {
+            return Err(self.too_few(answers.len(), &failed, Effect::None));
         }
-        Ok((came, failed.len()))
+        Ok(Answered { answers, missing: failed.len() })
     }
 
     /// The open members, with their indices.
@@ -305,11 +329,20 @@ impl Quorum {
     /// any time.
     fn explain_lost_ballot(&self, error: Error) -> Error {
         let is_cause = |fact: &Fact| !fact.holds() && fact.records == Faults::ALL;
-        let causes = self.stores().filter_map(|(at, store)| Some((at, store.facts().into_iter().find(is_cause)?)));
-        let causes: Vec<_> = causes.collect();
-        let Some((at, fact)) = causes.first().filter(|_| causes.len() >= self.rules().too_many()) else { return error };
-        let (count, of, first) = (causes.len(), self.len(), self.member_set.describe(*at));
-        let text = format!("{count} of {of} members can never vote, such as {first}: {}", fact.finding().text);
+        let mut causes = Vec::new();
+        for (at, store) in self.stores() {
+            if let Some(fact) = store.facts().into_iter().find(is_cause) {
+                causes.push((at, fact));
+            }
+        }
+        let Some((at, fact)) = causes.first() else { return error };
+        let count = causes.len();
+        if count < self.rules().too_many() {
+            return error;
+        }
+        let members = self.len();
+        let first = self.member_set.describe(*at);
+        let text = format!("{count} of {members} members can never vote, such as {first}: {}", fact.finding().text);
         let effect = if error.may_have_taken_effect() { Effect::Unknown } else { Effect::None };
         Error::new(ErrorKind::InvalidConfig, effect, text)
     }
@@ -327,8 +360,13 @@ impl LockStore for Quorum {
     }
 
     fn facts(&self) -> Vec<Fact> {
-        let facts = self.stores().flat_map(|(at, store)| store.facts().into_iter().map(move |fact| (at, fact)));
-        facts.map(|(at, fact)| fact.about(self.member_set.describe(at))).collect()
+        let mut facts = Vec::new();
+        for (at, store) in self.stores() {
+            for fact in store.facts() {
+                facts.push(fact.about(self.member_set.describe(at)));
+            }
+        }
+        facts
     }
 
     fn realm(&self) -> Realm {
@@ -345,11 +383,14 @@ impl LockStore for Quorum {
             );
             return Err(Error::invalid_config(text));
         }
-        let (votes, limit) = (self.votes(claim), self.limit(claim.ttl()));
+        let votes = self.votes(claim);
+        let limit = self.limit(claim.ttl());
         let mut ballot = self.open_ballot(&votes)?;
+        // Set this first, because a member is not asked for an unwanted claim.
         votes.set_wanted(true);
         let mut answers = self.each(|at, store| {
-            let (votes, rules) = (votes.clone(), self.rules());
+            let votes = votes.clone();
+            let rules = self.rules();
             async move { votes.ask(at, &*store?, &rules, limit).await }
         });
         while !ballot.is_decided() {
@@ -364,8 +405,12 @@ impl LockStore for Quorum {
             return Ok(Attempt::Granted(lease));
         }
         self.withdraw(claim, &votes, &ballot.granted(), limit).await;
-        let refusal = ballot.refusal(votes.each.iter().any(|vote| vote.may_hold()));
-        refusal.map(Attempt::Held).map_err(|error| self.explain_lost_ballot(error))
+        // Read this after the withdrawal, which removes the doubt at the members that confirm it.
+        let in_doubt = votes.each.iter().any(|vote| vote.may_hold());
+        match ballot.refusal(in_doubt) {
+            Ok(contention) => Ok(Attempt::Held(contention)),
+            Err(error) => Err(self.explain_lost_ballot(error)),
+        }
     }
 
     async fn wait(&self, _claim: &Claim, _held: &Contention) -> Result<()> {

@@ -41,9 +41,9 @@ impl ReachableMember {
     /// `self` has the stored record afterwards.
     pub(super) async fn change(&mut self, change: impl Fn(&mut Record) -> bool) -> Result<bool> {
         let store = self.store.clone();
-        let record_store = record_store(&*store).ok_or_else(|| {
-            Error::refused(ErrorKind::Protocol, "the member no longer supports storing a quorum record")
-        })?;
+        let Some(record_store) = record_store(&*store) else {
+            return Err(Error::refused(ErrorKind::Protocol, "the member no longer supports storing a quorum record"));
+        };
         for _ in 0..MAX_CONFLICT_RETRIES {
             let mut record = self.record.clone();
             if !change(&mut record) {
@@ -58,6 +58,7 @@ impl ReachableMember {
                 self.record = record;
                 return Ok(true);
             }
+            // Another client changed the record first, so apply the change to its version.
             let now = bounded(record_store.read_record()).await?;
             if now.realm != self.kept.realm {
                 return Err(Error::refused(
@@ -77,6 +78,8 @@ pub(super) fn record_store(store: &dyn LockStore) -> Option<&dyn RecordStore> {
 }
 
 async fn bounded<T>(call: impl Future<Output = Result<T>>) -> Result<T> {
-    let late = |_| Err(Error::no_answer("it", CALL_TIMEOUT, Effect::Unknown));
-    tokio::time::timeout(CALL_TIMEOUT, call).await.unwrap_or_else(late)
+    match tokio::time::timeout(CALL_TIMEOUT, call).await {
+        Ok(answer) => answer,
+        Err(_) => Err(Error::no_answer("it", CALL_TIMEOUT, Effect::Unknown)),
+    }
 }

@@ -21,6 +21,8 @@ pub(super) struct Record {
 }
 
 /// A member's acceptor state for one decision.
+///
+/// `promised` never decreases, and the proposal in `accepted` is never later than it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Decision {
     /// Earlier proposals are rejected.
@@ -59,17 +61,24 @@ impl Record {
     /// Learns a decided seat map. A member never goes back to an earlier quorum, so that its promises
     /// and acceptances there can be forgotten.
     pub(super) fn learn(&mut self, seat_map: &SeatMap) {
-        let same = self.seat_map.as_ref().is_some_and(|known| known.realm == seat_map.realm);
-        let later = self.seat_map.as_ref().is_none_or(|known| match same {
-            true => known.age(seat_map).is_lt(),
-            false => known.generation < seat_map.generation,
-        });
-        if later {
-            self.seat_map = Some(seat_map.clone());
-            if !same {
-                self.joining = Decision::default();
-            }
+        let is_same_quorum = self.belongs_to(seat_map);
+        let is_later = match &self.seat_map {
+            None => true,
+            Some(known) if is_same_quorum => known.age(seat_map).is_lt(),
+            Some(known) => known.generation < seat_map.generation,
+        };
+        if !is_later {
+            return;
         }
+        self.seat_map = Some(seat_map.clone());
+        if !is_same_quorum {
+            self.joining = Decision::default();
+        }
+    }
+
+    /// True if the last seat map that it learned is of the same quorum as this one.
+    fn belongs_to(&self, seat_map: &SeatMap) -> bool {
+        self.seat_map.as_ref().is_some_and(|known| known.realm == seat_map.realm)
     }
 
     /// Generation of the quorum that it belongs to; 0 for none.
@@ -80,32 +89,39 @@ impl Record {
     /// The acceptor state for choosing this generation's founders; `None` if the member already belongs to that
     /// generation or a later one.
     pub(super) fn forming(&mut self, generation: u64) -> Option<&mut Decision> {
-        (self.generation() < generation).then_some(&mut self.forming)
+        if self.generation() >= generation {
+            return None;
+        }
+        Some(&mut self.forming)
     }
 
     /// The acceptor state for joins to this quorum; `None` if the member belongs to another.
     pub(super) fn joining(&mut self, seat_map: &SeatMap) -> Option<&mut Decision> {
+        // Learn it first, because a founder may have missed the decision that formed the quorum.
         self.learn(seat_map);
-        self.seat_map.as_ref().is_some_and(|known| known.realm == seat_map.realm).then_some(&mut self.joining)
+        if !self.belongs_to(seat_map) {
+            return None;
+        }
+        Some(&mut self.joining)
     }
 }
 
 impl Decision {
     /// Promises to accept no earlier proposal. Returns false if it has promised a later one.
     pub(super) fn promise(&mut self, proposal: &Proposal) -> bool {
-        let promises = self.promised <= *proposal;
-        if promises {
-            self.promised = proposal.clone();
+        if *proposal < self.promised {
+            return false;
         }
-        promises
+        self.promised = proposal.clone();
+        true
     }
 
     /// Accepts a seat map. Returns false if it has promised a later proposal.
     pub(super) fn accept(&mut self, proposal: &Proposal, seat_map: &SeatMap) -> bool {
-        let accepts = self.promise(proposal);
-        if accepts {
-            self.accepted = Some((proposal.clone(), seat_map.clone()));
+        if !self.promise(proposal) {
+            return false;
         }
-        accepts
+        self.accepted = Some((proposal.clone(), seat_map.clone()));
+        true
     }
 }

@@ -12,31 +12,46 @@ use crate::types::{Effect, Result};
 impl Quorum {
     /// Releases the claim's lease at all members, and answers by majority.
     pub(super) async fn release_everywhere(&self, claim: &Claim, linger: Duration) -> Result<ReleaseOutcome> {
-        let (votes, limit) = (self.votes(claim), self.limit(claim.ttl()));
+        let votes = self.votes(claim);
+        let limit = self.limit(claim.ttl());
         let token = claim.token();
-        if token.zip(votes.token(&self.member_set.membership().realm)).is_some_and(|(own, issued)| issued > own) {
+        let issued = votes.token(&self.member_set.membership().realm);
+        // The release of an earlier lease must not end the claim's current one.
+        if let Some(own) = token
+            && let Some(issued) = issued
+            && issued > own
+        {
             return Ok(ReleaseOutcome::NotHeld);
         }
+        // Clear `wanted` before reading `may_hold`: a concurrent request is then either seen here or not sent.
         votes.set_wanted(false);
         votes.forget();
         let had: Vec<_> = votes.each.iter().map(|vote| vote.may_hold()).collect();
+        // Another process acquired the lease, so the members' own tokens are unknown here.
         let is_foreign = claim.reuses_holder() && token.is_some() && !had.contains(&true);
         // To all members, including those that did not answer or refused.
         let mut answers = self.each(|at, store| {
-            let (votes, claim) = (votes.clone(), claim.clone());
+            let votes = votes.clone();
+            let claim = claim.clone();
             async move {
                 let store = store?;
                 let shown = if is_foreign { token_at(at, &*store, &claim, limit).await } else { None };
                 votes.release(at, &*store, shown.or(token), linger, limit).await
             }
         });
-        let (mut held, mut not_held, mut forgotten, mut failed) = (0, 0, false, Vec::new());
+        let mut held = 0;
+        let mut not_held = 0;
+        // True if a member that may have had the lease no longer has it.
+        let mut forgotten = false;
+        let mut failed = Vec::new();
         while let Some((at, answer)) = answers.recv().await {
             match answer {
                 Ok(ReleaseOutcome::Held) => held += 1,
                 Ok(ReleaseOutcome::NotHeld) => {
                     not_held += 1;
-                    forgotten |= had[at];
+                    if had[at] {
+                        forgotten = true;
+                    }
                 }
                 Err(error) => failed.push(error),
             }
@@ -62,6 +77,7 @@ impl Quorum {
 
     /// Releases whatever the claim may hold at each member. Returns when all `awaited` members have responded.
     pub(super) async fn withdraw(&self, claim: &Claim, votes: &Arc<Votes>, awaited: &[usize], limit: Duration) {
+        // Clear `wanted` before reading `may_hold`, as in a release.
         votes.set_wanted(false);
         let held: Vec<_> = (0..self.len()).filter(|at| votes.each[*at].may_hold()).collect();
         // A release without a token could end a later lease of this holder if it were applied again.
@@ -71,7 +87,8 @@ impl Quorum {
         }
         let mut left: Vec<_> = awaited.iter().copied().filter(|at| votes.each[*at].may_hold()).collect();
         let mut answers = self.each_of(held, |at, store| {
-            let (votes, claim) = (votes.clone(), claim.clone());
+            let votes = votes.clone();
+            let claim = claim.clone();
             async move {
                 let Ok(store) = store else { return };
                 votes.withdraw(at, &*store, is_retired, limit).await;
@@ -93,5 +110,9 @@ impl Quorum {
 async fn token_at(at: usize, store: &dyn LockStore, claim: &Claim, limit: Duration) -> Option<u64> {
     let holders = bounded(at, limit, store.inspect(claim.name(), claim.share().space())).await.ok()?;
     let own = holders.into_iter().find(|by| by.holder == Some(claim.holder()))?;
-    Some(own.token?.number()).filter(|number| Some(*number) <= claim.token())
+    let number = own.token?.number();
+    if number > claim.token()? {
+        return None;
+    }
+    Some(number)
 }

@@ -14,13 +14,24 @@ use crate::contract::{LockStore, Renewal, RenewalBatch, RenewalOutcome};
 use crate::types::{Clock, Effect, Error, Moment, Result};
 
 /// Tally of one entry of a batch, while the members answer.
+///
+/// The entry is renewed once `kept` is a majority, and lost once `gone` makes a majority impossible. Otherwise it gets
+/// no outcome, and the call fails.
 struct Tally<'b> {
     entry: &'b Renewal,
     /// Members that did not have the lease before.
     missing: Vec<usize>,
     /// TTL at each member that renewed it, counted from the sending of the whole batch.
     kept: Vec<Duration>,
+    /// Number of members that do not have the lease.
     gone: usize,
+}
+
+/// One member's response to a batch.
+struct MemberRenewal {
+    /// One outcome per claim, in order; `None` if it is missing or does not count.
+    outcomes: Vec<Option<RenewalOutcome>>,
+    failure: Option<Error>,
 }
 
 impl Quorum {
@@ -38,18 +49,21 @@ impl Quorum {
         if tallies.is_empty() {
             return Ok(());
         }
-        let (claims, limit) = (Arc::new(claims), self.limit(shortest));
+        let claims = Arc::new(claims);
+        let limit = self.limit(shortest);
         let mut answers = self.each(|at, store| {
-            let (claims, clock, rules) = (claims.clone(), batch.clock().clone(), self.rules());
+            let claims = claims.clone();
+            let clock = batch.clock().clone();
+            let rules = self.rules();
             async move {
                 match store {
                     Ok(store) => renew_at(at, &*store, &claims, &clock, &rules, limit).await,
-                    Err(error) => (vec![None; claims.len()], Some(error)),
+                    Err(error) => MemberRenewal { outcomes: vec![None; claims.len()], failure: Some(error) },
                 }
             }
         });
-        while let Some((_, (renewed, failure))) = answers.recv().await {
-            for (tally, renewed) in tallies.iter_mut().zip(renewed) {
+        while let Some((_, MemberRenewal { outcomes, failure })) = answers.recv().await {
+            for (tally, renewed) in tallies.iter_mut().zip(outcomes) {
                 tally.count(renewed, batch.sent());
                 tally.answer(self);
             }
@@ -82,7 +96,10 @@ impl Tally<'_> {
     fn count(&mut self, renewed: Option<RenewalOutcome>, sent: Moment) {
         match renewed {
             Some(RenewalOutcome::HeldFor(ttl)) => self.kept.push(ttl),
-            Some(RenewalOutcome::HeldSince(from, ttl)) => self.kept.push(ttl.min(from.after(ttl).since(sent))),
+            Some(RenewalOutcome::HeldSince(from, ttl)) => {
+                let valid_until = from.after(ttl);
+                self.kept.push(ttl.min(valid_until.since(sent)));
+            }
             Some(RenewalOutcome::NotHeld) => self.gone += 1,
             None => {}
         }
@@ -100,7 +117,7 @@ impl Tally<'_> {
     }
 }
 
-/// One member's outcomes for these claims, in order, and the error if any is missing.
+/// Renews these claims at one member.
 async fn renew_at(
     at: usize,
     store: &dyn LockStore,
@@ -108,22 +125,42 @@ async fn renew_at(
     clock: &Clock,
     rules: &Rules,
     limit: Duration,
-) -> (Vec<Option<RenewalOutcome>>, Option<Error>) {
-    let votes = claims.iter().map(|votes| &votes.each[at]);
-    let asked: Vec<_> = votes.map(|vote| (!vote.is_stale()).then(|| vote.claim())).collect();
+) -> MemberRenewal {
+    // A member with a stale vote is not asked for that claim.
+    let mut asked = Vec::with_capacity(claims.len());
+    for votes in claims {
+        let vote = &votes.each[at];
+        let claim = if vote.is_stale() { None } else { Some(vote.claim()) };
+        asked.push(claim);
+    }
     let batch = RenewalBatch::new(clock, asked.iter().flatten().cloned());
+    // Read the clock before sending, so that a grant that arrives during the call is recognised as later.
     let sent = Instant::now();
     let failure = bounded(at, limit, store.renew(&batch)).await.err();
+
+    // The batch has entries only for the claims that were asked.
     let mut answers = batch.iter().map(Renewal::outcome);
-    let renewed: Vec<_> = asked.iter().map(|asked| asked.as_ref().and_then(|_| answers.next().flatten())).collect();
-    let unknown = claims
-        .iter()
-        .zip(&renewed)
-        .filter(|(votes, renewed)| renewed.is_some_and(|renewed| votes.each[at].is_vote_unknown(renewed, rules)));
-    // The results are recorded in the votes.
-    join_all(unknown.map(|(votes, _)| votes.ask_again(at, store, rules, limit, limit))).await;
-    let counted = claims.iter().zip(renewed).map(|(votes, renewed)| votes.each[at].count_renewal(renewed?, sent));
-    (counted.collect(), failure)
+    let mut outcomes = Vec::with_capacity(claims.len());
+    for claim in &asked {
+        let outcome = if claim.is_some() { answers.next().flatten() } else { None };
+        outcomes.push(outcome);
+    }
+
+    // Resolve unknown votes before counting. The results are recorded in the votes.
+    let mut requests = Vec::new();
+    for (votes, outcome) in claims.iter().zip(&outcomes) {
+        if outcome.is_some_and(|renewed| votes.each[at].is_vote_unknown(renewed, rules)) {
+            requests.push(votes.ask_again(at, store, rules, limit, limit));
+        }
+    }
+    join_all(requests).await;
+
+    for (votes, outcome) in claims.iter().zip(&mut outcomes) {
+        if let Some(renewed) = *outcome {
+            *outcome = votes.each[at].count_renewal(renewed, sent);
+        }
+    }
+    MemberRenewal { outcomes, failure }
 }
 
 impl Quorum {
@@ -136,7 +173,9 @@ impl Quorum {
             return;
         }
         drop(self.each_of(missing, |at, store| {
-            let (member_set, votes, rules) = (self.member_set.clone(), votes.clone(), self.rules());
+            let member_set = self.member_set.clone();
+            let votes = votes.clone();
+            let rules = self.rules();
             async move {
                 let Ok(store) = store else { return };
                 let Some(lease) = votes.ask_again(at, &*store, &rules, limit, turn_timeout(limit)).await else {

@@ -17,6 +17,15 @@ pub(super) struct Rules {
     pub(super) membership: Arc<Membership>,
 }
 
+/// The members' reports of one holder.
+struct Group {
+    /// `None` if the name is vacant, or the holder is unknown.
+    holder: Option<Holder>,
+    is_vacant: bool,
+    /// Never empty.
+    reports: Vec<HeldBy>,
+}
+
 impl Rules {
     /// The smallest number of missing members that prevents a majority.
     pub(super) fn too_many(&self) -> usize {
@@ -30,8 +39,8 @@ impl Rules {
 
     /// The number of a member's token, if the member has a seat in the quorum.
     pub(super) fn number(&self, token: &FencingToken) -> Option<u64> {
-        let has_seat = self.membership.seat_map.as_ref().is_some_and(|seat_map| seat_map.has(token.realm()));
-        has_seat.then(|| token.number())
+        let seat_map = self.membership.seat_map.as_ref()?;
+        if seat_map.has(token.realm()) { Some(token.number()) } else { None }
     }
 
     /// The time until a member's lease counts as a vote (zero if it already does), or why it never will.
@@ -62,25 +71,27 @@ impl Rules {
     /// The realm of a lease whose member has no seat in the quorum.
     pub(super) fn unseated_realm<'l>(&self, lease: &'l Lease) -> Option<&'l Realm> {
         let seat_map = self.membership.seat_map.as_ref()?;
-        lease.token.as_ref().map(FencingToken::realm).filter(|realm| !seat_map.has(realm))
+        let realm = lease.token.as_ref()?.realm();
+        if seat_map.has(realm) { None } else { Some(realm) }
     }
 }
 
 impl Rules {
     /// The holders that at least `least` members report, most widely reported first.
     pub(super) fn shown(&self, members: impl IntoIterator<Item = HeldBy>, least: usize) -> Vec<HeldBy> {
-        let mut groups: Vec<(Option<Holder>, Vec<HeldBy>)> = Vec::new();
+        let mut groups: Vec<Group> = Vec::new();
         for by in members {
             // Each member blocks a vacant name with a different placeholder holder.
-            let holder = by.holder.filter(|_| !by.vacant);
-            match groups.iter_mut().find(|(other, group)| *other == holder && group[0].vacant == by.vacant) {
-                Some((_, group)) => group.push(by),
-                None => groups.push((holder, vec![by])),
+            let is_vacant = by.vacant;
+            let holder = if is_vacant { None } else { by.holder };
+            match groups.iter_mut().find(|group| group.holder == holder && group.is_vacant == is_vacant) {
+                Some(group) => group.reports.push(by),
+                None => groups.push(Group { holder, is_vacant, reports: vec![by] }),
             }
         }
-        groups.retain(|(_, group)| group.len() >= least);
-        groups.sort_by_key(|(_, group)| std::cmp::Reverse(group.len()));
-        groups.into_iter().map(|(_, group)| self.combined(group)).collect()
+        groups.retain(|group| group.reports.len() >= least);
+        groups.sort_by_key(|group| std::cmp::Reverse(group.reports.len()));
+        groups.into_iter().map(|group| self.combined(group.reports)).collect()
     }
 
     fn combined(&self, group: Vec<HeldBy>) -> HeldBy {
@@ -88,10 +99,23 @@ impl Rules {
         by.remaining = self.of_majority(group.iter().filter_map(|by| by.remaining).collect());
         by.held_for = self.of_majority(group.iter().filter_map(|by| by.held_for).collect());
         let numbers: Vec<_> = group.iter().filter_map(|by| self.number(by.token.as_ref()?)).collect();
-        let of_most = |number: &&u64| numbers.iter().filter(|other| other == number).count() >= self.majority;
-        by.token = numbers.iter().find(of_most).filter(|_| self.has_tokens).map(|number| self.token(*number));
+        by.token = self.token_of_majority(&numbers);
         by.ahead = None;
         by
+    }
+
+    /// The token whose number a majority of the members reports, if there is one.
+    fn token_of_majority(&self, numbers: &[u64]) -> Option<FencingToken> {
+        if !self.has_tokens {
+            return None;
+        }
+        for number in numbers {
+            let reports = numbers.iter().filter(|other| *other == number).count();
+            if reports >= self.majority {
+                return Some(self.token(*number));
+            }
+        }
+        None
     }
 
     /// The longest duration reached by a majority of the members, or by all of `times` if there are fewer.

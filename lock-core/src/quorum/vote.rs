@@ -42,6 +42,10 @@ pub(super) struct Vote {
 }
 
 /// What is known of a claim's lease at one member.
+///
+/// Sending a request resets the state to `Nothing`, and a grant moves it to `Granted`. A renewal that does not find the
+/// lease moves it to `Gone`, unless that renewal was sent before the grant arrived. A successful renewal counts towards
+/// the majority only in `Granted`.
 #[derive(Clone, Copy)]
 enum Known {
     /// The member was not asked, has not responded, or has refused.
@@ -96,7 +100,8 @@ impl Votes {
         let Ok(_turn) = tokio::time::timeout(limit, vote.turn.lock()).await else {
             return Err(silent(at, "an earlier call"));
         };
-        self.request(at, store, rules, limit.saturating_sub(asked.elapsed())).await
+        let remaining = limit.saturating_sub(asked.elapsed());
+        self.request(at, store, rules, remaining).await
     }
 
     /// Asks a member again while the lease is held, waiting up to `turn_timeout` for its earlier calls. Returns
@@ -122,6 +127,7 @@ impl Votes {
         }
     }
 
+    /// Sends a request, and records what the member may hold afterwards. The caller has waited for its turn.
     async fn request(&self, at: usize, store: &dyn LockStore, rules: &Rules, limit: Duration) -> Result<Attempt> {
         let vote = &self.each[at];
         let claim = vote.claim();
@@ -129,23 +135,27 @@ impl Votes {
             return Err(silent(at, "an earlier release"));
         }
         // A release clears `wanted` before it reads `may_hold`, so one of the two sees the other's write.
-        let before = vote.may_hold.swap(true, Ordering::SeqCst);
+        let may_have_held = vote.may_hold.swap(true, Ordering::SeqCst);
         if !self.wanted.load(Ordering::SeqCst) {
-            vote.may_hold.store(before, Ordering::Release);
+            vote.may_hold.store(may_have_held, Ordering::Release);
             return Err(Error::refused(
                 ErrorKind::Unavailable,
                 format!("the request to member {} could not be sent in time", at + 1),
             ));
         }
         *locked(&vote.known) = Known::Nothing;
-        let token = claim.token();
+        // The request may create a lease with a new token, so the token is unknown until the member responds.
+        let previous_token = claim.token();
         claim.set_token(None);
         let answer = bounded(at, limit, store.request(&claim)).await;
-        let holds = match &answer {
+        let may_hold = match &answer {
             Ok(Attempt::Granted(lease)) => {
                 claim.set_token(lease.token.as_ref().map(FencingToken::number));
                 let answered = Instant::now();
-                let counts_from = rules.vote_in(lease).ok().and_then(|wait| answered.checked_add(wait));
+                let counts_from = match rules.vote_in(lease) {
+                    Ok(wait) => answered.checked_add(wait),
+                    Err(_) => None,
+                };
                 *locked(&vote.known) = Known::Granted { answered, counts_from };
                 true
             }
@@ -155,11 +165,12 @@ impl Votes {
                 true
             }
             Err(_) => {
-                claim.set_token(token);
-                before
+                // The request had no effect.
+                claim.set_token(previous_token);
+                may_have_held
             }
         };
-        vote.may_hold.store(holds, Ordering::Release);
+        vote.may_hold.store(may_hold, Ordering::Release);
         answer
     }
 
@@ -173,6 +184,7 @@ impl Votes {
         limit: Duration,
     ) -> Result<ReleaseOutcome> {
         let vote = &self.each[at];
+        // Record the release before waiting, because the holder's next claim does not share this turn.
         let late = self.late_releases.begin(&vote.claim(), at, turn_timeout(limit));
         let _turn = vote.turn(turn_timeout(limit)).await;
         // Only a later claim of this holder can have a lease here.
@@ -190,6 +202,7 @@ impl Votes {
     /// the member loses its vote if a duplicate of this release could end a later lease.
     pub(super) async fn withdraw(&self, at: usize, store: &dyn LockStore, is_retired: bool, limit: Duration) {
         let vote = &self.each[at];
+        // As in `release`, record it before waiting.
         let late = self.late_releases.begin(&vote.claim(), at, turn_timeout(limit));
         let _turn = vote.turn(turn_timeout(limit)).await;
         if vote.may_hold() {
@@ -197,7 +210,9 @@ impl Votes {
             if !is_retired && (claim.token().is_none() || claim.is_in_doubt()) {
                 vote.stale.store(true, Ordering::Release);
             }
-            if vote.release(at, store, Duration::ZERO, limit).await.is_err_and(|error| error.may_have_taken_effect()) {
+            let answer = vote.release(at, store, Duration::ZERO, limit).await;
+            if answer.is_err_and(|error| error.may_have_taken_effect()) {
+                // The member may still apply the release, so it stays pending.
                 return;
             }
         }
@@ -217,7 +232,10 @@ impl Votes {
 
     /// Number of the token that was issued in this realm.
     pub(super) fn token(&self, realm: &Realm) -> Option<u64> {
-        locked(&self.token).as_ref().filter(|token| token.realm() == realm).map(FencingToken::number)
+        match &*locked(&self.token) {
+            Some(token) if token.realm() == realm => Some(token.number()),
+            _ => None,
+        }
     }
 
     pub(super) fn granted_token(&self, token: FencingToken) {
@@ -256,18 +274,19 @@ impl Vote {
     /// Interprets the member's response to a renewal sent at `sent`; `None` if it does not count.
     pub(super) fn count_renewal(&self, renewed: RenewalOutcome, sent: Instant) -> Option<RenewalOutcome> {
         let mut known = locked(&self.known);
-        match (renewed, *known) {
-            // The member handled the renewal before the grant.
-            (RenewalOutcome::NotHeld, Known::Granted { answered, .. }) if answered > sent => None,
-            (RenewalOutcome::NotHeld, Known::Gone(_)) => Some(renewed),
-            (RenewalOutcome::NotHeld, _) => {
-                *known = Known::Gone(sent);
-                Some(renewed)
+        if renewed == RenewalOutcome::NotHeld {
+            match *known {
+                // The member handled the renewal before the grant.
+                Known::Granted { answered, .. } if answered > sent => return None,
+                // Keep the moment at which it was first missing.
+                Known::Gone(_) => {}
+                Known::Granted { .. } | Known::Nothing => *known = Known::Gone(sent),
             }
-            (_, Known::Granted { answered, counts_from }) => {
-                counts_from.is_some_and(|from| from <= sent.max(answered)).then_some(renewed)
-            }
-            (_, Known::Nothing | Known::Gone(_)) => None,
+            return Some(renewed);
+        }
+        match *known {
+            Known::Granted { answered, counts_from: Some(from) } if from <= sent.max(answered) => Some(renewed),
+            Known::Granted { .. } | Known::Nothing | Known::Gone(_) => None,
         }
     }
 
@@ -290,17 +309,19 @@ impl Vote {
         limit: Duration,
     ) -> Result<RaiseOutcome> {
         let _turn = self.turn(turn_timeout(limit)).await;
-        let raises = store.token_raiser().ok_or_else(|| {
-            Error::refused(ErrorKind::Protocol, format!("member {} no longer supports raising tokens", at + 1))
-        })?;
+        let Some(raiser) = store.token_raiser() else {
+            let text = format!("member {} no longer supports raising tokens", at + 1);
+            return Err(Error::refused(ErrorKind::Protocol, text));
+        };
         let claim = self.claim();
-        let before = claim.token();
+        // Until the member responds, the lease may have either token.
+        let previous_token = claim.token();
         claim.set_token(None);
-        let answer = bounded(at, limit, raises.raise(&claim, token)).await;
+        let answer = bounded(at, limit, raiser.raise(&claim, token)).await;
         match &answer {
             Ok(RaiseOutcome::Raised) => claim.set_token(Some(token)),
             Err(error) if error.may_have_taken_effect() => {}
-            _ => claim.set_token(before),
+            _ => claim.set_token(previous_token),
         }
         answer
     }
