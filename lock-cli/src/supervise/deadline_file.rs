@@ -70,10 +70,17 @@ impl OuterDeadline {
     }
 
     fn open(path: &OsStr, holder: &str) -> Option<OuterDeadline> {
-        let path = Some(Path::new(path)).filter(|path| path.starts_with("/proc") || is_temporary(path))?;
+        let path = Path::new(path);
+        if !path.starts_with("/proc") && !is_temporary(path) {
+            return None;
+        }
         let file = File::open(path).ok()?;
         let outer = OuterDeadline::from_file(file)?;
-        (read(&outer.file)?.holder == holder).then_some(outer)
+        let line = read(&outer.file)?;
+        if line.holder != holder {
+            return None;
+        }
+        Some(outer)
     }
 
     /// Wraps a file that another process has opened.
@@ -112,14 +119,20 @@ struct Line {
 
 /// Reads the line, retrying after a torn read.
 fn read(file: &File) -> Option<Line> {
-    (0..3).find_map(|_| {
-        let mut bytes = [0; 256];
-        let length = file.read_at(&mut bytes, 0).ok()?;
-        let text = std::str::from_utf8(&bytes[..length]).ok()?;
-        let [holder, lead, until, again] = text.trim_end().split(' ').collect::<Vec<_>>()[..] else { return None };
-        let line = Line { holder: holder.to_owned(), lead: lead.parse().ok()?, until: until.parse().ok()? };
-        (until == again).then_some(line)
-    })
+    (0..3).find_map(|_| read_once(file))
+}
+
+fn read_once(file: &File) -> Option<Line> {
+    let mut bytes = [0; 256];
+    let length = file.read_at(&mut bytes, 0).ok()?;
+    let text = std::str::from_utf8(&bytes[..length]).ok()?;
+    let fields: Vec<_> = text.trim_end().split(' ').collect();
+    let [holder, lead, until, again] = fields[..] else { return None };
+    if until != again {
+        // The read overlapped a write.
+        return None;
+    }
+    Some(Line { holder: holder.to_owned(), lead: lead.parse().ok()?, until: until.parse().ok()? })
 }
 
 #[cfg(any(target_os = "linux", target_os = "android"))]
@@ -128,7 +141,10 @@ fn in_memory() -> Option<(File, PathBuf)> {
 
     let file = rustix::fs::memfd_create("leasehold-deadline", rustix::fs::MemfdFlags::CLOEXEC).ok()?;
     let path = PathBuf::from(format!("/proc/{}/fd/{}", std::process::id(), file.as_raw_fd()));
-    path.exists().then(|| (file.into(), path))
+    if !path.exists() {
+        return None;
+    }
+    Some((file.into(), path))
 }
 
 #[cfg(not(any(target_os = "linux", target_os = "android")))]
@@ -139,7 +155,8 @@ fn in_memory() -> Option<(File, PathBuf)> {
 fn temporary() -> Option<(File, PathBuf)> {
     let name = format!("{PREFIX}{}-{}", std::process::id(), boot_time::now());
     let path = std::path::absolute(std::env::temp_dir().join(name)).ok()?;
-    Some((File::options().write(true).create_new(true).mode(0o600).open(&path).ok()?, path))
+    let file = File::options().write(true).create_new(true).mode(0o600).open(&path).ok()?;
+    Some((file, path))
 }
 
 fn is_temporary(path: &Path) -> bool {

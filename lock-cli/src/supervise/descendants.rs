@@ -54,7 +54,7 @@ pub(crate) fn kill(root: Pid, spared: &[Pid]) {
         let before = killed.len();
         for process in below(root, |process| !spared.contains(&process.pid)) {
             process.signal(Signal::KILL);
-            killed.insert((process.pid, process.started));
+            killed.insert(process.id());
         }
         if killed.len() == before {
             break;
@@ -69,11 +69,17 @@ pub(crate) fn is_empty(root: Pid, spared: &[Pid]) -> bool {
     (0..2).all(|_| below(root, |process| !spared.contains(&process.pid)).is_empty())
 }
 
+/// A process ID and a start time, which together are never reused.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct ProcessId {
+    pid: Pid,
+    started: u64,
+}
+
 /// A living process of a group.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Member {
-    /// The process ID and the start time, which together are never reused.
-    pub(crate) id: (Pid, u64),
+    pub(crate) id: ProcessId,
     ignored: u64,
 }
 
@@ -86,10 +92,15 @@ impl Member {
 /// The processes of this group below `root`. Some are listed twice.
 pub(crate) fn members(root: Pid, group: Pid) -> Vec<Member> {
     // Two walks, as in `is_empty`.
-    let all = (0..2).flat_map(|_| below(root, |_| true));
-    all.filter(|process| process.group == group.as_raw_nonzero().get())
-        .map(|process| Member { id: (process.pid, process.started), ignored: process.ignored })
-        .collect()
+    let mut members = Vec::new();
+    for _ in 0..2 {
+        for process in below(root, |_| true) {
+            if process.group == group.as_raw_nonzero().get() {
+                members.push(Member { id: process.id(), ignored: process.ignored });
+            }
+        }
+    }
+    members
 }
 
 /// True if this process has ended and its children have a new parent.
@@ -123,13 +134,13 @@ pub(crate) fn reap_all() {
 /// The living processes below `root`. Unwanted ones are left out with their descendants.
 fn below(root: Pid, wanted: impl Fn(&Process) -> bool) -> Vec<Process> {
     let children = process::Children::snapshot();
-    let (mut found, mut parents) = (Vec::<Process>::new(), vec![root]);
+    let mut found: Vec<Process> = Vec::new();
+    let mut parents = vec![root];
     while let Some(parent) = parents.pop() {
         for pid in children.of(parent) {
-            let known = found.iter().any(|process| process.pid == pid);
-            if let Some(process) =
-                Process::snapshot(pid).filter(|process| !known && !process.is_dead && wanted(process))
-            {
+            let is_known = found.iter().any(|process| process.pid == pid);
+            let Some(process) = Process::snapshot(pid) else { continue };
+            if !is_known && !process.is_dead && wanted(&process) {
                 parents.push(pid);
                 found.push(process);
             }
@@ -144,6 +155,16 @@ mod process {
     use std::path::Path;
 
     use rustix::process::{Pid, Signal, kill_process};
+
+    use super::ProcessId;
+
+    // Indices of the fields of `/proc/PID/stat`, counted from the one after the name.
+    const STATE: usize = 0;
+    const PARENT: usize = 1;
+    const GROUP: usize = 2;
+    const THREADS: usize = 17;
+    const START_TIME: usize = 19;
+    const IGNORED_SIGNALS: usize = 30;
 
     /// A snapshot of a process.
     #[derive(Debug)]
@@ -166,19 +187,24 @@ mod process {
             let text = fs::read(format!("/proc/{}/stat", pid.as_raw_nonzero())).ok()?;
             let text = String::from_utf8_lossy(&text);
             // The name may contain any character, including parentheses.
-            let (name, rest) = text.split_once(" (")?.1.rsplit_once(") ")?;
+            let (_pid, after_pid) = text.split_once(" (")?;
+            let (name, rest) = after_pid.rsplit_once(") ")?;
             let fields: Vec<_> = rest.split(' ').collect();
             let number = |at: usize| fields.get(at)?.parse::<u64>().ok();
             Some(Process {
                 pid,
-                parent: Pid::from_raw(number(1)? as i32),
-                group: number(2)? as i32,
-                started: number(19)?,
-                ignored: number(30).unwrap_or_default(),
+                parent: Pid::from_raw(number(PARENT)? as i32),
+                group: number(GROUP)? as i32,
+                started: number(START_TIME)?,
+                ignored: number(IGNORED_SIGNALS).unwrap_or_default(),
                 // A process whose main thread has exited is alive as long as another thread runs.
-                is_dead: matches!(*fields.first()?, "Z" | "X") && number(17)? <= 1,
+                is_dead: matches!(*fields.get(STATE)?, "Z" | "X") && number(THREADS)? <= 1,
                 is_watchdog: name == "lock-watchdog",
             })
+        }
+
+        pub(super) fn id(&self) -> ProcessId {
+            ProcessId { pid: self.pid, started: self.started }
         }
 
         /// Sends a signal, unless the process ID has been reused.
@@ -235,11 +261,15 @@ mod process {
 
     /// The children of all threads of this process.
     fn listed(parent: Pid) -> Vec<Pid> {
-        let threads = fs::read_dir(format!("/proc/{}/task", parent.as_raw_nonzero()));
-        let list = |thread: fs::DirEntry| fs::read_to_string(thread.path().join("children")).ok();
-        let lists = threads.into_iter().flatten().flatten().filter_map(list);
-        let pids = |list: String| list.split_whitespace().filter_map(|pid| pid.parse().ok()).collect::<Vec<_>>();
-        lists.flat_map(pids).filter_map(Pid::from_raw).collect()
+        let mut children = Vec::new();
+        let Ok(threads) = fs::read_dir(format!("/proc/{}/task", parent.as_raw_nonzero())) else { return children };
+        for thread in threads.flatten() {
+            // The thread may have exited meanwhile.
+            let Ok(list) = fs::read_to_string(thread.path().join("children")) else { continue };
+            let pids = list.split_whitespace().filter_map(|pid| Pid::from_raw(pid.parse().ok()?));
+            children.extend(pids);
+        }
+        children
     }
 }
 

@@ -2,9 +2,9 @@
 
 use std::collections::HashSet;
 
-use rustix::process::{Pid, Signal};
+use rustix::process::Signal;
 
-use super::descendants::Member;
+use super::descendants::{Member, ProcessId};
 use super::frame::Report;
 use super::signals::STOP_SIGNALS;
 
@@ -16,7 +16,7 @@ const TERMINAL_SIGNALS: [Signal; 3] = [Signal::INT, Signal::QUIT, Signal::HUP];
 pub(super) struct Forwarded {
     signals: Vec<Signal>,
     /// The processes that were asked to stop.
-    stopping: HashSet<(Pid, u64)>,
+    stopping: HashSet<ProcessId>,
 }
 
 impl Forwarded {
@@ -25,8 +25,13 @@ impl Forwarded {
         if !self.signals.contains(&signal) {
             self.signals.push(signal);
         }
-        if STOP_SIGNALS.contains(&signal) {
-            self.stopping.extend(members.iter().filter(|member| must_end(member, signal)).map(|member| member.id));
+        if !STOP_SIGNALS.contains(&signal) {
+            return;
+        }
+        for member in members {
+            if must_end(member, signal) {
+                self.stopping.insert(member.id);
+            }
         }
     }
 

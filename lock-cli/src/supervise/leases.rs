@@ -56,10 +56,11 @@ impl Leases {
 fn first<T>(futures: impl Iterator<Item = impl Future<Output = T>>) -> impl Future<Output = T> {
     let mut futures: Vec<_> = futures.map(Box::pin).collect();
     poll_fn(move |context| {
-        let ready = futures.iter_mut().find_map(|future| match future.as_mut().poll(context) {
-            Poll::Ready(output) => Some(output),
-            Poll::Pending => None,
-        });
-        ready.map_or(Poll::Pending, Poll::Ready)
+        for future in &mut futures {
+            if let Poll::Ready(output) = future.as_mut().poll(context) {
+                return Poll::Ready(output);
+            }
+        }
+        Poll::Pending
     })
 }

@@ -18,21 +18,28 @@ const MAX_INTERPRETER_LINE_BYTES: u64 = 256;
 /// Fails as starting the command would, if its program or that program's interpreter is missing or not executable.
 pub(crate) fn check_program(command: &[OsString]) -> Result<(), Failure> {
     let program = command.first().cloned().unwrap_or_default();
-    let (errno, interpreter) = match find(&program).map(|path| interpreter(&path)) {
-        Ok(interpreter) => (interpreter.as_deref().and_then(|path| check_executable(path).err()), interpreter),
-        Err(errno) => (Some(errno), None),
+    let path = match find(&program) {
+        Ok(path) => path,
+        Err(errno) => return fail_to_start(errno, program),
     };
-    let Some(errno) = errno else { return Ok(()) };
-    Ending::NotStarted(errno.raw_os_error(), program).code().map(drop).map_err(|failure| match interpreter {
-        Some(path) => Failure::new(failure.code(), format!("{}; check its #! line, {path:?}", failure.message())),
-        None => failure,
+    let Some(interpreter) = interpreter(&path) else { return Ok(()) };
+    let Err(errno) = check_executable(&interpreter) else { return Ok(()) };
+    fail_to_start(errno, program).map_err(|failure| {
+        Failure::new(failure.code(), format!("{}; check its #! line, {interpreter:?}", failure.message()))
     })
+}
+
+/// Returns the failure of a program whose start ended with this error.
+fn fail_to_start(errno: Errno, program: OsString) -> Result<(), Failure> {
+    Ending::NotStarted(errno.raw_os_error(), program).code()?;
+    Ok(())
 }
 
 /// The path at which the system finds this program.
 pub(super) fn find(program: &OsStr) -> Result<PathBuf, Errno> {
     if program.is_empty() || program.as_bytes().contains(&b'/') {
-        return check_executable(program.as_ref()).map(|()| program.into());
+        check_executable(program.as_ref())?;
+        return Ok(program.into());
     }
     let path = std::env::var_os("PATH").unwrap_or_else(|| "/bin:/usr/bin".into());
     let mut error = Errno::NOENT;
@@ -54,8 +61,12 @@ fn check_executable(file: &Path) -> Result<(), Errno> {
 /// The interpreter that a script names after `#!`.
 fn interpreter(script: &Path) -> Option<PathBuf> {
     let mut start = Vec::new();
-    File::open(script).ok()?.take(MAX_INTERPRETER_LINE_BYTES).read_to_end(&mut start).ok()?;
-    let line = start.strip_prefix(b"#!")?.split_inclusive(|byte| *byte == b'\n').next()?.strip_suffix(b"\n")?;
+    let file = File::open(script).ok()?;
+    file.take(MAX_INTERPRETER_LINE_BYTES).read_to_end(&mut start).ok()?;
+    let text = start.strip_prefix(b"#!")?;
+    // A line without an end may have been cut off.
+    let line_end = text.iter().position(|byte| *byte == b'\n')?;
+    let line = &text[..line_end];
     let name = line.split(|byte| b" \t".contains(byte)).find(|word| !word.is_empty())?;
     Some(OsStr::from_bytes(name).into())
 }

@@ -44,9 +44,16 @@ impl InheritedMask {
 #[derive(Debug)]
 pub(crate) struct Signals {
     inherited: InheritedMask,
-    streams: Vec<(i32, Stream)>,
+    streams: Vec<SignalStream>,
     stop_request: Option<i32>,
     reaper: Reaper,
+}
+
+/// The deliveries of one handled signal.
+#[derive(Debug)]
+struct SignalStream {
+    number: i32,
+    stream: Stream,
 }
 
 impl Signals {
@@ -55,6 +62,7 @@ impl Signals {
     pub(crate) fn new() -> Result<Signals, Failure> {
         let inherited = InheritedMask::unblock()
             .map_err(|error| Failure::system(format!("cannot receive blocked signals: {error}")))?;
+        // Read this before installing handlers, which replace the inherited dispositions.
         let ignored = ignored();
         let reaper = Reaper::new().map_err(|error| Failure::system(format!("cannot handle SIGCHLD: {error}")))?;
         let mut signals = Signals { inherited, streams: Vec::new(), stop_request: None, reaper };
@@ -91,12 +99,12 @@ impl Signals {
     }
 
     fn receive(&mut self, number: i32) -> Result<(), Failure> {
-        if self.streams.iter().any(|(known, _)| *known == number) {
+        if self.streams.iter().any(|known| known.number == number) {
             return Ok(());
         }
         let stream = signal(SignalKind::from_raw(number))
             .map_err(|error| Failure::system(format!("cannot handle signal {number}: {error}")))?;
-        self.streams.push((number, stream));
+        self.streams.push(SignalStream { number, stream });
         Ok(())
     }
 
@@ -155,9 +163,9 @@ impl Signals {
     }
 }
 
-async fn receive_any(streams: &mut [(i32, Stream)]) -> i32 {
+async fn receive_any(streams: &mut [SignalStream]) -> i32 {
     poll_fn(|context| {
-        for (number, stream) in streams.iter_mut() {
+        for SignalStream { number, stream } in streams.iter_mut() {
             if let Poll::Ready(Some(())) = stream.poll_recv(context) {
                 return Poll::Ready(*number);
             }
@@ -173,7 +181,12 @@ fn ignored() -> u64 {
     static INHERITED: LazyLock<u64> = LazyLock::new(|| ignored_by_shell(Command::new("/bin/sh")).unwrap_or(0));
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let set = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-    set.and_then(|set| u64::from_str_radix(set.trim(), 16).ok()).unwrap_or_else(|| *INHERITED)
+    if let Some(set) = set
+        && let Ok(ignored) = u64::from_str_radix(set.trim(), 16)
+    {
+        return ignored;
+    }
+    *INHERITED
 }
 
 /// Finds the ignored signals without `/proc`: a shell inherits them, and POSIX forbids it to trap them.
@@ -187,8 +200,19 @@ fn ignored_by_shell(mut shell: Command) -> Option<u64> {
     let trapped = shell.stdout.take().map(io::read_to_string);
     // This fails if SIGCHLD is ignored.
     let _ = shell.wait();
-    let trapped = trapped?.ok().filter(|trapped| trapped.lines().any(|line| line == "end"))?;
-    Some(numbers.filter(|number| !trapped.lines().any(|line| line.parse() == Ok(*number))).map(bit).sum())
+    let trapped = trapped?.ok()?;
+    // If the script did not finish, a missing number proves nothing.
+    if !trapped.lines().any(|line| line == "end") {
+        return None;
+    }
+    let mut ignored = 0;
+    for number in numbers {
+        let is_trapped = trapped.lines().any(|line| line.parse() == Ok(number));
+        if !is_trapped {
+            ignored |= bit(number);
+        }
+    }
+    Some(ignored)
 }
 
 fn bit(signal: i32) -> u64 {

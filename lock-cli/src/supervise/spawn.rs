@@ -27,7 +27,8 @@ pub(super) fn spawn(
     match start(&mut Command::new(program)) {
         // A script without an interpreter line is run by the shell, as shells and execvp do.
         Err(error) if error.raw_os_error() == Some(rustix::io::Errno::NOEXEC.raw_os_error()) => {
-            start(Command::new("/bin/sh").arg(program::find(program).unwrap_or_else(|_| program.into())))
+            let script = program::find(program).unwrap_or_else(|_| program.into());
+            start(Command::new("/bin/sh").arg(script))
         }
         started => started,
     }

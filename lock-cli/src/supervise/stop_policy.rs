@@ -34,23 +34,32 @@ pub(super) struct RunLimit {
 impl RunLimit {
     /// When to send SIGTERM.
     pub(super) fn term_at(&self, policy: StopPolicy) -> u64 {
-        self.deadline.saturating_sub(nanos(policy.grace.max(policy.lead))).min(self.outer_term_at())
+        let own = self.deadline.saturating_sub(nanos(policy.grace.max(policy.lead)));
+        own.min(self.outer_term_at())
     }
 
     /// When the deadline of the enclosing `leasehold run` requires SIGTERM.
     pub(super) fn outer_term_at(&self) -> u64 {
-        self.outer.as_ref().map_or(u64::MAX, |outer| outer.until().saturating_sub(outer.lead()))
+        match &self.outer {
+            Some(outer) => outer.until().saturating_sub(outer.lead()),
+            None => u64::MAX,
+        }
     }
 
     /// The lead time of a nested run. It halves at each level, so that an outer deadline requires SIGTERM no earlier
     /// at any depth than it does one level down.
     pub(super) fn inner_lead(&self, policy: StopPolicy) -> u64 {
-        self.outer.as_ref().map_or(u64::MAX, |outer| outer.lead() / 2).min(nanos(policy.lead))
+        let own = nanos(policy.lead);
+        match &self.outer {
+            Some(outer) => own.min(outer.lead() / 2),
+            None => own,
+        }
     }
 
     /// The latest time for SIGKILL.
     pub(super) fn kill_at(&self, policy: StopPolicy) -> u64 {
-        self.deadline.saturating_sub(nanos(policy.lead)).min(self.outer())
+        let own = self.deadline.saturating_sub(nanos(policy.lead));
+        own.min(self.outer())
     }
 
     /// The deadline of the enclosing `leasehold run`.

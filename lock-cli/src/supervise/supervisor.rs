@@ -41,9 +41,10 @@ pub(crate) async fn supervise(
     let mut children = Signals::child_signals().map_err(failed)?;
     // The children of a killed watchdog become ours.
     descendants::adopt();
+    // List them before the watchdog starts, so that none of them belongs to the command.
     let inherited_children = descendants::children();
     let deadline = deadline_of(leases);
-    let (link, watchdog) = start_watchdog(&job, policy, deadline, signals).map_err(failed)?;
+    let Watchdog { link, process: watchdog } = start_watchdog(&job, policy, deadline, signals).map_err(failed)?;
     let mut supervisor = Supervisor {
         job,
         link,
@@ -71,23 +72,37 @@ pub(crate) async fn supervise(
 /// so that a delay in between can only make the deadline earlier.
 fn deadline_of(leases: &Leases) -> u64 {
     let now = boot_time::now();
-    leases.remaining().map_or(u64::MAX, |left| now.saturating_add(nanos(left)))
+    match leases.remaining() {
+        Some(left) => now.saturating_add(nanos(left)),
+        None => u64::MAX,
+    }
+}
+
+/// A watchdog that has been started.
+struct Watchdog {
+    link: FrameSocket,
+    process: Child,
 }
 
 /// Starts the watchdog in its own process group, where terminal signals do not reach it. Passes it the standard streams
 /// for the command, and the deadline of the enclosing `leasehold run`.
-fn start_watchdog(job: &Job, policy: StopPolicy, deadline: u64, signals: &Signals) -> io::Result<(FrameSocket, Child)> {
+fn start_watchdog(job: &Job, policy: StopPolicy, deadline: u64, signals: &Signals) -> io::Result<Watchdog> {
     let outer = OuterDeadline::from_env();
     let (ours, theirs) = UnixStream::pair()?;
     let mut command = Command::new(executable()?);
     command.arg0("lock-watchdog").args(WatchdogArgs::args(policy, &job.command));
     job.apply_env(&mut command);
     command.stdin(Stdio::from(OwnedFd::from(theirs))).stdout(Stdio::null()).process_group(0);
-    let watchdog = signals.inherited().restored_for(|| command.spawn())?;
+    let process = signals.inherited().restored_for(|| command.spawn())?;
+    // Close our copy of the watchdog's end of the socket. Otherwise its exit would go unnoticed.
     drop(command);
-    let (stdin, stdout, stderr) = (io::stdin(), io::stdout(), io::stderr());
+    let stdin = io::stdin();
+    let stdout = io::stdout();
+    let stderr = io::stderr();
     let mut descriptors = vec![stdin.as_fd(), stdout.as_fd(), stderr.as_fd()];
-    descriptors.extend(outer.as_ref().map(|outer| outer.file().as_fd()));
+    if let Some(outer) = &outer {
+        descriptors.push(outer.file().as_fd());
+    }
     let mut space = [std::mem::MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(4))];
     let mut ancillary = SendAncillaryBuffer::new(&mut space);
     if !ancillary.push(SendAncillaryMessage::ScmRights(&descriptors)) {
@@ -95,7 +110,8 @@ fn start_watchdog(job: &Job, policy: StopPolicy, deadline: u64, signals: &Signal
     }
     let frame = Instruction::Start(deadline).to_frame();
     sendmsg(&ours, &[IoSlice::new(&frame)], &mut ancillary, SendFlags::empty())?;
-    Ok((FrameSocket::new(ours)?, watchdog))
+    let link = FrameSocket::new(ours)?;
+    Ok(Watchdog { link, process })
 }
 
 /// The path of this executable, even if its file was replaced since this process was started.
@@ -104,6 +120,15 @@ fn executable() -> io::Result<std::path::PathBuf> {
     if itself.exists() { Ok(itself.to_owned()) } else { std::env::current_exe() }
 }
 
+/// The supervisor's view of the command, which follows the watchdog's reports.
+///
+/// - **Starting** (`group` is `None`): signals are kept in `early`, and forwarded once the command has started.
+/// - **Running** (`group` is set): signals are forwarded, and each renewal extends the deadline.
+/// - **Suspending** (`suspend_by` is set): the command got SIGTSTP, and this process stops after it.
+/// - **Stopping** (`stopped` is set): the deadline is no longer extended, and the ending is `Stopped`, whatever the
+///   command's exit code.
+///
+/// `deadline` never decreases. The group is not signalled after `Instruction::Exit`, which frees its ID.
 struct Supervisor {
     job: Job,
     link: FrameSocket,
@@ -172,7 +197,10 @@ impl Supervisor {
     fn poll_interval(&self) -> Duration {
         let soon = boot_time::until(self.deadline).saturating_sub(self.policy.lead) / 4;
         let soon = soon.clamp(Duration::from_millis(2), Duration::from_secs(1));
-        self.suspend_by.map_or(soon, |by| soon.min(boot_time::until(by)))
+        match self.suspend_by {
+            Some(by) => soon.min(boot_time::until(by)),
+            None => soon,
+        }
     }
 
     /// Sends a new deadline to the watchdog.
@@ -202,7 +230,10 @@ impl Supervisor {
     /// Reaps our children except the watchdog, because the first process of a container inherits all orphans. The
     /// command stays unreaped even if its watchdog was killed, so that its group ID is not reused.
     fn reap(&self, signals: &mut Signals) {
-        let spared: Vec<_> = self.group.into_iter().chain([self.watchdog]).collect();
+        let mut spared = vec![self.watchdog];
+        if let Some(group) = self.group {
+            spared.push(group);
+        }
         signals.reap(&spared);
     }
 
@@ -239,14 +270,17 @@ impl Supervisor {
                 return Some(Ending::Stopped(StopReason::TooLate));
             }
             Report::NotStarted(error) => {
-                return Some(Ending::NotStarted(error, self.job.command.first().cloned().unwrap_or_default()));
+                let program = self.job.command.first().cloned().unwrap_or_default();
+                return Some(Ending::NotStarted(error, program));
             }
             Report::Exited(_) | Report::Killed(_) if self.stopped.is_some() => {
                 return self.stopped.take().map(Ending::Stopped);
             }
             Report::Exited(code) => {
-                let interrupted = |signal| Ending::Interrupted { code, signal };
-                return Some(self.interrupted.map_or(Ending::Exited(code), interrupted));
+                if let Some(signal) = self.interrupted {
+                    return Some(Ending::Interrupted { code, signal });
+                }
+                return Some(Ending::Exited(code));
             }
             Report::Killed(signal) => return Some(Ending::Killed(signal)),
         }
@@ -263,7 +297,8 @@ impl Supervisor {
         match signal {
             Signal::CONT => self.resume(),
             Signal::TSTP => {
-                let by = boot_time::now().saturating_add(SUSPEND_TIMEOUT.as_nanos() as u64);
+                // A repeated SIGTSTP does not postpone the SIGSTOP.
+                let by = boot_time::now().saturating_add(nanos(SUSPEND_TIMEOUT));
                 self.suspend_by.get_or_insert(by);
                 self.signal(Signal::TSTP);
             }
@@ -282,13 +317,16 @@ impl Supervisor {
     /// Handles the suspension of the command by a signal.
     fn on_suspended(&mut self, signal: i32) {
         if self.suspend_by.is_some() {
-            return self.suspend_self();
+            self.suspend_self();
+            return;
         }
-        let (Some(group), Some(terminal)) = (self.group, &self.terminal) else { return };
+        let Some(group) = self.group else { return };
+        let Some(terminal) = &self.terminal else { return };
         let wants_terminal = [Signal::TTIN, Signal::TTOU].map(Signal::as_raw).contains(&signal);
         if wants_terminal && self.give_terminal() {
             self.had_terminal = true;
-            return self.signal(Signal::CONT);
+            self.signal(Signal::CONT);
+            return;
         }
         if !wants_terminal && !terminal.is_at(group) && !terminal.is_ours() {
             // Another process stopped a command in the background, and will continue it.
@@ -306,10 +344,17 @@ impl Supervisor {
     /// Stops this process, after the command has stopped.
     fn suspend_self(&mut self) {
         self.suspend_by = None;
-        if let (Some(group), Some(terminal)) = (self.group, &self.terminal) {
+        self.take_terminal_back();
+        let _ = kill_process(getpid(), Signal::STOP);
+    }
+
+    /// Takes the terminal back from the command, if it has it.
+    fn take_terminal_back(&self) {
+        if let Some(group) = self.group
+            && let Some(terminal) = &self.terminal
+        {
             terminal.take_back(group);
         }
-        let _ = kill_process(getpid(), Signal::STOP);
     }
 
     /// Continues the command after we were continued.
@@ -323,7 +368,8 @@ impl Supervisor {
 
     /// Gives the terminal to the command if we have it; returns whether the command has it now.
     fn give_terminal(&self) -> bool {
-        let (Some(group), Some(terminal)) = (self.group, &self.terminal) else { return false };
+        let Some(group) = self.group else { return false };
+        let Some(terminal) = &self.terminal else { return false };
         if terminal.is_ours() {
             terminal.give(group);
         }
@@ -333,7 +379,7 @@ impl Supervisor {
     /// Handles an unexpected exit of the watchdog. Its descendants are reparented to this process and killed
     /// immediately, since nothing else would stop them in time.
     async fn without_watchdog(&mut self) -> Result<Ending, Failure> {
-        let until = boot_time::now().saturating_add(KILL_TIMEOUT.as_nanos() as u64);
+        let until = boot_time::now().saturating_add(nanos(KILL_TIMEOUT));
         loop {
             // Its end of the socket closes before its children become ours.
             let is_reparented = descendants::is_dead(self.watchdog);
@@ -359,9 +405,9 @@ impl Supervisor {
 
     /// Tells the watchdog to reap the command and exit, then reaps the watchdog.
     async fn end(mut self, mut watchdog: Child) {
-        if let (Some(group), Some(terminal)) = (self.group.take(), &self.terminal) {
-            terminal.take_back(group);
-        }
+        self.take_terminal_back();
+        // The watchdog reaps the command next, after which the group ID may be reused.
+        self.group = None;
         self.link.send(Instruction::Exit.to_frame());
         if !self.wait_for_watchdog_exit().await {
             // It has nothing left to watch. Its children become ours, and are reaped with the other orphans.

@@ -60,8 +60,9 @@ impl Terminal {
     /// the first command of a login or container or after the shell has exited, the kernel ignores Ctrl-Z.
     pub(crate) fn has_job_control() -> bool {
         let Some(parent) = getppid() else { return false };
-        let (Ok(session), Ok(parents)) = (getsid(None), getsid(Some(parent))) else { return false };
+        let Ok(session) = getsid(None) else { return false };
+        let Ok(parent_session) = getsid(Some(parent)) else { return false };
         // A parent in our own group is a script, and its shell is further up.
-        session == parents && session != getpgrp()
+        session == parent_session && session != getpgrp()
     }
 }

@@ -58,23 +58,24 @@ async fn serve(
     loop {
         // Read messages first, because the deadlines are stale after this process was paused.
         tokio::select! {
-            biased;
-            frame = link.next() => match frame.map(Instruction::from_frame) {
-                Some(Ok(Instruction::Extend(deadline))) => watch.extend(deadline),
-                Some(Ok(Instruction::Signal(signal))) => watch.forward(signal, &link),
-                Some(Ok(Instruction::Stop)) => watch.stop_now(&link),
-                Some(Ok(Instruction::Start(_))) | Some(Err(_)) => {}
-                Some(Ok(Instruction::Exit)) => return Ok(ExitCode::SUCCESS),
-                None if watch.has_reported => return Ok(ExitCode::SUCCESS),
-                None => {
-                    watch.stop_now(&link);
-                    return watch.run_alone(&link, children).await;
+                    biased;
+                    frame = link.next() => match frame.map(Instruction::from_frame) {
+                        Some(Ok(Instruction::Extend(deadline))) => watch.extend(deadline),
+                        Some(Ok(Instruction::Signal(signal))) => watch.forward(signal, &link),
+                        Some(Ok(Instruction::Stop)) => watch.stop_now(&link),
+                        Some(Ok(Instruction::Start(_))) | Some(Err(_)) => {}
+                        Some(Ok(Instruction::Exit)) => return Ok(ExitCode::SUCCESS),
+        // The socket is closed, so the supervisor has died.
+                        None if watch.has_reported => return Ok(ExitCode::SUCCESS),
+                        None => {
+                            watch.stop_now(&link);
+                            return watch.run_alone(&link, children).await;
+                        }
+                    },
+                    _ = children.recv() => watch.poll(&link),
+                    () = watch.due() => watch.on_due(&link),
+                    () = tokio::time::sleep(watch.poll_interval()) => watch.poll(&link),
                 }
-            },
-            _ = children.recv() => watch.poll(&link),
-            () = watch.due() => watch.on_due(&link),
-            () = tokio::time::sleep(watch.poll_interval()) => watch.poll(&link),
-        }
     }
 }
 
@@ -104,13 +105,17 @@ fn receive_start(socket: &UnixStream) -> io::Result<Option<StartMessage>> {
         fcntl_setfd(descriptor, FdFlags::CLOEXEC)?;
     }
     let invalid = || io::Error::from(io::ErrorKind::InvalidData);
-    let outer = (descriptors.len() == 4).then(|| descriptors.pop()).flatten();
-    let outer = outer.and_then(|file| OuterDeadline::from_file(file.into()));
-    let streams = descriptors.try_into().map_err(|_| invalid())?;
-    match (received, Instruction::from_frame(frame)?) {
-        (FRAME_BYTES, Instruction::Start(deadline)) => {
-            Ok(Some(StartMessage { limit: RunLimit { deadline, outer }, streams }))
-        }
-        _ => Err(invalid()),
+    // The three standard streams may be followed by the deadline file of the enclosing run.
+    let mut outer = None;
+    if descriptors.len() == 4
+        && let Some(file) = descriptors.pop()
+    {
+        outer = OuterDeadline::from_file(file.into());
     }
+    let streams = descriptors.try_into().map_err(|_| invalid())?;
+    let Instruction::Start(deadline) = Instruction::from_frame(frame)? else { return Err(invalid()) };
+    if received != FRAME_BYTES {
+        return Err(invalid());
+    }
+    Ok(Some(StartMessage { limit: RunLimit { deadline, outer }, streams }))
 }

@@ -24,9 +24,13 @@ impl WatchdogArgs {
             return None;
         }
         let mut nanos = || args.next()?.to_str()?.parse().ok().map(Duration::from_nanos);
-        let policy = StopPolicy { grace: nanos()?, lead: nanos()? };
+        let grace = nanos()?;
+        let lead = nanos()?;
         let command: Vec<_> = args.collect();
-        (!command.is_empty()).then_some(WatchdogArgs { policy, command })
+        if command.is_empty() {
+            return None;
+        }
+        Some(WatchdogArgs { policy: StopPolicy { grace, lead }, command })
     }
 
     /// The arguments for a watchdog.

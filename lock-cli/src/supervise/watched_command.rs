@@ -30,6 +30,14 @@ const KILL_RETRY_INTERVAL: Duration = Duration::from_millis(5);
 const NOTICE_DELAY: Duration = Duration::from_secs(3);
 
 /// A running command, and the progress of stopping it.
+///
+/// - **Running**: a renewal postpones SIGTERM.
+/// - **Draining** (`end` is set): the main process has ended, and signalled processes of its group still keep the lock.
+/// - **Terminating** (`kill_at` is set): SIGTERM was sent, while running or draining. No renewal cancels the stop.
+/// - **Killing** (`gone_by` is set): SIGKILL is repeated until no descendant is left, or `gone_by` has passed.
+/// - **Reported** (`has_reported`): the supervisor may release the lock, and no stop begins any more.
+///
+/// No step is ever undone. The end is reported once, and only after the main process has ended.
 #[derive(Debug)]
 pub(super) struct WatchedCommand {
     policy: StopPolicy,
@@ -64,6 +72,7 @@ impl WatchedCommand {
         }
         let inner_deadline =
             if limit.deadline == u64::MAX { None } else { DeadlineFile::new(limit.inner_lead(args.policy)) };
+        // A placeholder until the command has started.
         let group = getpid();
         let mut watch = WatchedCommand {
             policy: args.policy,
@@ -77,6 +86,7 @@ impl WatchedCommand {
             notice_at: None,
             has_reported: false,
         };
+        // Write the file first, because a nested run may read it at once.
         watch.publish_deadline();
         let child = spawn(&args.command, &streams, watch.inner_deadline.as_ref(), mask)?;
         // Do not wait on this handle: reaping the child would free the group ID.
@@ -102,7 +112,8 @@ impl WatchedCommand {
 
     pub(super) fn on_due(&mut self, link: &FrameSocket) {
         if self.kill_at.is_none() {
-            return self.stop_at(link, self.last_kill_at());
+            self.stop_at(link, self.last_kill_at());
+            return;
         }
         let _ = kill_process_group(self.group, Signal::KILL);
         descendants::kill(getpid(), &[]);
@@ -137,21 +148,29 @@ impl WatchedCommand {
         let members = descendants::members(getpid(), self.group);
         self.forwarded.add(signal, &members);
         let is_noticed = !descendants::are_visible() || members.iter().any(|member| !member.ignores(signal));
-        if STOP_SIGNALS.contains(&signal) && is_noticed && self.end.or_else(|| self.read_end()).is_none() {
+        // Check before sending the signal, so that only a command that was still running counts as interrupted.
+        if STOP_SIGNALS.contains(&signal) && is_noticed && !self.has_ended() {
             link.send(Report::Interrupted(signal.as_raw()).to_frame());
         }
         let _ = kill_process_group(self.group, signal);
     }
 
+    fn has_ended(&self) -> bool {
+        self.end.is_some() || self.read_end().is_some()
+    }
+
     /// How the command has ended, if it has. It stays unreaped.
     fn read_end(&self) -> Option<Report> {
         let options = WaitIdOptions::EXITED | WaitIdOptions::NOWAIT | WaitIdOptions::NOHANG;
-        end_of(&waitid(WaitId::Pid(self.group), options).ok()??)
+        let Ok(Some(status)) = waitid(WaitId::Pid(self.group), options) else { return None };
+        end_of(&status)
     }
 
     /// Sends SIGTERM now, and SIGKILL after the grace period or before the deadline, whichever is earlier.
     pub(super) fn stop_now(&mut self, link: &FrameSocket) {
-        self.stop_at(link, self.last_kill_at().min(boot_time::now().saturating_add(nanos(self.policy.grace))));
+        let latest = self.last_kill_at();
+        let after_grace = boot_time::now().saturating_add(nanos(self.policy.grace));
+        self.stop_at(link, latest.min(after_grace));
     }
 
     fn stop_at(&mut self, link: &FrameSocket, kill_at: u64) {
@@ -159,6 +178,7 @@ impl WatchedCommand {
             return;
         }
         let by_outer = self.limit.outer() < self.limit.deadline.saturating_sub(nanos(self.policy.lead));
+        // Publish the earlier deadline before signalling, so that a nested run knows how long it has.
         self.kill_at = Some(kill_at);
         self.publish_deadline();
         link.send(Report::Stopping { by_outer }.to_frame());
@@ -184,26 +204,42 @@ impl WatchedCommand {
             return;
         }
         self.publish_deadline();
-        let stopped = waitid(WaitId::Pid(self.group), WaitIdOptions::STOPPED | WaitIdOptions::NOHANG).ok().flatten();
-        if let Some(status) = stopped.and_then(|status| status.stopping_signal()) {
-            link.send(Report::Suspended(status).to_frame());
+        if let Ok(Some(status)) = waitid(WaitId::Pid(self.group), WaitIdOptions::STOPPED | WaitIdOptions::NOHANG)
+            && let Some(signal) = status.stopping_signal()
+        {
+            link.send(Report::Suspended(signal).to_frame());
         }
-        if self.end.is_none() {
-            self.end = self.read_end();
-            self.notice_at = self.end.map(|_| boot_time::now().saturating_add(nanos(NOTICE_DELAY)));
+        if self.end.is_none()
+            && let Some(end) = self.read_end()
+        {
+            self.end = Some(end);
+            self.notice_at = Some(boot_time::now().saturating_add(nanos(NOTICE_DELAY)));
         }
-        if let Some(end) = self.end.filter(|end| self.is_finished(*end)) {
-            if let Some(file) = self.inner_deadline.as_ref().filter(|_| self.kill_at.is_none()) {
-                file.write(u64::MAX);
-            }
-            self.has_reported = true;
-            if let Some(signal) = self.forwarded.fatal(end) {
-                link.send(Report::Interrupted(signal.as_raw()).to_frame());
-            }
-            link.send(end.to_frame());
-        } else if self.kill_at.is_none() && self.notice_at.take_if(|at| boot_time::until(*at).is_zero()).is_some() {
+        let Some(end) = self.end else { return };
+        if self.is_finished(end) {
+            self.report_end(end, link);
+            return;
+        }
+        if self.kill_at.is_none() && self.notice_at.is_some_and(|at| boot_time::until(at).is_zero()) {
+            self.notice_at = None;
             link.send(Report::Draining.to_frame());
         }
+    }
+
+    /// Tells the supervisor how the command ended, which lets it release the lock.
+    fn report_end(&mut self, end: Report, link: &FrameSocket) {
+        // A nested run that outlives a command which was not stopped is no longer bound by this lease.
+        if self.kill_at.is_none()
+            && let Some(file) = &self.inner_deadline
+        {
+            file.write(u64::MAX);
+        }
+        self.has_reported = true;
+        // Send this first, because the supervisor handles no report after the end.
+        if let Some(signal) = self.forwarded.fatal(end) {
+            link.send(Report::Interrupted(signal.as_raw()).to_frame());
+        }
+        link.send(end.to_frame());
     }
 
     /// Returns true if all required processes have exited: the command, the processes affected by a forwarded signal,
@@ -211,8 +247,13 @@ impl WatchedCommand {
     fn is_finished(&self, end: Report) -> bool {
         if self.kill_at.is_some() {
             let given_up = self.gone_by.is_some_and(|at| boot_time::until(at).is_zero());
-            let is_empty = || descendants::is_empty(getpid(), &[]);
-            return given_up || if descendants::are_visible() { is_empty() } else { self.is_group_gone() };
+            if given_up {
+                return true;
+            }
+            if !descendants::are_visible() {
+                return self.is_group_gone();
+            }
+            return descendants::is_empty(getpid(), &[]);
         }
         if !self.forwarded.awaits_group(end) {
             return true;
@@ -252,7 +293,10 @@ impl WatchedCommand {
 
 /// `None` if the process has not ended: macOS also reports a stopped one to a wait for an exit.
 fn end_of(status: &WaitIdStatus) -> Option<Report> {
-    status.exit_status().map(Report::Exited).or_else(|| status.terminating_signal().map(Report::Killed))
+    if let Some(code) = status.exit_status() {
+        return Some(Report::Exited(code));
+    }
+    status.terminating_signal().map(Report::Killed)
 }
 
 #[cfg(test)]
