@@ -42,7 +42,8 @@ impl Acquisition<'_> {
         wait_limit: WaitLimit,
     ) -> impl Future<Output = Result<Option<T>>> + Send + 'static + use<T> {
         let wanted = self.request(wait_limit);
-        let (owner, class) = (self.owner.clone(), self.options.class);
+        let owner = self.owner.clone();
+        let class = self.options.class;
         let LockOptions { starts_times, hold_at_least, at_most, write_mark, .. } = *self.options;
         async move {
             let wanted = wanted?;
@@ -91,13 +92,16 @@ impl Acquisition<'_> {
                  acquiring process",
             ));
         }
-        let mut request = self.options.request(name, self.share, wait_limit, engine.clock.margin(self.options.ttl))?;
+        let margin = engine.clock.margin(self.options.ttl);
+        let mut request = self.options.request(name, self.share, wait_limit, margin)?;
         guarantees.limits.check(request.ttl, request.lock_delay, request.fixed, self.options.hold_at_least)?;
         let may_stretch = guarantees.limits.stretches_hold && self.options.hold_at_least.is_some();
         if may_stretch && !engine.has_reported_hold.swap(true, Ordering::Relaxed) {
             observe::hold_may_stretch(&request.name);
         }
-        self.value.as_deref().map_or(Ok(()), check_value)?;
+        if let Some(value) = &self.value {
+            check_value(value)?;
+        }
         request.value = self.value.clone();
         request.meter = engine.meter.class(self.options.class);
         Ok(request)

@@ -69,7 +69,8 @@ impl<G: Guard> AllOf<G> {
                     interruption.disarm();
                     guards.push(guard);
                 }
-                if let Some(guard) = all.complete(guards.into_iter().map(Some).collect()).await? {
+                let guards = guards.into_iter().map(Some).collect();
+                if let Some(guard) = all.complete(guards).await? {
                     return Ok(guard);
                 }
             }
@@ -88,7 +89,11 @@ impl<G: Guard> AllOf<G> {
     /// As [`Lock::acquire`].
     pub fn try_acquire(&self) -> impl Future<Output = Result<Option<MultiGuard<G>>>> + Send + 'static + use<G> {
         let all = self.clone();
-        async move { all.complete(non_empty(&all.0)?.iter().map(|_| None).collect()).await }
+        async move {
+            let locks = non_empty(&all.0)?;
+            let guards = locks.iter().map(|_| None).collect();
+            all.complete(guards).await
+        }
     }
 
     /// Acquires the locks whose guard is missing or lost, and starts the hold times. It does not wait, which
@@ -113,7 +118,9 @@ impl<G: Guard> AllOf<G> {
             let text = format!("a lock was lost before all of its set were acquired ({reason}); use a longer TTL");
             return Err(Error::refused(ErrorKind::TimedOut, text));
         }
-        self.0.iter().zip(all.guards()).for_each(|(lock, guard)| lock.start_times(guard));
+        for (lock, guard) in self.0.iter().zip(all.guards()) {
+            lock.start_times(guard);
+        }
         Ok(Some(all))
     }
 }

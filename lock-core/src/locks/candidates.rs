@@ -30,6 +30,9 @@ pub(super) struct Candidates {
 }
 
 /// What a candidate has that would block other processes.
+///
+/// Each term passes from `Campaigning` to `Leading`, with `Idle` before, between and after them. Only the candidate
+/// enters a stage; the handle can only make it `Idle`.
 enum Stage {
     /// Nothing that the handle may take: the candidate is between two stages, is resigning, or was ended.
     Idle,
@@ -69,6 +72,7 @@ impl Candidates {
     }
 
     fn end_each(&self, should_end: impl Fn(&Stage) -> bool) {
+        // Work on a copy, because `remove` locks the list again.
         let stages = locked(&self.stages).clone();
         for shared in stages {
             // The lock is held if the candidate is being polled, possibly by this very thread.
@@ -92,6 +96,7 @@ impl Candidates {
 
     async fn emptied(&self) {
         loop {
+            // Subscribe before the check, so that a removal in between is not missed.
             let removed = self.removed.notified();
             if locked(&self.stages).is_empty() {
                 return;

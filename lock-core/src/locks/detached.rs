@@ -77,7 +77,8 @@ impl<G: Guard> Locks<G> {
     ///
     /// If the future is dropped, the lock may or may not have been released. Retrying is safe.
     pub async fn release_holder(&self, name: impl AsRef<str>, holder: Holder) -> Result<()> {
-        let (name, engine) = (LockName::new(name)?, self.engine());
+        let name = LockName::new(name)?;
+        let engine = self.engine();
         let mut retry = Retry::new(&engine.clock, None).timeout(RELEASE_RETRY_TIME);
         // The lease is read only once, so that a retry cannot end a later lease of the same holder.
         let own = loop {
@@ -90,13 +91,16 @@ impl<G: Guard> Locks<G> {
         let was_held = loop {
             match self.release_lease(&name, holder, &own).await {
                 Err(error) if error.is_retryable() => {
-                    may_be_applied |= error.may_have_taken_effect();
+                    if error.may_have_taken_effect() {
+                        may_be_applied = true;
+                    }
                     retry.back_off(error).await?;
                 }
                 was_held => break was_held?,
             }
         };
         engine.queues.wake_head(&name, own.share.space());
+        // A retry finds nothing if an earlier attempt released the lease and its response was lost.
         if was_held || may_be_applied { Ok(()) } else { Err(LossReason::NotHeld.into()) }
     }
 
@@ -132,7 +136,8 @@ impl<G: Guard> Locks<G> {
     ///
     /// If the future is dropped, the lease may or may not have been extended.
     pub async fn extend_holder(&self, name: impl AsRef<str>, holder: Holder, ttl: Duration) -> Result<()> {
-        let (name, engine) = (LockName::new(name)?, self.engine());
+        let name = LockName::new(name)?;
+        let engine = self.engine();
         self.require(&BY_HOLDER)?;
         LockOptions::check_ttl(ttl)?;
         self.guarantees().limits.check(ttl, Duration::ZERO, true, None)?;
@@ -151,7 +156,10 @@ impl<G: Guard> Locks<G> {
                 let text = format!("the store extended \"{name}\" by only {kept:?}; use that TTL or less");
                 Err(Error::new(ErrorKind::InvalidConfig, Effect::Unknown, text))
             }
-            None => Err(renewed.err().unwrap_or_else(|| engine.no_answer(&format!("extending \"{name}\"")))),
+            None => match renewed {
+                Err(error) => Err(error),
+                Ok(()) => Err(engine.no_answer(&format!("extending \"{name}\""))),
+            },
         }
     }
 

@@ -59,6 +59,14 @@ description! {
 /// Delay before the next campaign after one that failed.
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 
+/// How one term of a leader ended.
+enum TermEnd<T> {
+    /// Leadership was lost, so the caller campaigns again.
+    Lost,
+    /// The work returned or the handle was closed, so the caller resigns and returns this.
+    Final(Result<T>),
+}
+
 /// # Leading
 impl<G: Guard> Election<G> {
     pub(crate) fn new(owner: &Arc<EngineHandle>, name: &str) -> Election<G> {
@@ -137,14 +145,16 @@ impl<G: Guard> Election<G> {
         F: FnMut(Arc<Leader<G>>) -> W,
         W: Future,
     {
-        let (election, value, mut work) = (self.clone(), value.as_ref().to_vec(), Box::new(work));
+        let election = self.clone();
+        let value = value.as_ref().to_vec();
+        let mut work = Box::new(work);
         async move {
             // Makes `close` wait for the resignation.
             let candidate = election.owner.candidates().enter();
             loop {
                 let term = SharedGuard::new(election.win(&candidate, &value).await?);
                 let ended = election.serve(&candidate, &term.0, pin!(work(term.0.clone()))).await;
-                if let Some(result) = ended {
+                if let TermEnd::Final(result) = ended {
                     // The work is over, so an unconfirmed resignation changes nothing.
                     let _ = term.0.lease().release_in_place().await;
                     return result;
@@ -170,13 +180,14 @@ impl<G: Guard> Election<G> {
         value: impl AsRef<[u8]>,
         work: impl AsyncFnMut(&Leader<G>) -> T,
     ) -> impl Future<Output = Result<T>> {
-        let (value, mut work) = (value.as_ref().to_vec(), Box::new(work));
+        let value = value.as_ref().to_vec();
+        let mut work = Box::new(work);
         async move {
             let candidate = self.owner.candidates().enter();
             loop {
                 let term = SharedGuard::new(self.win(&candidate, &value).await?);
                 let ended = self.serve(&candidate, &term.0, pin!((*work)(&term.0))).await;
-                if let Some(result) = ended {
+                if let TermEnd::Final(result) = ended {
                     let _ = term.0.lease().release_in_place().await;
                     return result;
                 }
@@ -193,29 +204,31 @@ impl<G: Guard> Election<G> {
         Leader::of(lease)
     }
 
-    /// Polls `work` for one term, or until the handle is closed. Returns `None` if leadership was lost first.
+    /// Polls `work` for one term, or until the handle is closed.
     async fn serve<W: Future>(
         &self,
         candidate: &Candidate<'_>,
         leader: &Arc<Leader<G>>,
         work: Pin<&mut W>,
-    ) -> Option<Result<W::Output>> {
+    ) -> TermEnd<W::Output> {
         let validity = leader.lease().validity();
         let term = pin!(validity.while_held(work));
         tokio::select! {
             biased;
             ended = candidate.serve(leader.clone(), term) => {
                 if let Ok(output) = ended {
-                    return Some(Ok(output));
+                    return TermEnd::Final(Ok(output));
                 }
             }
             () = self.lifecycle().reached(Phase::Closed) => {}
         }
+        // Check again, because closing also ends the lease, which the term reports as a loss.
         if !self.lifecycle().has_reached(Phase::Closed) {
-            return None;
+            return TermEnd::Lost;
         }
         let text = format!("resigned from {:?} because the lock handle was closed", validity.name().as_str());
-        Some(Err(Error::refused(ErrorKind::Closed, text).with_work(WorkState::Cancelled)))
+        let error = Error::refused(ErrorKind::Closed, text).with_work(WorkState::Cancelled);
+        TermEnd::Final(Err(error))
     }
 
     fn lifecycle(&self) -> &Arc<Lifecycle> {

@@ -167,7 +167,11 @@ impl ReadGuard {
     /// If the future is dropped, the lock is released in the background.
     pub async fn try_upgrade(self) -> Result<Result<LockGuard, ReadGuard>> {
         let mut lease = self.0;
-        Ok(if lease.convert(Share::Write).await? { Ok(LockGuard(lease)) } else { Err(ReadGuard(lease)) })
+        let is_upgraded = lease.convert(Share::Write).await?;
+        if !is_upgraded {
+            return Ok(Err(ReadGuard(lease)));
+        }
+        Ok(Ok(LockGuard(lease)))
     }
 }
 

@@ -51,7 +51,9 @@ impl EngineHandle {
     where
         F: Future<Output: Send + 'static> + Send + 'static,
     {
-        let (running, task) = (self.tasks.subscribe(), Box::pin(task));
+        // Subscribe before spawning, so that `close` also waits for a task that has not been polled yet.
+        let running = self.tasks.subscribe();
+        let task = Box::pin(task);
         runtime.spawn(async move {
             let _running = running;
             task.await
@@ -77,9 +79,10 @@ impl EngineHandle {
 
     /// Checks that the store provides these guarantees. The error lists suitable stores.
     pub(crate) fn require(&self, least: &Guarantees) -> Result<()> {
-        let advice =
-            |Alternatives(suitable_stores): &Alternatives| format!("; suitable stores: {}", suitable_stores(least));
-        let advice = || self.alternatives.as_ref().map(advice).unwrap_or_default();
+        let advice = || match &self.alternatives {
+            Some(Alternatives(suitable_stores)) => format!("; suitable stores: {}", suitable_stores(least)),
+            None => String::new(),
+        };
         refusal::require(&*self.engine.store, least, "this store", advice)
     }
 

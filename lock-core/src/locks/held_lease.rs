@@ -20,6 +20,11 @@ use crate::{observe, runtime};
 
 /// A lease that is held until it is released or lost. Every guard has one, and adds what its
 /// share allows.
+///
+/// It starts as *held*. A release, a drop, `detach` or `leave_behind` makes it *released* (`is_released`), after which
+/// dropping it sends nothing to the store. A loss does not change this state, because the store may still have an entry
+/// to release. The validity always ends before a release is sent. A shutdown waits for the lease from the grant until
+/// `abandon`, which is called on drop at the latest.
 pub struct HeldLease {
     engine: Arc<Engine>,
     validity: Validity,
@@ -49,7 +54,9 @@ impl HeldLease {
 
     /// Starts the minimum and the maximum hold time, when the work can begin.
     pub(crate) fn start_times(&self, at_least: Option<Duration>, at_most: Option<Duration>) {
-        self.marked.iter().for_each(|marked| marked.set_restores_previous(false));
+        if let Some(marked) = &self.marked {
+            marked.set_restores_previous(false);
+        }
         if let Some(length) = at_least {
             self.claim().hold_until(self.engine.clock.now().after(length));
             if self.claim().is_fixed() {
@@ -88,12 +95,16 @@ impl HeldLease {
     /// Cancels the minimum hold time.
     pub(crate) fn waive_hold(&self) {
         self.claim().hold_until(self.engine.clock.now());
-        self.marked.iter().for_each(|marked| marked.set_restores_previous(true));
+        if let Some(marked) = &self.marked {
+            marked.set_restores_previous(true);
+        }
     }
 
     /// Makes the release keep the abandonment mark, if there is one.
     pub(crate) fn mark_abandoned(&self) {
-        self.marked.iter().for_each(|marked| marked.is_kept.store(true, Ordering::Release));
+        if let Some(marked) = &self.marked {
+            marked.is_kept.store(true, Ordering::Release);
+        }
     }
 
     pub(crate) async fn renew(&self) -> Result<()> {
@@ -101,6 +112,7 @@ impl HeldLease {
         tokio::task::coop::consume_budget().await;
         self.validity.require()?;
         let renewed = runtime::on_any_runtime(self.engine.renew_now(self.validity.session())).await;
+        // A loss during the call takes precedence over the call's result.
         self.validity.require()?;
         renewed
     }
@@ -114,6 +126,7 @@ impl HeldLease {
         // Without this, a caller's loop over a store that answers at once would starve other tasks.
         tokio::task::coop::consume_budget().await;
         let now = self.engine.clock.now();
+        // Read this first, because `end` ends the validity.
         let valid_until = now.after(self.validity.remaining_at(now));
         let lost = self.end(now);
         if self.settle_if_gone(lost) {
@@ -148,17 +161,22 @@ impl HeldLease {
 
     /// Downgrades to a reader, which no other holder can block.
     pub(crate) async fn downgrade(&mut self) -> Result<()> {
-        match self.convert(Share::Read).await? {
-            true => Ok(()),
-            false => Err(self.validity.loss_error(LossReason::NotHeld)),
+        let is_converted = self.convert(Share::Read).await?;
+        if !is_converted {
+            return Err(self.validity.loss_error(LossReason::NotHeld));
         }
+        Ok(())
     }
 
     async fn convert_here(&mut self, to: Share) -> Result<bool> {
-        let (engine, claim) = (self.engine.clone(), self.claim().clone());
-        let refused =
-            || Error::refused(ErrorKind::TooWeak, "this store does not support upgrading or downgrading a lease");
-        let converter = engine.store.converter().ok_or_else(refused)?;
+        let engine = self.engine.clone();
+        let claim = self.claim().clone();
+        let Some(converter) = engine.store.converter() else {
+            return Err(Error::refused(
+                ErrorKind::TooWeak,
+                "this store does not support upgrading or downgrading a lease",
+            ));
+        };
         let corrections = self.corrections.get_or_init(Arc::default).clone();
         let mut turn = corrections.turn.lock().await;
         if to.is_exclusive() && turn.may_be_downgraded {
@@ -166,7 +184,8 @@ impl HeldLease {
             return Ok(false);
         }
         claim.converting_to(to);
-        let token = turn.stored_token.or(self.token.as_ref().map(FencingToken::number)).unwrap_or_default();
+        let own_token = self.token.as_ref().map(FencingToken::number);
+        let token = turn.stored_token.or(own_token).unwrap_or_default();
         if to.is_exclusive() {
             // An upgrade takes a new number, even if its response is lost.
             claim.set_token(None);
@@ -176,7 +195,9 @@ impl HeldLease {
             self.validity.require()?;
             match corrections.track(engine.bounded(Verb::Convert, converter.convert(&claim, token, to))).await {
                 Err(error) if error.is_retryable() => {
-                    turn.may_be_downgraded |= !to.is_exclusive() && error.may_have_taken_effect();
+                    if !to.is_exclusive() && error.may_have_taken_effect() {
+                        turn.may_be_downgraded = true;
+                    }
                     retry.back_off(error).await?;
                 }
                 answer => break answer?,
@@ -205,26 +226,29 @@ impl HeldLease {
     /// Replaces the value that this lease publishes.
     pub(crate) async fn publish(&self, value: &[u8]) -> Result<()> {
         self.validity.require()?;
-        let refused = || Error::refused(ErrorKind::TooWeak, "this store does not support publishing values");
-        let publisher = self.engine.store.publisher().ok_or_else(refused)?;
+        let Some(publisher) = self.engine.store.publisher() else {
+            return Err(Error::refused(ErrorKind::TooWeak, "this store does not support publishing values"));
+        };
         let corrections = self.corrections.get_or_init(Arc::default);
         corrections.watch(&self.engine, &self.validity);
         let _turn = corrections.turn.lock().await;
         check_value(value)?;
+        // Set it before the call, so that a correction publishes this value if the call is lost.
         self.claim().set_value(value);
-        match corrections.track(self.engine.bounded(Verb::Publish, publisher.publish(self.claim(), value))).await? {
-            true => Ok(()),
-            false => {
-                let reason = self.validity.check().err().unwrap_or(LossReason::NotHeld);
-                self.claim().lose(reason);
-                Err(self.validity.loss_error(reason))
-            }
+        let is_held =
+            corrections.track(self.engine.bounded(Verb::Publish, publisher.publish(self.claim(), value))).await?;
+        if is_held {
+            return Ok(());
         }
+        let reason = self.validity.check().err().unwrap_or(LossReason::NotHeld);
+        self.claim().lose(reason);
+        Err(self.validity.loss_error(reason))
     }
 
     /// Gives up the lease without releasing it.
     pub(crate) fn detach(self) -> Result<Holder> {
-        let (engine, claim) = (&self.engine, self.claim());
+        let engine = &self.engine;
+        let claim = self.claim();
         let least = Guarantees::NONE.leases(LeaseNeeds::NONE.outlives_process());
         refusal::require(&*engine.store, &least, "this store", || "; keep the guard instead of detaching it".into())?;
         self.validity.require()?;
@@ -358,7 +382,8 @@ impl Marked {
         if self.is_kept.load(Ordering::Acquire) {
             return;
         }
-        let (remove, restores) = (self.remove.clone(), self.restores_previous.load(Ordering::Acquire));
+        let remove = self.remove.clone();
+        let restores = self.restores_previous.load(Ordering::Acquire);
         claim.set_before_release(Arc::new(move || remove(restores)));
     }
 }

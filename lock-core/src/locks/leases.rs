@@ -40,17 +40,21 @@ pub(crate) struct Leases<'a>(pub(super) Vec<&'a HeldLease>);
 impl Leases<'_> {
     /// Polls `work` until it ends or a lease is lost. The caller must drop it before releasing.
     pub(crate) async fn run<W: Future>(&self, mut work: Pin<&mut W>) -> Ended<W::Output> {
-        let (mut state, mut output) = (WorkState::NotStarted, None);
+        let mut state = WorkState::NotStarted;
+        // Kept outside the step, because `run_while` discards an output if the lease was lost during the last poll.
+        let mut output = None;
         let interruption = Interruption::of(self.0.first().copied());
         let held = {
             let step = pin!(poll_fn(|context| {
+                // From the first poll on, a loss cancels work that has begun.
                 state = WorkState::Cancelled;
                 // The caller resumes the panic, so no broken state is observed.
-                output = Some(match catch_unwind(AssertUnwindSafe(|| work.as_mut().poll(context))) {
+                let polled = catch_unwind(AssertUnwindSafe(|| work.as_mut().poll(context)));
+                match polled {
                     Ok(Poll::Pending) => return Poll::Pending,
-                    Ok(Poll::Ready(output)) => Ok(output),
-                    Err(panic) => Err(panic),
-                });
+                    Ok(Poll::Ready(value)) => output = Some(Ok(value)),
+                    Err(panic) => output = Some(Err(panic)),
+                }
                 Poll::Ready(())
             }));
             run_while(|| self.loss(), self.lost(), step, self.span()).await
@@ -58,7 +62,10 @@ impl Leases<'_> {
         interruption.disarm();
         match output {
             Some(output) => self.finished(output, held.err()),
-            None => Err(self.loss_error(held.expect_err("BUG: work without an output was cancelled"), state)),
+            None => {
+                let reason = held.expect_err("BUG: work without an output was cancelled");
+                Err(self.loss_error(reason, state))
+            }
         }
     }
 
@@ -92,7 +99,10 @@ impl Leases<'_> {
 
     fn finished<T>(&self, output: thread::Result<T>, loss: Option<LossReason>) -> Ended<T> {
         if output.is_err() {
-            self.0.iter().for_each(|lease| lease.mark_abandoned());
+            // The work panicked.
+            for lease in &self.0 {
+                lease.mark_abandoned();
+            }
         }
         match loss {
             // The lock was held to the end of the work. If another of the leases was lost, its release reports that.
@@ -117,7 +127,11 @@ impl Leases<'_> {
         match self.0.len() {
             0 => pending().await,
             1 => self.0[0].validity().lost().await,
-            _ => select_all(self.0.iter().map(|lease| Box::pin(lease.validity().lost()))).await.0,
+            _ => {
+                let losses = self.0.iter().map(|lease| Box::pin(lease.validity().lost()));
+                let (reason, _, _) = select_all(losses).await;
+                reason
+            }
         }
     }
 
@@ -140,13 +154,26 @@ impl Leases<'_> {
             return self.0[0].release_in_place().await;
         }
         let released = runtime::on_any_runtime(join_all(self.0.iter().map(|lease| lease.release_in_place()))).await;
-        let errors = released.into_iter().filter_map(Result::err);
-        errors.min_by_key(|error| error.kind() != ErrorKind::Lost).map_or(Ok(()), Err)
+        let mut first_error = None;
+        for error in released.into_iter().filter_map(Result::err) {
+            if error.kind() == ErrorKind::Lost {
+                return Err(error);
+            }
+            if first_error.is_none() {
+                first_error = Some(error);
+            }
+        }
+        match first_error {
+            Some(error) => Err(error),
+            None => Ok(()),
+        }
     }
 
     /// Releases in the background whatever has not been released.
     pub(super) fn abandon(&self) {
-        self.0.iter().for_each(|lease| lease.abandon());
+        for lease in &self.0 {
+            lease.abandon();
+        }
     }
 }
 

@@ -267,13 +267,17 @@ impl<G: Guard> Locks<G> {
     ///
     /// This method is read-only and cancel safe.
     pub async fn check(&self, sequencer: &Sequencer) -> Result<bool> {
-        let (realm, token) = (self.realm(), sequencer.token());
+        let realm = self.realm();
+        let token = sequencer.token();
         // During a move, the store also has holders with a token of only its second realm.
         let is_of_realm = token.in_realm(&realm).is_some();
         let is_its_token = |held: &FencingToken| held.in_each_store().any(|it| token.in_realm(it.realm()) == Some(it));
         // A holder keeps its ID when it converts its lease or acquires again.
         let is_its_lease = |by: &HeldBy| {
-            let has_token = by.token.as_ref().map_or(is_of_realm, is_its_token);
+            let has_token = match &by.token {
+                Some(held) => is_its_token(held),
+                None => is_of_realm,
+            };
             by.holder == Some(sequencer.holder())
                 && !by.vacant
                 && has_token
@@ -436,16 +440,17 @@ impl<G: Guard> Locks<G> {
     ///
     /// If the future is dropped, the lock may or may not have been broken. Retrying is safe.
     pub async fn break_lock(&self, name: impl AsRef<str>, seen: &HeldBy, how: BreakMode) -> Result<Option<Eviction>> {
-        let (name, engine) = (LockName::new(name)?, self.engine());
+        let name = LockName::new(name)?;
+        let engine = self.engine();
         let broken = engine.bounded(Verb::Break, engine.store.break_lock(&name, seen, how)).await?;
+        let Some(mut eviction) = broken else { return Ok(None) };
         if seen.waiting {
-            return Ok(broken.map(|mut eviction| {
-                tracing::info!(%name, by = %seen, "waiter evicted");
-                eviction.evicted.waiting = true;
-                eviction
-            }));
+            tracing::info!(%name, by = %seen, "waiter evicted");
+            eviction.evicted.waiting = true;
+        } else {
+            observe::broken(&engine.meter, &name, seen);
         }
-        Ok(broken.inspect(|_| observe::broken(&engine.meter, &name, seen)))
+        Ok(Some(eviction))
     }
 
     /// Starts a new realm. Operators call this after restoring the store from a backup. Fences reject the
@@ -468,8 +473,8 @@ impl<G: Guard> Locks<G> {
     /// Creates a handle. The caller has checked that the store's guarantees suffice for `G`.
     pub(crate) fn of(store: Arc<dyn LockStore>, settings: Settings) -> Locks<G> {
         let info = HolderInfo::of_this_process(&settings.holder_text);
-        let engine =
-            engine::new(store, settings.clock, settings.call_timeout.unwrap_or(Locks::DEFAULT_CALL_TIMEOUT), info);
+        let call_timeout = settings.call_timeout.unwrap_or(Locks::DEFAULT_CALL_TIMEOUT);
+        let engine = engine::new(store, settings.clock, call_timeout, info);
         let owner = EngineHandle::new(engine, settings.defaults, settings.alternatives);
         Locks { owner: Arc::new(owner), guard: PhantomData }
     }

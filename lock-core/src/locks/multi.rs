@@ -156,7 +156,9 @@ impl<G: Held> MultiGuard<G> {
 
     /// Cancels the minimum hold time of every lock, like [`LockGuard::waive_hold`].
     pub fn waive_hold(&self) {
-        self.0.iter().for_each(|guard| guard.lease().waive_hold());
+        for guard in &self.0 {
+            guard.lease().waive_hold();
+        }
     }
 
     fn validities(&self) -> impl Iterator<Item = &Validity> {
@@ -180,7 +182,10 @@ impl<G: Held> MultiGuard<G> {
     ///
     /// Returns the reason for the first lost lease.
     pub fn check(&self) -> Result<(), LossReason> {
-        self.loss().map_or(Ok(()), Err)
+        match self.loss() {
+            Some(reason) => Err(reason),
+            None => Ok(()),
+        }
     }
 
     fn loss(&self) -> Option<LossReason> {

@@ -56,7 +56,8 @@ impl Observer {
                         return;
                     }
                     // The last known leader is kept.
-                    report_retry(&error, failing_since.get_or_insert_with(Instant::now).elapsed(), None);
+                    let since = failing_since.get_or_insert_with(Instant::now);
+                    report_retry(&error, since.elapsed(), None);
                     continue;
                 }
             };

@@ -93,19 +93,19 @@ impl LockOptions {
     }
 
     pub(crate) fn check_ttl(ttl: Duration) -> Result<()> {
-        match (Self::MIN_TTL..=Self::MAX_TTL).contains(&ttl) {
-            true => Ok(()),
-            false => Err(Error::invalid_config(format!("the TTL {ttl:?} is out of range: expected 10 ms to 30 days"))),
+        if (Self::MIN_TTL..=Self::MAX_TTL).contains(&ttl) {
+            return Ok(());
         }
+        Err(Error::invalid_config(format!("the TTL {ttl:?} is out of range: expected 10 ms to 30 days")))
     }
 
     pub(crate) fn check_margin(margin: Duration, ttl: Duration) -> Result<()> {
-        match margin < ttl {
-            true => Ok(()),
-            false => Err(Error::invalid_config(format!(
-                "the margin {margin:?} leaves no validity within the TTL {ttl:?}; use a smaller margin or a longer TTL"
-            ))),
+        if margin < ttl {
+            return Ok(());
         }
+        Err(Error::invalid_config(format!(
+            "the margin {margin:?} leaves no validity within the TTL {ttl:?}; use a smaller margin or a longer TTL"
+        )))
     }
 
     fn check(&self, margin: Duration) -> Result<()> {
@@ -113,11 +113,15 @@ impl LockOptions {
         Self::check_ttl(self.ttl)?;
         Self::check_margin(margin, self.ttl)?;
         for (what, time) in [("lock-delay", Some(self.lock_delay)), ("minimum hold time", self.hold_at_least)] {
-            if let Some(time) = time.filter(|time| *time > Self::MAX_TTL) {
+            if let Some(time) = time
+                && time > Self::MAX_TTL
+            {
                 return refused(format!("the {what} {time:?} is too long: the limit is 30 days"));
             }
         }
-        if let Some(limit) = self.at_most.filter(Duration::is_zero) {
+        if let Some(limit) = self.at_most
+            && limit.is_zero()
+        {
             return refused(format!("the maximum hold time {limit:?} is invalid: it must be greater than zero"));
         }
         Ok(())
@@ -161,7 +165,8 @@ macro_rules! option_methods {
         #[must_use]
         pub fn wait(mut self, limit: std::time::Duration) -> Self {
             let options = crate::locks::options::HasOptions::options_mut(&mut self);
-            (options.wait, options.wait_is_default) = (Some(limit), false);
+            options.wait = Some(limit);
+            options.wait_is_default = false;
             self
         }
 

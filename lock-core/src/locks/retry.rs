@@ -28,12 +28,15 @@ impl<'a> Retry<'a> {
 
     /// Sleeps until the next attempt is due. Fails with the loss of the lease, or with `error` after the timeout.
     pub(crate) async fn back_off(&mut self, error: Error) -> Result<()> {
-        self.lease.map_or(Ok(()), Validity::require)?;
+        if let Some(lease) = self.lease {
+            lease.require()?;
+        }
         let now = self.clock.now();
         if self.deadline.is_some_and(|deadline| now >= deadline) {
             return Err(error);
         }
-        runtime::on_any_runtime(self.clock.sleep_until(now.after(self.backoff.next_delay()))).await;
+        let next_attempt = now.after(self.backoff.next_delay());
+        runtime::on_any_runtime(self.clock.sleep_until(next_attempt)).await;
         Ok(())
     }
 }

@@ -60,7 +60,8 @@ where
     A: Future<Output = Result<H>>,
     W: Future<Output: Send + 'static> + Send + 'static,
 {
-    let (owner, runtime) = (owner?, runtime::for_work()?);
+    let owner = owner?;
+    let runtime = runtime::for_work()?;
     // Keeps `close` from finishing between the grant and the start of the task.
     let admitted = owner.engine().admit()?;
     let guard = SharedGuard::new(acquire().await?);
@@ -96,7 +97,10 @@ impl<H: HasLeases> Drop for SharedGuard<H> {
 
 /// Passes on the work's output, panic or loss, after the release.
 pub(crate) fn conclude<T>(ended: Ended<T>, released: Result<()>) -> Result<T> {
-    unless_lost(ended?.unwrap_or_else(|panic| resume_unwind(panic)), released)
+    match ended? {
+        Ok(output) => unless_lost(output, released),
+        Err(panic) => resume_unwind(panic),
+    }
 }
 
 /// The output of finished work, unless its release shows that the lease was lost.

@@ -58,9 +58,12 @@ impl Corrections {
         if self.is_watching.swap(true, Ordering::Relaxed) {
             return;
         }
-        let (this, engine, view) = (self.clone(), engine.clone(), lease.validity());
+        let this = self.clone();
+        let engine = engine.clone();
+        let view = lease.validity();
         spawn_while_held(lease, async move {
             loop {
+                // Subscribe before reading `unanswered`, so that a failure in between is not missed.
                 let failed = this.failed.notified();
                 let mut pause = view.ttl() / 3;
                 if this.unanswered.load(Ordering::Relaxed) > 0 {
@@ -74,13 +77,15 @@ impl Corrections {
     }
 
     async fn correct(&self, engine: &Engine, lease: &Validity) -> Result<()> {
-        let (claim, store) = (lease.claim(), &engine.store);
+        let claim = lease.claim();
+        let store = &engine.store;
         let holders = engine.bounded(Verb::Inspect, store.inspect(claim.name(), claim.share().space())).await?;
         let Some(own) = holders.iter().find(|by| by.holder == Some(claim.holder()) && !by.vacant) else {
             return Ok(());
         };
         let mut turn = self.turn.lock().await;
-        if let Some((publisher, value)) = store.publisher().zip(claim.value())
+        if let Some(publisher) = store.publisher()
+            && let Some(value) = claim.value()
             && own.value.as_deref().unwrap_or_default() != &*value
         {
             self.track(engine.bounded(Verb::Publish, publisher.publish(claim, &value))).await?;
@@ -90,8 +95,11 @@ impl Corrections {
             && claim.share() == Share::Read
         {
             let token = own.token.as_ref().map(FencingToken::number).unwrap_or_default();
-            let before = std::mem::replace(&mut turn.may_be_downgraded, true);
-            if engine.bounded(Verb::Convert, converter.convert(claim, token, Share::Read)).await?.is_some() {
+            // Set the flag before the call, so that it stays set if the call fails or is cancelled.
+            let before = turn.may_be_downgraded;
+            turn.may_be_downgraded = true;
+            let converted = engine.bounded(Verb::Convert, converter.convert(claim, token, Share::Read)).await?;
+            if converted.is_some() {
                 turn.stored_token = Some(token);
             }
             turn.may_be_downgraded = before;
@@ -105,19 +113,27 @@ impl Corrections {
 /// Only the release writes the hold. Without this, a release at the end of the validity would have just the
 /// margin in which to arrive.
 pub(super) fn leave_time_for_hold(engine: &Arc<Engine>, lease: &Validity) {
-    let (engine, view) = (engine.clone(), lease.validity());
+    let engine = engine.clone();
+    let view = lease.validity();
     spawn_while_held(lease, async move {
-        let (claim, clock) = (view.claim(), &engine.clock);
+        let claim = view.claim();
+        let clock = &engine.clock;
         loop {
+            // Subscribe before sleeping, so that a renewal meanwhile starts another round.
             let renewed_by_caller = view.renewed();
-            clock.sleep_until(clock.now().after(view.remaining().saturating_sub(view.ttl() / 2))).await;
+            let now = clock.now();
+            let until_half_ttl = view.remaining().saturating_sub(view.ttl() / 2);
+            clock.sleep_until(now.after(until_half_ttl)).await;
             while claim.linger(clock) > view.remaining() {
                 // The batch has a separate session, so that its answer does not extend the guard.
                 let batch = RenewalBatch::new(clock, [claim.clone()]);
                 let renewal = engine.bounded(Verb::Renew, engine.store.renew(&batch));
                 let _ = tokio::time::timeout(view.ttl() / 6, catch_panic("a renewal", renewal)).await;
                 match batch.iter().find_map(|entry| entry.outcome()) {
-                    Some(RenewalOutcome::NotHeld) => return claim.lose(LossReason::NotHeld),
+                    Some(RenewalOutcome::NotHeld) => {
+                        claim.lose(LossReason::NotHeld);
+                        return;
+                    }
                     Some(_) => break,
                     None => tokio::time::sleep(view.ttl() / 20).await,
                 }

@@ -99,7 +99,9 @@ impl Validity {
 
     /// Time from `now` until the validity ends.
     pub(super) fn remaining_at(&self, now: Moment) -> Duration {
-        self.session.deadline().moment().min(self.claim.deadline().moment()).since(now)
+        let session_end = self.session.deadline().moment();
+        let claim_end = self.claim.deadline().moment();
+        session_end.min(claim_end).since(now)
     }
 
     /// True if the lease is valid now.
@@ -115,7 +117,10 @@ impl Validity {
     /// [`Lost`](crate::ErrorKind::Lost), so `validity.check()?` works. `?` converts only once: for an error type that
     /// wraps [`Error`], write `validity.check().map_err(leasehold::Error::from)?`.
     pub fn check(&self) -> Result<(), LossReason> {
-        self.loss().map_or(Ok(()), Err)
+        match self.loss() {
+            Some(reason) => Err(reason),
+            None => Ok(()),
+        }
     }
 
     /// Like [`check`](Validity::check), with an error that names the lock.
@@ -157,8 +162,13 @@ impl Validity {
     /// Returns the renewal error since the last confirmed renewal, if any. It helps to explain a loss.
     pub fn renewal_failure(&self) -> Option<Error> {
         let schedule = self.session.schedule();
-        let silent = || Error::new(ErrorKind::TimedOut, Effect::Unknown, "no response from the store");
-        schedule.failure().or_else(|| schedule.is_in_flight().then(silent))
+        if let Some(failure) = schedule.failure() {
+            return Some(failure);
+        }
+        if schedule.is_in_flight() {
+            return Some(Error::new(ErrorKind::TimedOut, Effect::Unknown, "no response from the store"));
+        }
+        None
     }
 
     /// Waits until the lease is lost, and returns the reason. It completes by the lease's deadline even if
@@ -202,6 +212,7 @@ impl Validity {
         let known = self.session.deadline().moment();
         async move {
             loop {
+                // Subscribe before the checks, so that a renewal in between is not missed.
                 let changed = self.session.deadline().changed();
                 self.check()?;
                 if self.session.deadline().moment() > known {
@@ -269,7 +280,11 @@ pub(super) async fn run_while<F: Future>(
         if let Poll::Ready(reason) = lost.as_mut().poll(context) {
             return Poll::Ready(Err(reason));
         }
-        work.as_mut().poll(context).map(|output| loss().map_or(Ok(output), Err))
+        let Poll::Ready(output) = work.as_mut().poll(context) else { return Poll::Pending };
+        match loss() {
+            Some(reason) => Poll::Ready(Err(reason)),
+            None => Poll::Ready(Ok(output)),
+        }
     })
     .await;
     observe::note_failure(&span, ended.as_ref().err());
