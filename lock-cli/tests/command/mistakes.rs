@@ -147,7 +147,7 @@ fn invalid_arguments_are_explained() {
             (
                 &["status", "--store", "sqlite:x.db", "demo"],
                 78,
-                "…x.db does not exist; check the path, or acquire a lock",
+                "…x.db does not exist; check the path, or run `leasehold init` to create it",
             ),
         ],
     );
