@@ -84,7 +84,6 @@ impl Hosts {
     }
 
     /// Steps the time of day of the host's current and later processes. A negative error makes it late.
-    #[allow(dead_code, reason = "for workloads that read the time of day")]
     pub(crate) fn set_clock_error(&self, host: usize, millis: i64) {
         self.world.timeline.note(None, format!("the clock of host {host} is now wrong by {millis} ms"));
         let mut hosts = locked(&self.hosts);

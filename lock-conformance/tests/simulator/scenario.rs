@@ -174,7 +174,6 @@ impl Scenario {
     }
 
     /// Chooses the faults again for a workload that is busy for this long. A scenario without faults stays so.
-    #[allow(dead_code, reason = "for workloads that last longer than a few paces")]
     pub(crate) fn spread_faults(&mut self, busy_time: Duration, random: &mut Random) {
         if self.has_faults() {
             self.incidents.clear();
