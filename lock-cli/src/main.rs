@@ -13,6 +13,8 @@
 //! | `layout.rs`, `secrets.rs` | tables that fit the terminal; redaction of all output |
 //! | `logs.rs` | logging |
 
+#![warn(clippy::match_bool)]
+
 mod cli;
 mod commands;
 mod environment;

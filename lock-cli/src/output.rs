@@ -163,9 +163,10 @@ pub(crate) fn json_text(mut json: Value) -> String {
     // serde_json escapes only the control characters below U+0020.
     let mut escaped = String::with_capacity(text.len());
     for c in text.chars() {
-        match is_terminal_control(c) {
-            true => escaped += &format!("\\u{:04x}", u32::from(c)),
-            false => escaped.push(c),
+        if is_terminal_control(c) {
+            escaped += &format!("\\u{:04x}", u32::from(c));
+        } else {
+            escaped.push(c);
         }
     }
     escaped

@@ -171,10 +171,13 @@ fn selected(args: &StoreArgs) -> Result<Option<Profile>, Failure> {
 /// local store would not exclude other hosts. It counts as unset only if a configuration file selects the store.
 fn variable(name: &str, has_file: bool) -> Result<Option<OsString>, Failure> {
     match std::env::var_os(name) {
-        Some(value) if value.as_encoded_bytes().trim_ascii().is_empty() => match has_file {
-            true => Ok(None),
-            false => Err(Failure::config(format!("{name} is empty; give it a value, or unset it"))),
-        },
+        Some(value) if value.as_encoded_bytes().trim_ascii().is_empty() => {
+            if has_file {
+                Ok(None)
+            } else {
+                Err(Failure::config(format!("{name} is empty; give it a value, or unset it")))
+            }
+        }
         value => Ok(value),
     }
 }
@@ -210,11 +213,13 @@ fn profile(file: &Path, name: Option<String>) -> Result<Profile, Failure> {
 }
 
 fn read_config(file: &Path) -> Result<Config, String> {
-    let text =
-        read_text(file, MAX_CONFIG_BYTES).map_err(|error| match resembles_store_url(&file.to_string_lossy()) {
-            true => "this looks like a store URL; use --store or LEASEHOLD_STORE".to_owned(),
-            false => error.to_string(),
-        })?;
+    let text = read_text(file, MAX_CONFIG_BYTES).map_err(|error| {
+        if resembles_store_url(&file.to_string_lossy()) {
+            "this looks like a store URL; use --store or LEASEHOLD_STORE".to_owned()
+        } else {
+            error.to_string()
+        }
+    })?;
     if let Ok(table) = text.parse() {
         secrets::remember_toml(&toml::Value::Table(table));
     }

@@ -50,9 +50,12 @@ fn files(directory: impl AsRef<Path>) -> Vec<PathBuf> {
 
 /// Returns the parse error of a command line, if any. Variables are replaced by a holder ID, and ellipses are removed.
 fn parse_error(file: &Path, words: &[String]) -> Option<String> {
-    let args = words.iter().map(|word| match word.starts_with('$') {
-        true => OsString::from("00000000000000000000000000000001"),
-        false => word.replace('…', "").into(),
+    let args = words.iter().map(|word| {
+        if word.starts_with('$') {
+            OsString::from("00000000000000000000000000000001")
+        } else {
+            word.replace('…', "").into()
+        }
     });
     let mut args: Vec<_> = args.collect();
     let parsed = remove_second_dashes(&mut args).map_err(|failure| format!("{failure:?}"));

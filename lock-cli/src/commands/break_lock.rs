@@ -32,10 +32,7 @@ pub(crate) async fn run(args: Break, store_args: &StoreArgs) -> Result<ExitCode,
         return Err(Failure::new(status::NOTHING_DONE, describe_refusal(&name, &seen, &after?)));
     };
     let after = after.unwrap_or_default();
-    let text = match args.json {
-        true => as_json(&name, &broken, &after),
-        false => as_text(&name, &broken, &after, args.now),
-    };
+    let text = if args.json { as_json(&name, &broken, &after) } else { as_text(&name, &broken, &after, args.now) };
     output::print(&text)?;
     Ok(ExitCode::SUCCESS)
 }
@@ -67,10 +64,12 @@ async fn evict_waiter(locks: &Locks, name: &LockName, args: &Break, refusal: Fai
         };
         return nothing(format!("{who} was not evicted from the queue of \"{name}\": {why}"));
     };
-    output::print(&match args.json {
-        true => as_json(name, &eviction, &[]),
-        false => output::escape(&format!("evicted the waiter {who} from the queue of \"{name}\"")),
-    })?;
+    let text = if args.json {
+        as_json(name, &eviction, &[])
+    } else {
+        output::escape(&format!("evicted the waiter {who} from the queue of \"{name}\""))
+    };
+    output::print(&text)?;
     Ok(ExitCode::SUCCESS)
 }
 
@@ -127,10 +126,12 @@ fn as_text(name: &LockName, broken: &Eviction, after: &[HeldBy], is_now: bool) -
     if is_now {
         let until =
             broken.evicted.remaining.map(|time| format!(" (in {})", output::format_duration(time))).unwrap_or_default();
-        lines.push(match broken.evicted.vacant {
-            true => "if a holder was evicted earlier, only a fence can stop it now".to_owned(),
-            false => format!("only a fence can stop the evicted holder before its old lease would have ended{until}"),
-        });
+        if broken.evicted.vacant {
+            lines.push("if a holder was evicted earlier, only a fence can stop it now".to_owned());
+        } else {
+            lines
+                .push(format!("only a fence can stop the evicted holder before its old lease would have ended{until}"));
+        }
     }
     lines.join("\n")
 }

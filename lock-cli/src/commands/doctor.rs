@@ -52,10 +52,8 @@ pub(crate) async fn run(args: Doctor, store_args: &StoreArgs) -> Result<ExitCode
             return Err(failure);
         }
     };
-    output::print(&match args.json {
-        true => diagnosis.json(&url, old_url).to_string(),
-        false => diagnosis.text(&url, old_url),
-    })?;
+    let text = if args.json { diagnosis.json(&url, old_url).to_string() } else { diagnosis.text(&url, old_url) };
+    output::print(&text)?;
     if store::named(&store_args)?.is_none() {
         output::print_notice("this default store excludes only this user's commands on this machine; see --store");
     }
@@ -176,9 +174,10 @@ fn limits(limits: LeaseLimits) -> Finding {
         limits.ends_with_process.then(|| "locks end with their process, so `acquire` is refused".to_owned()),
     ];
     let refusals: Vec<_> = refusals.into_iter().flatten().collect();
-    match refusals.is_empty() {
-        true => Finding::info("limits", "the store reports no limit on the TTL or hold time"),
-        false => Finding::info("limits", refusals.join("; ")),
+    if refusals.is_empty() {
+        Finding::info("limits", "the store reports no limit on the TTL or hold time")
+    } else {
+        Finding::info("limits", refusals.join("; "))
     }
 }
 
@@ -214,14 +213,12 @@ async fn round_trip(locks: &Locks, name: &str, ttl: Duration) -> Result<Finding,
         shortest = shortest.min(started.elapsed());
     }
     let (trip, needed) = (format!("{shortest:.1?}"), shortest * MIN_ROUND_TRIPS_PER_TTL);
-    Ok(match needed <= ttl {
-        true => Finding::info("round-trip", format!("{trip}, fast enough to renew a TTL of {ttl:?}")),
-        false => {
-            let text = format!(
-                "{trip}: a few slow responses could expire a lease with a TTL of {ttl:?}; use a TTL of at least {}",
-                output::format_duration(needed)
-            );
-            Finding::warning("round-trip", text)
-        }
-    })
+    if needed <= ttl {
+        return Ok(Finding::info("round-trip", format!("{trip}, fast enough to renew a TTL of {ttl:?}")));
+    }
+    let text = format!(
+        "{trip}: a few slow responses could expire a lease with a TTL of {ttl:?}; use a TTL of at least {}",
+        output::format_duration(needed)
+    );
+    Ok(Finding::warning("round-trip", text))
 }

@@ -61,10 +61,12 @@ fn with_hints(command: Command) -> Command {
         let is_text = arg.get_action().takes_values()
             && arg.get_value_hint() == ValueHint::Unknown
             && arg.get_possible_values().is_empty();
-        match arg.is_trailing_var_arg_set() {
-            true => arg.value_hint(ValueHint::CommandWithArguments),
-            false if is_text => arg.value_hint(ValueHint::Other),
-            false => arg,
+        if arg.is_trailing_var_arg_set() {
+            arg.value_hint(ValueHint::CommandWithArguments)
+        } else if is_text {
+            arg.value_hint(ValueHint::Other)
+        } else {
+            arg
         }
     });
     command.mut_subcommands(with_hints)

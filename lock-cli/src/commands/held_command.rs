@@ -77,9 +77,10 @@ impl<'a> HeldCommand<'a> {
         let is_over = self.at_most.is_some_and(|limit| used >= limit);
         let is_job = holding.run().is_some();
         let released = lifecycle.release(holding, work(&ending, is_over)).await.unwrap_or_else(|| {
-            let text = match is_job {
-                true => "could not record the outcome or release the lock in the time left after a signal",
-                false => "the store did not answer in the time left after a signal",
+            let text = if is_job {
+                "could not record the outcome or release the lock in the time left after a signal"
+            } else {
+                "the store did not answer in the time left after a signal"
             };
             Err(lease.loss.map_or_else(|| Error::refused(ErrorKind::Cancelled, text), Error::from))
         });
@@ -167,13 +168,15 @@ impl Lease {
             return Err(Failure::new(status::LOST, text));
         }
         let ttl = output::format_duration(self.ttl);
-        output::print_warning(&match is_job {
-            true => format!(
+        let warning = if is_job {
+            format!(
                 "the command has ended, but its run may show as abandoned, which --retry repeats, and \"{name}\" may \
                  stay held for up to {ttl}: {error}"
-            ),
-            false => format!("could not confirm the release of \"{name}\"; it may stay held for up to {ttl}: {error}"),
-        });
+            )
+        } else {
+            format!("could not confirm the release of \"{name}\"; it may stay held for up to {ttl}: {error}")
+        };
+        output::print_warning(&warning);
         Ok(())
     }
 }

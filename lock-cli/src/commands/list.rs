@@ -95,14 +95,13 @@ pub(crate) async fn run(args: List, store_args: &StoreArgs) -> Result<(), Failur
 /// Formats one holder in the columns of `HEADER`.
 fn row(name: &LockName, by: &HeldBy) -> Vec<String> {
     let time = |time: Option<Duration>| time.map(output::format_duration).unwrap_or_default();
-    let who = match by.vacant {
-        true => "nobody: it stays blocked".to_owned(),
-        false => {
-            // The times have separate columns.
-            let mut by = by.clone();
-            by.held_for = None;
-            by.to_string()
-        }
+    let who = if by.vacant {
+        "nobody: it stays blocked".to_owned()
+    } else {
+        // The times have separate columns.
+        let mut by = by.clone();
+        by.held_for = None;
+        by.to_string()
     };
     let token = by.token.as_ref().map(|token| token.number().to_string()).unwrap_or_default();
     let since = by.held_for.filter(|_| !by.vacant);

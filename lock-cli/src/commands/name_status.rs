@@ -108,10 +108,12 @@ fn describe(mut by: HeldBy) -> String {
         by.held_for = None;
     }
     let text = output::escape(&by.to_string());
-    let mut lines = vec![match vacant {
-        true => format!("vacant: nobody holds it, and nobody can yet; it was held by {text}"),
-        false => format!("held by {text}"),
-    }];
+    let headline = if vacant {
+        format!("vacant: nobody holds it, and nobody can yet; it was held by {text}")
+    } else {
+        format!("held by {text}")
+    };
+    let mut lines = vec![headline];
     if let Some(holder) = by.holder {
         lines.push(format!("holder     {holder}"));
     }
@@ -128,10 +130,11 @@ fn describe(mut by: HeldBy) -> String {
         lines.push(format!("new token  {}", output::escape(&token.to_string())));
     }
     if let Some(remaining) = by.remaining.map(output::format_duration) {
-        lines.push(match vacant {
-            true => format!("free in    {remaining}"),
-            false => format!("ends in    {remaining} unless it is renewed"),
-        });
+        if vacant {
+            lines.push(format!("free in    {remaining}"));
+        } else {
+            lines.push(format!("ends in    {remaining} unless it is renewed"));
+        }
     }
     lines.join("\n")
 }

@@ -88,9 +88,12 @@ mod tests {
             [(None, SERVER_FULL, true), (None, "connection refused", false), (Some(Duration::ZERO), SERVER_FULL, false)]
         {
             let (mut wait, has_failed) = (limit, Cell::new(false));
-            let attempt = async || match has_failed.replace(true) {
-                false => Err(Error::refused(ErrorKind::Unavailable, message)),
-                true => Ok(()),
+            let attempt = async || {
+                if has_failed.get() {
+                    return Ok(());
+                }
+                has_failed.set(true);
+                Err(Error::refused(ErrorKind::Unavailable, message))
             };
             let result = retry(&mut wait, attempt).await;
             assert_eq!((result.is_ok(), wait), (is_repeated, limit), "{message}");

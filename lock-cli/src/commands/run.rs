@@ -94,10 +94,13 @@ async fn nesting_warning(locks: &Locks, names: &[LockName], args: &Run) -> Optio
     // With --or, another name can end the wait.
     for name in names.iter().filter(|_| args.or.is_empty()) {
         let Ok(Some(share)) = enclosing_share(locks, name, args.share().space()).await else { continue };
-        let remedy = match share.limit() <= args.share().limit() {
-            true if names.len() == 1 => "pass --reentrant to run under its lock",
-            true => "leave that name out here, or take it in a separate run with --reentrant",
-            false => "take the stronger lock there, and pass --reentrant here",
+        let is_strong_enough = share.limit() <= args.share().limit();
+        let remedy = if !is_strong_enough {
+            "take the stronger lock there, and pass --reentrant here"
+        } else if names.len() == 1 {
+            "pass --reentrant to run under its lock"
+        } else {
+            "leave that name out here, or take it in a separate run with --reentrant"
         };
         return Some(format!("the enclosing run holds \"{name}\", so waiting for it can deadlock; {remedy}"));
     }
@@ -131,9 +134,10 @@ fn acquire(locks: &Locks, names: &[LockName], args: &Run, blocker: &Blocker) -> 
     macro_rules! acquire {
         ($builder:expr, $acquire:ident or $try_acquire:ident, $holding:expr) => {{
             let (builder, holding) = ($builder, $holding);
-            match args.try_once {
-                true => Box::pin(async move { Ok(builder.$try_acquire().await?.map(holding)) }),
-                false => Box::pin(async move { Ok(Some(holding(builder.$acquire().await?))) }),
+            if args.try_once {
+                Box::pin(async move { Ok(builder.$try_acquire().await?.map(holding)) })
+            } else {
+                Box::pin(async move { Ok(Some(holding(builder.$acquire().await?))) })
             }
         }};
     }

@@ -71,14 +71,13 @@ async fn watch(locks: &Locks, name: &LockName, store: &str, json: bool) -> Resul
                 if let Some(notice) = status.notice().filter(|_| was_readable && !json) {
                     output::print_notice(&notice);
                 }
-                match is_live {
-                    true => {
-                        let before = if is_new && seen.is_some() { "\n" } else { "" };
-                        output::redraw_line(io::stdout(), before, &format!("{}; store {store}", status.line()))
-                            .map_err(|error| Failure::output(&error))?;
-                    }
-                    false if is_new => output::print(&if json { status.json().to_string() } else { status.line() })?,
-                    false => {}
+                if is_live {
+                    let before = if is_new && seen.is_some() { "\n" } else { "" };
+                    output::redraw_line(io::stdout(), before, &format!("{}; store {store}", status.line()))
+                        .map_err(|error| Failure::output(&error))?;
+                } else if is_new {
+                    let text = if json { status.json().to_string() } else { status.line() };
+                    output::print(&text)?;
                 }
                 seen = Some(status);
             }
