@@ -15,7 +15,7 @@ fn commands_in_text(text: &str) -> Vec<Vec<String>> {
         let is_command = before.is_empty() || before.ends_with(['/', ' ', '(', '"']);
         // A script may wrap the command in `$(…)`.
         let command = if before.ends_with('(') { command.trim_end_matches(')') } else { command };
-        let command = command.split(" | ").next()?;
+        let command = command.split(" |").next()?;
         shlex::split(command).filter(|_| is_command)
     });
     lines.collect()

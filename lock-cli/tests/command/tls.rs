@@ -99,7 +99,8 @@ fn assert_outcomes(sandbox: &Sandbox, cases: &[(&str, String, Outcome)]) {
 fn mismatched_key_and_certificate_are_reported() {
     let (sandbox, ours) = (Sandbox::new(), Authority::new());
     let (certificate, key) = (ours.file("client.pem"), ours.file("server.key"));
-    for scheme in ["rediss", "consuls"] {
+    let schemes: &[&str] = if cfg!(feature = "consul") { &["rediss", "consuls"] } else { &["rediss"] };
+    for scheme in schemes {
         let url = format!("{scheme}://127.0.0.1:{}?certificate={certificate}&key={key}{}", free_port(), ca(&ours));
         let result = sandbox.exec(&["status", "--store", &url, "demo"]);
         let expected = format!("key={key} is invalid: the key does not match the certificate {certificate}");
