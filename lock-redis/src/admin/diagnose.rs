@@ -119,7 +119,7 @@ impl ServerInfo {
         let (Some(used), Some(limit)) = (self.used_memory, self.max_memory) else {
             return Finding::warning(
                 CODE,
-                "unknown, so a full server goes unnoticed; allow this user to run INFO memory",
+                "unknown: this user may not run INFO memory, so a full server goes unnoticed",
             );
         };
         if limit == 0 {

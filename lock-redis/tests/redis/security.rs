@@ -76,7 +76,7 @@ async fn minimal_privileges_allow_all_lock_operations() {
     // This user may not run `INFO` or `CONFIG`, so the store has no guarantees.
     assert!(a.guarantees().records_survive.is_empty());
     let warnings = warnings(&a).await;
-    assert_eq!(codes(&warnings), ["role", "maxmemory-policy", "persistence", "replicas", "queue"]);
+    assert_eq!(codes(&warnings), ["role", "maxmemory-policy", "persistence", "replicas", "memory", "queue"]);
     let (queue, probes) = warnings.split_last().unwrap();
     assert!(probes.iter().all(|finding| finding.text.contains("may not run")), "{warnings:?}");
     assert!(queue.text.contains("grant +time"), "{queue:?}");
