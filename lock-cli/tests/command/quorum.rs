@@ -22,6 +22,19 @@ fn sqlite_membership_record_is_not_listed_or_pruned() {
 }
 
 #[test]
+fn misconfigured_member_is_reported_without_a_terminal() {
+    let sandbox = Sandbox::new();
+    let mut members = ["a", "b", "c"].map(|name| format!("sqlite:{}.db", sandbox.path(name).display()));
+    members[2] = format!("sqlite:{}.db", sandbox.path("missing/c").display());
+    let profile = format!("[locks.ledger]\nmembers = {members:?}\nurl = \"quorum:?member_timeout=20s\"");
+    std::fs::write(sandbox.path("locks.toml"), profile).unwrap();
+    let result = sandbox.run(&["--config", "locks.toml", "--wait", "1m", "ledger"], "true").end();
+    assert_eq!(result.code, Some(0), "{result:?}");
+    assert_eq!(result.err.matches("tolerates one failure less").count(), 1, "{result:?}");
+    assert!(result.err.contains("member 3"), "{result:?}");
+}
+
+#[test]
 #[cfg(feature = "postgres")]
 #[ignore = "full tier"]
 fn postgres_quorum_of_three_tolerates_one_failure() {

@@ -16,6 +16,7 @@ use super::member::Member;
 use super::reachable::{self, ReachableMember};
 use super::seat_map::{Membership, SeatMap};
 use crate::contract::LockStore;
+use crate::input::likely_mistake::MISTAKE_TARGET;
 use crate::internal::Backoff;
 use crate::runtime;
 use crate::sync::locked;
@@ -43,6 +44,7 @@ pub(super) struct Slot {
     seen: Mutex<Option<Realm>>,
     /// Why the member is excluded, if it is.
     exclusion: Mutex<Option<Error>>,
+    has_warned: AtomicBool,
 }
 
 /// The schedule of background refreshes.
@@ -73,7 +75,13 @@ impl MemberSet {
                 Some(store) => OnceLock::from(store),
                 None => OnceLock::new(),
             };
-            Slot { member, store, seen: Mutex::default(), exclusion: Mutex::default() }
+            Slot {
+                member,
+                store,
+                seen: Mutex::default(),
+                exclusion: Mutex::default(),
+                has_warned: AtomicBool::new(false),
+            }
         };
         let member_set = Arc::new(MemberSet {
             majority: majority(members.len()),
@@ -237,8 +245,28 @@ impl MemberSet {
         if exclusions.iter().any(Option::is_some) {
             self.is_complete.store(false, Ordering::Release);
         }
+        self.warn_of_mistakes(&exclusions);
         self.report(exclusions);
         Ok(())
+    }
+
+    /// Warns once of each member that waiting will not bring back. The quorum works without it, so no call fails.
+    fn warn_of_mistakes(&self, exclusions: &[Option<Error>]) {
+        for (slot, exclusion) in self.members.iter().zip(exclusions) {
+            let Some(error) = exclusion else { continue };
+            if error.is_retryable() {
+                continue;
+            }
+            let has_warned = slot.has_warned.swap(true, Ordering::Relaxed);
+            if !has_warned {
+                // The field makes the command print the warning under cron too.
+                tracing::warn!(
+                    target: MISTAKE_TARGET,
+                    may_not_exclude = true,
+                    "the quorum tolerates one failure less until this is corrected: {error}"
+                );
+            }
+        }
     }
 
     /// Adopts a membership. A decided seat map stays valid until a later one replaces it.
