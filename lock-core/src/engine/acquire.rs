@@ -16,14 +16,18 @@ use crate::types::Result;
 pub(crate) async fn acquire(engine: &Arc<Engine>, wanted: AcquireRequest) -> Result<Option<Grant>> {
     // Without this, a caller's loop over a store that answers at once would starve other tasks.
     tokio::task::coop::consume_budget().await;
+    // Closing waits until this is dropped. It is declared first, so that a withdrawal has started by then.
     let _admitted = engine.admit()?;
     let is_single_attempt = matches!(wanted.wait_limit, WaitLimit::None | WaitLimit::For(Duration::ZERO));
     if is_single_attempt && engine.withdrawing.load(Ordering::Acquire) > 0 {
-        // If the release hangs, the request reports what the store says.
+        // A guard that this process has dropped must not cause a refusal. If its release hangs, the request reports
+        // what the store says.
         Box::pin(engine.finish_dropped(&wanted.name)).await;
     }
+
     let started = engine.clock.now();
     let waits = wanted.wait_limit != WaitLimit::None;
+    // A caller that waits joins the waiters of this process, if there are any, instead of sending a request.
     let ticket = if waits { engine.queues.join_existing(&wanted, started) } else { None };
     let until = match wanted.wait_limit {
         WaitLimit::None => Some(started),
@@ -33,6 +37,7 @@ pub(crate) async fn acquire(engine: &Arc<Engine>, wanted: AcquireRequest) -> Res
     let mut pending = Pending::new(engine, wanted.claim(&engine.info));
     let mut first = None;
     if ticket.is_none() {
+        // Validity counts from before the request is sent.
         let mut sent = started;
         if !pending.is_ready() {
             Box::pin(pending.get_ready(until)).await?;
@@ -40,10 +45,11 @@ pub(crate) async fn acquire(engine: &Arc<Engine>, wanted: AcquireRequest) -> Res
         }
         pending.send(sent);
         match pending.answer(engine.call_timeout).await {
-            Ok(RequestOutcome::Granted(grant, now)) => {
-                observe::acquired(grant.claim.observed(), now, now.since(started));
+            Ok(RequestOutcome::Granted { grant, answered }) => {
+                observe::acquired(grant.claim.observed(), answered, answered.since(started));
                 return Ok(Some(grant));
             }
+            // For a caller that waits, the loop handles every other answer, including errors.
             answer if waits => first = Some(answer),
             Ok(RequestOutcome::Held(_)) => {
                 observe::contended(pending.claim.observed());
@@ -54,7 +60,9 @@ pub(crate) async fn acquire(engine: &Arc<Engine>, wanted: AcquireRequest) -> Res
             Err(error) => return Err(error),
         }
     }
+
     let waiter = WaitingAcquire::new(engine, wanted, started, until);
     // Boxed, so that the future of a lock that is free stays small.
-    Box::pin(waiter.acquire(Place::new(engine, pending, ticket), first)).await.map(Some)
+    let grant = Box::pin(waiter.acquire(Place::new(engine, pending, ticket), first)).await?;
+    Ok(Some(grant))
 }

@@ -31,6 +31,12 @@ impl Waiter {
     }
 }
 
+/// The waiter that arrived first.
+struct Oldest {
+    number: u64,
+    arrived: Moment,
+}
+
 /// What a waiter must do with its claim before it continues.
 pub(super) enum ClaimChange {
     Keep,
@@ -100,6 +106,7 @@ impl Admission {
     pub(super) fn join(&mut self, waiter: Waiter) -> u64 {
         self.overload.note_arrival();
         self.update_overload(waiter.arrived);
+        // If an overload has just ended, the parked waiters get the room before the newcomer.
         self.admit();
         let number = self.arrivals;
         self.arrivals += 1;
@@ -116,19 +123,21 @@ impl Admission {
     /// Returns what has happened to this waiter's claim since the last call.
     pub(super) fn take_change(&mut self, number: u64) -> ClaimChange {
         if let Some(head) = self.heads.get_mut(&number) {
-            return head.handover.take().map_or(ClaimChange::Keep, ClaimChange::Replace);
-        }
-        match self.parked.get_mut(&number) {
-            Some(waiter) if waiter.is_demoted => match waiter.handover.take() {
-                // It stays demoted, so that the next call withdraws this claim too.
+            return match head.handover.take() {
                 Some(handover) => ClaimChange::Replace(handover),
-                None => {
-                    waiter.is_demoted = false;
-                    ClaimChange::Withdraw
-                }
-            },
-            _ => ClaimChange::Keep,
+                None => ClaimChange::Keep,
+            };
         }
+        let Some(waiter) = self.parked.get_mut(&number) else { return ClaimChange::Keep };
+        if !waiter.is_demoted {
+            return ClaimChange::Keep;
+        }
+        if let Some(handover) = waiter.handover.take() {
+            // It stays demoted, so that the next call withdraws this claim too.
+            return ClaimChange::Replace(handover);
+        }
+        waiter.is_demoted = false;
+        ClaimChange::Withdraw
     }
 
     /// Removes a waiter that was granted. Returns a claim that it had inherited meanwhile, to be withdrawn.
@@ -142,7 +151,7 @@ impl Admission {
     /// Removes a waiter that leaves without the lock, and offers its `own` claim to the others. Returns the claims
     /// that nobody continues, to be withdrawn.
     pub(super) fn remove_unserved(&mut self, number: u64, own: Option<Handover>, now: Moment) -> Vec<Handover> {
-        let was_oldest = self.oldest().is_some_and(|(oldest, _)| oldest == number);
+        let was_oldest = self.oldest().is_some_and(|oldest| oldest.number == number);
         let was_head = self.is_head(number);
         let waiter = self.remove(number);
         if was_oldest {
@@ -151,7 +160,13 @@ impl Admission {
         self.update_overload(now);
 
         // An inherited claim is further ahead in the store's queue, so it goes last and is passed on.
-        let mut claims: Vec<Handover> = own.into_iter().chain(waiter.handover).collect();
+        let mut claims = Vec::new();
+        if let Some(own) = own {
+            claims.push(own);
+        }
+        if let Some(inherited) = waiter.handover {
+            claims.push(inherited);
+        }
         if self.is_overloaded
             && was_head
             && let Some(terms) = &waiter.terms
@@ -170,7 +185,7 @@ impl Admission {
         self.update_overload(now);
         // During an overload, only the oldest waiter's departures may prolong it, or that waiter could starve.
         if !self.is_overloaded
-            && let Some((_, oldest)) = self.oldest()
+            && let Some(oldest) = self.oldest()
         {
             let waited = now.since(oldest.arrived);
             self.overload.note_departure(now, waited);
@@ -184,17 +199,25 @@ impl Admission {
         waiter.expect("BUG: a waiter must leave its queue only once")
     }
 
-    fn oldest(&self) -> Option<(u64, &Waiter)> {
-        let firsts = self.heads.first_key_value().into_iter().chain(self.parked.first_key_value());
-        firsts.map(|(number, waiter)| (*number, waiter)).min_by_key(|(number, _)| *number)
+    fn oldest(&self) -> Option<Oldest> {
+        // Under overload, a parked waiter can be older than every head.
+        let head = first_of(&self.heads);
+        let parked = first_of(&self.parked);
+        match (head, parked) {
+            (Some(head), Some(parked)) if parked.number < head.number => Some(parked),
+            (Some(head), _) => Some(head),
+            (None, parked) => parked,
+        }
     }
 
     /// The newest parked waiter that can continue a claim with these terms.
     fn find_heir(&self, terms: &Terms) -> Option<u64> {
-        let mut newest = self.parked.iter().rev().take(MAX_CANDIDATES);
-        let (number, _) =
-            newest.find(|(_, waiter)| waiter.handover.is_none() && waiter.terms.as_ref() == Some(terms))?;
-        Some(*number)
+        for (&number, waiter) in self.parked.iter().rev().take(MAX_CANDIDATES) {
+            if waiter.handover.is_none() && waiter.terms.as_ref() == Some(terms) {
+                return Some(number);
+            }
+        }
+        None
     }
 
     /// Parks all heads when an overload starts. Their claims would block the store's queue for another wait limit.
@@ -215,7 +238,10 @@ impl Admission {
         if count >= self.max_heads {
             return false;
         }
-        !self.is_overloaded || self.heads.values().all(|head| count < head.share.limit() as usize)
+        if !self.is_overloaded {
+            return true;
+        }
+        self.heads.values().all(|head| count < head.share.limit() as usize)
     }
 
     /// Promotes parked waiters while there is room.
@@ -235,10 +261,15 @@ impl Admission {
     /// Promotes the readers among the newest waiters, ahead of a writer that will leave no room for them. One at a
     /// time, they would take as long as writers do.
     fn admit_recent_readers(&mut self) {
-        let newest = self.parked.iter().rev().take(MAX_CANDIDATES);
-        let readers = newest.filter(|(_, waiter)| waiter.share == Share::Read).map(|(number, _)| *number);
+        let mut readers = Vec::new();
+        for (&number, waiter) in self.parked.iter().rev().take(MAX_CANDIDATES) {
+            if waiter.share == Share::Read {
+                readers.push(number);
+            }
+        }
         let room_beside_writer = self.max_heads - self.heads.len() - 1;
-        for number in readers.take(room_beside_writer).collect::<Vec<_>>() {
+        readers.truncate(room_beside_writer);
+        for number in readers {
             self.promote(number, None);
         }
     }
@@ -258,4 +289,9 @@ impl Admission {
         debug_assert!(self.parked.is_empty() || !self.has_room(), "a waiter is parked although there is room");
         debug_assert!(self.parked.is_empty() || !self.heads.is_empty(), "waiters are parked behind no head");
     }
+}
+
+fn first_of(waiters: &BTreeMap<u64, Waiter>) -> Option<Oldest> {
+    let (&number, waiter) = waiters.first_key_value()?;
+    Some(Oldest { number, arrived: waiter.arrived })
 }

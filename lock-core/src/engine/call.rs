@@ -21,6 +21,7 @@ pub(crate) async fn answer_within<T>(
     // A store that answers at once needs no timer.
     let mut timer = pin!(None);
     poll_fn(|context| {
+        // The call is polled first, so that an answer that has arrived is never reported as a timeout.
         if let Poll::Ready(answer) = call.as_mut().poll(context) {
             return Poll::Ready(Some(answer));
         }
@@ -28,7 +29,12 @@ pub(crate) async fn answer_within<T>(
             // A call that exhausts the task's cooperative budget must not delay its timeout.
             timer.set(Some(unconstrained(tokio::time::sleep(limit))));
         }
-        timer.as_mut().as_pin_mut().map_or(Poll::Pending, |timer| timer.poll(context).map(|()| None))
+        if let Some(timer) = timer.as_mut().as_pin_mut()
+            && timer.poll(context).is_ready()
+        {
+            return Poll::Ready(None);
+        }
+        Poll::Pending
     })
     .await
 }
@@ -38,18 +44,24 @@ pub(crate) async fn answer_within<T>(
 pub(crate) async fn catch_panic<T>(doing: &str, call: impl Future<Output = Result<T>>) -> Result<T> {
     let mut call = pin!(call);
     poll_fn(|context| {
-        catch_unwind(AssertUnwindSafe(|| call.as_mut().poll(context))).unwrap_or_else(|_| {
-            let text = format!("the store panicked during {doing}; the outcome is unknown");
-            Poll::Ready(Err(Error::new(ErrorKind::Protocol, Effect::Unknown, text)))
-        })
+        let polled = catch_unwind(AssertUnwindSafe(|| call.as_mut().poll(context)));
+        match polled {
+            Ok(poll) => poll,
+            Err(_) => Poll::Ready(Err(panicked(doing))),
+        }
     })
     .await
+}
+
+fn panicked(doing: &str) -> Error {
+    let text = format!("the store panicked during {doing}; the outcome is unknown");
+    Error::new(ErrorKind::Protocol, Effect::Unknown, text)
 }
 
 /// Returns true if the call is worth repeating. For a caller that `had_access`, so is a refusal of access: a server
 /// that is starting may not know its users yet, and a password may be in rotation.
 pub(crate) fn is_temporary(error: &Error, had_access: bool) -> bool {
-    error.is_retryable() || had_access && error.kind() == ErrorKind::Denied
+    error.is_retryable() || (had_access && error.kind() == ErrorKind::Denied)
 }
 
 /// Tracks the responses to one kind of call.
@@ -58,6 +70,7 @@ pub(crate) fn is_temporary(error: &Error, had_access: bool) -> bool {
 /// call timeout. It is not lost while the store is still responding to earlier calls.
 #[derive(Default)]
 pub(super) struct Progress {
+    /// The number of calls that have succeeded.
     answers: AtomicU64,
     /// The latest start time of a completed call, in nanoseconds.
     newest_answered: AtomicU64,
@@ -80,7 +93,7 @@ impl Progress {
         let mut call = pin!(call);
         let mut timeout = limit;
         loop {
-            let answers = self.answers.load(Ordering::Relaxed);
+            let answers_before = self.answers.load(Ordering::Relaxed);
             if let Some(answer) = answer_within(timeout, doing, call.as_mut()).await {
                 if answer.is_ok() {
                     self.answers.fetch_add(1, Ordering::Relaxed);
@@ -89,8 +102,10 @@ impl Progress {
                 return Some(answer);
             }
             timeout = limit / EXTENSIONS_PER_LIMIT;
-            let is_overtaken = self.newest_answered.load(Ordering::Relaxed) > began.after(timeout).as_nanos();
-            if is_overtaken || self.answers.load(Ordering::Relaxed) == answers {
+            let newest_answered = self.newest_answered.load(Ordering::Relaxed);
+            let is_overtaken = newest_answered > began.after(timeout).as_nanos();
+            let is_store_silent = self.answers.load(Ordering::Relaxed) == answers_before;
+            if is_overtaken || is_store_silent {
                 return None;
             }
         }

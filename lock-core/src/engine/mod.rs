@@ -12,7 +12,8 @@
 //! | `retries` | when that loop repeats a failed request, and when it gives up |
 //! | `place` | a waiter's claim and ticket, which it gives up together |
 //! | `pending` | one claim while it is requested |
-//! | `wait_queue` | the waiting modes, and this process's own queue |
+//! | `wait_mode` | whether a waiter queues in the store or in this process |
+//! | `wait_queue` | this process's own queue |
 //! | `admission` | which waiters of that queue send requests |
 //! | `overload` | detecting that a name has more callers than it can serve |
 //! | `handover` | a claim that passes to another waiter |
@@ -43,6 +44,7 @@ mod reused_holders;
 mod shared;
 mod task;
 mod timers;
+mod wait_mode;
 mod wait_queue;
 mod waiting;
 mod withdrawal;

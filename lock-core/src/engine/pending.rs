@@ -21,8 +21,9 @@ pub(crate) struct Grant {
 
 /// Outcome of a request.
 pub(super) enum RequestOutcome {
-    /// A lease, and the time of the response.
-    Granted(Grant, Moment),
+    /// The store granted a lease, which was valid when the response was handled at `answered`.
+    Granted { grant: Grant, answered: Moment },
+    /// The store refused the request.
     Held(Box<Contention>),
     /// It was granted, but its validity is already over.
     TooLate,
@@ -32,9 +33,15 @@ pub(super) enum RequestOutcome {
 
 /// A claim that is being requested. If it is dropped before it is granted, it is withdrawn.
 ///
-/// It alternates between [`send`](Pending::send) and [`answer`](Pending::answer), so at most one request is in
-/// flight. Whatever the store may have of the claim has exactly one owner: this value, the [`Grant`] or [`Handover`]
-/// that it returns, or the withdrawal that its drop starts.
+/// | state | next |
+/// |---|---|
+/// | not ready: an earlier release of its holder may be under way | idle, after [`get_ready`](Pending::get_ready) |
+/// | idle | in flight, after [`send`](Pending::send) |
+/// | in flight | idle or decided, after [`answer`](Pending::answer) |
+/// | decided: granted or evicted | none |
+///
+/// At most one request is in flight. Whatever the store may have of the claim has exactly one owner: this value, the
+/// [`Grant`] or [`Handover`] that it returns, or the withdrawal that its drop starts.
 pub(super) struct Pending<'e> {
     engine: &'e Arc<Engine>,
     pub(super) claim: Claim,
@@ -43,7 +50,7 @@ pub(super) struct Pending<'e> {
     /// True if the store may have a lease or a queue entry of this claim.
     may_be_known: bool,
     /// True if it is registered among the engine's waiters.
-    waits: bool,
+    is_registered: bool,
     /// True if it may be requested: its holder is fresh, or has no release under way.
     is_ready: bool,
     /// True if the store has granted or evicted it, so that no other waiter may continue it.
@@ -53,14 +60,14 @@ pub(super) struct Pending<'e> {
 impl<'e> Pending<'e> {
     pub(super) fn new(engine: &'e Arc<Engine>, claim: Claim) -> Pending<'e> {
         let is_ready = !claim.reuses_holder();
-        Pending { engine, claim, request: None, may_be_known: false, waits: false, is_ready, is_decided: false }
+        Pending { engine, claim, request: None, may_be_known: false, is_registered: false, is_ready, is_decided: false }
     }
 
     /// Continues the claim of another waiter.
     pub(super) fn resume(engine: &'e Arc<Engine>, handover: Handover) -> Pending<'e> {
         let Handover { claim, request } = handover;
         debug_assert!(!claim.reuses_holder(), "a caller-supplied holder is never passed on");
-        Pending { engine, claim, request, may_be_known: true, waits: true, is_ready: true, is_decided: false }
+        Pending { engine, claim, request, may_be_known: true, is_registered: true, is_ready: true, is_decided: false }
     }
 
     /// Gives up the claim without withdrawing it. Returns `None` and keeps it if no other waiter could use it.
@@ -69,9 +76,9 @@ impl<'e> Pending<'e> {
         if !has_place || self.is_decided || self.claim.reuses_holder() || self.engine.is_closed() {
             return None;
         }
-        // The registration passes to the handover.
+        // The registration and the duty to withdraw pass to the handover, so dropping this value does nothing more.
         self.register_waiter();
-        self.waits = false;
+        self.is_registered = false;
         self.may_be_known = false;
         Some(Handover { claim: self.claim.clone(), request: self.request.take() })
     }
@@ -90,23 +97,15 @@ impl<'e> Pending<'e> {
     pub(super) async fn get_ready(&mut self, until: Option<Moment>) -> Result<()> {
         let clock = &self.engine.clock;
         let gives_up = async {
-            match until {
-                Some(until) => clock.sleep_until(until.max(clock.now().after(self.engine.call_timeout))).await,
-                None => std::future::pending().await,
-            }
+            let Some(until) = until else { return std::future::pending().await };
+            let call_times_out = clock.now().after(self.engine.call_timeout);
+            clock.sleep_until(until.max(call_times_out)).await;
         };
         tokio::select! {
             biased;
             () = self.engine.holders.enter(&self.claim) => {}
             () = self.engine.closing() => return Err(closed()),
-            () = gives_up => {
-                let (name, holder) = (self.claim.name(), self.claim.holder());
-                let text = format!(
-                    "an earlier release of \"{name}\" by holder {holder} may still be applied; retry after one TTL, or \
-                     acquire with a new holder"
-                );
-                return Err(Error::refused(ErrorKind::Unavailable, text));
-            }
+            () = gives_up => return Err(release_under_way(&self.claim)),
         }
         self.is_ready = true;
         Ok(())
@@ -114,8 +113,8 @@ impl<'e> Pending<'e> {
 
     /// Registers the claim, so that closing withdraws it even if its future is neither polled nor dropped.
     pub(super) fn register_waiter(&mut self) {
-        if !self.waits {
-            self.waits = true;
+        if !self.is_registered {
+            self.is_registered = true;
             locked(&self.engine.waiters).insert(self.claim.holder(), self.claim.clone());
         }
     }
@@ -134,6 +133,7 @@ impl<'e> Pending<'e> {
         let request = self.request.as_mut().expect("BUG: a request must be sent before it is awaited");
         let sent = request.sent;
         let call = self.claim.meter().call(Verb::Request);
+        // The request stays in `self` meanwhile, so that a withdrawal can finish it if this future is dropped.
         let answer = answer_within(timeout, "a request", &mut request.call).await;
         call.ended(answer.as_ref());
         self.request = None;
@@ -142,22 +142,29 @@ impl<'e> Pending<'e> {
         }
         match answer {
             Some(Ok(Attempt::Granted(lease))) => {
+                // Set first: if a check below fails or this future is dropped, the lease must be released.
                 self.may_be_known = true;
                 self.is_decided = true;
                 self.claim.set_token(lease.token.as_ref().map(FencingToken::number));
                 self.check_ttl(lease.ttl)?;
-                if let Some(session) = lease.session.as_ref().filter(|session| self.has_aged(session, sent)) {
+                if let Some(session) = &lease.session
+                    && self.has_aged(session, sent)
+                {
                     // After a failure the lease keeps its deadline, and the background task tries again.
                     let _ = Box::pin(self.engine.renew_now(session)).await;
                 }
                 Ok(self.granted(lease, sent))
             }
             Some(Ok(Attempt::Held(held))) => {
-                self.may_be_known |= self.claim.queues() && self.leaves_trace(&held);
+                if self.claim.queues() && self.leaves_trace(&held) {
+                    self.may_be_known = true;
+                }
                 Ok(RequestOutcome::Held(Box::new(held)))
             }
             Some(Err(error)) => {
-                self.is_decided |= error.is_eviction();
+                if error.is_eviction() {
+                    self.is_decided = true;
+                }
                 if error.may_have_taken_effect() {
                     self.mark_in_doubt();
                 }
@@ -183,14 +190,16 @@ impl<'e> Pending<'e> {
 
     /// Applies the limits to the TTL that the store gave, since not every store knows them in advance.
     fn check_ttl(&self, given: Duration) -> Result<()> {
-        let (claim, delay) = (&self.claim, self.claim.lock_delay());
+        let claim = &self.claim;
         // Stores count in milliseconds.
         if claim.ttl().saturating_sub(given) < Duration::from_millis(1) {
             return Ok(());
         }
         let limits = self.engine.store.guarantees().limits.longest_ttl(given);
-        limits.check(claim.ttl() - delay, delay, claim.is_fixed(), None)?;
-        if !self.engine.has_reported_ttl.swap(true, Ordering::Relaxed) {
+        let lock_delay = claim.lock_delay();
+        limits.check(claim.ttl() - lock_delay, lock_delay, claim.is_fixed(), None)?;
+        let was_reported = self.engine.has_reported_ttl.swap(true, Ordering::Relaxed);
+        if !was_reported {
             observe::ttl_lowered(claim.observed(), claim.ttl(), given);
         }
         Ok(())
@@ -199,13 +208,22 @@ impl<'e> Pending<'e> {
     /// True if the session had used half of its validity before the request. Some stores do not renew a waiter's
     /// session, and its work would otherwise start with a lease that is about to expire.
     fn has_aged(&self, session: &Session, sent: Moment) -> bool {
+        if self.claim.is_fixed() {
+            return false;
+        }
         let age = sent.since(session.schedule().last_renewal());
-        !self.claim.is_fixed() && age > session.ttl().saturating_sub(self.claim.lock_delay()) / 2 && session.is_valid()
+        let validity = session.ttl().saturating_sub(self.claim.lock_delay());
+        age > validity / 2 && session.is_valid()
     }
 
+    /// Turns a lease into a [`Grant`]. If it cannot be used, this value keeps it, and releases it when dropped.
     fn granted(&mut self, lease: Lease, sent: Moment) -> RequestOutcome {
         let clock = &self.engine.clock;
-        let session = lease.session.unwrap_or_else(|| Session::single(self.claim.clone(), clock, sent, lease.ttl));
+        let session = match lease.session {
+            Some(shared) => shared,
+            None => Session::single(self.claim.clone(), clock, sent, lease.ttl),
+        };
+        // The lock delay shortens the validity, so it is applied before the check.
         session.delay_locks(self.claim.lock_delay());
         let now = clock.now();
         if session.loss_at(now).is_some() || self.claim.deadline().is_over() {
@@ -215,23 +233,38 @@ impl<'e> Pending<'e> {
             return RequestOutcome::Closed;
         }
         debug_assert!(!self.claim.is_settled(), "a claim that was withdrawn must not become a lease");
+        // The grant owns the lease from here on.
         self.may_be_known = false;
         self.engine.track(&session);
         let token = lease.token.map(|token| token.of_share(self.claim.share()));
-        RequestOutcome::Granted(Grant { claim: self.claim.clone(), session, token }, now)
+        let grant = Grant { claim: self.claim.clone(), session, token };
+        RequestOutcome::Granted { grant, answered: now }
     }
 }
 
 impl Drop for Pending<'_> {
     fn drop(&mut self) {
-        if self.waits {
+        if self.is_registered {
             locked(&self.engine.waiters).remove(&self.claim.holder());
         }
-        if self.request.is_some() || self.may_be_known || self.claim.reuses_holder() && self.claim.is_retired() {
+        let has_place = self.request.is_some() || self.may_be_known;
+        // A caller-supplied holder cannot be replaced, so a withdrawal holds its next claim back for one TTL.
+        let must_delay_holder = self.claim.reuses_holder() && self.claim.is_retired();
+        if has_place || must_delay_holder {
             let call = self.request.take().map(|request| request.call);
             self.engine.withdraw(self.claim.clone(), call);
         }
     }
+}
+
+fn release_under_way(claim: &Claim) -> Error {
+    let name = claim.name();
+    let holder = claim.holder();
+    let text = format!(
+        "an earlier release of \"{name}\" by holder {holder} may still be applied; retry after one TTL, or acquire \
+         with a new holder"
+    );
+    Error::refused(ErrorKind::Unavailable, text)
 }
 
 pub(super) fn too_late(claim: &Claim) -> Error {

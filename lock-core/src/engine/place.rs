@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use super::handover::Handover;
 use super::pending::{Grant, Pending};
 use super::shared::Engine;
 use super::wait_queue::Ticket;
@@ -28,8 +29,13 @@ impl<'e> Place<'e> {
         debug_assert!(grant.claim.is(&self.pending.claim), "a waiter is granted only its current claim");
         let Some(ticket) = self.ticket.take() else { return };
         if let Some(unused) = ticket.leave_served(&grant.claim, &grant.session, now) {
-            drop(Pending::resume(self.engine, unused));
+            self.withdraw(unused);
         }
+    }
+
+    /// Withdraws a claim that no waiter continues, by dropping it as a `Pending`.
+    fn withdraw(&self, unused: Handover) {
+        drop(Pending::resume(self.engine, unused));
     }
 }
 
@@ -37,9 +43,10 @@ impl Drop for Place<'_> {
     fn drop(&mut self) {
         let Some(ticket) = self.ticket.take() else { return };
         let own = self.pending.hand_over();
+        let unused = ticket.leave_unserved(own, self.engine.clock.now());
         // The withdrawals start after the queue is unlocked, because they run the store's code.
-        for unused in ticket.leave_unserved(own, self.engine.clock.now()) {
-            drop(Pending::resume(self.engine, unused));
+        for handover in unused {
+            self.withdraw(handover);
         }
     }
 }

@@ -11,6 +11,9 @@ use crate::types::{Error, Result};
 
 /// One renewal call. While it is in flight, and after it ends without an answer, its sessions are
 /// retried later than others.
+///
+/// [`begin`](RenewalRound::begin) counts the call in each session's schedule, and dropping the round ends it there. So
+/// the sessions are planned again even if the round is cancelled or never runs.
 pub(crate) struct RenewalRound {
     engine: Arc<Engine>,
     batch: RenewalBatch,
@@ -32,22 +35,25 @@ impl RenewalRound {
     /// call ends.
     pub(crate) async fn run(&mut self) {
         // A response is useless once their validity has ended.
-        let valid = self.batch.iter().map(|entry| entry.session().remaining()).max().unwrap_or_default();
-        let limit = self.engine.call_timeout.min(valid);
+        let longest_validity = self.batch.iter().map(|entry| entry.session().remaining()).max().unwrap_or_default();
+        let limit = self.engine.call_timeout.min(longest_validity);
         let call = self.engine.meter.call(Verb::Renew);
         let renewed = answer_within(limit, "a renewal", self.engine.store.renew(&self.batch)).await;
         call.ended(renewed.as_ref());
-        if let Err(error) = renewed.unwrap_or_else(|| Err(self.engine.no_answer("renewing"))) {
-            self.batch.note_failure(error);
+        match renewed {
+            Some(Ok(())) => {}
+            Some(Err(error)) => self.batch.note_failure(error),
+            None => self.batch.note_failure(self.engine.no_answer("renewing")),
         }
     }
 
     /// The error, if any entry is unanswered.
     pub(crate) fn unanswered(&self) -> Option<Error> {
-        self.batch
-            .iter()
-            .any(|entry| entry.outcome().is_none())
-            .then(|| self.batch.failure().unwrap_or_else(|| self.engine.no_answer("renewing")))
+        if self.batch.iter().all(|entry| entry.outcome().is_some()) {
+            return None;
+        }
+        let error = self.batch.failure().unwrap_or_else(|| self.engine.no_answer("renewing"));
+        Some(error)
     }
 }
 
@@ -56,7 +62,10 @@ impl Engine {
     pub(crate) async fn renew_now(self: &Arc<Self>, session: &Session) -> Result<()> {
         let mut round = RenewalRound::begin(self, vec![session.clone()]);
         round.run().await;
-        round.unanswered().map_or(Ok(()), Err)
+        match round.unanswered() {
+            Some(error) => Err(error),
+            None => Ok(()),
+        }
     }
 }
 
@@ -68,16 +77,20 @@ impl Drop for RenewalRound {
         let failure = self.unanswered();
         let mut timers = locked(&self.engine.timers);
         for entry in &self.batch {
+            let session = entry.session();
             match entry.outcome() {
                 // A lease that was released meanwhile needs no answer.
-                None if entry.session().only_claim().is_some_and(|claim| claim.deadline().is_over()) => {}
+                None if session.only_claim().is_some_and(|claim| claim.deadline().is_over()) => {}
                 None => unanswered += 1,
                 Some(RenewalOutcome::NotHeld) => not_held += 1,
                 Some(_) => {}
             }
-            entry.session().schedule().request_ended(entry.outcome().is_some(), failure.as_ref());
-            must_wake |= timers.replan(entry.session());
+            // The schedule is updated first, because the next check is computed from it.
+            let is_answered = entry.outcome().is_some();
+            session.schedule().request_ended(is_answered, failure.as_ref());
+            must_wake |= timers.replan(session);
         }
+        // Reporting runs the application's tracing subscriber, which must not happen under the lock.
         drop(timers);
         if unanswered > 0 {
             let outage = &self.engine.outage;

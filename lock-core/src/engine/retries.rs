@@ -20,6 +20,7 @@ pub(super) struct Retries {
     until: Option<Moment>,
     /// The store has answered a request for this name, so a refusal of access may be temporary.
     had_access: bool,
+    /// The first failure of any kind, for the report of a retry.
     failing_since: Option<Moment>,
     /// When the store became unreachable. A full server and a refusal of access show that it is reachable.
     outage_since: Option<Moment>,
@@ -56,7 +57,9 @@ impl Retries {
     /// Notes that earlier waiters of this process had access, and have been failing `since` then.
     pub(super) fn continue_outage(&mut self, since: Moment) {
         self.had_access = true;
-        self.outage_since.get_or_insert(since.max(self.started));
+        if self.outage_since.is_none() {
+            self.outage_since = Some(since.max(self.started));
+        }
     }
 
     /// Returns when to repeat a request that failed at `now`. Fails if the error is permanent or has lasted too long.
@@ -77,10 +80,15 @@ impl Retries {
             return Err(final_error(error.clone()));
         }
 
-        let lasted = now.since(*self.failing_since.get_or_insert(now));
-        report_retry(error, lasted, self.until.map(|until| until.since(self.started)));
+        let failing_since = *self.failing_since.get_or_insert(now);
+        let wait_limit = self.until.map(|until| until.since(self.started));
+        report_retry(error, now.since(failing_since), wait_limit);
         let pause = if is_full { self.slow.next_jittered() } else { self.backoff.next_jittered() };
         let retry_at = now.after(pause);
-        Ok(deadline.map_or(retry_at, |deadline| deadline.min(retry_at)))
+        match deadline {
+            // The last attempt is made at the deadline.
+            Some(deadline) => Ok(retry_at.min(deadline)),
+            None => Ok(retry_at),
+        }
     }
 }

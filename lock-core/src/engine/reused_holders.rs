@@ -31,17 +31,25 @@ struct Uses {
     sweep_at: usize,
 }
 
-type Key = (Holder, LockName);
+#[derive(PartialEq, Eq, Hash)]
+struct Key {
+    holder: Holder,
+    name: LockName,
+}
 
 #[derive(Default)]
 struct Use {
     /// The latest claim whose holder the caller supplied.
     latest: Option<WeakClaim>,
+    /// The number of releases under way. `latest` changes only while it is zero.
     releases: usize,
 }
 
 /// Keeps new claims of a holder waiting until it is dropped.
-pub(super) struct Releasing(Arc<ReusedHolders>, Key);
+pub(super) struct Releasing {
+    holders: Arc<ReusedHolders>,
+    key: Key,
+}
 
 /// The claim must not send a release, because a later claim of its holder is in use.
 pub(super) struct Superseded;
@@ -51,10 +59,11 @@ impl ReusedHolders {
     pub(super) async fn enter(&self, claim: &Claim) {
         self.is_used.store(true, Ordering::SeqCst);
         let earlier = loop {
+            // Subscribed before the check, so that a release that ends in between is not missed.
             let released = self.released.notified();
             {
                 let mut uses = locked(&self.uses);
-                let entry = uses.entry(key(claim));
+                let entry = uses.entry(Key::of(claim));
                 if entry.releases == 0 {
                     break entry.latest.replace(claim.downgrade());
                 }
@@ -62,7 +71,9 @@ impl ReusedHolders {
             released.await;
         };
         // Its guard would stay valid after the new one has released their common lease.
-        earlier.and_then(|claim| claim.upgrade()).inspect(|claim| claim.lose(LossReason::NotHeld));
+        if let Some(earlier) = earlier.as_ref().and_then(WeakClaim::upgrade) {
+            earlier.lose(LossReason::NotHeld);
+        }
     }
 
     /// Returns true if a caller has ever supplied a holder.
@@ -73,14 +84,24 @@ impl ReusedHolders {
     /// Registers a release of `claim`.
     pub(super) fn begin_release(self: &Arc<Self>, claim: &Claim) -> Result<Releasing, Superseded> {
         let mut uses = locked(&self.uses);
-        let entry = uses.entry(key(claim));
+        let entry = uses.entry(Key::of(claim));
         let latest = entry.latest.as_ref().and_then(WeakClaim::upgrade);
-        let is_in_use = |latest: &Claim| !latest.is_settled() && !latest.deadline().is_over();
         let is_superseded = latest.as_ref().is_some_and(|latest| !latest.is(claim) && is_in_use(latest));
-        entry.releases += usize::from(!is_superseded);
-        // Dropping a claim runs the store's code, which must not happen under the lock.
+        if !is_superseded {
+            entry.releases += 1;
+        }
+        // Dropping `latest` may run the store's code, which must not happen under the lock.
         drop(uses);
-        if is_superseded { Err(Superseded) } else { Ok(Releasing(self.clone(), key(claim))) }
+        if is_superseded {
+            return Err(Superseded);
+        }
+        Ok(Releasing { holders: self.clone(), key: Key::of(claim) })
+    }
+}
+
+impl Key {
+    fn of(claim: &Claim) -> Key {
+        Key { holder: claim.holder(), name: claim.name().clone() }
     }
 }
 
@@ -102,18 +123,19 @@ impl Use {
 
 impl Drop for Releasing {
     fn drop(&mut self) {
-        let mut uses = locked(&self.0.uses);
-        let Some(entry) = uses.by_key.get_mut(&self.1) else { return };
+        let mut uses = locked(&self.holders.uses);
+        let Some(entry) = uses.by_key.get_mut(&self.key) else { return };
         debug_assert!(entry.releases > 0, "each release is counted until it has ended");
         entry.releases -= 1;
         if entry.is_unused() {
-            uses.by_key.remove(&self.1);
+            uses.by_key.remove(&self.key);
         }
         drop(uses);
-        self.0.released.notify_waiters();
+        self.holders.released.notify_waiters();
     }
 }
 
-fn key(claim: &Claim) -> Key {
-    (claim.holder(), claim.name().clone())
+/// Returns true if the claim is being requested, or holds a lease.
+fn is_in_use(claim: &Claim) -> bool {
+    !claim.is_settled() && !claim.deadline().is_over()
 }

@@ -69,9 +69,11 @@ pub(crate) struct Engine {
     pub(super) turns: Semaphore,
     /// Wakes the task: there is new work.
     pub(super) work: Notify,
+    /// True from the spawning of the task until it is dropped, so that there is at most one.
     pub(super) runs: AtomicBool,
     pub(crate) lifecycle: Arc<Lifecycle>,
     left_behind: Mutex<Vec<LeftBehind>>,
+    /// True once no new acquire is possible.
     pub(super) abandoned: AtomicBool,
     task: Task,
 }
@@ -86,7 +88,9 @@ struct LeftBehind {
 }
 
 /// Counts one acquisition: closing waits until it is dropped.
-pub(crate) struct AcquireCount<'e>(&'e Engine);
+pub(crate) struct AcquireCount<'e> {
+    engine: &'e Engine,
+}
 
 impl Engine {
     pub(crate) fn new(
@@ -133,12 +137,14 @@ impl Engine {
         // Counted before the check: closing sets the flag before it reads the count, so that one of
         // the two sees the other.
         self.acquiring.fetch_add(1, Ordering::SeqCst);
-        let admitted = AcquireCount(self);
+        // Created before the checks, so that a refusal undoes the count.
+        let admitted = AcquireCount { engine: self };
         if self.is_closed() {
             return Err(closed());
         }
         check_call_timeout(self.call_timeout)?;
         if !self.runs.load(Ordering::Relaxed) {
+            // A lease must not be granted if there is no runtime to renew it.
             runtime::for_engine()?;
         }
         Ok(admitted)
@@ -156,6 +162,7 @@ impl Engine {
     /// Refuses new acquisitions, cancels waiting ones, waits until all dropped guards are released, and closes
     /// the store.
     pub(crate) async fn close(self: &Arc<Self>) {
+        // Acquisitions end first, because each may start a withdrawal that needs the store.
         self.end_acquisitions().await;
         self.close_store().await;
     }
@@ -173,15 +180,19 @@ impl Engine {
     pub(crate) async fn close_store(self: &Arc<Self>) {
         self.drained(&self.withdrawing).await;
         // A store that cannot close in time loses nothing.
-        let _ = tokio::time::timeout(self.call_timeout.min(STORE_CLOSE_TIMEOUT), self.store.close()).await;
+        let limit = self.call_timeout.min(STORE_CLOSE_TIMEOUT);
+        let _ = tokio::time::timeout(limit, self.store.close()).await;
     }
 
+    /// Completes when `count` is zero.
     async fn drained(self: &Arc<Self>, count: &AtomicUsize) {
         loop {
+            // Subscribed before the check, so that a change in between is not missed.
             let settled = self.settled.notified();
             if count.load(Ordering::SeqCst) == 0 {
                 return;
             }
+            // The task may have ended with its runtime, and left withdrawals behind.
             self.ensure_running();
             settled.await;
         }
@@ -190,8 +201,10 @@ impl Engine {
     /// Withdraws waiters on idle runtimes, whose futures are neither polled nor dropped.
     fn withdraw_waiters(self: &Arc<Self>) {
         let waiters = std::mem::take(&mut *locked(&self.waiters));
-        for (_, claim) in waiters {
+        for claim in waiters.into_values() {
+            // If the waiter is polled again, it must not accept a grant that this withdrawal undoes.
             claim.deadline().end(LossReason::Released);
+            // Its future may have a request in flight, which the withdrawal cannot finish.
             claim.set_in_doubt();
             self.withdraw(claim, None);
         }
@@ -221,7 +234,8 @@ impl Engine {
 
     /// Renews `session` from now on, unless it is renewed already.
     pub(crate) fn track(self: &Arc<Self>, session: &Session) {
-        if locked(&self.timers).keep(session) {
+        let must_wake = locked(&self.timers).keep(session);
+        if must_wake {
             self.work.notify_one();
         }
         self.ensure_running();
@@ -237,8 +251,10 @@ impl Engine {
 
     /// Releases this claim's lease no later than `end`, even if it is renewed.
     pub(crate) fn limit(self: &Arc<Self>, claim: &Claim, end: Moment) {
+        // The deadline is set first, because the claim is filed under it.
         claim.deadline().limit(end);
-        if locked(&self.limits).add(claim) {
+        let is_earliest = locked(&self.limits).add(claim);
+        if is_earliest {
             self.work.notify_one();
         }
         self.ensure_running();
@@ -260,9 +276,11 @@ impl Engine {
 
     /// Like [`bounded`](Engine::bounded), for a call whose requests the store may time out one by one.
     pub(crate) async fn scan<T>(&self, verb: Verb, call: impl Future<Output = Result<T>>) -> Result<T> {
-        self.within(if self.store.bounds_scans() { Duration::MAX } else { self.call_timeout }, verb, call).await
+        let limit = if self.store.bounds_scans() { Duration::MAX } else { self.call_timeout };
+        self.within(limit, verb, call).await
     }
 
+    /// Like [`bounded`](Engine::bounded), with another time limit.
     pub(crate) async fn within<T>(
         &self,
         limit: Duration,
@@ -275,7 +293,10 @@ impl Engine {
         let call = async { tokio::time::timeout(limit, call).await.ok() };
         let answer = runtime::on_any_runtime(call).await;
         timer.ended(answer.as_ref());
-        answer.unwrap_or_else(|| Err(self.no_answer(verb.doing())))
+        match answer {
+            Some(answer) => answer,
+            None => Err(self.no_answer(verb.doing())),
+        }
     }
 
     /// Withdraws `claim` in the background, after finishing the `request` that is in flight.
@@ -302,6 +323,7 @@ impl Engine {
     ) -> WithdrawalState {
         self.withdrawing.fetch_add(1, Ordering::AcqRel);
         let mut state = WithdrawalState::new(claim, request, now);
+        // A call of a retired claim may still be applied, and its caller-supplied holder cannot be replaced.
         if state.claim.reuses_holder() && state.claim.is_retired() {
             state.quiet_at = Some(now.after(state.claim.ttl()));
         }
@@ -325,8 +347,11 @@ impl Engine {
             return;
         }
         let Ok(runtime) = runtime::for_engine() else { return };
-        if self.runs.compare_exchange(false, true, Ordering::SeqCst, Ordering::SeqCst).is_ok() {
-            runtime.spawn((self.task)(self.clone()).with_current_subscriber());
+        // Several callers can get here at once, and only one of them may spawn the task.
+        let is_first = self.runs.compare_exchange(false, true, Ordering::SeqCst, Ordering::SeqCst).is_ok();
+        if is_first {
+            let task = (self.task)(self.clone());
+            runtime.spawn(task.with_current_subscriber());
         }
     }
 
@@ -337,10 +362,10 @@ impl Engine {
 
 /// Rejects a call timeout of zero.
 pub(crate) fn check_call_timeout(limit: Duration) -> Result<()> {
-    match limit.is_zero() {
-        false => Ok(()),
-        true => Err(Error::invalid_config("the call timeout must be greater than 0s, such as 5s")),
+    if limit.is_zero() {
+        return Err(Error::invalid_config("the call timeout must be greater than 0s, such as 5s"));
     }
+    Ok(())
 }
 
 /// The error for an acquisition on a closed handle.
@@ -350,8 +375,10 @@ pub(super) fn closed() -> Error {
 
 impl Drop for AcquireCount<'_> {
     fn drop(&mut self) {
-        if self.0.acquiring.fetch_sub(1, Ordering::SeqCst) == 1 && self.0.is_closed() {
-            self.0.settled.notify_waiters();
+        let acquiring = self.engine.acquiring.fetch_sub(1, Ordering::SeqCst);
+        // Only closing waits for this count, so an open engine skips the notification.
+        if acquiring == 1 && self.engine.is_closed() {
+            self.engine.settled.notify_waiters();
         }
     }
 }

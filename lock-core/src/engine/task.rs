@@ -11,6 +11,7 @@ use tracing::instrument::WithSubscriber as _;
 
 use super::renewal_round::RenewalRound;
 use super::shared::Engine;
+use super::timers::{earliest, renewal_slack};
 use super::withdrawal::Withdrawal;
 use crate::contract::Session;
 use crate::sync::locked;
@@ -28,10 +29,14 @@ pub(super) fn run(engine: Arc<Engine>) -> Pin<Box<dyn Future<Output = ()> + Send
     Box::pin(EngineTask { engine, finished: false }.run())
 }
 
-/// The engine while its task runs. When it is dropped with its runtime, another runtime can start
-/// the task again.
+/// The engine while its task runs.
+///
+/// Each round starts the work that is due, and then sleeps until more is. Store calls run in child tasks, so one that
+/// hangs delays no other. The task ends when the engine is abandoned and has no work. If it is dropped with its runtime
+/// before that, another runtime can start it again.
 struct EngineTask {
     engine: Arc<Engine>,
+    /// True if it ended by itself, and not with its runtime.
     finished: bool,
 }
 
@@ -39,15 +44,18 @@ impl EngineTask {
     async fn run(mut self) {
         let mut tasks = JoinSet::new();
         loop {
+            // Each step may add work for the next: an expired lease becomes due, and a due one is withdrawn.
             self.start_renewals(&mut tasks);
             self.end_limited();
             self.start_withdrawals(&mut tasks);
-            if self.engine.abandoned.load(Ordering::Acquire) && !self.engine.has_work() && tasks.is_empty() {
+            let is_abandoned = self.engine.abandoned.load(Ordering::Acquire);
+            if is_abandoned && !self.engine.has_work() && tasks.is_empty() {
                 self.finished = true;
                 return;
             }
-            let next = locked(&self.engine.timers).next(self.engine.clock.now());
-            let next = next.into_iter().chain(locked(&self.engine.limits).next()).min();
+            let next_check = locked(&self.engine.timers).next(self.engine.clock.now());
+            let next_limit = locked(&self.engine.limits).next();
+            let next = earliest(next_check, next_limit);
             tokio::select! {
                 biased;
                 Some(_) = tasks.join_next(), if !tasks.is_empty() => {}
@@ -67,7 +75,11 @@ impl EngineTask {
     /// Releases the leases that have reached their deadline.
     fn end_limited(&self) {
         let due = locked(&self.engine.limits).due(self.engine.clock.now());
-        due.into_iter().filter(|claim| !claim.is_settled()).for_each(|claim| self.engine.withdraw(claim, None));
+        for claim in due {
+            if !claim.is_settled() {
+                self.engine.withdraw(claim, None);
+            }
+        }
     }
 
     fn start_withdrawals(&self, tasks: &mut JoinSet<()>) {
@@ -79,24 +91,27 @@ impl EngineTask {
         }
     }
 
-    /// Renews all due sessions, in batches. Batches shrink with each consecutive unanswered call, so that a
-    /// hanging entry blocks fewer and fewer others. There are at most [`MAX_BATCH_PARTS`] batches, or as many
-    /// as full batches require, because the store is down if no entry gets a response.
+    /// Renews all due sessions, in batches. The sessions of a batch have the same number of unanswered calls.
     fn start_renewals(&self, tasks: &mut JoinSet<()>) {
         let engine = &self.engine;
         let now = engine.clock.now();
         let mut due = locked(&engine.timers).due(now);
         due.retain(|session| self.is_due(session, now));
         due.sort_by_key(|session| session.schedule().failures());
+        // This limits the number of batches, because the store is down if no entry gets a response.
         let min_entries = due.len().div_ceil(MAX_BATCH_PARTS).min(MAX_BATCH_ENTRIES);
         while !due.is_empty() {
             let failures = due[0].schedule().failures();
-            let size = (MAX_BATCH_ENTRIES >> (3 * failures).min(usize::BITS - 1)).max(min_entries);
-            let entries = due.iter().take(size).take_while(|session| session.schedule().failures() == failures).count();
+            let size = batch_size(failures).max(min_entries);
+            let alike = due.iter().take_while(|session| session.schedule().failures() == failures);
+            let entries = alike.take(size).count();
             debug_assert!((1..=MAX_BATCH_ENTRIES).contains(&entries), "a batch has {entries} entries");
-            let mut round = RenewalRound::begin(engine, due.drain(..entries).collect());
+            let sessions = due.drain(..entries).collect();
+            // The round begins before it is spawned, or this task would find its sessions due again.
+            let mut round = RenewalRound::begin(engine, sessions);
             let span = tracing::debug_span!("renew", leasehold.sessions = entries);
-            tasks.spawn(async move { round.run().await }.instrument(span).with_current_subscriber());
+            let renewal = async move { round.run().await };
+            tasks.spawn(renewal.instrument(span).with_current_subscriber());
         }
     }
 
@@ -105,7 +120,9 @@ impl EngineTask {
         let engine = &self.engine;
         if let Some(reason) = session.loss() {
             locked(&engine.timers).remove(session);
-            if let Some(claim) = session.only_claim().filter(|claim| claim.is_fixed() && reason == LossReason::Expired)
+            if reason == LossReason::Expired
+                && let Some(claim) = session.only_claim()
+                && claim.is_fixed()
             {
                 // A fixed lease is released when its validity ends, one margin before the store would expire
                 // it.
@@ -113,14 +130,22 @@ impl EngineTask {
             }
             return false;
         }
-        if session.is_renewed()
-            && session.schedule().due(session.validity_ttl()) <= now.after(session.validity_ttl() / 20)
-        {
-            return true;
+        if session.is_renewed() {
+            let due_at = session.schedule().due(session.validity_ttl());
+            if due_at <= now.after(renewal_slack(session)) {
+                return true;
+            }
         }
         locked(&engine.timers).plan(session);
         false
     }
+}
+
+/// The size of a batch after this many consecutive unanswered calls. Each divides it by eight, so that a hanging entry
+/// blocks fewer and fewer others.
+fn batch_size(failures: u32) -> usize {
+    let halvings = (3 * failures).min(usize::BITS - 1);
+    MAX_BATCH_ENTRIES >> halvings
 }
 
 impl Drop for EngineTask {

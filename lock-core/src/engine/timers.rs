@@ -6,10 +6,20 @@ use std::time::Duration;
 use crate::contract::Session;
 use crate::types::Moment;
 
-/// Moment of a session's next check, and a number that makes it unique.
-type Tick = (Moment, u64);
+/// A session's position in the queue.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Tick {
+    /// The moment of its next check.
+    at: Moment,
+    /// Makes the tick unique.
+    number: u64,
+}
 
-/// The sessions, ordered by their next check. A session that is removed leaves nothing behind.
+/// The sessions, ordered by their next check.
+///
+/// A session is either *unplanned*, or *planned* with exactly one tick. One that is removed leaves nothing behind. The
+/// task must wake no later than any session's next check, so a method that makes the wake-up earlier returns true, and
+/// its caller wakes the task.
 #[derive(Default)]
 pub(crate) struct Timers {
     /// Single-lease sessions added since the task last ran, and not yet in `queue`. The next wake-up is early
@@ -19,6 +29,7 @@ pub(crate) struct Timers {
     /// The tick of each session in the queue. It is not kept in the session, since engines that
     /// share a store share its sessions.
     ticks: HashMap<Session, Tick>,
+    /// The number of the latest tick.
     added: u64,
     /// Moment of the task's next wake-up.
     wakes_at: Option<Moment>,
@@ -32,15 +43,18 @@ impl Timers {
     /// must be woken.
     pub(crate) fn keep(&mut self, session: &Session) -> bool {
         let at = Self::next_check(session);
-        if session.only_claim().is_some() && self.wakes_at.is_some_and(|wakes_at| wakes_at <= at) {
-            let must_wake = self.unplanned.len() == MAX_UNPLANNED && self.plan_all();
+        let wakes_in_time = self.wakes_at.is_some_and(|wakes_at| wakes_at <= at);
+        if wakes_in_time && session.only_claim().is_some() {
+            let mut must_wake = false;
+            if self.unplanned.len() == MAX_UNPLANNED {
+                must_wake = self.plan_all();
+            }
             self.unplanned.push(session.clone());
             return must_wake;
         }
-        let planned = self.ticks.get(session).copied();
-        match planned {
-            // A shared session that carried no claim was left to expire; now it carries one again.
-            Some((planned, _)) if planned <= at => false,
+        match self.ticks.get(session) {
+            Some(planned) if planned.at <= at => false,
+            // It is new, or a shared session that was left to expire without claims and now carries one again.
             _ => self.plan(session),
         }
     }
@@ -50,7 +64,7 @@ impl Timers {
         let at = Self::next_check(session);
         self.remove(session);
         self.added += 1;
-        let tick = (at, self.added);
+        let tick = Tick { at, number: self.added };
         self.ticks.insert(session.clone(), tick);
         self.queue.insert(tick, session.clone());
         debug_assert_eq!(self.ticks.len(), self.queue.len(), "each planned session has exactly one tick");
@@ -64,23 +78,38 @@ impl Timers {
     /// As [`Timers::plan`], but only for a session that is known: one that was removed stays
     /// removed.
     pub(crate) fn replan(&mut self, session: &Session) -> bool {
-        (self.unplanned.contains(session) || self.ticks.contains_key(session)) && self.plan(session)
+        let is_known = self.unplanned.contains(session) || self.ticks.contains_key(session);
+        if !is_known {
+            return false;
+        }
+        self.plan(session)
     }
 
     /// Queues all of `unplanned`. Returns true if the engine's task must be woken: one of them may
     /// have ended meanwhile.
     fn plan_all(&mut self) -> bool {
-        std::mem::take(&mut self.unplanned).iter().fold(false, |must_wake, session| self.plan(session) | must_wake)
+        let unplanned = std::mem::take(&mut self.unplanned);
+        let mut must_wake = false;
+        for session in &unplanned {
+            must_wake |= self.plan(session);
+        }
+        must_wake
     }
 
+    /// The session's next renewal, or the end of its validity if that comes first.
     fn next_check(session: &Session) -> Moment {
         let deadline = session.deadline().moment();
-        if session.is_renewed() { deadline.min(session.schedule().due(session.validity_ttl())) } else { deadline }
+        if !session.is_renewed() {
+            return deadline;
+        }
+        let renewal = session.schedule().due(session.validity_ttl());
+        deadline.min(renewal)
     }
 
     pub(crate) fn remove(&mut self, session: &Session) {
-        if let Some(at) = self.unplanned.iter().rposition(|unplanned| unplanned == session) {
-            self.unplanned.swap_remove(at);
+        // The search starts at the end, because a short lease was added last.
+        if let Some(index) = self.unplanned.iter().rposition(|unplanned| unplanned == session) {
+            self.unplanned.swap_remove(index);
         } else if let Some(tick) = self.ticks.remove(session) {
             self.queue.remove(&tick);
         }
@@ -92,15 +121,16 @@ impl Timers {
     pub(crate) fn due(&mut self, now: Moment) -> Vec<Session> {
         self.plan_all();
         let mut due = Vec::new();
-        let mut widest = Duration::ZERO;
-        for ((at, _), session) in &self.queue {
-            let early = at.since(now);
-            if early > widest {
+        // It starts at zero, so no session is taken early unless another one is due.
+        let mut widest_slack = Duration::ZERO;
+        for (tick, session) in &self.queue {
+            let due_in = tick.at.since(now);
+            if due_in > widest_slack {
                 break;
             }
-            let slack = if session.is_renewed() { session.validity_ttl() / 20 } else { Duration::ZERO };
-            if early <= slack {
-                widest = widest.max(slack);
+            let slack = if session.is_renewed() { renewal_slack(session) } else { Duration::ZERO };
+            if due_in <= slack {
+                widest_slack = widest_slack.max(slack);
                 due.push(session.clone());
             }
         }
@@ -111,8 +141,11 @@ impl Timers {
     /// the task for every short-lived lease would cost more than the leases do.
     pub(crate) fn next(&mut self, now: Moment) -> Option<Moment> {
         self.plan_all();
-        let first = self.queue.first_key_value().map(|((at, _), _)| *at);
-        self.wakes_at = first.or(self.wakes_at.filter(|at| *at > now));
+        if let Some(first) = self.queue.keys().next() {
+            self.wakes_at = Some(first.at);
+        } else if self.wakes_at.is_some_and(|wakes_at| wakes_at <= now) {
+            self.wakes_at = None;
+        }
         debug_assert!(self.unplanned.is_empty(), "the next wake-up accounts for every session");
         self.wakes_at
     }
@@ -121,6 +154,20 @@ impl Timers {
     pub(crate) fn is_idle(&self) -> bool {
         let has_claim = |session: &Session| session.only_claim().is_some() || session.is_renewed();
         !self.unplanned.iter().chain(self.queue.values()).any(has_claim)
+    }
+}
+
+/// How early a session may be renewed, so that it can share a batch with others.
+pub(super) fn renewal_slack(session: &Session) -> Duration {
+    session.validity_ttl() / 20
+}
+
+/// The earlier of two wake-up times, where `None` means never.
+pub(super) fn earliest(one: Option<Moment>, other: Option<Moment>) -> Option<Moment> {
+    match (one, other) {
+        (Some(one), Some(other)) => Some(one.min(other)),
+        (Some(only), None) | (None, Some(only)) => Some(only),
+        (None, None) => None,
     }
 }
 
@@ -137,7 +184,8 @@ mod tests {
 
     #[test]
     fn only_the_first_short_lease_wakes_the_task() {
-        let (clock, mut timers) = (Clock::system(), Timers::default());
+        let clock = Clock::system();
+        let mut timers = Timers::default();
         let mut wakeups = 0;
         for _ in 0..100 {
             let session = session(&clock, Duration::from_secs(30));
@@ -154,7 +202,8 @@ mod tests {
 
     #[test]
     fn lease_due_before_the_next_wakeup_wakes_the_task() {
-        let (clock, mut timers) = (Clock::system(), Timers::default());
+        let clock = Clock::system();
+        let mut timers = Timers::default();
         let long = session(&clock, Duration::from_secs(30));
         assert!(timers.keep(&long));
         timers.remove(&long);
@@ -165,7 +214,8 @@ mod tests {
 
     #[test]
     fn long_lease_is_checked_on_time_despite_churn() {
-        let (clock, mut timers) = (Clock::system(), Timers::default());
+        let clock = Clock::system();
+        let mut timers = Timers::default();
         let first = session(&clock, Duration::from_secs(1));
         assert!(timers.keep(&first));
         let stay: Vec<_> = (0..3 * MAX_UNPLANNED).map(|_| session(&clock, Duration::from_secs(30))).collect();
@@ -174,18 +224,23 @@ mod tests {
         }
         timers.remove(&first);
         let (gone, stay) = stay.split_at(MAX_UNPLANNED / 2);
-        gone.iter().for_each(|session| timers.remove(session));
+        for session in gone {
+            timers.remove(session);
+        }
         let at = Timers::next_check(stay.last().expect("one stays"));
         let due = timers.due(at);
         assert_eq!(due.len(), stay.len());
         assert!(stay.iter().all(|session| due.contains(session)));
-        stay.iter().for_each(|session| timers.remove(session));
+        for session in stay {
+            timers.remove(session);
+        }
         assert!(timers.is_idle());
     }
 
     #[test]
     fn fresh_lease_can_be_renewed_and_released() {
-        let (clock, mut timers) = (Clock::system(), Timers::default());
+        let clock = Clock::system();
+        let mut timers = Timers::default();
         timers.keep(&session(&clock, Duration::from_secs(1)));
         let unplanned = session(&clock, Duration::from_secs(30));
         timers.keep(&unplanned);
@@ -199,7 +254,8 @@ mod tests {
 
     #[test]
     fn fresh_lease_that_ended_wakes_the_task() {
-        let (clock, mut timers) = (Clock::system(), Timers::default());
+        let clock = Clock::system();
+        let mut timers = Timers::default();
         timers.keep(&session(&clock, Duration::from_secs(1)));
         let unplanned: Vec<_> = (0..MAX_UNPLANNED).map(|_| session(&clock, Duration::from_secs(30))).collect();
         assert!(unplanned.iter().all(|session| !timers.keep(session)));
@@ -210,7 +266,8 @@ mod tests {
 
     #[test]
     fn idle_engine_stops_waking() {
-        let (clock, mut timers) = (Clock::system(), Timers::default());
+        let clock = Clock::system();
+        let mut timers = Timers::default();
         let last = session(&clock, Duration::from_secs(30));
         timers.keep(&last);
         timers.remove(&last);

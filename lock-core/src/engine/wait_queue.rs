@@ -10,127 +10,143 @@ use super::admission::{Admission, ClaimChange, Waiter};
 use super::handover::Handover;
 use super::local_turn::LocalTurn;
 use super::request::AcquireRequest;
+use super::wait_mode::WaitMode;
 use crate::contract::{Claim, Contention, PollInterval, Session};
 use crate::internal::{Denials, is_denial, is_server_full};
 use crate::sync::locked;
 use crate::types::{Clock, Error, HeldBy, LockName, Moment, Result, Share, Space, WaitStyle};
 
-/// Where an acquire waits, as determined by its first refusal or by the existing local queue that it joins.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum WaitMode {
-    /// In the store's queue, where an entry needs no requests.
-    Store,
-    /// In the store's queue, with an entry that its requests keep alive. To bound these, only the first 64 waiters of
-    /// this process have one.
-    LeasedEntry,
-    /// In this process, because the store has no queue. Only the first waiter sends requests.
-    Local,
-}
-
-impl WaitMode {
-    pub(super) fn choose(style: WaitStyle, held: &Contention) -> WaitMode {
-        match style {
-            _ if held.has_leased_entry => WaitMode::LeasedEntry,
-            WaitStyle::Queued => WaitMode::Store,
-            _ => WaitMode::Local,
-        }
-    }
-
-    /// The number of this process's waiters per name that send requests, unless the name is overloaded.
-    fn max_heads(self) -> usize {
-        match self {
-            WaitMode::Store => usize::MAX,
-            WaitMode::LeasedEntry => 64,
-            WaitMode::Local => 1,
-        }
-    }
-}
-
 /// The waiters of this process. Only the heads of a queue send requests; the others wait here.
 ///
 /// A queue exists from the first refusal of a name until its last waiter leaves.
 #[derive(Default)]
-pub(crate) struct WaitQueues(Mutex<HashMap<(Space, LockName), WaitQueue>>);
+pub(crate) struct WaitQueues {
+    by_name: Mutex<HashMap<Key, WaitQueue>>,
+}
+
+#[derive(PartialEq, Eq, Hash)]
+struct Key {
+    space: Space,
+    name: LockName,
+}
 
 struct WaitQueue {
     mode: WaitMode,
     waiters: Admission,
     /// In [`WaitMode::Local`], former waiters that still hold the name. No request is needed while one of them
     /// conflicts.
-    holders: Vec<(Claim, Session)>,
+    holders: Vec<LocalHolder>,
     /// Present in [`WaitMode::Local`].
     turn: Option<LocalTurn>,
-    /// The obstacle in the store's last refusal, and the head that was refused.
-    last_refusal: Option<(HeldBy, HeldBy)>,
-    /// When the head's requests began to fail, and the last error.
-    outage: Option<(Moment, Error)>,
+    /// Cleared when a waiter is served.
+    last_refusal: Option<Refusal>,
+    /// Cleared when the store grants or refuses a request, as are the `denials`.
+    outage: Option<Outage>,
     denials: Denials,
+}
+
+/// A former waiter of this process that holds the name.
+#[derive(Clone)]
+pub(super) struct LocalHolder {
+    pub(super) claim: Claim,
+    pub(super) session: Session,
+}
+
+/// The store's refusal of a head's request.
+struct Refusal {
+    obstacle: HeldBy,
+    head: HeldBy,
+}
+
+/// Consecutive failures of the heads' requests.
+struct Outage {
+    since: Moment,
+    last_error: Error,
 }
 
 /// A waiter's membership of a queue. Its owner must end it with [`leave_served`](Ticket::leave_served) or
 /// [`leave_unserved`](Ticket::leave_unserved), which admit the next waiter.
 pub(super) struct Ticket {
     queues: Arc<WaitQueues>,
-    key: (Space, LockName),
+    key: Key,
     share: Share,
     number: u64,
     wakeup: Arc<Notify>,
 }
 
+impl Key {
+    fn new(space: Space, name: &LockName) -> Key {
+        Key { space, name: name.clone() }
+    }
+
+    fn of_request(wanted: &AcquireRequest) -> Key {
+        Key::new(wanted.share.space(), &wanted.name)
+    }
+
+    fn of_claim(claim: &Claim) -> Key {
+        Key::new(claim.share().space(), claim.name())
+    }
+}
+
 impl WaitQueues {
     /// A ticket at the end of the queue for the wanted name, if there is a queue.
     pub(super) fn join_existing(self: &Arc<Self>, wanted: &AcquireRequest, started: Moment) -> Option<Ticket> {
-        let mut queues = locked(&self.0);
+        let mut queues = locked(&self.by_name);
+        // Without a waiter there is nothing to look up, and no name to copy.
         if queues.is_empty() {
             return None;
         }
-        let queue = queues.get_mut(&(wanted.share.space(), wanted.name.clone()))?;
+        let queue = queues.get_mut(&Key::of_request(wanted))?;
         Some(self.enter(queue, wanted, started))
     }
 
     /// A ticket at the end of the queue for the wanted name. A new queue gets this `mode`.
     pub(super) fn join(self: &Arc<Self>, wanted: &AcquireRequest, started: Moment, mode: WaitMode) -> Ticket {
-        let mut queues = locked(&self.0);
-        let queue = queues.entry((wanted.share.space(), wanted.name.clone())).or_insert_with(|| WaitQueue::new(mode));
+        let mut queues = locked(&self.by_name);
+        let queue = queues.entry(Key::of_request(wanted)).or_insert_with(|| WaitQueue::new(mode));
         self.enter(queue, wanted, started)
     }
 
     fn enter(self: &Arc<Self>, queue: &mut WaitQueue, wanted: &AcquireRequest, started: Moment) -> Ticket {
         let wakeup = Arc::new(Notify::new());
-        let number = queue.waiters.join(Waiter::new(wanted.share, wanted.terms(), started, wakeup.clone()));
-        let key = (wanted.share.space(), wanted.name.clone());
-        Ticket { queues: self.clone(), key, share: wanted.share, number, wakeup }
+        let waiter = Waiter::new(wanted.share, wanted.terms(), started, wakeup.clone());
+        let number = queue.waiters.join(waiter);
+        Ticket { queues: self.clone(), key: Key::of_request(wanted), share: wanted.share, number, wakeup }
     }
 
     /// Notes that `claim` is about to be released, which may end this process's turn.
     pub(super) fn note_release(&self, claim: &Claim, clock: &Clock) {
-        let mut queues = locked(&self.0);
+        let mut queues = locked(&self.by_name);
+        if queues.is_empty() {
+            return;
+        }
         // The deadline of a claim that was never granted is not over.
-        if !queues.is_empty()
-            && claim.deadline().is_over()
-            && let Some(WaitQueue { turn: Some(turn), .. }) =
-                queues.get_mut(&(claim.share().space(), claim.name().clone()))
-        {
+        if !claim.deadline().is_over() {
+            return;
+        }
+        let Some(queue) = queues.get_mut(&Key::of_claim(claim)) else { return };
+        if let Some(turn) = &mut queue.turn {
             turn.note_release(clock.now());
         }
     }
 
     /// Notes that the caller of `claim` was cancelled after the grant, which may be a sign of overload.
     pub(crate) fn note_interruption(&self, claim: &Claim, now: Moment) {
-        if let Some(queue) = locked(&self.0).get_mut(&(claim.share().space(), claim.name().clone())) {
+        let mut queues = locked(&self.by_name);
+        if let Some(queue) = queues.get_mut(&Key::of_claim(claim)) {
             queue.waiters.note_interruption(now);
         }
     }
 
     /// Wakes the head of the queue after a local holder has released or downgraded its lease.
     pub(crate) fn wake_head(&self, name: &LockName, space: Space) {
-        let queues = locked(&self.0);
-        // Without a waiter there is nothing to look up, and no name to copy.
-        if !queues.is_empty()
-            && let Some(queue) = queues.get(&(space, name.clone()))
-            // Such a store notifies the right waiter itself.
-            && queue.mode != WaitMode::Store
-        {
+        let queues = locked(&self.by_name);
+        if queues.is_empty() {
+            return;
+        }
+        let Some(queue) = queues.get(&Key::new(space, name)) else { return };
+        // In that mode, the store notifies the right waiter itself.
+        if queue.mode != WaitMode::Store {
             queue.waiters.wake_first_head();
         }
     }
@@ -138,11 +154,12 @@ impl WaitQueues {
 
 impl WaitQueue {
     fn new(mode: WaitMode) -> WaitQueue {
+        let turn = if mode == WaitMode::Local { Some(LocalTurn::default()) } else { None };
         WaitQueue {
             mode,
             waiters: Admission::new(mode.max_heads()),
             holders: Vec::new(),
-            turn: (mode == WaitMode::Local).then(LocalTurn::default),
+            turn,
             last_refusal: None,
             outage: None,
             denials: Denials::default(),
@@ -155,6 +172,15 @@ impl WaitQueue {
     }
 }
 
+impl Refusal {
+    /// What keeps a claim with this share waiting behind the refused head.
+    fn obstacle_for(&self, share: Share) -> &HeldBy {
+        // Shared holders that block a head with a smaller limit may have room for this claim.
+        let limit_without_head = self.obstacle.share.limit().min(share.limit());
+        if self.head.share.limit() < limit_without_head { &self.head } else { &self.obstacle }
+    }
+}
+
 impl Ticket {
     /// Completes when this waiter is promoted or demoted, or the head is woken.
     pub(super) async fn woken(&self) {
@@ -163,7 +189,7 @@ impl Ticket {
 
     /// Runs `action` on this ticket's queue, and removes the queue if that leaves it empty.
     fn with_queue<T>(&self, action: impl FnOnce(&mut WaitQueue) -> T) -> T {
-        let mut queues = locked(&self.queues.0);
+        let mut queues = locked(&self.queues.by_name);
         let queue = queues.get_mut(&self.key).expect("BUG: a queue must exist while it has a ticket");
         let result = action(queue);
         if queue.waiters.is_empty() {
@@ -174,27 +200,32 @@ impl Ticket {
 
     /// A holder that this queue served and that still keeps this waiter out, by the limits of their
     /// [shares](Share::limit).
-    pub(super) fn local_holder(&self) -> Option<(Claim, Session)> {
+    pub(super) fn local_holder(&self) -> Option<LocalHolder> {
         self.with_queue(|queue| {
-            queue.holders.retain(|(claim, session)| !claim.deadline().is_over() && session.is_valid());
-            let limits = queue.holders.iter().map(|(claim, _)| claim.share().limit());
-            let limit = limits.fold(self.share.limit(), u32::min);
-            if queue.holders.len() >= limit as usize { queue.holders.first().cloned() } else { None }
+            queue.holders.retain(|holder| !holder.claim.deadline().is_over() && holder.session.is_valid());
+            let mut limit = self.share.limit();
+            for holder in &queue.holders {
+                limit = limit.min(holder.claim.share().limit());
+            }
+            if queue.holders.len() < limit as usize {
+                return None;
+            }
+            queue.holders.first().cloned()
         })
     }
 
     /// What keeps the claim of this ticket waiting: the local `holder`, the obstacle of a head, or that head itself.
     pub(super) fn obstacle(&self, claim: &Claim, holder: Option<&Claim>) -> HeldBy {
         self.with_queue(|queue| {
-            let mut by = match (holder, &queue.last_refusal) {
-                (Some(holder), _) => describe(holder),
-                // Shared holders that block a head with a smaller limit may have room for this claim.
-                (None, Some((by, head))) if head.share.limit() < by.share.limit().min(self.share.limit()) => {
-                    head.clone()
-                }
-                (None, Some((by, _))) => by.clone(),
-                (None, None) if queue.waiters.is_head(self.number) => HeldBy::default(),
-                (None, None) => HeldBy { info: Some(claim.info().clone()), waiting: true, ..HeldBy::default() },
+            let mut by = if let Some(holder) = holder {
+                describe(holder)
+            } else if let Some(refusal) = &queue.last_refusal {
+                refusal.obstacle_for(self.share).clone()
+            } else if queue.waiters.is_head(self.number) {
+                HeldBy::default()
+            } else {
+                // The head has had no answer yet. It is a waiter of this process, so it has the same description.
+                HeldBy { info: Some(claim.info().clone()), waiting: true, ..HeldBy::default() }
             };
             by.ahead = Some(queue.waiters.ahead_of(self.number) as u32 + 1);
             by
@@ -210,7 +241,7 @@ impl Ticket {
     pub(super) fn note_refusal(&self, claim: &Claim, held: &Contention, style: WaitStyle) {
         let head = HeldBy { waiting: true, ..describe(claim) };
         self.with_queue(|queue| {
-            queue.last_refusal = Some((held.by.clone(), head));
+            queue.last_refusal = Some(Refusal { obstacle: held.by.clone(), head });
             queue.forget_failures();
             // A store that combines two others can have both kinds of entry.
             if queue.mode == WaitMode::Store && held.has_leased_entry {
@@ -218,11 +249,8 @@ impl Ticket {
                 queue.waiters.limit_heads(queue.mode.max_heads());
             }
             if let Some(turn) = &mut queue.turn {
-                turn.note_answer(false);
-                turn.expect_polls_every(match style {
-                    WaitStyle::Polled => held.poll_interval.unwrap_or(PollInterval::constant(held.retry_after)),
-                    _ => PollInterval::constant(Duration::ZERO),
-                });
+                turn.note_refusal();
+                turn.expect_polls_every(poll_interval(style, held));
             }
         });
     }
@@ -231,10 +259,12 @@ impl Ticket {
     pub(super) fn note_failure(&self, now: Moment, error: &Error) -> Moment {
         self.with_queue(|queue| {
             let since = match &queue.outage {
-                Some((since, last)) if !is_server_full(last) && !is_denial(last) => *since,
-                _ => now,
+                // A full server and a refusal of access show that the store was reachable, so the time starts again.
+                Some(outage) if is_server_full(&outage.last_error) || is_denial(&outage.last_error) => now,
+                Some(outage) => outage.since,
+                None => now,
             };
-            queue.outage = Some((since, error.clone()));
+            queue.outage = Some(Outage { since, last_error: error.clone() });
             since
         })
     }
@@ -246,7 +276,7 @@ impl Ticket {
 
     /// The error of the head's last request, if it failed.
     pub(super) fn failure(&self) -> Option<Error> {
-        self.with_queue(|queue| queue.outage.as_ref().map(|(_, error)| error.clone()))
+        self.with_queue(|queue| queue.outage.as_ref().map(|outage| outage.last_error.clone()))
     }
 
     /// True if earlier waiters of this process may have sent requests on behalf of this one.
@@ -269,9 +299,9 @@ impl Ticket {
             queue.last_refusal = None;
             queue.forget_failures();
             if let Some(turn) = &mut queue.turn {
-                turn.note_answer(true);
-                queue.holders.retain(|(claim, _)| !claim.deadline().is_over());
-                queue.holders.push((claim.clone(), session.clone()));
+                turn.note_grant();
+                queue.holders.retain(|holder| !holder.claim.deadline().is_over());
+                queue.holders.push(LocalHolder { claim: claim.clone(), session: session.clone() });
             }
             queue.waiters.remove_served(self.number, now)
         })
@@ -281,6 +311,14 @@ impl Ticket {
     pub(super) fn leave_unserved(self, own: Option<Handover>, now: Moment) -> Vec<Handover> {
         self.with_queue(|queue| queue.waiters.remove_unserved(self.number, own, now))
     }
+}
+
+/// How often the waiters of other processes poll; zero if they are notified of a release.
+fn poll_interval(style: WaitStyle, held: &Contention) -> PollInterval {
+    if style != WaitStyle::Polled {
+        return PollInterval::constant(Duration::ZERO);
+    }
+    held.poll_interval.unwrap_or(PollInterval::constant(held.retry_after))
 }
 
 fn describe(claim: &Claim) -> HeldBy {

@@ -10,21 +10,30 @@ use super::place::Place;
 use super::request::AcquireRequest;
 use super::retries::{Retries, slow_backoff};
 use super::shared::{Engine, closed};
-use super::wait_queue::{Ticket, WaitMode};
+use super::wait_mode::WaitMode;
+use super::wait_queue::Ticket;
 use crate::contract::{Claim, Contention, Session};
 use crate::internal::{Backoff, final_error};
 use crate::observe::{self, Waiter};
 use crate::types::{Error, HeldBy, LossReason, Moment, Result};
 
+/// A store that always answers "retry at once" must not keep a CPU busy.
+const MIN_RETRY_AFTER: Duration = Duration::from_millis(1);
+
 /// An acquire that waits.
 ///
 /// It repeats three steps until it is granted or fails: wait for its turn in this process, send a request, and wait
 /// for a hint or back off. It can be dropped at each of them, and its [`Place`] then gives up the claim.
+///
+/// It has one claim at a time, and assigning another to `place.pending` withdraws the old one. The wait limit ends
+/// only the two waits, never a request in flight, which may already have been granted.
 pub(super) struct WaitingAcquire<'e> {
     engine: &'e Arc<Engine>,
     wanted: AcquireRequest,
     started: Moment,
+    /// The end of the wait; `None` if it has no limit.
     until: Option<Moment>,
+    /// Counts this waiter in the metrics.
     _counted: Waiter,
 }
 
@@ -68,13 +77,15 @@ impl<'e> WaitingAcquire<'e> {
                 }
             };
             match answer {
-                Ok(RequestOutcome::Granted(grant, now)) => {
-                    place.leave_served(&grant, now);
-                    observe::acquired(grant.claim.observed(), now, now.since(self.started));
+                Ok(RequestOutcome::Granted { grant, answered }) => {
+                    place.leave_served(&grant, answered);
+                    observe::acquired(grant.claim.observed(), answered, answered.since(self.started));
                     return Ok(grant);
                 }
                 Ok(RequestOutcome::TooLate) => {
-                    self.back_off(&mut retries, &place.pending.claim, too_late(&place.pending.claim)).await?;
+                    let error = too_late(&place.pending.claim);
+                    self.back_off(&mut retries, &place.pending.claim, error).await?;
+                    // Dropping the old claim releases its lease.
                     place.pending = self.fresh_request();
                 }
                 Ok(RequestOutcome::Closed) => return Err(closed()),
@@ -90,12 +101,7 @@ impl<'e> WaitingAcquire<'e> {
                 }
                 Err(error) => {
                     if let Some(ticket) = &place.ticket {
-                        let since = ticket.note_failure(self.engine.clock.now(), &error);
-                        // The failures count from when an earlier head first saw them, or each waiter would add its own.
-                        if ticket.takes_turns() {
-                            ticket.check_denials(&error)?;
-                            retries.continue_outage(since);
-                        }
+                        self.share_failure(ticket, &error, &mut retries)?;
                     }
                     self.back_off(&mut retries, &place.pending.claim, error).await?;
                 }
@@ -103,12 +109,24 @@ impl<'e> WaitingAcquire<'e> {
         }
     }
 
+    /// Records a failure in this process's queue. Fails if its heads have been refused access for too long.
+    fn share_failure(&self, ticket: &Ticket, error: &Error, retries: &mut Retries) -> Result<()> {
+        let since = ticket.note_failure(self.engine.clock.now(), error);
+        // The failures count from when an earlier head first saw them, or each waiter would add its own.
+        if ticket.takes_turns() {
+            ticket.check_denials(error)?;
+            retries.continue_outage(since);
+        }
+        Ok(())
+    }
+
     /// Awaits the request that the claim's previous caller had sent, if there is one. An error is discarded, because it
     /// may concern only that caller, whose runtime may have ended.
     async fn finish_inherited_request(&self, pending: &mut Pending<'e>) -> Option<RequestOutcome> {
         let sent = pending.in_flight_since()?;
         // The timeout counts from the send, or a request that hangs could be passed on for ever.
-        let timeout = self.engine.call_timeout.saturating_sub(self.engine.clock.now().since(sent));
+        let elapsed = self.engine.clock.now().since(sent);
+        let timeout = self.engine.call_timeout.saturating_sub(elapsed);
         pending.answer(timeout).await.ok()
     }
 
@@ -119,7 +137,9 @@ impl<'e> WaitingAcquire<'e> {
         if !pending.is_ready() {
             pending.get_ready(self.until).await?;
         }
-        pending.send(self.engine.clock.now());
+        // Validity counts from before the request is sent.
+        let sent = self.engine.clock.now();
+        pending.send(sent);
         Ok(())
     }
 
@@ -139,7 +159,9 @@ impl<'e> WaitingAcquire<'e> {
         ticket.note_refusal(claim, held, style);
         self.note_refusal(claim, held)?;
         let keeps_claim = if ticket.is_head() {
-            self.wait(claim, held, ticket, failed_waits).await?
+            self.wait(claim, held, ticket, failed_waits).await?;
+            // The claim's entry in the store's queue ends with its session.
+            held.session.as_ref().is_none_or(Session::is_valid)
         } else {
             // Only a head may keep an entry in the store's queue.
             mode == WaitMode::Local
@@ -199,8 +221,10 @@ impl<'e> WaitingAcquire<'e> {
             if holder.is_none() && held_back.is_none() && is_head {
                 return Ok(());
             }
+            let holder_claim = holder.as_ref().map(|holder| &holder.claim);
+            let holder_session = holder.as_ref().map(|holder| &holder.session);
             // Lazy, because it counts the waiters ahead.
-            let by = || ticket.obstacle(claim, holder.as_ref().map(|(holder, _)| holder));
+            let by = || ticket.obstacle(claim, holder_claim);
             if !is_reported {
                 is_reported = true;
                 self.report_wait(by);
@@ -216,8 +240,8 @@ impl<'e> WaitingAcquire<'e> {
                     return Err(self.contended(claim, by()));
                 }
                 () = ticket.woken() => {}
-                () = session_lost(holder.as_ref().map(|(_, session)| session)) => {}
-                () = lease_broken(holder.as_ref().map(|(claim, _)| claim)) => {}
+                () = session_lost(holder_session) => {}
+                () = lease_broken(holder_claim) => {}
                 () = self.sleep_until(held_back) => {}
             }
         }
@@ -231,42 +255,47 @@ impl<'e> WaitingAcquire<'e> {
             return Err(self.contended(claim, held.by.clone()));
         }
         if let Some(session) = &held.session {
+            // The session keeps the claim's entry in the store's queue, so it is renewed during the wait.
             self.engine.track(session);
         }
         Ok(())
     }
 
-    /// Waits for a hint, or until the current lease can have ended. Returns false if the claim's session has ended.
+    /// Waits for a hint, or until the current lease can have ended. Fails if the wait is over.
     async fn wait(
         &self,
         claim: &Claim,
         held: &Contention,
         ticket: &Ticket,
         failed_waits: &mut FailedWaits,
-    ) -> Result<bool> {
+    ) -> Result<()> {
         let clock = &self.engine.clock;
-        let hint = async {
-            if clock.now() >= failed_waits.resumes_at {
-                if catch_panic("a wait", self.engine.store.wait(claim, held)).await.is_ok() {
-                    failed_waits.backoff = slow_backoff();
-                    return;
-                }
-                failed_waits.resumes_at = clock.now().after(failed_waits.backoff.next_jittered());
-            }
-            clock.sleep_until(failed_waits.resumes_at).await;
-        };
-        // A store that always answers "retry at once" must not keep a CPU busy.
-        let retry_at = clock.now().after(held.retry_after.max(Duration::from_millis(1)));
+        let retry_at = clock.now().after(held.retry_after.max(MIN_RETRY_AFTER));
+        // Closing and the wait limit come first, so that a store whose hints are always ready cannot hide them.
         tokio::select! {
             biased;
             () = self.engine.closing() => return Err(closed()),
             () = self.wait_over() => return Err(self.contended(claim, held.by.clone())),
-            () = hint => {}
+            () = self.hint(claim, held, failed_waits) => {}
             () = ticket.woken() => {}
-            () = self.engine.clock.sleep_until(retry_at) => {}
+            () = clock.sleep_until(retry_at) => {}
             () = session_lost(held.session.as_ref()) => {}
         }
-        Ok(held.session.as_ref().is_none_or(Session::is_valid))
+        Ok(())
+    }
+
+    /// Completes when the store hints that a request may succeed, or at the end of the pause after a failed `wait`.
+    async fn hint(&self, claim: &Claim, held: &Contention, failed_waits: &mut FailedWaits) {
+        let clock = &self.engine.clock;
+        if clock.now() >= failed_waits.resumes_at {
+            let is_hinted = catch_panic("a wait", self.engine.store.wait(claim, held)).await.is_ok();
+            if is_hinted {
+                failed_waits.backoff = slow_backoff();
+                return;
+            }
+            failed_waits.resumes_at = clock.now().after(failed_waits.backoff.next_jittered());
+        }
+        clock.sleep_until(failed_waits.resumes_at).await;
     }
 
     /// Pauses after a retryable failure. Returns the error if it is permanent or has lasted too long.
@@ -288,13 +317,14 @@ impl<'e> WaitingAcquire<'e> {
 
     fn contended(&self, claim: &Claim, by: HeldBy) -> Error {
         observe::contended(claim.observed());
-        let waited = self.until.map(|until| until.since(self.started)).unwrap_or_default();
-        let waited = if waited.is_zero() {
-            "no wait was requested".to_owned()
-        } else {
-            format!("was not free within {waited:?}")
+        let limit = match self.until {
+            Some(until) => until.since(self.started),
+            None => Duration::ZERO,
         };
-        Error::contended(format!("\"{}\" {}, and {waited}", claim.name(), by.obstacle()), Some(by))
+        let outcome =
+            if limit.is_zero() { "no wait was requested".to_owned() } else { format!("was not free within {limit:?}") };
+        let text = format!("\"{}\" {}, and {outcome}", claim.name(), by.obstacle());
+        Error::contended(text, Some(by))
     }
 }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::call::{answer_within, is_temporary};
 use super::shared::Engine;
 use super::withdrawal_state::{Calls, WithdrawalState};
-use crate::contract::{Claim, ReleaseOutcome};
+use crate::contract::{Claim, ReleaseOutcome, StoreCall};
 use crate::internal::{Backoff, RELEASE_RETRY_TIME, freed_unverified};
 use crate::observe::{self, Verb};
 use crate::types::{Error, Moment, Result};
@@ -19,17 +19,26 @@ use crate::types::{Error, Moment, Result};
 /// continues the withdrawal. If the engine's runtime has ended, the state waits there for the next
 /// one.
 ///
-/// It passes through three states, and never goes back: it finishes the request in flight, it releases while
-/// closing waits for it, and once *settled* it only repeats the release against late requests.
+/// It passes through these states, and never goes back:
+///
+/// | state | what it does | closing waits for it |
+/// |---|---|---|
+/// | requesting | finishes the request in flight, which a release could overtake | yes |
+/// | releasing | repeats the release until the store answers | yes |
+/// | settled | repeats the release against late requests, and waits for `quiet_at` | no |
+/// | done | nothing; dropping it marks the claim as withdrawn | no |
 pub(crate) struct Withdrawal {
     engine: Arc<Engine>,
     state: WithdrawalState,
     /// True if it runs on the engine's runtime, where only a shutdown drops it early.
     in_background: bool,
+    /// True if nothing is left for the engine to continue.
     done: bool,
 }
 
 const MIN_RETRY_DELAY: Duration = Duration::from_millis(20);
+/// The longest pause between attempts while the caller waits for the release.
+const MAX_CALLER_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 impl Withdrawal {
     /// Starts to withdraw `claim` as part of the caller's own future.
@@ -38,6 +47,7 @@ impl Withdrawal {
         Withdrawal { engine: engine.clone(), state, in_background: false, done: false }
     }
 
+    /// Continues a withdrawal on the engine's runtime.
     pub(crate) fn resume(engine: &Arc<Engine>, state: WithdrawalState) -> Withdrawal {
         Withdrawal { engine: engine.clone(), state, in_background: true, done: false }
     }
@@ -55,25 +65,34 @@ impl Withdrawal {
         }
     }
 
+    /// Repeats a release whose first attempt ended with `failure`, while the caller waits.
     async fn retry(&mut self, mut failure: Error, valid_until: Moment) -> Result<ReleaseOutcome> {
         let clock = self.engine.clock.clone();
         let began = self.state.began;
         // Only the release writes a minimum hold, so it is worth retrying for as long as that lasts.
         let linger = self.state.claim.linger(&clock);
         let has_hold = !linger.is_zero();
-        let until = began.after(RELEASE_RETRY_TIME).max(clock.now().after(linger)).min(valid_until);
-        let mut backoff = Backoff::new(MIN_RETRY_DELAY, Duration::from_secs(1));
+        let hold_ends = clock.now().after(linger);
+        let until = began.after(RELEASE_RETRY_TIME).max(hold_ends).min(valid_until);
+        // The store granted this lease, so a refusal of access may be temporary.
+        let had_access = true;
+
+        let mut backoff = Backoff::new(MIN_RETRY_DELAY, MAX_CALLER_RETRY_DELAY);
         let mut may_be_applied = false;
         let mut attempted = began;
         let outcome = loop {
             let now = clock.now();
             // A store that was silent for a whole call timeout has delayed the caller long enough.
             let was_silent = now.since(attempted) >= self.engine.call_timeout;
-            if !is_temporary(&failure, true) || now >= until || was_silent && !has_hold {
+            let is_out_of_time = now >= until || (was_silent && !has_hold);
+            if !is_temporary(&failure, had_access) || is_out_of_time {
+                // Unless it is done, dropping the withdrawal continues it in the background.
                 self.done = is_final(&failure) && !may_be_applied;
                 return Err(failure);
             }
-            may_be_applied |= failure.may_have_taken_effect();
+            if failure.may_have_taken_effect() {
+                may_be_applied = true;
+            }
             clock.sleep_until(now.after(backoff.next_delay())).await;
             attempted = clock.now();
             match self.attempt().await {
@@ -81,6 +100,7 @@ impl Withdrawal {
                 Err(error) => failure = error,
             }
         };
+
         self.note_released();
         match outcome {
             ReleaseOutcome::Held => Ok(outcome),
@@ -106,9 +126,11 @@ impl Withdrawal {
     /// repeated only to undo late requests, and no caller waits for the repeats.
     pub(crate) async fn finish(mut self) {
         self.finish_request().await;
-        let mut backoff = Backoff::new(MIN_RETRY_DELAY, (self.state.claim.ttl() / 4).max(MIN_RETRY_DELAY));
+        let max_delay = (self.state.claim.ttl() / 4).max(MIN_RETRY_DELAY);
+        let mut backoff = Backoff::new(MIN_RETRY_DELAY, max_delay);
         loop {
             let result = self.attempt_in_turn().await;
+            // An acquire that does not wait may now send its request, whatever the result was.
             self.state.first_attempt = None;
             match &result {
                 Ok(_) if !self.state.claim.is_in_doubt() => break,
@@ -125,20 +147,28 @@ impl Withdrawal {
                 }
                 break;
             }
-            self.engine.clock.sleep_until(self.engine.clock.now().after(backoff.next_delay()).min(until)).await;
+            let retry_at = self.engine.clock.now().after(backoff.next_delay());
+            self.engine.clock.sleep_until(retry_at.min(until)).await;
         }
         if let Some(quiet_at) = self.state.quiet_at {
+            // Settled before the sleep, which must delay only a new claim of this holder, and not closing.
             self.settle();
             self.engine.clock.sleep_until(quiet_at).await;
         }
         self.done = true;
     }
 
+    /// Awaits the request in flight, if there is one. The release that follows undoes a grant.
     async fn finish_request(&mut self) {
         let Some(request) = self.state.calls.request.as_mut() else { return };
         let answer = answer_within(self.engine.call_timeout, "a request", request).await;
         self.state.calls.request = None;
-        if answer.is_none_or(|answer| answer.is_err_and(|error| error.may_have_taken_effect())) {
+        let may_still_be_applied = match answer {
+            Some(Ok(_)) => false,
+            Some(Err(error)) => error.may_have_taken_effect(),
+            None => true,
+        };
+        if may_still_be_applied {
             self.state.claim.set_in_doubt();
         }
     }
@@ -146,10 +176,12 @@ impl Withdrawal {
     /// End of the retries: a lease of any earlier request has expired one TTL later.
     fn deadline(&self) -> Moment {
         let claim = &self.state.claim;
-        let since = match self.state.settled {
-            false => claim.in_doubt_since().unwrap_or(self.state.began).max(self.state.began),
-            true => claim.in_doubt_since().unwrap_or(self.state.began),
-        };
+        let began = self.state.began;
+        let mut since = claim.in_doubt_since().unwrap_or(began);
+        if !self.state.settled {
+            // Until the store has answered, the claim may also have a lease that was renewed up to the withdrawal.
+            since = since.max(began);
+        }
         since.after(claim.ttl())
     }
 
@@ -172,41 +204,34 @@ impl Withdrawal {
         }
         let answer = self.release().await;
         let claim = &self.state.claim;
-        if claim.reuses_holder() && claim.token().is_none() && answer.as_ref().is_err_and(Error::may_have_taken_effect)
-        {
+        let may_be_applied_late = answer.as_ref().is_err_and(Error::may_have_taken_effect);
+        // A late release without a token would end the next lease of the same holder.
+        if may_be_applied_late && claim.reuses_holder() && claim.token().is_none() {
             self.state.quiet_at = Some(self.engine.clock.now().after(claim.ttl()));
         }
         if self.state.settled && self.state.quiet_at.is_none() {
+            // The holder may acquire the name again.
             self.state.releasing = None;
         }
         answer
     }
 
+    /// Makes one call to the store, or continues the one that is in flight.
     async fn release(&mut self) -> Result<ReleaseOutcome> {
         debug_assert!(self.state.calls.request.is_none(), "a release could overtake the request in flight");
-        let (engine, claim) = (&self.engine, &self.state.claim);
-        let release = self.state.calls.release.get_or_insert_with(|| {
-            let linger = claim.linger(&engine.clock);
-            if linger.is_zero() && !claim.is_in_doubt() {
-                engine.queues.note_release(claim, &engine.clock);
-            }
-            let (store, claim) = (engine.store.clone(), claim.clone());
-            let Some(before_release) = claim.before_release() else { return store.release_owned(claim, linger) };
-            Box::pin(async move {
-                match before_release().await {
-                    Err(error) if error.is_retryable() => return Err(error),
-                    Err(error) => tracing::warn!(name = %claim.name(), %error, "the lock will show as abandoned"),
-                    Ok(()) => {}
-                }
-                store.release(&claim, linger).await
-            })
-        });
+        let engine = &self.engine;
+        let claim = &self.state.claim;
+        // The call is kept in the state, so that the engine can finish it if this future is dropped.
+        let release = self.state.calls.release.get_or_insert_with(|| start_release(engine, claim));
         let call = claim.meter().call(Verb::Release);
-        let (limit, began) = (self.engine.call_timeout, self.state.began);
-        let answer = self.engine.releases.answer_within(limit, "a release", began, release).await;
+        let answer = engine.releases.answer_within(engine.call_timeout, "a release", self.state.began, release).await;
         call.ended(answer.as_ref());
         self.state.calls.release = None;
-        let answer = answer.unwrap_or_else(|| Err(self.engine.no_answer(&format!("releasing \"{}\"", claim.name()))));
+
+        let answer = match answer {
+            Some(answer) => answer,
+            None => Err(engine.no_answer(&format!("releasing \"{}\"", claim.name()))),
+        };
         match &answer {
             Ok(outcome) => {
                 observe::released(claim.observed());
@@ -237,6 +262,26 @@ impl Withdrawal {
     }
 }
 
+/// Returns the call that releases `claim`, preceded by its `before_release` call if it has one.
+fn start_release(engine: &Engine, claim: &Claim) -> StoreCall<ReleaseOutcome> {
+    let linger = claim.linger(&engine.clock);
+    if linger.is_zero() && !claim.is_in_doubt() {
+        // Noted before the store is called, so that a waiter that the release wakes already sees the end of a turn.
+        engine.queues.note_release(claim, &engine.clock);
+    }
+    let store = engine.store.clone();
+    let claim = claim.clone();
+    let Some(before_release) = claim.before_release() else { return store.release_owned(claim, linger) };
+    Box::pin(async move {
+        match before_release().await {
+            Err(error) if error.is_retryable() => return Err(error),
+            Err(error) => tracing::warn!(name = %claim.name(), %error, "the lock will show as abandoned"),
+            Ok(()) => {}
+        }
+        store.release(&claim, linger).await
+    })
+}
+
 /// True if a retry cannot help and the call certainly had no effect.
 fn is_final(error: &Error) -> bool {
     !error.is_retryable() && !error.may_have_taken_effect()
@@ -257,15 +302,15 @@ impl Drop for Withdrawal {
             }
             calls = Calls::default();
         }
-        let WithdrawalState { claim, began, settled, releasing, quiet_at, first_attempt, .. } = &mut self.state;
+        let state = &mut self.state;
         self.engine.resume_withdrawal(WithdrawalState {
-            claim: claim.clone(),
+            claim: state.claim.clone(),
             calls,
-            began: *began,
-            settled: *settled,
-            releasing: releasing.take(),
-            quiet_at: *quiet_at,
-            first_attempt: first_attempt.take(),
+            began: state.began,
+            settled: state.settled,
+            releasing: state.releasing.take(),
+            quiet_at: state.quiet_at,
+            first_attempt: state.first_attempt.take(),
         });
     }
 }

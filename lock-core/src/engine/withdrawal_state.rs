@@ -50,27 +50,41 @@ impl WithdrawalState {
 /// first, so that it is not refused because of a guard that its own process has dropped.
 #[derive(Default)]
 pub(super) struct Dropped {
-    pending: Mutex<BTreeSet<(LockName, u64)>>,
+    pending: Mutex<BTreeSet<Key>>,
     next_number: AtomicU64,
     attempted: Notify,
 }
 
-/// One such release, until this is dropped.
-pub(super) struct FirstAttempt(Arc<Dropped>, (LockName, u64));
+/// Orders the releases by name, and then by their start.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct Key {
+    name: LockName,
+    number: u64,
+}
+
+/// Keeps a release in [`Dropped`] until this is dropped.
+pub(super) struct FirstAttempt {
+    dropped: Arc<Dropped>,
+    key: Key,
+}
 
 impl Dropped {
     pub(super) fn add(self: &Arc<Self>, name: &LockName) -> FirstAttempt {
-        let key = (name.clone(), self.next_number.fetch_add(1, Ordering::SeqCst));
+        let number = self.next_number.fetch_add(1, Ordering::SeqCst);
+        let key = Key { name: name.clone(), number };
         locked(&self.pending).insert(key.clone());
-        FirstAttempt(self.clone(), key)
+        FirstAttempt { dropped: self.clone(), key }
     }
 
     /// Waits for the releases of this name that are pending now. Later ones must not prolong the wait.
     pub(super) async fn attempted(&self, name: &LockName) {
-        let earlier = (name.clone(), 0)..(name.clone(), self.next_number.load(Ordering::SeqCst));
+        let start = Key { name: name.clone(), number: 0 };
+        let end = Key { name: name.clone(), number: self.next_number.load(Ordering::SeqCst) };
         loop {
+            // Subscribed before the check, so that an attempt that ends in between is not missed.
             let attempted = self.attempted.notified();
-            if locked(&self.pending).range(earlier.clone()).next().is_none() {
+            let is_pending = locked(&self.pending).range(&start..&end).next().is_some();
+            if !is_pending {
                 return;
             }
             attempted.await;
@@ -80,7 +94,7 @@ impl Dropped {
 
 impl Drop for FirstAttempt {
     fn drop(&mut self) {
-        locked(&self.0.pending).remove(&self.1);
-        self.0.attempted.notify_waiters();
+        locked(&self.dropped.pending).remove(&self.key);
+        self.dropped.attempted.notify_waiters();
     }
 }

@@ -1,0 +1,37 @@
+//! [`WaitMode`]: where the waiters for a name wait.
+
+use crate::contract::Contention;
+use crate::types::WaitStyle;
+
+/// Where an acquire waits, as determined by its first refusal or by the existing local queue that it joins.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum WaitMode {
+    /// In the store's queue, where an entry needs no requests.
+    Store,
+    /// In the store's queue, with an entry that its requests keep alive. To bound these, only the first 64 waiters of
+    /// this process have one.
+    LeasedEntry,
+    /// In this process, because the store has no queue. Only the first waiter sends requests.
+    Local,
+}
+
+impl WaitMode {
+    pub(super) fn choose(style: WaitStyle, held: &Contention) -> WaitMode {
+        if held.has_leased_entry {
+            WaitMode::LeasedEntry
+        } else if style == WaitStyle::Queued {
+            WaitMode::Store
+        } else {
+            WaitMode::Local
+        }
+    }
+
+    /// The number of this process's waiters per name that send requests, unless the name is overloaded.
+    pub(super) fn max_heads(self) -> usize {
+        match self {
+            WaitMode::Store => usize::MAX,
+            WaitMode::LeasedEntry => 64,
+            WaitMode::Local => 1,
+        }
+    }
+}
