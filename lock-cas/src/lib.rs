@@ -7,6 +7,8 @@
 //! writes it back if the version is unchanged. Waiters take a ticket in a second record, and are served in order. An
 //! uncontended cycle costs two concurrent reads and two writes.
 
+#![warn(clippy::match_bool)]
+
 mod admin;
 mod backend;
 mod client;

@@ -57,8 +57,10 @@ impl<B: Backend> CasStore<B> {
     pub async fn open(backend: B, config: CasConfig, clock: &Clock) -> Result<CasStore<B>> {
         let client = Client::new(backend, config.response_timeout);
         let fact = guarantees::probe_at_connect(&client, &config).await?;
-        let (realm, stamp) = realm::load(&client, config.kind, &Policy::SETUP).await?;
-        Ok(CasStore::new(Records::new(client, config, clock.clone(), realm), stamp.date.is_some(), Some(fact)))
+        let found = realm::load(&client, config.kind, &Policy::SETUP).await?;
+        let has_clock = found.stamp.date.is_some();
+        let records = Records::new(client, config, clock.clone(), found.realm);
+        Ok(CasStore::new(records, has_clock, Some(fact)))
     }
 
     /// Opens the store without writing to it, for [`Driver::open_existing`](lock_core::Driver::open_existing).
@@ -76,9 +78,11 @@ impl<B: Backend> CasStore<B> {
     /// This method is read-only and cancel safe.
     pub async fn open_lazy(backend: B, config: CasConfig, clock: &Clock) -> Result<CasStore<B>> {
         let client = Client::new(backend, config.response_timeout);
-        let (realm, stamp) = realm::find(&client, &Policy::SETUP).await?;
-        let realm = realm.unwrap_or_else(|| realm::unused(config.kind));
-        Ok(CasStore::new(Records::new(client, config, clock.clone(), realm), stamp.date.is_some(), None))
+        let found = realm::find(&client, &Policy::SETUP).await?;
+        let has_clock = found.stamp.date.is_some();
+        let realm = found.realm.unwrap_or_else(|| realm::unused(config.kind));
+        let records = Records::new(client, config, clock.clone(), realm);
+        Ok(CasStore::new(records, has_clock, None))
     }
 
     fn new(records: Records<B>, has_clock: bool, conditional_writes: Option<Fact>) -> CasStore<B> {
@@ -93,10 +97,10 @@ impl<B: Backend> CasStore<B> {
     async fn prepare(&self) -> Result<()> {
         let fact = self.note(guarantees::probe_at_connect(&self.records.client, &self.records.config).await?);
         // The caller may have checked the guarantees already.
-        match self.guarantees.given([&fact]) == self.guarantees {
-            true => Ok(()),
-            false => Err(Error::refused(ErrorKind::TooWeak, fact.finding().text)),
+        if self.guarantees.given([&fact]) != self.guarantees {
+            return Err(Error::refused(ErrorKind::TooWeak, fact.finding().text));
         }
+        Ok(())
     }
 
     /// Stores the result of a probe, and returns the effective one. A failed probe is never overridden.
@@ -203,7 +207,8 @@ impl<B: Backend> LockStore for CasStore<B> {
     }
 
     async fn diagnose(&self) -> Result<Vec<Finding>> {
-        let (records, may_create) = (&self.records, self.prepared.initialized());
+        let records = &self.records;
+        let may_create = self.prepared.initialized();
         let fact = guarantees::probe_in_diagnosis(&records.client, &records.config, may_create).await?;
         diagnose::diagnose(records, &self.note(fact)).await
     }

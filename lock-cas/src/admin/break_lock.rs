@@ -25,13 +25,11 @@ pub(crate) async fn break_lock<B: Backend>(
     let token = seen.token.as_ref().map(|token| token.number());
     let step = move |draft: &mut Draft<'_>| {
         let Some(holder) = holder else {
-            return match draft.holders().any(|entry| entry.kind == Kind::Rival) {
-                true => Err(Error::invalid_config(format!(
-                    "\"{}\" is held by another program; stop that program instead",
-                    draft.record.name
-                ))),
-                false => Ok(None),
-            };
+            if draft.holders().any(|entry| entry.kind == Kind::Rival) {
+                let text = format!("\"{}\" is held by another program; stop that program instead", draft.record.name);
+                return Err(Error::invalid_config(text));
+            }
+            return Ok(None);
         };
         let entries = &draft.record.entries;
         let at = entries.iter().position(|entry| entry.kind != Kind::Mark && entry.holder == holder);
@@ -51,7 +49,7 @@ pub(crate) async fn break_lock<B: Backend>(
         };
         Ok(Some(Eviction::new(evicted, Some(draft.token(token)), free_in)))
     };
-    Ok(records.run(name, seen.share.space(), Access::Fresh, step).await?.0)
+    Ok(records.run(name, seen.share.space(), Access::Fresh, step).await?.value)
 }
 
 async fn evict_waiter<B: Backend>(
@@ -63,7 +61,10 @@ async fn evict_waiter<B: Backend>(
     let space = seen.share.space();
     // The queue record alone does not show whether a ticket is spent.
     let find = move |draft: &mut Draft<'_>| Ok(draft.queue.live.find(holder).map(|position| draft.waiter_at(position)));
-    let Some(waiter) = records.run(name, space, Access::Waiters, find).await?.0 else { return Ok(None) };
+    let Some(waiter) = records.run(name, space, Access::Waiters, find).await?.value else { return Ok(None) };
     let is_evicted = tickets::evict(records, name, space, holder).await?;
-    Ok(is_evicted.then(|| Eviction::new(waiter, None, Duration::ZERO)))
+    if !is_evicted {
+        return Ok(None);
+    }
+    Ok(Some(Eviction::new(waiter, None, Duration::ZERO)))
 }

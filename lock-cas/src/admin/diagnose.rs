@@ -13,7 +13,7 @@ use crate::protocol::records::Records;
 pub(crate) async fn diagnose<B: Backend>(records: &Records<B>, conditional_writes: &Fact) -> Result<Vec<Finding>> {
     // The date is rounded down, so it may precede the call.
     let sent = SystemTime::now() - records.config.clock_resolution;
-    let (realm, stamp) = realm::find(&records.client, &Policy::SETUP).await?;
+    let realm::Found { realm, stamp } = realm::find(&records.client, &Policy::SETUP).await?;
     let clock = match stamp.date {
         Some(date) => ClockOffset::of(date.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default(), sent).finding(),
         None => Finding::warning(

@@ -9,7 +9,7 @@ use crate::backend::Backend;
 use crate::protocol::claim::Versions;
 use crate::protocol::draft::Draft;
 use crate::protocol::records::Records;
-use crate::protocol::slot::Access;
+use crate::protocol::slot::{Access, Committed};
 use crate::protocol::wait;
 
 pub(super) fn holders(draft: &Draft<'_>) -> Vec<HeldBy> {
@@ -21,7 +21,7 @@ pub(crate) async fn inspect<B: Backend>(
     name: &LockName,
     space: Space,
 ) -> Result<Vec<HeldBy>> {
-    Ok(records.run(name, space, Access::Fresh, |draft| Ok(holders(draft))).await?.0)
+    Ok(records.run(name, space, Access::Fresh, |draft| Ok(holders(draft))).await?.value)
 }
 
 pub(crate) async fn waiters<B: Backend>(
@@ -32,13 +32,14 @@ pub(crate) async fn waiters<B: Backend>(
     let step = |draft: &mut Draft<'_>| {
         Ok((0..draft.queue.live.tickets.len()).map(|position| draft.waiter_at(position)).collect())
     };
-    Ok(records.run(name, space, Access::Waiters, step).await?.0)
+    Ok(records.run(name, space, Access::Waiters, step).await?.value)
 }
 
 /// Waits for a hint that the holders of a lock differ from `known`.
 pub(crate) async fn changed<B: Backend>(records: &Arc<Records<B>>, name: &LockName, known: &[HeldBy]) -> Result<()> {
     loop {
-        let (now, seen) = records.run(name, Space::Locks, Access::Fresh, |draft| Ok(holders(draft))).await?;
+        let Committed { value: now, seen } =
+            records.run(name, Space::Locks, Access::Fresh, |draft| Ok(holders(draft))).await?;
         if has_news(&now, known) {
             return Ok(());
         }

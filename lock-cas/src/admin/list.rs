@@ -56,7 +56,9 @@ pub(crate) async fn list_runs<B: Backend>(
 pub(crate) async fn list_all<B: Backend>(records: &Arc<Records<B>>) -> Result<Listing> {
     let keys = records.client.keys().await?;
     let step = |draft: &mut Draft<'_>| Some((holders(draft), draft.record.runs.is_some()));
-    let (mut locks, mut permits, mut with_runs) = (Vec::new(), Vec::new(), Vec::new());
+    let mut locks = Vec::new();
+    let mut permits = Vec::new();
+    let mut with_runs = Vec::new();
     for range in Range::ALL {
         let held = if range.space == Space::Locks { &mut locks } else { &mut permits };
         for (name, (holders, has_runs), _) in scan_keys(records, keys.clone(), range, Access::Fresh, step).await? {
@@ -95,8 +97,8 @@ async fn scan_keys<B: Backend, T: Send + Sync + 'static>(
     names.retain(|name| Some(name) > after);
     names.sort();
     let visit = |name: LockName| async move {
-        let (found, seen) = records.run(&name, space, access, move |draft| Ok(step(draft))).await?;
-        Ok(found.map(|found| (name, found, seen)))
+        let committed = records.run(&name, space, access, move |draft| Ok(step(draft))).await?;
+        Ok(committed.value.map(|found| (name, found, committed.seen)))
     };
     stream::iter(names).map(visit).buffered(CONCURRENT_READS).try_filter_map(future::ok).take(limit).try_collect().await
 }

@@ -15,7 +15,7 @@ use crate::protocol::slot::Access;
 
 pub(crate) async fn new_realm<B: Backend>(records: &Arc<Records<B>>) -> Result<Realm> {
     realm::replace(&records.client, records.config.kind).await?;
-    let (realm, _) = realm::load(&records.client, records.config.kind, &Policy::SETUP).await?;
+    let realm = realm::load(&records.client, records.config.kind, &Policy::SETUP).await?.realm;
     locked(&records.realm).clone_from(&realm);
     // Other handles reload the realm when they meet a different one in a record.
     let rewrite = |draft: &mut Draft<'_>| {

@@ -50,7 +50,7 @@ async fn prune_auxiliary<B: Backend>(records: &Arc<Records<B>>, key: &str, idle:
         let queue = decode::<Record>(key, body)?;
         let has_no_waiters = |draft: &mut Draft<'_>| Ok(draft.queue.live.is_empty());
         is_idle(queue.written_at, date, idle)
-            && records.run(&queue.name, queue.space, Access::Waiters, has_no_waiters).await?.0
+            && records.run(&queue.name, queue.space, Access::Waiters, has_no_waiters).await?.value
     } else {
         is_idle(decode::<PriorityRecord>(key, body)?.written_at, date, idle)
     };

@@ -107,8 +107,14 @@ impl<B: Backend> Client<B> {
         T: Send + 'static,
         F: Future<Output = Result<T>> + Send + 'static,
     {
-        let (backend, health, policy) = (self.backend.clone(), self.health.clone(), policy.clone());
-        let call = Call { backend, health, policy, timeout: self.timeout, action: format!("{action} {key}"), effect };
+        let call = Call {
+            backend: self.backend.clone(),
+            health: self.health.clone(),
+            policy: policy.clone(),
+            timeout: self.timeout,
+            action: format!("{action} {key}"),
+            effect,
+        };
         let key = key.to_owned();
         on_background(call.run(move |backend| attempt(backend, key.clone()))).await
     }

@@ -23,24 +23,26 @@ pub(super) enum Urgency {
     Renewal(Duration),
     /// A holder or the first waiter needs it.
     Urgent,
+    /// Any other write.
     Ordinary {
+        /// A holder is late with its renewal, which this write should not delay further.
         has_late_renewal: bool,
+        /// The length of the queue.
         tickets: usize,
+        /// How long this process has seen no grant.
         quiet_for: Duration,
     },
 }
 
 impl Urgency {
-    pub(super) fn of(draft: &Draft<'_>, only_renews: bool) -> Urgency {
-        match draft.renews_within {
-            Some(time_left) if only_renews => Urgency::Renewal(time_left),
-            _ if draft.is_urgent => Urgency::Urgent,
-            _ => Urgency::Ordinary {
-                has_late_renewal: has_late_renewal(draft),
-                tickets: draft.record.waiting.tickets.len().max(draft.queue.live.tickets.len()),
-                quiet_for: draft.quiet_for,
-            },
+    /// The urgency of a write that does more than renew leases.
+    pub(super) fn of(draft: &Draft<'_>) -> Urgency {
+        if draft.is_urgent {
+            return Urgency::Urgent;
         }
+        // A draft of the queue record has the tickets itself, and one of the holders' record has a view of them.
+        let tickets = draft.record.waiting.tickets.len().max(draft.queue.live.tickets.len());
+        Urgency::Ordinary { has_late_renewal: has_late_renewal(draft), tickets, quiet_for: draft.quiet_for }
     }
 
     /// Returns the pause after this many earlier conflicts. `backoff` lasts until a write of the handle succeeds.
@@ -49,11 +51,13 @@ impl Urgency {
         let longest = match self {
             // Many holders must also yield to each other, so the one whose lease ends first retries most often.
             Urgency::Renewal(time_left) => {
-                backoff.get_or_insert(Backoff::new(cycle, MAX_BACKOFF)).next_delay().min(time_left / 4)
+                let backoff = backoff.get_or_insert(Backoff::new(cycle, MAX_BACKOFF));
+                backoff.next_delay().min(time_left / 4)
             }
             Urgency::Urgent => cycle * conflicts.min(16),
             Urgency::Ordinary { has_late_renewal, tickets, quiet_for } => {
-                let longest = backoff.get_or_insert(Backoff::new(cycle * 2, MAX_BACKOFF)).next_delay();
+                let backoff = backoff.get_or_insert(Backoff::new(cycle * 2, MAX_BACKOFF));
+                let longest = backoff.next_delay();
                 let round = cycle * (tickets / 4).max(MIN_CYCLE_LIMIT) as u32;
                 if has_late_renewal {
                     (longest * 4).min(MAX_BACKOFF)
@@ -77,5 +81,6 @@ fn has_late_renewal(draft: &Draft<'_>) -> bool {
 
 /// Returns a random time below `longest`.
 pub(super) fn jittered(longest: Duration) -> Duration {
-    longest * u32::from(random_id() as u8) / 256
+    let random_byte = random_id() as u8;
+    longest * u32::from(random_byte) / 256
 }

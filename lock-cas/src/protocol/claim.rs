@@ -37,6 +37,9 @@ impl<V> Waiter<V> {
 }
 
 /// What a release has to do about the claim's ticket.
+///
+/// It becomes `InDoubt` before a write of the ticket is sent, and `Queued` when that has succeeded. A write that
+/// certainly failed restores the previous state. A grant makes it `Spent`, and a release `None` again.
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) enum TicketState {
     None,
@@ -51,18 +54,22 @@ pub(crate) enum TicketState {
 /// The first of the tickets that a waiter is held up by.
 #[derive(Clone, Copy)]
 pub(crate) struct Blocker {
+    /// The ticket's ID.
     pub(crate) ticket: u64,
+    /// The holders do not keep that ticket's waiter out.
     pub(crate) has_turn: bool,
+    /// When the waiter first saw it in that state.
     pub(crate) since: Moment,
     pub(crate) next_call: Moment,
 }
 
+/// How a refused claim waits.
 #[derive(Clone)]
 pub(crate) enum Plan<V> {
     /// Back off from a congested record.
     Yield(Duration),
     /// Watch these versions if there are any, and otherwise pause.
-    Await(Versions<V>, Duration),
+    Await { watched: Versions<V>, pause: Duration },
 }
 
 /// The versions of a name's records. One is `None` if the record does not exist, or was not read.

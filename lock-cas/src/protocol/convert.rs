@@ -9,6 +9,7 @@ use super::records::Records;
 use super::slot::Access;
 use crate::backend::Backend;
 
+/// Returns `None` if the claim has no lease, or if it would change while it has another token or is not alone.
 pub(crate) async fn convert<B: Backend>(
     records: &Arc<Records<B>>,
     claim: &Claim,
@@ -17,21 +18,25 @@ pub(crate) async fn convert<B: Backend>(
 ) -> Result<Option<Lease>> {
     let step = move |draft: &mut Draft<'_>, claim: &Claim| {
         let is_alone = draft.holders().count() == 1;
-        let Some(mut lease) = draft.lease_of(claim.holder()).cloned() else { return Ok(None) };
+        let Some(lease) = draft.lease_of(claim.holder()) else { return Ok(None) };
+        let mut lease_token = lease.token;
+        // A repeated conversion finds the lease already converted, and succeeds.
         let changes = to.is_exclusive() != lease.share.is_exclusive();
-        if changes && (lease.token != Some(token) || !is_alone) {
+        if changes && (lease_token != Some(token) || !is_alone) {
             return Ok(None);
         }
         if changes && to.is_exclusive() {
             // Readers that have left may have had greater tokens.
-            lease.token = Some(draft.next_token()?);
+            lease_token = Some(draft.next_token()?);
         }
-        if let Some(stored) = draft.lease_of(claim.holder()) {
-            (stored.share, stored.token) = (to, lease.token);
+        if let Some(lease) = draft.lease_of(claim.holder()) {
+            lease.share = to;
+            lease.token = lease_token;
         }
         // A conversion in the other direction may still be in flight.
         draft.must_write = true;
-        Ok(Some(draft.lease(claim, lease.token)))
+        Ok(Some(draft.lease(claim, lease_token)))
     };
-    Ok(records.run_for(claim, Access::Holder, step).await?.0)
+    let committed = records.run_for(claim, Access::Holder, step).await?;
+    Ok(committed.value)
 }

@@ -52,37 +52,57 @@ impl Draft<'_> {
 
     /// Returns the holder's lease. If it has one, the write becomes urgent.
     pub(crate) fn lease_of(&mut self, holder: Holder) -> Option<&mut Entry> {
-        let lease = self.record.entries.iter_mut().find(|entry| entry.kind == Kind::Lease && entry.holder == holder);
-        self.is_urgent |= lease.is_some();
-        lease
+        let lease = self.record.entries.iter_mut().find(|entry| entry.kind == Kind::Lease && entry.holder == holder)?;
+        self.is_urgent = true;
+        Some(lease)
     }
 
     /// Returns the claim's lease, unless its holder has acquired the name again since.
     pub(crate) fn own_lease(&mut self, claim: &Claim) -> Option<&mut Entry> {
-        self.lease_of(claim.holder()).filter(|entry| claim.token().is_none() || entry.token <= claim.token())
+        let lease = self.lease_of(claim.holder())?;
+        let is_newer = claim.token().is_some() && lease.token > claim.token();
+        if is_newer { None } else { Some(lease) }
     }
 
     /// Returns a new lease for the claim, without a token.
     pub(crate) fn new_lease(&self, claim: &Claim) -> Entry {
-        let (holder, info, share) = (claim.holder(), claim.info().clone(), claim.share());
-        let (granted_at, term) = (self.times.date, self.times.term(claim.ttl()));
-        Entry { kind: Kind::Lease, holder, info, share, token: None, granted_at, term, value: None }
+        Entry {
+            kind: Kind::Lease,
+            holder: claim.holder(),
+            info: claim.info().clone(),
+            share: claim.share(),
+            token: None,
+            granted_at: self.times.date,
+            term: self.times.term(claim.ttl()),
+            value: None,
+        }
     }
 
+    /// Issues a token number. The backend's floor keeps it rising after the record was deleted.
     pub(crate) fn next_token(&mut self) -> Result<u64> {
-        let exhausted = || Error::refused(ErrorKind::Protocol, "the fencing token counter is exhausted");
-        self.record.counter = self.record.counter.max(self.token_floor).checked_add(1).ok_or_else(exhausted)?;
-        Ok(self.record.counter)
+        let last = self.record.counter.max(self.token_floor);
+        let Some(next) = last.checked_add(1) else {
+            return Err(Error::refused(ErrorKind::Protocol, "the fencing token counter is exhausted"));
+        };
+        self.record.counter = next;
+        Ok(next)
     }
 
     fn entry_bytes(&self) -> usize {
-        let size = |entry: &Entry| bytes_with(&entry.info) + entry.value.as_ref().map_or(0, String::len);
-        self.record.entries.iter().map(size).sum()
+        let mut bytes = 0;
+        for entry in &self.record.entries {
+            bytes += bytes_with(&entry.info);
+            if let Some(value) = &entry.value {
+                bytes += value.len();
+            }
+        }
+        bytes
     }
 
     /// Checks that the record has room for one more entry with this encoded value.
     pub(crate) fn check_room(&self, value: Option<&str>) -> Result<()> {
-        if self.entry_bytes() + value.map_or(0, str::len) <= MAX_ENTRY_BYTES {
+        let value_bytes = value.unwrap_or_default().len();
+        if self.entry_bytes() + value_bytes <= MAX_ENTRY_BYTES {
             return Ok(());
         }
         Err(Error::invalid_config(format!(
@@ -103,15 +123,24 @@ impl Draft<'_> {
 
     pub(crate) fn held_by(&self, entry: &Entry) -> HeldBy {
         let mut by = HeldBy::default();
-        by.holder = Some(entry.holder).filter(|_| entry.kind != Kind::Rival);
+        // Another client's lease has only a placeholder for its holder.
+        if entry.kind != Kind::Rival {
+            by.holder = Some(entry.holder);
+        }
         by.info = Some(entry.info.clone());
         by.share = entry.share;
         by.value = entry.value.as_ref().and_then(|value| BASE64_STANDARD.decode(value).ok());
         by.token = entry.token.map(|number| self.token(number));
-        by.held_for =
-            entry.granted_at.zip(self.times.date).map(|(at, now)| Duration::from_millis(now.saturating_sub(at)));
-        by.remaining = entry.term.ends_at.map(|_| self.times.remaining(&entry.term));
-        (by.vacant, by.waiting) = (entry.kind == Kind::Vacant, entry.kind == Kind::Mark);
+        if let Some(granted_at) = entry.granted_at
+            && let Some(now) = self.times.date
+        {
+            by.held_for = Some(Duration::from_millis(now.saturating_sub(granted_at)));
+        }
+        if entry.term.ends_at.is_some() {
+            by.remaining = Some(self.times.remaining(&entry.term));
+        }
+        by.vacant = entry.kind == Kind::Vacant;
+        by.waiting = entry.kind == Kind::Mark;
         by
     }
 
@@ -136,5 +165,7 @@ pub(crate) fn encode_value(value: &[u8]) -> String {
 
 /// Turns a lease into an entry that only blocks the name.
 pub(crate) fn vacate(entry: &mut Entry) {
-    (entry.kind, entry.holder, entry.value) = (Kind::Vacant, Holder::fresh(), None);
+    entry.kind = Kind::Vacant;
+    entry.holder = Holder::fresh();
+    entry.value = None;
 }

@@ -29,7 +29,10 @@ pub(crate) struct Times<'a> {
 impl Times<'_> {
     /// An upper bound on the server's clock now.
     pub(crate) fn latest_date(&self) -> Option<u64> {
-        self.date.map(|date| date.saturating_add(millis(self.config.clock_resolution + self.date_age)))
+        let date = self.date?;
+        // The date is rounded down, and the server may have read its clock as soon as the call was sent.
+        let uncertainty = self.config.clock_resolution + self.date_age;
+        Some(date.saturating_add(millis(uncertainty)))
     }
 
     /// Returns a term that starts now.
@@ -40,25 +43,42 @@ impl Times<'_> {
 
     /// Returns a term that starts now, and ends no earlier than `old`.
     pub(crate) fn extended(&self, old: &Term, ttl: Duration) -> Term {
-        let new = self.term(ttl);
-        let ends_at = new.ends_at.map(|ends| ends.max(old.ends_at.unwrap_or(0)));
-        Term { beat: new.beat, ttl_ms: new.ttl_ms.max(millis(self.until_proof(old))), ends_at }
+        let mut term = self.term(ttl);
+        // Both proofs must hold for as long as they did for the old term.
+        term.ttl_ms = term.ttl_ms.max(millis(self.until_proof(old)));
+        if let Some(ends_at) = term.ends_at
+            && let Some(old_end) = old.ends_at
+        {
+            term.ends_at = Some(ends_at.max(old_end));
+        }
+        term
     }
 
     /// Returns the time until the term is proven to have ended. It is zero if it has.
     pub(crate) fn until_proof(&self, term: &Term) -> Duration {
-        self.left(term, |by_clock| by_clock.saturating_add(millis(self.config.clock_skew)))
+        let skew = millis(self.config.clock_skew);
+        let ends_at = term.ends_at.map(|ends_at| ends_at.saturating_add(skew));
+        self.left(term, ends_at)
     }
 
     /// Estimates the rest of the term, for display.
     pub(crate) fn remaining(&self, term: &Term) -> Duration {
-        self.left(term, |by_clock| by_clock.saturating_sub(millis(self.config.clock_resolution)))
+        // The stored end is an upper bound, which includes the clock's resolution.
+        let resolution = millis(self.config.clock_resolution);
+        let ends_at = term.ends_at.map(|ends_at| ends_at.saturating_sub(resolution));
+        self.left(term, ends_at)
     }
 
-    fn left(&self, term: &Term, adjust_end: impl Fn(u64) -> u64) -> Duration {
-        let watched = self.first_seen.get(&term.beat).map(|seen| self.as_of.since(*seen)).unwrap_or_default();
-        let observed = Duration::from_millis(term.ttl_ms).saturating_sub(watched);
-        let by_clock = term.ends_at.zip(self.date).map(|(ends, date)| adjust_end(ends).saturating_sub(date));
-        by_clock.map_or(observed, |left| observed.min(Duration::from_millis(left)))
+    /// The time until the term has been observed for its TTL, or until the server's clock reaches `ends_at`.
+    fn left(&self, term: &Term, ends_at: Option<u64>) -> Duration {
+        let observed_for = match self.first_seen.get(&term.beat) {
+            Some(first_seen) => self.as_of.since(*first_seen),
+            None => Duration::ZERO,
+        };
+        let by_observation = Duration::from_millis(term.ttl_ms).saturating_sub(observed_for);
+        let Some(ends_at) = ends_at else { return by_observation };
+        let Some(date) = self.date else { return by_observation };
+        let by_clock = Duration::from_millis(ends_at.saturating_sub(date));
+        by_observation.min(by_clock)
     }
 }

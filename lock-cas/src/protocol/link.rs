@@ -5,9 +5,9 @@ use std::sync::{Arc, Mutex};
 
 use futures_util::future::join;
 use lock_core::kit::locked;
-use lock_core::{Clock, ErrorKind, Realm, Result};
+use lock_core::{Clock, Error, ErrorKind, Realm, Result};
 
-use super::priority::Channel;
+use super::priority_channel::Channel;
 use super::realm;
 use super::slot::{Lane, Part, Slot};
 use super::snapshot::Snapshot;
@@ -16,6 +16,7 @@ use crate::client::{Client, Policy};
 use crate::config::CasConfig;
 use crate::layout::record::{Kind, Record, encode, unix_millis};
 
+/// How many write IDs a record keeps.
 const REMEMBERED_WRITES: usize = 32;
 
 /// One record of a name, and the means to reach it.
@@ -37,8 +38,16 @@ pub(super) struct Needs {
 
 pub(super) struct Reading<V> {
     pub(super) snapshot: Snapshot<V>,
-    /// The queue record, if the steps need it and may read it. An error fails only those steps.
-    pub(super) queue: Result<Option<Arc<Snapshot<V>>>>,
+    pub(super) queue: QueueReading<V>,
+}
+
+/// The result of reading the queue record together with the holders' record.
+pub(super) enum QueueReading<V> {
+    Read(Arc<Snapshot<V>>),
+    /// The steps do not need it, or this handle may not read it.
+    Skipped,
+    /// This fails only the steps that need the queue.
+    Failed(Error),
 }
 
 /// The reply to a write.
@@ -62,7 +71,7 @@ impl<'a, B: Backend> Link<'a, B> {
     pub(super) async fn read(&self, needs: Needs, policy: &Policy) -> Result<Reading<B::Version>> {
         let record = self.read_record(needs, policy);
         if !needs.queue || self.slot.queue_denial(self.clock.now()).is_some() {
-            return Ok(Reading { snapshot: record.await?, queue: Ok(None) });
+            return Ok(Reading { snapshot: record.await?, queue: QueueReading::Skipped });
         }
         let (snapshot, mut queue) = join(record, self.read_queue(policy)).await;
         let snapshot = snapshot?;
@@ -71,12 +80,12 @@ impl<'a, B: Backend> Link<'a, B> {
             queue = self.read_queue(policy).await;
         }
         let queue = match queue {
-            Ok(queue) => Ok(Some(queue)),
+            Ok(queue) => QueueReading::Read(queue),
             Err(error) if error.kind() == ErrorKind::Denied => {
                 self.slot.note_queue_denial(error, self.clock.now());
-                Ok(None)
+                QueueReading::Skipped
             }
-            Err(error) => Err(error),
+            Err(error) => QueueReading::Failed(error),
         };
         Ok(Reading { snapshot, queue })
     }
@@ -90,6 +99,7 @@ impl<'a, B: Backend> Link<'a, B> {
     }
 
     async fn read_key(&self, key: &str, policy: &Policy) -> Result<Snapshot<B::Version>> {
+        // Taken before the call, so that the record is known to be at least this recent.
         let sent = self.clock.now();
         let realm = locked(self.realm).clone();
         let read = self.client.read(key, policy).await?;
@@ -105,9 +115,9 @@ impl<'a, B: Backend> Link<'a, B> {
             || known == realm::unused(self.config.kind);
         if self.part == Part::Holders && may_have_changed {
             let found = if needs.realm {
-                Some(realm::load(self.client, self.config.kind, policy).await?.0)
+                Some(realm::load(self.client, self.config.kind, policy).await?.realm)
             } else {
-                realm::find(self.client, policy).await?.0
+                realm::find(self.client, policy).await?.realm
             };
             if let Some(found) = found {
                 locked(self.realm).clone_from(&found);
@@ -131,18 +141,21 @@ impl<'a, B: Backend> Link<'a, B> {
         record.writes.drain(..forgotten);
         record.writes.push(id);
         let sent = self.clock.now();
-        record.written_at = before.stamp.date.map(|date| unix_millis(date + sent.since(before.sent)));
+        // The server's clock now, extrapolated from its last reply.
+        let date_age = sent.since(before.sent);
+        record.written_at = before.stamp.date.map(|date| unix_millis(date + date_age));
+
+        // Another client's lease is reported by the backend, and is not part of the body.
         let mut stored = record.clone();
         stored.entries.retain(|entry| entry.kind != Kind::Rival);
         let update = Update { body: encode(&stored), occupancy };
         let reply = self.client.write_counted(&self.lane().key, before.version.clone(), update, policy).await?;
         self.lane().is_writable.store(true, Ordering::Relaxed);
-        Ok(match reply.written {
-            Some((version, stamp)) => {
-                Written::Applied(Box::new(Snapshot { version: Some(version), record, stamp, sent }))
-            }
-            None => Written::Conflict { was_repeated: reply.attempts > 1 },
-        })
+        let Some((version, stamp)) = reply.written else {
+            return Ok(Written::Conflict { was_repeated: reply.attempts > 1 });
+        };
+        let snapshot = Snapshot { version: Some(version), record, stamp, sent };
+        Ok(Written::Applied(Box::new(snapshot)))
     }
 }
 

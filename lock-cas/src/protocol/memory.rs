@@ -21,6 +21,7 @@ pub(super) struct Memory<V> {
     /// The pauses of steps that yield to holders. It lasts until such a step gets through.
     pub(super) backoff: Option<Backoff>,
     pub(super) priority: Priority<V>,
+    /// The record's counter, and when this process first saw that value.
     last_token: u64,
     last_token_seen: Moment,
 }
@@ -39,11 +40,25 @@ impl<V: Clone> Memory<V> {
 
     /// Notes the beats of a record and of its queue, whose replies arrived before `now`.
     pub(super) fn observe(&mut self, record: &Record, queue: Option<&Record>, now: Moment) {
-        let beats = record.terms().chain(queue.into_iter().flat_map(Record::terms)).map(|term| term.beat);
-        self.first_seen = beats.map(|beat| (beat, self.first_seen.get(&beat).copied().unwrap_or(now))).collect();
+        // The map is rebuilt, so that beats that are gone are forgotten.
+        let mut first_seen = BTreeMap::new();
+        self.note_beats(record, now, &mut first_seen);
+        if let Some(queue) = queue {
+            self.note_beats(queue, now, &mut first_seen);
+        }
+        self.first_seen = first_seen;
+
         if self.last_token != record.counter {
             self.last_token = record.counter;
             self.last_token_seen = now;
+        }
+    }
+
+    /// Adds the record's beats to `first_seen`. A beat that is already known keeps its time.
+    fn note_beats(&self, record: &Record, now: Moment, first_seen: &mut BTreeMap<u64, Moment>) {
+        for term in record.terms() {
+            let seen_at = self.first_seen.get(&term.beat).copied().unwrap_or(now);
+            first_seen.insert(term.beat, seen_at);
         }
     }
 
@@ -52,6 +67,7 @@ impl<V: Clone> Memory<V> {
         now.since(self.last_token_seen)
     }
 
+    /// Returns true if it has recent observations, which may prove that an entry has ended.
     pub(super) fn is_useful(&self, now: Moment) -> bool {
         !self.first_seen.is_empty() && self.last.as_ref().is_some_and(|last| now.since(last.sent) < MAX_IDLE)
     }

@@ -10,15 +10,14 @@
 
 use std::time::Duration;
 
-use lock_core::{Clock, Moment};
-use tokio::time::timeout;
+use lock_core::Moment;
 
 use super::backoff::jittered;
 use super::draft::Draft;
-use crate::backend::{Backend, Update};
-use crate::client::{Client, Policy};
+use super::priority_channel::{Channel, Reply, call_timeout};
+use crate::backend::Backend;
 use crate::config::CasConfig;
-use crate::layout::record::{PriorityRecord, Record, decode, encode, millis, random_id};
+use crate::layout::record::{PriorityRecord, Record, decode, millis, random_id};
 use crate::layout::term::Term;
 
 /// How long the fastest writer loses before it requests priority. Four of its round trips count towards this.
@@ -29,27 +28,26 @@ const BUSY_TIME: Duration = Duration::from_secs(3);
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// The same for a holder that writes without reading. Writes that are further apart starve nobody.
 const HOLDER_CHECK_INTERVAL: Duration = Duration::from_secs(1);
-const MIN_CALL_TIMEOUT: Duration = Duration::from_millis(500);
 /// The longest pause of the only writer that the others are waiting for.
 const MAX_HELD_PAUSE: Duration = Duration::from_millis(100);
 const MAX_REQUESTS: usize = 8;
 const MAX_REQUEST_ATTEMPTS: usize = 3;
 
-/// The priority record of one record, and the means to reach it.
-pub(super) struct Channel<'a, B> {
-    pub(super) client: &'a Client<B>,
-    pub(super) config: &'a CasConfig,
-    pub(super) clock: &'a Clock,
-    pub(super) key: &'a str,
-}
-
 /// What a handle knows about the requests for one record.
+///
+/// | state | begins with | the handle's writes |
+/// |---|---|---|
+/// | ordinary | [`reset`](Priority::reset), when a transaction gets through | wait for the requests of others |
+/// | losing | a conflict | wait for the requests of others, and back off |
+/// | held | its own request, until that ends | wait for nobody, and mark the request as served |
 pub(super) struct Priority<V> {
+    /// `None` before the first read, and while the priority record is damaged.
     seen: Option<Requests<V>>,
     /// When the handle last read the requests, or found the record idle.
     checked: Option<Moment>,
     /// The start of the first attempt in the current run of conflicts.
     losing_since: Option<Moment>,
+    /// The request that this handle has added during that run.
     own: Option<Request>,
 }
 
@@ -70,12 +68,26 @@ struct Request {
 impl Request {
     fn is_pending(&self, record: &Record, date: Option<u64>, now: Moment) -> bool {
         let is_served = record.served_requests.contains(&self.term.beat);
-        let has_ended = self.term.ends_at.zip(date).is_some_and(|(ends, date)| date > ends);
-        !is_served && !has_ended && self.is_recent(now)
+        !is_served && !self.has_ended_by(date) && self.is_recent(now)
     }
 
+    /// Returns true if the server's clock has passed its end.
+    fn has_ended_by(&self, date: Option<u64>) -> bool {
+        match (self.term.ends_at, date) {
+            (Some(ends_at), Some(date)) => date > ends_at,
+            _ => false,
+        }
+    }
+
+    /// Returns true if this process has known it for less than its TTL.
     fn is_recent(&self, now: Moment) -> bool {
         millis(now.since(self.first_seen)) < self.term.ttl_ms
+    }
+
+    fn mark_served(&self, record: &mut Record) {
+        if !record.served_requests.contains(&self.term.beat) {
+            record.served_requests.push(self.term.beat);
+        }
     }
 }
 
@@ -98,7 +110,8 @@ impl Deferral {
         if left.is_zero() {
             return None;
         }
-        Some(left.min(Duration::from_millis(request.term.ttl_ms / 20)))
+        let poll_interval = Duration::from_millis(request.term.ttl_ms / 20);
+        Some(left.min(poll_interval))
     }
 }
 
@@ -136,24 +149,25 @@ impl<V: Clone> Priority<V> {
         if let Some(age) = cached_age {
             return age < HOLDER_CHECK_INTERVAL && is_older_than(HOLDER_CHECK_INTERVAL);
         }
-        let is_recent = match draft.record.written_at.zip(draft.times.date) {
-            Some((written_at, date)) => date.saturating_sub(written_at) < millis(BUSY_TIME),
-            None => !draft.record.writes.is_empty(),
+        let is_busy = match (draft.record.written_at, draft.times.date) {
+            (Some(written_at), Some(date)) => date.saturating_sub(written_at) < millis(BUSY_TIME),
+            // Without a server clock, any record that has been written may be busy.
+            _ => !draft.record.writes.is_empty(),
         };
-        if is_recent {
+        if is_busy {
             return is_older_than(CHECK_INTERVAL);
         }
         self.checked = Some(now);
         false
     }
 
-    /// Reads the requests. A damaged record counts as absent, so it is never overwritten.
+    /// Reads the requests. A damaged record counts as having none, and is never overwritten.
     pub(super) async fn check<B: Backend<Version = V>>(&mut self, channel: &Channel<'_, B>) {
-        let limit = MIN_CALL_TIMEOUT.max(channel.client.latency() * 4);
-        let read = timeout(limit, channel.client.read(channel.key, &Policy::ADVISORY)).await;
+        let read = channel.read().await;
         let now = channel.clock.now();
+        // A failed read counts too, or the transaction would repeat it instead of writing.
         self.checked = Some(now);
-        let Ok(Ok(read)) = read else { return };
+        let Some(read) = read else { return };
         let record = match read.stored.as_ref().and_then(|stored| stored.body.as_ref()) {
             Some(body) => decode::<PriorityRecord>(channel.key, body),
             None => Ok(PriorityRecord::default()),
@@ -165,14 +179,15 @@ impl<V: Clone> Priority<V> {
     }
 
     fn note(&mut self, version: Option<V>, record: &PriorityRecord, now: Moment) {
-        let before = self.seen.take();
-        let known = before.as_ref().map_or(&[][..], |before| &before.requests[..]);
         let mut requests = Vec::new();
         for term in &record.requests {
-            let first_seen = known.iter().find(|request| request.term == *term).map_or(now, |known| known.first_seen);
+            let first_seen = match self.requests().iter().find(|request| request.term == *term) {
+                Some(known) => known.first_seen,
+                None => now,
+            };
             requests.push(Request { term: *term, first_seen });
         }
-        let unchanged_since = match before {
+        let unchanged_since = match &self.seen {
             Some(before) if before.write == record.write => before.unchanged_since,
             _ => now,
         };
@@ -180,7 +195,10 @@ impl<V: Clone> Priority<V> {
     }
 
     fn requests(&self) -> &[Request] {
-        self.seen.as_ref().map_or(&[], |seen| &seen.requests)
+        match &self.seen {
+            Some(seen) => &seen.requests,
+            None => &[],
+        }
     }
 
     /// Returns true while other writers wait for this handle.
@@ -199,10 +217,11 @@ impl<V: Clone> Priority<V> {
     pub(super) fn serve(&self, record: &mut Record, now: Moment) {
         // Without a server clock, each new process would otherwise wait for an ended request.
         let ended = self.requests().iter().filter(|request| !request.is_recent(now));
-        for request in ended.chain(&self.own) {
-            if !record.served_requests.contains(&request.term.beat) {
-                record.served_requests.push(request.term.beat);
-            }
+        for request in ended {
+            request.mark_served(record);
+        }
+        if let Some(own) = &self.own {
+            own.mark_served(record);
         }
         let forgotten = record.served_requests.len().saturating_sub(2 * MAX_REQUESTS);
         record.served_requests.drain(..forgotten);
@@ -235,10 +254,8 @@ impl<V: Clone> Priority<V> {
         if is_first_loss && loss.may_be_needless {
             return Retry::After(Duration::ZERO);
         }
-        if self.request(channel, loss, losing_since, patience).await {
-            return Retry::After(Duration::ZERO);
-        }
-        Retry::WithBackoff
+        let has_priority = self.request(channel, loss, losing_since, patience).await;
+        if has_priority { Retry::After(Duration::ZERO) } else { Retry::WithBackoff }
     }
 
     /// Adds a request unless another was added within `patience`, and returns true if it did.
@@ -260,30 +277,39 @@ impl<V: Clone> Priority<V> {
             if now.since(seen.unchanged_since) < patience && !is_overdue {
                 return false;
             }
-            let Some((record, own)) = with_new_request(seen, loss, channel.config, now) else { return false };
-            let update = Update::new(encode(&record));
-            let write = channel.client.write(channel.key, seen.version.clone(), update, &Policy::ADVISORY);
-            let Ok(Ok(written)) = timeout(MIN_CALL_TIMEOUT.max(loss.round_trip * 4), write).await else { return false };
-            if let Some((version, _)) = written {
-                self.note(Some(version), &record, channel.clock.now());
-                self.own = Some(own);
-                return true;
+            let Some(Addition { record, own }) = with_new_request(seen, loss, channel.config, now) else {
+                return false;
+            };
+            let reply = channel.write(seen.version.clone(), &record, call_timeout(loss.round_trip)).await;
+            match reply {
+                Reply::Written(version) => {
+                    self.note(Some(version), &record, channel.clock.now());
+                    self.own = Some(own);
+                    return true;
+                }
+                Reply::Conflict => {}
+                Reply::Failed => return false,
             }
         }
         false
     }
 }
 
+/// A priority record to write, and the request that it adds.
+struct Addition {
+    record: PriorityRecord,
+    own: Request,
+}
+
 /// Returns the record with the pending requests and a new one, unless it is full.
-fn with_new_request<V>(
-    seen: &Requests<V>,
-    loss: &Loss,
-    config: &CasConfig,
-    now: Moment,
-) -> Option<(PriorityRecord, Request)> {
-    let is_pending = |request: &&Request| request.is_recent(now) && !loss.served_requests.contains(&request.term.beat);
-    let mut requests: Vec<Term> = seen.requests.iter().filter(is_pending).map(|request| request.term).collect();
-    requests.retain(|term| term.ends_at.zip(loss.date).is_none_or(|(ends, date)| date <= ends));
+fn with_new_request<V>(seen: &Requests<V>, loss: &Loss, config: &CasConfig, now: Moment) -> Option<Addition> {
+    let mut requests = Vec::new();
+    for request in &seen.requests {
+        let is_served = loss.served_requests.contains(&request.term.beat);
+        if !is_served && !request.has_ended_by(loss.date) && request.is_recent(now) {
+            requests.push(request.term);
+        }
+    }
     if requests.len() >= MAX_REQUESTS {
         return None;
     }
@@ -293,5 +319,7 @@ fn with_new_request<V>(
     let ends_at = date.map(|date| date.saturating_add(millis(config.clock_resolution + ttl)));
     let term = Term { beat: random_id(), ttl_ms: millis(ttl), ends_at };
     requests.push(term);
-    Some((PriorityRecord { write: term.beat, written_at: date, requests }, Request { term, first_seen: now }))
+    let record = PriorityRecord { write: term.beat, written_at: date, requests };
+    let own = Request { term, first_seen: now };
+    Some(Addition { record, own })
 }

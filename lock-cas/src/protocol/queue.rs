@@ -24,6 +24,8 @@ use crate::layout::term::Term;
 
 pub(crate) const MAX_TICKETS: usize = 128;
 const MAX_FRONT_PAUSE: Duration = Duration::from_secs(1);
+/// Each ticket before a waiter lets it pause this much longer than the first waiter.
+const PAUSE_PER_TICKET: Duration = Duration::from_millis(100);
 const MAX_PAUSE: Duration = Duration::from_secs(5);
 /// Allows for the calls of a live waiter, before the server's clock alone declares a queue abandoned.
 const ABANDONMENT_MARGIN: Duration = Duration::from_secs(2);
@@ -35,13 +37,16 @@ const RECENT_SPENT_TICKETS: usize = 16;
 
 /// The longest pause between the polls of a waiter with this many tickets before it.
 pub(crate) fn max_pause(position: usize) -> Duration {
-    (MAX_FRONT_PAUSE + Duration::from_millis(100) * position.min(MAX_TICKETS) as u32).min(MAX_PAUSE)
+    let ahead = position.min(MAX_TICKETS) as u32;
+    let pause = MAX_FRONT_PAUSE + PAUSE_PER_TICKET * ahead;
+    pause.min(MAX_PAUSE)
 }
 
 /// How long the waiter at this position has to notice a call and answer it.
 pub(crate) fn answer_time(name: &LockName, position: usize, round_trip_ms: u64) -> Duration {
     let for_distance = Duration::from_millis(round_trip_ms).saturating_mul(ROUND_TRIPS_PER_ANSWER);
-    Contention::entry_ttl(name) + (max_pause(position) - MAX_FRONT_PAUSE) + for_distance.min(MAX_DISTANCE_ALLOWANCE)
+    let for_position = max_pause(position) - MAX_FRONT_PAUSE;
+    Contention::entry_ttl(name) + for_position + for_distance.min(MAX_DISTANCE_ALLOWANCE)
 }
 
 /// Returns true if a claim with this limit fits beside claims with these limits.
@@ -85,16 +90,24 @@ impl QueueView {
             }
         }
 
-        // Any live waiter would have written by now. This serves a process that tries once, long after they all died.
-        let last_lapse = view.lapsed.iter().filter_map(|ticket| ticket.call?.ends_at).max();
-        let last_event = last_event.max(queue.written_at).max(last_lapse);
-        let clock_error = times.config.clock_resolution + times.config.clock_skew;
-        let limit = millis(answer_time(&holders.name, MAX_TICKETS, 0) + clock_error + ABANDONMENT_MARGIN);
-        let is_quiet = times.date.zip(last_event).is_some_and(|(now, last)| now.saturating_sub(last) > limit);
-        if is_quiet && !view.turns(holders).is_empty() {
+        let last_event = last_event.max(queue.written_at);
+        if view.is_abandoned(holders, last_event, times) {
             view.spent.extend(view.live.tickets.drain(..).map(|ticket| ticket.id));
         }
         view
+    }
+
+    /// Returns true if a turn has come, and any live waiter would have written since `last_event`. This serves a
+    /// process that tries once, long after they all died.
+    fn is_abandoned(&self, holders: &Record, last_event: Option<u64>, times: &Times<'_>) -> bool {
+        let Some(now) = times.date else { return false };
+        // A lapse passes the turn on, so the next waiter's time starts there.
+        let last_lapse = self.lapsed.iter().filter_map(|ticket| ticket.call?.ends_at).max();
+        let Some(quiet_since) = last_event.max(last_lapse) else { return false };
+        let clock_error = times.config.clock_resolution + times.config.clock_skew;
+        let limit = answer_time(&holders.name, MAX_TICKETS, 0) + clock_error + ABANDONMENT_MARGIN;
+        let is_quiet = now.saturating_sub(quiet_since) > millis(limit);
+        is_quiet && !self.turns(holders).is_empty()
     }
 
     /// Returns true if a claim with this limit fits beside the holders and the first `ahead` tickets.
@@ -108,21 +121,29 @@ impl QueueView {
     /// The tickets whose turn has come.
     pub(crate) fn turns(&self, holders: &Record) -> &[Ticket] {
         let tickets = &self.live.tickets;
-        let count = (0..tickets.len()).take_while(|at| self.admits(holders, tickets[*at].share.limit(), *at)).count();
+        let mut count = 0;
+        while count < tickets.len() && self.admits(holders, tickets[count].share.limit(), count) {
+            count += 1;
+        }
         &tickets[..count]
     }
 
     /// The sort key of a ticket at the end of the queue.
     pub(crate) fn next_since(&self, times: &Times<'_>) -> u64 {
-        let after_last = self.live.tickets.last().map_or(0, |last| last.since.saturating_add(1));
+        let after_last = match self.live.tickets.last() {
+            Some(last) => last.since.saturating_add(1),
+            None => 0,
+        };
         after_last.max(times.date.unwrap_or(0))
     }
 
     /// Notes a grant in the holders' record: its ticket is spent, and so are those that it has passed.
     pub(crate) fn spend(&mut self, holders: &mut Record, position: Option<usize>) {
         if let Some(position) = position {
-            self.spent.push(self.live.tickets.remove(position).id);
+            let ticket = self.live.tickets.remove(position);
+            self.spent.push(ticket.id);
         }
+        // The list is shortened first, so that every ended ticket that is still stored stays in it.
         let forgotten = holders.spent_tickets.len().saturating_sub(RECENT_SPENT_TICKETS);
         holders.spent_tickets.drain(..forgotten);
         let ended = self.lapsed.iter().map(|ticket| ticket.id).chain(self.spent.iter().copied());
@@ -148,7 +169,8 @@ impl QueueView {
     pub(crate) fn until_lapse(&self, times: &Times<'_>, position: usize) -> Option<Duration> {
         let tickets = &self.live.tickets[..position];
         // Waiting for the end of a roll call saves a read and a write for each dead waiter.
-        let called = tickets.iter().take_while(|ticket| ticket.is_roll_call).count();
-        tickets.iter().take(called.max(1)).filter_map(|ticket| Some(times.until_proof(&ticket.call?))).max()
+        let in_roll_call = tickets.iter().take_while(|ticket| ticket.is_roll_call).count();
+        let calls = tickets.iter().take(in_roll_call.max(1)).filter_map(|ticket| ticket.call.as_ref());
+        calls.map(|call| times.until_proof(call)).max()
     }
 }

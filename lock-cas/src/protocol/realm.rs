@@ -7,6 +7,15 @@ use crate::client::{Client, Policy};
 use crate::layout::keys;
 use crate::layout::record::{RealmRecord, decode, encode};
 
+/// A create is followed by a read, which shows whose realm has won.
+const MAX_LOAD_ATTEMPTS: usize = 3;
+
+/// The result of reading the realm's record.
+pub(crate) struct Found<R> {
+    pub(crate) realm: R,
+    pub(crate) stamp: Stamp,
+}
+
 /// Returns a record with a new realm. No other body equals it.
 pub(crate) fn fresh_record(kind: &str) -> Update {
     Update::new(encode(&RealmRecord { realm: Realm::fresh(kind) }))
@@ -21,23 +30,28 @@ pub(crate) fn unused(kind: &str) -> Realm {
 fn realm_of<V>(stored: Option<&Stored<V>>) -> Result<Option<Realm>> {
     let Some(Stored { body: Some(body), id, .. }) = stored else { return Ok(None) };
     let RealmRecord { realm } = decode(keys::REALM, body)?;
-    Ok(Some(id.as_ref().map_or(realm.clone(), |id| Realm::new(format!("{realm}-{id}")))))
+    match id {
+        Some(id) => Ok(Some(Realm::new(format!("{realm}-{id}")))),
+        None => Ok(Some(realm)),
+    }
 }
 
 /// Reads the realm, if there is one.
-pub(crate) async fn find<B: Backend>(client: &Client<B>, policy: &Policy) -> Result<(Option<Realm>, Stamp)> {
+pub(crate) async fn find<B: Backend>(client: &Client<B>, policy: &Policy) -> Result<Found<Option<Realm>>> {
     let read = client.read(keys::REALM, policy).await?;
-    Ok((realm_of(read.stored.as_ref())?, read.stamp))
+    let realm = realm_of(read.stored.as_ref())?;
+    Ok(Found { realm, stamp: read.stamp })
 }
 
 /// Reads the realm, and creates it if there is none.
-pub(crate) async fn load<B: Backend>(client: &Client<B>, kind: &str, policy: &Policy) -> Result<(Realm, Stamp)> {
-    for _ in 0..3 {
+pub(crate) async fn load<B: Backend>(client: &Client<B>, kind: &str, policy: &Policy) -> Result<Found<Realm>> {
+    for _ in 0..MAX_LOAD_ATTEMPTS {
         let read = client.read(keys::REALM, policy).await?;
         if let Some(realm) = realm_of(read.stored.as_ref())? {
-            return Ok((realm, read.stamp));
+            return Ok(Found { realm, stamp: read.stamp });
         }
-        client.write(keys::REALM, read.stored.map(|stored| stored.version), fresh_record(kind), policy).await?;
+        let before = read.stored.map(|stored| stored.version);
+        client.write(keys::REALM, before, fresh_record(kind), policy).await?;
     }
     let text = "the server does not return a record that was just written; use an endpoint without a cache or replica";
     Err(Error::refused(ErrorKind::Unavailable, text))
@@ -45,6 +59,8 @@ pub(crate) async fn load<B: Backend>(client: &Client<B>, kind: &str, policy: &Po
 
 /// Replaces the realm. A conflict means that another call has just done so.
 pub(crate) async fn replace<B: Backend>(client: &Client<B>, kind: &str) -> Result<()> {
-    let before = client.read(keys::REALM, &Policy::SETUP).await?.stored.map(|stored| stored.version);
-    client.write(keys::REALM, before, fresh_record(kind), &Policy::SETUP).await.map(drop)
+    let read = client.read(keys::REALM, &Policy::SETUP).await?;
+    let before = read.stored.map(|stored| stored.version);
+    client.write(keys::REALM, before, fresh_record(kind), &Policy::SETUP).await?;
+    Ok(())
 }

@@ -9,13 +9,12 @@ use std::sync::{Arc, Mutex};
 
 use lock_core::internal::background_runtime;
 use lock_core::kit::locked;
-use lock_core::{Claim, Clock, LockName, Realm, Result, Space};
+use lock_core::{Claim, Clock, LockName, Moment, Realm, Result, Space};
 use tokio::sync::Semaphore;
 
-use super::claim::Seen;
 use super::draft::Draft;
 use super::link::Link;
-use super::slot::{Access, Part, Slot};
+use super::slot::{Access, Committed, Part, Slot};
 use super::transaction::Transaction;
 use crate::backend::Backend;
 use crate::client::{Client, interrupted};
@@ -36,8 +35,15 @@ pub(crate) struct Records<B: Backend> {
 }
 
 struct Slots<V> {
-    by_name: BTreeMap<(Space, LockName), Arc<Slot<V>>>,
+    by_name: BTreeMap<Key, Arc<Slot<V>>>,
+    /// The size above which unused slots are removed.
     sweep_at: usize,
+}
+
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Key {
+    space: Space,
+    name: LockName,
 }
 
 impl<B: Backend> Records<B> {
@@ -61,12 +67,17 @@ impl<B: Backend> Records<B> {
         space: Space,
         access: Access,
         step: impl Fn(&mut Draft<'_>) -> Result<T> + Send + Sync + 'static,
-    ) -> Result<(T, Seen<B::Version>)> {
+    ) -> Result<Committed<T, B::Version>> {
+        // Checked first, so that no step is left pending without a task to run it.
         let runtime = background_runtime()?;
         let slot = self.slot(name, space);
         let answer = slot.lane(access.part()).add(access, step);
+        // Each step starts a task, which ends at once if another one has taken the step.
         runtime.spawn(self.clone().run_pending(slot, access.part()));
-        answer.await.unwrap_or_else(|_| Err(interrupted()))
+        match answer.await {
+            Ok(result) => result,
+            Err(_) => Err(interrupted()),
+        }
     }
 
     /// As [`run`](Records::run), for the name of a claim.
@@ -75,41 +86,48 @@ impl<B: Backend> Records<B> {
         claim: &Claim,
         access: Access,
         step: impl Fn(&mut Draft<'_>, &Claim) -> Result<T> + Send + Sync + 'static,
-    ) -> Result<(T, Seen<B::Version>)> {
+    ) -> Result<Committed<T, B::Version>> {
         let owned = claim.clone();
         self.run(claim.name(), claim.share().space(), access, move |draft| step(draft, &owned)).await
     }
 
     pub(super) fn slot(&self, name: &LockName, space: Space) -> Arc<Slot<B::Version>> {
-        let (mut slots, now) = (locked(&self.slots), self.clock.now());
+        let mut slots = locked(&self.slots);
+        let now = self.clock.now();
         if slots.by_name.len() > slots.sweep_at {
-            let is_useful =
-                |slot: &Slot<_>| slot.holders.memory.try_lock().map_or(true, |memory| memory.is_useful(now));
-            slots.by_name.retain(|_, slot| Arc::strong_count(slot) > 1 || is_useful(slot));
+            slots.by_name.retain(|_, slot| is_needed(slot, now));
             slots.sweep_at = (2 * slots.by_name.len()).max(256);
         }
-        let new = || Arc::new(Slot::new(name.clone(), space, now));
-        slots.by_name.entry((space, name.clone())).or_insert_with(new).clone()
+        let key = Key { space, name: name.clone() };
+        let slot = slots.by_name.entry(key).or_insert_with(|| Arc::new(Slot::new(name.clone(), space, now)));
+        slot.clone()
     }
 
     /// Returns false if this handle may not use the claim's queue record. The first waiter that finds so warns.
     pub(super) fn may_use_queue(&self, claim: &Claim) -> bool {
         let slot = self.slot(claim.name(), claim.share().space());
         let Some(error) = slot.queue_denial(self.clock.now()) else { return true };
-        if claim.queues() && !self.has_warned_of_queue.swap(true, Ordering::Relaxed) {
+        if !claim.queues() {
+            return false;
+        }
+        let has_warned = self.has_warned_of_queue.swap(true, Ordering::Relaxed);
+        if !has_warned {
             let key = &slot.queue.key;
             tracing::warn!(name = %claim.name(), %error, "waiters are served in no order without access to {key}");
         }
         false
     }
 
+    /// Runs one transaction on this record, unless an earlier one has taken all steps.
     async fn run_pending(self: Arc<Self>, slot: Arc<Slot<B::Version>>, part: Part) {
         let lane = slot.lane(part);
+        // The lane is locked first, so that the tasks of one busy record take only one permit.
         let mut memory = lane.memory.lock().await;
         if !lane.has_pending(|_| true) {
             return;
         }
         let _permit = loop {
+            // Subscribed before the check, so that a renewal that is added in between is not missed.
             let hurry = lane.hurry.notified();
             if lane.has_pending(|access| access == Access::Renewal) {
                 break self.renewals.acquire().await;
@@ -120,8 +138,25 @@ impl<B: Backend> Records<B> {
                 () = hurry => {}
             }
         };
-        let Records { client, config, clock, realm, .. } = &*self;
-        let link = Link { client, config, clock, realm, slot: &slot, part };
+        let link = Link {
+            client: &self.client,
+            config: &self.config,
+            clock: &self.clock,
+            realm: &self.realm,
+            slot: &slot,
+            part,
+        };
         Transaction::new(link, &mut memory).run().await;
+    }
+}
+
+/// Returns true if the slot is in use, or has observations that may save a later takeover some time.
+fn is_needed<V: Clone>(slot: &Arc<Slot<V>>, now: Moment) -> bool {
+    if Arc::strong_count(slot) > 1 {
+        return true;
+    }
+    match slot.holders.memory.try_lock() {
+        Ok(memory) => memory.is_useful(now),
+        Err(_) => true,
     }
 }

@@ -16,6 +16,16 @@ use super::tickets;
 use crate::backend::Backend;
 use crate::layout::record::Kind;
 
+/// What a release must undo, as of its start.
+#[derive(Clone, Copy)]
+struct Release {
+    /// How long the name stays blocked afterwards.
+    linger: Duration,
+    /// A request of the claim may still be in flight.
+    is_in_doubt: bool,
+    ticket: TicketState,
+}
+
 pub(crate) async fn release<B: Backend>(
     records: &Arc<Records<B>>,
     claim: &Claim,
@@ -24,12 +34,13 @@ pub(crate) async fn release<B: Backend>(
     let state = ClaimState::<B::Version>::of(claim);
     let is_in_doubt = claim.is_in_doubt();
     if is_in_doubt {
+        // Set before the step is added, so that an unfinished request cannot draft a grant after it.
         state.is_withdrawn.store(true, Ordering::Release);
     }
     *locked(&state.keep_alive) = None;
     let ticket = locked(&state.waiter).ticket;
-    let (ended, left) =
-        join(end_lease(records, claim, linger, is_in_doubt, ticket), leave_queue(records, claim, ticket)).await;
+    let release = Release { linger, is_in_doubt, ticket };
+    let (ended, left) = join(end_lease(records, claim, release), leave_queue(records, claim, ticket)).await;
     let outcome = ended?;
     // A retry would report that the lease was lost. A ticket that stays behind lapses when it is called.
     if outcome != ReleaseOutcome::Held {
@@ -37,33 +48,30 @@ pub(crate) async fn release<B: Backend>(
     }
     *locked(&state.waiter) = Waiter::new(TicketState::None);
     if is_in_doubt {
+        // No request in flight can grant the claim any more.
         claim.clear_doubt();
     }
     Ok(outcome)
 }
 
 async fn leave_queue<B: Backend>(records: &Arc<Records<B>>, claim: &Claim, ticket: TicketState) -> Result<()> {
-    match ticket {
-        TicketState::Queued | TicketState::InDoubt if records.may_use_queue(claim) => {
-            tickets::leave(records, claim, ticket == TicketState::InDoubt).await
-        }
-        _ => Ok(()),
+    let may_have_ticket = matches!(ticket, TicketState::Queued | TicketState::InDoubt);
+    if !may_have_ticket || !records.may_use_queue(claim) {
+        return Ok(());
     }
+    tickets::leave(records, claim, ticket).await
 }
 
-async fn end_lease<B: Backend>(
-    records: &Arc<Records<B>>,
-    claim: &Claim,
-    linger: Duration,
-    is_in_doubt: bool,
-    ticket: TicketState,
-) -> Result<ReleaseOutcome> {
+async fn end_lease<B: Backend>(records: &Arc<Records<B>>, claim: &Claim, release: Release) -> Result<ReleaseOutcome> {
+    // Shared by the rounds of the step: an earlier round may have ended the lease that a later one does not find.
     let was_held = AtomicBool::new(false);
     let step = move |draft: &mut Draft<'_>, claim: &Claim| {
-        // A new version makes a grant that is still in flight fail.
         let may_be_granted = ClaimState::<B::Version>::of(claim).may_be_granted.load(Ordering::Acquire);
-        draft.must_write |= is_in_doubt && may_be_granted;
-        let term = draft.times.term(linger);
+        if release.is_in_doubt && may_be_granted {
+            // A new version makes a grant that is still in flight fail.
+            draft.must_write = true;
+        }
+        let term = draft.times.term(release.linger);
         let Some(lease) = draft.own_lease(claim) else {
             if draft.may_be_applied && was_held.load(Ordering::Relaxed) {
                 return Ok(ReleaseOutcome::Held);
@@ -71,19 +79,20 @@ async fn end_lease<B: Backend>(
             return Ok(ReleaseOutcome::NotHeld);
         };
         was_held.store(true, Ordering::Relaxed);
-        if linger.is_zero() {
-            draft.record.entries.retain(|entry| (entry.kind, entry.holder) != (Kind::Lease, claim.holder()));
+        if release.linger.is_zero() {
+            draft.record.entries.retain(|entry| entry.kind != Kind::Lease || entry.holder != claim.holder());
         } else {
             lease.term = term;
             vacate(lease);
         }
         // An older version may have dropped the list since the grant.
-        if let TicketState::Spent(id) = ticket
+        if let TicketState::Spent(id) = release.ticket
             && !draft.record.spent_tickets.contains(&id)
         {
             draft.record.spent_tickets.push(id);
         }
         Ok(ReleaseOutcome::Held)
     };
-    Ok(records.run_for(claim, Access::Holder, step).await?.0)
+    let committed = records.run_for(claim, Access::Holder, step).await?;
+    Ok(committed.value)
 }

@@ -11,9 +11,11 @@ use crate::backend::Backend;
 
 pub(crate) async fn read<B: Backend>(records: &Arc<Records<B>>, name: &LockName) -> Result<Option<StoredRuns>> {
     let step = |draft: &mut Draft<'_>| Ok(draft.record.runs.as_ref().map(StoredRuns::new));
-    Ok(records.run(name, Space::Locks, Access::Fresh, step).await?.0)
+    let committed = records.run(name, Space::Locks, Access::Fresh, step).await?;
+    Ok(committed.value)
 }
 
+/// Replaces the run records if they equal `before` and the `holder`, if given, has its lease. Returns true if it did.
 pub(crate) async fn replace<B: Backend>(
     records: &Arc<Records<B>>,
     name: &LockName,
@@ -21,17 +23,25 @@ pub(crate) async fn replace<B: Backend>(
     before: Option<&StoredRuns>,
     text: Option<&str>,
 ) -> Result<bool> {
-    let (holder, before, text) =
-        (holder.map(Claim::holder), before.map(|runs| runs.text.clone()), text.map(str::to_owned));
+    let holder = holder.map(Claim::holder);
+    let before = before.map(|runs| runs.text.clone());
+    let text = text.map(str::to_owned);
     let step = move |draft: &mut Draft<'_>| {
+        // An earlier round of this step may have written the text.
         if draft.may_be_applied && draft.record.runs == text && text != before {
             return Ok(true);
         }
-        let matches = draft.record.runs == before && holder.is_none_or(|holder| draft.lease_of(holder).is_some());
-        if matches {
-            draft.record.runs.clone_from(&text);
+        if draft.record.runs != before {
+            return Ok(false);
         }
-        Ok(matches)
+        if let Some(holder) = holder
+            && draft.lease_of(holder).is_none()
+        {
+            return Ok(false);
+        }
+        draft.record.runs.clone_from(&text);
+        Ok(true)
     };
-    Ok(records.run(name, Space::Locks, Access::Holder, step).await?.0)
+    let committed = records.run(name, Space::Locks, Access::Holder, step).await?;
+    Ok(committed.value)
 }

@@ -71,12 +71,18 @@ pub(super) struct Slot<V> {
     pub(super) queue: Lane<V>,
     /// The queue record, as this handle last read or wrote it.
     latest_queue: Mutex<Option<Arc<Snapshot<V>>>>,
-    /// The last refusal of access to the queue record, and its time.
-    queue_denial: Mutex<Option<(Error, Moment)>>,
+    /// The last refusal of access to the queue record.
+    queue_denial: Mutex<Option<Denial>>,
     /// The waiters whose turn has come, as of the last transaction. Those of this handle need not poll to learn it.
     turns: Mutex<Vec<Holder>>,
     /// A watch channel would wake its receivers in a random order, which no seed controls.
     turns_changed: Notify,
+}
+
+#[derive(Clone)]
+struct Denial {
+    error: Error,
+    at: Moment,
 }
 
 impl<V: Clone + Send + 'static> Slot<V> {
@@ -107,6 +113,7 @@ impl<V: Clone + Send + 'static> Slot<V> {
 
     pub(super) fn note_queue(&self, queue: Arc<Snapshot<V>>) {
         let mut latest = locked(&self.latest_queue);
+        // Both lanes read the queue, and their replies may arrive in either order.
         if latest.as_ref().is_none_or(|latest| latest.sent <= queue.sent) {
             *latest = Some(queue);
         }
@@ -114,12 +121,15 @@ impl<V: Clone + Send + 'static> Slot<V> {
 
     /// Returns the error, if this handle has recently been refused access to the queue record.
     pub(super) fn queue_denial(&self, now: Moment) -> Option<Error> {
-        let (error, denied_at) = locked(&self.queue_denial).clone()?;
-        (now.since(denied_at) < QUEUE_DENIAL_TTL).then_some(error)
+        let denial = locked(&self.queue_denial).clone()?;
+        if now.since(denial.at) >= QUEUE_DENIAL_TTL {
+            return None;
+        }
+        Some(denial.error)
     }
 
     pub(super) fn note_queue_denial(&self, error: Error, now: Moment) {
-        *locked(&self.queue_denial) = Some((error, now));
+        *locked(&self.queue_denial) = Some(Denial { error, at: now });
         *locked(&self.latest_queue) = None;
     }
 
@@ -128,8 +138,10 @@ impl<V: Clone + Send + 'static> Slot<V> {
         self.turns_changed.notify_waiters();
     }
 
+    /// Completes when a transaction of this handle has shown that the holder's turn has come.
     pub(super) async fn turn_of(&self, holder: Holder) {
         loop {
+            // Subscribed before the check, so that a change in between is not missed.
             let changed = self.turns_changed.notified();
             if locked(&self.turns).contains(&holder) {
                 return;
@@ -170,9 +182,11 @@ impl<V: Clone + Send + 'static> Lane<V> {
         &self,
         access: Access,
         step: impl Fn(&mut Draft<'_>) -> Result<T> + Send + Sync + 'static,
-    ) -> oneshot::Receiver<Result<(T, Seen<V>)>> {
+    ) -> oneshot::Receiver<Result<Committed<T, V>>> {
         let (reply, answer) = oneshot::channel();
-        locked(&self.pending).push(Box::new(Call { access, step, result: Err(interrupted()), reply }));
+        let call = Call { access, step, result: Err(interrupted()), reply };
+        // Added before the notification, so that a transaction that wakes finds it.
+        locked(&self.pending).push(Box::new(call));
         if access.is_for_holder() {
             self.hurry.notify_waiters();
         }
@@ -184,7 +198,16 @@ impl<V: Clone + Send + 'static> Lane<V> {
     }
 }
 
+/// What a step returned in the last round of a transaction that succeeded.
+pub(crate) struct Committed<T, V> {
+    pub(crate) value: T,
+    pub(crate) seen: Seen<V>,
+}
+
 /// A step and its caller.
+///
+/// It is pending in its lane until a transaction takes it. It is then applied once per round, and finished once. It may
+/// be dropped at any point after its caller has abandoned it.
 pub(super) trait Step<V>: Send + Sync {
     fn access(&self) -> Access;
     fn is_abandoned(&self) -> bool;
@@ -196,8 +219,9 @@ pub(super) trait Step<V>: Send + Sync {
 struct Call<F, T, V> {
     access: Access,
     step: F,
+    /// The result of the latest round.
     result: Result<T>,
-    reply: oneshot::Sender<Result<(T, Seen<V>)>>,
+    reply: oneshot::Sender<Result<Committed<T, V>>>,
 }
 
 impl<F: Fn(&mut Draft<'_>) -> Result<T> + Send + Sync, T: Send + Sync, V: Send> Step<V> for Call<F, T, V> {
@@ -215,6 +239,12 @@ impl<F: Fn(&mut Draft<'_>) -> Result<T> + Send + Sync, T: Send + Sync, V: Send> 
 
     fn finish(self: Box<Self>, committed: Result<Seen<V>>) {
         let Call { result, reply, .. } = *self;
-        let _ = reply.send(committed.and_then(|seen| Ok((result?, seen))));
+        // The transaction's error comes first, because the step's result may belong to a round that was not committed.
+        let answer = match committed {
+            Ok(seen) => result.map(|value| Committed { value, seen }),
+            Err(error) => Err(error),
+        };
+        // The caller may have abandoned the step meanwhile.
+        let _ = reply.send(answer);
     }
 }

@@ -25,6 +25,7 @@ pub(super) struct Snapshot<V> {
 }
 
 impl<V> Snapshot<V> {
+    /// Parses a reply. A record that is missing or has no body counts as an empty one of this name and realm.
     pub(super) fn decode(
         key: &str,
         name: &LockName,
@@ -51,16 +52,17 @@ impl<V> Snapshot<V> {
                 embedded_queue: None,
             },
         };
-        if (&record.name, record.space) != (name, space) {
+        if record.name != *name || record.space != space {
             return Err(foreign(key));
         }
-        let version = stored.map(|stored| {
-            if stored.is_superseded || stored.rival.is_some() {
-                record.entries = stored.rival.into_iter().map(rival_entry).collect();
-            }
-            stored.version
-        });
-        Ok(Snapshot { version, record, stamp, sent })
+        let Some(stored) = stored else { return Ok(Snapshot { version: None, record, stamp, sent }) };
+        // Once another lock client has taken the record, the entries in its body are void.
+        if let Some(rival) = stored.rival {
+            record.entries = vec![rival_entry(rival)];
+        } else if stored.is_superseded {
+            record.entries.clear();
+        }
+        Ok(Snapshot { version: Some(stored.version), record, stamp, sent })
     }
 
     /// Returns a draft without the entries that had ended at `as_of`, and with a view of the queue if one is given.
@@ -76,6 +78,7 @@ impl<V> Snapshot<V> {
         let times = Times { config, first_seen, as_of, date, date_age: now.since(self.sent) };
         let has_ended = |term: &Term| times.until_proof(term).is_zero();
         let mut record = self.record.clone();
+        // Found before the ended entries are dropped, because a waiter's turn may have begun with their expiry.
         let last_expiry = record.terms().filter(|term| has_ended(term)).filter_map(|term| term.ends_at).max();
         record.entries.retain(|entry| !has_ended(&entry.term));
         record.waiting.evicted.retain(|evicted| !has_ended(&evicted.term));

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use lock_core::{Claim, Holder, LockName, Result, Space};
 
-use super::claim::Seen;
+use super::claim::TicketState;
 use super::draft::{Draft, MAX_ENTRY_BYTES, bytes_with};
 use super::queue::{MAX_TICKETS, answer_time};
 use super::records::Records;
-use super::slot::Access;
+use super::slot::{Access, Committed};
 use crate::backend::Backend;
 use crate::layout::queue::{Evicted, Queue, Ticket};
 
@@ -51,16 +51,19 @@ pub(super) async fn change<B: Backend>(
     claim: &Claim,
     change: Change,
     quiet_for: Duration,
-) -> Result<(Changed, Seen<B::Version>)> {
+) -> Result<Committed<Changed, B::Version>> {
     let access = if change.own.is_some() { Access::Enqueue } else { Access::Call };
     let step = move |draft: &mut Draft<'_>, claim: &Claim| {
         draft.quiet_for = quiet_for;
         let position = draft.record.waiting.find(claim.holder());
-        match (&change.own, draft.yield_for) {
-            // Calls are not worth a race. Whoever has won it, or the next request, makes them.
-            (None, _) if draft.is_contended => return Ok(Changed::Done { position }),
-            (Some(_), Some(pause)) if position.is_none() => return Ok(Changed::Yielded(pause)),
-            _ => {}
+        // Calls are not worth a race. Whoever has won it, or the next request, makes them.
+        if change.own.is_none() && draft.is_contended {
+            return Ok(Changed::Done { position });
+        }
+        // Only a newcomer yields. A waiter that has been called must answer in time.
+        let is_newcomer = change.own.is_some() && position.is_none();
+        if is_newcomer && let Some(pause) = draft.yield_for {
+            return Ok(Changed::Yielded(pause));
         }
         apply(draft, &change);
         Ok(Changed::Done { position: draft.record.waiting.find(claim.holder()) })
@@ -74,18 +77,22 @@ fn apply(draft: &mut Draft<'_>, change: &Change) {
     // A lapsed ticket that differs from the stored one has been answered since.
     let has_lapsed = |ticket: &Ticket| change.lapsed.contains(ticket);
     let is_own = |ticket: &Ticket| change.own.as_ref().is_some_and(|own| own.holder == ticket.holder);
+    // Decided before the lapsed tickets are dropped.
     let needs_roll_call =
         queue.tickets.iter().any(|ticket| has_lapsed(ticket) && !ticket.is_roll_call && !is_own(ticket));
     queue.tickets.retain(|ticket| !has_lapsed(ticket) && !change.spent.contains(&ticket.id));
 
     for (position, ticket) in queue.tickets.iter_mut().enumerate() {
         if is_own(ticket) {
-            // The ticket lapses if this answer is late.
-            draft.is_urgent |= ticket.call.is_some();
+            if ticket.call.is_some() {
+                // The ticket lapses if this answer is late.
+                draft.is_urgent = true;
+            }
             ticket.call = None;
             ticket.is_roll_call = false;
         } else if ticket.call.is_none() && (needs_roll_call || change.calls.contains(&ticket.id)) {
-            ticket.call = Some(draft.times.term(answer_time(&record.name, position, ticket.round_trip_ms)));
+            let time_to_answer = answer_time(&record.name, position, ticket.round_trip_ms);
+            ticket.call = Some(draft.times.term(time_to_answer));
             ticket.is_roll_call = needs_roll_call;
         }
     }
@@ -115,14 +122,16 @@ pub(super) fn insert(queue: &mut Queue, ticket: Ticket) {
     queue.tickets.truncate(room);
 }
 
-/// Removes the claim's ticket and eviction marker. If `is_in_doubt`, a write of the ticket may still be in flight.
-pub(super) async fn leave<B: Backend>(records: &Arc<Records<B>>, claim: &Claim, is_in_doubt: bool) -> Result<()> {
+/// Removes the claim's ticket and eviction marker.
+pub(super) async fn leave<B: Backend>(records: &Arc<Records<B>>, claim: &Claim, state: TicketState) -> Result<()> {
     let step = move |draft: &mut Draft<'_>, claim: &Claim| {
         let queue = &mut draft.record.waiting;
         queue.tickets.retain(|ticket| ticket.holder != claim.holder());
         queue.evicted.retain(|evicted| evicted.holder != claim.holder());
-        // A new version makes that write fail.
-        draft.must_write |= is_in_doubt;
+        if state == TicketState::InDoubt {
+            // A new version makes a write of the ticket that is still in flight fail.
+            draft.must_write = true;
+        }
         draft.is_urgent = true;
         Ok(())
     };
@@ -139,12 +148,18 @@ pub(crate) async fn evict<B: Backend>(
 ) -> Result<bool> {
     let step = move |draft: &mut Draft<'_>| {
         let queue = &mut draft.record.waiting;
-        let Some(position) = queue.find(holder) else { return Ok(draft.may_be_applied) };
-        let since = queue.tickets.remove(position).since;
+        let Some(position) = queue.find(holder) else {
+            // An earlier round of this step may have removed it.
+            return Ok(draft.may_be_applied);
+        };
+        let ticket = queue.tickets.remove(position);
+        let marker = Evicted { holder, since: ticket.since, term: draft.times.term(EVICTION_TTL) };
+        // The newest marker comes first, so a full list drops the oldest.
         queue.evicted.truncate(MAX_TICKETS - 1);
-        queue.evicted.insert(0, Evicted { holder, since, term: draft.times.term(EVICTION_TTL) });
+        queue.evicted.insert(0, marker);
         draft.is_urgent = true;
         Ok(true)
     };
-    Ok(records.run(name, space, Access::Dequeue, step).await?.0)
+    let committed = records.run(name, space, Access::Dequeue, step).await?;
+    Ok(committed.value)
 }

@@ -3,7 +3,7 @@
 use std::pin::pin;
 use std::time::Duration;
 
-use futures_util::future::select;
+use futures_util::future::{Either, select};
 use lock_core::internal::QueuePoll;
 use lock_core::kit::locked;
 use lock_core::{Claim, LockName, PollInterval, Space};
@@ -17,16 +17,22 @@ use crate::config::CasConfig;
 /// Every write wakes every watcher, so only the first waiter watches, and the one that passes it if it is dead.
 const WATCHERS: usize = 2;
 
-/// Decides how a waiter with `position` tickets before it waits for a change of these versions.
-pub(super) fn plan<V>(config: &CasConfig, poll: &mut QueuePoll, position: usize, versions: Versions<V>) -> Plan<V> {
-    let shortest = config.poll_interval.after(Duration::ZERO);
-    let longest = config.poll_interval.after(Duration::MAX);
-    // The lock is idle until the first waiter polls, so waiters start faster than observers.
-    let pause = poll.next_pause(position as u32, PollInterval::new(shortest / 5, longest));
-    let watched = if position < WATCHERS { versions } else { Versions { holders: None, queue: None } };
-    Plan::Await(watched, pause.min(queue::max_pause(position)))
+/// The first pause of a waiter. The lock is idle until the first waiter polls, so waiters start faster than observers.
+pub(super) fn shortest_pause(config: &CasConfig) -> Duration {
+    config.poll_interval.after(Duration::ZERO) / 5
 }
 
+/// Decides how a waiter with `position` tickets before it waits for a change of these versions.
+pub(super) fn plan<V>(config: &CasConfig, poll: &mut QueuePoll, position: usize, versions: Versions<V>) -> Plan<V> {
+    let longest = config.poll_interval.after(Duration::MAX);
+    let interval = PollInterval::new(shortest_pause(config), longest);
+    // A waiter that slept longer could miss a call of its ticket.
+    let pause = poll.next_pause(position as u32, interval).min(queue::max_pause(position));
+    let watched = if position < WATCHERS { versions } else { Versions { holders: None, queue: None } };
+    Plan::Await { watched, pause }
+}
+
+/// Waits as the claim's last refusal has planned.
 pub(crate) async fn wait<B: Backend>(records: &Records<B>, claim: &Claim) {
     let name = claim.name();
     let space = claim.share().space();
@@ -34,12 +40,12 @@ pub(crate) async fn wait<B: Backend>(records: &Records<B>, claim: &Claim) {
     match plan {
         None => {}
         Some(Plan::Yield(pause)) => sleep(records, pause).await,
-        Some(Plan::Await(versions, pause)) => {
+        Some(Plan::Await { watched, pause }) => {
             let slot = records.slot(name, space);
             tokio::select! {
                 biased;
                 () = slot.turn_of(claim.holder()) => {}
-                () = changed(records, name, space, versions, pause) => {}
+                () = changed(records, name, space, watched, pause) => {}
             }
         }
     }
@@ -61,7 +67,9 @@ pub(crate) async fn changed<B: Backend>(
         let has_changed = match versions.queue {
             Some(version) => {
                 let queue = pin!(records.client.watch(slot.queue.key.clone(), version));
-                select(holders, queue).await.factor_first().0
+                match select(holders, queue).await {
+                    Either::Left((has_changed, _)) | Either::Right((has_changed, _)) => has_changed,
+                }
             }
             None => holders.await,
         };

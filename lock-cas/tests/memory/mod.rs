@@ -133,9 +133,10 @@ impl Memory {
 
     async fn arrive(&self) -> Result<()> {
         let latency = self.state().latency;
-        match latency.is_zero() {
-            true => tokio::task::yield_now().await,
-            false => tokio::time::sleep(latency).await,
+        if latency.is_zero() {
+            tokio::task::yield_now().await;
+        } else {
+            tokio::time::sleep(latency).await;
         }
         let outage = self.state().outage.clone().filter(|(_, until)| Instant::now() < *until);
         outage.map_or(Ok(()), |(error, _)| Err(error))

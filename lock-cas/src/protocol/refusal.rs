@@ -1,0 +1,211 @@
+//! [`Refusal`]: what a request does when it cannot be granted.
+//!
+//! [`refuse`] runs in the transaction on the holders' record, and only plans a change of the queue. [`update_queue`]
+//! then writes that change in a second transaction, and decides how the claim waits.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use lock_core::kit::locked;
+use lock_core::{Claim, Contention, HeldBy};
+
+use super::claim::{Blocker, ClaimState, Plan, Seen, TicketState, Waiter};
+use super::draft::Draft;
+use super::records::Records;
+use super::tickets::{self, Change, Changed};
+use super::{queue, wait};
+use crate::backend::Backend;
+use crate::layout::queue::Ticket;
+use crate::layout::record::{Entry, Kind, millis, random_id};
+
+/// The longest time for which a waiter relies on a watch, whose connection may be dead.
+const MAX_RETRY_AFTER: Duration = Duration::from_secs(10);
+/// How long a waiter is held up by a ticket before it calls it, so that an ordinary handover needs no call.
+const MIN_CALL_DELAY: Duration = Duration::from_millis(500);
+/// A waiter that keeps answering is called less and less often, down to this interval.
+const MAX_CALL_DELAY: Duration = Duration::from_secs(4);
+
+pub(super) struct Refusal {
+    held: Contention,
+    holder_count: usize,
+    /// The number of tickets before the claim.
+    position: usize,
+    change: Change,
+}
+
+/// What a refused claim reports, and how it waits.
+pub(super) struct Wait<V> {
+    pub(super) held: Contention,
+    pub(super) plan: Plan<V>,
+}
+
+/// Writes the queue record if the refusal needs it, and decides how the claim waits.
+///
+/// The refusal stands even if that write fails. The claim then waits without a ticket, and its next request retries.
+pub(super) async fn update_queue<B: Backend>(
+    records: &Arc<Records<B>>,
+    claim: &Claim,
+    refusal: Refusal,
+    seen: Seen<B::Version>,
+) -> Wait<B::Version> {
+    let Refusal { mut held, holder_count, mut position, change } = refusal;
+    let mut versions = seen.versions;
+    let waiter = &ClaimState::<B::Version>::of(claim).waiter;
+    if change.is_needed() && records.may_use_queue(claim) {
+        let writes_ticket = change.own.is_some();
+        let affects_others = change.affects_others();
+        let ticket_before = locked(waiter).ticket;
+        if writes_ticket {
+            // Set before the write, so that a release removes the ticket even if this future is dropped.
+            locked(waiter).ticket = TicketState::InDoubt;
+        }
+        match tickets::change(records, claim, change, seen.quiet_for).await {
+            Ok(committed) => {
+                if writes_ticket {
+                    locked(waiter).ticket = TicketState::Queued;
+                }
+                let stored_position = match committed.value {
+                    Changed::Done { position: stored } => stored.unwrap_or(position),
+                    Changed::Yielded(pause) => {
+                        held.retry_after = pause;
+                        return Wait { held, plan: Plan::Yield(pause) };
+                    }
+                };
+                // Only a new read starts the observation of a call, or shows whether the claim's turn has come.
+                if affects_others || stored_position < position {
+                    held.retry_after = held.retry_after.min(wait::shortest_pause(&records.config));
+                }
+                position = stored_position;
+                versions.queue = committed.seen.versions.queue;
+            }
+            Err(error) => {
+                if !error.may_have_taken_effect() {
+                    locked(waiter).ticket = ticket_before;
+                }
+                tracing::debug!(name = %claim.name(), %error, "cannot update the queue");
+                held.retry_after = held.retry_after.min(queue::max_pause(0));
+            }
+        }
+    }
+    if claim.queues() {
+        held.by.ahead = Some((holder_count + position) as u32);
+    }
+    let plan = wait::plan(&records.config, &mut locked(waiter).poll, position, versions);
+    Wait { held, plan }
+}
+
+/// Refuses a claim with `position` tickets before it, and plans the change of the queue.
+pub(super) fn refuse<V>(
+    draft: &mut Draft<'_>,
+    claim: &Claim,
+    waiter: &mut Waiter<V>,
+    position: usize,
+    round_trip: Duration,
+) -> Refusal {
+    let by = obstacle(draft, claim.share().limit(), position);
+    let own = match waiter.since {
+        Some(since) => ticket_to_write(draft, claim, since, round_trip),
+        None => None,
+    };
+    let mut change =
+        Change { own, calls: Vec::new(), lapsed: draft.queue.lapsed.clone(), spent: draft.queue.spent.clone() };
+    let mut retry_after = retry_after(draft, claim, position);
+
+    let blockers = blockers(draft, claim, position);
+    let uncalled: Vec<u64> = blockers.iter().filter(|ticket| ticket.call.is_none()).map(|ticket| ticket.id).collect();
+    let until_call = until_call(draft, waiter, blockers.first());
+    // A try has no later chance, and a call is free for a claim that writes its ticket anyway.
+    if !claim.queues() || change.own.is_some() || until_call.is_zero() {
+        change.calls = uncalled;
+    } else if !uncalled.is_empty() {
+        retry_after = retry_after.min(until_call);
+    }
+    let held = Contention::new(by, retry_after);
+    Refusal { held, holder_count: draft.holders().count(), position, change }
+}
+
+/// Returns the claim's ticket if it has been called, or if it is missing and the queue has room.
+fn ticket_to_write(draft: &mut Draft<'_>, claim: &Claim, since: u64, round_trip: Duration) -> Option<Ticket> {
+    let queue = &mut draft.queue.live;
+    let ticket = Ticket {
+        id: random_id(),
+        holder: claim.holder(),
+        info: claim.info().clone(),
+        share: claim.share(),
+        since,
+        round_trip_ms: millis(round_trip),
+        call: None,
+        is_roll_call: false,
+    };
+    let is_needed = match queue.find(claim.holder()) {
+        Some(at) => queue.tickets[at].call.is_some(),
+        None => {
+            // Later steps of this transaction then queue behind it.
+            tickets::insert(queue, ticket.clone());
+            queue.find(claim.holder()).is_some()
+        }
+    };
+    if is_needed { Some(ticket) } else { None }
+}
+
+/// The tickets before this position that would block the claim for nothing if their waiters were dead.
+fn blockers<'a>(draft: &'a Draft<'_>, claim: &Claim, position: usize) -> &'a [Ticket] {
+    let turns = draft.queue.turns(&draft.record).len();
+    let is_blocked_only_by_tickets = draft.queue.admits(&draft.record, claim.share().limit(), 0);
+    let count = if is_blocked_only_by_tickets { turns.max(1) } else { turns };
+    &draft.queue.live.tickets[..count.min(position)]
+}
+
+/// Notes the first blocking ticket, and returns the time until the waiter should call it.
+fn until_call<V>(draft: &Draft<'_>, waiter: &mut Waiter<V>, first: Option<&Ticket>) -> Duration {
+    let Some(ticket) = first else {
+        waiter.blocker = None;
+        return MAX_CALL_DELAY;
+    };
+    let now = draft.times.as_of;
+    let has_turn = draft.queue.admits(&draft.record, ticket.share.limit(), 0);
+    let mut blocker = match waiter.blocker {
+        Some(known) if known.ticket == ticket.id && known.has_turn == has_turn => known,
+        _ => Blocker { ticket: ticket.id, has_turn, since: now, next_call: now.after(MIN_CALL_DELAY) },
+    };
+    if ticket.call.is_some() {
+        let blocked_for = now.since(blocker.since);
+        blocker.next_call = now.after(blocked_for.clamp(MIN_CALL_DELAY, MAX_CALL_DELAY));
+    }
+    waiter.blocker = Some(blocker);
+    blocker.next_call.since(now)
+}
+
+/// Describes a holder if the holders alone keep the claim out, and otherwise a waiter.
+pub(super) fn obstacle(draft: &Draft<'_>, limit: u32, position: usize) -> HeldBy {
+    let is_held = !queue::fits(limit, draft.holders().map(|entry| entry.share.limit()));
+    let is_blocking = |entry: &&Entry| match entry.kind {
+        Kind::Mark => !is_held && entry.share.limit() < limit,
+        _ => is_held,
+    };
+    if let Some(entry) = draft.record.entries.iter().find(is_blocking) {
+        return draft.held_by(entry);
+    }
+    let strictest = (0..position).min_by_key(|at| draft.queue.live.tickets[*at].share.limit());
+    let mut by = match strictest {
+        Some(at) => draft.waiter_at(at),
+        None => HeldBy::default(),
+    };
+    by.waiting = true;
+    by.ahead = None;
+    by
+}
+
+/// The time until an obstacle may have ended without a write.
+fn retry_after(draft: &Draft<'_>, claim: &Claim, position: usize) -> Duration {
+    let mut earliest = MAX_RETRY_AFTER;
+    for entry in &draft.record.entries {
+        if entry.holder != claim.holder() {
+            earliest = earliest.min(draft.times.until_proof(&entry.term));
+        }
+    }
+    if let Some(until_lapse) = draft.queue.until_lapse(&draft.times, position) {
+        earliest = earliest.min(until_lapse);
+    }
+    earliest
+}

@@ -1,0 +1,78 @@
+//! Applies the steps of a transaction to a draft, and decides whether to write it now.
+
+use super::{Base, MAX_STEPS, Next, Transaction, Write};
+use crate::backend::Backend;
+use crate::layout::record::random_id;
+use crate::protocol::backoff::Urgency;
+use crate::protocol::slot::Access;
+
+impl<B: Backend> Transaction<'_, B> {
+    /// Applies the steps to the base.
+    pub(super) fn draft(&mut self, base: &Base<B::Version>) -> Next {
+        let now = self.link.clock.now();
+        let snapshot = &base.snapshot;
+        self.observe(&snapshot.record, now);
+        // A cached record leads only to a write, whose success proves that it was still current.
+        let as_of = if base.is_cached { now } else { snapshot.sent };
+        let mut draft = snapshot.draft(self.link.config, &self.memory.first_seen, self.queue.as_deref(), as_of, now);
+        draft.quiet_for = self.memory.quiet_for(now);
+        draft.yield_for = self.yield_for;
+        draft.may_be_applied = self.may_be_applied;
+        draft.is_contended = self.conflicts > 0 || self.deferral.is_some();
+
+        let before = draft.record.clone();
+        for step in &mut self.steps {
+            step.apply(&mut draft);
+        }
+        if self.memory.priority.is_held(now) {
+            // The other writers wait for this write, even if the steps no longer need it.
+            draft.must_write = true;
+        }
+        let is_forced = draft.must_write && snapshot.version.is_some();
+        if draft.record == before && !is_forced {
+            return Next::Nothing;
+        }
+
+        let priority = &mut self.memory.priority;
+        if !priority.is_held(now) {
+            // A transaction defers only once, so that later requests cannot starve it.
+            if self.deferral.is_none() {
+                let cached_age = if base.is_cached { Some(now.since(snapshot.sent)) } else { None };
+                if priority.needs_check(&draft, cached_age, now) {
+                    return Next::CheckPriority;
+                }
+                self.deferral = priority.defer(&draft, now);
+            }
+            if let Some(deferral) = &self.deferral
+                && let Some(pause) = deferral.next_pause(&draft, now)
+            {
+                return Next::Defer(pause);
+            }
+        }
+        priority.serve(&mut draft.record, now);
+        debug_assert!(self.steps.len() <= MAX_STEPS, "a write could issue more tokens than the backend allows for");
+
+        // A beat that was not observed above was started by one of the steps.
+        let mut beats = Vec::new();
+        for entry in &draft.record.entries {
+            if !self.memory.first_seen.contains_key(&entry.term.beat) {
+                beats.push(entry.term.beat);
+            }
+        }
+        let only_renews = self.steps.iter().all(|step| step.access() == Access::Renewal);
+        let urgency = match draft.renews_within {
+            Some(time_left) if only_renews => Urgency::Renewal(time_left),
+            _ => Urgency::of(&draft),
+        };
+        Next::Write(Box::new(Write {
+            id: random_id(),
+            occupancy: draft.occupancy(),
+            urgency,
+            renews_within: draft.renews_within,
+            beats,
+            latest_date: draft.times.latest_date(),
+            drafted: now,
+            record: draft.record,
+        }))
+    }
+}

@@ -1,0 +1,257 @@
+//! [`Transaction`]: applies a lane's pending steps to its record with compare-and-swap.
+//!
+//! A transaction repeats rounds of these phases, until a write is applied or none is needed:
+//!
+//! | file | phase |
+//! |---|---|
+//! | `read` | reads the record, and lets pending steps join |
+//! | `decide` | applies the steps to a draft, which then needs no write, waits for a writer with priority, or is sent |
+//! | `send` | sends the write until it is applied or the record has changed |
+//! | `clock_step` | corrects an applied write if the server's clock has stepped forward |
+//!
+//! The steps run again only when the last write can no longer be applied. At most one write of a transaction is
+//! therefore in doubt, and the results of the steps always belong to it.
+
+mod clock_step;
+mod decide;
+mod read;
+mod send;
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use lock_core::kit::locked;
+use lock_core::{Error, ErrorKind, Moment, Result};
+
+use super::backoff::{Urgency, jittered};
+use super::claim::{Seen, Versions};
+use super::link::Link;
+use super::memory::Memory;
+use super::priority::Deferral;
+use super::slot::{Access, Part, Step};
+use super::snapshot::Snapshot;
+use crate::backend::{Backend, MAX_TOKENS_PER_WRITE, Occupancy};
+use crate::client::{Policy, as_outage, in_doubt};
+use crate::layout::record::Record;
+
+const MAX_CONFLICTS: u32 = 32;
+/// Each step issues one token at most.
+const MAX_STEPS: usize = MAX_TOKENS_PER_WRITE as usize;
+/// A refusal of access that has lasted longer is reported as such to every step.
+const MAX_BRIEF_DENIAL: Duration = Duration::from_secs(30);
+
+pub(super) struct Transaction<'a, B: Backend> {
+    link: Link<'a, B>,
+    memory: &'a mut Memory<B::Version>,
+    steps: Vec<Box<dyn Step<B::Version>>>,
+    started: Moment,
+    /// The queue record that was read together with the holders' record.
+    queue: Option<Arc<Snapshot<B::Version>>>,
+    conflicts: u32,
+    deferral: Option<Deferral>,
+    /// See the fields of [`Draft`](super::draft::Draft) with these names.
+    yield_for: Option<Duration>,
+    may_be_applied: bool,
+    /// A write has had a reply. Even if that was a refusal, a retry or a proxy may have sent it twice.
+    has_written: bool,
+}
+
+/// The record from which a round starts.
+struct Base<V> {
+    snapshot: Snapshot<V>,
+    /// The record is as this handle left it. Only a successful write proves that it is still current.
+    is_cached: bool,
+}
+
+/// A drafted write.
+struct Write {
+    id: u64,
+    record: Record,
+    occupancy: Occupancy,
+    urgency: Urgency,
+    renews_within: Option<Duration>,
+    /// The beats of the entries whose terms it starts.
+    beats: Vec<u64>,
+    /// Those terms assume that the server's clock was at most this at `drafted`.
+    latest_date: Option<u64>,
+    drafted: Moment,
+}
+
+/// What a draft needs next.
+enum Next {
+    Nothing,
+    /// The requests for priority must be read first.
+    CheckPriority,
+    /// Another writer has priority, so the record is read again after this pause.
+    Defer(Duration),
+    Write(Box<Write>),
+}
+
+/// The result of sending a write.
+enum Round<V> {
+    Committed(Snapshot<V>),
+    /// The record has changed, and the steps must run again.
+    Again(Base<V>),
+}
+
+impl<'a, B: Backend> Transaction<'a, B> {
+    pub(super) fn new(link: Link<'a, B>, memory: &'a mut Memory<B::Version>) -> Transaction<'a, B> {
+        Transaction {
+            started: link.clock.now(),
+            link,
+            memory,
+            steps: Vec::new(),
+            queue: None,
+            conflicts: 0,
+            deferral: None,
+            yield_for: None,
+            may_be_applied: false,
+            has_written: false,
+        }
+    }
+
+    /// Commits the pending steps, and gives each its result.
+    pub(super) async fn run(mut self) {
+        locked(&self.link.lane().pending).retain(|step| !step.is_abandoned());
+        self.take_pending(usize::MAX);
+        if self.steps.is_empty() {
+            return;
+        }
+        let committed = match self.commit().await {
+            Ok(snapshot) => Ok(self.keep(snapshot)),
+            Err(error) => Err(self.failure(error)),
+        };
+        for step in self.steps {
+            step.finish(committed.clone());
+        }
+    }
+
+    /// Applies the steps until a write succeeds or none is needed, and returns the resulting record.
+    async fn commit(&mut self) -> Result<Snapshot<B::Version>> {
+        let mut base = match self.known_base() {
+            Some(base) => base,
+            None => self.read().await?,
+        };
+        loop {
+            base = match self.draft(&base) {
+                // Without a write, nothing proves that a cached record is current.
+                Next::Nothing if base.is_cached => self.read().await?,
+                Next::Nothing => return Ok(base.snapshot),
+                Next::CheckPriority => {
+                    self.memory.priority.check(&self.link.priority_channel()).await;
+                    base
+                }
+                Next::Defer(pause) => {
+                    self.pause(pause / 2 + jittered(pause / 2), Access::is_for_holder).await;
+                    self.read().await?
+                }
+                Next::Write(_) if self.conflicts >= MAX_CONFLICTS => return Err(self.congested()),
+                Next::Write(_) if self.link.part == Part::Holders && base.snapshot.version.is_none() => {
+                    self.create(&base.snapshot).await?
+                }
+                Next::Write(write) => match self.send(base, &write).await? {
+                    Round::Committed(snapshot) => return self.check_clock(snapshot, &write).await,
+                    Round::Again(base) => base,
+                },
+            };
+        }
+    }
+
+    fn observe(&mut self, record: &Record, now: Moment) {
+        // The calls in the queue are remembered through the rounds that do not read it.
+        let queue = self.known_queue();
+        self.memory.observe(record, queue.as_ref().map(|queue| &queue.record), now);
+    }
+
+    /// The queue record from this transaction's last read, or else as the handle last saw it.
+    fn known_queue(&self) -> Option<Arc<Snapshot<B::Version>>> {
+        match &self.queue {
+            Some(queue) => Some(queue.clone()),
+            None => self.link.slot.latest_queue(),
+        }
+    }
+
+    /// Sleeps, unless a holder's step that `interrupts` is or becomes pending.
+    async fn pause(&self, pause: Duration, interrupts: fn(Access) -> bool) {
+        let lane = self.link.lane();
+        let until = tokio::time::Instant::now() + pause;
+        loop {
+            // Subscribed before the check, so that a step that is added in between is not missed.
+            let hurry = lane.hurry.notified();
+            if lane.has_pending(interrupts) {
+                return;
+            }
+            let is_over = tokio::time::timeout_at(until, hurry).await.is_err();
+            if is_over {
+                return;
+            }
+        }
+    }
+
+    /// Remembers the result for later transactions and local waiters.
+    fn keep(&mut self, snapshot: Snapshot<B::Version>) -> Seen<B::Version> {
+        let slot = self.link.slot;
+        let now = self.link.clock.now();
+        // A waiter that yields has not got through, so its next request continues the run of conflicts.
+        if self.yield_for.is_none() {
+            self.memory.backoff = None;
+            self.memory.priority.reset();
+        }
+        self.observe(&snapshot.record, now);
+        let quiet_for = self.memory.quiet_for(now);
+        if self.link.part == Part::Queue {
+            let versions = Versions { holders: None, queue: snapshot.version.clone() };
+            slot.note_queue(Arc::new(snapshot));
+            return Seen { versions, quiet_for };
+        }
+
+        let queue = self.known_queue();
+        let draft = snapshot.draft(self.link.config, &self.memory.first_seen, queue.as_deref(), snapshot.sent, now);
+        let turns = draft.queue.turns(&draft.record);
+        slot.set_turns(turns.iter().map(|ticket| ticket.holder).collect());
+        let queue_version = self.queue.as_ref().and_then(|queue| queue.version.clone());
+        let versions = Versions { holders: snapshot.version.clone(), queue: queue_version };
+        self.memory.last = Some(snapshot);
+        Seen { versions, quiet_for }
+    }
+
+    /// Returns the error that the steps report, and remembers a refusal of access to the queue record.
+    fn failure(&self, mut error: Error) -> Error {
+        if error.kind() == ErrorKind::Denied {
+            let is_writable = self.link.lane().is_writable.load(Ordering::Relaxed);
+            let only_releases = self.steps.iter().all(|step| matches!(step.access(), Access::Holder | Access::Dequeue));
+            if is_writable && only_releases && self.link.client.denied_for() < MAX_BRIEF_DENIAL {
+                // A server that is starting refuses everybody, and the core would give up a release in the background.
+                error = as_outage(&error);
+            } else if !is_writable && self.link.part == Part::Queue {
+                self.link.slot.note_queue_denial(error.clone(), self.link.clock.now());
+            }
+        }
+        if self.has_written { in_doubt(error) } else { error }
+    }
+
+    fn congested(&self) -> Error {
+        let text = format!(
+            "too many processes are changing \"{}\" at once; retry, or spread the work over more names",
+            self.link.slot.name
+        );
+        Error::refused(ErrorKind::Unavailable, text)
+    }
+
+    /// Returns true if such a step is in the transaction, or may still join it.
+    fn has_step(&self, is_wanted: impl Fn(Access) -> bool) -> bool {
+        self.steps.iter().any(|step| is_wanted(step.access())) || self.link.lane().has_pending(is_wanted)
+    }
+
+    fn policy(&self) -> Policy {
+        let lane = self.link.lane();
+        Policy {
+            // A role may be limited to the holders' records.
+            retries_denials: self.link.part == Part::Holders || lane.is_writable.load(Ordering::Relaxed),
+            is_for_holder: self.has_step(Access::is_for_holder),
+            hurry: Some(lane.hurry.clone()),
+            ..Policy::SCAN
+        }
+    }
+}

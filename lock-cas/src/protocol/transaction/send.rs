@@ -1,0 +1,127 @@
+//! Sends the write of a transaction, and handles a conflict.
+//!
+//! After a conflict, the next read shows one of three things:
+//!
+//! - **The write's ID.** Another copy of it was applied, and the steps have succeeded.
+//! - **The same record.** A copy may still be in flight, so the same write is sent again.
+//! - **Another record.** The write can no longer be applied, and the steps run again.
+
+use std::time::Duration;
+
+use lock_core::internal::Backoff;
+use lock_core::{Moment, Result};
+
+use super::read::FreshRead;
+use super::{Base, MAX_CONFLICTS, Round, Transaction, Write};
+use crate::backend::{Backend, Occupancy};
+use crate::layout::record::{random_id, unix_millis};
+use crate::protocol::backoff::Urgency;
+use crate::protocol::link::Written;
+use crate::protocol::priority::{Loss, Retry};
+use crate::protocol::slot::{Access, Part};
+use crate::protocol::snapshot::Snapshot;
+
+/// The bounds of the pause before the same write is sent again.
+const MIN_RESEND_DELAY: Duration = Duration::from_millis(20);
+const MAX_RESEND_DELAY: Duration = Duration::from_millis(400);
+
+impl<B: Backend> Transaction<'_, B> {
+    /// Creates the holders' record. It starts empty, so that a late create can never grant anything.
+    pub(super) async fn create(&mut self, missing: &Snapshot<B::Version>) -> Result<Base<B::Version>> {
+        let policy = self.policy();
+        let empty = missing.record.clone();
+        match self.link.write(missing, empty, Occupancy::Free, random_id(), &policy).await? {
+            Written::Applied(snapshot) => Ok(Base { snapshot: *snapshot, is_cached: true }),
+            Written::Conflict { .. } => {
+                self.conflicts += 1;
+                self.read().await
+            }
+        }
+    }
+
+    /// Sends the write until it is applied, or the record has changed.
+    pub(super) async fn send(&mut self, mut base: Base<B::Version>, write: &Write) -> Result<Round<B::Version>> {
+        let mut resend_delay = Backoff::new(MIN_RESEND_DELAY, MAX_RESEND_DELAY);
+        loop {
+            let sent = self.link.clock.now();
+            let policy = self.policy();
+            let written =
+                self.link.write(&base.snapshot, write.record.clone(), write.occupancy.clone(), write.id, &policy);
+            let was_repeated = match written.await? {
+                Written::Applied(snapshot) => return Ok(Round::Committed(*snapshot)),
+                Written::Conflict { was_repeated } => was_repeated,
+            };
+            self.has_written = true;
+            // An outdated cache is no sign of a race.
+            if !base.is_cached {
+                self.back_off(&base.snapshot, write, sent).await;
+            }
+
+            let FreshRead { snapshot, joiners } = self.read_without_joining().await?;
+            if snapshot.record.writes.contains(&write.id) {
+                self.yield_for = None;
+                return Ok(Round::Committed(snapshot));
+            }
+            let before = &base.snapshot;
+            let is_unchanged =
+                snapshot.record == before.record && snapshot.version.is_some() == before.version.is_some();
+            if !is_unchanged {
+                // The record remembers only its latest writes, so the ID may have been there.
+                let is_traceable = before.record.writes.last().is_some_and(|id| snapshot.record.writes.contains(id));
+                // If the write was sent once and on a cached record, an outdated cache explains the conflict.
+                let may_have_copy = was_repeated || !base.is_cached;
+                if !is_traceable && may_have_copy {
+                    self.may_be_applied = true;
+                }
+                // Only now may other steps join, because all steps run again.
+                self.admit(joiners);
+                return Ok(Round::Again(Base { snapshot, is_cached: false }));
+            }
+            if self.conflicts >= MAX_CONFLICTS {
+                return Err(self.congested());
+            }
+            tokio::time::sleep(resend_delay.next_jittered()).await;
+            base = Base { snapshot, is_cached: false };
+        }
+    }
+
+    /// Requests priority or pauses, after a write that was sent at `sent` has lost a race.
+    async fn back_off(&mut self, before: &Snapshot<B::Version>, write: &Write, sent: Moment) {
+        let earlier_conflicts = self.conflicts;
+        self.conflicts += 1;
+        self.yield_for = None;
+        // Calls give up after a conflict, so there is no retry to wait for.
+        if self.steps.iter().all(|step| step.access() == Access::Call) {
+            return;
+        }
+        let lost_at = self.link.clock.now();
+        let is_ordinary = matches!(write.urgency, Urgency::Ordinary { .. });
+        let loss = Loss {
+            read_at: before.sent,
+            round_trip: lost_at.since(sent),
+            renews_within: write.renews_within,
+            may_be_needless: self.link.part == Part::Holders && is_ordinary,
+            date: before.stamp.date.map(unix_millis),
+            served_requests: before.record.served_requests.clone(),
+        };
+        let retry = self.memory.priority.after_loss(&self.link.priority_channel(), &loss).await;
+        if let Retry::After(pause) = retry {
+            tokio::time::sleep(pause).await;
+            return;
+        }
+
+        let cycle = lost_at.since(before.sent);
+        let pause = write.urgency.pause(&mut self.memory.backoff, cycle, earlier_conflicts);
+        if matches!(write.urgency, Urgency::Renewal(_)) {
+            // Another renewal does not end the pause, or many holders would not back off at all.
+            self.pause(pause, |access| access == Access::Holder).await;
+            return;
+        }
+        // A longer pause would use up the caller's time limit, so a waiter takes it between two requests.
+        let limit = self.link.config.response_timeout / 5;
+        if is_ordinary && lost_at.since(self.started) + pause > limit {
+            self.yield_for = Some(pause);
+        }
+        self.pause(pause.min(limit), Access::is_for_holder).await;
+    }
+}
