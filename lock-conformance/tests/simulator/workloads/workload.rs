@@ -71,8 +71,9 @@ where
     }
 }
 
-pub(super) async fn run_once<F>(hosts: &Arc<Hosts>, random: &mut Random, rounds: u64, call: fn(Caller) -> F)
+pub(super) async fn run_once<C, F>(hosts: &Arc<Hosts>, random: &mut Random, rounds: u64, call: C)
 where
+    C: Fn(Caller) -> F + Copy + Send + Sync + 'static,
     F: Future<Output = ()> + Send + 'static,
 {
     let rounds = Arc::new(AtomicU64::new(rounds));
