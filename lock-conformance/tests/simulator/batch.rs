@@ -8,7 +8,7 @@ use crate::timeline::RarePath;
 use crate::workloads::{self, Workload};
 
 /// A smaller batch may miss a rare path by chance.
-const MIN_SEEDS_FOR_COVERAGE: u64 = 1_500;
+pub(crate) const MIN_SEEDS_FOR_COVERAGE: u64 = 1_500;
 /// The same for a batch of one workload.
 const MIN_SEEDS_OF_ONE_WORKLOAD: u64 = 200;
 /// A long batch reports its progress after this many seeds.

@@ -35,12 +35,12 @@ use std::time::{Duration, Instant};
 
 use lock_conformance::Random;
 
-use crate::batch::Batch;
+use crate::batch::{Batch, MIN_SEEDS_FOR_COVERAGE};
 use crate::simulation::{has_workload, simulate};
 use crate::workloads::Workload;
 
-/// About half a minute of one CPU, in a debug build.
-const FIXED_SEEDS: u64 = 2_000;
+/// They must reach every rare path, and take less than a minute of one CPU in a debug build.
+const FIXED_SEEDS: u64 = MIN_SEEDS_FOR_COVERAGE;
 const FULL_TIER_TIME: Duration = Duration::from_secs(600);
 /// One seed in this many is also run twice.
 const REPLAY_INTERVAL: usize = 25;

@@ -192,6 +192,9 @@ impl Scenario {
         }
         let kinds: &[IncidentKind] = if self.store.is_quorum() {
             &[Crash, Close, Pause, Partition, Outage, Break, DataLoss, DataLoss, DataLoss]
+        } else if self.store.is_cas() {
+            // This server expires nothing, so its clients have more to do after a crash.
+            &[Crash, Crash, Crash, Crash, Close, Pause, Pause, Partition, Outage, Break, Evict]
         } else {
             &[Crash, Close, Pause, Pause, Partition, Outage, Break, Evict]
         };
