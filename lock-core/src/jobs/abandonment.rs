@@ -1,4 +1,8 @@
 //! Telling the next holder that the previous one ended without a release.
+//!
+//! A holder replaces the stored mark with its own before its work begins, and removes that before its release. A mark
+//! whose holder does not have the lock therefore shows an abandoned lock. A holder whose work fails or never begins
+//! puts the previous mark back, so that a report ends only when some work has succeeded.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -9,9 +13,8 @@ use super::record;
 use crate::contract::StoreCall;
 use crate::locks::options::HasOptions as _;
 use crate::locks::{Guard, HeldLease, Lock, Locks, Marked};
-use crate::observe::Verb;
 use crate::sync::locked;
-use crate::types::{HeldBy, LockName, Result, Space};
+use crate::types::{HeldBy, Holder, LockName, Result};
 
 /// How long one attempt to release retries the removal of the mark.
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(1);
@@ -61,52 +64,87 @@ enum PreviousMark {
     Keep,
 }
 
-async fn write_mark(mut lease: HeldLease, treatment: PreviousMark) -> Result<HeldLease> {
-    let log = RunLog { engine: lease.engine().clone(), name: lease.claim().name().clone() };
-    let holder = lease.claim().holder();
-    let info = lease.claim().info().clone();
-    let token = lease.token().cloned();
-    let previous = Arc::new(Mutex::new(None::<Mark>));
-    // The mark of the latest attempt to write one.
-    let own = Arc::new(Mutex::new(None::<Mark>));
-    let remove = {
-        let (log, previous, own) = (log.clone(), previous.clone(), own.clone());
-        move |restores_previous: bool| -> StoreCall<()> {
-            if locked(&own).is_none() {
-                return Box::pin(async { Ok(()) });
-            }
-            let log = log.clone();
-            let restored = if restores_previous { locked(&previous).clone() } else { None };
-            let change = move |contents: &mut Contents| {
-                if contents.mark.as_ref().is_some_and(|mark| mark.holder == holder) {
-                    contents.mark.clone_from(&restored);
-                }
-            };
-            Box::pin(async move { log.update_contents(None, REMOVAL_TIMEOUT, change).await })
-        }
-    };
-    // Set before the write, so that dropping this future undoes it.
-    lease.marked = Some(Box::new(Marked::new(remove)));
-    let now_ms = record::unix_millis(log.engine.clock.wall_time());
-    // Each attempt changes the text, so only a confirmed write ends the retries.
-    let change = |contents: &mut Contents| {
-        let mut own = locked(&own);
+/// One holder's marks, shared between its acquire and its release.
+struct Marker {
+    log: RunLog,
+    holder: Holder,
+    marks: Mutex<Marks>,
+}
+
+#[derive(Default)]
+struct Marks {
+    /// The mark that this holder found.
+    previous: Option<Mark>,
+    /// The mark of the latest attempt to write one.
+    own: Option<Mark>,
+}
+
+impl Marker {
+    fn is_stored_in(&self, contents: &Contents) -> bool {
+        contents.mark.as_ref().is_some_and(|mark| mark.holder == self.holder)
+    }
+
+    /// Notes the previous mark, and replaces it with `mark` if the treatment allows that.
+    fn place(&self, contents: &mut Contents, mut mark: Mark, treatment: PreviousMark) {
+        let mut marks = locked(&self.marks);
         // After a lost reply, a retry finds this holder's mark. After a refused write, the previous one may be cleared.
-        let is_own = own.is_some() && contents.mark.as_ref().is_some_and(|mark| mark.holder == holder);
+        let is_own = marks.own.is_some() && self.is_stored_in(contents);
         if !is_own {
-            locked(&previous).clone_from(&contents.mark);
+            marks.previous.clone_from(&contents.mark);
             if treatment == PreviousMark::Keep && contents.mark.is_some() {
                 return;
             }
         }
-        let written_ms = contents.mark.as_ref().map_or(0, |mark| mark.written_ms.wrapping_add(1)).max(now_ms);
-        *own = Some(Mark { holder, info: info.clone(), token: token.clone(), written_ms });
-        contents.mark.clone_from(&own);
+        // Each attempt changes the text, so only a confirmed write ends the retries.
+        if let Some(stored) = &contents.mark {
+            mark.written_ms = mark.written_ms.max(stored.written_ms.wrapping_add(1));
+        }
+        marks.own = Some(mark.clone());
+        contents.mark = Some(mark);
+    }
+
+    fn previous(&self) -> Option<Mark> {
+        locked(&self.marks).previous.clone()
+    }
+
+    /// Returns a call that replaces this holder's mark, unless another holder has done so.
+    fn replace_own(self: Arc<Self>, replacement: Option<Mark>) -> StoreCall<()> {
+        if locked(&self.marks).own.is_none() {
+            return Box::pin(async { Ok(()) });
+        }
+        Box::pin(async move {
+            let change = |contents: &mut Contents| {
+                if self.is_stored_in(contents) {
+                    contents.mark.clone_from(&replacement);
+                }
+            };
+            self.log.update_contents(None, REMOVAL_TIMEOUT, change).await
+        })
+    }
+}
+
+async fn write_mark(mut lease: HeldLease, treatment: PreviousMark) -> Result<HeldLease> {
+    let log = RunLog { engine: lease.engine().clone(), name: lease.claim().name().clone() };
+    let holder = lease.claim().holder();
+    let marker = Arc::new(Marker { log, holder, marks: Mutex::default() });
+    let remove = {
+        let marker = marker.clone();
+        move |restores_previous: bool| {
+            let replacement = if restores_previous { marker.previous() } else { None };
+            marker.clone().replace_own(replacement)
+        }
     };
-    log.update_contents(Some(lease.validity()), lease.validity().ttl(), change).await?;
+    // Set before the write, so that dropping this future undoes it.
+    lease.marked = Some(Box::new(Marked::new(remove)));
+
+    let written_ms = record::unix_millis(marker.log.engine.clock.wall_time());
+    let mark = Mark { holder, info: lease.claim().info().clone(), token: lease.token().cloned(), written_ms };
+    let change = |contents: &mut Contents| marker.place(contents, mark.clone(), treatment);
+    marker.log.update_contents(Some(lease.validity()), lease.validity().ttl(), change).await?;
+    // The write may have outlasted the lease.
     lease.validity().require()?;
     if let Some(marked) = &mut lease.marked {
-        marked.abandoned_by = locked(&previous).clone().map(Mark::held_by);
+        marked.abandoned_by = marker.previous().map(Mark::held_by);
     }
     Ok(lease)
 }
@@ -123,7 +161,9 @@ impl<G: Guard> Locks<G> {
     ///
     /// This method is read-only and cancel safe.
     pub async fn abandoned_by(&self, name: impl AsRef<str>) -> Result<Option<HeldBy>> {
-        Ok(abandoned_mark(&self.run_log(LockName::new(name)?)).await?.map(Mark::held_by))
+        let log = self.run_log(LockName::new(name)?);
+        let mark = abandoned_mark(&log).await?;
+        Ok(mark.map(Mark::held_by))
     }
 
     /// Removes the mark of a holder that [abandoned](Lock::detect_abandonment) this lock, so that the next holder gets
@@ -140,7 +180,9 @@ impl<G: Guard> Locks<G> {
         let log = self.run_log(LockName::new(name)?);
         let Some(seen) = abandoned_mark(&log).await? else { return Ok(false) };
         let change = |contents: &mut Contents| {
-            contents.mark.take_if(|mark| *mark == seen);
+            if contents.mark.as_ref() == Some(&seen) {
+                contents.mark = None;
+            }
             // A holder that has replaced the mark puts it back if its work fails.
             contents.mark.is_none()
         };
@@ -153,7 +195,8 @@ async fn abandoned_mark(log: &RunLog) -> Result<Option<Mark>> {
         return Ok(None);
     }
     let Some(mark) = log.read_contents().await?.mark else { return Ok(None) };
-    let holders = log.engine.bounded(Verb::Inspect, log.engine.store.inspect(&log.name, Space::Locks)).await?;
+    let holders = log.holders().await?;
     // Its holder may have released the lock since the first read.
-    Ok(log.read_contents().await?.mark.filter(|now| *now == mark && !mark.is_among(&holders)))
+    let is_still_stored = log.read_contents().await?.mark.as_ref() == Some(&mark);
+    if is_still_stored && !mark.is_among(&holders) { Ok(Some(mark)) } else { Ok(None) }
 }

@@ -37,7 +37,9 @@ impl<G: Guard> Locks<G> {
         if log.engine.store.run_store().is_none() {
             return Ok(Vec::new());
         }
-        Ok(log.inspect().await?.runs.into_iter().rev().collect())
+        let mut runs = log.inspect().await?.runs;
+        runs.reverse();
+        Ok(runs)
     }
 
     /// Returns the names of all jobs that have records, in byte order.
@@ -54,12 +56,17 @@ impl<G: Guard> Locks<G> {
         for names in self.stored_names().await?.chunks(MAX_CONCURRENT_READS) {
             let logs: Vec<_> = names.iter().map(|name| self.run_log(name.clone())).collect();
             let reads: Vec<_> = logs.iter().map(RunLog::read).collect();
-            for (name, runs) in names.iter().zip(join_all(reads).await) {
-                match runs {
-                    // It has only the mark of a lock that detects abandonment.
-                    Ok(runs) if runs.is_empty() => {}
-                    Err(error) if error.kind() != ErrorKind::Protocol => return Err(error),
-                    _ => jobs.push(name.clone()),
+            let results = join_all(reads).await;
+            for (name, runs) in names.iter().zip(results) {
+                let is_job = match runs {
+                    // A name without runs has only a mark, a pause or the counts of a move.
+                    Ok(runs) => !runs.is_empty(),
+                    // Damaged records are listed, so that they are noticed.
+                    Err(error) if error.kind() == ErrorKind::Protocol => true,
+                    Err(error) => return Err(error),
+                };
+                if is_job {
+                    jobs.push(name.clone());
                 }
             }
         }
@@ -69,15 +76,15 @@ impl<G: Guard> Locks<G> {
     async fn stored_names(&self) -> Result<Vec<LockName>> {
         self.require(&Guarantees::NONE.run_records(true))?;
         let mut names = Vec::new();
-        while let Some(store) = self.engine().store.run_store() {
+        let Some(store) = self.engine().store.run_store() else { return Ok(names) };
+        loop {
             let page = self.engine().scan(Verb::Runs, store.list_runs(names.last(), PAGE_SIZE)).await?;
             let is_last = page.len() < PAGE_SIZE;
             names.extend(page);
             if is_last {
-                break;
+                return Ok(names);
             }
         }
-        Ok(names)
     }
 
     /// Returns the health of each schedule that has records under this name, by this host's clock. The list is empty
@@ -98,6 +105,7 @@ impl<G: Guard> Locks<G> {
     pub async fn job_health(&self, name: impl AsRef<str>, grace: Option<Duration>) -> Result<Vec<JobStatus>> {
         self.require(&Guarantees::NONE.run_records(true))?;
         let log = self.run_log(LockName::new(name)?);
+        // The clock is read before and after the records, so that a slow store makes no run look late or early.
         let now = log.engine.clock.wall_time();
         let mut contents = log.inspect().await?;
         let read_at = log.engine.clock.wall_time();
@@ -183,7 +191,8 @@ impl<G: Guard> Locks<G> {
     /// As [`clear_run`](Locks::clear_run).
     pub async fn clear_schedule(&self, name: impl AsRef<str>, schedule: &Schedule) -> Result<bool> {
         let log = self.run_log(LockName::new(name)?);
-        let seen = identity::take_runs_of(schedule, &mut log.read().await?);
+        let mut runs = log.read().await?;
+        let seen = identity::take_runs_of(schedule, &mut runs);
         remove(&log, &seen).await
     }
 
@@ -217,11 +226,13 @@ impl<G: Guard> Locks<G> {
         if !self.guarantees().run_records {
             return Ok(0);
         }
-        let cutoff = record::unix_millis(self.engine().clock.wall_time()).saturating_sub(record::millis(idle));
+        let now_ms = record::unix_millis(self.engine().clock.wall_time());
+        let cutoff_ms = now_ms.saturating_sub(record::millis(idle));
         let mut pruned = 0;
         for name in self.stored_names().await? {
-            match prune(&self.run_log(name), cutoff).await {
-                Ok(is_pruned) => pruned += u64::from(is_pruned),
+            match prune(&self.run_log(name), cutoff_ms).await {
+                Ok(true) => pruned += 1,
+                Ok(false) => {}
                 Err(error) if error.kind() == ErrorKind::Protocol => tracing::warn!(%error, "not pruned"),
                 Err(error) => return Err(error),
             }
@@ -236,24 +247,28 @@ impl<G: Guard> Locks<G> {
 
 /// Deletes these records, and returns false if there are none.
 async fn remove(log: &RunLog, seen: &[RunRecord]) -> Result<bool> {
-    if !seen.is_empty() {
-        // A retry after a lost reply must leave alone a run that has begun since.
-        let change = |runs: &mut Vec<RunRecord>| runs.retain(|run| !seen.iter().any(|seen| seen.is(run)));
-        log.update(None, Locks::DEFAULT_CALL_TIMEOUT, change).await?;
+    if seen.is_empty() {
+        return Ok(false);
     }
-    Ok(!seen.is_empty())
+    // A retry after a lost reply must leave alone a run that has begun since.
+    let change = |runs: &mut Vec<RunRecord>| runs.retain(|run| !seen.iter().any(|seen| seen.is(run)));
+    log.update(None, Locks::DEFAULT_CALL_TIMEOUT, change).await?;
+    Ok(true)
 }
 
+/// Deletes the runs and pauses of a job that has not been used since the cutoff. Returns true if they are gone.
 async fn prune(log: &RunLog, cutoff_ms: u64) -> Result<bool> {
     let seen = log.inspect().await?;
     if seen.is_empty() {
         merged::forget_old(log, &seen, cutoff_ms).await?;
     }
-    let last_use_ms = seen.runs.iter().map(RunRecord::last_use_ms).chain(seen.pauses.last_end_ms()).max();
-    let is_idle = last_use_ms.is_some_and(|last_use_ms| last_use_ms <= cutoff_ms);
-    if !is_idle || seen.runs.iter().any(|run| run.outcome == RunOutcome::Running) {
+    let last_run_ms = seen.runs.iter().map(RunRecord::last_use_ms).max();
+    let Some(last_use_ms) = last_run_ms.max(seen.pauses.last_end_ms()) else { return Ok(false) };
+    let is_running = seen.runs.iter().any(|run| run.outcome == RunOutcome::Running);
+    if last_use_ms > cutoff_ms || is_running {
         return Ok(false);
     }
+    // The job may have been started or paused since the read.
     let change = |contents: &mut Contents| {
         let has_no_new_run = contents.runs.iter().all(|run| seen.runs.iter().any(|seen| seen.is(run)));
         if has_no_new_run && contents.pauses == seen.pauses {

@@ -40,7 +40,10 @@ pub(crate) struct Copies {
 
 impl Copies {
     pub(super) fn count(&self, item: ItemId) -> u32 {
-        self.changes.iter().find(|(known, _)| *known == item).map_or(0, |(_, count)| *count)
+        match self.changes.iter().find(|(known, _)| *known == item) {
+            Some((_, count)) => *count,
+            None => 0,
+        }
     }
 
     pub(super) fn is_present(&self, item: ItemId) -> bool {
@@ -51,6 +54,7 @@ impl Copies {
         self.changes.retain(|(known, _)| *known != item);
     }
 
+    /// Sets the count of an item, unless that would lower it.
     pub(super) fn raise(&mut self, item: ItemId, count: u32) {
         if count > self.count(item) {
             self.remove(item);
@@ -67,6 +71,7 @@ impl Copies {
         }
     }
 
+    /// Counts the addition of each item that has no count yet.
     pub(super) fn count_new(&mut self, present: &[ItemId]) {
         for item in present {
             self.raise(*item, 1);
@@ -80,9 +85,10 @@ impl Copies {
 
     /// Forgets the oldest deletions, except those of items that are still `stored`.
     pub(super) fn trim(&mut self, stored: &[ItemId]) {
-        let mut applied: Vec<_> = self.changes.iter().map(|(item, _)| *item).collect();
-        applied.retain(|item| !self.is_present(*item) && !stored.contains(item));
-        applied.truncate(applied.len().saturating_sub(DELETIONS_KEPT));
-        self.changes.retain(|(item, _)| !applied.contains(item));
+        let mut deleted: Vec<_> = self.changes.iter().map(|(item, _)| *item).collect();
+        deleted.retain(|item| !self.is_present(*item) && !stored.contains(item));
+        let excess = deleted.len().saturating_sub(DELETIONS_KEPT);
+        let forgotten = &deleted[..excess];
+        self.changes.retain(|(item, _)| !forgotten.contains(item));
     }
 }

@@ -55,32 +55,57 @@ impl Contents {
 
     /// Combines the contents of two stores. Of two records of one period, it keeps the more advanced.
     pub(crate) fn merge(a: Contents, b: Contents) -> Contents {
-        let progress = |run: &RunRecord| {
-            let has_ended = run.outcome != RunOutcome::Running;
-            (run.has_succeeded(), run.attempt, run.started_ms, has_ended, run.schedule.is_some())
-        };
         let mut runs = a.runs;
         for run in b.runs {
-            let is_same_period = |other: &&mut RunRecord| {
-                let schedules = run.schedule.as_ref().zip(other.schedule.as_ref());
-                (&run.period, run.period_end_ms) == (&other.period, other.period_end_ms)
-                    && schedules.is_none_or(|(one, other)| one == other)
-            };
-            match runs.iter_mut().find(is_same_period) {
-                Some(other) if progress(other) < progress(&run) => *other = run,
+            match runs.iter_mut().find(|known| is_same_period(known, &run)) {
+                Some(known) if Progress::of(known) < Progress::of(&run) => *known = run,
                 Some(_) => {}
                 None => runs.push(run),
             }
         }
         runs.sort_by_key(|run| run.started_ms);
         let pauses = Pauses::merge(a.pauses, b.pauses);
-        let mark = a.mark.into_iter().chain(b.mark).max_by_key(|mark| mark.written_ms);
+        let mark = match (a.mark, b.mark) {
+            (Some(a), Some(b)) if a.written_ms > b.written_ms => Some(a),
+            (a, b) => b.or(a),
+        };
         Contents { runs, pauses, mark, copies: None }
     }
 }
 
+/// Orders the records of one period, by these fields in turn.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Progress {
+    has_succeeded: bool,
+    attempt: u32,
+    started_ms: u64,
+    has_ended: bool,
+    names_schedule: bool,
+}
+
+impl Progress {
+    fn of(run: &RunRecord) -> Progress {
+        Progress {
+            has_succeeded: run.has_succeeded(),
+            attempt: run.attempt,
+            started_ms: run.started_ms,
+            has_ended: run.outcome != RunOutcome::Running,
+            names_schedule: run.schedule.is_some(),
+        }
+    }
+}
+
+fn is_same_period(a: &RunRecord, b: &RunRecord) -> bool {
+    // A record of version 0.1.0 names no schedule, and may belong to any.
+    let may_share_schedule = a.schedule.is_none() || b.schedule.is_none() || a.schedule == b.schedule;
+    a.period == b.period && a.period_end_ms == b.period_end_ms && may_share_schedule
+}
+
 pub(crate) fn decode_stored(name: &LockName, stored: Option<&StoredRuns>) -> Result<Contents> {
-    stored.map_or(Ok(Contents::default()), |stored| decode(name, &stored.text))
+    match stored {
+        Some(stored) => decode(name, &stored.text),
+        None => Ok(Contents::default()),
+    }
 }
 
 /// Parses the text of the job `name`. A text that cannot be read never counts as "not run yet".
@@ -89,33 +114,40 @@ fn decode(name: &LockName, text: &str) -> Result<Contents> {
     struct Version {
         format: u32,
     }
-    let why = match serde_json::from_str(text) {
-        Ok(Version { format }) if format != FORMAT => format!("they have format {format}; upgrade leasehold"),
-        _ => match serde_json::from_str(text) {
-            Ok(Stored { mut runs, missed, skipped, pauses, mark, copies, .. }) => {
-                let mut not_started: Vec<(usize, RunRecord)> = missed.into_iter().chain(skipped).collect();
-                not_started.sort_by_key(|(at, _)| *at);
-                for (at, run) in not_started {
-                    runs.insert(at.min(runs.len()), run);
-                }
-                return Ok(Contents { runs, pauses, mark, copies });
-            }
-            Err(error) => format!("{error}; delete them in the store"),
-        },
+    let unreadable = |why: String| Error::unexpected_reply(format!("cannot read the run records of \"{name}\": {why}"));
+
+    // The version is read first, because a later format may not parse as this one.
+    if let Ok(Version { format }) = serde_json::from_str(text)
+        && format != FORMAT
+    {
+        return Err(unreadable(format!("they have format {format}; upgrade leasehold")));
+    }
+    let stored: Stored<RunRecord> = match serde_json::from_str(text) {
+        Ok(stored) => stored,
+        Err(error) => return Err(unreadable(format!("{error}; delete them in the store"))),
     };
-    Err(Error::unexpected_reply(format!("cannot read the run records of \"{name}\": {why}")))
+    let mut runs = stored.runs;
+    let mut not_started = stored.missed;
+    not_started.extend(stored.skipped);
+    // Each position counts the records before it, so those are inserted first.
+    not_started.sort_by_key(|(position, _)| *position);
+    for (position, run) in not_started {
+        runs.insert(position.min(runs.len()), run);
+    }
+    Ok(Contents { runs, pauses: stored.pauses, mark: stored.mark, copies: stored.copies })
 }
 
 /// Encodes the mark, the pauses and the most recent runs that fit; `None` if there is nothing to store.
-pub(crate) fn encode(Contents { runs, pauses, mark, copies }: &Contents) -> Option<String> {
+pub(crate) fn encode(contents: &Contents) -> Option<String> {
+    let Contents { runs, pauses, mark, copies } = contents;
     let mut runs: Vec<_> = runs.iter().collect();
     // Runs that never started have their own limit, so that a long outage evicts no real run.
-    for (was_started, limit) in [(true, RunRecord::KEPT), (false, MISSED_KEPT)] {
-        while runs.iter().filter(|run| run.was_started() == was_started).count() > limit {
-            evict(&mut runs, |run| run.was_started() == was_started);
+    evict_beyond(RunRecord::KEPT, &mut runs, RunRecord::was_started);
+    evict_beyond(MISSED_KEPT, &mut runs, |run| !run.was_started());
+    loop {
+        if runs.is_empty() && pauses.is_empty() && mark.is_none() && copies.is_none() {
+            return None;
         }
-    }
-    while !runs.is_empty() || !pauses.is_empty() || mark.is_some() || copies.is_some() {
         let stored = Stored {
             format: FORMAT,
             runs: runs.iter().copied().filter(|run| run.was_started()).collect(),
@@ -131,26 +163,36 @@ pub(crate) fn encode(Contents { runs, pauses, mark, copies }: &Contents) -> Opti
         }
         evict(&mut runs, |_| true);
     }
-    None
 }
 
 fn with_positions<'r>(runs: &[&'r RunRecord], outcome: RunOutcome) -> Vec<(usize, &'r RunRecord)> {
     runs.iter().copied().enumerate().filter(|(_, run)| run.outcome == outcome).collect()
 }
 
+/// Evicts candidates until at most `limit` of them are left.
+fn evict_beyond(limit: usize, runs: &mut Vec<&RunRecord>, is_candidate: fn(&RunRecord) -> bool) {
+    while runs.iter().filter(|run| is_candidate(run)).count() > limit {
+        evict(runs, is_candidate);
+    }
+}
+
 /// Removes the oldest candidate of the schedule that has the most, so that a frequent schedule cannot push out a rare
 /// one. While there is an alternative, it keeps the schedule's last success, and its last regular run, which many
 /// runs by hand would otherwise let start again.
-fn evict(runs: &mut Vec<&RunRecord>, is_candidate: impl Fn(&RunRecord) -> bool) {
-    let mut schedules = BTreeMap::<_, Vec<usize>>::new();
-    for (at, run) in runs.iter().enumerate().filter(|(_, run)| is_candidate(run)) {
-        schedules.entry(run.schedule.as_deref()).or_default().push(at);
+fn evict(runs: &mut Vec<&RunRecord>, is_candidate: fn(&RunRecord) -> bool) {
+    let mut by_schedule = BTreeMap::<_, Vec<usize>>::new();
+    for (position, run) in runs.iter().enumerate() {
+        if is_candidate(run) {
+            by_schedule.entry(run.schedule.as_deref()).or_default().push(position);
+        }
     }
-    let Some(own) = schedules.into_values().max_by_key(|own| (own.len(), Reverse(own[0]))) else { return };
-    let last_success = own.iter().rfind(|at| runs[**at].outcome == RunOutcome::Succeeded);
-    let last_regular = own.iter().rfind(|at| !runs[**at].manual);
-    let kept = [last_success, last_regular, own.last()];
-    let oldest = own.iter().find(|at| !kept.contains(&Some(*at))).unwrap_or(&own[0]);
+    // Of two schedules with as many records, the one with the oldest record loses it.
+    let largest = by_schedule.into_values().max_by_key(|positions| (positions.len(), Reverse(positions[0])));
+    let Some(positions) = largest else { return };
+    let last_success = positions.iter().rfind(|at| runs[**at].outcome == RunOutcome::Succeeded);
+    let last_regular = positions.iter().rfind(|at| !runs[**at].manual);
+    let kept = [last_success, last_regular, positions.last()];
+    let oldest = positions.iter().find(|at| !kept.contains(&Some(*at))).unwrap_or(&positions[0]);
     runs.remove(*oldest);
 }
 

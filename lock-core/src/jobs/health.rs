@@ -9,7 +9,7 @@ use std::time::{Duration, SystemTime};
 
 use super::calendar::{Interval, Schedule};
 use super::identity::{self, RunId};
-use super::pause::Pauses;
+use super::pause::{Pause, Pauses};
 use super::record::{self, RunOutcome, RunRecord};
 use super::status::{self, DueRun, JobState, JobStatus};
 use crate::types::Result;
@@ -40,7 +40,9 @@ impl History<'_> {
             let runs = identity::take_runs_of(&schedule, &mut left);
             statuses.push(self.of_schedule(schedule, runs)?);
         }
-        let (unnamed, given): (Vec<_>, Vec<_>) = left.into_iter().partition(|run| run.period_end_ms.is_some());
+        // What is left are periods that name no schedule, and IDs that the caller gave.
+        let unnamed: Vec<_> = left.extract_if(.., |run| run.period_end_ms.is_some()).collect();
+        let given = left;
         // Records of version 0.1.0 that ended before a named schedule last ran are from a schedule that was replaced.
         let replaced_at = statuses.iter().map(|status| status.runs[0].started_ms).max();
         if unnamed.first().is_some_and(|run| run.period_end_ms > replaced_at) {
@@ -64,8 +66,14 @@ impl History<'_> {
         due_runs.sort_by_key(|due| Reverse(due.scheduled_time));
 
         let mut status = self.judge(runs, due_runs);
-        let after_pause = status.paused_until.and_then(|until| schedule.next_after(until - MILLISECOND).ok());
-        status.next_run = Some(schedule.next_after(self.now)?.max(after_pause.unwrap_or(self.now)));
+        let mut next_run = schedule.next_after(self.now)?;
+        // A run that is planned for the very end of a pause takes place.
+        if let Some(until) = status.paused_until
+            && let Ok(after_pause) = schedule.next_after(until - MILLISECOND)
+        {
+            next_run = next_run.max(after_pause);
+        }
+        status.next_run = Some(next_run);
         status.schedule = Some(schedule);
         Ok(status)
     }
@@ -86,11 +94,7 @@ impl History<'_> {
                 break;
             }
             let deadline = if has_planned_times { self.deadline(&interval) } else { interval.end };
-            // A pause that began before the deadline may have turned away the hosts.
-            let last_chance_ms = record::unix_millis(deadline).saturating_sub(1);
-            let start_ms = record::unix_millis(interval.start);
-            let pause = self.pauses.during(start_ms..=last_chance_ms.max(start_ms));
-            let mut earlier = interval.start - MILLISECOND;
+            let pause = self.pause_before(deadline, &interval);
 
             if let Some(run) = run {
                 due_runs.push(DueRun { scheduled_time: Some(interval.start), ..self.of_record(run) });
@@ -106,6 +110,7 @@ impl History<'_> {
                 });
             }
 
+            let mut earlier = interval.start - MILLISECOND;
             if due_runs.len() >= RunRecord::KEPT {
                 // However long a pause is, it must not hide a miss just before it.
                 let Some(pause) = pause else { break };
@@ -122,6 +127,13 @@ impl History<'_> {
         Ok(due_runs)
     }
 
+    /// The pause that may have turned away the hosts between the start of `interval` and its deadline.
+    fn pause_before(&self, deadline: SystemTime, interval: &Interval) -> Option<&Pause> {
+        let start_ms = record::unix_millis(interval.start);
+        let last_chance_ms = record::unix_millis(deadline).saturating_sub(1).max(start_ms);
+        self.pauses.during(start_ms..=last_chance_ms)
+    }
+
     /// The time from which a run without a record counts as missed.
     fn deadline(&self, interval: &Interval) -> SystemTime {
         // The default leaves half of each period in which a monitor can see the miss.
@@ -131,17 +143,21 @@ impl History<'_> {
 
     /// The time since which this schedule has existed, and has lost no record of a success or of a pause.
     fn complete_since(&self, runs: &[RunRecord]) -> SystemTime {
-        // Records without a start have their own limit, so they outlast the runs that followed them.
-        let may_have_lost_runs = self.runs.iter().filter(|run| run.was_started()).count() >= RunRecord::KEPT / 2;
-        let past = || runs.iter().filter(|run| !run.is_from_future(self.read_at));
-        let oldest = past().rfind(|run| run.was_started() || !may_have_lost_runs).or_else(|| past().next_back());
+        let started_count = self.runs.iter().filter(|run| run.was_started()).count();
+        let may_have_lost_runs = started_count >= RunRecord::KEPT / 2;
+        let past: Vec<_> = runs.iter().filter(|run| !run.is_from_future(self.read_at)).collect();
+        let mut oldest = past.last();
+        if may_have_lost_runs {
+            // Records without a start have their own limit, so they outlast the runs that followed them.
+            oldest = past.iter().rfind(|run| run.was_started()).or(oldest);
+        }
         let mut oldest_ms = match oldest {
             Some(run) => run.started_ms.max(run.period_start_ms.unwrap_or(0)),
             None => u64::MAX,
         };
         if !may_have_lost_runs {
             // A later attempt has replaced the record that showed how early the schedule was in use.
-            for run in past().filter(|run| run.attempt > 1) {
+            for run in past.iter().filter(|run| run.attempt > 1) {
                 oldest_ms = oldest_ms.min(run.period_start_ms.unwrap_or(u64::MAX));
             }
         }
@@ -180,6 +196,7 @@ impl History<'_> {
         })
     }
 
+    /// The record of this interval. One of a started run is preferred.
     fn find(&self, schedule: &Schedule, interval: &Interval) -> Option<&RunRecord> {
         let id = RunId::Planned(schedule.clone(), interval.clone());
         self.runs.iter().filter(|run| id.matches(run)).min_by_key(|run| !run.was_started())
@@ -211,31 +228,42 @@ impl History<'_> {
         }
     }
 
+    /// Derives the job's state. A problem comes first, then a run from the future, and then the last due run.
     fn judge(&self, runs: Vec<RunRecord>, due_runs: Vec<DueRun>) -> JobStatus {
         let pause = self.pauses.active(record::unix_millis(self.now));
         let future_run = runs.iter().find(|run| run.is_from_future(self.read_at)).cloned();
-        let (state, period) = if let Some(problem) = status::open_problems(&due_runs).next() {
-            let state = if self.is_blocked(problem, &due_runs) { JobState::Blocked } else { problem.state };
-            (state, &problem.period)
-        } else if let (None, Some(last)) = (&future_run, due_runs.first()) {
-            let state = if pause.is_some() && last.state != JobState::Running { JobState::Paused } else { last.state };
-            (state, &last.period)
+        let problem = status::open_problems(&due_runs).next();
+
+        let state;
+        let period;
+        if let Some(problem) = problem {
+            state = if self.is_blocked(problem, &due_runs) { JobState::Blocked } else { problem.state };
+            period = problem.period.clone();
+        } else if let Some(run) = &future_run {
+            state = JobState::Future;
+            period = run.period.clone();
+        } else if let Some(last) = due_runs.first() {
+            state = if pause.is_some() && last.state != JobState::Running { JobState::Paused } else { last.state };
+            period = last.period.clone();
         } else {
-            (JobState::Future, &future_run.as_ref().unwrap_or(&runs[0]).period)
-        };
-        let period = period.clone();
+            // There are records, but none of them has come due.
+            state = JobState::Future;
+            period = runs[0].period.clone();
+        }
         let paused_until = pause.map(|pause| record::from_unix_millis(pause.until_ms));
         JobStatus { schedule: None, runs, state, period, next_run: None, due_runs, paused_until, future_run }
     }
 
     /// True for a miss whose cause, a run of any schedule, still holds the lock.
     fn is_blocked(&self, problem: &DueRun, due_runs: &[DueRun]) -> bool {
-        let is_later = |run: &RunRecord| {
-            due_runs.iter().take_while(|due| due.period != problem.period).any(|due| due.has_record(run))
-        };
-        let is_cause =
-            |run: &RunRecord| run.outcome == RunOutcome::Running && run.started() <= problem.since && !is_later(run);
-        problem.state == JobState::Missed && self.runs.iter().any(is_cause)
+        if problem.state != JobState::Missed {
+            return false;
+        }
+        let later: Vec<_> = due_runs.iter().take_while(|due| due.period != problem.period).collect();
+        self.runs.iter().any(|run| {
+            let was_running = run.outcome == RunOutcome::Running && run.started() <= problem.since;
+            was_running && !later.iter().any(|due| due.has_record(run))
+        })
     }
 }
 

@@ -26,7 +26,8 @@ impl RunId {
             return Err(Error::invalid_config("the period ID is empty; check the variable that it comes from"));
         }
         if id.len() > RunRecord::MAX_TEXT_BYTES || id.contains(char::is_control) {
-            let (start, limit) = (id.chars().take(60).collect::<String>(), RunRecord::MAX_TEXT_BYTES);
+            let start: String = id.chars().take(60).collect();
+            let limit = RunRecord::MAX_TEXT_BYTES;
             let text = format!("invalid period ID {start:?}: use at most {limit} bytes and no control characters");
             return Err(Error::invalid_config(text));
         }
@@ -49,30 +50,23 @@ impl RunId {
 
     /// True if `run` is a record of this period.
     pub(super) fn matches(&self, run: &RunRecord) -> bool {
-        let (RunId::Planned(schedule, interval), Some(end)) = (self, run.period_end_ms) else {
-            return run.period == self.text();
-        };
+        // An ID that a caller chose, on either side, is compared as text.
+        let RunId::Planned(schedule, interval) = self else { return run.period == self.text() };
+        let Some(end_ms) = run.period_end_ms else { return run.period == interval.id };
+
         if has_interval(run, interval) {
             // Parsing the record's schedule is slow, and seldom needed.
             if run.schedule.as_deref() == Some(schedule.text()) {
                 return true;
             }
+            let Some(other) = Schedule::of_run(run) else { return true };
             // In one zone, two schedules can share an interval, as "daily" and "on weekdays" do on Tuesday.
-            return Schedule::of_run(run).is_none_or(|other| {
-                other.has_same_times(schedule) || other.offset_at(interval.start) != schedule.offset_at(interval.start)
-            });
+            return other.has_same_times(schedule)
+                || other.offset_at(interval.start) != schedule.offset_at(interval.start);
         }
         // Hosts that disagree about the zone still run each date or time of day only once.
-        let (our_start, our_end) = (record::unix_millis(interval.start), record::unix_millis(interval.end));
-        let is_same_wall_time = match interval.id.get(..WALL_TIME_BYTES) {
-            // A period of another length ends at least one short day earlier or later.
-            None => run.period == interval.id && end.abs_diff(our_end) < record::millis(23 * HOUR),
-            Some(time) => {
-                let overlaps = our_start < end && run.period_start_ms.is_some_and(|start| start < our_end);
-                overlaps && interval.length() > HOUR && run.period.starts_with(time)
-            }
-        };
-        is_same_wall_time && Schedule::of_run(run).is_none_or(|other| other.has_same_times(schedule))
+        has_same_wall_time(run, end_ms, interval)
+            && Schedule::of_run(run).is_none_or(|other| other.has_same_times(schedule))
     }
 
     /// Fills in the fields of a new record that identify its period.
@@ -88,19 +82,18 @@ impl RunId {
     /// The latest run of this schedule, if its host planned other instants because of its time zone.
     pub(super) fn find_other_zone<'r>(&self, runs: &'r [RunRecord]) -> Option<&'r RunRecord> {
         let RunId::Planned(schedule, _) = self else { return None };
-        let mut seen = BTreeSet::new();
-        let mut latest =
-            runs.iter().rev().filter(|run| run.outcome != RunOutcome::Missed && seen.insert(&run.schedule));
-        let run = latest.find(|run| Schedule::of_run(run).is_some_and(|other| other.has_same_times(schedule)))?;
+        let run = latest_run_of(schedule, runs)?;
         let is_same_zone = run.time_zone.is_some() && run.time_zone == schedule.time_zone();
-        (!is_same_zone && !is_interval_of(schedule, run)).then_some(run)
+        if is_same_zone || is_interval_of(schedule, run) { None } else { Some(run) }
     }
 }
 
 /// Names `schedule` in the records of its intervals that name none, which version 0.1.0 wrote last.
 pub(super) fn adopt(schedule: &Schedule, runs: &mut [RunRecord]) {
-    for run in runs.iter_mut().filter(|run| run.schedule.is_none() && is_interval_of(schedule, run)) {
-        schedule.describe(run);
+    for run in runs {
+        if run.schedule.is_none() && is_interval_of(schedule, run) {
+            schedule.describe(run);
+        }
     }
 }
 
@@ -109,16 +102,59 @@ pub(super) fn take_runs_of(schedule: &Schedule, runs: &mut Vec<RunRecord>) -> Ve
     adopt(schedule, runs);
     // Comparing two schedules is slow, so each spelling is compared once.
     let mut spellings = BTreeMap::new();
-    let is_same = |run: &RunRecord| Schedule::of_run(run).is_some_and(|other| other.has_same_times(schedule));
-    runs.extract_if(.., |run| *spellings.entry(run.schedule.clone()).or_insert_with(|| is_same(run))).collect()
+    let is_own = |run: &mut RunRecord| {
+        let is_same = spellings.entry(run.schedule.clone()).or_insert_with(|| names_schedule(run, schedule));
+        *is_same
+    };
+    runs.extract_if(.., is_own).collect()
 }
 
+/// The latest record of this schedule, apart from those of missed runs.
+fn latest_run_of<'r>(schedule: &Schedule, runs: &'r [RunRecord]) -> Option<&'r RunRecord> {
+    let mut spellings = BTreeSet::new();
+    for run in runs.iter().rev() {
+        if run.outcome == RunOutcome::Missed {
+            continue;
+        }
+        let is_new_spelling = spellings.insert(&run.schedule);
+        if is_new_spelling && names_schedule(run, schedule) {
+            return Some(run);
+        }
+    }
+    None
+}
+
+/// True if the record names this schedule, in any spelling.
+fn names_schedule(run: &RunRecord, schedule: &Schedule) -> bool {
+    Schedule::of_run(run).is_some_and(|other| other.has_same_times(schedule))
+}
+
+/// True if the record's period is one that `schedule` plans.
 fn is_interval_of(schedule: &Schedule, run: &RunRecord) -> bool {
-    let last_moment = run.period_end_ms.map(|end| record::from_unix_millis(end.saturating_sub(1)));
-    last_moment.and_then(|time| schedule.interval_at(time).ok()).is_some_and(|interval| has_interval(run, &interval))
+    let Some(end_ms) = run.period_end_ms else { return false };
+    let last_moment = record::from_unix_millis(end_ms.saturating_sub(1));
+    schedule.interval_at(last_moment).is_ok_and(|interval| has_interval(run, &interval))
 }
 
 fn has_interval(run: &RunRecord, interval: &Interval) -> bool {
-    run.period_end_ms == Some(record::unix_millis(interval.end))
-        && run.period_start_ms().map_or(run.period == interval.id, |start| start == record::unix_millis(interval.start))
+    if run.period_end_ms != Some(record::unix_millis(interval.end)) {
+        return false;
+    }
+    match run.period_start_ms() {
+        Some(start_ms) => start_ms == record::unix_millis(interval.start),
+        None => run.period == interval.id,
+    }
+}
+
+/// True if the record's period, which ends at `end_ms`, has the date or time of day of `interval` in another zone.
+fn has_same_wall_time(run: &RunRecord, end_ms: u64, interval: &Interval) -> bool {
+    let our_start_ms = record::unix_millis(interval.start);
+    let our_end_ms = record::unix_millis(interval.end);
+    let Some(wall_time) = interval.id.get(..WALL_TIME_BYTES) else {
+        // The ID is a date. A period of another length ends at least one short day earlier or later.
+        return run.period == interval.id && end_ms.abs_diff(our_end_ms) < record::millis(23 * HOUR);
+    };
+    let overlaps = our_start_ms < end_ms && run.period_start_ms.is_some_and(|start_ms| start_ms < our_end_ms);
+    // Shorter periods are excluded, because a repeated hour has each time of day twice.
+    overlaps && interval.length() > HOUR && run.period.starts_with(wall_time)
 }

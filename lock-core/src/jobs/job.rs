@@ -210,7 +210,8 @@ impl<G: Guard> Job<G> {
     pub(super) fn run_log(&self) -> Result<RunLog> {
         let owner = self.lock.owner();
         let log = RunLog { engine: owner.engine().clone(), name: self.lock.name()?.clone() };
-        owner.require(&Guarantees::NONE.run_records(true)).map(|()| log)
+        owner.require(&Guarantees::NONE.run_records(true))?;
+        Ok(log)
     }
 
     fn starter(&self) -> Result<Starter<'_, G>> {
@@ -233,28 +234,36 @@ impl<G: Guard> Job<G> {
     }
 
     fn run_id(&self, now: SystemTime) -> Result<RunId> {
-        let time = self.started_at.unwrap_or(now);
-        let (schedule, interval) = match (&self.plan, self.at) {
-            (Plan::Id(id), None) => return RunId::given(id),
-            (Plan::Id(_), Some(_)) => {
+        let schedule = match &self.plan {
+            Plan::Schedule(schedule) | Plan::Period(schedule) => schedule,
+            Plan::Id(_) if self.at.is_some() => {
                 return Err(Error::invalid_config("a job for one ID has no planned times; use on_schedule"));
             }
-            (Plan::Schedule(schedule) | Plan::Period(schedule), Some(at)) => {
-                (schedule, named_interval(schedule, at, now)?)
-            }
-            (Plan::Schedule(schedule), None) => (schedule, schedule.interval_of_start(time)?),
-            (Plan::Period(schedule), None) => (schedule, schedule.interval_at(time)?),
+            Plan::Id(id) => return RunId::given(id),
+        };
+        let started_at = self.started_at.unwrap_or(now);
+        let interval = match self.at {
+            Some(at) => named_interval(schedule, at, now)?,
+            // Only a start on a schedule may be a little early.
+            None if matches!(self.plan, Plan::Schedule(_)) => schedule.interval_of_start(started_at)?,
+            None => schedule.interval_at(started_at)?,
         };
         Ok(RunId::Planned(schedule.clone(), interval))
     }
 
+    /// The limits on attempts. `scheduled` is the period of a start on a schedule.
     pub(super) fn retries(&self, scheduled: Option<&Interval>) -> Retries {
-        let (attempts, delay) = match scheduled {
-            _ if !self.retries => (1, Duration::ZERO),
-            Some(interval) => (DEFAULT_ATTEMPTS, DEFAULT_RETRY_DELAY.min(interval.length() / 10)),
-            None => (u32::MAX, Duration::ZERO),
+        let default = if !self.retries {
+            Retries { attempts: 1, delay: Duration::ZERO }
+        } else if let Some(interval) = scheduled {
+            Retries { attempts: DEFAULT_ATTEMPTS, delay: DEFAULT_RETRY_DELAY.min(interval.length() / 10) }
+        } else {
+            Retries { attempts: u32::MAX, delay: Duration::ZERO }
         };
-        Retries { attempts: self.max_attempts.unwrap_or(attempts), delay: self.retry_delay.unwrap_or(delay) }
+        Retries {
+            attempts: self.max_attempts.unwrap_or(default.attempts),
+            delay: self.retry_delay.unwrap_or(default.delay),
+        }
     }
 }
 

@@ -1,4 +1,7 @@
 //! [`RunLog`]: reads the run records of one job, and changes them by compare-and-swap.
+//!
+//! A change reads the text, edits it, and writes it back unless another writer came first. After a refusal or a
+//! temporary error it starts again with the read, which also shows whether a write without a reply was applied.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -13,7 +16,11 @@ use crate::locks::Validity;
 use crate::locks::retry::Retry;
 use crate::observe::Verb;
 use crate::runtime;
-use crate::types::{Error, ErrorKind, LockName, Result, Space};
+use crate::types::{Error, ErrorKind, HeldBy, LockName, Moment, Result, Space};
+
+/// The bounds of the interval at which a host polls the records for another host's run.
+const MIN_POLL_INTERVAL: Duration = Duration::from_secs(1);
+const MAX_POLL_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The run records of one job.
 #[derive(Clone)]
@@ -22,25 +29,47 @@ pub(super) struct RunLog {
     pub(super) name: LockName,
 }
 
+/// The result of one compare-and-swap.
+enum Update<T> {
+    /// The change is stored, or had nothing to change.
+    Applied(T),
+    /// The text has changed since the read, or the lease has ended.
+    Refused,
+}
+
 impl RunLog {
     fn store(&self) -> Result<&dyn RunStore> {
         let refusal = || Error::refused(ErrorKind::TooWeak, "this store does not keep run records");
         self.engine.store.run_store().ok_or_else(refusal)
     }
 
-    async fn read_stored(&self) -> Result<(Option<StoredRuns>, Contents)> {
-        let stored = self.engine.bounded(Verb::Runs, self.store()?.read_runs(&self.name)).await?;
-        let contents = format::decode_stored(&self.name, stored.as_ref())?;
-        Ok((stored, contents))
+    async fn read_stored(&self) -> Result<Option<StoredRuns>> {
+        let read = self.store()?.read_runs(&self.name);
+        self.engine.bounded(Verb::Runs, read).await
     }
 
     pub(super) async fn read_contents(&self) -> Result<Contents> {
-        Ok(self.read_stored().await?.1)
+        let stored = self.read_stored().await?;
+        format::decode_stored(&self.name, stored.as_ref())
     }
 
     /// The runs as stored, oldest first.
     pub(super) async fn read(&self) -> Result<Vec<RunRecord>> {
         Ok(self.read_contents().await?.runs)
+    }
+
+    /// Sleeps until the next read of a poll that `began` then. The interval is a tenth of the time since.
+    pub(super) async fn sleep_before_poll(&self, began: Moment) {
+        let clock = &self.engine.clock;
+        let waited = clock.now().since(began);
+        let interval = (waited / 10).clamp(MIN_POLL_INTERVAL, MAX_POLL_INTERVAL);
+        runtime::on_any_runtime(clock.sleep_until(clock.now().after(interval))).await;
+    }
+
+    /// The holders of the job's lock.
+    pub(super) async fn holders(&self) -> Result<Vec<HeldBy>> {
+        let inspect = self.engine.store.inspect(&self.name, Space::Locks);
+        self.engine.bounded(Verb::Inspect, inspect).await
     }
 
     /// The contents, with the runs that lost their lock without an outcome shown as abandoned.
@@ -49,12 +78,13 @@ impl RunLog {
         if earlier.runs.iter().all(|run| run.outcome != RunOutcome::Running) {
             return Ok(earlier);
         }
-        let holders = self.engine.bounded(Verb::Inspect, self.engine.store.inspect(&self.name, Space::Locks)).await?;
+        let holders = self.holders().await?;
         // A run may have ended, or begun, since the first read.
         let mut contents = self.read_contents().await?;
         for run in &mut contents.runs {
             let was_running = run.outcome == RunOutcome::Running && earlier.runs.contains(run);
-            if was_running && !holders.iter().any(|by| by.holder == Some(run.holder) && !by.vacant) {
+            let has_lock = holders.iter().any(|by| by.holder == Some(run.holder) && !by.vacant);
+            if was_running && !has_lock {
                 run.outcome = RunOutcome::Abandoned;
             }
         }
@@ -74,7 +104,7 @@ impl RunLog {
         self.update_contents(lease, timeout, |contents: &mut Contents| change(&mut contents.runs)).await
     }
 
-    /// Like [`update`](RunLog::update), for the runs and the mark.
+    /// Like [`update`](RunLog::update), for the runs, the pauses and the mark.
     pub(super) async fn update_contents<T>(
         &self,
         lease: Option<&Validity>,
@@ -85,11 +115,11 @@ impl RunLog {
         let mut denials = Denials::default();
         loop {
             let error = match self.try_update(lease, &mut change).await {
-                Ok(Some(output)) => {
+                Ok(Update::Applied(output)) => {
                     self.engine.has_updated_runs.store(true, Ordering::Relaxed);
                     return Ok(output);
                 }
-                Ok(None) => {
+                Ok(Update::Refused) => {
                     if let Some(lease) = lease {
                         // The store refuses in the same way if the lease is gone, which a renewal reveals.
                         let _ = runtime::on_any_runtime(self.engine.renew_now(lease.session())).await;
@@ -105,21 +135,22 @@ impl RunLog {
         }
     }
 
-    /// Returns `None` if the store refused the write.
     async fn try_update<T>(
         &self,
         lease: Option<&Validity>,
         change: &mut impl FnMut(&mut Contents) -> T,
-    ) -> Result<Option<T>> {
-        let (stored, before) = self.read_stored().await?;
+    ) -> Result<Update<T>> {
+        let stored = self.read_stored().await?;
+        let before = format::decode_stored(&self.name, stored.as_ref())?;
         let mut contents = before.clone();
         let output = change(&mut contents);
         if contents == before {
-            return Ok(Some(output));
+            return Ok(Update::Applied(output));
         }
         let text = format::encode(&contents);
-        let write =
-            self.store()?.replace_runs(&self.name, lease.map(Validity::claim), stored.as_ref(), text.as_deref());
-        Ok(self.engine.bounded(Verb::Runs, write).await?.then_some(output))
+        let holder = lease.map(Validity::claim);
+        let write = self.store()?.replace_runs(&self.name, holder, stored.as_ref(), text.as_deref());
+        let is_replaced = self.engine.bounded(Verb::Runs, write).await?;
+        Ok(if is_replaced { Update::Applied(output) } else { Update::Refused })
     }
 }

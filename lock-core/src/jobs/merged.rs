@@ -1,7 +1,9 @@
 //! [`Merged`]: the texts of one name in the two stores of a move. Their [`Copies`] decide what has been deleted.
 //!
-//! The mark of a process on one store has no count, and stays in its store until a carry-over finds its holder dead. A copy
-//! would outlive the release if the holder's version does not keep the counts.
+//! The mark of a process on one store has no count, and stays in its store until a carry-over finds its holder
+//! dead. A copy would outlive the release if the holder's version does not keep the counts.
+//!
+//! Pauses need no counts, because a resumed pause stays in the text.
 
 use super::copies::{Copies, ItemId};
 use super::format::{Contents, Mark};
@@ -12,45 +14,65 @@ use crate::types::{Clock, HeldBy, Result};
 
 /// The texts of one name in two stores, and what they mean together.
 pub(crate) struct Merged {
-    stored: [Contents; 2],
+    old: Contents,
+    new: Contents,
+    /// The greater count of each item.
     copies: Copies,
     /// Everything that neither store has deleted. Its `copies` has only the time of writing.
     contents: Contents,
     /// The mark of each store, if the latest one belongs to a process on one store.
-    local_marks: Option<[Option<Mark>; 2]>,
+    local_marks: Option<Marks>,
+}
+
+/// What each store must contain.
+#[derive(Default)]
+pub(crate) struct Wanted {
+    pub(crate) old: Contents,
+    pub(crate) new: Contents,
+}
+
+#[derive(Clone)]
+struct Marks {
+    old: Option<Mark>,
+    new: Option<Mark>,
+}
+
+impl Marks {
+    fn iter(&self) -> impl Iterator<Item = &Mark> {
+        [&self.old, &self.new].into_iter().flatten()
+    }
 }
 
 impl Merged {
-    pub(crate) fn new(stored: [Contents; 2]) -> Merged {
+    pub(crate) fn new(old: Contents, new: Contents) -> Merged {
         let mut copies = Copies::default();
-        for own in stored.each_ref().map(Copies::of) {
+        for stored in [&old, &new] {
+            let own = Copies::of(stored);
             copies.written_ms = copies.written_ms.max(own.written_ms);
             for (item, count) in own.changes {
                 copies.raise(item, count);
             }
         }
+        // Kept before the new items are counted, to recognize a mark that no move has written.
         let counted = copies.clone();
-        for own in &stored {
-            copies.count_new(&ItemId::all_in(own));
-        }
+        copies.count_new(&ItemId::all_in(&old));
+        copies.count_new(&ItemId::all_in(&new));
 
-        let [first, second] = stored.clone().map(|mut own| {
-            own.runs.retain(|run| copies.is_present(ItemId::of_run(run)));
-            own.mark.take_if(|mark| !copies.is_present(ItemId::of_mark(mark)));
-            own
-        });
-        let marks = [first.mark.clone(), second.mark.clone()];
+        let kept_in_old = without_deleted(&old, &copies);
+        let kept_in_new = without_deleted(&new, &copies);
+        let marks = Marks { old: kept_in_old.mark.clone(), new: kept_in_new.mark.clone() };
         // A merge sorts by the hosts' clocks, while the stored order is that of the writes.
-        let same_runs = (first.runs == second.runs).then(|| first.runs.clone());
-        let mut contents = Contents::merge(first, second);
+        let same_runs = if kept_in_old.runs == kept_in_new.runs { Some(kept_in_old.runs.clone()) } else { None };
+        let mut contents = Contents::merge(kept_in_old, kept_in_new);
         if let Some(runs) = same_runs {
             contents.runs = runs;
         }
-        if stored.iter().any(|own| own.copies.is_some()) {
+        if old.copies.is_some() || new.copies.is_some() {
             contents.copies = Some(Copies { written_ms: copies.written_ms, changes: Vec::new() });
         }
         let is_local = contents.mark.as_ref().is_some_and(|mark| counted.count(ItemId::of_mark(mark)) == 0);
-        Merged { stored, copies, contents, local_marks: is_local.then_some(marks) }
+        let local_marks = if is_local { Some(marks) } else { None };
+        Merged { old, new, copies, contents, local_marks }
     }
 
     pub(crate) fn contents(&self) -> &Contents {
@@ -63,57 +85,90 @@ impl Merged {
 
     /// Lets the mark be copied, unless a mark belongs to one of these holders.
     pub(crate) fn share_abandoned_mark(&mut self, holders: &[HeldBy]) {
-        self.local_marks.take_if(|marks| !marks.iter().flatten().any(|mark| mark.is_among(holders)));
+        let Some(marks) = &self.local_marks else { return };
+        let is_held = marks.iter().any(|mark| mark.is_among(holders));
+        if !is_held {
+            self.local_marks = None;
+        }
     }
 
-    /// True if the store on this side, used alone, would show the merged contents.
-    pub(crate) fn is_complete_in(&self, side: usize) -> bool {
-        has_same_items(&self.stored[side], &self.contents)
+    /// True if the old store, used alone, would show the merged contents.
+    pub(crate) fn is_complete_in_old(&self) -> bool {
+        has_same_items(&self.old, &self.contents)
+    }
+
+    /// True if the new store, used alone, would show the merged contents.
+    pub(crate) fn is_complete_in_new(&self) -> bool {
+        has_same_items(&self.new, &self.contents)
     }
 
     /// True if nothing needs to be copied.
     pub(crate) fn is_settled(&self) -> bool {
-        if self.stored.iter().all(Contents::is_empty) {
+        if self.stores_no_item() {
             return true;
         }
-        let wanted = self.for_each_store(&self.contents);
-        self.stored
-            .iter()
-            .zip(&wanted)
-            .all(|(own, wanted)| has_same_items(own, wanted) && Copies::of(own).has_same_counts(&Copies::of(wanted)))
+        let wanted = self.wanted_for(&self.contents);
+        is_up_to_date(&self.old, &wanted.old) && is_up_to_date(&self.new, &wanted.new)
     }
 
     /// Returns what each store must contain, so that together they mean `contents`.
-    pub(crate) fn changed_to(&self, contents: &Contents, clock: &Clock) -> [Contents; 2] {
-        if *contents == Contents::default() && self.stored.iter().all(Contents::is_empty) {
-            return Default::default();
+    pub(crate) fn changed_to(&self, contents: &Contents, clock: &Clock) -> Wanted {
+        // The counts go only when no store has an item left that could come back.
+        if *contents == Contents::default() && self.stores_no_item() {
+            return Wanted::default();
         }
-        let written_ms = record::unix_millis(clock.wall_time()).max(self.copies.written_ms.saturating_add(1));
-        let stored_items: Vec<_> = self.stored.iter().flat_map(ItemId::all_in).collect();
-        let mut wanted = self.for_each_store(contents);
-        for copies in wanted.iter_mut().filter_map(|own| own.copies.as_mut()) {
-            copies.written_ms = written_ms;
-            copies.trim(&stored_items);
+        let now_ms = record::unix_millis(clock.wall_time());
+        let written_ms = now_ms.max(self.copies.written_ms.saturating_add(1));
+        let mut stored_items = ItemId::all_in(&self.old);
+        stored_items.extend(ItemId::all_in(&self.new));
+        let mut wanted = self.wanted_for(contents);
+        for own in [&mut wanted.old, &mut wanted.new] {
+            if let Some(copies) = &mut own.copies {
+                copies.written_ms = written_ms;
+                copies.trim(&stored_items);
+            }
         }
         wanted
     }
 
-    fn for_each_store(&self, contents: &Contents) -> [Contents; 2] {
+    fn stores_no_item(&self) -> bool {
+        self.old.is_empty() && self.new.is_empty()
+    }
+
+    /// Counts the changes that lead to `contents`, and chooses the mark of each store.
+    fn wanted_for(&self, contents: &Contents) -> Wanted {
         let mut copies = self.copies.clone();
         let present = ItemId::all_in(contents);
         copies.count_changes(&present);
         copies.count_new(&present);
         let marks = match &self.local_marks {
+            // Unless this write changes the mark, local marks stay where they are, without a count.
             Some(marks) if contents.mark == self.contents.mark => {
-                for mark in marks.iter().flatten() {
+                for mark in marks.iter() {
                     copies.remove(ItemId::of_mark(mark));
                 }
                 marks.clone()
             }
-            _ => [contents.mark.clone(), contents.mark.clone()],
+            _ => Marks { old: contents.mark.clone(), new: contents.mark.clone() },
         };
-        marks.map(|mark| Contents { mark, copies: Some(copies.clone()), ..contents.clone() })
+        let old = Contents { mark: marks.old, copies: Some(copies.clone()), ..contents.clone() };
+        let new = Contents { mark: marks.new, copies: Some(copies), ..contents.clone() };
+        Wanted { old, new }
     }
+}
+
+/// Returns `stored` without the items that `copies` counts as deleted.
+fn without_deleted(stored: &Contents, copies: &Copies) -> Contents {
+    let mut kept = stored.clone();
+    kept.runs.retain(|run| copies.is_present(ItemId::of_run(run)));
+    if kept.mark.as_ref().is_some_and(|mark| !copies.is_present(ItemId::of_mark(mark))) {
+        kept.mark = None;
+    }
+    kept
+}
+
+fn is_up_to_date(stored: &Contents, wanted: &Contents) -> bool {
+    has_same_items(stored, wanted) && Copies::of(stored).has_same_counts(&Copies::of(wanted))
 }
 
 fn has_same_items(one: &Contents, other: &Contents) -> bool {
@@ -145,7 +200,9 @@ impl ItemId {
 
     fn all_in(contents: &Contents) -> Vec<ItemId> {
         let mut items: Vec<_> = contents.runs.iter().map(ItemId::of_run).collect();
-        items.extend(contents.mark.as_ref().map(ItemId::of_mark));
+        if let Some(mark) = &contents.mark {
+            items.push(ItemId::of_mark(mark));
+        }
         items
     }
 }

@@ -9,7 +9,7 @@
 //! | `run` | [`Run`]: a started run, which records its outcome |
 //! | `pause` | the times in which a job must not start |
 //! | `rules`, `warnings` | whether a start may run its period; signs of a wrong clock, zone or scheduler |
-//! | `start` | waits for the lock and records a run, or records that it was missed |
+//! | `start`, `recording`, `missed` | waits for the lock; records a run; records that it was missed |
 //! | `job`, `work`, `repeat` | [`Job`]: its settings, its forms of `run`, and the loop over planned times |
 //! | `passed`, `unfinished` | what that loop skips after a clock is set back, and retries after a restart |
 //! | `status`, `health` | [`JobStatus`], and how it follows from the records |
@@ -34,9 +34,11 @@ mod health;
 mod identity;
 mod log;
 pub(crate) mod merged;
+mod missed;
 mod passed;
 mod pause;
 mod record;
+mod recording;
 mod rules;
 mod run;
 mod start;

@@ -1,4 +1,7 @@
 //! [`Pauses`]: the stretches of time in which an operator has stopped a job from starting.
+//!
+//! A pause is active until its end, or until it is resumed or replaced. It is never extended or made active again, so
+//! two copies of it can be merged in any order.
 
 use std::ops::RangeInclusive;
 
@@ -64,10 +67,12 @@ impl Pauses {
         if self.0.iter().any(|known| known.id == pause.id) {
             return;
         }
-        self.resume(&self.clone(), pause.from_ms);
+        let earlier = self.clone();
+        self.resume(&earlier, pause.from_ms);
+        // Room is made first, so that the new pause stays even if a wrong clock makes it the oldest.
         self.keep_latest(KEPT - 1);
         self.0.push(pause.clone());
-        self.keep_latest(KEPT);
+        self.sort();
     }
 
     /// Ends the pauses that are active in `seen`. A retry after a lost reply thus spares one that has begun since.
@@ -98,8 +103,13 @@ impl Pauses {
         self.0.iter().map(|pause| pause.until_ms).max()
     }
 
-    fn keep_latest(&mut self, count: usize) {
+    /// The ID breaks ties, so that both stores of a move get the same order.
+    fn sort(&mut self) {
         self.0.sort_by_key(|pause| (pause.from_ms, pause.id));
+    }
+
+    fn keep_latest(&mut self, count: usize) {
+        self.sort();
         let excess = self.0.len().saturating_sub(count);
         self.0.drain(..excess);
     }

@@ -94,7 +94,9 @@ impl RunRecord {
     /// The planned time of the run: the start of its period. It is `None` for [`once_for`](crate::Lock::once_for),
     /// and for periods of whole days that version 0.1.0 recorded.
     pub fn scheduled_time(&self) -> Option<SystemTime> {
-        self.period_end_ms.and(self.period_start_ms()).map(from_unix_millis)
+        // Only a planned period has an end. An ID that the caller chose may merely look like a time.
+        self.period_end_ms?;
+        self.period_start_ms().map(from_unix_millis)
     }
 
     /// How long the run took, if it recorded an outcome.
@@ -104,14 +106,19 @@ impl RunRecord {
 
     /// The start of the period. Version 0.1.0 stored it only in the ID, which for whole days has no time zone.
     pub(super) fn period_start_ms(&self) -> Option<u64> {
-        let from_id = || u64::try_from(self.period.parse::<jiff::Timestamp>().ok()?.as_millisecond()).ok();
-        self.period_start_ms.or_else(from_id)
+        if self.period_start_ms.is_some() {
+            return self.period_start_ms;
+        }
+        let start: jiff::Timestamp = self.period.parse().ok()?;
+        u64::try_from(start.as_millisecond()).ok()
     }
 
     /// True if both describe one attempt, whatever its outcome.
     pub(super) fn is(&self, other: &RunRecord) -> bool {
-        (&self.period, self.attempt, self.holder, self.started_ms)
-            == (&other.period, other.attempt, other.holder, other.started_ms)
+        self.period == other.period
+            && self.attempt == other.attempt
+            && self.holder == other.holder
+            && self.started_ms == other.started_ms
     }
 
     /// False for a missed or skipped run.
@@ -163,8 +170,11 @@ fn is_false(flag: &bool) -> bool {
 
 /// Cuts a reason to [`RunRecord::MAX_TEXT_BYTES`].
 pub(super) fn shorten(reason: &str) -> String {
-    let fits = |(at, letter): &(usize, char)| at + letter.len_utf8() <= RunRecord::MAX_TEXT_BYTES;
-    reason.char_indices().take_while(fits).map(|(_, letter)| letter).collect()
+    let mut end = reason.len().min(RunRecord::MAX_TEXT_BYTES);
+    while !reason.is_char_boundary(end) {
+        end -= 1;
+    }
+    reason[..end].to_owned()
 }
 
 pub(super) fn millis(time: Duration) -> u64 {

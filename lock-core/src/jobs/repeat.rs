@@ -1,4 +1,8 @@
 //! [`Job::repeat`]: starts each planned run, without cron.
+//!
+//! The loop alternates between a tick, which waits for a planned time, and the attempts to run that time. Its position
+//! is the job's `started_at`: `None` before the first tick, and then the time of the last one. The position moves back
+//! only with the clock, and `passed` then keeps the loop from ticking for a planned time again.
 
 use std::fmt::Display;
 use std::future::Future;
@@ -15,12 +19,19 @@ use super::rules::Trigger;
 use super::run::Run;
 use super::unfinished::wait_for_unfinished_run;
 use super::work::OnLoss;
-use crate::engine::Phase;
+use crate::engine::{Engine, Phase};
 use crate::input::likely_mistake::MISTAKE_TARGET;
 use crate::internal::is_lasting_denial;
 use crate::locks::{Guard, MaybeRan};
 use crate::runtime;
 use crate::types::{Error, ErrorKind, Result};
+
+/// The end of a tick's wait.
+struct Due {
+    planned: SystemTime,
+    /// The last reading of the clock.
+    now: SystemTime,
+}
 
 impl<G: Guard> Job<G> {
     /// Makes [`repeat`](Job::repeat) begin with the latest planned time instead of the next one, so that a run that
@@ -82,16 +93,22 @@ impl<G: Guard> Job<G> {
         W: Future<Output = Result<(), E>> + Send + 'static,
         E: Display + Send + 'static,
     {
-        let (mut job, mut work) = (self.clone(), Box::new(work));
+        let mut job = self.clone();
+        let mut work = Box::new(work);
         async move {
-            let mut ticked = job.tick().await;
-            while ticked.is_ok() {
-                let ended = job.run_in_task(&mut *work, OnLoss::Cancel).await;
-                if !job.should_retry(ended)? {
-                    ticked = job.tick().await;
+            loop {
+                match job.tick().await {
+                    Ok(()) => {}
+                    Err(error) if error.kind() == ErrorKind::Closed => return Ok(()),
+                    Err(error) => return Err(error),
+                }
+                loop {
+                    let ended = job.run_in_task(&mut *work, OnLoss::Cancel).await;
+                    if !job.should_retry(ended)? {
+                        break;
+                    }
                 }
             }
-            ticked.or_else(|error| if error.kind() == ErrorKind::Closed { Ok(()) } else { Err(error) })
         }
     }
 
@@ -126,56 +143,66 @@ impl<G: Guard> Job<G> {
         }
         let engine = self.run_log()?.engine;
         let began = engine.clock.wall_time();
-        let mut latest = began;
-        let mut next = self.next_time(&schedule, latest)?;
-        // A process that has just started may replace one that was interrupted in the current period.
-        let resumes = self.retries && self.started_at.is_none();
-        let mut current = schedule.interval_at(latest)?;
-        let mut unfinished = self.unfinished_run(&schedule, &current)?;
-        latest = latest.max(self.started_at.unwrap_or(latest));
-        let planned = loop {
-            drop(engine.admit()?);
-            engine.lifecycle.refuse_from(Phase::Draining)?;
-            let now = engine.clock.wall_time();
-            if now < latest {
-                current = schedule.interval_at(now)?;
-                unfinished = self.unfinished_run(&schedule, &current)?;
-                next = self.follow_clock(&current, latest.duration_since(now).unwrap_or_default(), next);
-            }
-            latest = now;
-            next = self.skip_passed(&schedule, next)?;
-            if now >= next {
-                break next;
-            }
-            tokio::select! {
-                biased;
-                () = engine.lifecycle.reached(Phase::Draining) => {}
-                () = runtime::on_any_runtime(engine.clock.sleep_towards(next)) => {}
-                () = &mut unfinished, if resumes => break current.start,
-            }
-        };
-        let period = schedule.period_of_start(planned)?;
+        let due = self.wait_until_due(&engine, &schedule, began).await?;
+        let period = schedule.period_of_start(due.planned)?;
+
+        // Nothing below waits or fails, so a cancelled tick uses up no planned time.
+        let is_first_tick = self.started_at.is_none();
         self.trigger = match self.catch_up_limit {
-            Some(max_lateness) if self.started_at.is_none() && period.start < began => {
-                Trigger::CatchUp { max_lateness }
-            }
+            Some(max_lateness) if is_first_tick && period.start < began => Trigger::CatchUp { max_lateness },
             _ => Trigger::Regular,
         };
         // A period that is over gets no run, so it is still due if the clock returns to it.
-        if latest < period.end {
+        if due.now < period.end {
             self.passed.add(period);
         }
         self.lock.ignore_default_wait();
         self.plan = Plan::Schedule(schedule);
-        self.started_at = Some(planned);
+        self.started_at = Some(due.planned);
         Ok(())
+    }
+
+    /// Waits for the next planned time, or for an unfinished run of the current one.
+    async fn wait_until_due(&mut self, engine: &Arc<Engine>, schedule: &Schedule, began: SystemTime) -> Result<Due> {
+        let mut next = self.next_time(schedule, began)?;
+        // A process that has just started may replace one that was interrupted in the current period.
+        let resumes = self.retries && self.started_at.is_none();
+        let mut current = schedule.interval_at(began)?;
+        let mut unfinished = self.unfinished_run(schedule, &current)?;
+        // The clock may also have been set back since the last tick.
+        let mut last_reading = began.max(self.started_at.unwrap_or(began));
+        loop {
+            drop(engine.admit()?);
+            engine.lifecycle.refuse_from(Phase::Draining)?;
+            let now = engine.clock.wall_time();
+            if now < last_reading {
+                let step = last_reading.duration_since(now).unwrap_or_default();
+                current = schedule.interval_at(now)?;
+                unfinished = self.unfinished_run(schedule, &current)?;
+                next = self.follow_clock(&current, step, next);
+            }
+            last_reading = now;
+            next = self.skip_passed(schedule, next)?;
+            if now >= next {
+                return Ok(Due { planned: next, now });
+            }
+            // A shutdown and a new planned time both take precedence over the unfinished run. The next pass sees them.
+            tokio::select! {
+                biased;
+                () = engine.lifecycle.reached(Phase::Draining) => {}
+                () = runtime::on_any_runtime(engine.clock.sleep_towards(next)) => {}
+                () = &mut unfinished, if resumes => return Ok(Due { planned: current.start, now }),
+            }
+        }
     }
 
     /// Returns a future that completes once this period has a run that may need another attempt. It is boxed, so that
     /// the future of the loop stays small.
     fn unfinished_run(&self, schedule: &Schedule, period: &Interval) -> Result<BoxFuture<'static, ()>> {
         let id = RunId::Planned(schedule.clone(), period.clone());
-        Ok(Box::pin(wait_for_unfinished_run(self.run_log()?, id, self.retries(Some(period)).attempts)))
+        let log = self.run_log()?;
+        let attempts = self.retries(Some(period)).attempts;
+        Ok(Box::pin(wait_for_unfinished_run(log, id, attempts)))
     }
 
     /// Continues from `current`, the period to which the clock was set back by `step`. Returns the next planned time.
@@ -206,6 +233,7 @@ impl<G: Guard> Job<G> {
         Ok(next)
     }
 
+    /// The time that a tick waits for, which may have passed.
     fn next_time(&self, schedule: &Schedule, now: SystemTime) -> Result<SystemTime> {
         let current = schedule.interval_at(now)?;
         let Some(last) = self.started_at else {
@@ -215,7 +243,9 @@ impl<G: Guard> Job<G> {
         if next >= current.start {
             return Ok(next);
         }
-        Ok(next.max(schedule.interval_at(current.start - Duration::from_millis(1))?.start))
+        // Of the periods that went by without a tick, only the last gets one.
+        let previous = schedule.interval_at(current.start - Duration::from_millis(1))?;
+        Ok(next.max(previous.start))
     }
 
     /// Logs how an attempt of the loop ended. Returns true if its period may need another.

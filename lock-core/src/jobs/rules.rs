@@ -37,7 +37,10 @@ impl Trigger {
 pub(super) enum Verdict {
     Due,
     /// This attempt may be retried after a delay.
-    Delayed(RunRecord, Duration),
+    Delayed {
+        failed: RunRecord,
+        delay: Duration,
+    },
     /// This record makes another attempt unnecessary.
     Done(RunRecord),
     /// The period has no final record, but this start must not run it.
@@ -99,7 +102,7 @@ impl Rules {
         if delay.is_zero() || self.delayed_after == Some(run.attempt) {
             return Verdict::Due;
         }
-        Verdict::Delayed(run.clone(), delay)
+        Verdict::Delayed { failed: run.clone(), delay }
     }
 
     /// The record that decides whether the period needs another attempt. Version 0.1.0 may have written several.
@@ -107,10 +110,15 @@ impl Rules {
         let counts = |run: &&RunRecord| match run.outcome {
             RunOutcome::Missed => false,
             RunOutcome::Skipped => !self.trigger.is_manual(),
-            _ => !self.unconfirmed.contains(&run.holder),
+            _ => !self.is_unconfirmed(run),
         };
         let of_period = runs.iter().filter(counts).filter(|run| self.id.matches(run));
         of_period.max_by_key(|run| run.is_final(self.retries.attempts))
+    }
+
+    /// True for a record that this start wrote without getting a confirmation.
+    pub(super) fn is_unconfirmed(&self, run: &RunRecord) -> bool {
+        self.unconfirmed.contains(&run.holder)
     }
 
     /// True during a pause, and afterwards for the planned times that fell into it.
@@ -122,11 +130,15 @@ impl Rules {
             return true;
         }
         // A calendar period has no planned time, so it can still run when the pause is over.
-        let (Some(interval), Some(_)) = (self.id.interval(), self.ends_at) else { return false };
+        if self.ends_at.is_none() {
+            return false;
+        }
+        let Some(interval) = self.id.interval() else { return false };
         let planned_ms = record::unix_millis(interval.start);
         contents.pauses.during(planned_ms..=planned_ms).is_some()
     }
 
+    /// Checks a start for an earlier time, by a catch-up or by hand, in a period without a run.
     fn bar_of_first_attempt(&self, runs: &[RunRecord], now: SystemTime) -> Option<Bar> {
         let RunId::Planned(schedule, interval) = &self.id else { return None };
         if matches!(self.trigger, Trigger::Regular | Trigger::Again) {
@@ -143,8 +155,10 @@ impl Rules {
             return if lateness > max_lateness { Some(Bar::TooLate) } else { None };
         }
 
+        // Old records are dropped only from a full list.
         let is_full = runs.iter().filter(|run| run.was_started()).count() >= RunRecord::KEPT;
-        let is_older = own.iter().find(|run| run.was_started()).is_some_and(|oldest| interval.end <= oldest.started());
+        let oldest = own.iter().find(|run| run.was_started());
+        let is_older = oldest.is_some_and(|oldest| interval.end <= oldest.started());
         let is_known_not_to_have_run = own.iter().any(|run| self.id.matches(run));
         if is_full && is_older && !is_known_not_to_have_run { Some(Bar::Forgotten) } else { None }
     }

@@ -129,28 +129,41 @@ impl<G: Guard> Run<G> {
 
     /// Replaces the record of this run, or deletes it, and releases the locks.
     pub(super) async fn end(&self, record: Option<RunRecord>) -> Result<()> {
-        let change = |runs: &mut Vec<RunRecord>| {
-            if let Some(at) = runs.iter().position(|run| run.is(&self.record)) {
-                runs.splice(at..=at, record.clone());
-            }
-        };
+        // Checked before the write, during which the lease may expire without harm.
         let was_held = self.check().is_ok();
-        let recorded = self.log.update(None, self.guard().lease().validity().ttl(), change).await.map_err(|error| {
-            let (name, period) = (&self.log.name, self.period());
-            tracing::warn!(%name, period, %error, "could not record the outcome of a run");
-            let effect = if error.may_have_taken_effect() { Effect::Unknown } else { Effect::None };
-            let text = format!("could not record the outcome of \"{name}\" for {period}: {error}");
-            Error::new(error.kind(), effect, text).with_source(error)
-        });
+        // Written before the release, so that the next holder does not take this run for an abandoned one.
+        let recorded = self.replace_record(record).await;
         // A break may have happened during the work, however late it is noticed.
         let ended_later = was_held && self.check().is_err_and(|loss| loss != LossReason::NotHeld);
-        match self.leases().release().await {
-            Err(error) if error.kind() == ErrorKind::Lost => match ended_later {
-                true => recorded,
-                false => Err(error),
-            },
-            released => recorded.and(released),
+        let released = self.leases().release().await;
+
+        let is_lost = released.as_ref().is_err_and(|error| error.kind() == ErrorKind::Lost);
+        if !is_lost {
+            return recorded.and(released);
         }
+        if ended_later { recorded } else { released }
+    }
+
+    async fn replace_record(&self, record: Option<RunRecord>) -> Result<()> {
+        let change = |runs: &mut Vec<RunRecord>| {
+            // Another attempt, or an operator, may have removed the record.
+            let Some(at) = runs.iter().position(|run| run.is(&self.record)) else { return };
+            match &record {
+                Some(record) => runs[at] = record.clone(),
+                None => {
+                    runs.remove(at);
+                }
+            }
+        };
+        let timeout = self.guard().lease().validity().ttl();
+        let Err(error) = self.log.update(None, timeout, change).await else { return Ok(()) };
+
+        let name = &self.log.name;
+        let period = self.period();
+        tracing::warn!(%name, period, %error, "could not record the outcome of a run");
+        let effect = if error.may_have_taken_effect() { Effect::Unknown } else { Effect::None };
+        let text = format!("could not record the outcome of \"{name}\" for {period}: {error}");
+        Err(Error::new(error.kind(), effect, text).with_source(error))
     }
 }
 

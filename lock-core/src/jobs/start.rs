@@ -1,57 +1,64 @@
 //! [`Starter`]: waits for a job's locks and records its run, or records that the run was missed.
 //!
+//! A start makes attempts, each of which reads the records, waits for the locks, and writes its record:
+//!
+//! | an attempt ends with | then |
+//! |---|---|
+//! | a confirmed record | the caller gets the run |
+//! | a record or a pause that leaves nothing to do | the start is skipped |
+//! | a failed run whose retry delay has not passed | the next attempt follows that delay |
+//! | an error | a start on a schedule tries again until its time is over, and records a miss; any other fails |
+//!
 //! Work begins only after its record is confirmed, and that write requires both the lock and unchanged records. So
 //! every read before it is only a shortcut, and the [`Rules`] are applied again to the text that the write replaces.
+//! No lock is kept between two attempts. The writes are in `recording` and `missed`.
 
 use std::pin::pin;
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::format::Contents;
-use super::identity::{self, RunId};
 use super::log::RunLog;
-use super::record::{self, RunOutcome, RunRecord};
-use super::rules::{Bar, Rules, Trigger, Verdict};
+use super::record::RunRecord;
+use super::rules::{Rules, Trigger, Verdict};
 use super::run::{Run, Start};
 use super::warnings;
 use crate::engine::Phase;
-use crate::input::likely_mistake::MISTAKE_TARGET;
 use crate::internal::{Denials, final_error, is_denial, report_retry};
 use crate::locks::{AllOf, Guard, Lock, MultiGuard};
 use crate::runtime;
-use crate::types::{Effect, Error, ErrorKind, FencingToken, Holder, Moment, Result};
+use crate::types::{Error, ErrorKind, Moment, Result};
 
-/// The bounds of the interval at which a waiting host checks whether another has started the period.
-const MIN_POLL_INTERVAL: Duration = Duration::from_secs(1);
-const MAX_POLL_INTERVAL: Duration = Duration::from_secs(60);
 /// The delay after an error of the store.
-const ERROR_DELAY: Duration = Duration::from_millis(250);
+pub(super) const ERROR_DELAY: Duration = Duration::from_millis(250);
 /// The delay after a refusal of access. It is longer, because servers log and count each one.
 const DENIAL_DELAY: Duration = Duration::from_secs(1);
 /// How long a host that has just acquired the lock may need to record its run.
-const RECORD_TIME: Duration = Duration::from_secs(2);
+pub(super) const RECORD_TIME: Duration = Duration::from_secs(2);
 
 /// One start of a job.
 pub(super) struct Starter<'a, G: Guard> {
     lock: &'a Lock<G>,
     also: &'a [Lock<G>],
-    log: RunLog,
-    rules: Rules,
+    pub(super) log: RunLog,
+    pub(super) rules: Rules,
     /// The end of the lock's wait limit.
     wait_until: Option<Moment>,
     /// The attempt that this start's record replaces.
-    replaced: Option<RunRecord>,
+    pub(super) replaced: Option<RunRecord>,
 }
 
 /// The result of one try to start the period.
 #[allow(clippy::large_enum_variant, reason = "it is matched at once")]
-enum Attempt<G: Guard> {
+pub(super) enum Attempt<G: Guard> {
     Started(Run<G>),
     /// The period needs no run from this start.
     Skipped(RunRecord),
     /// This failed attempt may be retried after a delay.
-    Delayed(RunRecord, Duration),
+    Delayed {
+        failed: RunRecord,
+        delay: Duration,
+    },
     /// The next planned time has come.
     PeriodOver,
 }
@@ -70,14 +77,17 @@ impl<'a, G: Guard> Starter<'a, G> {
             let error = match self.attempt().await {
                 Ok(Attempt::Started(run)) => return Ok(Start::Started(run)),
                 Ok(Attempt::Skipped(run)) => return Ok(Start::Skipped(run)),
-                Ok(Attempt::Delayed(run, delay)) => {
+                Ok(Attempt::Delayed { failed, delay }) => {
                     if self.time_to_next_run().is_some_and(|left| left <= delay) {
-                        return Ok(Start::Skipped(run));
+                        return Ok(Start::Skipped(failed));
                     }
                     self.sleep(delay).await;
                     failing_since = None;
-                    self.rules.delayed_after = Some(run.attempt);
-                    self.wait_until = self.wait_until.map(|until| until.after(delay));
+                    self.rules.delayed_after = Some(failed.attempt);
+                    // The delay does not count towards the wait limit.
+                    if let Some(until) = &mut self.wait_until {
+                        *until = until.after(delay);
+                    }
                     continue;
                 }
                 Ok(Attempt::PeriodOver) => Error::contended("the next planned time has come".to_owned(), None),
@@ -97,7 +107,9 @@ impl<'a, G: Guard> Starter<'a, G> {
                 self.sleep(DENIAL_DELAY).await;
                 continue;
             }
-            self.sleep(self.time_left().unwrap_or_default().min(ERROR_DELAY)).await;
+            let delay = self.time_left().unwrap_or_default().min(ERROR_DELAY);
+            self.sleep(delay).await;
+            // Checked after the delay, so that no attempt begins without any time left.
             if self.time_left() == Some(Duration::ZERO) {
                 return self.give_up(error).await;
             }
@@ -114,16 +126,17 @@ impl<'a, G: Guard> Starter<'a, G> {
             return Ok(Some(Start::Skipped(run)));
         }
         self.log.engine.lifecycle.refuse_from(self.final_phase())?;
-        let guards = match self.also {
-            [] => self.lock.try_acquire().await?.map(|guard| vec![guard]),
-            _ => self.all().try_acquire().await?.map(MultiGuard::into_guards),
+        let guards = if self.also.is_empty() {
+            self.lock.try_acquire().await?.map(|guard| vec![guard])
+        } else {
+            self.all().try_acquire().await?.map(MultiGuard::into_guards)
         };
         let Some(guards) = guards else { return Ok(None) };
-        Ok(match self.record(guards).await? {
-            Attempt::Started(run) => Some(Start::Started(run)),
-            Attempt::Skipped(run) => Some(Start::Skipped(run)),
-            Attempt::Delayed(..) | Attempt::PeriodOver => None,
-        })
+        match self.record(guards).await? {
+            Attempt::Started(run) => Ok(Some(Start::Started(run))),
+            Attempt::Skipped(run) => Ok(Some(Start::Skipped(run))),
+            Attempt::Delayed { .. } | Attempt::PeriodOver => Ok(None),
+        }
     }
 
     /// Waits for the locks and records a run, unless another host starts the period first.
@@ -138,6 +151,7 @@ impl<'a, G: Guard> Starter<'a, G> {
             Err(error) => return Err(error),
         }
         let lifecycle = &self.log.engine.lifecycle;
+        // A shutdown comes first, so that no run starts after it. With the locks, `record` checks the records anyway.
         let guards = tokio::select! {
             biased;
             () = lifecycle.reached(self.final_phase()) => return Err(lifecycle.refusal()),
@@ -155,10 +169,12 @@ impl<'a, G: Guard> Starter<'a, G> {
             Some(limit) => lock.wait(limit),
             None => lock,
         };
-        match self.also {
-            [] => Ok(vec![limited(self.lock.clone()).acquire().await?]),
-            _ => Ok(self.all().each(limited).acquire().await?.into_guards()),
+        if self.also.is_empty() {
+            let guard = limited(self.lock.clone()).acquire().await?;
+            return Ok(vec![guard]);
         }
+        let guards = self.all().each(limited).acquire().await?;
+        Ok(guards.into_guards())
     }
 
     fn all(&self) -> AllOf<G> {
@@ -171,208 +187,11 @@ impl<'a, G: Guard> Starter<'a, G> {
         AllOf::new(locks)
     }
 
-    /// Records a run under these guards, or releases them.
-    async fn record(&mut self, mut guards: Vec<G>) -> Result<Attempt<G>> {
-        guards.sort_by_key(|guard| *guard.lease().validity().name() != self.log.name);
-        let guards = MultiGuard::join(guards);
-        let first = &guards.guards()[0];
-        let lease = first.lease().validity();
-        let log = self.log.clone();
-        let began = log.engine.clock.now();
-        let mut record = self.new_record(lease.holder(), RunOutcome::Running);
-        record.token = first.token_if_any().map(FencingToken::number);
-        // Noted before the write, whose reply may be lost.
-        self.rules.unconfirmed.push(record.holder);
-
-        // Returns the verdict that kept the record out, if any.
-        let change = |contents: &mut Contents| {
-            if contents.runs.iter().any(|run| run.is(&record)) {
-                return None;
-            }
-            let verdict = self.rules.verdict(contents, log.engine.clock.wall_time());
-            if !matches!(verdict, Verdict::Due) || self.time_to_next_run() == Some(Duration::ZERO) {
-                return Some(verdict);
-            }
-            self.remove_earlier_records(&mut contents.runs);
-            record.attempt = self.replaced.as_ref().map_or(1, |run| run.attempt.saturating_add(1));
-            record.repeats_success = self.replaced.as_ref().is_some_and(RunRecord::has_succeeded);
-            record.planned |= self.replaced.as_ref().is_some_and(|run| run.planned);
-            contents.runs.push(record.clone());
-            None
-        };
-        let Some(refusal) = log.update_contents(Some(lease), lease.ttl(), change).await.transpose() else {
-            let run = Run { guards, log, record, replaced: self.replaced.clone(), began };
-            if let Err(lost) = run.check() {
-                let _ = run.cancel().await;
-                return Err(lost.into());
-            }
-            return Ok(Attempt::Started(run));
-        };
-
-        guards.waive_hold();
-        let _ = guards.release().await;
-        Ok(match refusal? {
-            Verdict::Due => Attempt::PeriodOver,
-            Verdict::Delayed(run, delay) => Attempt::Delayed(run, delay),
-            Verdict::Done(run) => Attempt::Skipped(run),
-            Verdict::Barred(bar) => Attempt::Skipped(self.skip(bar).await?),
-        })
-    }
-
-    /// Makes room for a new record of the period, and remembers the attempt that it replaces.
-    fn remove_earlier_records(&mut self, runs: &mut Vec<RunRecord>) {
-        let earlier: Vec<_> = runs.extract_if(.., |run| self.rules.id.matches(run)).collect();
-        if !earlier.iter().any(|run| self.rules.unconfirmed.contains(&run.holder)) {
-            self.replaced =
-                earlier.into_iter().filter(|run| run.outcome != RunOutcome::Missed).max_by_key(|run| run.attempt);
-        }
-        if let RunId::Planned(schedule, _) = &self.rules.id {
-            identity::adopt(schedule, runs);
-        }
-    }
-
-    /// Returns the record that tells the caller why this start runs nothing.
-    async fn skip(&self, bar: Bar) -> Result<RunRecord> {
-        match bar {
-            Bar::Paused => Ok(self.skipped_record("the job was paused")),
-            Bar::TooLate => Ok(self.skipped_record("it is too late to catch up")),
-            // Boxed, because it is rare and would enlarge the future of every start.
-            Bar::BeforeEdit => Box::pin(self.record_edit()).await,
-            Bar::Forgotten => Err(Error::invalid_config(format!(
-                "the records of \"{}\" do not reach back to {}, so it may have run; use --again or Job::again to run it anyway",
-                self.log.name,
-                self.rules.id.text()
-            ))),
-        }
-    }
-
-    /// Stores a skipped run as the first record of an edited schedule. Later catch-ups then know that the schedule
-    /// existed, also when the old one's records have been cleared, and monitors expect its next run.
-    async fn record_edit(&self) -> Result<RunRecord> {
-        let skipped = self.skipped_record("planned before the schedule was changed");
-        let change = |runs: &mut Vec<RunRecord>| {
-            if let Some(run) = self.rules.latest(runs) {
-                return run.clone();
-            }
-            runs.retain(|run| !self.rules.id.matches(run));
-            runs.push(skipped.clone());
-            skipped.clone()
-        };
-        let run = self.log.update(None, RECORD_TIME, change).await?;
-        if run.is(&skipped) {
-            tracing::warn!(
-                target: MISTAKE_TARGET,
-                may_not_exclude = true,
-                "\"{}\" has records of another schedule, so the run for {} is not caught up; start it with --at if it is \
-                 needed, and delete a replaced schedule with `leasehold clear --schedule`",
-                self.log.name,
-                run.period
-            );
-        }
-        Ok(run)
-    }
-
-    /// Ends a start whose time is over: with another host's run, or by recording that there was none.
-    async fn give_up(mut self, cause: Error) -> Result<Start<G>> {
-        let is_contended = cause.kind() == ErrorKind::Contended;
-        if is_contended {
-            self.wait_for_record_of(cause.held_by().and_then(|by| by.holder)).await;
-        }
-        let why = match cause.held_by() {
-            Some(by) => format!("the lock {}", by.obstacle()),
-            None => cause.to_string(),
-        };
-        let mut missed = self.new_record(Holder::fresh(), RunOutcome::Missed);
-        // An error of the store is not recorded, because its text may contain secrets.
-        missed.reason = if is_contended { record::shorten(&why) } else { "the store was unavailable".to_owned() };
-        let log = self.log.clone();
-
-        // Returns the record that shows that the run was not missed after all.
-        let change = |contents: &mut Contents| {
-            if let Some(run) = self.rules.latest(&contents.runs) {
-                return Some(run.clone());
-            }
-            if contents.runs.iter().any(|run| self.rules.id.matches(run) && run.outcome == RunOutcome::Missed) {
-                return None;
-            }
-            self.remove_earlier_records(&mut contents.runs);
-            if self.replaced.is_none() && self.rules.is_paused(contents, log.engine.clock.wall_time()) {
-                return Some(self.skipped_record("the job was paused"));
-            }
-            contents.runs.push(self.replaced.clone().unwrap_or_else(|| missed.clone()));
-            None
-        };
-        let timeout = if is_contended { RECORD_TIME } else { Duration::ZERO };
-        let name = &log.name;
-        let period = &missed.period;
-        match log.update_contents(None, timeout, change).await {
-            Ok(Some(run)) => Ok(Start::Skipped(run)),
-            Ok(None) => {
-                let text = format!("\"{name}\" missed its run for {period}: {why}");
-                if is_contended {
-                    return Err(Error::contended(text, cause.held_by().cloned()));
-                }
-                Err(Error::refused(ErrorKind::Unavailable, text))
-            }
-            Err(error) => {
-                let text = format!("\"{name}\" may have missed its run for {period}: {error}");
-                Err(Error::new(error.kind(), Effect::Unknown, text).with_source(error))
-            }
-        }
-    }
-
-    /// Waits briefly for the lock's holder to write a record, since it may be a host that started at the same moment.
-    async fn wait_for_record_of(&self, holder: Option<Holder>) {
-        let engine = &self.log.engine;
-        let until = engine.clock.now().after(RECORD_TIME.min(self.time_to_next_run().unwrap_or_default()));
-        while engine.clock.now() < until && !engine.lifecycle.has_reached(self.final_phase()) {
-            let Ok(runs) = self.log.read().await else { return };
-            if self.rules.latest(&runs).is_some() || runs.iter().any(|run| Some(run.holder) == holder) {
-                return;
-            }
-            self.sleep(ERROR_DELAY).await;
-        }
-    }
-
-    fn skipped_record(&self, reason: &str) -> RunRecord {
-        RunRecord { reason: reason.to_owned(), ..self.new_record(Holder::fresh(), RunOutcome::Skipped) }
-    }
-
-    fn new_record(&self, holder: Holder, outcome: RunOutcome) -> RunRecord {
-        let engine = &self.log.engine;
-        // A cron expression always has planned times, so only a period needs to say so.
-        let is_period = matches!(&self.rules.id, RunId::Planned(schedule, _) if schedule.is_period());
-        let mut record = RunRecord {
-            period: String::new(),
-            attempt: 0,
-            holder,
-            token: None,
-            host: engine.info.host.clone(),
-            pid: engine.info.pid,
-            outcome,
-            reason: String::new(),
-            started_ms: record::unix_millis(engine.clock.wall_time()),
-            duration_ms: None,
-            period_end_ms: None,
-            period_start_ms: None,
-            schedule: None,
-            time_zone: None,
-            utc_offset_s: None,
-            planned: is_period && self.is_scheduled(),
-            manual: self.rules.trigger.is_manual(),
-            repeats_success: false,
-        };
-        self.rules.id.describe(&mut record);
-        record
-    }
-
     /// Polls the records until they show that this start is not needed.
     async fn wait_for_skip(&self) -> Result<RunRecord> {
-        let clock = &self.log.engine.clock;
-        let began = clock.now();
+        let began = self.log.engine.clock.now();
         loop {
-            let interval = (clock.now().since(began) / 10).clamp(MIN_POLL_INTERVAL, MAX_POLL_INTERVAL);
-            runtime::on_any_runtime(clock.sleep_until(clock.now().after(interval))).await;
+            self.log.sleep_before_poll(began).await;
             match self.find_skip().await {
                 Ok(Some(run)) => return Ok(run),
                 Ok(None) => {}
@@ -401,32 +220,38 @@ impl<'a, G: Guard> Starter<'a, G> {
                 Ok(Some(run))
             }
             Verdict::Barred(bar) => self.skip(bar).await.map(Some),
-            Verdict::Due | Verdict::Delayed(..) => Ok(None),
+            Verdict::Due | Verdict::Delayed { .. } => Ok(None),
         }
     }
 
     /// True if this start waits through outages, and gives up at the next planned time.
-    fn is_scheduled(&self) -> bool {
+    pub(super) fn is_scheduled(&self) -> bool {
         self.rules.ends_at.is_some()
     }
 
-    fn time_to_next_run(&self) -> Option<Duration> {
-        self.rules.ends_at.map(|end| end.duration_since(self.log.engine.clock.wall_time()).unwrap_or_default())
+    pub(super) fn time_to_next_run(&self) -> Option<Duration> {
+        let next_run = self.rules.ends_at?;
+        let now = self.log.engine.clock.wall_time();
+        Some(next_run.duration_since(now).unwrap_or_default())
     }
 
+    /// The time until the wait limit or the next planned time, whichever comes first.
     fn time_left(&self) -> Option<Duration> {
-        let limit = self.wait_until.map(|until| self.log.engine.clock.until(until));
-        limit.into_iter().chain(self.time_to_next_run()).min()
+        let to_limit = self.wait_until.map(|until| self.log.engine.clock.until(until));
+        match (to_limit, self.time_to_next_run()) {
+            (Some(to_limit), Some(to_next_run)) => Some(to_limit.min(to_next_run)),
+            (to_limit, to_next_run) => to_limit.or(to_next_run),
+        }
     }
 
     /// The phase of the handle that ends this start. A shutdown ends schedules at once, but running work may still
     /// start a job for a period or an ID.
-    fn final_phase(&self) -> Phase {
+    pub(super) fn final_phase(&self) -> Phase {
         if self.is_scheduled() { Phase::Draining } else { Phase::Closed }
     }
 
     /// Sleeps, but not past the [final phase](Starter::final_phase), which the next attempt reports.
-    async fn sleep(&self, time: Duration) {
+    pub(super) async fn sleep(&self, time: Duration) {
         let engine = &self.log.engine;
         let sleep = pin!(engine.clock.sleep_until(engine.clock.now().after(time)));
         let ended = pin!(engine.lifecycle.reached(self.final_phase()));

@@ -1,23 +1,16 @@
 //! Finds a run that began before this process did, and may need another attempt.
 
 use std::future::pending;
-use std::time::Duration;
 
 use super::identity::RunId;
 use super::log::RunLog;
 use super::record::RunOutcome;
-use crate::runtime;
-
-/// The bounds of the interval at which the records are read while the period has no run.
-const MIN_POLL_INTERVAL: Duration = Duration::from_secs(1);
-const MAX_POLL_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Completes once the period has a run that has not succeeded, and has used fewer than `attempts`.
 ///
 /// One read is not enough: the store may be down, or the process that this one replaces may still be starting the run.
 pub(super) async fn wait_for_unfinished_run(log: RunLog, id: RunId, attempts: u32) {
-    let clock = &log.engine.clock;
-    let began = clock.now();
+    let began = log.engine.clock.now();
     loop {
         match log.read().await {
             Ok(mut runs) => {
@@ -32,7 +25,6 @@ pub(super) async fn wait_for_unfinished_run(log: RunLog, id: RunId, attempts: u3
             // The start at the next planned time reports an error that lasts.
             Err(error) => tracing::debug!(name = %log.name, %error, "could not look for an unfinished run"),
         }
-        let interval = (clock.now().since(began) / 10).clamp(MIN_POLL_INTERVAL, MAX_POLL_INTERVAL);
-        runtime::on_any_runtime(clock.sleep_until(clock.now().after(interval))).await;
+        log.sleep_before_poll(began).await;
     }
 }

@@ -17,7 +17,8 @@ pub(super) fn warn_of_unplanned_start(name: &LockName, id: &RunId, started_at: S
     let RunId::Planned(schedule, interval) = id else { return };
     // A scheduler that plans twice as many runs starts after half of the period.
     let spread = (interval.length() / 5 * 2).clamp(MIN_START_SPREAD, MAX_START_SPREAD);
-    let lateness = started_at.duration_since(interval.start.max(run.started())).unwrap_or_default();
+    let run_began = interval.start.max(run.started());
+    let lateness = started_at.duration_since(run_began).unwrap_or_default();
     if lateness <= spread || !run.was_started() {
         return;
     }

@@ -6,18 +6,19 @@ use std::future::Future;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 
-use futures_util::FutureExt as _;
+use futures_util::{FutureExt as _, TryFutureExt as _};
 use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
 use tracing::Instrument as _;
 
 use super::job::Job;
+use super::record::RunRecord;
 use super::run::{Run, Start};
 use crate::locks::leases::{Ended, HasLeases as _, KeepHeld};
 use crate::locks::scoped::{SharedGuard, conclude};
 use crate::locks::{Guard, MaybeRan};
 use crate::runtime;
-use crate::types::{LossReason, Result};
+use crate::types::{Error, LossReason, Result};
 
 /// What happens to work whose lease is lost.
 #[derive(Clone, Copy)]
@@ -47,7 +48,7 @@ impl<G: Guard> Job<G> {
         &self,
         work: impl AsyncFnOnce(&Run<G>) -> Result<T, E>,
     ) -> impl Future<Output = Result<MaybeRan<Result<T, E>>>> {
-        run_if_started(|| self.start().map(|start| start.map(Some)), Box::new(work), MaybeRan::from)
+        run_if_started(|| self.start().map_ok(Some), Box::new(work), MaybeRan::from)
     }
 
     /// Like [`run_once`](Job::run_once), but runs `work` in a task that holds the lock until the work has ended,
@@ -70,7 +71,8 @@ impl<G: Guard> Job<G> {
         T: Send + 'static,
         E: Send + 'static,
     {
-        let (job, work) = (self.clone(), Box::new(work));
+        let job = self.clone();
+        let work = Box::new(work);
         async move { job.run_in_task(|run| async move { (*work)(run).await }, OnLoss::Finish).await }
     }
 
@@ -108,12 +110,16 @@ impl<G: Guard> Job<G> {
         F: FnOnce(Arc<Run<G>>) -> W,
         W: Future<Output = Result<T, E>>,
     {
-        let (job, work) = (self.clone(), Box::new(work));
+        let job = self.clone();
+        let work = Box::new(work);
         async move {
             let Start::Started(run) = job.start().await? else { return Ok(MaybeRan::Skipped) };
-            let run = SharedGuard::new(run);
-            let ended = run.0.supervise(pin!(async { (*work)(run.0.clone()).await }), OnLoss::Cancel).await;
-            run.0.conclude(ended).await.map(MaybeRan::Ran)
+            let shared = SharedGuard::new(run);
+            let run = &shared.0;
+            // The closure is called inside the supervised future, so that its panic is recorded too. That future is a
+            // temporary, so the work is dropped before the lock is released.
+            let ended = run.supervise(pin!(async { (*work)(run.clone()).await }), OnLoss::Cancel).await;
+            run.conclude(ended).await.map(MaybeRan::Ran)
         }
     }
 
@@ -124,7 +130,7 @@ impl<G: Guard> Job<G> {
         &self,
         work: impl AsyncFnOnce(&Run<G>) -> Result<T, E>,
     ) -> impl Future<Output = Result<Option<Result<T, E>>>> {
-        run_if_started(|| self.start().map(|start| start.map(Some)), Box::new(work), std::convert::identity)
+        run_if_started(|| self.start().map_ok(Some), Box::new(work), std::convert::identity)
     }
 
     /// Like [`run_or_skip`](Job::run_or_skip), but returns `None` if the work was skipped.
@@ -152,9 +158,9 @@ impl<G: Guard> Job<G> {
         // Keeps `close` from finishing between the grant and the start of the task.
         let admitted = self.lock.owner().engine().admit()?;
         let Start::Started(run) = self.start().await? else { return Ok(MaybeRan::Skipped) };
-        let run = SharedGuard::new(run);
-        let work = Box::pin(work(run.0.clone()));
-        let task = self.spawn(&runtime, run, work, on_loss);
+        let shared = SharedGuard::new(run);
+        let work = Box::pin(work(shared.0.clone()));
+        let task = self.spawn(&runtime, shared, work, on_loss);
         drop(admitted);
         runtime::join(task).await?.map(MaybeRan::Ran)
     }
@@ -162,21 +168,24 @@ impl<G: Guard> Job<G> {
     fn spawn<T: Send + 'static, E: Send + 'static>(
         &self,
         runtime: &Handle,
-        run: SharedGuard<Run<G>>,
+        shared: SharedGuard<Run<G>>,
         mut work: Pin<Box<impl Future<Output = Result<T, E>> + Send + 'static>>,
         on_loss: OnLoss,
     ) -> JoinHandle<Result<Result<T, E>>> {
         let task = async move {
-            let keep_held = KeepHeld::new(run.0.leases());
-            let ended = run.0.supervise(work.as_mut(), on_loss).await;
+            let run = &shared.0;
+            let keep_held = KeepHeld::new(run.leases());
+            let ended = run.supervise(work.as_mut(), on_loss).await;
             keep_held.disarm();
+            // Cancelled work runs its destructors before the lock is released.
             drop(work);
-            run.0.conclude(ended).await
+            run.conclude(ended).await
         };
         self.lock.owner().spawn(runtime, task.in_current_span())
     }
 }
 
+/// Starts a run and supervises its work. `wrap` turns the result, or `None` after a skip, into the caller's type.
 async fn run_if_started<G: Guard, S: Future<Output = Result<Option<Start<G>>>>, T, E, R>(
     start: impl FnOnce() -> S,
     work: Box<impl AsyncFnOnce(&Run<G>) -> Result<T, E>>,
@@ -184,11 +193,31 @@ async fn run_if_started<G: Guard, S: Future<Output = Result<Option<Start<G>>>>, 
 ) -> Result<R> {
     let Some(Start::Started(run)) = start().await? else { return Ok(wrap(None)) };
     let ended = run.supervise(pin!(async { (*work)(&run).await }), OnLoss::Cancel).await;
-    Ok(wrap(Some(run.conclude(ended).await?)))
+    let output = run.conclude(ended).await?;
+    Ok(wrap(Some(output)))
 }
 
-/// How a run's work ended, and whether it succeeded if it ran to its end.
-pub(crate) struct Supervised<T, E>(Ended<Result<T, E>>, Option<bool>);
+/// How a run's work ended.
+pub(crate) struct Supervised<T, E> {
+    ended: Ended<Result<T, E>>,
+    /// Kept apart, because `ended` has no output if the lease was lost just as the work returned.
+    returned: Returned,
+}
+
+/// What the work returned.
+#[derive(Clone, Copy)]
+enum Returned {
+    Success,
+    Failure,
+    /// It panicked, was cancelled, or never began.
+    Nothing,
+}
+
+impl Returned {
+    fn of<T, E>(output: &Result<T, E>) -> Returned {
+        if output.is_ok() { Returned::Success } else { Returned::Failure }
+    }
+}
 
 impl<G: Guard> Run<G> {
     async fn supervise<T, E>(
@@ -196,41 +225,51 @@ impl<G: Guard> Run<G> {
         work: Pin<&mut impl Future<Output = Result<T, E>>>,
         on_loss: OnLoss,
     ) -> Supervised<T, E> {
-        let (leases, mut succeeded) = (self.leases(), None);
+        let leases = self.leases();
+        let mut returned = Returned::Nothing;
         let ended = {
-            let work = pin!(work.inspect(|output| succeeded = Some(output.is_ok())));
+            let work = pin!(work.inspect(|output| returned = Returned::of(output)));
             match on_loss {
                 OnLoss::Cancel => leases.run(work).await,
                 OnLoss::Finish => leases.run_to_completion(work).await,
             }
         };
-        Supervised(ended, succeeded)
+        Supervised { ended, returned }
     }
 
     #[cfg(feature = "blocking")]
     pub(crate) fn supervise_blocking<T, E>(&self, work: impl FnOnce() -> Result<T, E>) -> Supervised<T, E> {
-        let mut succeeded = None;
+        let mut returned = Returned::Nothing;
         let ended = self.leases().run_blocking(|| {
             let output = work();
-            succeeded = Some(output.is_ok());
+            returned = Returned::of(&output);
             output
         });
-        Supervised(ended, succeeded)
+        Supervised { ended, returned }
     }
 
     /// Records how the work ended, releases the locks, and passes on the work's result or panic.
-    pub(crate) async fn conclude<T, E>(&self, Supervised(ended, succeeded): Supervised<T, E>) -> Result<Result<T, E>> {
-        // The work's error is not stored, because its text may contain secrets.
-        let record = match (succeeded, &ended) {
-            (Some(true), _) => Some(self.succeeded()),
-            (Some(false), _) => Some(self.failed("the work returned an error")),
-            (None, Ok(_)) => Some(self.failed("the work panicked")),
-            (None, Err(lost)) if !lost.may_have_taken_effect() => self.replaced.clone(),
-            (None, Err(lost)) if lost.loss() == Some(LossReason::ShutDown) => {
-                Some(self.failed("a shutdown cancelled the work"))
+    pub(crate) async fn conclude<T, E>(&self, supervised: Supervised<T, E>) -> Result<Result<T, E>> {
+        let Supervised { ended, returned } = supervised;
+        let record = self.final_record(returned, ended.as_ref().err());
+        let released = Box::pin(self.end(record)).await;
+        conclude(ended, released)
+    }
+
+    /// The record that replaces the one of the start, or `None` to delete that.
+    fn final_record(&self, returned: Returned, lost: Option<&Error>) -> Option<RunRecord> {
+        let reason = match (returned, lost) {
+            (Returned::Success, _) => return Some(self.succeeded()),
+            // The work never began, so this attempt does not count.
+            (Returned::Nothing, Some(lost)) if !lost.may_have_taken_effect() => return self.replaced.clone(),
+            // The work's error is not stored, because its text may contain secrets.
+            (Returned::Failure, _) => "the work returned an error",
+            (Returned::Nothing, None) => "the work panicked",
+            (Returned::Nothing, Some(lost)) if lost.loss() == Some(LossReason::ShutDown) => {
+                "a shutdown cancelled the work"
             }
-            (None, Err(_)) => Some(self.failed("the lease was lost")),
+            (Returned::Nothing, Some(_)) => "the lease was lost",
         };
-        conclude(ended, Box::pin(self.end(record)).await)
+        Some(self.failed(reason))
     }
 }

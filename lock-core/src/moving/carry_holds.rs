@@ -4,8 +4,8 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::SUBJECTS;
 use super::carry_over::Pass;
+use super::pairs;
 use super::report::{Outcome, Unverified};
 use crate::contract::listing::listing_step;
 use crate::contract::{Attempt, Claim};
@@ -45,9 +45,9 @@ impl Pass<'_> {
             // A second look skips the requests, renewals and releases that were between the two stores.
             let earlier = comparison.gaps;
             comparison = self.compare_entries(name, space).await?;
-            comparison
-                .gaps
-                .retain(|gap| earlier.iter().any(|seen| seen.entry.holder == gap.entry.holder || gap.entry.vacant));
+            let was_seen = |gap: &Gap| earlier.iter().any(|seen| seen.entry.holder == gap.entry.holder);
+            // A hold has no holder to recognize it by.
+            comparison.gaps.retain(|gap| gap.entry.vacant || was_seen(gap));
         }
         let mut outcome = Outcome::Same;
         let mut pending = None;
@@ -60,18 +60,20 @@ impl Pass<'_> {
                 pending = Some(self.describe(gap));
             }
         }
-        Ok(match pending {
-            Some(why) => Outcome::Pending(why),
-            None if comparison.unverified.is_empty() => outcome,
-            None => Outcome::Unverified(comparison.unverified),
-        })
+        if let Some(why) = pending {
+            return Ok(Outcome::Pending(why));
+        }
+        if !comparison.unverified.is_empty() {
+            return Ok(Outcome::Unverified(comparison.unverified));
+        }
+        Ok(outcome)
     }
 
     async fn compare_entries(&self, name: &LockName, space: Space) -> Result<Comparison> {
         let source = &self.moving.stores[self.from];
         let target = &self.moving.stores[self.to];
-        // The source is read first, so that a renewal between the reads can only make the target look longer.
         let began = self.moving.clock.now();
+        // The source is read first, so that a renewal between the reads can only make the target look longer.
         let mut entries = source.inspect(name, space).await?;
         let can_have_entries = space == Space::Locks || target.has_permits();
         let mut others = if can_have_entries { target.inspect(name, space).await? } else { Vec::new() };
@@ -113,25 +115,30 @@ impl Pass<'_> {
     /// Blocks the name in the store that stays, by acquiring it and releasing it with a hold. Returns false unless the
     /// copy lasts as long as the original.
     async fn copy_hold(&self, name: &LockName, hold: &HeldBy) -> Result<bool> {
-        let Some(remaining) = hold.remaining.filter(|time| *time >= MIN_COPIED_HOLD) else { return Ok(false) };
+        let Some(remaining) = hold.remaining else { return Ok(false) };
+        if remaining < MIN_COPIED_HOLD {
+            return Ok(false);
+        }
         let store = &self.moving.stores[self.to];
         let limits = store.guarantees().limits;
-        let info = hold.info.clone().unwrap_or_default();
-        let info = Arc::new(HolderInfo::new(info.host, info.pid, COPIED_HOLD));
-        let ttl = limits.longest_ttl.map_or(DEFAULT_TTL, |longest| longest.min(DEFAULT_TTL));
-        let holder = hold.holder.unwrap_or_else(Holder::fresh);
-        let claim = Claim::of(holder, name.clone(), ttl, false, false, info, ClassMeter::none()).with_share(hold.share);
+        let ttl = DEFAULT_TTL.min(limits.longest_ttl.unwrap_or(Duration::MAX));
+        let claim = claim_for_copy(name, hold, ttl);
         let Attempt::Granted(lease) = store.request(&claim).await? else { return Ok(false) };
+        // With its token, a late release spares a later lease of the same holder.
         claim.set_token(lease.token.as_ref().map(FencingToken::number));
-        let length = limits.longest_hold.map_or(remaining, |longest| longest.min(remaining));
+        let length = remaining.min(limits.longest_hold.unwrap_or(Duration::MAX));
         store.release(&claim, length).await?;
         Ok(length == remaining)
     }
 
     fn describe(&self, gap: &Gap) -> String {
-        let (source, target) = (SUBJECTS[self.from], SUBJECTS[self.to]);
+        let source = self.from.subject();
+        let target = self.to.subject();
         let what = if gap.entry.vacant { "a minimum hold".to_owned() } else { format!("the lease of {}", gap.entry) };
-        let left = gap.entry.remaining.map(|time| format!(" has {} left and", in_seconds(time))).unwrap_or_default();
+        let left = match gap.entry.remaining {
+            Some(time) => format!(" has {} left and", in_seconds(time)),
+            None => String::new(),
+        };
         match gap.covered_for {
             Some(time) => format!("{what}{left} ends after {} in the {target}; wait for it to end", in_seconds(time)),
             None => format!("{what}{left} is only in the {source}; wait for it to end"),
@@ -147,35 +154,48 @@ impl Pass<'_> {
             }
             clock.sleep_until(clock.now().after(Duration::from_secs(1))).await;
             for lease in std::mem::take(&mut leases) {
-                let sent = clock.now();
-                let inspect = self.moving.stores[self.from].inspect(&lease.name, lease.space);
-                let holders = listing_step(self.moving.call_timeout, inspect).await?;
-                let Some(by) = holders.iter().find(|by| by.holder == lease.holder && !by.vacant) else { continue };
-                let is_renewed = by.remaining.is_some_and(|time| sent.after(time) > lease.end.after(ROUNDING));
-                if !is_renewed {
+                if !self.is_renewed_or_ended(&lease).await? {
                     leases.push(lease);
                 }
             }
         }
-        let target = SUBJECTS[self.to];
-        let pending = leases.into_iter().map(|lease| {
+        let target = self.to.subject();
+        let mut pending = Vec::new();
+        for lease in leases {
             let left = in_seconds(clock.until(lease.end));
-            (
-                lease.name,
-                format!("a lease has {left} left, which the {target} cannot confirm; wait for its renewal or end"),
-            )
-        });
-        Ok(pending.collect())
+            let why =
+                format!("a lease has {left} left, which the {target} cannot confirm; wait for its renewal or end");
+            pending.push((lease.name, why));
+        }
+        Ok(pending)
     }
+
+    async fn is_renewed_or_ended(&self, lease: &Unverified) -> Result<bool> {
+        // Read before the call, so that a slow answer does not look like a renewal.
+        let sent = self.moving.clock.now();
+        let inspect = self.moving.stores[self.from].inspect(&lease.name, lease.space);
+        let holders = listing_step(self.moving.call_timeout, inspect).await?;
+        let Some(entry) = holders.iter().find(|by| by.holder == lease.holder && !by.vacant) else { return Ok(true) };
+        let Some(remaining) = entry.remaining else { return Ok(false) };
+        Ok(sent.after(remaining) > lease.end.after(ROUNDING))
+    }
+}
+
+/// Returns a claim that stands for the holder of `hold`, and is described as a copy.
+fn claim_for_copy(name: &LockName, hold: &HeldBy, ttl: Duration) -> Claim {
+    let original = hold.info.clone().unwrap_or_default();
+    let info = Arc::new(HolderInfo::new(original.host, original.pid, COPIED_HOLD));
+    let holder = hold.holder.unwrap_or_else(Holder::fresh);
+    let is_fixed = false;
+    let queues = false;
+    Claim::of(holder, name.clone(), ttl, is_fixed, queues, info, ClassMeter::none()).with_share(hold.share)
 }
 
 fn is_counterpart(entry: &HeldBy, other: &HeldBy) -> bool {
-    if entry.vacant {
-        return other.vacant && other.share.limit() == entry.share.limit();
-    }
-    entry.holder.is_some() && other.holder == entry.holder
+    if entry.vacant { pairs::is_hold_like(entry, other) } else { pairs::is_same_holder(entry, other) }
 }
 
+/// True for the last seconds of a copied hold, by which it outlasts its original.
 fn is_rest_of_copy(entry: &HeldBy) -> bool {
     let is_copy = entry.vacant && entry.info.as_ref().is_some_and(|info| info.text == COPIED_HOLD);
     is_copy && entry.remaining.is_some_and(|time| time <= 2 * ROUNDING)

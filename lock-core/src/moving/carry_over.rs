@@ -1,4 +1,7 @@
 //! [`Locks::carry_over`]: copies what only one store of a move has, and reports whether that store can be dropped.
+//!
+//! A pass lists that store once, and visits its records, its locks and its permits. It then waits for the renewal of
+//! the leases that it could not compare. It keeps no state, so a pass that is interrupted can simply be repeated.
 
 use std::fmt;
 use std::sync::Arc;
@@ -7,8 +10,8 @@ use std::time::Duration;
 use futures_util::future::join_all;
 
 use super::Moving;
-use super::parts::{NEW, OLD};
 use super::report::{CarryOverReport, Outcome};
+use super::sides::Side;
 use super::weaker;
 use crate::locks::{Guard, Lock, Locks};
 use crate::runtime;
@@ -104,13 +107,15 @@ impl<G: Guard> Locks<G> {
     /// What was copied stays, and another call copies the rest. A name whose hold was being copied may stay blocked
     /// in the new store for 30 seconds.
     pub async fn carry_over(&self, options: CarryOver) -> Result<CarryOverReport> {
-        let Some(moving) = self.engine().store.as_any().and_then(|store| store.downcast_ref::<Moving>()) else {
+        let moving = self.engine().store.as_any().and_then(|store| store.downcast_ref::<Moving>());
+        let Some(moving) = moving else {
             return Err(Error::invalid_config("there is no old store to carry over; set --move-from or move-from"));
         };
-        let ttl = moving.guarantees.limits.longest_ttl.map_or(PERMITS_LOCK_TTL, |limit| limit.min(PERMITS_LOCK_TTL));
+        let longest_ttl = moving.guarantees.limits.longest_ttl.unwrap_or(Duration::MAX);
+        let ttl = PERMITS_LOCK_TTL.min(longest_ttl);
         let permits_lock = self.unfenced().lock(PERMITS_LOCK).ttl(ttl).wait(4 * ttl);
         let pass = Pass::new(moving, &options);
-        runtime::on_any_runtime(Box::pin(pass.run(Some(permits_lock)))).await
+        runtime::on_any_runtime(Box::pin(pass.run(Mode::Full { permits_lock }))).await
     }
 }
 
@@ -119,9 +124,9 @@ pub(super) struct Pass<'m> {
     pub(super) moving: &'m Moving,
     options: &'m CarryOver,
     /// The side that is to be dropped.
-    pub(super) from: usize,
+    pub(super) from: Side,
     /// The side that stays.
-    pub(super) to: usize,
+    pub(super) to: Side,
     pub(super) may_copy: bool,
 }
 
@@ -132,15 +137,34 @@ enum Subject {
     Holders(Space),
 }
 
+/// How thorough a pass is.
+#[allow(clippy::large_enum_variant, reason = "a pass has only one")]
+enum Mode {
+    /// The pass of a diagnosis, which waits for nothing.
+    Quick,
+    Full {
+        permits_lock: Lock,
+    },
+}
+
 impl<'m> Pass<'m> {
-    pub(super) fn new(moving: &'m Moving, options: &'m CarryOver) -> Pass<'m> {
-        let (from, to) = if options.is_back { (NEW, OLD) } else { (OLD, NEW) };
-        Pass { moving, options, from, to, may_copy: !options.is_read_only }
+    fn new(moving: &'m Moving, options: &'m CarryOver) -> Pass<'m> {
+        let may_copy = !options.is_read_only;
+        if options.is_back {
+            Pass { moving, options, from: Side::New, to: Side::Old, may_copy }
+        } else {
+            Pass { moving, options, from: Side::Old, to: Side::New, may_copy }
+        }
     }
 
-    /// Without `permits_lock`, this is the quick pass of a diagnosis, which waits for nothing.
-    pub(super) async fn run(&self, permits_lock: Option<Lock>) -> Result<CarryOverReport> {
+    /// Returns the same pass, which only compares unless `is_possible`.
+    fn copying_if(&self, is_possible: bool) -> Pass<'m> {
+        Pass { may_copy: self.may_copy && is_possible, ..*self }
+    }
+
+    async fn run(&self, mode: Mode) -> Result<CarryOverReport> {
         let source = &self.moving.stores[self.from];
+        let target = &self.moving.stores[self.to];
         let mut listing = source.list_all(self.moving.call_timeout).await?;
         let is_covered = |name: &LockName| name.as_str().starts_with(&self.options.prefix);
         listing.locks.retain(|(name, _)| is_covered(name) && name.as_str() != PERMITS_LOCK);
@@ -149,44 +173,40 @@ impl<'m> Pass<'m> {
         records.retain(is_covered);
         let has_permit_holds = listing.permits.iter().any(|(_, holders)| holders.iter().any(|by| by.vacant));
 
-        let mut report = CarryOverReport::new(
-            records.len() + listing.locks.len() + listing.permits.len(),
-            weaker::losses(&source.guarantees(), &self.moving.stores[self.to].guarantees()),
-        );
-        self.visit_all(Subject::Records, records, self.may_copy, &mut report).await?;
+        let name_count = records.len() + listing.locks.len() + listing.permits.len();
+        let shortfalls = weaker::losses(&source.guarantees(), &target.guarantees());
+        let mut report = CarryOverReport::new(name_count, shortfalls);
+        self.visit_all(Subject::Records, records, &mut report).await?;
 
-        let can_hold = self.may_copy && self.moving.guarantees.offers.contains(Offer::Linger.into());
-        self.visit_all(Subject::Holders(Space::Locks), names_of(listing.locks), can_hold, &mut report).await?;
+        let offers = self.moving.guarantees.offers;
+        let lock_pass = self.copying_if(offers.contains(Offer::Linger.into()));
+        lock_pass.visit_all(Subject::Holders(Space::Locks), names_of(listing.locks), &mut report).await?;
 
-        let can_hold_permits = can_hold && self.moving.guarantees.offers.contains(Offer::Permits.into());
-        let guard = match &permits_lock {
-            Some(lock) if can_hold_permits && has_permit_holds => Some(lock.acquire().await?),
+        let copies_permits = lock_pass.may_copy && offers.contains(Offer::Permits.into()) && has_permit_holds;
+        // Acquired before the comparison, so that it sees what another process has just copied.
+        let guard = match &mode {
+            Mode::Full { permits_lock } if copies_permits => Some(permits_lock.acquire().await?),
             _ => None,
         };
-        let permits = names_of(listing.permits);
-        self.visit_all(Subject::Holders(Space::Permits), permits, guard.is_some(), &mut report).await?;
+        let permit_pass = self.copying_if(guard.is_some());
+        permit_pass.visit_all(Subject::Holders(Space::Permits), names_of(listing.permits), &mut report).await?;
         if let Some(guard) = guard {
             guard.release().await?;
         }
 
         let unverified = std::mem::take(&mut report.unverified);
-        if permits_lock.is_some() {
-            report.pending.extend(self.await_renewals(unverified).await?);
+        if matches!(mode, Mode::Full { .. }) {
+            let not_renewed = self.await_renewals(unverified).await?;
+            report.pending.extend(not_renewed);
         }
         Ok(report)
     }
 
-    async fn visit_all(
-        &self,
-        subject: Subject,
-        names: Vec<LockName>,
-        may_copy: bool,
-        report: &mut CarryOverReport,
-    ) -> Result<()> {
-        let pass = Pass { may_copy, ..*self };
+    async fn visit_all(&self, subject: Subject, names: Vec<LockName>, report: &mut CarryOverReport) -> Result<()> {
         for names in names.chunks(MAX_CONCURRENT_NAMES) {
-            let visits: Vec<_> = names.iter().map(|name| pass.visit(subject, name)).collect();
-            for (name, outcome) in names.iter().zip(join_all(visits).await) {
+            let visits: Vec<_> = names.iter().map(|name| self.visit(subject, name)).collect();
+            let outcomes = join_all(visits).await;
+            for (name, outcome) in names.iter().zip(outcomes) {
                 report.add(name, outcome?);
             }
             if let Some(on_progress) = &self.options.on_progress {
@@ -204,13 +224,15 @@ impl<'m> Pass<'m> {
             }
         };
         let limit = self.moving.call_timeout.saturating_mul(CALLS_PER_NAME);
-        match tokio::time::timeout(limit, visit).await {
+        let Ok(visited) = tokio::time::timeout(limit, visit).await else {
+            return Err(Error::no_answer(format_args!("carrying over \"{name}\""), limit, Effect::None));
+        };
+        match visited {
             // A damaged record, or a name that the other store refuses, spares the other names.
-            Ok(Err(error)) if matches!(error.kind(), ErrorKind::Protocol | ErrorKind::InvalidConfig) => {
+            Err(error) if matches!(error.kind(), ErrorKind::Protocol | ErrorKind::InvalidConfig) => {
                 Ok(Outcome::Lost(error.to_string()))
             }
-            Ok(outcome) => outcome,
-            Err(_) => Err(Error::no_answer(format_args!("carrying over \"{name}\""), limit, Effect::None)),
+            visited => visited,
         }
     }
 }
@@ -222,8 +244,10 @@ fn names_of(held: Vec<(LockName, Vec<HeldBy>)>) -> Vec<LockName> {
 impl Moving {
     /// Compares the stores in both directions.
     pub(super) async fn compare(&self) -> Result<[CarryOverReport; 2]> {
-        let forward = CarryOver::new().read_only();
-        let back = forward.clone().back();
-        Ok([Pass::new(self, &forward).run(None).await?, Pass::new(self, &back).run(None).await?])
+        let options = CarryOver::new().read_only();
+        let forward = Pass::new(self, &options).run(Mode::Quick).await?;
+        let options = options.back();
+        let back = Pass::new(self, &options).run(Mode::Quick).await?;
+        Ok([forward, back])
     }
 }

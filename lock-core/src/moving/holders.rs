@@ -1,206 +1,164 @@
-//! The holders of two stores: showing them, their published values, and evicting them.
+//! The holders of two stores: showing them, and evicting them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use async_trait::async_trait;
-use futures_util::future::{select, try_join};
+use futures_util::future::{BoxFuture, try_join};
 
 use super::Moving;
-use super::parts::{NEW, OLD};
-use crate::contract::has_news;
+use super::pairs::{self, Pair};
+use super::sides::{Side, Sides, try_both};
 use crate::contract::listing::listing_step;
-use crate::contract::{BreakMode, Claim, Eviction, Listing, LockStore, Publisher};
-use crate::types::{Effect, Error, ErrorKind, FencingToken, HeldBy, LockName, Result, Space};
+use crate::contract::{BreakMode, Eviction, Listing, LockStore as _};
+use crate::types::{Effect, Error, HeldBy, LockName, Result, Space};
+
+/// Names with their holders, as a store lists them.
+type HeldNames = Vec<(LockName, Vec<HeldBy>)>;
 
 impl Moving {
     pub(super) async fn holders(&self, name: &LockName, space: Space) -> Result<Vec<HeldBy>> {
-        let [old, new] = self.both(|store| store.inspect(name, space)).await?;
-        self.without_waiters(name, space, old, new).await
+        let holders = self.inspect_both(name, space).await?;
+        self.merge_holders(name, space, holders).await
+    }
+
+    pub(super) async fn inspect_both(&self, name: &LockName, space: Space) -> Result<Sides<Vec<HeldBy>>> {
+        try_both(self.stores.old.inspect(name, space), self.stores.new.inspect(name, space)).await
     }
 
     /// Merges the holders, except for those that have the old store and still wait for the new one.
-    async fn without_waiters(
+    pub(super) async fn merge_holders(
         &self,
         name: &LockName,
         space: Space,
-        mut old: Vec<HeldBy>,
-        new: Vec<HeldBy>,
+        mut holders: Sides<Vec<HeldBy>>,
     ) -> Result<Vec<HeldBy>> {
-        if !new.is_empty() && old.iter().any(|by| find(&new, by).is_none()) {
+        let may_have_waiter = !holders.new.is_empty() && holders.old.iter().any(|by| !has_holder(&holders.new, by));
+        if may_have_waiter {
             // This user may not be allowed to read the queue.
-            let waiters = self.stores[NEW].waiters(name, space).await.unwrap_or_default();
-            old.retain(|by| find(&waiters, by).is_none());
+            let waiters = self.stores.new.waiters(name, space).await.unwrap_or_default();
+            holders.old.retain(|by| !has_holder(&waiters, by));
         }
-        Ok(self.merge(old, new))
+        let mut merged = Vec::new();
+        for pair in pairs::of(holders) {
+            let mut entry = match (pair.old, pair.new) {
+                (Some(old), Some(new)) => pairs::joined(old, &new),
+                (Some(only), None) | (None, Some(only)) => only,
+                (None, None) => continue,
+            };
+            if self.guarantees.tokens_survive.is_none() {
+                entry.token = None;
+            }
+            merged.push(entry);
+        }
+        Ok(merged)
     }
 
-    fn merge(&self, old: Vec<HeldBy>, new: Vec<HeldBy>) -> Vec<HeldBy> {
-        let one = |pair: Pair| match pair {
-            [Some(old), Some(new)] => Some(joined(old, &new)),
-            [old, new] => old.or(new),
-        };
-        let mut all: Vec<_> = pairs([old, new]).into_iter().filter_map(one).collect();
-        if self.guarantees.tokens_survive.is_none() {
-            all.iter_mut().for_each(|by| by.token = None);
-        }
-        all
-    }
-
-    pub(super) async fn list_both(
-        &self,
-        space: Space,
-        after: Option<&LockName>,
-        limit: usize,
-    ) -> Result<Vec<(LockName, Vec<HeldBy>)>> {
-        let pages = self.both(|store| self.scan(store, store.list(space, after, limit))).await?;
-        self.merge_lists(space, pages, limit).await
+    pub(super) async fn list_both(&self, space: Space, after: Option<&LockName>, limit: usize) -> Result<HeldNames> {
+        let old = self.scan(Side::Old, self.stores.old.list(space, after, limit));
+        let new = self.scan(Side::New, self.stores.new.list(space, after, limit));
+        let (old, new) = try_join(old, new).await?;
+        self.merge_lists(space, old, new, limit).await
     }
 
     pub(super) async fn list_all_of_both(&self, timeout: Duration) -> Result<Listing> {
-        let [old, new] = self.both(|store| store.list_all(timeout)).await?;
-        let locks = self.merge_lists(Space::Locks, [old.locks, new.locks], usize::MAX).await?;
-        let mut permits = Vec::new();
-        if self.has_permits() {
-            permits = self.merge_lists(Space::Permits, [old.permits, new.permits], usize::MAX).await?;
+        let Sides { old, new } = try_both(self.stores.old.list_all(timeout), self.stores.new.list_all(timeout)).await?;
+        let locks = self.merge_lists(Space::Locks, old.locks, new.locks, usize::MAX).await?;
+        let permits = if self.has_permits() {
+            self.merge_lists(Space::Permits, old.permits, new.permits, usize::MAX).await?
+        } else {
+            Vec::new()
+        };
+        if self.run_store().is_none() {
+            return Ok(Listing::new(locks, permits, Ok(Vec::new())));
         }
         let records = match (old.records, new.records) {
-            _ if self.run_store().is_none() => Ok(Vec::new()),
-            (Ok(old), Ok(new)) => Ok(old.into_iter().chain(new).collect::<BTreeSet<_>>().into_iter().collect()),
+            (Ok(old), Ok(new)) => Ok(sorted_union(old, new)),
             (Err(error), _) | (_, Err(error)) => Err(error),
         };
         Ok(Listing::new(locks, permits, records))
     }
 
     /// Returns the first names that either store holds, with the holders of both.
-    async fn merge_lists(
-        &self,
-        space: Space,
-        lists: [Vec<(LockName, Vec<HeldBy>)>; 2],
-        limit: usize,
-    ) -> Result<Vec<(LockName, Vec<HeldBy>)>> {
-        let mut names = BTreeMap::<_, [Vec<HeldBy>; 2]>::new();
-        for (side, list) in lists.into_iter().enumerate() {
-            for (name, holders) in list {
-                names.entry(name).or_default()[side] = holders;
-            }
+    async fn merge_lists(&self, space: Space, old: HeldNames, new: HeldNames, limit: usize) -> Result<HeldNames> {
+        let mut names = BTreeMap::<LockName, Sides<Vec<HeldBy>>>::new();
+        for (name, holders) in old {
+            names.entry(name).or_default().old = holders;
+        }
+        for (name, holders) in new {
+            names.entry(name).or_default().new = holders;
         }
         let mut merged = Vec::new();
-        for (name, [old, new]) in names.into_iter().take(limit) {
-            let holders = listing_step(self.call_timeout, self.without_waiters(&name, space, old, new)).await?;
+        for (name, holders) in names.into_iter().take(limit) {
+            let holders = listing_step(self.call_timeout, self.merge_holders(&name, space, holders)).await?;
             merged.push((name, holders));
         }
         Ok(merged)
     }
 
     /// Applies the call timeout to a listing, unless its store limits each request.
-    pub(super) async fn scan<T>(&self, store: &dyn LockStore, call: impl Future<Output = Result<T>>) -> Result<T> {
-        let limit = if store.bounds_scans() { Duration::MAX } else { self.call_timeout };
-        tokio::time::timeout(limit, call).await.map_err(|_| Error::no_answer("listing", limit, Effect::None))?
+    pub(super) async fn scan<T>(&self, side: Side, call: BoxFuture<'_, Result<T>>) -> Result<T> {
+        let limit = if self.stores[side].bounds_scans() { Duration::MAX } else { self.call_timeout };
+        match tokio::time::timeout(limit, call).await {
+            Ok(listed) => listed,
+            Err(_) => Err(Error::no_answer("listing", limit, Effect::None)),
+        }
     }
 
     pub(super) async fn evict(&self, name: &LockName, seen: &HeldBy, how: BreakMode) -> Result<Option<Eviction>> {
-        let [old, new] = match seen.waiting {
-            true => [Some(seen.clone()), Some(seen.clone())],
-            false => {
-                let sides = self.both(|store| store.inspect(name, seen.share.space())).await?;
-                let is_seen = |pair: &Pair| pair.iter().flatten().any(|by| by.holder == seen.holder);
-                pairs(sides).into_iter().find(is_seen).unwrap_or_default()
+        let entries = self.entries_of(name, seen).await?;
+        // As in a release, the new store goes first, so that the next holder of the old one finds it free.
+        let new = self.evict_from(Side::New, name, seen, entries.new, how).await?;
+        let old = self.evict_from(Side::Old, name, seen, entries.old, how).await?;
+        match (old, new) {
+            (Some(old), Some(new)) => {
+                let evicted = pairs::joined(old.evicted, &new.evicted);
+                let token = pairs::joined_token(old.token, new.token.as_ref());
+                Ok(Some(Eviction::new(evicted, token, old.free_in.max(new.free_in))))
             }
-        };
-        let new = self.evict_from(NEW, name, seen, new, how).await?;
-        Ok(match (self.evict_from(OLD, name, seen, old, how).await?, new) {
-            (Some(old), Some(new)) => Some(Eviction::new(
-                joined(old.evicted, &new.evicted),
-                paired(old.token, new.token.as_ref()),
-                old.free_in.max(new.free_in),
-            )),
-            (old, new) => old.or(new),
-        })
+            (old, new) => Ok(old.or(new)),
+        }
+    }
+
+    /// Returns each store's entry for the holder or waiter that an operator has seen.
+    async fn entries_of(&self, name: &LockName, seen: &HeldBy) -> Result<Pair> {
+        if seen.waiting {
+            // It may be in either queue.
+            return Ok(Pair { old: Some(seen.clone()), new: Some(seen.clone()) });
+        }
+        let holders = self.inspect_both(name, seen.share.space()).await?;
+        let is_seen = |entry: &Option<HeldBy>| entry.as_ref().is_some_and(|by| by.holder == seen.holder);
+        let pair = pairs::of(holders).into_iter().find(|pair| is_seen(&pair.old) || is_seen(&pair.new));
+        Ok(pair.unwrap_or_default())
     }
 
     async fn evict_from(
         &self,
-        side: usize,
+        side: Side,
         name: &LockName,
         seen: &HeldBy,
-        own: Option<HeldBy>,
+        entry: Option<HeldBy>,
         how: BreakMode,
     ) -> Result<Option<Eviction>> {
-        let (store, Some(own)) = (&self.stores[side], own) else { return Ok(None) };
+        let Some(mut entry) = entry else { return Ok(None) };
+        let store = &self.stores[side];
         // The store compares what the operator saw, so that a later lease of the same holder stays.
-        let token = seen.token.as_ref().and_then(|token| token.in_realm(&store.realm())).or(own.token.clone());
-        store.break_lock(name, &HeldBy { token, vacant: own.vacant && seen.vacant, ..own }, how).await
-    }
-
-    fn publishers(&self) -> Result<(&dyn Publisher, &dyn Publisher)> {
-        let refusal = || Error::refused(ErrorKind::TooWeak, "one of the two stores does not support publishing values");
-        self.stores[OLD].publisher().zip(self.stores[NEW].publisher()).ok_or_else(refusal)
-    }
-}
-
-#[async_trait]
-impl Publisher for Moving {
-    async fn publish(&self, claim: &Claim, value: &[u8]) -> Result<bool> {
-        let (publishers, parts) = (self.publishers()?, self.parts(claim));
-        let [old, new] = [OLD, NEW].map(|side| parts.claim(side));
-        old.set_value(value);
-        new.set_value(value);
-        let held = try_join(publishers.0.publish(&old, value), publishers.1.publish(&new, value)).await;
-        let held = held.map_err(|error| Error::new(error.kind(), Effect::Unknown, error.to_string()))?;
-        if held.0 != held.1 {
-            // The guard must release the part that is left.
-            claim.set_in_doubt();
+        if let Some(token) = seen.token.as_ref().and_then(|token| token.in_realm(&store.realm())) {
+            entry.token = Some(token);
         }
-        Ok(held.0 && held.1)
-    }
-
-    async fn changed(&self, name: &LockName, seen: &[HeldBy]) -> Result<()> {
-        let publishers = self.publishers()?;
-        let [old, new] = self.both(|store| store.inspect(name, Space::Locks)).await?;
-        if has_news(&self.without_waiters(name, Space::Locks, old.clone(), new.clone()).await?, seen) {
-            return Ok(());
-        }
-        select(publishers.0.changed(name, &old), publishers.1.changed(name, &new)).await.factor_first().0
+        entry.vacant = entry.vacant && seen.vacant;
+        store.break_lock(name, &entry, how).await
     }
 }
 
-/// One lease's entry in each store.
-type Pair = [Option<HeldBy>; 2];
-
-/// Matches the entries of two stores. Those of only the new one come first, because the others may be waiting for them.
-fn pairs([old, new]: [Vec<HeldBy>; 2]) -> Vec<Pair> {
-    let mut new: Vec<_> = new.into_iter().map(Some).collect();
-    let mut take = |is_match: &dyn Fn(&HeldBy) -> bool| new.iter_mut().find_map(|it| it.take_if(|it| is_match(it)));
-    let mut matched = Vec::new();
-    for by in old {
-        let same_holder = take(&|other| by.holder.is_some() && other.holder == by.holder);
-        matched.push([Some(by), same_holder]);
-    }
-    // A minimum hold does not keep its holder's ID.
-    for [by, other] in &mut matched {
-        if let Some(by) = by.as_ref().filter(|by| by.vacant && other.is_none()) {
-            *other = take(&|other| other.vacant && other.share.limit() == by.share.limit());
-        }
-    }
-    new.into_iter().flatten().map(|by| [None, Some(by)]).chain(matched).collect()
+/// True if one of `entries` has the same holder as `entry`.
+fn has_holder(entries: &[HeldBy], entry: &HeldBy) -> bool {
+    entries.iter().any(|other| pairs::is_same_holder(entry, other))
 }
 
-/// Finds the entry of the same holder.
-fn find<'h>(holders: &'h [HeldBy], by: &HeldBy) -> Option<&'h HeldBy> {
-    holders.iter().find(|other| by.holder.is_some() && other.holder == by.holder)
-}
-
-/// One holder's entries in both stores, as one. Its lease ends with the first, and a vacancy with the last.
-fn joined(old: HeldBy, new: &HeldBy) -> HeldBy {
-    let (vacant, times) = (old.vacant || new.vacant, old.remaining.into_iter().chain(new.remaining));
-    let remaining = if vacant { times.max() } else { times.min() };
-    HeldBy { vacant, remaining, token: paired(old.token.clone(), new.token.as_ref()), ..old }
-}
-
-fn paired(old: Option<FencingToken>, new: Option<&FencingToken>) -> Option<FencingToken> {
-    match (old, new) {
-        (Some(old), Some(new)) => Some(old.with_new_store(new)),
-        (old, _) => old,
-    }
+/// The names of both lists, each once and in byte order.
+pub(super) fn sorted_union(mut names: Vec<LockName>, mut others: Vec<LockName>) -> Vec<LockName> {
+    names.append(&mut others);
+    names.sort();
+    names.dedup();
+    names
 }

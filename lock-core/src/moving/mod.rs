@@ -2,10 +2,11 @@
 //!
 //! | file | contents |
 //! |---|---|
-//! | `parts` | a claim's state in each store |
-//! | `request` | acquiring and releasing, and the order that prevents deadlock |
-//! | `renewal`, `convert` | renewing, upgrading and downgrading both leases |
-//! | `holders` | showing and evicting the holders of both stores |
+//! | `sides`, `parts` | a value for each store; a claim's state in each |
+//! | `request`, `lease` | acquiring, in the order that prevents deadlock; one lease from two grants |
+//! | `renewal`, `convert`, `release` | renewing, upgrading, downgrading and releasing both leases |
+//! | `holders`, `pairs` | showing and evicting the holders of both stores; matching their entries |
+//! | `publish` | a holder's value in both stores |
 //! | `runs` | run records, which are read from both stores and written to both |
 //! | `carry_over` | the pass that copies what only one store has, before that store is dropped |
 //! | `carry_records`, `carry_holds`, `report` | its work on one name, and its result |
@@ -16,11 +17,16 @@ mod carry_over;
 mod carry_records;
 mod convert;
 mod holders;
+mod lease;
+mod pairs;
 mod parts;
+mod publish;
+mod release;
 mod renewal;
 mod report;
 mod request;
 mod runs;
+mod sides;
 mod weaker;
 
 use std::any::Any;
@@ -29,11 +35,12 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use futures_util::future::{join, join3, try_join};
+use futures_util::future::{join, join3};
 
 pub use self::carry_over::CarryOver;
-use self::parts::{NEW, OLD, Parts};
+use self::parts::Parts;
 pub use self::report::{CarryOverReport, carry_over_finding};
+use self::sides::{Side, Sides, try_both};
 use crate::contract::{
     Attempt, BreakMode, Claim, Contention, Converter, Eviction, Fact, Finding, Listing, LockStore, Publisher,
     ReleaseOutcome, RenewalBatch, RunStore, TokenRaiser,
@@ -42,25 +49,23 @@ use crate::locks::settings::DEFAULT_CALL_TIMEOUT;
 use crate::sync::locked;
 use crate::types::{Clock, Effect, Error, Guarantees, HeldBy, LockName, Realm, Result, Space, WaitStyle};
 
-/// The subjects of findings, by side.
-const SUBJECTS: [&str; 2] = ["old store", "new store"];
-
 /// Two stores as one. Its holders exclude those that use only the old store, and those that use only the new one.
 ///
 /// Its realm is the old store's. Each token carries the [new store's](crate::FencingToken::in_new_store) too.
 #[derive(Debug)]
 pub(crate) struct Moving {
-    stores: [Arc<dyn LockStore>; 2],
+    stores: Sides<Arc<dyn LockStore>>,
     guarantees: Guarantees,
     clock: Clock,
     call_timeout: Duration,
     /// Whether a read copies run records between the stores. It is false for tools, until they write some.
-    copies: AtomicBool,
+    copies_on_read: AtomicBool,
 }
 
 /// Combines two open stores as [`Connect::move_from`](crate::Connect::move_from) does, for the conformance suite.
 pub fn moving_store(old: Arc<dyn LockStore>, new: Arc<dyn LockStore>) -> Arc<dyn LockStore> {
-    Arc::new(Moving::new(old, new, Clock::system(), DEFAULT_CALL_TIMEOUT, true))
+    let copies_on_read = true;
+    Arc::new(Moving::new(old, new, Clock::system(), DEFAULT_CALL_TIMEOUT, copies_on_read))
 }
 
 impl Moving {
@@ -69,20 +74,15 @@ impl Moving {
         new: Arc<dyn LockStore>,
         clock: Clock,
         call_timeout: Duration,
-        copies: bool,
+        copies_on_read: bool,
     ) -> Moving {
         let guarantees = weaker::of(&old.guarantees(), &new.guarantees());
-        Moving { stores: [old, new], guarantees, clock, call_timeout, copies: copies.into() }
+        let stores = Sides { old, new };
+        Moving { stores, guarantees, clock, call_timeout, copies_on_read: AtomicBool::new(copies_on_read) }
     }
 
     fn parts<'c>(&self, claim: &'c Claim) -> &'c Parts {
-        claim.store_state(|| Parts::new([OLD, NEW].map(|side| Moving::new_part(claim, side))))
-    }
-
-    fn new_part(claim: &Claim, side: usize) -> Claim {
-        let part = claim.for_part();
-        part.set_token(claim.token().filter(|_| side == OLD));
-        part
+        claim.store_state(|| Parts::new(claim))
     }
 
     fn has_queue(&self) -> bool {
@@ -92,15 +92,16 @@ impl Moving {
     async fn backlog_finding(&self) -> Finding {
         // The engine's timeout applies to the whole diagnosis.
         let limit = self.call_timeout / 4 * 3;
-        let compared = tokio::time::timeout(limit, Box::pin(self.compare())).await;
-        carry_over_finding(
-            compared.unwrap_or_else(|_| Err(Error::no_answer("comparing the stores", limit, Effect::None))),
-        )
+        let reports = match tokio::time::timeout(limit, Box::pin(self.compare())).await {
+            Ok(reports) => reports,
+            Err(_) => Err(Error::no_answer("comparing the stores", limit, Effect::None)),
+        };
+        carry_over_finding(reports)
     }
 
     /// The finding `capabilities`, if the new store lacks something that the old one has.
     fn capabilities_finding(&self) -> Option<Finding> {
-        let losses = weaker::losses(&self.stores[OLD].guarantees(), &self.stores[NEW].guarantees());
+        let losses = weaker::losses(&self.stores.old.guarantees(), &self.stores.new.guarantees());
         if losses.is_empty() {
             return None;
         }
@@ -108,13 +109,9 @@ impl Moving {
         Some(Finding::info("capabilities", format!("the new store is weaker than the old: {}", losses.join("; "))))
     }
 
-    /// Makes a call to each store concurrently.
-    async fn both<'s, T, F>(&'s self, call: impl Fn(&'s dyn LockStore) -> F) -> Result<[T; 2]>
-    where
-        F: Future<Output = Result<T>>,
-    {
-        let (old, new) = try_join(call(&*self.stores[OLD]), call(&*self.stores[NEW])).await?;
-        Ok([old, new])
+    /// True if both stores pass this test.
+    fn both(&self, test: fn(&dyn LockStore) -> bool) -> bool {
+        test(&*self.stores.old) && test(&*self.stores.new)
     }
 }
 
@@ -125,12 +122,17 @@ impl LockStore for Moving {
     }
 
     fn facts(&self) -> Vec<Fact> {
-        let of_side = |side: usize| self.stores[side].facts().into_iter().map(move |fact| fact.about(SUBJECTS[side]));
-        of_side(OLD).chain(of_side(NEW)).collect()
+        let mut facts = Vec::new();
+        for side in Side::BOTH {
+            for fact in self.stores[side].facts() {
+                facts.push(fact.about(side.subject()));
+            }
+        }
+        facts
     }
 
     fn realm(&self) -> Realm {
-        self.stores[OLD].realm()
+        self.stores.old.realm()
     }
 
     async fn request(&self, claim: &Claim) -> Result<Attempt> {
@@ -140,8 +142,10 @@ impl LockStore for Moving {
     async fn wait(&self, claim: &Claim, _held: &Contention) -> Result<()> {
         let parts = self.parts(claim);
         let refusal = locked(&parts.refusal).clone();
-        let Some((side, held)) = refusal else { return std::future::pending().await };
-        self.stores[side].wait(&parts.claim(side), &held).await
+        // Without a place in a store, nothing notifies the claim, and the engine asks again after its delay.
+        let Some(refusal) = refusal else { return std::future::pending().await };
+        let part = parts.claim(refusal.side);
+        self.stores[refusal.side].wait(&part, &refusal.held).await
     }
 
     async fn renew(&self, batch: &RenewalBatch) -> Result<()> {
@@ -157,19 +161,19 @@ impl LockStore for Moving {
     }
 
     fn converter(&self) -> Option<&dyn Converter> {
-        self.stores.iter().all(|store| store.converter().is_some()).then_some(self)
+        if self.both(|store| store.converter().is_some()) { Some(self) } else { None }
     }
 
     fn publisher(&self) -> Option<&dyn Publisher> {
-        self.stores.iter().all(|store| store.publisher().is_some()).then_some(self)
+        if self.both(|store| store.publisher().is_some()) { Some(self) } else { None }
     }
 
     fn run_store(&self) -> Option<&dyn RunStore> {
-        self.stores.iter().all(|store| store.run_store().is_some()).then_some(self)
+        if self.both(|store| store.run_store().is_some()) { Some(self) } else { None }
     }
 
     fn has_permits(&self) -> bool {
-        self.stores.iter().all(|store| store.has_permits())
+        self.both(|store| store.has_permits())
     }
 
     async fn inspect(&self, name: &LockName, space: Space) -> Result<Vec<HeldBy>> {
@@ -177,9 +181,9 @@ impl LockStore for Moving {
     }
 
     async fn waiters(&self, name: &LockName, space: Space) -> Result<Vec<HeldBy>> {
+        let waiters = try_both(self.stores.old.waiters(name, space), self.stores.new.waiters(name, space)).await?;
         // Those that have reached the new store are ahead.
-        let [old, new] = self.both(|store| store.waiters(name, space)).await?;
-        Ok([new, old].concat())
+        Ok([waiters.new, waiters.old].concat())
     }
 
     async fn list(&self, space: Space, after: Option<&LockName>, limit: usize) -> Result<Vec<(LockName, Vec<HeldBy>)>> {
@@ -204,18 +208,16 @@ impl LockStore for Moving {
 
     async fn diagnose(&self) -> Result<Vec<Finding>> {
         let (old, new, backlog) =
-            join3(self.stores[OLD].diagnose(), self.stores[NEW].diagnose(), self.backlog_finding()).await;
+            join3(self.stores.old.diagnose(), self.stores.new.diagnose(), self.backlog_finding()).await;
         let mut findings = vec![backlog];
         findings.extend(self.capabilities_finding());
-        for (found, subject) in [old, new].into_iter().zip(SUBJECTS) {
-            let found = found.unwrap_or_else(|error| vec![Finding::error("connection", error.to_string())]);
-            findings.extend(found.into_iter().map(|finding| finding.about(subject)));
-        }
+        findings.extend(findings_about(Side::Old, old));
+        findings.extend(findings_about(Side::New, new));
         Ok(findings)
     }
 
     fn migrates_on_write(&self) -> bool {
-        self.stores.iter().any(|store| store.migrates_on_write())
+        self.stores.old.migrates_on_write() || self.stores.new.migrates_on_write()
     }
 
     fn as_any(&self) -> Option<&dyn Any> {
@@ -223,6 +225,15 @@ impl LockStore for Moving {
     }
 
     async fn close(&self) {
-        join(self.stores[OLD].close(), self.stores[NEW].close()).await;
+        join(self.stores.old.close(), self.stores.new.close()).await;
     }
+}
+
+/// Names the store in each finding of its diagnosis. An error becomes a finding, so that the other store's are shown.
+fn findings_about(side: Side, diagnosis: Result<Vec<Finding>>) -> Vec<Finding> {
+    let findings = match diagnosis {
+        Ok(findings) => findings,
+        Err(error) => vec![Finding::error("connection", error.to_string())],
+    };
+    findings.into_iter().map(|finding| finding.about(side.subject())).collect()
 }

@@ -1,25 +1,22 @@
 //! [`Parts`]: a claim's state in each of the two stores.
 
-use std::sync::Mutex;
+use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
+use super::sides::{Side, Sides};
 use crate::contract::{Claim, Contention, Session};
 use crate::sync::locked;
-use crate::types::{FencingToken, Moment};
-
-/// The two sides, as indices.
-pub(super) const OLD: usize = 0;
-pub(super) const NEW: usize = 1;
+use crate::types::{FencingToken, LossReason, Moment};
 
 /// The store state of a claim on two stores.
 pub(super) struct Parts {
-    pub(super) sides: [Mutex<Part>; 2],
+    sides: Sides<Mutex<Part>>,
     /// The session that the guard relies on if a part is on a session. It carries only this claim.
     pub(super) session: Mutex<Option<Session>>,
-    /// The side that refused the last request, and its answer, if that store can notify the claim.
-    pub(super) refusal: Mutex<Option<(usize, Contention)>>,
-    /// Held during a conversion. True if a downgrade in the new store was interrupted, and may still be applied.
-    pub(super) conversion: tokio::sync::Mutex<bool>,
+    /// The answer to the last request, if the store that refused it can notify the claim.
+    pub(super) refusal: Mutex<Option<Refusal>>,
+    /// Held during a conversion.
+    pub(super) conversion: tokio::sync::Mutex<Conversion>,
 }
 
 /// The same holder's claim in one store.
@@ -33,39 +30,86 @@ pub(super) struct Part {
     pub(super) may_be_known: bool,
 }
 
+/// One store's answer that the lock is held.
+#[derive(Clone)]
+pub(super) struct Refusal {
+    pub(super) side: Side,
+    pub(super) held: Contention,
+}
+
+/// What the earlier conversions of a lease have left behind.
+#[derive(Default)]
+pub(super) struct Conversion {
+    /// True if a downgrade in the new store was interrupted, and may still be applied.
+    pub(super) may_be_downgraded: bool,
+}
+
 impl Part {
-    pub(super) fn new(claim: Claim) -> Part {
+    /// Returns a part of `whole` that its store has not seen yet.
+    pub(super) fn new(whole: &Claim, side: Side) -> Part {
+        let claim = whole.for_part();
+        if side == Side::Old {
+            // The number of the whole claim's token is the old store's.
+            claim.set_token(whole.token());
+        }
         Part { claim, session: None, token: None, may_be_known: false }
     }
 }
 
 impl Parts {
-    pub(super) fn new(claims: [Claim; 2]) -> Parts {
+    pub(super) fn new(whole: &Claim) -> Parts {
+        let old = Mutex::new(Part::new(whole, Side::Old));
+        let new = Mutex::new(Part::new(whole, Side::New));
         Parts {
-            sides: claims.map(|claim| Mutex::new(Part::new(claim))),
+            sides: Sides { old, new },
             session: Mutex::default(),
             refusal: Mutex::default(),
             conversion: tokio::sync::Mutex::default(),
         }
     }
 
-    pub(super) fn get(&self, side: usize) -> Part {
-        locked(&self.sides[side]).clone()
+    pub(super) fn lock(&self, side: Side) -> MutexGuard<'_, Part> {
+        locked(&self.sides[side])
     }
 
-    pub(super) fn claim(&self, side: usize) -> Claim {
-        locked(&self.sides[side]).claim.clone()
+    /// Returns a copy of one part, which can be kept across an await.
+    pub(super) fn get(&self, side: Side) -> Part {
+        self.lock(side).clone()
     }
 
-    pub(super) fn set_token(&self, side: usize, token: Option<FencingToken>) {
-        let mut part = locked(&self.sides[side]);
+    pub(super) fn claim(&self, side: Side) -> Claim {
+        self.lock(side).claim.clone()
+    }
+
+    /// The sessions of the parts that have one, the old store's first.
+    pub(super) fn store_sessions(&self) -> Vec<Session> {
+        let mut sessions = Vec::new();
+        for side in Side::BOTH {
+            if let Some(session) = &self.lock(side).session {
+                sessions.push(session.clone());
+            }
+        }
+        sessions
+    }
+
+    /// Ends the guard's session after a release.
+    pub(super) fn end_session(&self) {
+        if let Some(session) = locked(&self.session).take() {
+            session.end(LossReason::Released);
+        }
+    }
+
+    pub(super) fn set_token(&self, side: Side, token: Option<FencingToken>) {
+        let mut part = self.lock(side);
         part.claim.set_token(token.as_ref().map(FencingToken::number));
         part.token = token;
     }
 
     /// The old store's token with the new store's in it, if both issue tokens.
     pub(super) fn token(&self) -> Option<FencingToken> {
-        Some(self.get(OLD).token?.with_new_store(&self.get(NEW).token?))
+        let old = self.get(Side::Old).token?;
+        let new = self.get(Side::New).token?;
+        Some(old.with_new_store(&new))
     }
 }
 
@@ -81,10 +125,39 @@ impl LeaseSpan {
         LeaseSpan { end: sent.after(ttl), ttl }
     }
 
-    /// Returns the start and the TTL of a lease that ends with the earlier of the two.
-    pub(super) fn common(self, other: LeaseSpan) -> (Moment, Duration) {
-        let (end, ttl) = (self.end.min(other.end), self.ttl.min(other.ttl));
-        let nanos = u64::try_from(ttl.as_nanos()).unwrap_or(u64::MAX);
-        (Moment::from_nanos(end.as_nanos().saturating_sub(nanos)), ttl)
+    /// Returns a span that ends with the earlier of the two, and has the shorter TTL.
+    pub(super) fn common(self, other: LeaseSpan) -> LeaseSpan {
+        LeaseSpan { end: self.end.min(other.end), ttl: self.ttl.min(other.ttl) }
+    }
+
+    /// The time from which the TTL counts.
+    pub(super) fn start(self) -> Moment {
+        let ttl_nanos = u64::try_from(self.ttl.as_nanos()).unwrap_or(u64::MAX);
+        Moment::from_nanos(self.end.as_nanos().saturating_sub(ttl_nanos))
+    }
+}
+
+/// Puts a part's claim in doubt if it is dropped, as when its call is interrupted.
+pub(super) struct InFlight<'c> {
+    claim: &'c Claim,
+    is_armed: bool,
+}
+
+impl<'c> InFlight<'c> {
+    pub(super) fn new(claim: &'c Claim) -> InFlight<'c> {
+        InFlight { claim, is_armed: true }
+    }
+
+    /// Declares that the outcome of the call is known.
+    pub(super) fn disarm(&mut self) {
+        self.is_armed = false;
+    }
+}
+
+impl Drop for InFlight<'_> {
+    fn drop(&mut self) {
+        if self.is_armed {
+            self.claim.set_in_doubt();
+        }
     }
 }

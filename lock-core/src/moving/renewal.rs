@@ -1,83 +1,144 @@
 //! Renewing leases in two stores.
+//!
+//! A lease is renewed once both stores have renewed their part, and is lost as soon as either has lost it. In any
+//! other case its renewal gets no answer, and it keeps its deadline.
 
 use std::collections::HashMap;
 
 use futures_util::future::join;
 
 use super::Moving;
-use super::parts::{LeaseSpan, NEW, OLD};
+use super::parts::LeaseSpan;
+use super::sides::{Side, Sides};
 use crate::contract::{Claim, Renewal, RenewalBatch, RenewalOutcome, Session};
 use crate::types::Result;
 
 /// One batch for each store. Dropping it answers the entries whose result is known, even if a store hangs.
 struct Round<'b> {
     entries: Vec<Entry<'b>>,
-    batches: [RenewalBatch; 2],
+    batches: Sides<RenewalBatch>,
 }
 
+/// One lease of the engine's batch.
 struct Entry<'b> {
     renewal: &'b Renewal,
     claim: Claim,
-    /// The claim in each store, and the position of its session in that store's batch.
-    parts: [(Claim, usize); 2],
+    parts: Sides<BatchedPart>,
+}
+
+struct BatchedPart {
+    claim: Claim,
+    /// The position of its session in its store's batch.
+    position: usize,
+}
+
+/// What one store has said about its part of a lease.
+enum PartState {
+    Renewed(LeaseSpan),
+    Lost,
+    Unknown,
+}
+
+/// The sessions for one store's batch. Each appears once, however many leases it carries.
+#[derive(Default)]
+struct SessionList {
+    sessions: Vec<Session>,
+    positions: HashMap<Session, usize>,
+}
+
+impl SessionList {
+    /// Returns the position of `session`, after adding it if necessary.
+    fn add(&mut self, session: Session) -> usize {
+        if let Some(position) = self.positions.get(&session) {
+            return *position;
+        }
+        let position = self.sessions.len();
+        self.sessions.push(session.clone());
+        self.positions.insert(session, position);
+        position
+    }
 }
 
 impl Moving {
     pub(super) async fn renew_both(&self, batch: &RenewalBatch) -> Result<()> {
         let round = self.round(batch);
-        let [old, new] = [OLD, NEW].map(|side| self.stores[side].renew(&round.batches[side]));
+        let old = self.stores.old.renew(&round.batches.old);
+        let new = self.stores.new.renew(&round.batches.new);
+        // One store's error must not cancel the other's call, which may reveal a loss.
         let (old, new) = join(old, new).await;
         old.and(new)
     }
 
     fn round<'b>(&self, batch: &'b RenewalBatch) -> Round<'b> {
-        let (mut sessions, mut positions, mut entries) = ([Vec::new(), Vec::new()], HashMap::new(), Vec::new());
+        let mut lists = Sides::<SessionList>::default();
+        let mut entries = Vec::new();
         for renewal in batch {
+            // A session of the engine carries at most one claim of a move.
             let Some(claim) = renewal.session().claims().pop() else {
                 renewal.answer(RenewalOutcome::NotHeld);
                 continue;
             };
-            let parts = [OLD, NEW].map(|side| {
-                let part = self.parts(&claim).get(side);
-                let single = || Session::single(part.claim.clone(), &self.clock, self.clock.now(), claim.ttl());
-                let position = positions.entry(part.session.clone().unwrap_or_else(single)).or_insert_with_key(|it| {
-                    sessions[side].push(it.clone());
-                    sessions[side].len() - 1
-                });
-                (part.claim, *position)
-            });
-            entries.push(Entry { renewal, claim, parts });
+            let old = self.add_part(&claim, Side::Old, &mut lists.old);
+            let new = self.add_part(&claim, Side::New, &mut lists.new);
+            entries.push(Entry { renewal, claim, parts: Sides { old, new } });
         }
-        Round { entries, batches: sessions.map(|sessions| RenewalBatch::of_sessions(&self.clock, sessions)) }
+        let old = RenewalBatch::of_sessions(&self.clock, lists.old.sessions);
+        let new = RenewalBatch::of_sessions(&self.clock, lists.new.sessions);
+        Round { entries, batches: Sides { old, new } }
+    }
+
+    fn add_part(&self, claim: &Claim, side: Side, list: &mut SessionList) -> BatchedPart {
+        let part = self.parts(claim).get(side);
+        let session = match part.session {
+            Some(session) => session,
+            None => Session::single(part.claim.clone(), &self.clock, self.clock.now(), claim.ttl()),
+        };
+        BatchedPart { claim: part.claim, position: list.add(session) }
+    }
+}
+
+impl BatchedPart {
+    fn state(&self, batch: &RenewalBatch) -> PartState {
+        let renewal = &batch.iter().as_slice()[self.position];
+        if self.claim.deadline().is_over() || !renewal.session().is_valid() {
+            return PartState::Lost;
+        }
+        let sent = batch.sent();
+        match renewal.outcome() {
+            Some(RenewalOutcome::HeldFor(ttl)) => PartState::Renewed(LeaseSpan::new(sent, ttl)),
+            Some(RenewalOutcome::HeldSince(since, ttl)) => PartState::Renewed(LeaseSpan::new(since.min(sent), ttl)),
+            // `NotHeld` ends the session, which the check above reports.
+            Some(RenewalOutcome::NotHeld) | None => PartState::Unknown,
+        }
+    }
+}
+
+impl Entry<'_> {
+    fn answer_lost(&self) {
+        // The other store may still have its part. A guard releases a lost lease only if it is in doubt, so that is
+        // set before the answer wakes it.
+        if !self.claim.deadline().is_over() {
+            self.claim.set_in_doubt();
+        }
+        if self.renewal.session().only_claim().is_none() {
+            self.renewal.not_held(&self.claim);
+        }
+        self.renewal.answer(RenewalOutcome::NotHeld);
     }
 }
 
 impl Drop for Round<'_> {
     fn drop(&mut self) {
-        for Entry { renewal, claim, parts } in &self.entries {
-            let mut is_lost = false;
-            let spans = [OLD, NEW].map(|side| {
-                let ((part, position), sent) = (&parts[side], self.batches[side].sent());
-                let answered = &self.batches[side].iter().as_slice()[*position];
-                is_lost |= part.deadline().is_over() || !answered.session().is_valid();
-                match answered.outcome()? {
-                    RenewalOutcome::HeldFor(ttl) => Some(LeaseSpan::new(sent, ttl)),
-                    RenewalOutcome::HeldSince(since, ttl) => Some(LeaseSpan::new(since.min(sent), ttl)),
-                    RenewalOutcome::NotHeld => None,
+        for entry in &self.entries {
+            let old = entry.parts.old.state(&self.batches.old);
+            let new = entry.parts.new.state(&self.batches.new);
+            match (old, new) {
+                (PartState::Lost, _) | (_, PartState::Lost) => entry.answer_lost(),
+                (PartState::Renewed(old), PartState::Renewed(new)) => {
+                    let span = old.common(new);
+                    entry.renewal.answer(RenewalOutcome::HeldSince(span.start(), span.ttl));
                 }
-            });
-            if is_lost {
-                // The other store may still have its part. A guard releases a lost lease only if it is in doubt.
-                if !claim.deadline().is_over() {
-                    claim.set_in_doubt();
-                }
-                if renewal.session().only_claim().is_none() {
-                    renewal.not_held(claim);
-                }
-                renewal.answer(RenewalOutcome::NotHeld);
-            } else if let [Some(old), Some(new)] = spans {
-                let (since, ttl) = old.common(new);
-                renewal.answer(RenewalOutcome::HeldSince(since, ttl));
+                (PartState::Unknown, _) | (_, PartState::Unknown) => {}
             }
         }
     }

@@ -18,16 +18,22 @@ pub struct CarryOverReport {
     /// What the store that stays lacks, compared with the one that is dropped. Only the application knows whether it
     /// needs these, so they do not make the report incomplete.
     pub shortfalls: Vec<Shortfall>,
+    /// The number of names that are done.
     pub(super) visited: usize,
+    /// The leases that must be seen to be renewed before the report is final.
     pub(super) unverified: Vec<Unverified>,
 }
 
 /// The result for one name.
 pub(super) enum Outcome {
+    /// The store that stays already had everything.
     Same,
     Copied,
+    /// It is not safe yet, for this reason.
     Pending(String),
+    /// It cannot be copied, for this reason.
     Lost(String),
+    /// It is safe if these leases are being renewed.
     Unverified(Vec<Unverified>),
 }
 
@@ -74,12 +80,12 @@ impl CarryOverReport {
 /// The finding `carry-over`, from the reports of both directions: whether a process could now drop either store.
 pub fn carry_over_finding(reports: Result<[CarryOverReport; 2]>) -> Finding {
     const CODE: &str = "carry-over";
-    let reports = match reports {
+    let [forward, back] = match reports {
         Ok(reports) => reports,
         Err(error) => return Finding::warning(CODE, format!("unknown: {error}; run `leasehold move`")),
     };
-    let lost = reports.iter().flat_map(|report| &report.lost);
-    let open: Vec<_> = lost.chain(reports.iter().flat_map(|report| &report.pending)).collect();
+    // Only the first name is shown, so the losses come first.
+    let open: Vec<_> = forward.lost.iter().chain(&back.lost).chain(&forward.pending).chain(&back.pending).collect();
     let Some((name, why)) = open.first() else {
         return Finding::info(CODE, "both stores have the same leases, minimum holds and run records");
     };

@@ -1,82 +1,104 @@
-//! Acquiring and releasing a lease in two stores.
+//! Acquiring a lease in two stores.
+//!
+//! Each request leaves the claim in one of three states:
+//!
+//! | state | old store | new store |
+//! |---|---|---|
+//! | refused by the old store | at most a queue entry or mark | nothing |
+//! | refused by the new store | its lease while it queues, or else nothing | at most a queue entry or mark |
+//! | granted | its lease | its lease |
 //!
 //! The old store is asked first, and a claim never keeps anything in the new store while the old one refuses it.
 //! Processes on one store wait for nothing in the other, so no cycle of waits can form.
 
-use std::pin::pin;
 use std::time::Duration;
 
-use futures_util::future::{join, maybe_done, select_all};
-
 use super::Moving;
-use super::parts::{LeaseSpan, NEW, OLD, Part, Parts};
-use crate::contract::{Attempt, Claim, Contention, Lease, ReleaseOutcome, RenewalBatch, Retention, Session};
-use crate::runtime;
+use super::lease::Grant;
+use super::parts::{InFlight, LeaseSpan, Refusal};
+use super::sides::Side;
+use crate::contract::{Attempt, Claim, Contention, RenewalBatch, Session};
 use crate::sync::locked;
-use crate::types::{Effect, Error, ErrorKind, LossReason, Result, WaitStyle};
+use crate::types::{Effect, Error, ErrorKind, Moment, Result, WaitStyle};
 
-/// How long the release in the old store waits for the one in the new store.
-const RELEASE_HEAD_START: Duration = Duration::from_millis(250);
 /// How often a claim that has left a store's queue asks again.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// One store's answer to a request.
 enum Answer {
-    Granted(LeaseSpan, Retention),
+    Granted(Grant),
     Held(Box<Contention>),
 }
 
-/// Puts a claim in doubt if it is dropped, as when its call is interrupted.
-struct InFlight<'c>(Option<&'c Claim>);
-
-impl Drop for InFlight<'_> {
-    fn drop(&mut self) {
-        self.0.into_iter().for_each(Claim::set_in_doubt);
+impl Answer {
+    fn new(attempt: Attempt, sent: Moment) -> Answer {
+        let lease = match attempt {
+            Attempt::Granted(lease) => lease,
+            Attempt::Held(held) => return Answer::Held(Box::new(held)),
+        };
+        let span = match &lease.session {
+            Some(session) => LeaseSpan { end: session.deadline().moment(), ttl: lease.ttl },
+            None => LeaseSpan::new(sent, lease.ttl),
+        };
+        Answer::Granted(Grant { span, retention: lease.retention })
     }
 }
 
 impl Moving {
     pub(super) async fn request_both(&self, claim: &Claim) -> Result<Attempt> {
         // Each repetition also extends the old lease of a claim that waits in the new store.
-        let old = match self.request_part(claim, OLD).await? {
-            Answer::Granted(span, retention) => (span, retention),
+        let old = match self.request_part(claim, Side::Old).await? {
+            Answer::Granted(grant) => grant,
             Answer::Held(held) => {
-                self.withdraw_part(claim, NEW).await?;
-                return self.refusal(claim, OLD, *held).await;
+                self.withdraw_part(claim, Side::New).await?;
+                return self.refusal(claim, Side::Old, *held).await;
             }
         };
-        match self.request_part(claim, NEW).await {
-            Ok(Answer::Granted(span, retention)) => Ok(Attempt::Granted(self.lease(claim, old, (span, retention)))),
+        match self.request_part(claim, Side::New).await {
+            Ok(Answer::Granted(new)) => Ok(Attempt::Granted(self.lease(claim, old, new))),
             Ok(Answer::Held(held)) => {
-                if !claim.queues() || !self.has_queue() || self.must_yield(claim, &held).await {
-                    self.withdraw_part(claim, OLD).await?;
+                let waits_in_queue = claim.queues() && self.has_queue();
+                if !waits_in_queue || self.must_yield(claim, &held).await {
+                    self.withdraw_part(claim, Side::Old).await?;
                 }
-                self.refusal(claim, NEW, *held).await
+                self.refusal(claim, Side::New, *held).await
             }
             Err(error) => {
                 // An outage of the new store must not block the processes that use only the old one.
-                self.withdraw_part(claim, OLD).await?;
+                self.withdraw_part(claim, Side::Old).await?;
                 Err(error)
             }
         }
     }
 
-    async fn request_part(&self, claim: &Claim, side: usize) -> Result<Answer> {
-        let (parts, store) = (self.parts(claim), &self.stores[side]);
+    async fn request_part(&self, claim: &Claim, side: Side) -> Result<Answer> {
+        let parts = self.parts(claim);
+        let store = &self.stores[side];
         let part = parts.claim(side);
-        let was_known = std::mem::replace(&mut locked(&parts.sides[side]).may_be_known, true);
-        let (sent, mut in_flight) = (self.clock.now(), InFlight(Some(&part)));
+
+        // Set before the request, which may be applied even if this future is dropped.
+        let was_known = std::mem::replace(&mut parts.lock(side).may_be_known, true);
+        // Validity counts from before the request is sent.
+        let sent = self.clock.now();
+        let mut in_flight = InFlight::new(&part);
         let attempt = store.request(&part).await;
-        if !attempt.as_ref().is_err_and(Error::may_have_taken_effect) {
-            in_flight.0 = None;
-            let has_written = attempt.as_ref().is_ok_and(|it| matches!(it, Attempt::Granted(_)) || part.leaves_mark());
-            locked(&parts.sides[side]).may_be_known = was_known || has_written;
+        let is_in_doubt = attempt.as_ref().is_err_and(Error::may_have_taken_effect);
+        if !is_in_doubt {
+            in_flight.disarm();
+            let has_written = match &attempt {
+                Ok(Attempt::Granted(_)) => true,
+                Ok(Attempt::Held(_)) => part.leaves_mark(),
+                Err(_) => false,
+            };
+            parts.lock(side).may_be_known = was_known || has_written;
         }
         drop(in_flight);
+        // Passed on before an error returns, because the engine sees only the whole claim.
         if part.is_retired() {
             claim.retire();
         }
         let attempt = attempt?;
+
         let session = match &attempt {
             Attempt::Granted(lease) => {
                 parts.set_token(side, lease.token.clone());
@@ -84,153 +106,70 @@ impl Moving {
             }
             Attempt::Held(held) => held.session.clone(),
         };
-        locked(&parts.sides[side]).session.clone_from(&session);
-        // The engine does not know this session, so a waiter's requests renew it.
-        if let Some(session) = session.clone().filter(|it| it.schedule().due(it.ttl()) <= self.clock.now()) {
-            // After a failure the session keeps its deadline, and the next request tries again.
-            let _ = store.renew(&RenewalBatch::of_sessions(&self.clock, [session])).await;
+        parts.lock(side).session.clone_from(&session);
+        if let Some(session) = session {
+            self.renew_if_due(side, session).await;
         }
+        // Checked after the renewal, which may have revealed the loss.
         if part.deadline().is_over() {
             claim.retire();
             let text = format!("\"{}\" was lost in one store before the other had granted it; try again", claim.name());
             return Err(Error::new(ErrorKind::Unavailable, Effect::Unknown, text));
         }
-        Ok(match (attempt, session) {
-            (Attempt::Held(held), _) => Answer::Held(Box::new(held)),
-            (Attempt::Granted(lease), None) => Answer::Granted(LeaseSpan::new(sent, lease.ttl), lease.retention),
-            (Attempt::Granted(lease), Some(session)) => {
-                Answer::Granted(LeaseSpan { end: session.deadline().moment(), ttl: lease.ttl }, lease.retention)
-            }
-        })
+        Ok(Answer::new(attempt, sent))
+    }
+
+    /// Renews the session of a part. The engine does not know that session, so a waiter's requests keep it alive.
+    async fn renew_if_due(&self, side: Side, session: Session) {
+        let due = session.schedule().due(session.ttl());
+        if due > self.clock.now() {
+            return;
+        }
+        let batch = RenewalBatch::of_sessions(&self.clock, [session]);
+        // After a failure the session keeps its deadline, and the next request tries again.
+        let _ = self.stores[side].renew(&batch).await;
     }
 
     /// Returns true if the holder of the new store waits for this claim's old lease, because it moves in the opposite
     /// direction. Of the two, the one with the greater ID yields.
     async fn must_yield(&self, claim: &Claim, held: &Contention) -> bool {
-        let Some(other) = held.by.holder.filter(|other| other.as_u128() < claim.holder().as_u128()) else {
+        let Some(other) = held.by.holder else { return false };
+        if claim.holder().as_u128() <= other.as_u128() {
             return false;
-        };
-        let waiters = self.stores[OLD].waiters(claim.name(), claim.share().space()).await;
-        waiters.is_ok_and(|waiters| waiters.iter().any(|by| by.holder == Some(other)))
+        }
+        match self.stores.old.waiters(claim.name(), claim.share().space()).await {
+            Ok(waiters) => waiters.iter().any(|waiter| waiter.holder == Some(other)),
+            Err(_) => false,
+        }
     }
 
-    /// Releases one part of a claim that has not been granted, so that it can be requested again.
-    async fn withdraw_part(&self, claim: &Claim, side: usize) -> Result<()> {
-        let parts = self.parts(claim);
-        let part = parts.get(side);
-        if !part.may_be_known {
-            return Ok(());
-        }
-        let was_in_doubt = part.claim.is_in_doubt();
-        let mut in_flight = InFlight(Some(&part.claim));
-        let released = self.stores[side].release(&part.claim, Duration::ZERO).await;
-        if released.is_ok() {
-            in_flight.0 = None;
-        }
-        if was_in_doubt || released.is_err() || part.claim.is_retired() {
-            // A late call could undo a retry, so the engine withdraws this holder and continues with another.
-            claim.retire();
-            return released.map(drop).map_err(partly_applied);
-        }
-        *locked(&parts.sides[side]) = Part::new(Moving::new_part(claim, side));
-        if let Some(session) = locked(&parts.session).take() {
-            session.end(LossReason::Released);
-        }
-        Ok(())
-    }
-
-    async fn refusal(&self, claim: &Claim, side: usize, held: Contention) -> Result<Attempt> {
+    /// Turns one store's refusal into the answer for the engine, and notes where the claim waits.
+    async fn refusal(&self, claim: &Claim, side: Side, held: Contention) -> Result<Attempt> {
         let parts = self.parts(claim);
         let mut shown = Contention { session: None, ..held.clone() };
-        let session_ttl = [OLD, NEW].iter().filter_map(|side| parts.get(*side).session).map(|it| it.ttl()).min();
-        if side == NEW || session_ttl.is_some() {
-            shown.retry_after = shown.retry_after.min(session_ttl.unwrap_or(claim.ttl()).min(claim.ttl()) / 4);
+
+        // Only a repeated request extends a waiter's old lease and its sessions, so it must come before they expire.
+        let sessions = parts.store_sessions();
+        if side == Side::New || !sessions.is_empty() {
+            let mut shortest_ttl = claim.ttl();
+            for session in sessions {
+                shortest_ttl = shortest_ttl.min(session.ttl());
+            }
+            shown.retry_after = shown.retry_after.min(shortest_ttl / 4);
         }
-        let mut waits_in_store = true;
+
         if claim.queues() && !self.has_queue() && self.stores[side].guarantees().waiting == WaitStyle::Queued {
             // With no queue promised, an entry stays only where a mark would: to keep shared holders from starving it.
-            waits_in_store = !held.by.share.is_exclusive();
-            shown.has_leased_entry = waits_in_store;
-            if !waits_in_store {
+            let keeps_entry = !held.by.share.is_exclusive();
+            shown.has_leased_entry = keeps_entry;
+            if !keeps_entry {
                 self.withdraw_part(claim, side).await?;
                 shown.retry_after = shown.retry_after.min(POLL_INTERVAL);
+                *locked(&parts.refusal) = None;
+                return Ok(Attempt::Held(shown));
             }
         }
-        *locked(&parts.refusal) = waits_in_store.then_some((side, held));
+        *locked(&parts.refusal) = Some(Refusal { side, held });
         Ok(Attempt::Held(shown))
     }
-
-    fn lease(&self, claim: &Claim, old: (LeaseSpan, Retention), new: (LeaseSpan, Retention)) -> Lease {
-        let parts = self.parts(claim);
-        let retention = match (old.1, new.1) {
-            (Retention::Since(old), Retention::Since(new)) => Retention::Since(old.min(new)),
-            (Retention::Complete, other) | (other, Retention::Complete) => other,
-        };
-        let (token, (since, ttl)) = (parts.token(), old.0.common(new.0));
-        if [OLD, NEW].iter().all(|side| parts.get(*side).session.is_none()) {
-            return Lease::new(ttl, token, retention);
-        }
-        if claim.is_fixed() {
-            return Lease::on_session(Session::single(claim.clone(), &self.clock, since, ttl), token, retention);
-        }
-        let mut kept = locked(&parts.session);
-        let session = kept.clone().filter(Session::is_valid).unwrap_or_else(|| {
-            let session = Session::started_at(&self.clock, since).established(0, ttl);
-            session.carry(claim);
-            self.follow_sessions(parts, session.clone());
-            session
-        });
-        session.confirm(since, ttl);
-        *kept = Some(session.clone());
-        Lease::on_session(session, token, retention)
-    }
-
-    /// Ends `whole` as soon as the session of a part ends.
-    fn follow_sessions(&self, parts: &Parts, whole: Session) {
-        let Ok(runtime) = runtime::for_engine() else { return };
-        let sessions: Vec<_> = [OLD, NEW].iter().filter_map(|side| parts.get(*side).session).collect();
-        let (claims, clock) = ([OLD, NEW].map(|side| parts.claim(side).downgrade()), self.clock.clone());
-        runtime.spawn(async move {
-            tokio::select! {
-                biased;
-                _ = whole.lost() => {}
-                (why, ..) = select_all(sessions.iter().map(|session| Box::pin(session.lost()))) => whole.end(why),
-            }
-            if whole.loss() != Some(LossReason::Released) {
-                // Other leases may keep a part's session alive. Its entry becomes an orphan when it would have expired.
-                clock.sleep_until(clock.now().after(whole.ttl())).await;
-                claims.iter().filter_map(|claim| claim.upgrade()).for_each(|claim| claim.settle());
-            }
-        });
-    }
-
-    pub(super) async fn release_both(&self, claim: &Claim, linger: Duration) -> Result<ReleaseOutcome> {
-        let parts = self.parts(claim);
-        let [old, new] = [OLD, NEW].map(|side| parts.get(side));
-        if claim.is_in_doubt() {
-            old.claim.set_in_doubt();
-            new.claim.set_in_doubt();
-        }
-        // The new store goes first, so that the next holder of the old one finds it free.
-        let mut in_new = pin!(maybe_done(self.stores[NEW].release(&new.claim, linger)));
-        let _ = tokio::time::timeout(RELEASE_HEAD_START, in_new.as_mut()).await;
-        let (in_old, ()) = join(self.stores[OLD].release(&old.claim, linger), in_new.as_mut()).await;
-        let in_new = in_new.take_output().expect("BUG: the release has ended");
-        let outcomes = [in_old.map_err(partly_applied)?, in_new.map_err(partly_applied)?];
-        if !old.claim.is_in_doubt() && !new.claim.is_in_doubt() {
-            claim.clear_doubt();
-        }
-        if let Some(session) = locked(&parts.session).take() {
-            session.end(LossReason::Released);
-        }
-        // A detached lease, which this claim did not request, may be from a process on one store.
-        let needed = if old.may_be_known { 2 } else { 1 };
-        let held = outcomes.iter().filter(|outcome| **outcome == ReleaseOutcome::Held).count();
-        Ok(if held >= needed { ReleaseOutcome::Held } else { ReleaseOutcome::NotHeld })
-    }
-}
-
-/// The error of one store, in a call that may have changed the other.
-fn partly_applied(error: Error) -> Error {
-    Error::new(error.kind(), Effect::Unknown, error.to_string()).with_source(error)
 }

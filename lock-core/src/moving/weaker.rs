@@ -6,19 +6,25 @@ use crate::types::{ClockKind, Expiry, Faults, Guarantees, LeaseLimits, LeaseNeed
 
 /// Returns what both stores guarantee.
 pub(super) fn of(a: &Guarantees, b: &Guarantees) -> Guarantees {
-    let common = |a: Faults, b: Faults| a - (Faults::ALL - b);
-    let least = |a: Option<Duration>, b: Option<Duration>| a.into_iter().chain(b).min();
+    let tokens_survive = match (a.tokens_survive, b.tokens_survive) {
+        (Some(a), Some(b)) => Some(common_faults(a, b)),
+        _ => None,
+    };
+    let expiry = match (a.expiry, b.expiry) {
+        (Some(a), Some(b)) => Some(weaker_expiry(a, b)),
+        _ => None,
+    };
     Guarantees {
-        records_survive: common(a.records_survive, b.records_survive),
-        tokens_survive: a.tokens_survive.zip(b.tokens_survive).map(|(a, b)| common(a, b)),
-        expiry: a.expiry.zip(b.expiry).map(|(a, b)| expiry(a, b)),
+        records_survive: common_faults(a.records_survive, b.records_survive),
+        tokens_survive,
+        expiry,
         waiting: a.waiting.min(b.waiting),
-        offers: a.offers - (Offers::ALL - b.offers),
+        offers: common_offers(a.offers, b.offers),
         run_records: a.run_records && b.run_records,
         limits: LeaseLimits {
             shortest_ttl: a.limits.shortest_ttl.max(b.limits.shortest_ttl),
-            longest_ttl: least(a.limits.longest_ttl, b.limits.longest_ttl),
-            longest_hold: least(a.limits.longest_hold, b.limits.longest_hold),
+            longest_ttl: lower_limit(a.limits.longest_ttl, b.limits.longest_ttl),
+            longest_hold: lower_limit(a.limits.longest_hold, b.limits.longest_hold),
             ends_with_process: a.limits.ends_with_process || b.limits.ends_with_process,
             stretches_hold: a.limits.stretches_hold || b.limits.stretches_hold,
         },
@@ -36,7 +42,7 @@ pub(super) fn losses(before: &Guarantees, after: &Guarantees) -> Vec<Shortfall> 
     let leases = LeaseNeeds {
         shortest_ttl: Some(limits.shortest_ttl.unwrap_or_default()),
         longest_ttl: Some(limits.longest_ttl.unwrap_or(Duration::MAX)),
-        longest_hold: has_holds.then_some(limits.longest_hold.unwrap_or(Duration::MAX)),
+        longest_hold: if has_holds { Some(limits.longest_hold.unwrap_or(Duration::MAX)) } else { None },
         exact_hold: has_holds && !limits.stretches_hold,
         outlives_process: !limits.ends_with_process && before.expiry != Some(Expiry::Connection),
         individual_ttl: matches!(before.expiry, Some(Expiry::Ttl(_))),
@@ -48,11 +54,35 @@ pub(super) fn losses(before: &Guarantees, after: &Guarantees) -> Vec<Shortfall> 
     after.shortfalls(&Guarantees { expiry: None, leases, ..*before })
 }
 
-fn expiry(a: Expiry, b: Expiry) -> Expiry {
-    let clock = |a: ClockKind, b: ClockKind| if a == ClockKind::Wall || b == ClockKind::BootTime { a } else { b };
+fn common_faults(a: Faults, b: Faults) -> Faults {
+    let only_in_a = a - b;
+    a - only_in_a
+}
+
+fn common_offers(a: Offers, b: Offers) -> Offers {
+    let only_in_a = a - b;
+    a - only_in_a
+}
+
+/// The lower of two upper limits, where `None` means that there is no limit.
+fn lower_limit(a: Option<Duration>, b: Option<Duration>) -> Option<Duration> {
     match (a, b) {
-        (Expiry::Ttl(a), Expiry::Ttl(b)) => Expiry::Ttl(clock(a, b)),
-        (Expiry::Ttl(a) | Expiry::Session(a), Expiry::Ttl(b) | Expiry::Session(b)) => Expiry::Session(clock(a, b)),
+        (Some(a), Some(b)) => Some(a.min(b)),
+        (a, b) => a.or(b),
+    }
+}
+
+fn weaker_expiry(a: Expiry, b: Expiry) -> Expiry {
+    match (a, b) {
+        (Expiry::Ttl(a), Expiry::Ttl(b)) => Expiry::Ttl(weaker_clock(a, b)),
+        (Expiry::Ttl(a) | Expiry::Session(a), Expiry::Ttl(b) | Expiry::Session(b)) => {
+            Expiry::Session(weaker_clock(a, b))
+        }
         _ => Expiry::Connection,
     }
+}
+
+/// The wall clock is the weakest kind, and the time since boot the strongest.
+fn weaker_clock(a: ClockKind, b: ClockKind) -> ClockKind {
+    if a == ClockKind::Wall || b == ClockKind::BootTime { a } else { b }
 }

@@ -4,7 +4,7 @@ use croner::parser::{CronParser, FixedTimeRule, Year};
 use croner::{Cron, Weekday};
 use jiff::civil::{Date, date};
 use jiff::tz::TimeZone;
-use jiff::{Timestamp, ToSpan as _};
+use jiff::{Timestamp, ToSpan as _, ZonedDateTime};
 
 use super::interval::{Interval, out_of_range};
 use crate::types::Result;
@@ -40,12 +40,17 @@ impl Crontab {
             [_] => return Err("it is neither five fields nor a period that divides a day".to_owned()),
             _ => return Err(format!("it has {} fields instead of 5", fields.len())),
         }
-        let crontab = Crontab(parser.build().parse(text).map_err(|error| match fields.len() {
-            1 => "the name is unknown".to_owned(),
-            _ => describe_invalid_field(&fields).unwrap_or_else(|| error.to_string().trim_end_matches('.').to_owned()),
-        })?);
+        let crontab = match parser.build().parse(text) {
+            Ok(cron) => Crontab(cron),
+            Err(_) if fields.len() == 1 => return Err("the name is unknown".to_owned()),
+            Err(error) => {
+                let why = describe_invalid_field(&fields);
+                return Err(why.unwrap_or_else(|| error.to_string().trim_end_matches('.').to_owned()));
+            }
+        };
         // Dates and weekdays repeat after 28 years.
-        if !date(2001, 1, 1).series(1.day()).take(28 * 366).any(|day| crontab.plans_day(day)) {
+        let mut days = date(2001, 1, 1).series(1.day()).take(28 * 366);
+        if !days.any(|day| crontab.plans_day(day)) {
             return Err("no such date exists".to_owned());
         }
         Ok(crontab)
@@ -53,17 +58,19 @@ impl Crontab {
 
     /// The interval from the latest planned time at or before `time` to the next.
     pub(super) fn interval_at(&self, zone: &TimeZone, time: Timestamp) -> Result<Interval> {
-        let time = Timestamp::from_second(time.as_second()).map_err(out_of_range)?.to_zoned_datetime(zone.clone());
+        let whole_second = Timestamp::from_second(time.as_second()).map_err(out_of_range)?;
+        let time = whole_second.to_zoned_datetime(zone.clone());
         let start = self.0.find_previous_occurrence(&time, true).map_err(out_of_range)?;
         let end = self.0.find_next_occurrence(&time, false).map_err(out_of_range)?;
-        if [&start, &end].into_iter().all(|time| time.start_of_day().is_ok_and(|midnight| midnight == *time)) {
+        if is_start_of_day(&start) && is_start_of_day(&end) {
             return Interval::of_days(&start, end.timestamp());
         }
         Interval::of_time(&start, end.timestamp())
     }
 
     pub(super) fn plans_day(&self, day: Date) -> bool {
-        let (pattern, month) = (&self.0.pattern, day.month() as u32);
+        let pattern = &self.0.pattern;
+        let month = day.month() as u32;
         let weekday = Weekday::from_days_from_sunday(day.weekday().to_sunday_zero_offset() as u32);
         pattern.month_match(month).unwrap_or(false)
             && pattern.day_match(day.year().into(), month, day.day() as u32, weekday).unwrap_or(false)
@@ -76,6 +83,10 @@ impl Crontab {
             && pattern.minute_match(second / 60 % 60).unwrap_or(false)
             && pattern.hour_match(second / 3600).unwrap_or(false)
     }
+}
+
+fn is_start_of_day(time: &ZonedDateTime) -> bool {
+    time.start_of_day().is_ok_and(|midnight| midnight == *time)
 }
 
 /// Finds the invalid one of five or six fields by parsing each alone, because the parser's error does not name it.

@@ -25,7 +25,9 @@ impl Interval {
     }
 
     fn new(id: String, start: Timestamp, end: Timestamp) -> Result<Interval> {
-        Ok(Interval { id, start: start.try_into().map_err(out_of_range)?, end: end.try_into().map_err(out_of_range)? })
+        let start = start.try_into().map_err(out_of_range)?;
+        let end = end.try_into().map_err(out_of_range)?;
+        Ok(Interval { id, start, end })
     }
 
     pub(in crate::jobs) fn length(&self) -> Duration {

@@ -77,7 +77,9 @@ impl Period {
     ///
     /// [`InvalidConfig`](crate::ErrorKind::InvalidConfig) if the period is outside the years -9999 to 9999.
     pub fn id_at(&self, time: SystemTime) -> Result<String> {
-        Ok(self.length.interval_at(&self.zone, Timestamp::try_from(time).map_err(out_of_range)?)?.id)
+        let time = Timestamp::try_from(time).map_err(out_of_range)?;
+        let interval = self.length.interval_at(&self.zone, time)?;
+        Ok(interval.id)
     }
 }
 
@@ -113,30 +115,36 @@ impl<'de> Deserialize<'de> for Period {
 /// Writes the length, without the time zone.
 impl fmt::Display for Period {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (count, unit) = match self.length {
-            Length::Seconds(seconds) if seconds % HOUR == 0 => (seconds / HOUR, "h"),
-            Length::Seconds(seconds) if seconds % 60 == 0 => (seconds / 60, "m"),
-            Length::Seconds(seconds) => (seconds, "s"),
-            Length::Days(days) if days % 7 == 0 => (days / 7, "w"),
-            Length::Days(days) => (days, "d"),
-            Length::Months(months) if months % 12 == 0 => (months / 12, "y"),
-            Length::Months(months) => (months, "mo"),
+        let text = match self.length {
+            Length::Seconds(seconds) if seconds % HOUR == 0 => format!("{}h", seconds / HOUR),
+            Length::Seconds(seconds) if seconds % 60 == 0 => format!("{}m", seconds / 60),
+            Length::Seconds(seconds) => format!("{seconds}s"),
+            Length::Days(days) if days % 7 == 0 => format!("{}w", days / 7),
+            Length::Days(days) => format!("{days}d"),
+            Length::Months(months) if months % 12 == 0 => format!("{}y", months / 12),
+            Length::Months(months) => format!("{months}mo"),
         };
-        f.pad(&format!("{count}{unit}"))
+        f.pad(&text)
     }
+}
+
+/// The limits of one period. The start has a zone, because it names the period.
+struct Bounds {
+    start: ZonedDateTime,
+    end: Timestamp,
 }
 
 impl Length {
     /// The period that contains `time`.
     pub(super) fn interval_at(self, zone: &TimeZone, time: Timestamp) -> Result<Interval> {
-        let (start, end) = self.bounds(zone, time).map_err(out_of_range)?;
+        let Bounds { start, end } = self.bounds(zone, time).map_err(out_of_range)?;
         match self {
             Length::Seconds(_) => Interval::of_time(&start, end),
             _ => Interval::of_days(&start, end),
         }
     }
 
-    fn bounds(self, zone: &TimeZone, time: Timestamp) -> Result<(ZonedDateTime, Timestamp), jiff::Error> {
+    fn bounds(self, zone: &TimeZone, time: Timestamp) -> Result<Bounds, jiff::Error> {
         let now = time.to_zoned_datetime(zone.clone());
         let first = self.first_day(now.date())?;
         let span = match self {
@@ -147,13 +155,13 @@ impl Length {
                 let end = start.checked_add(SignedDuration::from_secs(length))?;
                 // The current offset tells the two passes of a repeated hour apart.
                 let zone = if length <= HOUR { now.offset().to_time_zone() } else { zone.clone() };
-                return Ok((zone.to_zoned_datetime(start)?, zone.to_timestamp(end)?));
+                return Ok(Bounds { start: zone.to_zoned_datetime(start)?, end: zone.to_timestamp(end)? });
             }
             Length::Days(length) => Span::new().try_days(length)?,
             Length::Months(length) => Span::new().try_months(length)?,
         };
         let next = first.checked_add(span)?.to_zoned_datetime(zone.clone())?;
-        Ok((first.to_zoned_datetime(zone.clone())?, next.timestamp()))
+        Ok(Bounds { start: first.to_zoned_datetime(zone.clone())?, end: next.timestamp() })
     }
 
     /// The day on which the period that contains `day` begins.
@@ -161,20 +169,26 @@ impl Length {
         match self {
             Length::Seconds(_) => Ok(day),
             Length::Days(length) => {
-                day.checked_sub(i64::from(day.since(FIRST_DAY)?.get_days()).rem_euclid(length).days())
+                let day_number = i64::from(day.since(FIRST_DAY)?.get_days());
+                let elapsed = day_number.rem_euclid(length);
+                day.checked_sub(elapsed.days())
             }
             Length::Months(length) => {
-                let elapsed = (i64::from(day.year()) * 12 + i64::from(day.month()) - 1).rem_euclid(length);
+                let month_number = i64::from(day.year()) * 12 + i64::from(day.month()) - 1;
+                let elapsed = month_number.rem_euclid(length);
                 day.first_of_month().checked_sub(elapsed.months())
             }
         }
     }
 
+    /// Returns `None` unless the span fits the calendar, and is at most 100 years.
     fn of(span: Span) -> Option<Length> {
         let months = i64::from(span.get_years()) * 12 + i64::from(span.get_months());
         let rest = span.years(0).months(0).to_duration(jiff::SpanRelativeTo::days_are_24_hours()).ok()?;
+        if rest.subsec_nanos() != 0 {
+            return None;
+        }
         match (months, rest.as_secs()) {
-            _ if rest.subsec_nanos() != 0 => None,
             (1..=1200, 0) => Some(Length::Months(months)),
             (0, seconds @ 1..DAY) if DAY % seconds == 0 => Some(Length::Seconds(seconds)),
             (0, seconds @ DAY..) if seconds % DAY == 0 && seconds / DAY <= 36_525 => Some(Length::Days(seconds / DAY)),

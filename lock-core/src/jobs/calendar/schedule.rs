@@ -99,12 +99,14 @@ impl Schedule {
     pub(in crate::jobs) fn interval_of_start(&self, time: SystemTime) -> Result<Interval> {
         let latest = self.interval_at(time)?;
         let early = latest.end.duration_since(time).unwrap_or_default();
-        if early <= EARLY_START_TOLERANCE.min(latest.length() / 10) { self.interval_at(latest.end) } else { Ok(latest) }
+        let tolerance = EARLY_START_TOLERANCE.min(latest.length() / 10);
+        if early <= tolerance { self.interval_at(latest.end) } else { Ok(latest) }
     }
 
     /// The interval that contains `time`.
     pub(in crate::jobs) fn interval_at(&self, time: SystemTime) -> Result<Interval> {
-        let (zone, timestamp) = (self.zone()?, Timestamp::try_from(time).map_err(out_of_range)?);
+        let zone = self.zone()?;
+        let timestamp = Timestamp::try_from(time).map_err(out_of_range)?;
         let interval = match &self.rule {
             Rule::Every(length) => length.interval_at(&zone, timestamp)?,
             Rule::Cron(crontab) => crontab.interval_at(&zone, timestamp)?,
@@ -115,9 +117,9 @@ impl Schedule {
         }
         if self.zone.is_none() && interval.length() <= Duration::from_secs(3600) {
             // A released `once_per` without a zone names the same interval in UTC, and must find the record.
-            let [start, end] = [interval.start, interval.end].map(Timestamp::try_from);
-            let start = start.map_err(out_of_range)?.to_zoned_datetime(TimeZone::UTC);
-            return Interval::of_time(&start, end.map_err(out_of_range)?);
+            let start = Timestamp::try_from(interval.start).map_err(out_of_range)?;
+            let end = Timestamp::try_from(interval.end).map_err(out_of_range)?;
+            return Interval::of_time(&start.to_zoned_datetime(TimeZone::UTC), end);
         }
         Ok(interval)
     }
@@ -142,20 +144,22 @@ impl Schedule {
 
     /// True if both plan the same wall clock times, however they are written: `@daily`, `0 0 * * *` or `1d`.
     pub(in crate::jobs) fn has_same_times(&self, other: &Schedule) -> bool {
-        let mut days = date(2001, 1, 1).series(1.day()).take(4 * 366);
-        match (&self.rule, &other.rule) {
-            _ if self.text == other.text => true,
-            (Rule::Every(a), Rule::Every(b)) => a == b,
-            (a, b) => {
-                days.all(|day| a.plans_day(day) == b.plans_day(day))
-                    && (0..86_400).all(|second| a.plans_second(second) == b.plans_second(second))
-            }
+        if self.text == other.text {
+            return true;
         }
+        if let (Rule::Every(ours), Rule::Every(theirs)) = (&self.rule, &other.rule) {
+            return ours == theirs;
+        }
+        // Four years include a leap day.
+        let mut days = date(2001, 1, 1).series(1.day()).take(4 * 366);
+        let has_same_days = days.all(|day| self.rule.plans_day(day) == other.rule.plans_day(day));
+        has_same_days && (0..86_400).all(|second| self.rule.plans_second(second) == other.rule.plans_second(second))
     }
 
     /// Names this schedule and its zone in the record of one of its periods.
     pub(in crate::jobs) fn describe(&self, run: &mut RunRecord) {
-        (run.schedule, run.time_zone) = (Some(self.to_string()), self.time_zone());
+        run.schedule = Some(self.to_string());
+        run.time_zone = self.time_zone();
         run.utc_offset_s = self.offset_at_end_of(run);
     }
 
@@ -164,7 +168,9 @@ impl Schedule {
         let mut schedule: Schedule = run.schedule.as_ref()?.parse().ok()?;
         schedule.zone = run.time_zone.as_ref().and_then(|name| zone::named(name).ok());
         // A zone from a copied or mounted /etc/localtime has no name, or one that means another zone here.
-        if let Some(offset) = run.utc_offset_s.filter(|offset| Some(*offset) != schedule.offset_at_end_of(run)) {
+        if let Some(offset) = run.utc_offset_s
+            && schedule.offset_at_end_of(run) != Some(offset)
+        {
             schedule.zone = Offset::from_seconds(offset).ok().map(TimeZone::fixed);
         }
         Some(schedule)
@@ -176,11 +182,16 @@ impl Schedule {
 
     /// Seconds east of UTC at this time.
     pub(in crate::jobs) fn offset_at(&self, time: SystemTime) -> Option<i32> {
-        Some(self.zone().ok()?.to_offset(Timestamp::try_from(time).ok()?).seconds())
+        let zone = self.zone().ok()?;
+        let time = Timestamp::try_from(time).ok()?;
+        Some(zone.to_offset(time).seconds())
     }
 
     fn zone(&self) -> Result<TimeZone> {
-        self.zone.clone().map_or_else(zone::of_host, Ok)
+        match &self.zone {
+            Some(zone) => Ok(zone.clone()),
+            None => zone::of_host(),
+        }
     }
 }
 
@@ -221,20 +232,22 @@ impl FromStr for Schedule {
             return Ok(Schedule { zone: None, has_colons: text.contains(':'), ..period.into() });
         }
         let fields = text.split_whitespace().collect::<Vec<_>>().join(" ");
-        let parsed = match fields.len() {
-            ..=RunRecord::MAX_TEXT_BYTES => Crontab::parse(&fields),
-            _ => Err(format!("it is longer than {} bytes", RunRecord::MAX_TEXT_BYTES)),
-        };
-        let crontab = parsed.map_err(|why| {
-            let (start, why) = (text.chars().take(60).collect::<String>(), why.escape_debug().to_string());
-            Error::invalid_config(format!(
-                "invalid schedule {start:?}: {}; use a quoted cron expression such as '0 3 * * *', a name such as \
-                 @daily, or a period such as 15m",
-                why.replace("\\'", "'")
-            ))
-        })?;
+        if fields.len() > RunRecord::MAX_TEXT_BYTES {
+            return Err(invalid_schedule(text, &format!("it is longer than {} bytes", RunRecord::MAX_TEXT_BYTES)));
+        }
+        let crontab = Crontab::parse(&fields).map_err(|why| invalid_schedule(text, &why))?;
         Ok(Schedule { text: fields.into(), rule: Rule::Cron(Arc::new(crontab)), zone: None, has_colons: false })
     }
+}
+
+fn invalid_schedule(text: &str, why: &str) -> Error {
+    let start: String = text.chars().take(60).collect();
+    // The reason may quote the input. Its control characters are escaped, but not the quotes around it.
+    let why = why.escape_debug().to_string().replace("\\'", "'");
+    Error::invalid_config(format!(
+        "invalid schedule {start:?}: {why}; use a quoted cron expression such as '0 3 * * *', a name such as @daily, \
+         or a period such as 15m"
+    ))
 }
 
 impl<'de> Deserialize<'de> for Schedule {

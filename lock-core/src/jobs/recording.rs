@@ -1,0 +1,196 @@
+//! Records a run once its start has the locks, or explains why it must not run.
+
+use std::time::Duration;
+
+use super::format::Contents;
+use super::identity::{self, RunId};
+use super::record::{self, RunOutcome, RunRecord};
+use super::rules::{Bar, Verdict};
+use super::run::Run;
+use super::start::{Attempt, RECORD_TIME, Starter};
+use crate::input::likely_mistake::MISTAKE_TARGET;
+use crate::locks::{Guard, MultiGuard};
+use crate::types::{Error, FencingToken, Holder, Moment, Result};
+
+/// What a start decides when it has the locks and the current records.
+#[allow(clippy::large_enum_variant, reason = "it is matched at once")]
+enum Decision {
+    /// The records contain this start's run.
+    Recorded,
+    /// The period is due, but the next planned time has come.
+    PeriodOver,
+    Delayed {
+        failed: RunRecord,
+        delay: Duration,
+    },
+    Done(RunRecord),
+    Barred(Bar),
+}
+
+impl<G: Guard> Starter<'_, G> {
+    /// Records a run under these guards, or releases them.
+    pub(super) async fn record(&mut self, mut guards: Vec<G>) -> Result<Attempt<G>> {
+        // The job's own lock comes first, because the write depends on its lease.
+        guards.sort_by_key(|guard| *guard.lease().validity().name() != self.log.name);
+        let guards = MultiGuard::join(guards);
+        let own_guard = &guards.guards()[0];
+        let lease = own_guard.lease().validity();
+        let log = self.log.clone();
+        let began = log.engine.clock.now();
+        let mut record = self.new_record(lease.holder(), RunOutcome::Running);
+        record.token = own_guard.token_if_any().map(FencingToken::number);
+        // Noted before the write, whose reply may be lost.
+        self.rules.unconfirmed.push(record.holder);
+
+        let change = |contents: &mut Contents| self.add_if_due(contents, &mut record);
+        let decision = log.update_contents(Some(lease), lease.ttl(), change).await;
+        let attempt = match decision {
+            Ok(Decision::Recorded) => return self.begin(guards, record, began).await,
+            Ok(Decision::Barred(bar)) => {
+                // Released first, because a skip may write a record, which needs no lock.
+                release_unused(guards).await;
+                return self.skip(bar).await.map(Attempt::Skipped);
+            }
+            Ok(Decision::PeriodOver) => Ok(Attempt::PeriodOver),
+            Ok(Decision::Delayed { failed, delay }) => Ok(Attempt::Delayed { failed, delay }),
+            Ok(Decision::Done(run)) => Ok(Attempt::Skipped(run)),
+            Err(error) => Err(error),
+        };
+        release_unused(guards).await;
+        attempt
+    }
+
+    /// Completes `record` and adds it to `contents`, if the rules allow a run.
+    fn add_if_due(&mut self, contents: &mut Contents, record: &mut RunRecord) -> Decision {
+        // After a lost reply, a retry finds its own record.
+        if contents.runs.iter().any(|run| run.is(record)) {
+            return Decision::Recorded;
+        }
+        match self.rules.verdict(contents, self.log.engine.clock.wall_time()) {
+            Verdict::Due => {}
+            Verdict::Delayed { failed, delay } => return Decision::Delayed { failed, delay },
+            Verdict::Done(run) => return Decision::Done(run),
+            Verdict::Barred(bar) => return Decision::Barred(bar),
+        }
+        if self.time_to_next_run() == Some(Duration::ZERO) {
+            return Decision::PeriodOver;
+        }
+        self.remove_earlier_records(&mut contents.runs);
+        match &self.replaced {
+            Some(replaced) => {
+                record.attempt = replaced.attempt.saturating_add(1);
+                record.repeats_success = replaced.has_succeeded();
+                record.planned |= replaced.planned;
+            }
+            None => {
+                record.attempt = 1;
+                record.repeats_success = false;
+            }
+        }
+        contents.runs.push(record.clone());
+        Decision::Recorded
+    }
+
+    /// Hands a recorded run to the caller. If a lease was lost during the write, it withdraws the record instead.
+    async fn begin(&self, guards: MultiGuard<G>, record: RunRecord, began: Moment) -> Result<Attempt<G>> {
+        let run = Run { guards, log: self.log.clone(), record, replaced: self.replaced.clone(), began };
+        if let Err(lost) = run.check() {
+            let _ = run.cancel().await;
+            return Err(lost.into());
+        }
+        Ok(Attempt::Started(run))
+    }
+
+    /// Makes room for a new record of the period, and remembers the attempt that it replaces.
+    pub(super) fn remove_earlier_records(&mut self, runs: &mut Vec<RunRecord>) {
+        let mut earlier: Vec<_> = runs.extract_if(.., |run| self.rules.id.matches(run)).collect();
+        // An unconfirmed record of this start is no attempt, and has already replaced the one in `self.replaced`.
+        let has_own_record = earlier.iter().any(|run| self.rules.is_unconfirmed(run));
+        if !has_own_record {
+            earlier.retain(|run| run.outcome != RunOutcome::Missed);
+            self.replaced = earlier.into_iter().max_by_key(|run| run.attempt);
+        }
+        if let RunId::Planned(schedule, _) = &self.rules.id {
+            identity::adopt(schedule, runs);
+        }
+    }
+
+    /// Returns the record that tells the caller why this start runs nothing.
+    pub(super) async fn skip(&self, bar: Bar) -> Result<RunRecord> {
+        match bar {
+            Bar::Paused => Ok(self.skipped_record("the job was paused")),
+            Bar::TooLate => Ok(self.skipped_record("it is too late to catch up")),
+            // Boxed, because it is rare and would enlarge the future of every start.
+            Bar::BeforeEdit => Box::pin(self.record_edit()).await,
+            Bar::Forgotten => Err(Error::invalid_config(format!(
+                "the records of \"{}\" do not reach back to {}, so it may have run; use --again or Job::again to run it anyway",
+                self.log.name,
+                self.rules.id.text()
+            ))),
+        }
+    }
+
+    /// Stores a skipped run as the first record of an edited schedule. Later catch-ups then know that the schedule
+    /// existed, also when the old one's records have been cleared, and monitors expect its next run.
+    async fn record_edit(&self) -> Result<RunRecord> {
+        let skipped = self.skipped_record("planned before the schedule was changed");
+        let change = |runs: &mut Vec<RunRecord>| {
+            if let Some(run) = self.rules.latest(runs) {
+                return run.clone();
+            }
+            runs.retain(|run| !self.rules.id.matches(run));
+            runs.push(skipped.clone());
+            skipped.clone()
+        };
+        let run = self.log.update(None, RECORD_TIME, change).await?;
+        if run.is(&skipped) {
+            tracing::warn!(
+                target: MISTAKE_TARGET,
+                may_not_exclude = true,
+                "\"{}\" has records of another schedule, so the run for {} is not caught up; start it with --at if it is \
+                 needed, and delete a replaced schedule with `leasehold clear --schedule`",
+                self.log.name,
+                run.period
+            );
+        }
+        Ok(run)
+    }
+
+    pub(super) fn skipped_record(&self, reason: &str) -> RunRecord {
+        RunRecord { reason: reason.to_owned(), ..self.new_record(Holder::fresh(), RunOutcome::Skipped) }
+    }
+
+    pub(super) fn new_record(&self, holder: Holder, outcome: RunOutcome) -> RunRecord {
+        let engine = &self.log.engine;
+        // A cron expression always has planned times, so only a period needs to say so.
+        let is_period = matches!(&self.rules.id, RunId::Planned(schedule, _) if schedule.is_period());
+        let mut record = RunRecord {
+            period: String::new(),
+            attempt: 0,
+            holder,
+            token: None,
+            host: engine.info.host.clone(),
+            pid: engine.info.pid,
+            outcome,
+            reason: String::new(),
+            started_ms: record::unix_millis(engine.clock.wall_time()),
+            duration_ms: None,
+            period_end_ms: None,
+            period_start_ms: None,
+            schedule: None,
+            time_zone: None,
+            utc_offset_s: None,
+            planned: is_period && self.is_scheduled(),
+            manual: self.rules.trigger.is_manual(),
+            repeats_success: false,
+        };
+        self.rules.id.describe(&mut record);
+        record
+    }
+}
+
+/// Releases the locks of a start that runs nothing, without their minimum holds.
+async fn release_unused<G: Guard>(guards: MultiGuard<G>) {
+    guards.waive_hold();
+    let _ = guards.release().await;
+}

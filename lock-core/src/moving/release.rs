@@ -1,0 +1,80 @@
+//! Releasing a claim in two stores, or withdrawing one of its parts.
+
+use std::pin::pin;
+use std::time::Duration;
+
+use futures_util::future::{join, maybe_done};
+
+use super::Moving;
+use super::parts::{InFlight, Part};
+use super::sides::Side;
+use crate::contract::{Claim, ReleaseOutcome};
+use crate::types::{Effect, Error, Result};
+
+/// How long the release in the old store waits for the one in the new store.
+const RELEASE_HEAD_START: Duration = Duration::from_millis(250);
+
+impl Moving {
+    pub(super) async fn release_both(&self, claim: &Claim, linger: Duration) -> Result<ReleaseOutcome> {
+        let parts = self.parts(claim);
+        let old = parts.get(Side::Old);
+        let new = parts.get(Side::New);
+        // Set before the releases, so that each store can reject a late request.
+        if claim.is_in_doubt() {
+            old.claim.set_in_doubt();
+            new.claim.set_in_doubt();
+        }
+
+        // The new store goes first, so that the next holder of the old one finds it free. The head start is limited,
+        // so that an outage of the new store does not keep the old one locked.
+        let mut new_release = pin!(maybe_done(self.stores.new.release(&new.claim, linger)));
+        let _ = tokio::time::timeout(RELEASE_HEAD_START, new_release.as_mut()).await;
+        let (old_result, ()) = join(self.stores.old.release(&old.claim, linger), new_release.as_mut()).await;
+        let new_result = new_release.take_output().expect("BUG: the release has ended");
+        let is_held_in_old = old_result.map_err(partly_applied)? == ReleaseOutcome::Held;
+        let is_held_in_new = new_result.map_err(partly_applied)? == ReleaseOutcome::Held;
+
+        if !old.claim.is_in_doubt() && !new.claim.is_in_doubt() {
+            claim.clear_doubt();
+        }
+        parts.end_session();
+        let is_held = if old.may_be_known {
+            is_held_in_old && is_held_in_new
+        } else {
+            // A detached lease, which this claim did not request, may be from a process on one store.
+            is_held_in_old || is_held_in_new
+        };
+        Ok(if is_held { ReleaseOutcome::Held } else { ReleaseOutcome::NotHeld })
+    }
+
+    /// Releases one part of a claim that has not been granted, so that it can be requested again.
+    pub(super) async fn withdraw_part(&self, claim: &Claim, side: Side) -> Result<()> {
+        let parts = self.parts(claim);
+        let part = parts.get(side);
+        if !part.may_be_known {
+            return Ok(());
+        }
+        // Read before the release, in which the store may clear the doubt.
+        let was_in_doubt = part.claim.is_in_doubt();
+        let mut in_flight = InFlight::new(&part.claim);
+        let released = self.stores[side].release(&part.claim, Duration::ZERO).await;
+        if released.is_ok() {
+            in_flight.disarm();
+        }
+        if was_in_doubt || released.is_err() || part.claim.is_retired() {
+            // A late call could undo a retry, so the engine withdraws this holder and continues with another.
+            claim.retire();
+            released.map_err(partly_applied)?;
+            return Ok(());
+        }
+        let fresh = Part::new(claim, side);
+        *parts.lock(side) = fresh;
+        parts.end_session();
+        Ok(())
+    }
+}
+
+/// The error of one store, in a call that may have changed the other.
+fn partly_applied(error: Error) -> Error {
+    Error::new(error.kind(), Effect::Unknown, error.to_string()).with_source(error)
+}
