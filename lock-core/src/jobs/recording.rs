@@ -39,8 +39,6 @@ impl<G: Guard> Starter<'_, G> {
         let began = log.engine.clock.now();
         let mut record = self.new_record(lease.holder(), RunOutcome::Running);
         record.token = own_guard.token_if_any().map(FencingToken::number);
-        // Noted before the write, whose reply may be lost.
-        self.rules.unconfirmed.push(record.holder);
 
         let change = |contents: &mut Contents| self.add_if_due(contents, &mut record);
         let decision = log.update_contents(Some(lease), lease.ttl(), change).await;
@@ -87,6 +85,8 @@ impl<G: Guard> Starter<'_, G> {
                 record.repeats_success = false;
             }
         }
+        // Noted before the write, whose reply may be lost.
+        self.rules.unconfirmed.push(record.clone());
         contents.runs.push(record.clone());
         Decision::Recorded
     }

@@ -5,7 +5,6 @@ use std::time::{Duration, SystemTime};
 use super::format::Contents;
 use super::identity::{self, RunId};
 use super::record::{self, RunOutcome, RunRecord};
-use crate::types::Holder;
 
 /// The limits on further attempts in one period.
 #[derive(Clone, Copy)]
@@ -68,8 +67,8 @@ pub(super) struct Rules {
     pub(super) started_at: SystemTime,
     /// The next planned time, at which a start on a schedule gives up. A start by hand has none.
     pub(super) ends_at: Option<SystemTime>,
-    /// Holders under which this start tried to write its record. Such a record may exist, but its work never began.
-    pub(super) unconfirmed: Vec<Holder>,
+    /// The records that this start has tried to write. They may be stored, but their work never began.
+    pub(super) unconfirmed: Vec<RunRecord>,
     /// The attempt whose retry delay this start has waited out.
     pub(super) delayed_after: Option<u32>,
 }
@@ -118,7 +117,8 @@ impl Rules {
 
     /// True for a record that this start wrote without getting a confirmation.
     pub(super) fn is_unconfirmed(&self, run: &RunRecord) -> bool {
-        self.unconfirmed.contains(&run.holder)
+        // The holder alone is not enough, because `as_holder` gives earlier starts the same one.
+        self.unconfirmed.iter().any(|own| own.is(run))
     }
 
     /// True during a pause, and afterwards for the planned times that fell into it.

@@ -8,6 +8,8 @@ mod holders;
 #[cfg(feature = "test-util")]
 mod job_health;
 #[cfg(feature = "test-util")]
+mod job_holders;
+#[cfg(feature = "test-util")]
 mod job_moves;
 #[cfg(feature = "test-util")]
 mod job_outages;
