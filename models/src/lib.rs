@@ -8,6 +8,7 @@
 //! A lost message is modelled as one that has not arrived yet. A member that restarts with its data, or never
 //! returns, is modelled as one whose messages were lost.
 
+pub mod etcd_grant;
 mod model;
 pub mod places;
 mod rule;

@@ -1,5 +1,7 @@
 //! Checks the token model exhaustively. A search ends at a counterexample or when all states are visited.
 
+mod etcd_grant;
+
 use std::time::Instant;
 
 use quorum_model::{Model, Rule};
