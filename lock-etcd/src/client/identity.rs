@@ -39,6 +39,15 @@ impl_reply!(true: GetResponse, TxnResponse, LeaseGrantResponse);
 impl_reply!(false: AlarmResponse, LeaseRevokeResponse, LeaseTimeToLiveResponse, MemberListResponse, StatusResponse);
 impl_reply!(false: LeaseKeepAliveResponse, WatchResponse);
 
+/// The reply to a serializable read. Its member may be behind, so a lower revision is no sign of a rollback.
+pub(crate) struct Serializable(pub(crate) TxnResponse);
+
+impl Reply for Serializable {
+    fn header(&self) -> Option<&ResponseHeader> {
+        self.0.header()
+    }
+}
+
 /// The realm of the data: the cluster's ID, and a random mark that is stored beside the data.
 ///
 /// Every transaction that may grant a lock compares the mark.

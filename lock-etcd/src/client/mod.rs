@@ -25,7 +25,7 @@ use tokio::time::{Instant, timeout};
 
 use self::connect::{CallKind, Connection, Dialer, MAX_IN_FLIGHT};
 use self::failover::{Answer, AttemptFuture, Limits, RETRY_INTERVAL_DIVISOR, TIMEOUTS_PER_MEMBER, fail_over};
-use self::identity::{ClusterIdentity, RealmMark, Reply};
+use self::identity::{ClusterIdentity, RealmMark, Reply, Serializable};
 use self::member::{Member, RuntimeState};
 use self::txn::TxnReply;
 use crate::config::EtcdConfig;
@@ -154,6 +154,22 @@ impl Client {
         };
         let Answer { value, in_doubt, .. } = self.call_with(permit, action, call).await?;
         Ok(TxnReply::new(&value, value.header().map_or(0, |header| header.revision()), in_doubt))
+    }
+
+    /// Runs a transaction of serializable reads, which a member answers from its own data. That may be of any age.
+    pub(crate) async fn read_serializable(
+        &self,
+        permit: &Permit,
+        action: &str,
+        txn: impl Fn() -> Txn + Sync,
+    ) -> Result<TxnReply, Failure> {
+        let call = |etcd: Arc<Etcd>| {
+            let txn = txn();
+            async move { etcd.kv_client().txn(txn).await.map(Serializable) }
+        };
+        let Serializable(response) = self.call_with(permit, action, call).await?.value;
+        let header = response.header().ok_or_else(unexpected_results)?;
+        Ok(TxnReply::new(&response, header.revision(), false))
     }
 
     /// Runs operations in the realm of `mark`. In another realm nothing runs, and every later call is refused.

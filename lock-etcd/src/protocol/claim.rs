@@ -10,6 +10,7 @@ use lock_core::kit::{SessionHandle, locked};
 use lock_core::{Claim, FencingToken, HeldBy, Lease, Realm, Retention, Session, Share, Space};
 
 use super::key_pool::{KeyPool, PooledKey};
+use super::unchecked::UncheckedRenewals;
 use crate::client::session::KeepAliveStream;
 use crate::client::txn::{created_at, modified_at, on_lease};
 use crate::layout::keys::{Keys, LockKey, candidate_key, dir};
@@ -32,6 +33,20 @@ impl ClaimState {
 
     pub(crate) fn entry(&self) -> Option<Entry> {
         locked(&self.entry).clone()
+    }
+
+    pub(crate) fn token(&self) -> Option<u64> {
+        locked(&self.entry).as_ref()?.token
+    }
+
+    /// Returns true if the entry's session may have been renewed after the read that granted it.
+    pub(crate) fn is_grant_older_than_renewal(&self) -> bool {
+        let entry = locked(&self.entry);
+        let Some(entry) = entry.as_ref() else { return false };
+        match (&entry.lease.shared, entry.token) {
+            (Some(lease), Some(token)) => lease.renewals.may_be_newer_than(token),
+            _ => false,
+        }
     }
 
     /// Stores the entry, and attaches the claim to the entry's session so that its key is not deleted as an orphan.
@@ -94,6 +109,8 @@ pub(crate) struct Entry {
     pub(crate) token: Option<u64>,
     /// The revision of a local release that found this key at the head. Cleared when it is used.
     pub(crate) handed_over_at: Option<i64>,
+    /// The waiter has seen its predecessor's deletion, so its key is probably the head. Cleared when it is used.
+    pub(crate) expects_grant: bool,
     /// The key whose deletion may make this claim the holder, and its create revision.
     pub(crate) predecessor: Option<(Vec<u8>, i64)>,
     /// The number of changes ahead that a waiting sharer needs before it can be admitted.
@@ -164,6 +181,7 @@ impl Entry {
             create_revision: 0,
             token: None,
             handed_over_at: None,
+            expects_grant: false,
             predecessor: None,
             awaited_changes: 0,
             known_holder: HeldBy::default(),
@@ -296,6 +314,7 @@ pub(crate) struct SharedLease {
     pub(crate) key_bytes: AtomicUsize,
     /// Keys that are moving to another lease, and must not be deleted as orphans.
     pub(crate) departing: Mutex<HashSet<Vec<u8>>>,
+    pub(crate) renewals: UncheckedRenewals,
 }
 
 /// The maximum total size of a lease's keys, beyond which another lease is granted. Every renewal reads them in one

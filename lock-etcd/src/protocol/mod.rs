@@ -11,6 +11,7 @@ pub(crate) mod realm;
 pub(crate) mod release;
 mod renew;
 pub(crate) mod runs;
+mod unchecked;
 pub(crate) mod wait;
 
 use std::sync::{Arc, Mutex};

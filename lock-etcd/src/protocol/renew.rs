@@ -54,8 +54,8 @@ impl SessionBackend for Renewer {
         let (id, granted) = grant_renewable(&self.client, ttl, false).await?;
         let session = pending.established(id as u64, granted);
         self.client.identity.register_session(&session);
-        let (stream, key_bytes, departing) = Default::default();
-        Ok(Arc::new(SharedLease { session, id, stream, key_bytes, departing }))
+        let (stream, key_bytes, departing, renewals) = Default::default();
+        Ok(Arc::new(SharedLease { session, id, stream, key_bytes, departing, renewals }))
     }
 
     fn granted_entry(&self, lease: &Arc<SharedLease>, claim: &Claim) -> Option<Vec<u8>> {
@@ -66,9 +66,15 @@ impl SessionBackend for Renewer {
         &self,
         lease: &Arc<SharedLease>,
         clock: &Clock,
-        granted: Vec<(Claim, Vec<u8>)>,
+        _granted: Vec<(Claim, Vec<u8>)>,
     ) -> Result<Heartbeat<Vec<u8>>> {
-        let Some((since, ttl)) = self.heartbeat.send(clock, lease.id, &lease.stream).await? else {
+        // The claims are listed again, in this order: a concurrent grant is then either listed, or finds this renewal
+        // in flight and reads its key after `since`.
+        let since = clock.now();
+        let _in_flight = lease.renewals.begin(&self.client.identity);
+        let with_key = |claim: Claim| self.granted_entry(lease, &claim).map(|key| (claim, key));
+        let granted: Vec<_> = lease.session.claims().into_iter().filter_map(with_key).collect();
+        let Some((_, ttl)) = self.heartbeat.send(clock, lease.id, &lease.stream).await? else {
             return Ok(Heartbeat::Gone);
         };
         let listed =

@@ -28,5 +28,6 @@ mod runtimes;
 mod server_limits;
 mod sharer_replies;
 mod sharers;
+mod stale_grants;
 mod stale_leader;
 mod waiting;

@@ -103,6 +103,19 @@ async fn enqueue_behind(
     Ok(Some(View { predecessor: Some(predecessor), ahead: u32::try_from(queue.count() - 1).ok(), ..view }))
 }
 
+/// Returns the view of a grant if one member's own data shows the entry at the head of the queue.
+///
+/// A linearizable read waits for every write that is being synced, such as the previous holder's next entry. A stale
+/// one is enough for a grant, because no key can get ahead of the head. It proves nothing else: the member may not have
+/// the predecessor's deletion yet, or even the entry.
+pub(super) async fn confirm_head(cx: &Context, permit: &Permit, entry: &Entry) -> Result<Option<View>, Failure> {
+    let mark = cx.mark();
+    let read = || txn([mark.is_unchanged.clone()], [get_prefix(&entry.range, oldest(1).with_serializable())], []);
+    let reply = cx.client.read_serializable(permit, "inspecting a lock", read).await?;
+    let own = reply.key(0).filter(|head| entry.is_current(head));
+    Ok(own.map(|own| View::of_head(reply.revision, own)))
+}
+
 /// Reads the queue position of an existing entry.
 ///
 /// While an older key is known to exist, only two keys are read. Otherwise etcd visits the whole queue to find the

@@ -36,15 +36,35 @@ const MAX_ENTRIES: usize = 3;
 /// Requests the claim's name. Rare steps are boxed here and below, to keep the future for a free lock small.
 pub(crate) async fn request(cx: &Context, claim: &Claim) -> Result<Attempt> {
     if etcdctl::is_etcdctl_check_due(cx, claim) {
-        return Box::pin(join(try_entries(cx, claim), etcdctl::warn_of_etcdctl(cx, claim.name()))).await.0;
+        return Box::pin(join(request_and_verify(cx, claim), etcdctl::warn_of_etcdctl(cx, claim.name()))).await.0;
     }
-    try_entries(cx, claim).await
+    request_and_verify(cx, claim).await
+}
+
+/// Requests the name. The key of a new grant is read again if it could have been revoked before the session's last
+/// renewal, from which the guard's validity counts.
+async fn request_and_verify(cx: &Context, claim: &Claim) -> Result<Attempt> {
+    let state = ClaimState::of(claim);
+    let _only_request = state.request.lock().await;
+    state.set_released(false);
+    let mut has_written = false;
+    loop {
+        let known_token = state.token();
+        let attempt = match try_entries(cx, claim).await {
+            Ok(attempt) => attempt,
+            // A failure after a grant is in doubt, so that the core withdraws the key.
+            Err(error) => return Err(Failure::from(error).in_doubt_if(has_written).error),
+        };
+        let is_new_grant = matches!(attempt, Attempt::Granted(_)) && state.token() != known_token;
+        if !is_new_grant || !state.is_grant_older_than_renewal() {
+            return Ok(attempt);
+        }
+        has_written = true;
+    }
 }
 
 async fn try_entries(cx: &Context, claim: &Claim) -> Result<Attempt> {
     let state = ClaimState::of(claim);
-    let _only_request = state.request.lock().await;
-    state.set_released(false);
     let mut must_queue = false;
     for _ in 0..MAX_ENTRIES {
         let resumed = match state.entry() {
@@ -141,6 +161,13 @@ async fn enter_or_read(cx: &Context, claim: &Claim, entry: &mut Entry, queues: b
     }
     // The permit comes first, because the right transaction depends on the queue when it is sent.
     let permit = cx.client.permit(CallKind::Request, "acquiring a lock").await?;
+    if entry.expects_grant {
+        entry.expects_grant = false;
+        state.update(&entry.key, |stored| stored.expects_grant = false);
+        if let Some(view) = Box::pin(exclusive::confirm_head(cx, &permit, entry)).await? {
+            return Ok(view);
+        }
+    }
     if entry.create_revision != 0 {
         let view = match entry.is_sharer() {
             true => Box::pin(shared::read_position(cx, &permit, entry)).await?,

@@ -1,4 +1,4 @@
-//! [`View`]: a queue as one linearizable transaction read it.
+//! [`View`]: a queue as one transaction read it.
 
 use etcd_client::GetResponse;
 
@@ -8,7 +8,7 @@ use crate::protocol::claim::Entry;
 /// The maximum number of keys that are read to count those ahead of a waiter.
 pub(super) const MAX_COUNTED_AHEAD: i64 = 100;
 
-/// A queue as one linearizable transaction read it, seen from one claim.
+/// A queue as one transaction read it, seen from one claim.
 #[derive(Debug, Default)]
 pub(super) struct View {
     pub(super) revision: i64,

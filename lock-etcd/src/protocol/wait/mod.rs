@@ -67,12 +67,15 @@ impl Watches {
             return Ok(());
         }
         let deletion = self.wait_for_predecessor(&entry, seen).await?;
+        // A dedicated lease is renewed before each read, which waits for the disk anyway.
+        let expects_grant = deletion.is_some() && entry.create_revision != 0 && entry.lease.shared.is_some();
         // The release has read that the key exists and is the head, as the claim's own read would.
         let handover = deletion.filter(|it| it.next_head.as_ref().is_some_and(|head| entry.is_current(head)));
         state.update(&entry.key, |stored| {
             stored.predecessor = None;
             stored.handed_over_at =
                 handover.map(|it| it.revision).filter(|_| stored.create_revision == entry.create_revision);
+            stored.expects_grant = expects_grant && stored.handed_over_at.is_none();
         });
         Ok(())
     }
