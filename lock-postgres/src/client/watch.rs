@@ -8,7 +8,7 @@ use lock_core::kit::locked;
 use lock_core::runtime::background;
 use lock_core::{Effect, Error, Result};
 use sqlx::postgres::{PgListener, PgPoolOptions};
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, timeout};
 
@@ -29,6 +29,7 @@ use crate::layout::statement::{Statement, Value};
 pub(crate) struct Wakeups {
     client: Arc<Client>,
     subscribers: Arc<Subscribers>,
+    requests: Arc<Requests>,
     listener: Mutex<Option<Listener>>,
 }
 
@@ -38,10 +39,19 @@ struct Listener {
     task: AbortHandle,
 }
 
+/// Requests to the task that listens. A stale one is harmless: it never pauses while there is a subscriber.
+#[derive(Default)]
+struct Requests {
+    pause: Notify,
+    resume: Notify,
+}
+
 #[derive(Debug)]
 enum ListenerState {
     Connecting,
     Listening,
+    /// The connection is open, but does not listen.
+    Paused,
     /// The connection broke or was closed.
     Ended,
     /// The connection could not be opened at that time.
@@ -139,7 +149,12 @@ impl Subscribers {
 
 impl Wakeups {
     pub(crate) fn new(client: &Arc<Client>) -> Wakeups {
-        Wakeups { client: client.clone(), subscribers: Arc::default(), listener: Mutex::default() }
+        Wakeups {
+            client: client.clone(),
+            subscribers: Arc::default(),
+            requests: Arc::default(),
+            listener: Mutex::default(),
+        }
     }
 
     /// Subscribes to the releases of a lock; no notification is missed from now on.
@@ -153,6 +168,12 @@ impl Wakeups {
         listener.as_ref().is_some_and(|listener| matches!(*listener.state.borrow(), ListenerState::Listening))
     }
 
+    /// Stops listening until the next call of [`ensure_listening`](Wakeups::ensure_listening), unless there is a
+    /// subscriber.
+    pub(crate) fn pause(&self) {
+        self.requests.pause.notify_one();
+    }
+
     /// Waits until the connection listens. When it ends later, all subscribers are notified.
     ///
     /// # Cancel safety
@@ -160,11 +181,15 @@ impl Wakeups {
     /// The connection attempt continues for other waiters.
     pub(crate) async fn ensure_listening(&self) -> Result<()> {
         let mut state = self.state()?;
-        match state.wait_for(|state| !matches!(state, ListenerState::Connecting)).await.as_deref() {
-            Ok(ListenerState::Failed(error, _)) => Err(error.clone()),
-            // If it ended just now, this subscription was notified.
-            Ok(_) => Ok(()),
-            Err(_) => Err(error::runtime_ended()),
+        loop {
+            match &*state.borrow_and_update() {
+                ListenerState::Connecting => {}
+                ListenerState::Paused => self.requests.resume.notify_one(),
+                // If it ended just now, this subscription was notified.
+                ListenerState::Listening | ListenerState::Ended => return Ok(()),
+                ListenerState::Failed(error, _) => return Err(error.clone()),
+            }
+            state.changed().await.map_err(|_| error::runtime_ended())?;
         }
     }
 
@@ -173,7 +198,9 @@ impl Wakeups {
         let mut listener = locked(&self.listener);
         if let Some(listener) = &*listener
             && match &*listener.state.borrow() {
-                ListenerState::Connecting | ListenerState::Listening => !listener.task.is_finished(),
+                ListenerState::Connecting | ListenerState::Listening | ListenerState::Paused => {
+                    !listener.task.is_finished()
+                }
                 ListenerState::Ended => false,
                 ListenerState::Failed(_, at) => at.elapsed() < REOPEN_INTERVAL,
             }
@@ -181,7 +208,7 @@ impl Wakeups {
             return Ok(listener.state.clone());
         }
         let (sender, state) = watch::channel(ListenerState::Connecting);
-        let task = listen(self.client.clone(), self.subscribers.clone(), sender);
+        let task = listen(self.client.clone(), self.subscribers.clone(), self.requests.clone(), sender);
         let task = background()?.spawn(task).abort_handle();
         *listener = Some(Listener { state: state.clone(), task });
         Ok(state)
@@ -189,7 +216,12 @@ impl Wakeups {
 }
 
 /// Listens for releases and notifies subscribers, until the connection ends.
-async fn listen(client: Arc<Client>, subscribers: Arc<Subscribers>, state: watch::Sender<ListenerState>) {
+async fn listen(
+    client: Arc<Client>,
+    subscribers: Arc<Subscribers>,
+    requests: Arc<Requests>,
+    state: watch::Sender<ListenerState>,
+) {
     let (channel, limit) = (client.config().table.channel(), client.config().connect_timeout * 2);
     let late = || Error::no_answer(format_args!("{}: {ACTION}", client.config().location()), limit, Effect::None);
     match timeout(limit, open_listener(&client, &channel, &subscribers)).await.unwrap_or_else(|_| Err(late())) {
@@ -197,7 +229,10 @@ async fn listen(client: Arc<Client>, subscribers: Arc<Subscribers>, state: watch
             // Listening again changes nothing, and keeps the connection recognisable in `pg_stat_activity`.
             check.sql = format!("listen {channel}; {}; {}", set_local(SEARCH_PATH), check.sql).into();
             state.send_replace(ListenerState::Listening);
-            forward(&client, &listener, check, &subscribers).await;
+            tokio::select! {
+                () = forward(&client, &listener, check, &subscribers) => {}
+                () = pause_and_resume(&client, &listener, &subscribers, &requests, &state) => {}
+            }
             listener.close();
             // The order matters: later subscribers start a new listener, and earlier ones are notified.
             state.send_replace(ListenerState::Ended);
@@ -225,6 +260,30 @@ async fn forward(client: &Client, listener: &SharedListener, mut check: PrimaryC
             Err(_) if client.is_borrowed() && last_needed.elapsed() > Pool::IDLE_TIMEOUT => return,
             Err(_) => {}
         }
+    }
+}
+
+/// Stops and resumes listening on request. Returns if the connection fails.
+async fn pause_and_resume(
+    client: &Client,
+    listener: &SharedListener,
+    subscribers: &Subscribers,
+    requests: &Requests,
+    state: &watch::Sender<ListenerState>,
+) {
+    let config = client.config();
+    let channel = config.table.channel();
+    let run = |verb: &str| timeout(config.response_timeout, listener.send(format!("{verb} {channel}").into(), None));
+    loop {
+        requests.pause.notified().await;
+        // The order matters: a later subscriber sees the pause, and an earlier one prevents it.
+        state.send_replace(ListenerState::Paused);
+        if subscribers.is_empty() {
+            let Ok(Ok(_)) = run("unlisten").await else { return };
+            requests.resume.notified().await;
+            let Ok(Ok(_)) = run("listen").await else { return };
+        }
+        state.send_replace(ListenerState::Listening);
     }
 }
 
@@ -294,7 +353,14 @@ impl Subscription {
         own.received_from(holder) == Some(true)
     }
 
-    fn received_from(&self, holder: &str) -> Option<bool> {
+    /// Returns true if the store has no other subscription.
+    pub(crate) fn is_only_one(&self) -> bool {
+        let is_shared = self.sender.as_ref().is_some_and(|sender| sender.receiver_count() > 1);
+        !is_shared && self.subscribers.locked().len() == 1
+    }
+
+    /// The result of [`recv_from`](Subscription::recv_from), if that would not wait.
+    pub(crate) fn received_from(&self, holder: &str) -> Option<bool> {
         let all = self.notifications.borrow();
         let new = all.count.wrapping_sub(self.seen);
         let found = all.origins.iter().take(new).find(|origin| origin.is_empty() || origin.starts_with(holder));

@@ -23,7 +23,7 @@ use crate::layout::record::Row;
 use crate::layout::statement::{Statement, Value};
 use crate::layout::statements::Statements;
 use crate::protocol::outcome::RowDecoder;
-use crate::protocol::{Context, acquire, convert, publish, release, renew, wait};
+use crate::protocol::{Context, acquire, convert, departure, publish, release, renew, wait};
 
 /// A batch of new names takes three round trips until its release. At this size, one connection serves 4,000 callers
 /// from 20 ms away well within the call timeout.
@@ -156,10 +156,10 @@ impl Waits for Context {
         *locked(attachment::<Context>(claim)) = self.wakeups.is_listening().then_some(subscription);
     }
 
-    async fn departure(&self, claim: &Claim, holder: &str) -> Result<bool> {
+    async fn departure(&self, claim: &Claim, holder: &str, ahead: u64) -> Result<bool> {
         // Without a subscription, the departure may have been missed, so the claim has to read the queue again.
         let Some(subscription) = take_departures(claim) else { return Ok(false) };
-        Ok(subscription.recv_from(holder).await)
+        Ok(departure::wait(self, subscription, holder, ahead).await)
     }
 
     async fn wait(&self, claim: &Claim, held: &Contention, obstacle: Obstacle) -> Result<()> {

@@ -6,6 +6,7 @@
 
 pub(crate) mod acquire;
 pub(crate) mod convert;
+mod departure;
 pub(crate) mod dialect;
 pub(crate) mod outcome;
 pub(crate) mod prune;

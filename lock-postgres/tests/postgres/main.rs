@@ -12,6 +12,7 @@ mod fixture;
 mod libpq;
 mod limits;
 mod load;
+mod long_queues;
 mod maintenance;
 mod managed;
 #[cfg(feature = "sqlx-pool")]

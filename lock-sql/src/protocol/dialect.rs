@@ -99,8 +99,8 @@ pub trait Waits: Dialect {
     fn watch_departures(&self, _claim: &Claim) {}
 
     /// Waits until `holder` may have left the queue since [`watch_departures`](Waits::watch_departures).
-    /// Returns true if it has had an exclusive lease since, which has ended.
-    fn departure(&self, _claim: &Claim, _holder: &str) -> impl Future<Output = Result<bool>> + Send {
+    /// Returns true if it has had an exclusive lease since, which has ended. `ahead` counts the entries before the claim.
+    fn departure(&self, _claim: &Claim, _holder: &str, _ahead: u64) -> impl Future<Output = Result<bool>> + Send {
         std::future::pending()
     }
 

@@ -69,7 +69,7 @@ async fn wait_at<D: Waits>(dialect: &D, claim: &Claim, held: &Contention, positi
     } else {
         // Set first, because the wait is dropped when it is time to refresh the entry.
         state::<D>(claim).last_wait = WaitOutcome::Unchanged;
-        dialect.departure(claim, position.predecessor.as_deref().unwrap_or_default()).await
+        dialect.departure(claim, position.predecessor.as_deref().unwrap_or_default(), position.ahead).await
     };
     let mut state = state::<D>(claim);
     (state.last_wait, state.far_behind) =

@@ -1,0 +1,84 @@
+//! Waiting for the predecessor to leave the queue.
+//!
+//! A notification wakes every listening backend of the database, whatever its channel, and then each of their clients.
+//! So a process whose only waiter is far back in a fast queue stops listening for most of the expected wait.
+
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+
+use crate::client::watch::Subscription;
+use crate::protocol::{Context, wait};
+
+/// The number of departures that are timed to estimate the queue's pace.
+const TIMED_DEPARTURES: usize = 5;
+
+/// A pause costs three statements, so it has to skip at least this many notifications.
+const MIN_SKIPPED: u32 = 16;
+
+/// The longest pause, and so the longest that the lock stays free if the queue speeds up during one.
+const MAX_PAUSE: Duration = Duration::from_millis(750);
+
+/// Waits until `predecessor` may have left the queue. Returns true if its lease has ended, and false if the queue has
+/// to be read. `subscription` is to all departures from that queue.
+pub(super) async fn wait(cx: &Context, mut subscription: Subscription, predecessor: &str, ahead: u64) -> bool {
+    let ahead = u32::try_from(ahead).unwrap_or(u32::MAX);
+    if skippable(ahead) < MIN_SKIPPED {
+        return subscription.recv_from(predecessor).await;
+    }
+    let mut intervals = [Duration::ZERO; TIMED_DEPARTURES];
+    for interval in &mut intervals {
+        if !subscription.is_only_one() {
+            return subscription.recv_from(predecessor).await;
+        }
+        let started = Instant::now();
+        subscription.recv().await;
+        if let Some(has_ended) = subscription.received_from(predecessor) {
+            return has_ended;
+        }
+        *interval = started.elapsed();
+    }
+    let Some(pause) = pause_for(ahead, intervals) else { return subscription.recv_from(predecessor).await };
+    drop(subscription);
+    cx.wakeups.pause();
+    sleep(pause).await;
+    // Before the claim reads the queue, or it would have to read it again. If this fails, its next wait polls.
+    wait::listen(cx).await;
+    false
+}
+
+/// The number of departures to sleep through. A quarter of those that remain after the timed ones is the margin.
+fn skippable(ahead: u32) -> u32 {
+    ahead.saturating_sub(TIMED_DEPARTURES as u32) / 4 * 3
+}
+
+/// How long to stop listening, if that is worth its statements.
+fn pause_for(ahead: u32, mut intervals: [Duration; TIMED_DEPARTURES]) -> Option<Duration> {
+    intervals.sort_unstable();
+    // The median, because one long hold would raise the mean and make the waiter late.
+    let pace = intervals[TIMED_DEPARTURES / 2];
+    let pause = pace.saturating_mul(skippable(ahead)).min(MAX_PAUSE);
+    (pause >= pace.saturating_mul(MIN_SKIPPED)).then_some(pause)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn pause(ahead: u32, millis: [u64; TIMED_DEPARTURES]) -> Option<u128> {
+        pause_for(ahead, millis.map(Duration::from_millis)).map(|pause| pause.as_millis())
+    }
+
+    #[test]
+    fn only_a_distant_waiter_in_a_fast_queue_pauses() {
+        assert_eq!(pause(45, [10; 5]), Some(300));
+        assert_eq!(pause(28, [10; 5]), None);
+        assert_eq!(pause(128, [100; 5]), None);
+    }
+
+    #[test]
+    fn pause_is_limited_and_ignores_a_long_hold() {
+        assert_eq!(pause(128, [20; 5]), Some(750));
+        assert_eq!(pause(45, [10, 900, 10, 10, 10]), Some(300));
+    }
+}
