@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Benchmarks every store beside its bare client and other locks, and generates docs/reference/performance.md.
 #
-#   scripts/compare.sh                      everything; about 25 minutes on a quiet machine, after the build
+#   scripts/compare.sh                      everything; about 20 minutes on a quiet machine, after the build
 #   scripts/compare.sh --minutes 60         allow more than 40; what has not started by the limit is left out
 #   scripts/compare.sh --page               only regenerate the page from docs/performance/figures.json
 #   scripts/compare.sh --store redis,etcd   only these stores

@@ -15,9 +15,9 @@ fn turns(field: &Field) -> (usize, Duration) {
     if field.schedule.is_trial {
         (1, Duration::from_millis(300))
     } else if field.store.is_main() {
-        (5, Duration::from_secs(2))
+        (5, Duration::from_millis(1_500))
     } else {
-        (3, Duration::from_secs(1))
+        (3, Duration::from_millis(500))
     }
 }
 

@@ -15,7 +15,7 @@ const WORK: Duration = Duration::from_millis(5);
 /// The numbers of processes, each with its number of turns. [`Fleets::Small`] has only the first.
 const SIZES: [(usize, usize); 2] = [(16, 3), (64, 2)];
 /// The main stores have this many more turns at each size, and windows of at least this length.
-const MAIN_EXTRA_TURNS: usize = 2;
+const MAIN_EXTRA_TURNS: usize = 1;
 const MAIN_SHORTEST_WINDOW: Duration = Duration::from_secs(4);
 /// A window has room for this many rounds at the expected rate, so that it has at least three.
 const ROUNDS: f64 = 3.8;
@@ -111,7 +111,7 @@ impl Fleet {
 
     /// A lock that is held for [`WORK`] is never renewed, so each of leasehold's members holds a second one meanwhile.
     fn turn(&mut self, field: &Field) -> Result<Turn, Reason> {
-        if self.client.name != LEASEHOLD.name {
+        if self.client.name != LEASEHOLD.name && self.client.program != Program::Baseline {
             return self.measure(field);
         }
         for (group, workers) in self.workers.chunks_mut(STARTED_AT_ONCE).enumerate() {

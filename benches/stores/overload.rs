@@ -8,7 +8,7 @@ use crate::store::LEASEHOLD;
 use crate::turns::{Outcome, Turn};
 
 const WORK: Duration = Duration::from_millis(5);
-const TURN: Duration = Duration::from_secs(3);
+const TURN: Duration = Duration::from_secs(2);
 const TRIAL_TURN: Duration = Duration::from_millis(500);
 const TURNS: usize = 3;
 

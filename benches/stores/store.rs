@@ -102,11 +102,11 @@ const fn builtin(name: &'static str, title: &'static str) -> Client {
 }
 
 pub(crate) const LEASEHOLD: Client = builtin("leasehold", "leasehold").fleets(Fleets::All);
-pub(crate) const BASELINE: Client = Client::new(Program::Baseline, "baseline", "baseline");
+pub(crate) const BASELINE: Client = Client::new(Program::Baseline, "baseline", "baseline").fleets(Fleets::All);
 const ADVISORY_LOCK: Client = builtin("pg-advisory-lock", "`pg_advisory_lock`");
 const GET_LOCK: Client = builtin("get-lock", "`GET_LOCK`").only_in_fleets();
 
-/// In the order of the run and of the page.
+/// In the order of the run and of the page. The main stores come first, so that a time limit does not cut them.
 pub(crate) const STORES: &[Store] = &[
     Store {
         name: "postgres",
@@ -114,6 +114,44 @@ pub(crate) const STORES: &[Store] = &[
         start: deployment::postgres,
         parts: Part::ALL,
         clients: &[LEASEHOLD, builtin("bare-postgres", "bare upsert, update"), ADVISORY_LOCK.only_in_fleets()],
+    },
+    Store {
+        name: "redis",
+        title: "Redis",
+        start: deployment::redis,
+        parts: Part::ALL,
+        clients: &[
+            LEASEHOLD,
+            builtin("bare-redis", "bare `SET NX PX`, compare-and-delete"),
+            Client::new(Program::Jvm, "redisson-fair", "Redisson's fair lock").only_in_fleets(),
+            Client::new(Program::Jvm, "redisson", "Redisson's default lock").fleets(Fleets::Small),
+            Client::new(Program::Peer, "rslock", "rslock").fleets(Fleets::Small),
+            Client::new(Program::Peer, "redsync", "redsync").fleets(Fleets::Small),
+        ],
+    },
+    Store {
+        name: "etcd",
+        title: "etcd",
+        start: deployment::etcd,
+        parts: Part::ALL,
+        clients: &[
+            LEASEHOLD,
+            builtin("bare-etcd", "bare put-if-absent, delete"),
+            builtin("lock-rpc", "Lock RPC").fleets(Fleets::All),
+            Client::new(Program::Peer, "etcd-concurrency", "Go's `concurrency.Mutex`"),
+        ],
+    },
+    Store {
+        name: "zk",
+        title: "ZooKeeper",
+        start: deployment::zk,
+        parts: Part::ALL,
+        clients: &[
+            LEASEHOLD,
+            builtin("bare-zk", "bare create, delete"),
+            builtin("zookeeper-client", "zookeeper-client's lock"),
+            Client::new(Program::Jvm, "curator", "Curator").fleets(Fleets::All),
+        ],
     },
     Store {
         name: "mysql",
@@ -151,32 +189,6 @@ pub(crate) const STORES: &[Store] = &[
         clients: &[LEASEHOLD, builtin("bare-s3", "one GET and two PUTs, through the store's client")],
     },
     Store {
-        name: "redis",
-        title: "Redis",
-        start: deployment::redis,
-        parts: Part::ALL,
-        clients: &[
-            LEASEHOLD,
-            builtin("bare-redis", "bare `SET NX PX`, compare-and-delete"),
-            Client::new(Program::Jvm, "redisson-fair", "Redisson's fair lock").only_in_fleets(),
-            Client::new(Program::Jvm, "redisson", "Redisson's default lock").fleets(Fleets::Small),
-            Client::new(Program::Peer, "rslock", "rslock").fleets(Fleets::Small),
-            Client::new(Program::Peer, "redsync", "redsync").fleets(Fleets::Small),
-        ],
-    },
-    Store {
-        name: "etcd",
-        title: "etcd",
-        start: deployment::etcd,
-        parts: Part::ALL,
-        clients: &[
-            LEASEHOLD,
-            builtin("bare-etcd", "bare put-if-absent, delete"),
-            builtin("lock-rpc", "Lock RPC").fleets(Fleets::All),
-            Client::new(Program::Peer, "etcd-concurrency", "Go's `concurrency.Mutex`"),
-        ],
-    },
-    Store {
         name: "sqlite",
         title: "SQLite",
         start: deployment::sqlite,
@@ -196,17 +208,5 @@ pub(crate) const STORES: &[Store] = &[
         start: deployment::memory,
         parts: &[Part::Serial, Part::Names, Part::Held],
         clients: &[LEASEHOLD],
-    },
-    Store {
-        name: "zk",
-        title: "ZooKeeper",
-        start: deployment::zk,
-        parts: Part::ALL,
-        clients: &[
-            LEASEHOLD,
-            builtin("bare-zk", "bare create, delete"),
-            builtin("zookeeper-client", "zookeeper-client's lock"),
-            Client::new(Program::Jvm, "curator", "Curator").fleets(Fleets::All),
-        ],
     },
 ];
