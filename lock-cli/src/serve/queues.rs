@@ -4,12 +4,15 @@ use std::collections::HashSet;
 use std::time::{Duration, Instant};
 
 use leasehold::{Error, LockName, Locks, Space};
+use tokio::task::JoinSet;
 
 use super::scan::{self, HeldName, MAX_PAGE_ROWS};
 
 /// Each queue takes a call, so each of a scan's two rounds reads only this many, and only for this long.
 const MAX_QUEUES_PER_ROUND: usize = 500;
 const MAX_ROUND_TIME: Duration = Duration::from_millis(1500);
+/// One read at a time would spend a round on the round trips to a distant or busy store.
+const CONCURRENT_READS: usize = 8;
 /// This many matches of each filter go first, so that a search is answered on a slow store too.
 const FIRST_MATCHES: usize = 20;
 
@@ -82,20 +85,33 @@ fn key(lock: &HeldName) -> (LockName, Space) {
 
 /// Reads the unread queues among `indexes`, up to the limits. Returns the index of the last one that it read.
 async fn read_round(store: &Locks, locks: &mut [HeldName], indexes: Vec<usize>) -> Result<Option<usize>, Error> {
-    let started = Instant::now();
-    let mut count = 0;
-    let mut last = None;
+    let mut listed = HashSet::new();
+    let mut unread = Vec::new();
     for index in indexes {
-        let lock = &mut locks[index];
-        if lock.waiters.is_some() {
-            continue;
-        }
-        if count == MAX_QUEUES_PER_ROUND || started.elapsed() > MAX_ROUND_TIME {
+        if unread.len() == MAX_QUEUES_PER_ROUND {
             break;
         }
-        lock.waiters = Some(store.waiters_in(lock.space, &lock.name.stored).await?);
-        count += 1;
-        last = Some(index);
+        if locks[index].waiters.is_none() && listed.insert(index) {
+            unread.push(index);
+        }
+    }
+
+    let started = Instant::now();
+    let mut last = None;
+    for batch in unread.chunks(CONCURRENT_READS) {
+        if started.elapsed() > MAX_ROUND_TIME {
+            break;
+        }
+        let mut reads = JoinSet::new();
+        for &index in batch {
+            let store = store.clone();
+            let (name, space) = key(&locks[index]);
+            reads.spawn(async move { (index, store.waiters_in(space, &name).await) });
+        }
+        for (index, waiters) in reads.join_all().await {
+            locks[index].waiters = Some(waiters?);
+        }
+        last = batch.last().copied();
     }
     Ok(last)
 }
