@@ -50,7 +50,7 @@ if [ "$measures" = 1 ]; then
     { type -P mvn && type -P javac; } >/dev/null ||
       echo "the JVM peers will be missing; as root, run: apt-get install maven default-jdk-headless"
     [ -n "${LEASEHOLD_BENCH_PEERS:-}" ] || benches/peers/build
-    cargo build --locked --release --package lock-cli
+    cargo build --locked --release --package lock-cli --features etcd,postgres,redis,zk
     cargo bench --locked --package store-benches --all-features --bench stores --no-run
     benchmark=(cargo bench --quiet --locked --package store-benches --all-features --bench stores --)
   fi
