@@ -73,9 +73,10 @@ pub(crate) fn renewed(held: usize, not_held: usize) {
 
 pub(crate) fn lost(Observed { name, holder, meter }: Observed<'_>, reason: LossReason) {
     static LOST: Burst = Burst::new("more leases were lost");
-    match LOST.admits() {
-        true => tracing::warn!(%name, %holder, %reason, "lost"),
-        false => tracing::debug!(%name, %holder, %reason, "lost"),
+    if LOST.admits() {
+        tracing::warn!(%name, %holder, %reason, "lost");
+    } else {
+        tracing::debug!(%name, %holder, %reason, "lost");
     }
     meter.end_lost(reason);
 }
@@ -107,9 +108,10 @@ pub(crate) fn released(Observed { name, holder, meter }: Observed<'_>) {
 pub(crate) fn gave_up_withdrawing(Observed { name, holder, .. }: Observed<'_>, error: &Error) {
     static GIVEN_UP: Burst = Burst::new("more releases failed");
     const TEXT: &str = "release failed; the lease will expire";
-    match GIVEN_UP.admits() {
-        true => tracing::warn!(%name, %holder, %error, "{TEXT}"),
-        false => tracing::debug!(%name, %holder, %error, "{TEXT}"),
+    if GIVEN_UP.admits() {
+        tracing::warn!(%name, %holder, %error, "{TEXT}");
+    } else {
+        tracing::debug!(%name, %holder, %error, "{TEXT}");
     }
 }
 

@@ -97,10 +97,13 @@ impl Fact {
             }
             _ => format!("declared by {declaration}; the probe found: {}", self.reason),
         };
-        (self.evidence, self.remedy) = match holds {
-            true => (Evidence::Declared, String::new()),
-            false => (Evidence::Refuted, format!("remove {declaration} if it no longer applies")),
-        };
+        if holds {
+            self.evidence = Evidence::Declared;
+            self.remedy = String::new();
+        } else {
+            self.evidence = Evidence::Refuted;
+            self.remedy = format!("remove {declaration} if it no longer applies");
+        }
         self
     }
 

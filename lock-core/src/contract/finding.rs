@@ -110,23 +110,23 @@ impl Finding {
             let text = format!("the store's guarantees have weakened since it was opened: {}", missing.join("; "));
             return Finding::error("guarantees", text);
         }
-        match promised.shortfalls(now).is_empty() {
-            true => Finding::info("guarantees", "unchanged since the store was opened"),
-            false => Finding::info("guarantees", "the store's guarantees have improved; reconnect to use them"),
+        if promised.shortfalls(now).is_empty() {
+            Finding::info("guarantees", "unchanged since the store was opened")
+        } else {
+            Finding::info("guarantees", "the store's guarantees have improved; reconnect to use them")
         }
     }
 
     /// Creates the `quorum` finding for a store with this many voting servers.
     pub fn quorum(voters: usize) -> Finding {
         let text = format!("voting servers: {voters}, required: {}", voters / 2 + 1);
-        match voters.is_multiple_of(2) {
-            true => {
-                let text = format!(
-                    "{text}; use an odd number, since an even one tolerates no more failures than one server fewer"
-                );
-                Finding::warning("quorum", text)
-            }
-            false => Finding::info("quorum", text),
+        if voters.is_multiple_of(2) {
+            let text = format!(
+                "{text}; use an odd number, since an even one tolerates no more failures than one server fewer"
+            );
+            Finding::warning("quorum", text)
+        } else {
+            Finding::info("quorum", text)
         }
     }
 
@@ -167,9 +167,10 @@ impl Finding {
     pub fn for_ttl(mut self, ttl: Duration) -> Finding {
         let limit = self.ttl_limit.as_deref().filter(|limit| !limit.kept.contains(&ttl));
         let Some(TtlLimit { kept, setting, severity }) = limit else { return self };
-        let advice = match ttl < *kept.start() {
-            true => format!("use {:?} or more, or lower {setting}", kept.start()),
-            false => format!("use {:?} or less, or raise {setting}", kept.end()),
+        let advice = if ttl < *kept.start() {
+            format!("use {:?} or more, or lower {setting}", kept.start())
+        } else {
+            format!("use {:?} or less, or raise {setting}", kept.end())
         };
         (self.severity, self.text) = (*severity, format!("{}, including the TTL of {ttl:?}: {advice}", self.text));
         self

@@ -24,9 +24,11 @@ pub(crate) fn require(
     causes.dedup_by_key(|fact| fact.code);
     let causes: Vec<_> = causes.iter().map(|fact| format!(" ({}: {})", fact.code, fact.finding().text)).collect();
     let mut text = shortfalls.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ") + &causes.concat();
-    match shortfalls.iter().all(|short| facts.iter().any(|fact| fact.explains(short))) {
-        true => text += "; run `leasehold doctor` for details",
-        false => text += &advice(),
+    let is_explained = shortfalls.iter().all(|short| facts.iter().any(|fact| fact.explains(short)));
+    if is_explained {
+        text += "; run `leasehold doctor` for details";
+    } else {
+        text += &advice();
     }
     Err(Error::refused(ErrorKind::TooWeak, format!("{subject} lacks required guarantees: {text}")))
 }

@@ -426,9 +426,10 @@ impl Fence {
     /// Waits in FIFO order until no conflicting pass is held.
     async fn pass_gate(&self, name: &LockName, token: &FencingToken) -> GateGuard {
         let gate = locked(&self.0.gates).of(name);
-        match token.is_shared() {
-            true => GateGuard::Shared { _guard: gate.read_owned().await },
-            false => GateGuard::Exclusive { _guard: gate.write_owned().await },
+        if token.is_shared() {
+            GateGuard::Shared { _guard: gate.read_owned().await }
+        } else {
+            GateGuard::Exclusive { _guard: gate.write_owned().await }
         }
     }
 }

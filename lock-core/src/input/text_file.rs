@@ -13,10 +13,10 @@ const MAX_SECRET_BYTES: u64 = 64 * 1024;
 pub(crate) fn read(path: &Path, limit: u64) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     File::open(path)?.take(limit.saturating_add(1)).read_to_end(&mut bytes)?;
-    match bytes.len() as u64 > limit {
-        true => Err(io::Error::other(format!("it exceeds the limit of {} KiB; check the path", limit / 1024))),
-        false => Ok(bytes),
+    if bytes.len() as u64 > limit {
+        return Err(io::Error::other(format!("it exceeds the limit of {} KiB; check the path", limit / 1024)));
     }
+    Ok(bytes)
 }
 
 /// Decodes UTF-8, or UTF-16 with a byte order mark as Windows tools write it. The mark is dropped.

@@ -13,9 +13,10 @@ const ALERTS: [&str; 6] =
 /// It reads the text, since some clients keep nothing else of the error.
 pub fn certificate_refusal(failure: &str) -> Option<String> {
     if let Some((_, why)) = failure.split_once("invalid peer certificate: ") {
-        let why = match why.contains("CaUsedAsEndEntity") {
-            true => "it is marked as a CA; reissue it with basicConstraints CA:FALSE",
-            false => why,
+        let why = if why.contains("CaUsedAsEndEntity") {
+            "it is marked as a CA; reissue it with basicConstraints CA:FALSE"
+        } else {
+            why
         };
         return Some(format!("invalid server certificate: {why}"));
     }
@@ -27,9 +28,10 @@ pub fn certificate_refusal(failure: &str) -> Option<String> {
 /// Adds a likely reason to a retryable failure of opening a store over TLS. In TLS 1.3 a server refuses a
 /// client after the client's handshake has ended, so that the client may see a broken connection only.
 pub fn suggest_certificate(error: Error) -> Error {
-    match error.is_retryable() {
-        true => Error::refused(error.kind(), format!("{error}; if the server is up, check the client certificate")),
-        false => error,
+    if error.is_retryable() {
+        Error::refused(error.kind(), format!("{error}; if the server is up, check the client certificate"))
+    } else {
+        error
     }
 }
 

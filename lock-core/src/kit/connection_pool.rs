@@ -331,9 +331,10 @@ mod tests {
             if self.is_slow.load(Ordering::Relaxed) {
                 sleep(SLOW_LOGIN).await;
             }
-            match self.is_full.load(Ordering::Relaxed) {
-                true => Err(Error::refused(ErrorKind::Unavailable, "no connection left")),
-                false => Ok(self.opened.fetch_add(1, Ordering::Relaxed)),
+            if self.is_full.load(Ordering::Relaxed) {
+                Err(Error::refused(ErrorKind::Unavailable, "no connection left"))
+            } else {
+                Ok(self.opened.fetch_add(1, Ordering::Relaxed))
             }
         }
 

@@ -55,9 +55,10 @@ impl State {
         queue.retain(|entry| self.until(entry.until) > now);
         let changed = change(&mut queue, &mut self.last_token);
         queue.wake_admitted();
-        match queue.is_over(now) {
-            true => self.spare = queue,
-            false => drop(self.queues.insert(key.clone(), queue)),
+        if queue.is_over(now) {
+            self.spare = queue;
+        } else {
+            self.queues.insert(key.clone(), queue);
         }
         if self.queues.len() > self.sweep_at {
             self.sweep(now);

@@ -203,11 +203,11 @@ impl Config {
     pub fn profile(&self, name: &str) -> Result<Profile> {
         let Some(found) = self.locks.get(name) else {
             let known: Vec<_> = self.locks.keys().map(String::as_str).collect();
-            let known = match known.is_empty() {
-                true => " (no `locks` section was read; a `Config` field needs `#[serde(flatten)]`); available \
-                         profiles: none"
-                    .to_owned(),
-                false => format!("; available profiles: {}", known.join(", ")),
+            let known = if known.is_empty() {
+                " (no `locks` section was read; a `Config` field needs `#[serde(flatten)]`); available profiles: none"
+                    .to_owned()
+            } else {
+                format!("; available profiles: {}", known.join(", "))
             };
             return Err(Error::invalid_config(format!("unknown lock profile {name:?}{known}")));
         };

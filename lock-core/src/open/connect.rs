@@ -151,9 +151,10 @@ impl<G: Guard> Connect<G> {
         let mut registry = self.registry.clone();
         registry.move_side = side;
         let opening = async {
-            match self.existing {
-                true => registry.open_existing(url, &self.settings.clock).await,
-                false => registry.open(url, &self.settings.clock).await,
+            if self.existing {
+                registry.open_existing(url, &self.settings.clock).await
+            } else {
+                registry.open(url, &self.settings.clock).await
             }
         };
         let late = || Err(Error::no_answer(url, limit, Effect::None));

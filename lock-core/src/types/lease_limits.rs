@@ -99,9 +99,10 @@ impl LeaseLimits {
             return Ok(());
         }
         let (asked, longest) = (format_duration(ttl), format_duration(longest));
-        let asked = match delay.is_zero() {
-            true => format!("the TTL {asked} of a lease that is not renewed"),
-            false => format!("the TTL {asked} plus the lock delay {}", format_duration(delay)),
+        let asked = if delay.is_zero() {
+            format!("the TTL {asked} of a lease that is not renewed")
+        } else {
+            format!("the TTL {asked} plus the lock delay {}", format_duration(delay))
         };
         Err(Error::invalid_config(format!(
             "{asked} exceeds this store's limit of {longest}; use {longest} or less, or raise the limit that \

@@ -90,9 +90,10 @@ async fn dropped_caller_leaves_the_pass_held_until_the_write_ends() {
     for in_task in [false, true] {
         let ((work, started, finish), (name, old, new)) = (blocking_work(), name_and_tokens());
         let fence = Fence::in_memory();
-        let caller = match in_task {
-            false => fence.write_blocking(&name, &old, work).boxed(),
-            true => fence.write_to_completion(&name, &old, async { spawn_blocking(work).await.unwrap() }).boxed(),
+        let caller = if in_task {
+            fence.write_to_completion(&name, &old, async { spawn_blocking(work).await.unwrap() }).boxed()
+        } else {
+            fence.write_blocking(&name, &old, work).boxed()
         };
         drop_once_started(caller, started).await;
         tokio::task::yield_now().await;

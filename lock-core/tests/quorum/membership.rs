@@ -364,9 +364,10 @@ async fn members_without_a_record_must_all_be_reachable() {
                 let down = *is_down.lock().unwrap() == Some(at);
                 let store = store.clone();
                 async move {
-                    match down {
-                        true => Err(Error::refused(ErrorKind::Unavailable, "it is down")),
-                        false => Ok(Arc::new(WithGuarantees::without_record(store)) as Arc<dyn LockStore>),
+                    if down {
+                        Err(Error::refused(ErrorKind::Unavailable, "it is down"))
+                    } else {
+                        Ok(Arc::new(WithGuarantees::without_record(store)) as Arc<dyn LockStore>)
                     }
                 }
             })

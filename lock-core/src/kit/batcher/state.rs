@@ -120,9 +120,10 @@ impl<Op, Reply> State<Op, Reply> {
             Priority::Normal => self.queue.take_batch(max_batch, is_wanted),
             Priority::Urgent => self.queue.take_urgent(max_batch, is_wanted),
         };
-        match taken.batch.is_empty() {
-            true => self.end_call(lane),
-            false => self.batches_sent += 1,
+        if taken.batch.is_empty() {
+            self.end_call(lane);
+        } else {
+            self.batches_sent += 1;
         }
         taken
     }

@@ -61,11 +61,12 @@ pub async fn close_with_pool<T>(store: Weak<T>, closed: impl Future<Output = ()>
 
 /// The `connections` finding: who owns them, and what that implies.
 pub fn connections_finding(max_connections: usize, is_borrowed: bool) -> Finding {
-    let text = match is_borrowed {
-        false => format!("up to {max_connections} and one for renewals, opened by the store"),
-        true => format!(
+    let text = if is_borrowed {
+        format!(
             "{RESERVED_CONNECTIONS} taken from the application's pool: leases are renewed only while the pool is open"
-        ),
+        )
+    } else {
+        format!("up to {max_connections} and one for renewals, opened by the store")
     };
     Finding::info("connections", text)
 }

@@ -107,9 +107,10 @@ impl StoreUrl {
             }
         };
         for host in hosts.split(',').filter(|_| !hosts.is_empty()) {
-            let (host, port) = match self.scheme.starts_with("postgres") {
-                true => parse_libpq_host(&self.scheme, host)?,
-                false => parse_host(host).map_err(|why| refuse(&self.scheme, why))?,
+            let (host, port) = if self.scheme.starts_with("postgres") {
+                parse_libpq_host(&self.scheme, host)?
+            } else {
+                parse_host(host).map_err(|why| refuse(&self.scheme, why))?
             };
             self = self.with_host(host, port);
         }
@@ -148,9 +149,10 @@ fn check_scheme(scheme: &str) -> Result<()> {
         return Ok(());
     }
     let lower = scheme.to_ascii_lowercase();
-    let hint = match !lower.is_empty() && lower.chars().all(named) {
-        true => format!(": use {lower}: instead of {scheme}:"),
-        false => String::new(),
+    let hint = if !lower.is_empty() && lower.chars().all(named) {
+        format!(": use {lower}: instead of {scheme}:")
+    } else {
+        String::new()
     };
     Err(Error::invalid_config(format!(
         "a store URL must start with the store type, such as zk:// or etcd://, in lowercase letters, digits, + and \
