@@ -91,6 +91,8 @@
 //! | **epoch** | the fencing token of a leader |
 //! | **lost** | the lease is no longer valid; this is final |
 
+#![warn(clippy::match_bool)]
+
 // Rustdoc lists methods in the order of their modules, so those with the most common ones come first.
 mod locks;
 
