@@ -152,7 +152,8 @@ pub(super) fn notes(name: &LockName, job: &JobStatus) -> Vec<String> {
     }
     let missed: Vec<_> = job.due_runs.iter().filter(|due| due.state == JobState::Missed && due.run.is_none()).collect();
     if let Some(latest) = missed.first() {
-        let (count, total) = (missed.len(), job.due_runs.len());
+        let count = missed.len();
+        let total = job.due_runs.len();
         notes
             .push(format!("missed     {count} of {total} planned times had no start, most recently {}", latest.period));
     }

@@ -22,7 +22,8 @@ use crate::protocol::realm::RealmNode;
 /// Loads or creates the realm, and returns the ACL for new nodes.
 async fn prepare(client: &Arc<Client>, realm: &Arc<RealmNode>, base: &str) -> Result<Acls<'static>> {
     let acls = node_acls(client, base).await?;
-    let (node, base) = (realm.clone(), base.to_owned());
+    let node = realm.clone();
+    let base = base.to_owned();
     let load = move |client: ZkClient| async move {
         // Renewals need this request, which servers before 3.6 lack. It shares the round trip of the next.
         let listed = client.list_ephemerals(&base);
