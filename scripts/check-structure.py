@@ -29,6 +29,7 @@ CORE_LAYERS = (
     "sync",
     "block_on",
     "types",
+    "erased",
     "runtime",
     "observe",
     "input",

@@ -33,6 +33,7 @@
 //! | `sync.rs` | locking a mutex without regard to poisoning |
 //! | `block_on.rs` | waiting for a future on a thread |
 //! | `types/` | names, holders, tokens, guarantees, errors, the clock |
+//! | `erased.rs` | spawning, joining and sorting with little generated code |
 //! | `runtime.rs` | the background runtime, and one value per runtime |
 //! | `observe.rs`, `observe/` | tracing events and spans, and metrics |
 //! | `input/` | checks, warnings and redaction for user input |
@@ -104,6 +105,7 @@ pub mod blocking;
 mod compat;
 mod contract;
 mod engine;
+mod erased;
 mod fence;
 mod filesystem;
 mod input;

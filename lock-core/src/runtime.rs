@@ -25,6 +25,7 @@ use pin_project_lite::pin_project;
 use tokio::runtime::{Builder, Handle, Id};
 use tokio::task::{AbortHandle, JoinHandle};
 
+use crate::erased;
 use crate::sync::locked;
 use crate::types::{Effect, Error, ErrorKind, Result};
 
@@ -232,10 +233,11 @@ impl<T: Send + Sync + 'static> PerRuntime<T> {
     /// Removes the value of a runtime when the runtime ends, which drops the tasks on it.
     fn watch(&self, runtime: &Handle, id: Id) {
         let end = RemoveOnEnd { runtime: id, values: Arc::downgrade(&self.values) };
-        let sentinel = runtime.spawn(async move {
+        let waiting = async move {
             let _end = end;
             std::future::pending::<()>().await;
-        });
+        };
+        let sentinel = erased::spawn(runtime, Box::pin(waiting));
         // If there is no entry, the runtime has already ended.
         match locked(&self.values).iter_mut().find(|value| value.runtime == id) {
             Some(value) => value.sentinel = Some(sentinel.abort_handle()),

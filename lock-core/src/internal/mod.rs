@@ -11,6 +11,11 @@ mod server_full;
 mod simulated_time;
 mod unknown_answer;
 
+/// Joining and sorting with little generated code, for calls that are not on the path of an uncontended lock.
+pub mod erased {
+    pub use crate::erased::{TaskSet, join_all, sort_by, sort_by_key, try_join_all};
+}
+
 pub use self::backoff::Backoff;
 pub use self::denials::{DENIAL_LIMIT, Denials, final_error, is_denial, is_lasting_denial};
 pub use self::first_connection::FirstConnection;

@@ -14,6 +14,7 @@ use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 
+use crate::erased;
 use crate::runtime::{background, for_caller};
 use crate::sync::locked;
 use crate::types::Result;
@@ -135,7 +136,7 @@ impl<C: SharedConnection> ExtraConnection<C> {
         drop(state);
         let opening = open();
         let state = self.state.clone();
-        runtime.spawn(async move {
+        let task = async move {
             let opened = opening.await;
             let mut state = locked(&state);
             state.is_opening = false;
@@ -143,7 +144,8 @@ impl<C: SharedConnection> ExtraConnection<C> {
                 Ok(connection) => state.connection = Some(connection),
                 Err(error) => tracing::debug!(target: "leasehold", %error, "could not open an extra connection"),
             }
-        });
+        };
+        erased::spawn(&runtime, Box::pin(task));
     }
 
     /// Counts a call, and returns the number of calls in the current window.

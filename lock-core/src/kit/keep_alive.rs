@@ -8,6 +8,7 @@ use std::time::Duration;
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep};
 
+use crate::erased;
 use crate::runtime::for_engine;
 use crate::types::Result;
 
@@ -37,14 +38,15 @@ impl KeepAlive {
         let started = Instant::now();
         let until = Arc::new(AtomicU64::new(0));
         let last_lease = until.clone();
-        let task = for_engine()?.spawn(async move {
+        let pinging = async move {
             loop {
                 sleep(interval).await;
                 if started.elapsed().as_secs() < last_lease.load(Ordering::Relaxed) {
                     ping().await;
                 }
             }
-        });
+        };
+        let task = erased::spawn(&for_engine()?, Box::pin(pinging));
         Ok(KeepAlive { started, until, task: task.abort_handle() })
     }
 

@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 
 use tokio::sync::Notify;
 
+use crate::erased;
 use crate::runtime;
 use crate::sync::locked;
 use crate::types::{Effect, Error, ErrorKind, Result};
@@ -83,7 +84,7 @@ impl<T: Clone + Send + Sync + 'static> SingleFlight<T> {
         // A runtime that is shutting down drops the task at once, and its delivery then locks the slot.
         drop(in_flight);
         let delivery = Delivery { slot: self.in_flight.clone(), flight: flight.clone(), result: None };
-        background.spawn(delivery.deliver(call));
+        erased::spawn(&background, Box::pin(delivery.deliver(call)));
         Ok(flight)
     }
 }

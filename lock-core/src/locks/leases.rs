@@ -7,7 +7,7 @@ use std::task::Poll;
 use std::thread;
 
 use futures_util::FutureExt as _;
-use futures_util::future::{join_all, select_all};
+use futures_util::future::select_all;
 use tracing::Span;
 use tracing::field::Empty;
 
@@ -15,6 +15,7 @@ use super::guard::sealed::Held;
 use super::held_lease::HeldLease;
 use super::interruption::Interruption;
 use super::validity::run_while;
+use crate::erased;
 use crate::types::error::WorkState;
 use crate::types::{Error, ErrorKind, LossReason, Result};
 use crate::{observe, runtime};
@@ -153,7 +154,8 @@ impl Leases<'_> {
         if self.0.len() == 1 {
             return self.0[0].release_in_place().await;
         }
-        let released = runtime::on_any_runtime(join_all(self.0.iter().map(|lease| lease.release_in_place()))).await;
+        let releasing = erased::join_all(self.0.iter().map(|lease| lease.release_in_place()));
+        let released = runtime::on_any_runtime(releasing).await;
         let mut first_error = None;
         for error in released.into_iter().filter_map(Result::err) {
             if error.kind() == ErrorKind::Lost {

@@ -10,7 +10,7 @@ use tracing::instrument::WithSubscriber as _;
 use super::fenced_writes;
 use super::handle::EngineHandle;
 use crate::engine::{Engine, Phase};
-use crate::runtime;
+use crate::{erased, runtime};
 
 /// Starts a shutdown, and waits for its end.
 pub(super) async fn shut_down(owner: &Arc<EngineHandle>, grace: Duration) {
@@ -18,7 +18,7 @@ pub(super) async fn shut_down(owner: &Arc<EngineHandle>, grace: Duration) {
     // Without this runtime, nothing was ever acquired.
     let Ok(runtime) = runtime::for_engine() else { return };
     // In a separate task, because the caller may be dropped, or be work that the shutdown cancels.
-    let task = runtime.spawn(run(owner.clone(), grace).with_current_subscriber());
+    let task = erased::spawn(&runtime, Box::pin(run(owner.clone(), grace).with_current_subscriber()));
     // It fails only if a test's runtime has ended, and its work with it.
     let _ = runtime::join(task).await;
 }

@@ -10,6 +10,7 @@ use tracing::instrument::WithSubscriber as _;
 use super::validity::Validity;
 use crate::contract::{RenewalBatch, RenewalOutcome};
 use crate::engine::{Engine, catch_panic};
+use crate::erased;
 use crate::observe::Verb;
 use crate::runtime;
 use crate::types::{FencingToken, LossReason, Result, Share};
@@ -156,5 +157,5 @@ fn spawn_while_held(lease: &Validity, work: impl Future<Output = ()> + Send + 's
             () = work => {}
         }
     };
-    runtime.spawn(task.with_current_subscriber());
+    erased::spawn(&runtime, Box::pin(task.with_current_subscriber()));
 }

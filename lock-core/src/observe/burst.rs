@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use tracing::instrument::WithSubscriber as _;
 
+use crate::erased;
 use crate::runtime;
 use crate::sync::locked;
 
@@ -58,7 +59,7 @@ impl Burst {
             tracing::warn!(count = shown.count.saturating_sub(Self::MAX_NAMED), "{}", self.more);
         };
         if let Ok(background) = runtime::background() {
-            background.spawn(summing_up.with_current_subscriber());
+            erased::spawn(&background, Box::pin(summing_up.with_current_subscriber()));
         }
     }
 }

@@ -2,6 +2,7 @@
 
 pub(crate) mod config;
 pub(crate) mod connect;
+mod connect_request;
 pub(crate) mod credentials;
 pub(crate) mod login;
 mod move_side;

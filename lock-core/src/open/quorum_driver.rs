@@ -7,7 +7,7 @@ use async_trait::async_trait;
 use super::registry::{Driver, Registry, StoreKind};
 use super::url::StoreUrl;
 use crate::contract::LockStore;
-use crate::quorum::{OFFERS, Quorum};
+use crate::quorum::{OFFERS, Quorum, open_hosts};
 use crate::types::{Clock, ClockKind, Error, Expiry, Fault, Faults, Guarantees, Result, WaitStyle};
 
 /// Opens a [`Quorum`] with one member per host in the URL, using another driver of the same registry. The
@@ -80,6 +80,6 @@ impl Driver for QuorumDriver {
     }
 
     async fn open(&self, url: &StoreUrl, all: &Registry, clock: &Clock) -> Result<Arc<dyn LockStore>> {
-        all.open_quorum(url, self.members(url)?, clock, false).await
+        all.open_quorum(open_hosts, url, self.members(url)?, clock, false).await
     }
 }

@@ -9,7 +9,7 @@ use async_trait::async_trait;
 use super::move_side::MoveSide;
 use super::url::{StoreUrl, most_similar};
 use crate::contract::{LockStore, refusal};
-use crate::quorum::{ListedMember, Member, Quorum};
+use crate::quorum::{Member, OpenQuorum, Parameters, Quorum};
 use crate::types::{Clock, Error, Guarantees, Result};
 
 /// Opens stores for a set of URL schemes. Each store crate provides one.
@@ -160,10 +160,10 @@ impl Registry {
         self.open_any(url, clock, true).await
     }
 
-    async fn open_any(&self, url: &StoreUrl, clock: &Clock, existing: bool) -> Result<Arc<dyn LockStore>> {
-        if url.members().is_empty() {
+    pub(super) async fn open_any(&self, url: &StoreUrl, clock: &Clock, existing: bool) -> Result<Arc<dyn LockStore>> {
+        let Some(open) = url.open_members() else {
             return self.open_one(url, clock, existing).await;
-        }
+        };
         url.only_keys(&Quorum::PARAMETERS)?;
         if url.members().len() < Quorum::MIN_MEMBERS {
             let (count, least) = (url.members().len(), Quorum::MIN_MEMBERS);
@@ -172,7 +172,7 @@ impl Registry {
         }
         // A mistyped scheme must not count as a member that is down.
         url.members().iter().try_for_each(|member| self.driver(member).map(drop))?;
-        self.open_quorum(url, url.members().to_vec(), clock, existing).await
+        self.open_quorum(open, url, url.members().to_vec(), clock, existing).await
     }
 
     async fn open_one(&self, url: &StoreUrl, clock: &Clock, existing: bool) -> Result<Arc<dyn LockStore>> {
@@ -186,26 +186,26 @@ impl Registry {
     /// Opens the quorum of these members, with the parameters of `url`.
     pub(crate) async fn open_quorum(
         &self,
+        open: OpenQuorum,
         url: &StoreUrl,
         members: Vec<StoreUrl>,
         clock: &Clock,
         existing: bool,
     ) -> Result<Arc<dyn LockStore>> {
         let [longest_ttl, member_timeout] = Quorum::PARAMETERS.map(|key| url.duration(key));
-        let (longest_ttl, member_timeout) = (longest_ttl?, member_timeout?);
-        let (mut openers, is_listed) = (Vec::new(), !url.members().is_empty());
+        let parameters = Parameters { longest_ttl: longest_ttl?, member_timeout: member_timeout? };
+        let mut openers = Vec::new();
         for member in members {
-            let (all, clock) = (self.clone(), clock.clone());
+            let all = self.clone();
+            let clock = clock.clone();
             openers.push(Member::opened_by(member.to_string(), move || {
-                let (all, member, clock) = (all.clone(), member.clone(), clock.clone());
-                async move {
-                    let opened = all.open_one(&member, &clock, existing).await;
-                    if is_listed { opened.map(ListedMember::wrap) } else { opened }
-                }
+                let all = all.clone();
+                let member = member.clone();
+                let clock = clock.clone();
+                async move { all.open_one(&member, &clock, existing).await }
             }));
         }
-        let quorum = longest_ttl.into_iter().fold(Quorum::open(openers).await?, Quorum::longest_ttl);
-        Ok(Arc::new(member_timeout.into_iter().fold(quorum, Quorum::member_timeout)))
+        open(openers, parameters).await
     }
 
     /// Returns the statements that initialize the store at this URL, or `None` if it has none.

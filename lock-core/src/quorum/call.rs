@@ -1,10 +1,24 @@
-//! Timeouts, jitter and errors for calls to quorum members.
+//! Tasks, timeouts, jitter and errors for calls to quorum members.
 
 use std::future::Future;
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
+use tokio::task::unconstrained;
+
 use super::forming::majority;
 use crate::types::{Effect, Error, ErrorKind, Result, random};
+
+/// Starts a call to a member, which then runs to completion in a task. It is boxed, so that all calls share the code
+/// of one task type.
+pub(super) fn start(mut call: BoxFuture<'static, ()>) {
+    // Poll once here, so that a member receives calls in the order they were made, whichever task runs
+    // first. Otherwise a release could overtake the request that it undoes.
+    if unconstrained(call.as_mut()).now_or_never().is_none() {
+        tokio::spawn(call);
+    }
+}
 
 /// Makes one call to one member, within its timeout.
 pub(super) async fn bounded<T>(at: usize, limit: Duration, call: impl Future<Output = Result<T>>) -> Result<T> {

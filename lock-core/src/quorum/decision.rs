@@ -4,15 +4,15 @@
 //! the seated members *learn* it. A seat map is decided once a majority has accepted it. A proposer adopts the latest
 //! seat map that its promising majority has accepted, so a later round cannot undo a decision.
 
+use std::sync::Arc;
 use std::time::Duration;
-
-use tokio::task::JoinSet;
 
 use super::call::random_between;
 use super::forming::{FormingState, Next};
-use super::reachable::ReachableMember;
+use super::reachable::{Change, ReachableMember};
 use super::record::Record;
 use super::seat_map::SeatMap;
+use crate::erased::{self, TaskSet};
 
 /// Maximum number of rounds before the caller continues without a decision.
 const MAX_ROUNDS: u32 = 12;
@@ -93,7 +93,7 @@ impl Decisions {
             let proposal = proposal.clone();
             move |record: &mut Record| next.part(record).is_some_and(|part| part.promise(&proposal))
         };
-        let promised = change_records(reachable, &asked, promise).await;
+        let promised = change_records(reachable, &asked, Arc::new(promise)).await;
         if !next.is_decided_by(self.members, promised.len()) {
             return None;
         }
@@ -110,7 +110,7 @@ impl Decisions {
             let seat_map = seat_map.clone();
             move |record: &mut Record| next.part(record).is_some_and(|part| part.accept(&proposal, &seat_map))
         };
-        let accepted = change_records(reachable, &promised, accept).await;
+        let accepted = change_records(reachable, &promised, Arc::new(accept)).await;
         if !next.is_decided_by(self.members, accepted.len()) {
             return None;
         }
@@ -126,7 +126,7 @@ impl Decisions {
             record.learn(&seat_map);
             true
         };
-        change_records(reachable, &seated, learn).await;
+        change_records(reachable, &seated, Arc::new(learn)).await;
     }
 }
 
@@ -146,19 +146,15 @@ fn latest_generation(reachable: &[ReachableMember]) -> u64 {
 /// # Cancel safety
 ///
 /// The members that have not answered are missing from `reachable` if the future is dropped.
-async fn change_records(
-    reachable: &mut Vec<ReachableMember>,
-    which: &[usize],
-    change: impl Fn(&mut Record) -> bool + Clone + Send + Sync + 'static,
-) -> Vec<usize> {
+async fn change_records(reachable: &mut Vec<ReachableMember>, which: &[usize], change: Arc<Change>) -> Vec<usize> {
     let (asked, others): (Vec<_>, Vec<_>) = reachable.drain(..).partition(|member| which.contains(&member.at));
     *reachable = others;
-    let mut changing = JoinSet::new();
+    let mut changing = TaskSet::default();
     for member in asked {
         let change = change.clone();
         changing.spawn(async move {
             let mut changed = member.clone();
-            let made = changed.change(change).await;
+            let made = changed.change(&*change).await;
             (changed, made)
         });
     }
@@ -174,13 +170,13 @@ async fn change_records(
         }
         reachable.push(member);
     }
-    reachable.sort_unstable_by_key(|member| member.at);
+    erased::sort_by_key(reachable, |member| member.at);
     done
 }
 
 /// Reads the records again. A member that does not answer keeps its last known record.
 async fn refreshed(reachable: Vec<ReachableMember>) -> Vec<ReachableMember> {
-    let mut asking = JoinSet::new();
+    let mut asking = TaskSet::default();
     for member in reachable {
         asking.spawn(async move { ReachableMember::ask(member.at, member.store.clone()).await.unwrap_or(member) });
     }
@@ -189,6 +185,6 @@ async fn refreshed(reachable: Vec<ReachableMember>) -> Vec<ReachableMember> {
         let Ok(member) = answer else { continue };
         all.push(member);
     }
-    all.sort_unstable_by_key(|member| member.at);
+    erased::sort_by_key(&mut all, |member| member.at);
     all
 }

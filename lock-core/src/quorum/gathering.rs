@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::call::explained;
 use super::member_set::MemberSet;
 use super::reachable::ReachableMember;
+use crate::erased::{self, TaskSet};
 use crate::internal::FirstConnection;
 use crate::types::{Effect, Error, ErrorKind};
 
@@ -31,7 +31,7 @@ pub(super) struct Gathered {
 impl MemberSet {
     /// Opens the members that are not open yet, and reads all records.
     pub(super) async fn gather(&self) -> Gathered {
-        let mut asked = JoinSet::new();
+        let mut asked = TaskSet::default();
         for (at, slot) in self.members.iter().enumerate() {
             let open = slot.store.get().cloned();
             let member = slot.member.clone();
@@ -76,7 +76,7 @@ impl MemberSet {
                 Err(error) => exclusions[at] = Some(error),
             }
         }
-        reachable.sort_unstable_by_key(|member| member.at);
+        erased::sort_by_key(&mut reachable, |member| member.at);
         Gathered { reachable, exclusions }
     }
 }

@@ -21,7 +21,7 @@ const RECORD_NAME: &str = "leasehold quorum";
 /// Only the members that a profile lists get it. An existing quorum of such stores derives its realm from theirs, and a
 /// record would change that.
 #[derive(Debug)]
-pub(crate) struct ListedMember {
+pub(super) struct ListedMember {
     store: Arc<dyn LockStore>,
     /// The realm in which the record was last seen.
     seen_in: Mutex<Option<Realm>>,
@@ -36,7 +36,7 @@ struct Reading {
 
 impl ListedMember {
     /// Returns the store unchanged if it has a record store, or cannot be given one.
-    pub(crate) fn wrap(store: Arc<dyn LockStore>) -> Arc<dyn LockStore> {
+    pub(super) fn wrap(store: Arc<dyn LockStore>) -> Arc<dyn LockStore> {
         let lacks_one = store.token_raiser().is_some_and(|raiser| raiser.record_store().is_none());
         if !lacks_one || store.run_store().is_none() {
             return store;

@@ -35,6 +35,16 @@ impl Member {
         Member { name: Some(name.as_ref().into()), source: Source::Open(Arc::new(open)) }
     }
 
+    /// Returns a member that passes its store through `wrap` when it is opened.
+    pub(super) fn wrapped(self, wrap: fn(Arc<dyn LockStore>) -> Arc<dyn LockStore>) -> Member {
+        let name = self.name.clone();
+        let open = move || {
+            let member = self.clone();
+            Box::pin(async move { member.open().await.map(wrap) }) as Opened
+        };
+        Member { name, source: Source::Open(Arc::new(open)) }
+    }
+
     pub(super) fn store(&self) -> Option<Arc<dyn LockStore>> {
         match &self.source {
             Source::Store(store) => Some(store.clone()),

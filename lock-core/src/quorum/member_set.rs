@@ -5,7 +5,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
-use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::call::{explained, interrupted, random_between, too_few};
@@ -16,6 +15,7 @@ use super::member::Member;
 use super::reachable::{self, ReachableMember};
 use super::seat_map::{Membership, SeatMap};
 use crate::contract::LockStore;
+use crate::erased::{self, TaskSet};
 use crate::input::likely_mistake::MISTAKE_TARGET;
 use crate::internal::Backoff;
 use crate::runtime;
@@ -169,12 +169,13 @@ impl MemberSet {
         retry.is_running = true;
         drop(retry);
         let member_set = self.clone();
-        background.spawn(async move {
+        let refreshing = async move {
             if let Err(error) = member_set.refresh(Trigger::Routine).await {
                 tracing::debug!(target: "leasehold", store = "quorum", %error, "could not establish quorum membership");
             }
             member_set.retry_ended();
-        });
+        };
+        erased::spawn(&background, Box::pin(refreshing));
     }
 
     /// Schedules the next retry.
@@ -192,7 +193,7 @@ impl MemberSet {
 
     /// Starts a new realm at every member that is up, and forms a new quorum of them.
     pub(super) async fn start_new_realm(&self) -> Result<Realm> {
-        let mut beginning = JoinSet::new();
+        let mut beginning = TaskSet::default();
         for store in self.members.iter().filter_map(|slot| slot.store.get().cloned()) {
             beginning.spawn(async move { store.new_realm().await });
         }
@@ -335,7 +336,7 @@ impl MemberSet {
             }
             exclusions[member.at] = Some(error);
         }
-        different.sort_unstable_by_key(|member| member.at);
+        erased::sort_by_key(&mut different, |member| member.at);
         Ok(different)
     }
 

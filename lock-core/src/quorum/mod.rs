@@ -22,6 +22,7 @@ mod list;
 mod listed_member;
 mod member;
 mod member_set;
+mod opening;
 mod reachable;
 mod record;
 mod release;
@@ -36,17 +37,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use futures_util::FutureExt;
 use tokio::sync::mpsc;
-use tokio::task::unconstrained;
 
 use self::ballot::{Ballot, ProposedToken};
-use self::call::{bounded, too_few};
+use self::call::{bounded, start, too_few};
 pub(crate) use self::guarantees::OFFERS;
 use self::late_releases::LateReleases;
-pub(crate) use self::listed_member::ListedMember;
 pub use self::member::Member;
 use self::member_set::MemberSet;
+pub(crate) use self::opening::{OpenQuorum, Parameters, open_hosts, open_listed};
 use self::rules::Rules;
 use self::vote::Votes;
 use crate::contract::{
@@ -257,16 +256,11 @@ impl Quorum {
         for at in members {
             let sender = sender.clone();
             let call = call(at, self.member_set.store(at));
-            let mut call = Box::pin(async move {
+            start(Box::pin(async move {
                 let answer = call.await;
                 // The receiver is gone if the ballot was decided without this answer.
                 let _ = sender.send((at, answer));
-            });
-            // Poll once here, so that a member receives calls in the order they were made, whichever task runs
-            // first. Otherwise a release could overtake the request that it undoes.
-            if unconstrained(call.as_mut()).now_or_never().is_none() {
-                tokio::spawn(call);
-            }
+            }));
         }
         answers
     }

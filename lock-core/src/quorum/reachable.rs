@@ -12,6 +12,9 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum attempts at an update that conflicts with other clients.
 const MAX_CONFLICT_RETRIES: usize = 16;
 
+/// Changes a record, or returns false to leave it as it is stored.
+pub(super) type Change = dyn Fn(&mut Record) -> bool + Send + Sync;
+
 /// A member that responded, with its record.
 #[derive(Clone)]
 pub(super) struct ReachableMember {
@@ -39,7 +42,7 @@ impl ReachableMember {
 
     /// Changes the record, by compare-and-set. Returns true if the change was made. In either case
     /// `self` has the stored record afterwards.
-    pub(super) async fn change(&mut self, change: impl Fn(&mut Record) -> bool) -> Result<bool> {
+    pub(super) async fn change(&mut self, change: &Change) -> Result<bool> {
         let store = self.store.clone();
         let Some(record_store) = record_store(&*store) else {
             return Err(Error::refused(ErrorKind::Protocol, "the member no longer supports storing a quorum record"));

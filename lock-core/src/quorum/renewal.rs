@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use tokio::time::Instant;
 
 use super::Quorum;
@@ -11,6 +10,7 @@ use super::call::bounded;
 use super::rules::Rules;
 use super::vote::{Votes, turn_timeout};
 use crate::contract::{LockStore, Renewal, RenewalBatch, RenewalOutcome};
+use crate::erased;
 use crate::types::{Clock, Effect, Error, Moment, Result};
 
 /// Tally of one entry of a batch, while the members answer.
@@ -153,7 +153,9 @@ async fn renew_at(
             requests.push(votes.ask_again(at, store, rules, limit, limit));
         }
     }
-    join_all(requests).await;
+    if !requests.is_empty() {
+        erased::join_all(requests).await;
+    }
 
     for (votes, outcome) in claims.iter().zip(&mut outcomes) {
         if let Some(renewed) = *outcome {

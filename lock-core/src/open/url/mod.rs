@@ -13,6 +13,7 @@ use std::fmt;
 pub(crate) use self::parse::parse_host;
 use super::credentials::CredentialsProvider;
 use crate::input::redact::{HIDDEN, is_secret, redact_value};
+use crate::quorum::{OpenQuorum, open_listed};
 use crate::types::{Error, Result};
 
 /// A store's address and settings: `scheme://user:password@host:port,host/path?key=value`, or `scheme:path`
@@ -50,6 +51,8 @@ pub struct StoreUrl {
     password_file: Option<PasswordFile>,
     /// The quorum members that a profile lists. They have no URL syntax.
     members: Vec<StoreUrl>,
+    /// Set if there are members.
+    open_members: Option<OpenQuorum>,
 }
 
 /// The two forms in which a driver can get the password of a file.
@@ -98,6 +101,7 @@ impl StoreUrl {
             credentials: None,
             password_file: None,
             members: Vec::new(),
+            open_members: None,
         }
     }
 
@@ -221,11 +225,16 @@ impl StoreUrl {
     }
 
     pub(crate) fn with_members(self, members: Vec<StoreUrl>) -> StoreUrl {
-        StoreUrl { members, ..self }
+        StoreUrl { members, open_members: Some(open_listed), ..self }
     }
 
     pub(crate) fn members(&self) -> &[StoreUrl] {
         &self.members
+    }
+
+    /// The function that opens the quorum of the members, if there are any.
+    pub(crate) fn open_members(&self) -> Option<OpenQuorum> {
+        self.open_members
     }
 
     /// The URL of the quorum member at host index `at`, with this scheme and without these parameters.
@@ -250,7 +259,18 @@ pub(crate) fn most_similar<'a>(word: &str, known: impl Iterator<Item = &'a str>)
 /// A password compares equal whether or not it came from a file.
 impl PartialEq for StoreUrl {
     fn eq(&self, other: &StoreUrl) -> bool {
-        let StoreUrl { scheme, user, password, hosts, path, keys, credentials, password_file: _, members } = self;
+        let StoreUrl {
+            scheme,
+            user,
+            password,
+            hosts,
+            path,
+            keys,
+            credentials,
+            password_file: _,
+            members,
+            open_members: _,
+        } = self;
         *scheme == other.scheme
             && *user == other.user
             && *password == other.password

@@ -1,0 +1,164 @@
+//! [`ConnectRequest`]: the part of connecting that does not depend on the type of guard.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+
+use super::login::timeout_except_login;
+use super::move_side::MoveSide;
+use super::registry::Registry;
+use super::url::StoreUrl;
+use crate::contract::LockStore;
+use crate::engine::check_call_timeout;
+use crate::internal::FirstConnection;
+use crate::locks::settings::{self, Alternatives, Settings};
+use crate::moving::Moving;
+use crate::runtime;
+use crate::types::{Clock, Effect, Error, ErrorKind, Guarantees, Result};
+
+/// What a [`Connect`](crate::Connect) has collected.
+pub(super) struct ConnectRequest {
+    pub(super) registry: Registry,
+    pub(super) url: Result<StoreUrl>,
+    pub(super) old_store: Option<OldStore>,
+    pub(super) settings: Settings,
+    /// The guarantees that each store must have.
+    pub(super) least: Vec<Guarantees>,
+    pub(super) existing: bool,
+}
+
+/// The store that a fleet moves from.
+pub(super) struct OldStore {
+    url: Result<StoreUrl>,
+    /// A pointer, so that a program links [`Moving`] only if it can name an old store.
+    combine: fn(Move) -> Arc<dyn LockStore>,
+}
+
+/// The open stores of a move, and its settings.
+struct Move {
+    old: Arc<dyn LockStore>,
+    new: Arc<dyn LockStore>,
+    clock: Clock,
+    call_timeout: Duration,
+    copies_on_read: bool,
+}
+
+impl OldStore {
+    pub(super) fn new(url: Result<StoreUrl>) -> OldStore {
+        OldStore { url, combine: Move::into_store }
+    }
+}
+
+impl Move {
+    fn into_store(self) -> Arc<dyn LockStore> {
+        Arc::new(Moving::new(self.old, self.new, self.clock, self.call_timeout, self.copies_on_read))
+    }
+}
+
+impl ConnectRequest {
+    /// Opens the store, and returns it with the settings for its handle. The future is boxed, so that it is compiled
+    /// here and not again in each program that connects.
+    pub(super) fn open(mut self) -> BoxFuture<'static, Result<(Arc<dyn LockStore>, Settings)>> {
+        Box::pin(async move {
+            let store = self.open_store().await?;
+            let ConnectRequest { registry, mut settings, .. } = self;
+            settings.alternatives = Some(Alternatives(Arc::new(move |least| registry.suitable_stores(least))));
+            Ok((store, settings))
+        })
+    }
+
+    async fn open_store(&mut self) -> Result<Arc<dyn LockStore>> {
+        runtime::background()?;
+        let url = self.url.clone()?;
+        let mut needed = default_call_timeout(&url);
+        if let Some(old_store) = &self.old_store {
+            let old_url = old_store.url.as_ref().map_err(Error::clone)?;
+            needed = needed.max(default_call_timeout(old_url));
+        }
+        let is_limit_explicit = self.settings.call_timeout.is_some();
+        let limit = *self.settings.call_timeout.get_or_insert(needed);
+        let open_limit = |url: &StoreUrl| {
+            if is_limit_explicit || url.value("connect_timeout").is_some() {
+                return limit;
+            }
+            limit.saturating_add(FirstConnection::TIMEOUT)
+        };
+        check_call_timeout(limit)?;
+        let Some(old_store) = self.old_store.take() else {
+            return self.open_url(&url, open_limit(&url), None).await;
+        };
+        let old_url = old_store.url?;
+        let [old_side, new_side] = MoveSide::pair();
+        let new = self.open_url(&url, open_limit(&url), Some(new_side)).await?;
+        let old = self.open_url(&old_url, open_limit(&old_url), Some(old_side.clone())).await;
+        // Before the old store's error, which may only be a consequence.
+        old_side.check()?;
+        let clock = self.settings.clock.clone();
+        let stores = Move { old: old?, new, clock, call_timeout: limit, copies_on_read: !self.existing };
+        Ok((old_store.combine)(stores))
+    }
+
+    async fn open_url(&self, url: &StoreUrl, limit: Duration, side: Option<MoveSide>) -> Result<Arc<dyn LockStore>> {
+        let mut registry = self.registry.clone();
+        registry.move_side = side;
+        let opening = registry.open_any(url, &self.settings.clock, self.existing);
+        let late = || Err(Error::no_answer(url, limit, Effect::None));
+        let store = timeout_except_login(limit, opening).await.unwrap_or_else(late);
+        let store = store.map_err(|error| add_timeout_hint(error, url.scheme()))?;
+        for least in &self.least {
+            self.registry.require(url.scheme(), &*store, least)?;
+        }
+        Ok(store)
+    }
+}
+
+/// Adds a hint to a connection timeout. Usually the server is of another kind, or it and the URL disagree about TLS.
+fn add_timeout_hint(error: Error, scheme: &str) -> Error {
+    match error.kind() {
+        ErrorKind::TimedOut if runtime::is_clock_of_test() => {
+            let text = format!("{error}; tokio's clock is paused, which works only with in-memory stores");
+            Error::refused(ErrorKind::TimedOut, text)
+        }
+        // The URLs of these stores have no host and port.
+        ErrorKind::TimedOut if !["az", "kubernetes", "quorum", "s3", "sqlite"].contains(&scheme) => {
+            let text = format!("{error}; check that a {scheme}: server is listening at this host and port");
+            Error::refused(ErrorKind::TimedOut, text)
+        }
+        _ => error,
+    }
+}
+
+/// Default call timeout for this URL. It is not shorter than the sum of the timeouts in the URL,
+/// which would otherwise have no effect.
+fn default_call_timeout(url: &StoreUrl) -> Duration {
+    const TIMEOUTS: [&str; 5] =
+        ["connect_timeout", "response_timeout", "wait_timeout", "busy_timeout", "member_timeout"];
+    // PostgreSQL's own `connect_timeout` is a number of seconds. Stores that require a unit refuse a plain number when
+    // they are opened.
+    let seconds = |key: &str| url.number(key).ok().flatten().map(Duration::from_secs);
+    let asked = |key: &&str| url.duration(key).ok().flatten().or_else(|| seconds(key));
+    let asked = TIMEOUTS.iter().filter_map(asked).fold(Duration::ZERO, Duration::saturating_add);
+    asked.max(settings::DEFAULT_CALL_TIMEOUT)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn url_timeouts_raise_the_call_timeout() {
+        for (url, seconds) in [
+            ("redis://h", 5),
+            ("redis://h?connect_timeout=1s", 5),
+            ("redis://h?connect_timeout=20s&response_timeout=10s", 30),
+            ("etcd://h?response_timeout=7s", 7),
+            ("postgres://h?connect_timeout=10", 10),
+            ("sqlite:locks.db?busy_timeout=20s", 20),
+            ("redlock://a,b,c?member_timeout=8s", 8),
+        ] {
+            let url = url.parse().expect("a URL");
+            assert_eq!(default_call_timeout(&url), Duration::from_secs(seconds), "{url}");
+        }
+    }
+}
