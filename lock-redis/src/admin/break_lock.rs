@@ -40,7 +40,7 @@ pub(crate) async fn break_lock(
         let arguments = (holder_prefix(holder), &replacement, counter.known, counter.may_be_new, MAX_TOKEN_LEAD);
         Call::new(&script::BREAK, slot, keys, arguments)
     };
-    let (reply, realm_id) = run_with_realm(cx, slot, call, None).await?;
+    let (reply, realm_id) = run_with_realm(cx, slot, &call, None).await?;
     match status(&reply.value) {
         Some("other") => Ok(None),
         Some("endless") => {

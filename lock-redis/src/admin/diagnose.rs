@@ -1,6 +1,7 @@
 //! The diagnosis: the current state and settings of the servers.
 
-use futures_util::future::{join_all, join3};
+use futures_util::future::join3;
+use lock_core::internal::erased;
 use lock_core::{Fact, Finding, Guarantees, Result, Severity, WaitStyle};
 
 use super::guarantees::{Access, REPLICAS, assess};
@@ -16,7 +17,7 @@ const NEARLY_FULL_PERCENT: u64 = 90;
 /// Returns the findings, or the first server's error if none answers. `declared` is what the store promises.
 pub(crate) async fn diagnose(cx: &Context, declared: &Guarantees) -> Result<Vec<Finding>> {
     let nodes = cx.client()?.masters().await?;
-    let answers = join_all(nodes.iter().map(|node| node.server_info()));
+    let answers = erased::join_all(nodes.iter().map(|node| node.server_info()));
     // The check of privileges needs the realm key, which reading the realm creates.
     let of_data = async { (realm_finding(cx).await, Access::probe(cx).await) };
     let (answers, (realm, access), sentinels) = join3(answers, of_data, sentinels_finding(&cx.config)).await;

@@ -1,6 +1,6 @@
 //! The facts about the servers, and the guarantees that follow from them.
 
-use futures_util::future::join_all;
+use lock_core::internal::erased;
 use lock_core::kit::sql::FailOver;
 use lock_core::{ClockKind, Error, ErrorKind, Expiry, Fact, Fault, Faults, Guarantees, Offers, Result, WaitStyle};
 
@@ -81,7 +81,7 @@ enum Probe {
 /// Queries all masters. A cluster node that is down affects only the locks in its slots, and confirms no fact.
 pub(crate) async fn probe(cx: &Context) -> Result<Vec<ServerInfo>> {
     let nodes = cx.client()?.masters().await?;
-    let answers = join_all(nodes.iter().map(|node| async move {
+    let answers = erased::join_all(nodes.iter().map(|node| async move {
         match node.connection().await {
             Ok(_) => Probe::Reached(node.server_info().await.map(Box::new)),
             Err(error) => Probe::Down(error),

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use futures_util::future::try_join_all;
+use lock_core::internal::erased;
 use lock_core::{Error, ErrorKind, HeldBy, LockName, Result, Share, Space};
 use redis::Value;
 
@@ -65,13 +65,13 @@ async fn read_queue(cx: &Context, space: Space, name: &LockName) -> Result<(u32,
 /// The held names among `names` with their holders, sorted by name.
 pub(super) async fn holders_of(cx: &Context, space: Space, names: &[LockName]) -> Result<Vec<(LockName, Vec<HeldBy>)>> {
     let mut holders = if cx.rights == Rights::ReadWithoutScripts {
-        let holders = try_join_all(names.iter().map(|name| without_scripts::holders(cx, space, name))).await?;
+        let holders = erased::try_join_all(names.iter().map(|name| without_scripts::holders(cx, space, name))).await?;
         names.iter().cloned().zip(holders).collect()
     } else {
         holders_by_script(cx, space, names).await?
     };
     holders.retain(|(_, holders)| !holders.is_empty());
-    holders.sort_by(|(a, _), (b, _)| a.cmp(b));
+    erased::sort_by(&mut holders, |(a, _), (b, _)| a.cmp(b));
     Ok(holders)
 }
 
@@ -85,7 +85,7 @@ async fn holders_by_script(cx: &Context, space: Space, names: &[LockName]) -> Re
         reads.extend(names.chunks(MAX_BATCH).map(|batch| values(cx, *slot, space, batch)));
     }
     let mut holders = Vec::new();
-    for (name, value, remaining) in try_join_all(reads).await?.into_iter().flatten() {
+    for (name, value, remaining) in erased::try_join_all(reads).await?.into_iter().flatten() {
         holders.push(async move {
             let holders = match value.is_text {
                 true => vec![value.into_held_by(&cx.tokens.realm(), share_with_limit(space, 1), remaining)],
@@ -94,7 +94,7 @@ async fn holders_by_script(cx: &Context, space: Space, names: &[LockName]) -> Re
             Ok::<_, Error>((name.clone(), holders))
         });
     }
-    try_join_all(holders).await
+    erased::try_join_all(holders).await
 }
 
 /// Reads the keys of names that share a slot.
@@ -137,6 +137,6 @@ async fn sharers(cx: &Context, space: Space, name: &LockName, remaining: Option<
     };
     let holders = reply.value.as_sequence().and_then(|parts| parts.chunks(3).map(holder).collect());
     let mut holders: Vec<_> = holders.ok_or_else(|| reply.unexpected())?;
-    holders.sort_by_key(|by| (by.token.as_ref().map(|token| token.number()), by.holder));
+    erased::sort_by_key(&mut holders, |by| (by.token.as_ref().map(|token| token.number()), by.holder));
     Ok(holders)
 }

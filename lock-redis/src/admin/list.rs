@@ -31,12 +31,12 @@ pub(crate) async fn list_all(cx: &Context) -> Result<Listing> {
     let mut locks = BTreeSet::new();
     let mut permits = BTreeSet::new();
     let mut records = BTreeSet::new();
-    let visit = |key: &[u8]| {
+    let mut visit = |key: &[u8]| {
         locks.extend(cx.keys.name(Space::Locks, key));
         permits.extend(cx.keys.name(Space::Permits, key));
         records.extend(cx.keys.job(key));
     };
-    cx.client()?.scan(&cx.keys.pattern(), visit).await?;
+    cx.client()?.scan(&cx.keys.pattern(), &mut visit).await?;
     let locks = read_held(cx, Space::Locks, locks, usize::MAX).await?;
     let permits = read_held(cx, Space::Permits, permits, usize::MAX).await?;
     Ok(Listing::new(locks, permits, Ok(records.into_iter().collect())))
@@ -46,12 +46,12 @@ pub(crate) async fn list_all(cx: &Context) -> Result<Listing> {
 async fn names_after(
     cx: &Context,
     pattern: &str,
-    name_of: impl Fn(&[u8]) -> Option<LockName>,
+    name_of: impl Fn(&[u8]) -> Option<LockName> + Sync,
     after: Option<&LockName>,
 ) -> Result<BTreeSet<LockName>> {
     let mut names = BTreeSet::new();
-    let visit = |key: &[u8]| names.extend(name_of(key).filter(|name| Some(name) > after));
-    cx.client()?.scan(pattern, visit).await?;
+    let mut visit = |key: &[u8]| names.extend(name_of(key).filter(|name| Some(name) > after));
+    cx.client()?.scan(pattern, &mut visit).await?;
     Ok(names)
 }
 

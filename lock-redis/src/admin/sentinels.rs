@@ -3,8 +3,8 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use futures_util::future::join_all;
 use lock_core::Finding;
+use lock_core::internal::erased;
 
 use crate::client::connect::Connector;
 use crate::config::{RedisConfig, Topology};
@@ -27,7 +27,7 @@ pub(crate) async fn sentinels_finding(config: &Arc<RedisConfig>) -> Finding {
         Ok(connector) => connector,
         Err(error) => return Finding::warning(CODE, format!("cannot query the sentinels: {error}")),
     };
-    let groups = join_all(hosts.iter().map(|(host, port)| {
+    let groups = erased::join_all(hosts.iter().map(|(host, port)| {
         let sentinel = connector.for_address(host, *port);
         async move { tokio::time::timeout(config.connect_timeout, ask(&sentinel, service)).await.ok().flatten() }
     }));

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use lock_core::internal::Backoff;
+use lock_core::internal::erased::{self, TaskSet};
 use lock_core::kit::locked;
 use lock_core::{Error, ErrorKind, Result};
 
@@ -174,7 +175,7 @@ impl Cluster {
     async fn poll_members(&self) -> Result<(SlotMap, Arc<Node>)> {
         let known = self.known_nodes();
         let (count, straggler_timeout) = (known.len(), tokio::time::sleep(self.connector.config.connect_timeout / 2));
-        let mut queries = tokio::task::JoinSet::new();
+        let mut queries = TaskSet::default();
         for node in known {
             queries.spawn(async move { SlotMap::query(&node).await.map(|map| (map, node)) });
         }
@@ -209,7 +210,7 @@ impl Cluster {
             .into_iter()
             .map(|(first, last, host, port)| (first, last, self.node_at(&host, port, source)))
             .collect();
-        ranges.sort_by_key(|(first, ..)| *first);
+        erased::sort_by_key(&mut ranges, |(first, ..)| *first);
         let mut state = self.state();
         let mut masters = Vec::new();
         state.nodes.retain(|address, node| {

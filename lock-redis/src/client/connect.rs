@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use lock_core::internal::FirstConnection;
+use lock_core::internal::erased::TaskSet;
 use lock_core::{Effect, Error, ErrorKind, Result};
 use redis::io::tcp::{TcpSettings, socket2::TcpKeepalive};
 use redis::{
@@ -183,7 +184,8 @@ impl Connector {
         if let (Some(connector), ConnectionAddr::TcpTls { host, port, .. }) =
             (tls.and_then(|tls| tls.connector.as_ref()), &address)
         {
-            return Multiplexed::over(tls::connect(connector, host, *port, &keepalive).await?, login, settings).await;
+            let stream = tls::connect(connector, host, *port, &keepalive).await?;
+            return Multiplexed::over(Box::pin(stream), login, settings).await;
         }
         let tcp = TcpSettings::default().set_nodelay(true).set_keepalive(keepalive);
         let info = address.into_connection_info()?.set_redis_settings(login.clone()).set_tcp_settings(tcp);
@@ -224,7 +226,7 @@ impl Connector {
     ) -> Result<(String, u16)> {
         let unavailable = |why: &str| Error::refused(ErrorKind::Unavailable, format!("{}: {why}", self.endpoint));
         let mut last = unavailable("no sentinel knows this service");
-        let mut queries = tokio::task::JoinSet::new();
+        let mut queries = TaskSet::default();
         for (host, port) in sentinels {
             let (sentinel, service) = (self.for_address(host, *port), service.to_owned());
             queries.spawn(async move { sentinel.ask_sentinel::<Option<(String, u16)>>(&master_query(&service)).await });

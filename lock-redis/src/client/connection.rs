@@ -1,6 +1,7 @@
 //! One open connection, and the replies that arrive on it.
 
 use std::ops::{Deref, DerefMut};
+use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
@@ -9,9 +10,8 @@ use futures_util::FutureExt as _;
 use lock_core::internal::SharedConnection;
 use lock_core::kit::Batcher;
 use lock_core::{Effect, Error, Result, Retention};
-use redis::aio::MultiplexedConnection;
+use redis::aio::{AsyncStream, MultiplexedConnection};
 use redis::{AsyncConnectionConfig, Cmd, FromRedisValue, Pipeline, RedisConnectionInfo, RedisResult, Value};
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
@@ -41,15 +41,16 @@ pub(super) struct Multiplexed {
 }
 
 impl Multiplexed {
-    /// Logs in over a connected stream.
+    /// Logs in over a connected stream. The client crate boxes its own streams as this type, so its protocol code is
+    /// compiled once for both.
     pub(super) async fn over(
-        stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
+        stream: Pin<Box<dyn AsyncStream + Send + Sync>>,
         login: &RedisConnectionInfo,
         settings: AsyncConnectionConfig,
     ) -> RedisResult<Multiplexed> {
         let (connection, driver) = MultiplexedConnection::new_with_config(login, stream, settings).await?;
         let mut task = JoinSet::new();
-        task.spawn(driver);
+        task.spawn(driver.boxed());
         Ok(Multiplexed { connection, _driver: Some(Arc::new(task)) })
     }
 }

@@ -6,6 +6,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use lock_core::Result;
 use lock_core::runtime::background;
 use tokio::task::JoinSet;
@@ -31,7 +32,7 @@ pub(crate) fn watch_sentinels(connector: &Connector) -> Result<JoinSet<()>> {
                 sleep(POLL_INTERVAL).await;
             }
         };
-        tasks.spawn_on(watching, &background()?);
+        tasks.spawn_on(watching.boxed(), &background()?);
     }
     Ok(tasks)
 }

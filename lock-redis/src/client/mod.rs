@@ -114,7 +114,7 @@ impl Client {
     }
 
     /// Visits the keys that match `pattern`, on all masters.
-    pub(crate) async fn scan(&self, pattern: &str, mut visit: impl FnMut(&[u8])) -> Result<()> {
+    pub(crate) async fn scan(&self, pattern: &str, visit: &mut (dyn FnMut(&[u8]) + Send)) -> Result<()> {
         const ACTION: &str = "listing locks";
         for node in self.masters().await? {
             let mut cursor = Some(0);

@@ -6,8 +6,7 @@ use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant, SystemTime};
 
 use futures_util::FutureExt as _;
-use futures_util::future::join_all;
-use lock_core::internal::SharedConnection as _;
+use lock_core::internal::{SharedConnection as _, erased};
 use lock_core::kit::locked;
 use lock_core::runtime::background;
 use lock_core::{Error, ErrorKind, Result, Retention};
@@ -48,7 +47,7 @@ impl Servers {
     /// Pings the main connections, so that they do not count as idle.
     pub(crate) async fn ping(self: Arc<Self>) {
         let open: Vec<_> = locked(&self.by_name).values().filter_map(|server| server.open_main()).collect();
-        join_all(open.iter().map(|connection| connection.ping(connection.response_timeout))).await;
+        erased::join_all(open.iter().map(|connection| connection.ping(connection.response_timeout))).await;
     }
 }
 

@@ -149,7 +149,7 @@ async fn send_plain(cx: &Context, batchers: &Batchers, slot: u16, key: &str, cla
         }
     };
     // Without the permit, because waiting for a slot migration or a new realm must not block the batches.
-    Box::pin(run_with_realm(cx, slot, call, new_in)).await
+    Box::pin(run_with_realm(cx, slot, &call, new_in)).await
 }
 
 /// Sends a request that cannot be batched: for a share, beside sharers, or with a published value.
@@ -169,7 +169,7 @@ async fn send_general(cx: &Context, slot: u16, key: &str, claim: &Claim) -> Resu
             false => Call::new(&script::SHARE, slot, &keys, (common, share.limit())),
         }
     };
-    run_with_realm(cx, slot, call, None).await
+    run_with_realm(cx, slot, &call, None).await
 }
 
 /// Waits for the replicas after a grant, and releases the lease if too few acknowledge it.

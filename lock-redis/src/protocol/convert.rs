@@ -19,7 +19,7 @@ pub(crate) async fn convert(cx: &Context, claim: &Claim, token: u64, to: Share) 
         Call::new(&script::CONVERT, slot, &[&key, &counter.key, &shares, &cx.keys.queue_of(claim)], arguments)
     };
     let sent = Instant::now();
-    let (reply, realm_id) = run_with_realm(cx, slot, call, None).await?;
+    let (reply, realm_id) = run_with_realm(cx, slot, &call, None).await?;
     match Outcome::parse(&reply.value) {
         Some(Outcome::Granted { token, raised }) => {
             warn_if_raised(raised, claim.name(), token);

@@ -22,7 +22,7 @@ pub(crate) async fn raise(cx: &Context, claim: &Claim, number: u64) -> Result<Ra
         let keys = &[&key, &counter.key, &shares][..if claim.may_be_shared() { 3 } else { 2 }];
         Call::new(&script::RAISE, slot, keys, (holder_prefix(claim.holder()), number, counter.may_be_new))
     };
-    let (reply, realm_id) = run_with_realm(cx, slot, call, None).await?;
+    let (reply, realm_id) = run_with_realm(cx, slot, &call, None).await?;
     match status(&reply.value) {
         Some("refused") => Ok(RaiseOutcome::Refused),
         Some("raised") => {

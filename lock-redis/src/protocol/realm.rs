@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use futures_util::FutureExt as _;
-use futures_util::future::try_join_all;
+use lock_core::internal::erased;
 use lock_core::{Effect, Error, ErrorKind, Realm, Result, random};
 
 use super::tokens::{Counter, TokenReply, is_realm_id, realm_from_id};
@@ -89,7 +89,7 @@ async fn is_unchanged(cx: &Context, slot: u16, id: &str) -> Result<bool> {
 pub(crate) async fn run_with_realm(
     cx: &Context,
     slot: u16,
-    call: impl Fn(&Counter) -> Call,
+    call: &(dyn Fn(&Counter) -> Call + Sync),
     mut new_in: Option<Arc<str>>,
 ) -> Result<TokenReply> {
     for _ in 0..MAX_REALM_CHANGES {
@@ -121,8 +121,8 @@ pub(crate) async fn start_new(cx: &Context) -> Result<Realm> {
 async fn move_counters(cx: &Context, old: &str, new: &str) -> Result<()> {
     let (client, mut slots) = (&cx.client()?, BTreeSet::new());
     let scanned = if cx.config.is_cluster() {
-        let visit = |key: &[u8]| slots.extend(std::str::from_utf8(key).map(|key| cx.keys.slot(key)));
-        client.scan(&cx.keys.counters(old), visit).await
+        let mut visit = |key: &[u8]| slots.extend(std::str::from_utf8(key).map(|key| cx.keys.slot(key)));
+        client.scan(&cx.keys.counters(old), &mut visit).await
     } else {
         slots.insert(0);
         Ok(())
@@ -135,7 +135,7 @@ async fn move_counters(cx: &Context, old: &str, new: &str) -> Result<()> {
         let keys = [cx.keys.counter(slot, old), cx.keys.counter(slot, new)];
         client.run(Call::new(&script::MOVE_COUNTER, slot, &keys, NO_ARGUMENTS)).await.map(drop)
     });
-    try_join_all(moves).await.and(scanned).map_err(|error| {
+    erased::try_join_all(moves).await.and(scanned).map_err(|error| {
         let text = format!(
             "the realm {} has started, but running processes may keep the old one until they restart: {error}",
             realm_from_id(new)

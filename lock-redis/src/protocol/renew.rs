@@ -19,7 +19,8 @@ pub(crate) async fn renew(cx: &Context, batch: &RenewalBatch) -> Result<()> {
     for (entry, claim) in batch.leases() {
         groups.entry((cx.keys.lock_slot(claim.name()), claim.may_be_shared())).or_default().push((entry, claim));
     }
-    let groups = groups.into_iter().map(|((slot, shared), entries)| renew_group(cx, slot, shared, entries));
+    // Boxed as in `renew_group`, so that both share the code of `join_all`.
+    let groups = groups.into_iter().map(|((slot, shared), entries)| Box::pin(renew_group(cx, slot, shared, entries)));
     join_all(groups).await.into_iter().collect()
 }
 
