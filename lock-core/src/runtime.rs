@@ -75,9 +75,13 @@ pub(crate) fn for_engine() -> Result<Handle> {
 
 /// True if tokio's clock was paused, and so is not the system's.
 pub(crate) fn is_clock_of_test() -> bool {
-    let before = std::time::Instant::now();
-    let tokio = tokio::time::Instant::now().into_std();
-    tokio < before || tokio > std::time::Instant::now()
+    // Only a running clock can enclose two readings of the system's. One reading could equal a paused clock, which
+    // the system's overtakes now and then.
+    let before = tokio::time::Instant::now().into_std();
+    let first = std::time::Instant::now();
+    let second = std::time::Instant::now();
+    let after = tokio::time::Instant::now().into_std();
+    first < before || after < second
 }
 
 /// The runtime for a caller's work: the current one if it is complete, otherwise the background
@@ -351,6 +355,18 @@ mod tests {
     async fn paused_clock_is_detected() {
         assert!(is_clock_of_test());
         assert_eq!(for_engine().expect("this one").id(), Handle::current().id());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn paused_clock_is_detected_while_the_system_clock_passes_it() {
+        for _ in 0..100 {
+            let now = tokio::time::Instant::from_std(std::time::Instant::now());
+            tokio::time::advance(now + Duration::from_micros(200) - tokio::time::Instant::now()).await;
+            let passed = tokio::time::Instant::now().into_std() + Duration::from_micros(10);
+            while std::time::Instant::now() < passed {
+                assert!(is_clock_of_test());
+            }
+        }
     }
 
     #[test]
