@@ -158,16 +158,15 @@ impl<'e> WaitingAcquire<'e> {
         let claim = &place.pending.claim;
         ticket.note_refusal(claim, held, style);
         self.note_refusal(claim, held)?;
-        let keeps_claim = if ticket.is_head() {
-            self.wait(claim, held, ticket, failed_waits).await?;
-            // The claim's entry in the store's queue ends with its session.
-            held.session.as_ref().is_none_or(Session::is_valid)
-        } else {
-            // Only a head may keep an entry in the store's queue.
-            mode == WaitMode::Local
-        };
-        if !keeps_claim {
-            // Dropping the old claim withdraws its queue entry.
+        if !ticket.is_head() {
+            // Only a head may keep a claim that the store has seen. The claim may have an entry in the store's queue,
+            // and a late copy of its request may be granted, which only another request would reveal.
+            place.pending = self.fresh_request();
+            return Ok(());
+        }
+        self.wait(claim, held, ticket, failed_waits).await?;
+        // The claim's entry in the store's queue ends with its session.
+        if held.session.as_ref().is_some_and(|session| !session.is_valid()) {
             place.pending = self.fresh_request();
         }
         Ok(())

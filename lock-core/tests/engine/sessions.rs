@@ -263,3 +263,24 @@ async fn session_that_aged_during_a_wait_is_renewed_before_the_guard_is_returned
     let remaining = waiter.await.unwrap().unwrap();
     assert!(remaining > 29 * SECOND, "the work started with {remaining:?} left");
 }
+
+#[tokio::test(start_paused = true)]
+async fn late_grant_to_a_parked_waiter_does_not_block_the_head() {
+    let store = Watched::polled(MemoryStore::with_sessions(Clock::system()));
+    let holder = Locks::new(store.memory.clone()).lock("job").acquire().await.unwrap();
+    let locks = store.locks();
+    // Keeps the session alive.
+    let _other = locks.lock("other").acquire().await.unwrap();
+
+    // The first request fails, and is applied after the release. Its caller retries when the other is the head.
+    store.script(Call::Request, [Disturbance::ApplyLate(2 * SECOND)]);
+    let parked = tokio::spawn(locks.lock("job").run_owned(async |_| ()));
+    let head = tokio::spawn(locks.lock("job").run_owned(async |_| ()));
+    sleep(SECOND).await;
+    // The head's next request arrives after the late one.
+    store.script(Call::Request, [Disturbance::Delay(2 * SECOND)]);
+    holder.release().await.unwrap();
+
+    timeout(60 * SECOND, head).await.expect("the head is never served").unwrap().unwrap();
+    parked.await.unwrap().unwrap();
+}
