@@ -109,7 +109,12 @@ impl Link {
             };
             let reply = self.deliver(delay, operation()).await.expect("the server panicked");
             self.receive(fate).await?;
-            reply
+            let has_copy = matches!(fate, Fate::Repeated(_) | Fate::Resent);
+            match reply {
+                // A store must not report "no effect" for a call whose other copy may be applied.
+                Err(error) if has_copy && error.kind() == ErrorKind::Unavailable => Err(broken_connection()),
+                reply => reply,
+            }
         };
         self.process.run(exchange).await
     }
