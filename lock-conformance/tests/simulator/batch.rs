@@ -27,7 +27,7 @@ pub(crate) struct Batch {
 }
 
 impl Batch {
-    /// Adds a run, and prints its failure if it is the first of its kind.
+    /// Adds a run, and prints its failure. Only the first of its kind has a timeline.
     pub(crate) fn add(&mut self, outcome: Outcome) {
         self.seeds += 1;
         self.fence_anomalies.add(outcome.fence_anomalies);
@@ -40,12 +40,12 @@ impl Batch {
         let Some(failure) = &outcome.failure else { return };
         let count = self.failures.entry(format!("{} on {:?}", failure.location, outcome.scenario.store)).or_default();
         *count += 1;
-        if *count > 1 {
-            return;
-        }
         let seed = outcome.seed;
         println!("\nseed {seed}, number {} of the batch, failed at {}", self.seeds, failure.location);
         println!("{}", failure.message);
+        if *count > 1 {
+            return;
+        }
         println!(
             "repeat it: LEASEHOLD_SEED={seed} cargo test -p lock-conformance --test simulator seeds_keep -- --nocapture"
         );
