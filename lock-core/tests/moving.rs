@@ -1,5 +1,7 @@
 //! Processes on the old store, on both and on the new one, and what they leave for each other.
 
+mod late_calls;
+
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -10,7 +10,7 @@ use std::time::Duration;
 use super::deadline::Deadline;
 use crate::observe::{self, ClassMeter, LeaseMeter, Observed};
 use crate::sync::locked;
-use crate::types::{Clock, Holder, HolderInfo, LockName, LossReason, Moment, Result, Share};
+use crate::types::{Clock, FencingToken, Holder, HolderInfo, LockName, LossReason, Moment, Result, Share};
 
 /// One holder's request for one name and TTL. The core passes it to the store, and reuses it for retries.
 ///
@@ -68,6 +68,8 @@ struct Extras {
     /// The end of the minimum hold; zero if there is none.
     held_until: AtomicU64,
     before_release: OnceLock<BeforeRelease>,
+    /// The token that the store showed for a detached lease.
+    shown_token: OnceLock<FencingToken>,
 }
 
 /// A call that precedes each attempt to release a claim.
@@ -220,6 +222,17 @@ impl Claim {
     /// passes to other stores.
     pub fn set_token(&self, number: Option<u64>) {
         self.0.token.store(number.unwrap_or_default(), Ordering::Release);
+    }
+
+    /// Makes this claim stand for the detached lease that the store showed with this token.
+    pub(crate) fn set_shown_token(&self, token: &FencingToken) {
+        self.set_token(Some(token.number()));
+        self.0.extras().shown_token.get_or_init(|| token.clone());
+    }
+
+    /// The whole token of a detached lease. During a move, it has a number for each store.
+    pub(crate) fn shown_token(&self) -> Option<&FencingToken> {
+        self.0.extras.get()?.shown_token.get()
     }
 
     /// The requested share of the name. The core never requests a share that the store does not

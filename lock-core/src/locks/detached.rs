@@ -11,7 +11,7 @@ use crate::contract::{BreakMode, Claim, ReleaseOutcome, RenewalBatch, RenewalOut
 use crate::internal::RELEASE_RETRY_TIME;
 use crate::observe::Verb;
 use crate::types::{
-    Effect, Error, ErrorKind, FencingToken, Guarantees, HeldBy, Holder, LeaseNeeds, LockName, LossReason, Result, Space,
+    Effect, Error, ErrorKind, Guarantees, HeldBy, Holder, LeaseNeeds, LockName, LossReason, Result, Space,
 };
 
 /// What a store needs so that any process can renew or release a lease for its holder.
@@ -177,6 +177,8 @@ impl<G: Guard> Locks<G> {
 /// A claim for the lease that the store shows as `own`.
 fn claim_of(name: &LockName, holder: Holder, own: &HeldBy, ttl: Duration) -> Claim {
     let claim = Claim::new(name.clone(), ttl).with_holder(holder).with_share(own.share);
-    claim.set_token(own.token.as_ref().map(FencingToken::number));
+    if let Some(token) = &own.token {
+        claim.set_shown_token(token);
+    }
     claim
 }

@@ -137,15 +137,23 @@ impl LeaseSpan {
     }
 }
 
-/// Puts a part's claim in doubt if it is dropped, as when its call is interrupted.
+/// A call for one part. Its outcome is recorded when this is dropped, so that an interrupted call is covered too.
 pub(super) struct InFlight<'c> {
-    claim: &'c Claim,
+    whole: &'c Claim,
+    part: &'c Claim,
+    is_release: bool,
     is_armed: bool,
 }
 
 impl<'c> InFlight<'c> {
-    pub(super) fn new(claim: &'c Claim) -> InFlight<'c> {
-        InFlight { claim, is_armed: true }
+    /// A request, which puts the part in doubt unless it is disarmed.
+    pub(super) fn request(whole: &'c Claim, part: &'c Claim) -> InFlight<'c> {
+        InFlight { whole, part, is_release: false, is_armed: true }
+    }
+
+    /// A release, which also retires the holder unless it is disarmed.
+    pub(super) fn release(whole: &'c Claim, part: &'c Claim) -> InFlight<'c> {
+        InFlight { whole, part, is_release: true, is_armed: true }
     }
 
     /// Declares that the outcome of the call is known.
@@ -157,7 +165,13 @@ impl<'c> InFlight<'c> {
 impl Drop for InFlight<'_> {
     fn drop(&mut self) {
         if self.is_armed {
-            self.claim.set_in_doubt();
+            self.part.set_in_doubt();
+        }
+        // Such a release may still be applied, and would end the lease that a retry gets.
+        let may_release_late = self.is_armed && self.is_release;
+        // The engine sees only the whole claim.
+        if may_release_late || self.part.is_retired() {
+            self.whole.retire();
         }
     }
 }

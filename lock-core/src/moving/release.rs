@@ -7,7 +7,7 @@ use futures_util::future::{join, maybe_done};
 
 use super::Moving;
 use super::parts::{InFlight, Part};
-use super::sides::Side;
+use super::sides::{Side, Sides};
 use crate::contract::{Claim, ReleaseOutcome};
 use crate::types::{Effect, Error, Result};
 
@@ -27,9 +27,9 @@ impl Moving {
 
         // The new store goes first, so that the next holder of the old one finds it free. The head start is limited,
         // so that an outage of the new store does not keep the old one locked.
-        let mut new_release = pin!(maybe_done(self.stores.new.release(&new.claim, linger)));
+        let mut new_release = pin!(maybe_done(self.release_part(claim, Side::New, linger)));
         let _ = tokio::time::timeout(RELEASE_HEAD_START, new_release.as_mut()).await;
-        let (old_result, ()) = join(self.stores.old.release(&old.claim, linger), new_release.as_mut()).await;
+        let (old_result, ()) = join(self.release_part(claim, Side::Old, linger), new_release.as_mut()).await;
         let new_result = new_release.take_output().expect("BUG: the release has ended");
         let is_held_in_old = old_result.map_err(partly_applied)? == ReleaseOutcome::Held;
         let is_held_in_new = new_result.map_err(partly_applied)? == ReleaseOutcome::Held;
@@ -47,7 +47,34 @@ impl Moving {
         Ok(if is_held { ReleaseOutcome::Held } else { ReleaseOutcome::NotHeld })
     }
 
-    /// Releases one part of a claim that has not been granted, so that it can be requested again.
+    async fn release_part(&self, claim: &Claim, side: Side, linger: Duration) -> Result<ReleaseOutcome> {
+        let part = self.parts(claim).claim(side);
+        if let Some(tokens) = self.detached_tokens(claim) {
+            // The lease was not in this store, so a release could end only a later one.
+            let Some(token) = tokens[side] else { return Ok(ReleaseOutcome::NotHeld) };
+            part.set_token(Some(token));
+        }
+        self.stores[side].release(&part, linger).await
+    }
+
+    /// Returns the token number of a detached lease in each store that has it, if the stores showed them.
+    fn detached_tokens(&self, claim: &Claim) -> Option<Sides<Option<u64>>> {
+        let shown = claim.shown_token()?;
+        let number = Some(shown.number());
+        if let Some(new) = shown.in_new_store() {
+            Some(Sides { old: number, new: Some(new.number()) })
+        } else if *shown.realm() == self.stores.old.realm() {
+            Some(Sides { old: number, new: None })
+        } else if *shown.realm() == self.stores.new.realm() {
+            Some(Sides { old: None, new: number })
+        } else {
+            None
+        }
+    }
+
+    /// Releases one part of a claim that has not been granted.
+    ///
+    /// If a late call could undo the next request, the claim is retired, and the engine continues with another holder.
     pub(super) async fn withdraw_part(&self, claim: &Claim, side: Side) -> Result<()> {
         let parts = self.parts(claim);
         let part = parts.get(side);
@@ -56,17 +83,22 @@ impl Moving {
         }
         // Read before the release, in which the store may clear the doubt.
         let was_in_doubt = part.claim.is_in_doubt();
-        let mut in_flight = InFlight::new(&part.claim);
-        let released = self.stores[side].release(&part.claim, Duration::ZERO).await;
-        if released.is_ok() {
-            in_flight.disarm();
-        }
-        if was_in_doubt || released.is_err() || part.claim.is_retired() {
-            // A late call could undo a retry, so the engine withdraws this holder and continues with another.
+        let mut in_flight = InFlight::release(claim, &part.claim);
+        self.stores[side].release(&part.claim, Duration::ZERO).await.map_err(partly_applied)?;
+        in_flight.disarm();
+        drop(in_flight);
+        if was_in_doubt || part.claim.is_retired() {
+            // The part stays, so that the engine's withdrawal covers a late request.
             claim.retire();
-            released.map_err(partly_applied)?;
             return Ok(());
         }
+        // Without a token, a duplicate of this release would end any later lease of the holder. A caller-supplied
+        // holder would have to wait one TTL between two requests, so it relies on the answer, as on a single store.
+        if part.claim.token().is_none() && !claim.reuses_holder() {
+            claim.retire();
+        }
+        // A session knows its claims by their holder, so this one must not take the place of the next.
+        part.claim.settle();
         let fresh = Part::new(claim, side);
         *parts.lock(side) = fresh;
         parts.end_session();

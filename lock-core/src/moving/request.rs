@@ -80,7 +80,7 @@ impl Moving {
         let was_known = std::mem::replace(&mut parts.lock(side).may_be_known, true);
         // Validity counts from before the request is sent.
         let sent = self.clock.now();
-        let mut in_flight = InFlight::new(&part);
+        let mut in_flight = InFlight::request(claim, &part);
         let attempt = store.request(&part).await;
         let is_in_doubt = attempt.as_ref().is_err_and(Error::may_have_taken_effect);
         if !is_in_doubt {
@@ -93,10 +93,6 @@ impl Moving {
             parts.lock(side).may_be_known = was_known || has_written;
         }
         drop(in_flight);
-        // Passed on before an error returns, because the engine sees only the whole claim.
-        if part.is_retired() {
-            claim.retire();
-        }
         let attempt = attempt?;
 
         let session = match &attempt {

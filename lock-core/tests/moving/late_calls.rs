@@ -1,0 +1,105 @@
+//! Calls of a move that a store answers slowly, or applies late or twice.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use lock_core::internal::moving_store;
+use lock_core::testing::{Call, Disturbance, Faulty};
+use lock_core::{Holder, Locks, MemoryStore};
+use tokio::time::sleep;
+
+const SECOND: Duration = Duration::from_secs(1);
+
+/// One store, with a process that uses only it.
+struct Side {
+    alone: Locks,
+    /// The server's end of the moving process's link.
+    server: Arc<Faulty>,
+    /// The client's end.
+    client: Arc<Faulty>,
+}
+
+impl Side {
+    fn new(store: MemoryStore) -> Side {
+        let server = Faulty::new(Arc::new(store.clone()));
+        Side { alone: Locks::new(store), client: Faulty::new(server.clone()), server }
+    }
+
+    /// Leaves the next release unanswered, and applies it three seconds after its call has timed out.
+    fn hold_back_release(&self) {
+        self.client.script(Call::Release, [Disturbance::LoseReply]);
+        self.server.script(Call::Release, [Disturbance::ApplyLate(Locks::DEFAULT_CALL_TIMEOUT + 3 * SECOND)]);
+    }
+
+    /// Takes the lock in this store, and releases it after a second.
+    async fn hold_briefly(&self) {
+        let guard = self.alone.lock("job").acquire().await.unwrap();
+        tokio::spawn(async move {
+            sleep(SECOND).await;
+            guard.release().await.unwrap();
+        });
+    }
+
+    async fn assert_held_after_late_calls(&self) {
+        self.server.late_calls_end().await;
+        assert!(self.alone.lock("job").try_acquire().await.unwrap().is_none(), "a late release ended a later lease");
+    }
+}
+
+/// Two stores. Only the old one has a queue, so a waiter withdraws from it after each refusal.
+fn sides() -> (Side, Side) {
+    (Side::new(MemoryStore::new()), Side::new(MemoryStore::new().without_queue()))
+}
+
+fn connect(old: &Side, new: &Side) -> Locks {
+    Locks::builder_of(moving_store(old.client.clone(), new.client.clone())).build()
+}
+
+#[tokio::test(start_paused = true)]
+async fn withdrawal_that_timed_out_spares_the_next_grant() {
+    for is_held_in_old in [false, true] {
+        for holder in [None, Some(Holder::fresh())] {
+            let (old, new) = sides();
+            let blocking = if is_held_in_old { &old } else { &new };
+            blocking.hold_briefly().await;
+            old.hold_back_release();
+            let mut lock = connect(&old, &new).lock("job");
+            if let Some(holder) = holder {
+                lock = lock.as_holder(holder);
+            }
+            let _guard = lock.acquire().await.unwrap();
+            old.assert_held_after_late_calls().await;
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn repeated_withdrawal_spares_the_next_grant() {
+    for is_held_in_old in [false, true] {
+        let (old, new) = sides();
+        let blocking = if is_held_in_old { &old } else { &new };
+        blocking.hold_briefly().await;
+        old.server.script(Call::Release, [Disturbance::ApplyTwice(3 * SECOND)]);
+        let _guard = connect(&old, &new).lock("job").acquire().await.unwrap();
+        old.assert_held_after_late_calls().await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn late_release_of_a_detached_lease_spares_the_next_grant_of_its_holder() {
+    for deployment in 0..3 {
+        let (old, new) = sides();
+        let both = connect(&old, &new);
+        let first = [&old.alone, &both, &new.alone][deployment];
+        let holder = first.lock("job").fixed().acquire().await.unwrap().detach().unwrap();
+        for side in [&old, &new] {
+            side.server.script(Call::Release, [Disturbance::ApplyTwice(SECOND)]);
+        }
+        both.release_holder("job", holder).await.unwrap();
+        assert_eq!(both.inspect("job").await.unwrap(), []);
+
+        let _guard = both.lock("job").as_holder(holder).acquire().await.unwrap();
+        old.assert_held_after_late_calls().await;
+        new.assert_held_after_late_calls().await;
+    }
+}
