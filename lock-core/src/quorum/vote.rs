@@ -191,8 +191,10 @@ impl Votes {
         if !vote.may_hold() && !vote.claim().is_in_doubt() {
             vote.claim().set_token(token);
         }
+        // Without the member's token, a duplicate of this release would end a later lease of the holder.
+        let lacks_token = token.is_some() && vote.claim().token().is_none();
         let answer = vote.release(at, store, linger, limit).await;
-        if !answer.as_ref().is_err_and(Error::may_have_taken_effect) {
+        if !lacks_token && !answer.as_ref().is_err_and(Error::may_have_taken_effect) {
             self.late_releases.settled(late);
         }
         answer

@@ -242,3 +242,20 @@ async fn member_with_a_pending_release_cannot_vote_for_the_holder() {
         granted(&*fixture.quorum, &old.for_member(false)).await;
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn member_that_may_repeat_a_release_without_a_token_cannot_vote_for_the_holder() {
+    let fixture = Fixture::of(3).await;
+    let old = claim();
+    fixture.faulty[2].script(Call::Request, [Disturbance::FailApplied]);
+    let lease = granted(&*fixture.quorum, &old).await;
+    old.set_token(Some(number(&lease)));
+    tokio::time::sleep(LIMIT).await;
+    fixture.faulty[2].script(Call::Release, [Disturbance::ApplyTwice(5 * SECOND)]);
+    assert_eq!(fixture.quorum.release(&old, Duration::ZERO).await.unwrap(), ReleaseOutcome::Held);
+    tokio::time::sleep(LIMIT).await;
+    fixture.always([0], &[Call::Request], Disturbance::Fail);
+    assert!(fixture.quorum.request(&old.for_member(false)).await.is_err());
+    tokio::time::sleep(2 * old.ttl()).await;
+    granted(&*fixture.quorum, &old.for_member(false)).await;
+}
