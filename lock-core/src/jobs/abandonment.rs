@@ -28,7 +28,7 @@ impl<G: Guard> Lock<G> {
     /// the process dies, the work panics, the lease is lost, or the holder calls
     /// [`mark_abandoned`](crate::LockGuard::mark_abandoned). After [`waive_hold`](crate::LockGuard::waive_hold), which
     /// says that the work failed, the next holder gets the same report as this one. Only locks with this option write
-    /// or read marks.
+    /// or read marks. A report can be needless or repeated, if the store applies a mark's write late.
     ///
     /// It costs a read and a write at the acquire and at the release. The store must keep
     /// [run records](crate::Guarantees::run_records), and the guard cannot be detached.
@@ -95,9 +95,15 @@ impl Marker {
                 return;
             }
         }
-        // Each attempt changes the text, so only a confirmed write ends the retries.
-        if let Some(stored) = &contents.mark {
-            mark.written_ms = mark.written_ms.max(stored.written_ms.wrapping_add(1));
+        match &contents.mark {
+            // Each attempt changes the text, so only a confirmed write ends the retries. The time stays, because a
+            // move identifies a mark by it, and each store may be left with another attempt.
+            Some(stored) if is_own => {
+                mark.written_ms = stored.written_ms;
+                mark.rewrites = stored.rewrites.wrapping_add(1);
+            }
+            Some(stored) => mark.written_ms = mark.written_ms.max(stored.written_ms.wrapping_add(1)),
+            None => {}
         }
         marks.own = Some(mark.clone());
         contents.mark = Some(mark);
@@ -138,7 +144,8 @@ async fn write_mark(mut lease: HeldLease, treatment: PreviousMark) -> Result<Hel
     lease.marked = Some(Box::new(Marked::new(remove)));
 
     let written_ms = record::unix_millis(marker.log.engine.clock.wall_time());
-    let mark = Mark { holder, info: lease.claim().info().clone(), token: lease.token().cloned(), written_ms };
+    let info = lease.claim().info().clone();
+    let mark = Mark { holder, info, token: lease.token().cloned(), written_ms, rewrites: 0 };
     let change = |contents: &mut Contents| marker.place(contents, mark.clone(), treatment);
     marker.log.update_contents(Some(lease.validity()), lease.validity().ttl(), change).await?;
     // The write may have outlasted the lease.

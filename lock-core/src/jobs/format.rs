@@ -204,6 +204,13 @@ pub(crate) struct Mark {
     pub(super) token: Option<FencingToken>,
     /// The time of writing, raised if necessary so that it exceeds that of the mark before.
     pub(super) written_ms: u64,
+    /// How often its holder has written it again after an unconfirmed write. It remains the same mark.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub(super) rewrites: u32,
+}
+
+fn is_zero(count: &u32) -> bool {
+    *count == 0
 }
 
 impl Mark {

@@ -8,6 +8,8 @@ use lock_core::testing::{Call, Disturbance, Faulty};
 use lock_core::{Holder, Locks, MemoryStore};
 use tokio::time::sleep;
 
+use super::TTL;
+
 const SECOND: Duration = Duration::from_secs(1);
 
 /// One store, with a process that uses only it.
@@ -102,4 +104,22 @@ async fn late_release_of_a_detached_lease_spares_the_next_grant_of_its_holder() 
         old.assert_held_after_late_calls().await;
         new.assert_held_after_late_calls().await;
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn mark_that_was_rewritten_in_one_store_is_reported_once() {
+    let (old, new) = sides();
+    // The retry copies the first write to the new store. The write that confirms it reaches only the old one.
+    old.server.script(Call::ReplaceRuns, [Disturbance::FailApplied]);
+    new.server.script(Call::ReplaceRuns, [Disturbance::Pass]);
+    new.server.always(Call::ReplaceRuns, Disturbance::Fail);
+    assert!(connect(&old, &new).lock("ledger").detect_abandonment().acquire().await.is_err());
+    sleep(4 * TTL).await;
+    new.server.heal();
+
+    let is_told = async |locks: &Locks| {
+        locks.lock("ledger").detect_abandonment().run(async |guard| guard.abandoned_by().is_some()).await.unwrap()
+    };
+    assert!(is_told(&new.alone).await);
+    assert!(!is_told(&connect(&old, &new)).await, "the repaired crash was reported again");
 }
