@@ -22,5 +22,6 @@ mod operators;
 mod privileges;
 mod refusals;
 mod relay;
+mod stale_grants;
 mod stale_leader;
 mod waiters;

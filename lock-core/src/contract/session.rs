@@ -55,6 +55,8 @@ struct Shared {
 struct Carried {
     claims: BTreeMap<Holder, WeakClaim>,
     sweep_at: usize,
+    /// When a renewal last began to list the granted claims.
+    listed_at: Option<Moment>,
 }
 
 /// The live shared sessions by number. Only the deprecated `Claim::session` reads it.
@@ -232,6 +234,20 @@ impl Session {
         if self.0.deadline.extend(clock.now(), clock.valid_until(sent, ttl)) {
             locked(&self.0.schedule).confirmed(sent);
         }
+    }
+
+    /// Records that a renewal is about to list the granted claims.
+    pub(crate) fn note_listing(&self) {
+        let Kind::Shared(shared) = &self.0.kind else { return };
+        let now = self.now();
+        let mut carried = locked(&shared.carried);
+        carried.listed_at = carried.listed_at.max(Some(now));
+    }
+
+    /// True if a renewal began to list the granted claims at `moment` or later.
+    pub(crate) fn was_listed_since(&self, moment: Moment) -> bool {
+        let Kind::Shared(shared) = &self.0.kind else { return false };
+        locked(&shared.carried).listed_at >= Some(moment)
     }
 
     pub(crate) fn deadline(&self) -> &Deadline {

@@ -10,9 +10,9 @@ use async_trait::async_trait;
 use futures_util::future::{join, join_all};
 
 use super::single_flight::SingleFlight;
-use crate::contract::{Claim, Renewal, RenewalBatch, RenewalOutcome, Session};
+use crate::contract::{Attempt, Claim, Renewal, RenewalBatch, RenewalOutcome, Session};
 use crate::sync::locked;
-use crate::types::{Clock, LossReason, Moment, Result};
+use crate::types::{Clock, Effect, Error, LossReason, Moment, Result};
 
 /// A store's side of a session: its id, its connection, and the core's [`Session`].
 pub trait SessionHandle: Send + Sync + 'static {
@@ -158,6 +158,46 @@ impl<B: SessionBackend> Sessions<B> {
         Box::pin(slot.opening.run(open)).await
     }
 
+    /// Runs a store's `request` step, and repeats it if a renewal may have extended its grant without checking it.
+    ///
+    /// A renewal extends the whole session, but checks only the claims that it listed as granted. A lock that is
+    /// revoked before the client has processed its grant would therefore stay valid after the name's block has ended.
+    ///
+    /// `request` must read the server's current state each time. From before it returns a grant until it returns a
+    /// refusal, [`SessionBackend::granted_entry`] must return the claim's entry.
+    ///
+    /// # Errors
+    ///
+    /// Those of `request`. After a grant their effect is unknown, so that the core releases the lease.
+    ///
+    /// # Cancel safety
+    ///
+    /// As for `request`.
+    pub async fn request<F>(&self, clock: &Clock, request: impl Fn() -> F) -> Result<Attempt>
+    where
+        F: Future<Output = Result<Attempt>>,
+    {
+        let mut was_granted = false;
+        let mut previous_token = None;
+        loop {
+            let sent = clock.now();
+            let lease = match request().await {
+                Ok(Attempt::Granted(lease)) => lease,
+                Err(error) if was_granted => return Err(Error::new(error.kind(), Effect::Unknown, error.to_string())),
+                other => return other,
+            };
+            let token = lease.token.as_ref().map(|token| token.number());
+            // Renewals that began before this step count from before its read, and later ones list the grant.
+            let is_confirmed = was_granted && token == previous_token;
+            let may_be_unchecked = lease.session.as_ref().is_some_and(|session| session.was_listed_since(sent));
+            if is_confirmed || !may_be_unchecked {
+                return Ok(Attempt::Granted(lease));
+            }
+            was_granted = true;
+            previous_token = token;
+        }
+    }
+
     /// The store's side of a session.
     pub fn find(&self, session: &Session) -> Option<Arc<B::Handle>> {
         locked(&self.0.handles).get(session).cloned()
@@ -198,6 +238,8 @@ impl<B: SessionBackend> Sessions<B> {
             renewal.answer(RenewalOutcome::NotHeld);
             return Ok(());
         };
+        // Noted first: a concurrent grant is then either listed, or requested again.
+        session.note_listing();
         let listed = |claim: Claim| backend.granted_entry(&handle, &claim).map(|entry| (claim, entry));
         let granted = session.claims().into_iter().filter_map(listed).collect();
         let Heartbeat::Alive { since, ttl, granted, entries } = backend.heartbeat(&handle, clock, granted).await?

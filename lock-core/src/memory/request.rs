@@ -44,14 +44,15 @@ impl MemoryStore {
                 }
             });
         if let Some(number) = granted {
+            if session.is_some() {
+                // Set under the lock, so that every renewal after a break of this lease checks it.
+                claim.store_state(ClaimState::default).granted.store(true, Ordering::Release);
+            }
             drop(state);
             self.0.changes.notify_waiters();
             let token = Some(self.token(number));
             return Ok(Attempt::Granted(match session {
-                Some(handle) => {
-                    claim.store_state(ClaimState::default).granted.store(true, Ordering::Release);
-                    Lease::on_session(handle.session.clone(), token, retention)
-                }
+                Some(handle) => Lease::on_session(handle.session.clone(), token, retention),
                 None => Lease::new(claim.ttl(), token, retention),
             }));
         }

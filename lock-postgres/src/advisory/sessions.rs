@@ -21,7 +21,7 @@ use crate::error;
 pub(super) struct LockConnections {
     client: Arc<Client>,
     statements: Arc<AdvisoryStatements>,
-    clock: Clock,
+    pub(super) clock: Clock,
     opened: AtomicU64,
 }
 

@@ -59,7 +59,7 @@ impl LockStore for AdvisoryStore {
     }
 
     async fn request(&self, claim: &Claim) -> Result<Attempt> {
-        self.acquire(claim).await
+        self.sessions.request(&self.connections.clock, || self.acquire(claim)).await
     }
 
     async fn wait(&self, _claim: &Claim, _held: &Contention) -> Result<()> {
@@ -197,6 +197,8 @@ impl AdvisoryStore {
                     return Ok(Attempt::Granted(self.lease(claim, connection, &row, &system)));
                 }
                 Some(Ok(Acquisition::Held)) => {
+                    // An earlier grant may have been broken.
+                    ClaimState::of(claim).set_granted(false);
                     let by = match connection.read_holder(claim, key).await? {
                         Some(reply) => self.admin.holder(&reply),
                         None => self.admin.read_holder(&self.admin.statements.contention, claim.name(), key).await?,

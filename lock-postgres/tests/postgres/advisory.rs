@@ -4,6 +4,7 @@ use std::io::{BufRead as _, BufReader, Write as _};
 use std::process::Stdio;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
+use std::task::{Context, Waker};
 use std::time::Duration;
 
 use lock_core::{Attempt, BreakMode, Claim, Locks, LossReason, ReleaseOutcome, Space};
@@ -285,4 +286,30 @@ async fn ten_thousand_locks_are_held_listed_and_released() {
     drop(guards);
     locks.close().await;
     eventually("the release of all locks", async || equal(server.psql(held), "0")).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn grant_that_overlaps_a_renewal_is_returned_unless_revoked() {
+    let (_, url, _) = new_table("sqlx").await;
+    let store = open_any(&url).await.unwrap();
+    let locks = Locks::builder_of(store.clone()).ttl(LONG_TTL).build();
+    let on_same_session = locks.lock("same session").acquire().await.unwrap();
+    for is_revoked in [false, true] {
+        let job = name(&format!("late reply {is_revoked}"));
+        let claim = Claim::new(job.clone(), LONG_TTL);
+
+        // The request is sent at its first poll, and is not polled again until the session was renewed.
+        let mut request = store.request(&claim);
+        assert!(request.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
+        let has_holder = async || locks.inspect(&job).await.unwrap().iter().any(|by| by.holder.is_some());
+        eventually("the grant", has_holder).await;
+        if is_revoked {
+            let seen = locks.inspect(&job).await.unwrap().remove(0);
+            locks.break_lock(&job, &seen, BreakMode::Revoke).await.unwrap().unwrap();
+        }
+        on_same_session.renew().await.unwrap();
+
+        let attempt = request.await.unwrap();
+        assert_eq!(matches!(attempt, Attempt::Held(_)), is_revoked, "{attempt:?}");
+    }
 }

@@ -42,9 +42,16 @@ impl ClaimState {
         Some(Box::pin(self.changes.get()?.clone().lock_owned()).await)
     }
 
-    /// Returns `true` if a renewal of the entry's session began at this moment or later.
-    pub(super) fn was_renewed_since(&self, moment: Moment) -> bool {
-        locked(&self.entry).as_ref().is_some_and(|entry| *locked(&entry.session.renewal_began) >= Some(moment))
+    /// Returns the token of the entry if it is granted.
+    pub(super) fn granted_token(&self) -> Option<i64> {
+        let entry = locked(&self.entry);
+        let granted = entry.as_ref().filter(|entry| entry.granted)?;
+        Some(granted.node.as_ref()?.token)
+    }
+
+    /// Returns `true` if a renewal of the entry's session listed the granted claims at this moment or later.
+    pub(super) fn was_listed_since(&self, moment: Moment) -> bool {
+        locked(&self.entry).as_ref().is_some_and(|entry| *locked(&entry.session.listed_at) >= Some(moment))
     }
 
     pub(super) fn forget_entry(&self) {

@@ -34,17 +34,16 @@ impl SessionBackend for Context {
     }
 
     fn granted_entry(&self, session: &Arc<ZkSession>, claim: &Claim) -> Option<String> {
-        QueueEntry::of(claim).filter(|entry| entry.granted && Arc::ptr_eq(&entry.session, session))?.node_path()
+        granted_path(session, claim)
     }
 
     async fn heartbeat(
         &self,
         session: &Arc<ZkSession>,
         clock: &Clock,
-        granted: Vec<(Claim, String)>,
+        _granted: Vec<(Claim, String)>,
     ) -> Result<Heartbeat<String>> {
-        *locked(&session.renewal_began) = Some(clock.now());
-        let renew = || confirm_and_list(session.clone(), clock.clone(), self.layout.base().to_owned(), granted);
+        let renew = || confirm_and_list(session.clone(), clock.clone(), self.layout.base().to_owned());
         let Some(Renewed { since, granted, entries }) = session.renewal.run(renew).await? else {
             session.end();
             return Ok(Heartbeat::Gone);
@@ -91,6 +90,10 @@ impl SessionBackend for Context {
     }
 }
 
+fn granted_path(session: &Arc<ZkSession>, claim: &Claim) -> Option<String> {
+    QueueEntry::of(claim).filter(|entry| entry.granted && Arc::ptr_eq(&entry.session, session))?.node_path()
+}
+
 /// Returns `true` if the claim can be converted, which renames its node, and has a node of any name.
 async fn has_converted_node(session: &ZkSession, claim: &Claim) -> CallResult<bool> {
     let Some(entry) = QueueEntry::of(claim).filter(|_| claim.may_be_shared()) else { return Ok(false) };
@@ -98,13 +101,13 @@ async fn has_converted_node(session: &ZkSession, claim: &Claim) -> CallResult<bo
 }
 
 /// Sends a heartbeat and lists the session's nodes. Returns `None` if the session has ended.
-async fn confirm_and_list(
-    session: Arc<ZkSession>,
-    clock: Clock,
-    base: String,
-    granted: Vec<(Claim, String)>,
-) -> Result<Option<Renewed>> {
+async fn confirm_and_list(session: Arc<ZkSession>, clock: Clock, base: String) -> Result<Option<Renewed>> {
     let Some(since) = session.heartbeat.confirm(&clock, None).await? else { return Ok(None) };
+    // The claims are listed after the heartbeat, and after this note. A grant that is missing from the list therefore
+    // reads its queue after the heartbeat too, when even a lagging server has every break before `since`.
+    *locked(&session.listed_at) = Some(clock.now());
+    let with_path = |claim: Claim| granted_path(&session, &claim).map(|path| (claim, path));
+    let granted: Vec<_> = session.session().claims().into_iter().filter_map(with_path).collect();
     // No `sync` is needed: a server applies a write before it answers, and never serves a session older data
     // than that has seen.
     let list = async { session.client.unlimited()?.list_ephemerals(&base).await.reading("listing a session's nodes") };

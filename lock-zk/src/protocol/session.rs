@@ -41,7 +41,8 @@ pub(crate) struct ZkSession {
     pub(super) heartbeat: Heartbeat,
     /// Shared, because a concurrent second renewal would only slow both. `None` means that the session has ended.
     pub(super) renewal: SingleFlight<Option<Renewed>>,
-    pub(super) renewal_began: Mutex<Option<Moment>>,
+    /// When a renewal last began to list the granted claims.
+    pub(super) listed_at: Mutex<Option<Moment>>,
     path_bytes: Arc<AtomicUsize>,
     /// Read-locked while a node moves to another session: its claim has left, but it is not an orphan.
     pub(super) moves: RwLock<()>,
@@ -56,7 +57,7 @@ pub(crate) struct ZkSession {
 pub(super) struct Renewed {
     /// The session lasts for its TTL from this moment.
     pub(super) since: Moment,
-    /// The claims that were granted before the heartbeat, with their node paths.
+    /// The claims that were granted before the nodes were listed, with their node paths.
     pub(super) granted: Arc<Vec<(Claim, String)>>,
     /// The session's nodes after the heartbeat.
     pub(super) entries: Arc<HashSet<String>>,
@@ -92,7 +93,7 @@ impl ZkSession {
             heartbeat: Heartbeat::new(client.clone(), node, tick),
             client,
             renewal: SingleFlight::default(),
-            renewal_began: Mutex::default(),
+            listed_at: Mutex::default(),
             path_bytes: Arc::default(),
             moves: RwLock::default(),
             uncontended: Uncontended::default(),

@@ -1,12 +1,18 @@
 //! Nodes that were deleted, and nodes without a claim.
 
+use std::sync::Arc;
+use std::task::{Context, Wake, Waker};
+use std::time::Duration;
+
 use futures_util::FutureExt as _;
 use lock_core::{Attempt, BreakMode, Claim, LockStore};
 use lock_testkit::{ZooKeeper, bounded, equal, eventually};
+use tokio::sync::Notify;
 use zookeeper_client::{Acls, CreateMode};
 
 use crate::fixture::{
-    client, locks, locks_on, nodes, secs, session_of, shared_server, start_waiting, store, unique_name,
+    client, locks, locks_on, nodes, secs, session_of, shared_server, shared_server_proxy, start_waiting, store,
+    through, unique_name,
 };
 
 #[tokio::test(flavor = "multi_thread")]
@@ -148,6 +154,49 @@ async fn grant_polled_after_a_break_and_renewal_is_not_a_lease() {
     let seen = locks.inspect(&name).await.unwrap().remove(0);
     locks.break_lock(&name, &seen, BreakMode::Revoke).await.unwrap().unwrap();
     other.renew().await.unwrap();
+    let attempt = request.await.unwrap();
+    assert!(matches!(attempt, Attempt::Held(_)), "{attempt:?}");
+    other.release().await.unwrap();
+}
+
+#[derive(Default)]
+struct Woken(Notify);
+
+impl Wake for Woken {
+    fn wake(self: Arc<Self>) {
+        self.0.notify_one();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn grant_that_replaces_a_broken_one_is_checked_too() {
+    let name = unique_name("stalled-twice");
+    let client = client(shared_server()).await;
+    let proxy = shared_server_proxy();
+    let ours = store(through(&proxy)).await;
+    let operator = locks(shared_server().endpoints(), secs(60)).await;
+    let other = locks_on(&ours, secs(60)).lock(unique_name("other")).acquire().await.unwrap();
+    // No reply arrives within the poll that sent its request.
+    proxy.delay(Duration::from_millis(50));
+
+    let claim = Claim::queueing(name.clone(), secs(60));
+    let mut request = ours.request(&claim);
+    let woken = Arc::new(Woken::default());
+    let waker = Waker::from(woken.clone());
+    for mode in [BreakMode::Now, BreakMode::Revoke] {
+        // The request advances by one reply at a time, and stops before it sees the one that created its node.
+        while nodes(&client, name.as_str()).await.is_empty() {
+            assert!(request.poll_unpin(&mut Context::from_waker(&waker)).is_pending());
+            bounded("a reply", woken.0.notified()).await;
+        }
+        let seen = operator.inspect(&name).await.unwrap().remove(0);
+        operator.break_lock(&name, &seen, mode).await.unwrap().unwrap();
+        other.renew().await.unwrap();
+        if mode == BreakMode::Now {
+            // Without its directory, the next creation is granted without a read.
+            _ = client.delete(&format!("/app/{name}"), None).await;
+        }
+    }
     let attempt = request.await.unwrap();
     assert!(matches!(attempt, Attempt::Held(_)), "{attempt:?}");
     other.release().await.unwrap();

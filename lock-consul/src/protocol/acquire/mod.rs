@@ -15,6 +15,15 @@ use crate::protocol::claim::{Carrier, begin_request, state};
 pub(crate) async fn request(cx: &Arc<Context>, claim: &Claim) -> Result<Attempt> {
     let _only_request = begin_request(claim).await;
     state(claim).is_released = false;
+    let attempt = cx.sessions.request(&cx.clock, || request_once(cx, claim)).await?;
+    if matches!(attempt, Attempt::Held(_)) {
+        // An earlier grant was broken. A renewal must not report that as the loss of a later one.
+        state(claim).forget_key();
+    }
+    Ok(attempt)
+}
+
+async fn request_once(cx: &Arc<Context>, claim: &Claim) -> Result<Attempt> {
     let is_denied = |attempt: &Result<Attempt>| attempt.as_ref().is_err_and(|error| error.kind() == ErrorKind::Denied);
     let attempt = try_sessions(cx, claim).await;
     if !is_denied(&attempt) || std::mem::replace(&mut state(claim).ignores_queue, true) {

@@ -51,12 +51,20 @@ pub(crate) async fn request(cx: &Arc<Context>, claim: &Claim) -> Result<Attempt>
 }
 
 async fn try_request(cx: &Arc<Context>, claim: &Claim) -> CallResult<Attempt> {
+    let state = ClaimState::of(claim);
     let sent = cx.clock.now();
     let mut attempt = resume_or_enter(cx, claim, sent).await?;
-    if matches!(attempt, Attempt::Granted(_)) && ClaimState::of(claim).was_renewed_since(sent) {
-        // That renewal extends the lease without having checked its node, which may have been broken since
-        // the queue was read. Later renewals check it.
+    let mut read_at = sent;
+    // That renewal extends the lease without having checked its node, which may have been broken since the queue was
+    // read. Later renewals check it.
+    while matches!(attempt, Attempt::Granted(_)) && state.was_listed_since(read_at) {
+        let token = state.granted_token();
+        read_at = cx.clock.now();
         attempt = Box::pin(resume_or_enter(cx, claim, sent)).await.map_err(with_unknown_effect)?;
+        // Another token is a new grant, for which the same applies.
+        if state.granted_token() == token {
+            break;
+        }
     }
     if matches!(attempt, Attempt::Held(_))
         && let Some(entry) = placeholder::entry_needing_one(cx, claim)
