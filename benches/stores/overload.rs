@@ -8,6 +8,9 @@ use crate::store::LEASEHOLD;
 use crate::turns::{Outcome, Turn};
 
 const WORK: Duration = Duration::from_millis(5);
+/// An overload begins only when callers give up, and their queue entries must then be withdrawn. That happens once, so
+/// it is reported as the longest pause, and the rates are counted after it.
+const LEAD_IN: Duration = Duration::from_secs(1);
 const TURN: Duration = Duration::from_secs(2);
 const TRIAL_TURN: Duration = Duration::from_millis(500);
 const TURNS: usize = 3;
@@ -39,21 +42,26 @@ pub(crate) fn run(field: &mut Field) -> Vec<Outcome> {
             ("rate", excess.grants),
             ("offered", excess.calls),
             ("kept", excess.grants / patient.grants),
+            ("pause_ms", excess.longest_pause * 1e3),
         ]))
     })
 }
 
-/// Per second.
 struct Rates {
+    /// Per second, as are the `calls`.
     grants: f64,
     calls: f64,
+    /// The longest time without a grant, in seconds.
+    longest_pause: f64,
 }
 
 fn rates(contender: &mut Contender, callers: Callers, duration: Duration, name: &str) -> Result<Rates, Reason> {
-    let [seconds, work, limit] = [duration, WORK, callers.wait_limit].map(|time| time.as_secs_f64());
-    contender.tell(&format!("crowd {} {seconds} {work} {limit} {name}", callers.count))?;
-    match *contender.answer("crowded", duration)?.figures {
-        [seconds, grants, timeouts] => Ok(Rates { grants: grants / seconds, calls: (grants + timeouts) / seconds }),
-        _ => Err("its reply does not have three numbers".into()),
+    let [lead_in, seconds, work, limit] = [LEAD_IN, duration, WORK, callers.wait_limit].map(|time| time.as_secs_f64());
+    contender.tell(&format!("crowd {} {lead_in} {seconds} {work} {limit} {name}", callers.count))?;
+    match *contender.answer("crowded", LEAD_IN + duration)?.figures {
+        [seconds, grants, timeouts, longest_pause] => {
+            Ok(Rates { grants: grants / seconds, calls: (grants + timeouts) / seconds, longest_pause })
+        }
+        _ => Err("its reply does not have four numbers".into()),
     }
 }

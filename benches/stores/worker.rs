@@ -39,9 +39,9 @@ pub(crate) async fn serve<L: Lock>(version: &str, lock: impl Fn(String) -> L) ->
             ["contend", duration, work, name] => {
                 contend(lock(name.to_owned()), seconds(duration)?, seconds(work)?).await
             }
-            ["crowd", tasks, duration, work, limit, name] => {
+            ["crowd", tasks, lead_in, duration, work, limit, name] => {
                 let locks = (0..tasks.parse::<usize>()?).map(|_| lock(name.to_owned())).collect();
-                crowd(locks, seconds(duration)?, seconds(work)?, seconds(limit)?).await
+                crowd(locks, seconds(lead_in)?, seconds(duration)?, seconds(work)?, seconds(limit)?).await
             }
             ["hold", count, prefix] => {
                 let locks = (0..count.parse()?).map(|number| lock(format!("{prefix}-{number}"))).collect();
@@ -105,35 +105,52 @@ async fn contend<L: Lock>(lock: L, duration: Duration, work: Duration) -> Result
 }
 
 /// Acquires, works and releases until the time is up, with one task per lock. A task gives up after `limit`, and calls
-/// again.
-async fn crowd<L: Lock>(locks: Vec<L>, duration: Duration, work: Duration, limit: Duration) -> Result<String> {
+/// again. Calls are counted for `duration`, after the `lead_in`; the longest pause between grants covers both.
+async fn crowd<L: Lock>(
+    locks: Vec<L>,
+    lead_in: Duration,
+    duration: Duration,
+    work: Duration,
+    limit: Duration,
+) -> Result<String> {
     let start = Instant::now();
+    let end = lead_in + duration;
     let count = locks.len() as f64;
     let mut tasks = JoinSet::new();
     for (task, lock) in locks.into_iter().enumerate() {
         tasks.spawn(async move {
             // Otherwise all would arrive and give up at the same moments.
-            tokio::time::sleep(limit.min(duration / 10).mul_f64(task as f64 / count)).await;
-            let (mut grants, mut timeouts) = (0_u64, 0_u64);
-            while start.elapsed() < duration {
+            tokio::time::sleep(limit.min(end / 10).mul_f64(task as f64 / count)).await;
+            let mut grant_times = Vec::new();
+            let mut timeouts = 0_u64;
+            while start.elapsed() < end {
                 let Ok(held) = tokio::time::timeout(limit, lock.acquire()).await else {
-                    timeouts += u64::from(start.elapsed() < duration);
+                    timeouts += u64::from((lead_in..end).contains(&start.elapsed()));
                     continue;
                 };
                 let held = held?;
-                if start.elapsed() < duration {
-                    grants += 1;
+                let granted = start.elapsed();
+                if granted < end {
+                    grant_times.push(granted);
                     tokio::time::sleep(work).await;
                 }
                 lock.release(held).await?;
             }
-            Result::Ok((grants, timeouts))
+            Result::Ok((grant_times, timeouts))
         });
     }
-    let ended = tasks.join_all().await.into_iter().collect::<Result<Vec<_>>>()?;
-    let grants: u64 = ended.iter().map(|(grants, _)| grants).sum();
-    let timeouts: u64 = ended.iter().map(|(_, timeouts)| timeouts).sum();
-    Ok(format!("crowded {} {grants} {timeouts}", duration.as_secs_f64()))
+    let mut grant_times = Vec::new();
+    let mut timeouts = 0;
+    for ended in tasks.join_all().await {
+        let (own_times, own_timeouts) = ended?;
+        grant_times.extend(own_times);
+        timeouts += own_timeouts;
+    }
+    let grants = grant_times.iter().filter(|time| **time >= lead_in).count();
+    grant_times.extend([Duration::ZERO, end]);
+    grant_times.sort();
+    let pause = grant_times.windows(2).map(|pair| pair[1] - pair[0]).max().unwrap_or_default();
+    Ok(format!("crowded {} {grants} {timeouts} {}", duration.as_secs_f64(), pause.as_secs_f64()))
 }
 
 /// Seconds on the wall clock, which processes in every language share.

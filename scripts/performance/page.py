@@ -105,6 +105,7 @@ def overload_table(rows: list[Row]) -> str:
         "200 callers, calls/s": ("offered", count),
         "200 callers, grants/s": ("rate", count),
         "Rate kept": ("kept", hundredths),
+        "Longest pause, ms": ("pause_ms", count),
     }
     lines = ([row["store_title"], *(with_range(row, *column) for column in columns.values())] for row in rows)
     return table(["Store", *columns], lines) if rows else NOT_MEASURED
