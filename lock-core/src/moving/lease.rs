@@ -17,6 +17,8 @@ use crate::types::LossReason;
 pub(super) struct Grant {
     pub(super) span: LeaseSpan,
     pub(super) retention: Retention,
+    /// True if `span` comes from a renewal, and so starts after the engine's request.
+    pub(super) is_renewed: bool,
 }
 
 impl Moving {
@@ -28,10 +30,12 @@ impl Moving {
         };
         let token = parts.token();
         let span = old.span.common(new.span);
-        if parts.store_sessions().is_empty() {
+        let has_sessions = !parts.store_sessions().is_empty();
+        // Without a session, the engine counts the validity from the start of its request.
+        if !has_sessions && !old.is_renewed {
             return Lease::new(span.ttl, token, retention);
         }
-        let session = if claim.is_fixed() {
+        let session = if claim.is_fixed() || !has_sessions {
             Session::single(claim.clone(), &self.clock, span.start(), span.ttl)
         } else {
             self.confirmed_session(claim, span)

@@ -33,7 +33,7 @@ struct BatchedPart {
 }
 
 /// What one store has said about its part of a lease.
-enum PartState {
+pub(super) enum PartState {
     Renewed(LeaseSpan),
     Lost,
     Unknown,
@@ -67,6 +67,16 @@ impl Moving {
         // One store's error must not cancel the other's call, which may reveal a loss.
         let (old, new) = join(old, new).await;
         old.and(new)
+    }
+
+    /// Renews one part of a claim that has not been granted yet.
+    pub(super) async fn renew_part(&self, claim: &Claim, side: Side) -> PartState {
+        let mut list = SessionList::default();
+        let part = self.add_part(claim, side, &mut list);
+        let batch = RenewalBatch::of_sessions(&self.clock, list.sessions);
+        // An error leaves the entry unanswered.
+        let _ = self.stores[side].renew(&batch).await;
+        part.state(&batch)
     }
 
     fn round<'b>(&self, batch: &'b RenewalBatch) -> Round<'b> {

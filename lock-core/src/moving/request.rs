@@ -11,11 +11,15 @@
 //! The old store is asked first, and a claim never keeps anything in the new store while the old one refuses it.
 //! Processes on one store wait for nothing in the other, so no cycle of waits can form.
 
+use std::pin::pin;
 use std::time::Duration;
+
+use futures_util::future::{Either, maybe_done, select};
 
 use super::Moving;
 use super::lease::Grant;
 use super::parts::{InFlight, LeaseSpan, Refusal};
+use super::renewal::PartState;
 use super::sides::Side;
 use crate::contract::{Attempt, Claim, Contention, RenewalBatch, Session};
 use crate::sync::locked;
@@ -40,21 +44,21 @@ impl Answer {
             Some(session) => LeaseSpan { end: session.deadline().moment(), ttl: lease.ttl },
             None => LeaseSpan::new(sent, lease.ttl),
         };
-        Answer::Granted(Grant { span, retention: lease.retention })
+        Answer::Granted(Grant { span, retention: lease.retention, is_renewed: false })
     }
 }
 
 impl Moving {
     pub(super) async fn request_both(&self, claim: &Claim) -> Result<Attempt> {
         // Each repetition also extends the old lease of a claim that waits in the new store.
-        let old = match self.request_part(claim, Side::Old).await? {
+        let mut old = match self.request_part(claim, Side::Old).await? {
             Answer::Granted(grant) => grant,
             Answer::Held(held) => {
                 self.withdraw_part(claim, Side::New).await?;
                 return self.refusal(claim, Side::Old, *held).await;
             }
         };
-        match self.request_part(claim, Side::New).await {
+        match self.request_new(claim, &mut old).await {
             Ok(Answer::Granted(new)) => Ok(Attempt::Granted(self.lease(claim, old, new))),
             Ok(Answer::Held(held)) => {
                 let waits_in_queue = claim.queues() && self.has_queue();
@@ -69,6 +73,40 @@ impl Moving {
                 Err(error)
             }
         }
+    }
+
+    /// Asks the new store, and renews the `old` lease meanwhile if it becomes due. The delays of the two stores would
+    /// otherwise add up, and the work could start with a lease that is about to expire.
+    async fn request_new(&self, claim: &Claim, old: &mut Grant) -> Result<Answer> {
+        if claim.is_fixed() {
+            return self.request_part(claim, Side::New).await;
+        }
+        let start = old.span.start();
+        let validity = old.span.ttl.saturating_sub(claim.lock_delay());
+        let mut renewal = pin!(maybe_done(async {
+            self.clock.sleep_until(start.after(validity / 3)).await;
+            self.renew_part(claim, Side::Old).await
+        }));
+        let request = pin!(self.request_part(claim, Side::New));
+        let answer = match select(request, renewal.as_mut()).await {
+            Either::Left((answer, _)) => answer?,
+            Either::Right(((), request)) => request.await?,
+        };
+        if matches!(answer, Answer::Held(_)) {
+            return Ok(answer);
+        }
+        if self.clock.now().since(start) > validity / 2 {
+            renewal.as_mut().await;
+        }
+        match renewal.take_output() {
+            Some(PartState::Renewed(span)) => {
+                old.span = span;
+                old.is_renewed = true;
+            }
+            Some(PartState::Lost) => return Err(retire_lost(claim)),
+            Some(PartState::Unknown) | None => {}
+        }
+        Ok(answer)
     }
 
     async fn request_part(&self, claim: &Claim, side: Side) -> Result<Answer> {
@@ -108,9 +146,7 @@ impl Moving {
         }
         // Checked after the renewal, which may have revealed the loss.
         if part.deadline().is_over() {
-            claim.retire();
-            let text = format!("\"{}\" was lost in one store before the other had granted it; try again", claim.name());
-            return Err(Error::new(ErrorKind::Unavailable, Effect::Unknown, text));
+            return Err(retire_lost(claim));
         }
         Ok(Answer::new(attempt, sent))
     }
@@ -168,4 +204,11 @@ impl Moving {
         *locked(&parts.refusal) = Some(Refusal { side, held });
         Ok(Attempt::Held(shown))
     }
+}
+
+/// Retires a claim that has lost one part, and returns the error after which the engine withdraws the other.
+fn retire_lost(claim: &Claim) -> Error {
+    claim.retire();
+    let text = format!("\"{}\" was lost in one store before the other had granted it; try again", claim.name());
+    Error::new(ErrorKind::Unavailable, Effect::Unknown, text)
 }

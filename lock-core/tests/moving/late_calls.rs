@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use lock_core::internal::moving_store;
 use lock_core::testing::{Call, Disturbance, Faulty};
-use lock_core::{Holder, Locks, MemoryStore};
+use lock_core::{BreakMode, Holder, Locks, MemoryStore};
 use tokio::time::sleep;
 
 use super::TTL;
@@ -122,4 +122,30 @@ async fn mark_that_was_rewritten_in_one_store_is_reported_once() {
     };
     assert!(is_told(&new.alone).await);
     assert!(!is_told(&connect(&old, &new)).await, "the repaired crash was reported again");
+}
+
+#[tokio::test(start_paused = true)]
+async fn delays_of_two_slow_grants_do_not_add_up() {
+    let ttl = 5 * SECOND;
+    let (old, new) = sides();
+    for side in [&old, &new] {
+        side.server.script(Call::Request, [Disturbance::DelayReply(2 * SECOND)]);
+    }
+    let guard = connect(&old, &new).lock("job").ttl(ttl).acquire().await.unwrap();
+    assert!(guard.remaining() > ttl / 2, "granted with {:?} left", guard.remaining());
+    sleep(3 * ttl).await;
+    guard.release().await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn loss_in_the_old_store_during_a_slow_grant_fails_the_attempt() {
+    let (old, new) = sides();
+    new.server.script(Call::Request, [Disturbance::DelayReply(2 * SECOND)]);
+    let attempt = tokio::spawn(connect(&old, &new).lock("job").ttl(3 * SECOND).try_acquire());
+    sleep(SECOND / 2).await;
+    let seen = old.alone.inspect("job").await.unwrap().remove(0);
+    old.alone.break_lock("job", &seen, BreakMode::Now).await.unwrap().unwrap();
+    assert!(attempt.await.unwrap().unwrap_err().is_retryable());
+    sleep(SECOND / 10).await;
+    assert_eq!(new.alone.inspect("job").await.unwrap(), []);
 }
