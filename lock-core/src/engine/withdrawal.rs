@@ -171,6 +171,11 @@ impl Withdrawal {
         if may_still_be_applied {
             self.state.claim.set_in_doubt();
         }
+        // The request may have retired the claim after this withdrawal began.
+        let claim = &self.state.claim;
+        if claim.reuses_holder() && claim.is_retired() {
+            self.state.quiet_at = Some(self.engine.clock.now().after(claim.ttl()));
+        }
     }
 
     /// End of the retries: a lease of any earlier request has expired one TTL later.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use lock_core::internal::moving_store;
 use lock_core::testing::{Call, Disturbance, Faulty};
 use lock_core::{BreakMode, Holder, Locks, MemoryStore};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::TTL;
 
@@ -85,6 +85,17 @@ async fn repeated_withdrawal_spares_the_next_grant() {
         let _guard = connect(&old, &new).lock("job").acquire().await.unwrap();
         old.assert_held_after_late_calls().await;
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn withdrawal_of_a_cancelled_acquire_spares_the_next_grant_of_its_holder() {
+    let (old, new) = sides();
+    old.hold_briefly().await;
+    old.hold_back_release();
+    let lock = connect(&old, &new).lock("job").as_holder(Holder::fresh());
+    assert!(timeout(SECOND / 2, lock.acquire()).await.is_err());
+    let _guard = lock.acquire().await.unwrap();
+    old.assert_held_after_late_calls().await;
 }
 
 #[tokio::test(start_paused = true)]
