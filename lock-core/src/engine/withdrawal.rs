@@ -263,6 +263,10 @@ impl Withdrawal {
         debug_assert!(unsettled > 0, "each withdrawal is counted once, until it is settled");
         if unsettled == 1 {
             self.engine.settled.notify_waiters();
+            // A guard may outlive the last handle. The task then waits only for its release, and has no timer left.
+            if self.engine.abandoned.load(Ordering::SeqCst) {
+                self.engine.work.notify_one();
+            }
         }
     }
 }

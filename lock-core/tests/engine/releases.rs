@@ -76,3 +76,15 @@ async fn retries_end_when_the_lease_would_have_expired() {
     assert_eq!(guard.release().await.unwrap_err().kind(), ErrorKind::Unavailable);
     assert!(began.elapsed() <= 3 * SECOND, "{:?}", began.elapsed());
 }
+
+#[tokio::test(start_paused = true)]
+async fn task_ends_after_a_slow_release_that_outlives_the_last_handle() {
+    let store = Watched::new(MemoryStore::new());
+    let guard = store.locks().lock("a").ttl(3 * SECOND).acquire().await.unwrap();
+    // The task plans the first renewal, whose time then passes during the release.
+    sleep(SECOND / 10).await;
+    store.always(Call::Release, Disturbance::Delay(2 * SECOND));
+    guard.release().await.unwrap();
+    sleep(SECOND).await;
+    assert_eq!(tokio::runtime::Handle::current().metrics().num_alive_tasks(), 0);
+}
