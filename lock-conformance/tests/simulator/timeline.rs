@@ -6,6 +6,7 @@ use std::fmt;
 use std::sync::Mutex;
 use std::time::{Duration, SystemTime};
 
+use lock_core::Holder;
 use lock_core::kit::locked;
 use tokio::time::Instant;
 
@@ -64,11 +65,18 @@ pub(crate) struct Timeline {
     start: Instant,
     events: Mutex<Vec<Event>>,
     paths: Mutex<BTreeSet<RarePath>>,
+    /// The holders whose late write of run records was applied, because a late request had granted them the lock again.
+    pub(crate) revived_writers: Mutex<BTreeSet<Holder>>,
 }
 
 impl Timeline {
     pub(crate) fn starting_now() -> Timeline {
-        Timeline { start: Instant::now(), events: Mutex::default(), paths: Mutex::default() }
+        Timeline {
+            start: Instant::now(),
+            events: Mutex::default(),
+            paths: Mutex::default(),
+            revived_writers: Mutex::default(),
+        }
     }
 
     pub(crate) fn now(&self) -> Duration {

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use lock_core::kit::locked;
 use lock_core::{
     Attempt, BreakMode, Claim, Contention, Converter, Eviction, Guarantees, HeldBy, Lease, LockName, LockStore,
     MemoryStore, Publisher, RaiseOutcome, Realm, RecordStore, ReleaseOutcome, RenewalBatch, Result, RunStore, Share,
@@ -183,8 +184,16 @@ impl RunStore for Remote {
         let holder = holder.cloned();
         let before = before.cloned();
         let text = text.map(str::to_owned);
-        call!(self, "replace runs", |store, name, holder, before, text| {
-            store.replace_runs(&name, holder.as_ref(), before.as_ref(), text.as_deref()).await
+        let timeline = &self.link.process.timeline;
+        call!(self, "replace runs", |store, timeline, name, holder, before, text| {
+            let is_replaced = store.replace_runs(&name, holder.as_ref(), before.as_ref(), text.as_deref()).await?;
+            if is_replaced
+                && let Some(claim) = &holder
+                && has_later_lease(&store, claim).await?
+            {
+                locked(&timeline.revived_writers).insert(claim.holder());
+            }
+            Ok(is_replaced)
         })
     }
 
@@ -192,4 +201,12 @@ impl RunStore for Remote {
         let after = after.cloned();
         call!(self, "list runs", |store, after| store.list_runs(after.as_ref(), limit).await)
     }
+}
+
+/// True if the claim's holder has the lock under a later token than the claim was granted.
+async fn has_later_lease(store: &MemoryStore, claim: &Claim) -> Result<bool> {
+    let Some(granted) = claim.token() else { return Ok(false) };
+    let holders = store.inspect(claim.name(), Space::Locks).await?;
+    let own = holders.into_iter().find(|by| by.holder == Some(claim.holder()));
+    Ok(own.and_then(|by| by.token).is_some_and(|token| token.number() > granted))
 }

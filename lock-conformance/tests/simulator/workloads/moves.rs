@@ -178,7 +178,12 @@ impl Fleet {
         assert!(reported.is_some() || unfinished.is_none(), "the crash of {unfinished:?} was not reported");
         if let Some(holder) = reported {
             app.world.timeline.reach(REPORTED);
-            assert!(!locked(&self.history).repaired.contains(&holder), "the crash of {holder} was reported again");
+            let mut history = locked(&self.history);
+            // A store checks only the holder of a write, so it cannot refuse a mark that follows a late request.
+            if locked(&app.world.timeline.revived_writers).remove(&holder) {
+                history.repaired.remove(&holder);
+            }
+            assert!(!history.repaired.contains(&holder), "the crash of {holder} was reported again");
         }
         let position = self.add_token(guard.token_if_any().unwrap());
         sleep(random.duration_below(app.world.scenario.pace / 2)).await;
