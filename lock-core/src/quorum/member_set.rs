@@ -222,6 +222,8 @@ impl MemberSet {
     async fn refresh(&self, trigger: Trigger) -> Result<()> {
         // Anything suspected from here on is checked by the next call.
         self.is_complete.store(true, Ordering::Release);
+        // Read before the members, whose answers say nothing about a membership that is adopted later.
+        let known = self.membership();
         let gathered = self.gather().await;
         let reachable = gathered.reachable;
         let mut exclusions = gathered.exclusions;
@@ -235,6 +237,7 @@ impl MemberSet {
         for member in &reachable {
             *locked(&self.members[member.at].seen) = Some(member.realm().clone());
         }
+        let lost = if self.has_lost_majority(&known, &reachable) { Some(&known) } else { None };
         let membership = if !self.has_tokens() {
             Membership::of(guarantees::realm(reachable.iter().map(|member| member.realm().clone())))
         } else if reachable.iter().all(|member| reachable::record_store(&*member.store).is_some()) {
@@ -242,7 +245,7 @@ impl MemberSet {
         } else {
             self.membership_of_all(&reachable, &exclusions)?
         };
-        self.adopt(membership);
+        self.adopt(membership, lost);
         if exclusions.iter().any(Option::is_some) {
             self.is_complete.store(false, Ordering::Release);
         }
@@ -270,12 +273,22 @@ impl MemberSet {
         }
     }
 
+    /// True if so many members have no seat in this membership that the others are not a majority.
+    fn has_lost_majority(&self, membership: &Membership, reachable: &[ReachableMember]) -> bool {
+        let Some(seat_map) = &membership.seat_map else { return false };
+        let unseated = reachable.iter().filter(|member| !seat_map.has(member.realm())).count();
+        self.len() - unseated < self.majority
+    }
+
     /// Adopts a membership. A decided seat map stays valid until a later one replaces it.
-    fn adopt(&self, new: Membership) {
+    ///
+    /// Members that lost their data count generations from one again, so any seat map replaces a `lost` one.
+    fn adopt(&self, new: Membership, lost: Option<&Arc<Membership>>) {
         let mut membership = locked(&self.membership);
+        let is_lost = lost.is_some_and(|lost| Arc::ptr_eq(lost, &membership));
         let stays = match (&membership.seat_map, &new.seat_map) {
             (Some(_), None) => true,
-            (Some(old), Some(new)) => new.generation < old.generation,
+            (Some(old), Some(new)) => new.generation < old.generation && !is_lost,
             (None, _) => false,
         };
         if !stays {

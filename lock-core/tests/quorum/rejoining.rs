@@ -164,3 +164,19 @@ async fn hung_member_gets_no_repeated_requests() {
     assert_eq!(fixture.faulty[2].calls(Call::Request), asked);
     guard.check().unwrap();
 }
+
+#[tokio::test(start_paused = true)]
+async fn running_process_follows_each_restart_of_all_members() {
+    let fixture = Fixture::of(3).await;
+    let locks = fixture.locks();
+    // The first loss starts the second generation of the quorum. After the others, the members count from one again.
+    for restarted in [2, 3, 3] {
+        for store in &fixture.memory[..restarted] {
+            store.forget();
+        }
+        tokio::time::sleep(Quorum::DEFAULT_LONGEST_TTL + RENEWED).await;
+        let guard = locks.lock("job").acquire().await.unwrap();
+        assert_eq!(guard.token_if_any().unwrap().realm(), &fixture.other().await.realm());
+        guard.release().await.unwrap();
+    }
+}
