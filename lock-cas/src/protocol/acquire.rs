@@ -32,7 +32,17 @@ enum Outcome {
 
 pub(crate) async fn request<B: Backend>(records: &Arc<Records<B>>, claim: &Claim) -> Result<Attempt> {
     let round_trip = records.client.latency();
-    let step = move |draft: &mut Draft<'_>, claim: &Claim| step::<B>(draft, claim, round_trip);
+    let started = records.clock.now();
+    let step = move |draft: &mut Draft<'_>, claim: &Claim| {
+        let outcome = step::<B>(draft, claim, round_trip)?;
+        if matches!(outcome, Outcome::Granted { .. }) {
+            // The caller counts the validity from the start of the request.
+            let validity = claim.ttl().saturating_sub(claim.lock_delay());
+            let used = draft.times.as_of.since(started);
+            draft.note_validity(validity.saturating_sub(used));
+        }
+        Ok(outcome)
+    };
     let committed = records.run_for(claim, Access::Request, step).await?;
     let state = ClaimState::<B::Version>::of(claim);
     let Wait { mut held, plan } = match committed.value {
@@ -89,11 +99,14 @@ fn step<B: Backend>(draft: &mut Draft<'_>, claim: &Claim, round_trip: Duration) 
         if draft.queue.live.is_evicted(holder, since) {
             return Err(evicted_waiter(claim.name()));
         }
-        if ticket.is_none() {
+        if ticket.is_some() {
+            // An earlier claim of the same holder, or a write whose reply was lost, may have added it.
+            waiter.joins_at = None;
+            if waiter.ticket != TicketState::InDoubt {
+                waiter.ticket = TicketState::Queued;
+            }
+        } else if waiter.until_join(draft.times.as_of).is_zero() {
             position = draft.queue.live.position_of(since);
-        } else if waiter.ticket != TicketState::InDoubt {
-            // An earlier claim of the same holder may have written it.
-            waiter.ticket = TicketState::Queued;
         }
     }
 

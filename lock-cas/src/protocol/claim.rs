@@ -24,6 +24,8 @@ pub(crate) struct Waiter<V> {
     /// Its ticket's sort key, which restores its position if the ticket is lost.
     pub(crate) since: Option<u64>,
     pub(crate) ticket: TicketState,
+    /// Until this moment the waiter writes no ticket, and stays behind all that have one.
+    pub(crate) joins_at: Option<Moment>,
     pub(crate) blocker: Option<Blocker>,
     pub(crate) poll: QueuePoll,
     /// How to wait after its last refused request.
@@ -32,7 +34,15 @@ pub(crate) struct Waiter<V> {
 
 impl<V> Waiter<V> {
     pub(crate) fn new(ticket: TicketState) -> Waiter<V> {
-        Waiter { since: None, ticket, blocker: None, poll: QueuePoll::default(), plan: None }
+        Waiter { since: None, ticket, joins_at: None, blocker: None, poll: QueuePoll::default(), plan: None }
+    }
+
+    /// The time until the waiter may write its ticket.
+    pub(crate) fn until_join(&self, now: Moment) -> Duration {
+        match self.joins_at {
+            Some(joins_at) => joins_at.since(now),
+            None => Duration::ZERO,
+        }
     }
 }
 

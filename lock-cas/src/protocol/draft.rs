@@ -35,14 +35,22 @@ pub(crate) struct Draft<'a> {
     pub(crate) must_write: bool,
     /// The write is a holder's or the first waiter's, so it is retried sooner than others after a conflict.
     pub(crate) is_urgent: bool,
-    /// The shortest remaining time of the leases that the write renews.
-    pub(crate) renews_within: Option<Duration>,
+    /// The shortest remaining validity of the leases that the write grants or renews. Its pauses use that up.
+    pub(crate) validity_left: Option<Duration>,
 }
 
 impl Draft<'_> {
     /// The entries that count against the limits of shares.
     pub(crate) fn holders(&self) -> impl Iterator<Item = &Entry> {
         self.record.holders()
+    }
+
+    /// Notes that the write grants or renews a lease that is valid for this much longer.
+    pub(crate) fn note_validity(&mut self, time_left: Duration) {
+        self.validity_left = match self.validity_left {
+            Some(of_others) => Some(of_others.min(time_left)),
+            None => Some(time_left),
+        };
     }
 
     /// Describes the waiter at this position of the queue.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use lock_core::Moment;
 use lock_core::internal::Backoff;
 
-use super::priority::Priority;
+use super::priority::{Deferral, Priority};
 use super::snapshot::Snapshot;
 use crate::layout::record::Record;
 
@@ -21,6 +21,8 @@ pub(super) struct Memory<V> {
     /// The pauses of steps that yield to holders. It lasts until such a step gets through.
     pub(super) backoff: Option<Backoff>,
     pub(super) priority: Priority<V>,
+    /// The wait of a transaction that has yielded. The next one continues it, so that later requests cannot starve it.
+    pub(super) deferral: Option<Deferral>,
     /// The record's counter, and when this process first saw that value.
     last_token: u64,
     last_token_seen: Moment,
@@ -33,6 +35,7 @@ impl<V: Clone> Memory<V> {
             first_seen: BTreeMap::new(),
             backoff: None,
             priority: Priority::new(),
+            deferral: None,
             last_token: 0,
             last_token_seen: now,
         }

@@ -92,6 +92,7 @@ impl Request {
 }
 
 /// The requests that a transaction waits for. It waits only once, so that later requests cannot starve it.
+#[derive(Clone)]
 pub(super) struct Deferral {
     requests: Vec<Request>,
     since: Moment,
@@ -100,9 +101,9 @@ pub(super) struct Deferral {
 impl Deferral {
     /// Returns the pause before the next read of the record, or `None` if the wait is over.
     pub(super) fn next_pause(&self, draft: &Draft<'_>, now: Moment) -> Option<Duration> {
-        // The wait must fit into the caller's time limit, and leave a renewal time for its own attempts.
+        // The wait must fit into the caller's time limit, and leave a grant or a renewal time for its own attempts.
         let mut limit = BUSY_TIME.min(draft.times.config.response_timeout / 2);
-        if let Some(time_left) = draft.renews_within {
+        if let Some(time_left) = draft.validity_left {
             limit = limit.min(time_left / 3);
         }
         let left = limit.saturating_sub(now.since(self.since));
@@ -120,8 +121,8 @@ pub(super) struct Loss {
     /// When the record was read.
     pub(super) read_at: Moment,
     pub(super) round_trip: Duration,
-    /// The shortest remaining time of the leases that it renews.
-    pub(super) renews_within: Option<Duration>,
+    /// The shortest remaining validity of the leases that it grants or renews.
+    pub(super) validity_left: Option<Duration>,
     /// The write is a grant, and the winner may have taken the lock.
     pub(super) may_be_needless: bool,
     /// The server's clock at `read_at`.
@@ -244,7 +245,7 @@ impl<V: Clone> Priority<V> {
         let is_first_loss = self.losing_since.is_none();
         let losing_since = *self.losing_since.get_or_insert(loss.read_at);
         let mut patience = PATIENCE.saturating_sub(loss.round_trip * 4);
-        if let Some(time_left) = loss.renews_within {
+        if let Some(time_left) = loss.validity_left {
             patience = patience.min(time_left / 8);
         }
         if now.since(losing_since) < patience {

@@ -67,8 +67,10 @@ pub(super) async fn update_queue<B: Backend>(
                 let stored_position = match committed.value {
                     Changed::Done { position: stored } => stored.unwrap_or(position),
                     Changed::Yielded(pause) => {
-                        held.retry_after = pause;
-                        return Wait { held, plan: Plan::Yield(pause) };
+                        // The waiter keeps watching the name meanwhile, and needs no ticket if nobody else has one.
+                        locked(waiter).joins_at = Some(records.clock.now().after(pause));
+                        held.retry_after = held.retry_after.min(pause);
+                        position
                     }
                 };
                 // Only a new read starts the observation of a call, or shows whether the claim's turn has come.
@@ -103,13 +105,17 @@ pub(super) fn refuse<V>(
     round_trip: Duration,
 ) -> Refusal {
     let by = obstacle(draft, claim.share().limit(), position);
+    let until_join = waiter.until_join(draft.times.as_of);
     let own = match waiter.since {
-        Some(since) => ticket_to_write(draft, claim, since, round_trip),
-        None => None,
+        Some(since) if until_join.is_zero() => ticket_to_write(draft, claim, since, round_trip),
+        _ => None,
     };
     let mut change =
         Change { own, calls: Vec::new(), lapsed: draft.queue.lapsed.clone(), spent: draft.queue.spent.clone() };
     let mut retry_after = retry_after(draft, claim, position);
+    if !until_join.is_zero() {
+        retry_after = retry_after.min(until_join);
+    }
 
     let blockers = blockers(draft, claim, position);
     let uncalled: Vec<u64> = blockers.iter().filter(|ticket| ticket.call.is_none()).map(|ticket| ticket.id).collect();

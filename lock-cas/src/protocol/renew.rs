@@ -27,10 +27,7 @@ fn extend(draft: &mut Draft<'_>, claim: &Claim) -> Result<RenewalOutcome> {
     let old = lease.term;
     // Capped, so that the manual extension of a long lease does not back off for long.
     let time_left = draft.times.remaining(&old).min(draft.times.config.response_timeout * 4);
-    draft.renews_within = match draft.renews_within {
-        Some(of_others) => Some(of_others.min(time_left)),
-        None => Some(time_left),
-    };
+    draft.note_validity(time_left);
     // A caller that extends a detached lease knows its remaining time only roughly, and must not shorten it.
     let term = draft.times.extended(&old, claim.ttl());
     if let Some(lease) = draft.lease_of(claim.holder()) {

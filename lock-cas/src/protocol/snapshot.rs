@@ -97,7 +97,7 @@ impl<V> Snapshot<V> {
             may_be_applied: false,
             must_write: false,
             is_urgent: false,
-            renews_within: None,
+            validity_left: None,
         }
     }
 }

@@ -1,5 +1,6 @@
 //! The queue, the error policy, expiry and the server probes, on an in-memory backend.
 
+mod delays;
 mod distance;
 mod errors;
 mod expiry;

@@ -2,9 +2,10 @@
 
 use super::{Base, MAX_STEPS, Next, Transaction, Write};
 use crate::backend::Backend;
-use crate::layout::record::random_id;
+use crate::layout::record::{Record, random_id};
 use crate::protocol::backoff::Urgency;
-use crate::protocol::slot::Access;
+use crate::protocol::draft::Draft;
+use crate::protocol::slot::{Access, Part};
 
 impl<B: Backend> Transaction<'_, B> {
     /// Applies the steps to the base.
@@ -34,7 +35,7 @@ impl<B: Backend> Transaction<'_, B> {
         }
 
         let priority = &mut self.memory.priority;
-        if !priority.is_held(now) {
+        if !priority.is_held(now) && !unblocks_waiters(self.link.part, &before, &draft) {
             // A transaction defers only once, so that later requests cannot starve it.
             if self.deferral.is_none() {
                 let cached_age = if base.is_cached { Some(now.since(snapshot.sent)) } else { None };
@@ -60,7 +61,7 @@ impl<B: Backend> Transaction<'_, B> {
             }
         }
         let only_renews = self.steps.iter().all(|step| step.access() == Access::Renewal);
-        let urgency = match draft.renews_within {
+        let urgency = match draft.validity_left {
             Some(time_left) if only_renews => Urgency::Renewal(time_left),
             _ => Urgency::of(&draft),
         };
@@ -68,11 +69,22 @@ impl<B: Backend> Transaction<'_, B> {
             id: random_id(),
             occupancy: draft.occupancy(),
             urgency,
-            renews_within: draft.renews_within,
+            validity_left: draft.validity_left,
             beats,
             latest_date: draft.times.latest_date(),
             drafted: now,
             record: draft.record,
         }))
+    }
+}
+
+/// Returns true if the write frees the name, removes a ticket or answers a call.
+///
+/// Such a write does not wait for a writer with priority, because the name could be idle meanwhile. It cannot starve
+/// that writer either: each follows a grant, a new ticket or a call, and those do wait.
+fn unblocks_waiters(part: Part, before: &Record, draft: &Draft<'_>) -> bool {
+    match part {
+        Part::Holders => before.holders().next().is_some() && draft.holders().next().is_none(),
+        Part::Queue => draft.is_urgent,
     }
 }

@@ -70,7 +70,7 @@ struct Write {
     record: Record,
     occupancy: Occupancy,
     urgency: Urgency,
-    renews_within: Option<Duration>,
+    validity_left: Option<Duration>,
     /// The beats of the entries whose terms it starts.
     beats: Vec<u64>,
     /// Those terms assume that the server's clock was at most this at `drafted`.
@@ -100,11 +100,11 @@ impl<'a, B: Backend> Transaction<'a, B> {
         Transaction {
             started: link.clock.now(),
             link,
+            deferral: memory.deferral.take(),
             memory,
             steps: Vec::new(),
             queue: None,
             conflicts: 0,
-            deferral: None,
             yield_for: None,
             may_be_applied: false,
             has_written: false,
@@ -143,7 +143,7 @@ impl<'a, B: Backend> Transaction<'a, B> {
                     base
                 }
                 Next::Defer(pause) => {
-                    self.pause(pause / 2 + jittered(pause / 2), Access::is_for_holder).await;
+                    self.defer(pause).await;
                     self.read().await?
                 }
                 Next::Write(_) if self.conflicts >= MAX_CONFLICTS => return Err(self.congested()),
@@ -156,6 +156,22 @@ impl<'a, B: Backend> Transaction<'a, B> {
                 },
             };
         }
+    }
+
+    /// Pauses for a writer with priority.
+    async fn defer(&mut self, pause: Duration) {
+        self.pause(pause / 2 + jittered(pause / 2), Access::is_for_holder).await;
+        // The name may become free meanwhile, which a waiter only sees with its next request.
+        let waited = self.link.clock.now().since(self.started);
+        if self.link.part == Part::Queue && waited > self.yield_after() {
+            self.yield_for = Some(pause);
+            self.memory.deferral.clone_from(&self.deferral);
+        }
+    }
+
+    /// How long a transaction may keep a waiter. After that, the waiter pauses between two requests.
+    fn yield_after(&self) -> Duration {
+        self.link.config.response_timeout / 5
     }
 
     fn observe(&mut self, record: &Record, now: Moment) {

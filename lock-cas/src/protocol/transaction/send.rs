@@ -99,7 +99,7 @@ impl<B: Backend> Transaction<'_, B> {
         let loss = Loss {
             read_at: before.sent,
             round_trip: lost_at.since(sent),
-            renews_within: write.renews_within,
+            validity_left: write.validity_left,
             may_be_needless: self.link.part == Part::Holders && is_ordinary,
             date: before.stamp.date.map(unix_millis),
             served_requests: before.record.served_requests.clone(),
@@ -118,7 +118,10 @@ impl<B: Backend> Transaction<'_, B> {
             return;
         }
         // A longer pause would use up the caller's time limit, so a waiter takes it between two requests.
-        let limit = self.link.config.response_timeout / 5;
+        let mut limit = self.yield_after();
+        if let Some(time_left) = write.validity_left {
+            limit = limit.min(time_left / 4);
+        }
         if is_ordinary && lost_at.since(self.started) + pause > limit {
             self.yield_for = Some(pause);
         }

@@ -1,0 +1,101 @@
+//! A process that waits for a writer with priority, or for its turn at the queue record, still makes progress. Time is
+//! simulated, and the settings are the defaults.
+
+use std::time::Duration;
+
+use lock_cas::{CasConfig, CasStore};
+use lock_core::{Clock, Locks, Space};
+use serde_json::json;
+use tokio::time::{Instant, sleep};
+
+use crate::memory::Memory;
+
+const NEAR: Duration = Duration::from_millis(6);
+
+async fn locks(memory: &Memory) -> Locks {
+    Locks::new(CasStore::open(memory.at_distance(NEAR), CasConfig::new("test"), &Clock::system()).await.unwrap())
+}
+
+/// Returns a server on which the name has been held and waited for, so that both of its records exist.
+async fn used_server() -> Memory {
+    let memory = Memory::new(true);
+    let lock = locks(&memory).await.lock("job");
+    let guard = lock.clone().acquire().await.unwrap();
+    lock.wait(Duration::from_millis(100)).acquire().await.unwrap_err();
+    sleep(Duration::from_millis(100)).await;
+    guard.release().await.unwrap();
+    memory
+}
+
+/// Adds the request of a distant writer that never makes its write.
+fn request_priority(memory: &Memory, key: &str, beat: u64) {
+    let record = json!({ "leasehold": 1, "write": beat, "requests": [{ "beat": beat, "ttl_ms": 3000 }] });
+    let key = format!("lh-priority.{key}");
+    let mut state = memory.state();
+    let version = state.records.get(&key).map(|record| record.0);
+    state.apply(&key, version, &record.to_string()).unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn grant_that_waits_for_priority_keeps_most_of_its_validity() {
+    for ttl in [1, 2, 4].map(Duration::from_secs) {
+        let memory = used_server().await;
+        request_priority(&memory, "job", 1);
+        let lock = locks(&memory).await.lock("job").ttl(ttl);
+        let started = Instant::now();
+        let guard = lock.try_acquire().await.unwrap().unwrap();
+        assert!(started.elapsed() > ttl / 8, "a grant of {ttl:?} waited for only {:?}", started.elapsed());
+        assert!(guard.remaining() > ttl / 2, "{:?} of {ttl:?} are left", guard.remaining());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn release_that_frees_the_name_does_not_wait_for_priority() {
+    let memory = used_server().await;
+    request_priority(&memory, "job", 1);
+    let guard = locks(&memory).await.lock("job").ttl(Duration::from_secs(2)).acquire().await.unwrap();
+    let started = Instant::now();
+    guard.release().await.unwrap();
+    assert!(started.elapsed() < NEAR * 4, "the release took {:?}", started.elapsed());
+}
+
+#[tokio::test(start_paused = true)]
+async fn waiter_leaves_without_waiting_for_priority() {
+    let memory = used_server().await;
+    let holder = locks(&memory).await;
+    let _guard = holder.lock("job").acquire().await.unwrap();
+    let waiter = tokio::spawn(locks(&memory).await.lock("job").acquire());
+    sleep(Duration::from_secs(1)).await;
+    request_priority(&memory, "lh-queue.job", 1);
+    assert_eq!(holder.waiters_in(Space::Locks, "job").await.unwrap().len(), 1);
+    waiter.abort();
+    sleep(NEAR * 10).await;
+    assert_eq!(holder.waiters_in(Space::Locks, "job").await.unwrap().len(), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn waiter_whose_ticket_is_delayed_takes_a_free_name() {
+    let memory = used_server().await;
+    request_priority(&memory, "lh-queue.job", 1);
+    let guard = locks(&memory).await.lock("job").acquire().await.unwrap();
+    let waiter = tokio::spawn(locks(&memory).await.lock("job").acquire());
+    sleep(Duration::from_millis(100)).await;
+    guard.release().await.unwrap();
+    let released = Instant::now();
+    let _guard = waiter.await.unwrap().unwrap();
+    assert!(released.elapsed() < Duration::from_millis(1500), "the name was free for {:?}", released.elapsed());
+}
+
+#[tokio::test(start_paused = true)]
+async fn steady_requests_for_priority_do_not_keep_a_waiter_out_of_the_queue() {
+    let memory = used_server().await;
+    request_priority(&memory, "lh-queue.job", 1);
+    let holder = locks(&memory).await;
+    let _guard = holder.lock("job").acquire().await.unwrap();
+    let _waiter = tokio::spawn(locks(&memory).await.lock("job").acquire());
+    for beat in 2..10 {
+        sleep(Duration::from_millis(500)).await;
+        request_priority(&memory, "lh-queue.job", beat);
+    }
+    assert_eq!(holder.waiters_in(Space::Locks, "job").await.unwrap().len(), 1);
+}
