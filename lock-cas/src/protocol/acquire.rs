@@ -16,6 +16,7 @@ use super::draft::{Draft, encode_value};
 use super::queue;
 use super::records::Records;
 use super::refusal::{Refusal, Wait, obstacle, refuse, update_queue};
+use super::shedding::{Arrival, Shedding};
 use super::slot::Access;
 use crate::backend::Backend;
 use crate::layout::record::Entry;
@@ -33,8 +34,10 @@ enum Outcome {
 pub(crate) async fn request<B: Backend>(records: &Arc<Records<B>>, claim: &Claim) -> Result<Attempt> {
     let round_trip = records.client.latency();
     let started = records.clock.now();
+    let slot = records.slot(claim.name(), claim.share().space());
+    let shedding = *locked(&slot.shedding);
     let step = move |draft: &mut Draft<'_>, claim: &Claim| {
-        let outcome = step::<B>(draft, claim, round_trip)?;
+        let outcome = step::<B>(draft, claim, round_trip, &shedding)?;
         if matches!(outcome, Outcome::Granted { .. }) {
             // The caller counts the validity from the start of the request.
             let validity = claim.ttl().saturating_sub(claim.lock_delay());
@@ -66,7 +69,12 @@ pub(crate) async fn request<B: Backend>(records: &Arc<Records<B>>, claim: &Claim
 }
 
 /// Decides the request. It runs again in each round of its transaction, and only the last outcome counts.
-fn step<B: Backend>(draft: &mut Draft<'_>, claim: &Claim, round_trip: Duration) -> Result<Outcome> {
+fn step<B: Backend>(
+    draft: &mut Draft<'_>,
+    claim: &Claim,
+    round_trip: Duration,
+    shedding: &Shedding,
+) -> Result<Outcome> {
     let state = ClaimState::<B::Version>::of(claim);
     if state.is_withdrawn.load(Ordering::Acquire) {
         claim.retire();
@@ -98,6 +106,11 @@ fn step<B: Backend>(draft: &mut Draft<'_>, claim: &Claim, round_trip: Duration) 
         waiter.since = Some(since);
         if draft.queue.live.is_evicted(holder, since) {
             return Err(evicted_waiter(claim.name()));
+        }
+        if waiter.arrival.is_none() {
+            let arrival = Arrival { at: draft.times.as_of, ahead: position };
+            waiter.arrival = Some(arrival);
+            waiter.joins_at = shedding.joins_at(arrival);
         }
         if ticket.is_some() {
             // An earlier claim of the same holder, or a write whose reply was lost, may have added it.

@@ -7,6 +7,7 @@ use std::time::Duration;
 use lock_core::internal::QueuePoll;
 use lock_core::{Claim, Moment};
 
+use super::shedding::Arrival;
 use crate::client::KeepAlive;
 
 pub(crate) struct ClaimState<V> {
@@ -21,6 +22,7 @@ pub(crate) struct ClaimState<V> {
 
 /// The progress of a claim through the queue.
 pub(crate) struct Waiter<V> {
+    pub(crate) arrival: Option<Arrival>,
     /// Its ticket's sort key, which restores its position if the ticket is lost.
     pub(crate) since: Option<u64>,
     pub(crate) ticket: TicketState,
@@ -34,7 +36,15 @@ pub(crate) struct Waiter<V> {
 
 impl<V> Waiter<V> {
     pub(crate) fn new(ticket: TicketState) -> Waiter<V> {
-        Waiter { since: None, ticket, joins_at: None, blocker: None, poll: QueuePoll::default(), plan: None }
+        Waiter {
+            arrival: None,
+            since: None,
+            ticket,
+            joins_at: None,
+            blocker: None,
+            poll: QueuePoll::default(),
+            plan: None,
+        }
     }
 
     /// The time until the waiter may write its ticket.

@@ -18,6 +18,7 @@ mod refusal;
 pub(crate) mod release;
 pub(crate) mod renew;
 pub(crate) mod runs;
+mod shedding;
 pub(crate) mod slot;
 mod snapshot;
 pub(crate) mod tickets;

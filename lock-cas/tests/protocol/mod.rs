@@ -4,6 +4,7 @@ mod delays;
 mod distance;
 mod errors;
 mod expiry;
+mod overload;
 mod probe;
 mod queue;
 
