@@ -127,6 +127,12 @@ impl Witness for Reporter {
         drop(std::io::stdout().write_all(line.as_bytes()));
     }
 
+    fn expects_denials(&self) -> bool {
+        // A restarted API server refuses everybody until it has loaded its roles. If a privilege is really missing, the
+        // run ends with too few leases.
+        self.config.url.starts_with("kubernetes:")
+    }
+
     async fn access(&self, held: &Held, share: Share, random: &mut Random) {
         // Occasionally hold the lock for long enough that faults hit a holder.
         let longest = if random.one_in(6) { self.config.ttl / 2 } else { self.pace / 2 };

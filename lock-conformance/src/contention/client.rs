@@ -90,6 +90,7 @@ impl Client {
         };
         match acquired {
             Ok(guard) => guard,
+            Err(error) if error.kind() == ErrorKind::Denied && self.witness.expects_denials() => None,
             Err(error) => {
                 let expected = [ErrorKind::Contended, ErrorKind::Unavailable, ErrorKind::TimedOut];
                 assert!(expected.contains(&error.kind()), "{error:?}");

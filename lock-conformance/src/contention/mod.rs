@@ -58,6 +58,11 @@ pub trait Witness: Debug + Send + Sync {
     /// Notes that the holder of this guard has at most `share` from now on.
     fn note_share(&self, _guard: &Validity, _share: Share) {}
 
+    /// Returns true if the run's faults can make the store refuse access for longer than a client waits.
+    fn expects_denials(&self) -> bool {
+        false
+    }
+
     /// Accesses the protected resource.
     async fn access(&self, held: &Held, share: Share, random: &mut Random);
 }
