@@ -70,6 +70,8 @@ struct Extras {
     before_release: OnceLock<BeforeRelease>,
     /// The token that the store showed for a detached lease.
     shown_token: OnceLock<FencingToken>,
+    /// Its claims in the two stores of a move, which are settled with it.
+    parts: Mutex<Vec<WeakClaim>>,
 }
 
 /// A call that precedes each attempt to release a claim.
@@ -104,7 +106,14 @@ impl Claim {
 
     /// The same holder's claim at one of two stores that must both grant it.
     pub(crate) fn for_part(&self) -> Claim {
-        self.value().into_iter().fold(self.for_other_store(true), Claim::with_value)
+        let mut part = self.for_other_store(true);
+        if let Some(value) = self.value() {
+            part = part.with_value(value);
+        }
+        let mut parts = locked(&self.0.extras().parts);
+        parts.retain(|earlier| !earlier.is_dropped());
+        parts.push(part.downgrade());
+        part
     }
 
     fn for_other_store(&self, may_queue: bool) -> Claim {
@@ -403,6 +412,12 @@ impl Claim {
     /// it, or receives late, is an orphan.
     pub(crate) fn settle(&self) {
         self.0.settled.store(true, Ordering::Release);
+        let Some(extras) = self.0.extras.get() else { return };
+        // Taken out, because dropping a part may run its store's code.
+        let parts = std::mem::take(&mut *locked(&extras.parts));
+        for part in parts.iter().filter_map(WeakClaim::upgrade) {
+            part.settle();
+        }
     }
 
     pub(crate) fn is_settled(&self) -> bool {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use lock_core::internal::moving_store;
 use lock_core::testing::{Call, Disturbance, Faulty};
-use lock_core::{BreakMode, Holder, Locks, MemoryStore};
+use lock_core::{BreakMode, Clock, Holder, Locks, MemoryStore};
 use tokio::time::{sleep, timeout};
 
 use super::TTL;
@@ -159,4 +159,19 @@ async fn loss_in_the_old_store_during_a_slow_grant_fails_the_attempt() {
     assert!(attempt.await.unwrap().unwrap_err().is_retryable());
     sleep(SECOND / 10).await;
     assert_eq!(new.alone.inspect("job").await.unwrap(), []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn late_grant_on_a_session_is_removed_although_the_claim_lives_on() {
+    let old = Side::new(MemoryStore::with_sessions(Clock::system()));
+    let new = Side::new(MemoryStore::new());
+    let both = connect(&old, &new);
+    // Keeps the session alive.
+    let _other = both.lock("other").acquire().await.unwrap();
+    old.server.script(Call::Request, [Disturbance::ApplyTwice(SECOND)]);
+    let guard = both.lock("job").acquire().await.unwrap();
+    let _view = guard.validity();
+    guard.release().await.unwrap();
+    sleep(3 * TTL).await;
+    assert_eq!(old.alone.inspect("job").await.unwrap(), []);
 }
