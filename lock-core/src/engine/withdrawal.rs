@@ -104,6 +104,8 @@ impl Withdrawal {
         self.note_released();
         match outcome {
             ReleaseOutcome::Held => Ok(outcome),
+            // The lease may have expired before any attempt arrived, and the hold is then missing.
+            ReleaseOutcome::NotHeld if has_hold && clock.now() >= valid_until => Err(failure),
             // An earlier attempt may be the reason why nothing is held, but so may a break.
             ReleaseOutcome::NotHeld if may_be_applied && has_hold => Ok(ReleaseOutcome::Held),
             ReleaseOutcome::NotHeld if may_be_applied => Err(freed_unverified(failure)),

@@ -88,3 +88,14 @@ async fn task_ends_after_a_slow_release_that_outlives_the_last_handle() {
     sleep(SECOND).await;
     assert_eq!(tokio::runtime::Handle::current().metrics().num_alive_tasks(), 0);
 }
+
+#[tokio::test(start_paused = true)]
+async fn release_that_arrives_after_the_expiry_does_not_confirm_a_hold() {
+    let store = Watched::new(MemoryStore::new());
+    let locks = store.locks();
+    let guard = locks.lock("a").ttl(3 * SECOND).hold_at_least(60 * SECOND).acquire().await.unwrap();
+    store.script(Call::Release, [Disturbance::ApplyLate(600 * SECOND), Disturbance::Delay(4 * SECOND)]);
+    let released = guard.release().await;
+    assert_eq!(locks.inspect("a").await.unwrap(), []);
+    assert_eq!(released.unwrap_err().kind(), ErrorKind::Unavailable);
+}
