@@ -110,7 +110,7 @@ impl Ledger {
         };
         self.check_attempt_limit(&attempt);
         if !is_manual {
-            self.check_pause_and_edit(&attempt);
+            self.check_pause_and_edit(&attempt, record);
         }
         self.attempts.push(attempt);
         self.attempts.len() - 1
@@ -138,10 +138,12 @@ impl Ledger {
         }
     }
 
-    fn check_pause_and_edit(&self, attempt: &Attempt) {
+    fn check_pause_and_edit(&self, attempt: &Attempt, record: &RunRecord) {
         let clock_error = self.settings.clock_error;
+        // A run may be recorded a little before its planned time. From then on it is in progress, and ignores a pause.
+        let decided_at = attempt.planned.min(record.started());
         if let Some(pause) = self.pause
-            && pause.confirmed_at.is_some_and(|confirmed_at| confirmed_at + clock_error < attempt.planned)
+            && pause.confirmed_at.is_some_and(|confirmed_at| confirmed_at + clock_error < decided_at)
         {
             assert!(!pause.covers(attempt.planned), "a planned time ran during a pause");
         }
