@@ -141,6 +141,19 @@ async fn handover_writes_only_the_holders_record() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn waiter_notices_a_release_that_shared_a_write_with_its_request() {
+    let memory = Memory::new(true);
+    let store = memory.open().await.unwrap();
+    let (holder, _) = fill(&store, &name("job"), 0).await;
+    let waiter = Claim::queueing(name("job"), LONG);
+    let (held, released) = tokio::join!(refusal(&store, &waiter), store.release(&holder, Duration::ZERO));
+    released.unwrap();
+    let hint = tokio::time::timeout(Duration::from_secs(1), store.wait(&waiter, &held)).await;
+    hint.expect("the waiter is watching a free name").unwrap();
+    grant(&store, &waiter).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn tickets_in_the_holders_record_are_kept_until_the_next_grant() {
     let (memory, job) = (Memory::new(true), name("job"));
     let (holder, _) = fill(&memory.open().await.unwrap(), &job, 0).await;

@@ -13,6 +13,7 @@ impl<B: Backend> Transaction<'_, B> {
         let now = self.link.clock.now();
         let snapshot = &base.snapshot;
         self.observe(&snapshot.record, now);
+        self.base_version.clone_from(&snapshot.version);
         // A cached record leads only to a write, whose success proves that it was still current.
         let as_of = if base.is_cached { now } else { snapshot.sent };
         let mut draft = snapshot.draft(self.link.config, &self.memory.first_seen, self.queue.as_deref(), as_of, now);

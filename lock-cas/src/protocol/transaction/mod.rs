@@ -48,6 +48,8 @@ pub(super) struct Transaction<'a, B: Backend> {
     started: Moment,
     /// The queue record that was read together with the holders' record.
     queue: Option<Arc<Snapshot<B::Version>>>,
+    /// The version to which the steps were last applied.
+    base_version: Option<B::Version>,
     conflicts: u32,
     deferral: Option<Deferral>,
     /// See the fields of [`Draft`](super::draft::Draft) with these names.
@@ -104,6 +106,7 @@ impl<'a, B: Backend> Transaction<'a, B> {
             memory,
             steps: Vec::new(),
             queue: None,
+            base_version: None,
             conflicts: 0,
             yield_for: None,
             may_be_applied: false,
@@ -216,8 +219,10 @@ impl<'a, B: Backend> Transaction<'a, B> {
         }
         self.observe(&snapshot.record, now);
         let quiet_for = self.memory.quiet_for(now);
+        // A step has not seen what later steps of the same write did. A release among them must end its caller's watch.
+        let version = if self.steps.len() > 1 { self.base_version.clone() } else { snapshot.version.clone() };
         if self.link.part == Part::Queue {
-            let versions = Versions { holders: None, queue: snapshot.version.clone() };
+            let versions = Versions { holders: None, queue: version };
             slot.note_queue(Arc::new(snapshot));
             return Seen { versions, quiet_for };
         }
@@ -227,7 +232,7 @@ impl<'a, B: Backend> Transaction<'a, B> {
         let turns = draft.queue.turns(&draft.record);
         slot.set_turns(turns.iter().map(|ticket| ticket.holder).collect());
         let queue_version = self.queue.as_ref().and_then(|queue| queue.version.clone());
-        let versions = Versions { holders: snapshot.version.clone(), queue: queue_version };
+        let versions = Versions { holders: version, queue: queue_version };
         self.memory.last = Some(snapshot);
         Seen { versions, quiet_for }
     }
