@@ -22,6 +22,8 @@ use crate::layout::term::Term;
 
 /// How long the fastest writer loses before it requests priority. Four of its round trips count towards this.
 const PATIENCE: Duration = Duration::from_secs(1);
+/// A writer that has lost for this many times its patience no longer waits for a quiet priority record.
+const OVERDUE_FACTOR: u32 = 3;
 /// A record is busy for this long after a write, by the server's clock. No request lasts longer.
 const BUSY_TIME: Duration = Duration::from_secs(3);
 /// How often a writer of a busy record reads the requests.
@@ -134,8 +136,10 @@ pub(super) struct Loss {
 /// When a writer retries after a loss.
 pub(super) enum Retry {
     After(Duration),
-    /// It has no priority, so it backs off like any other.
-    WithBackoff,
+    /// It has no priority, so it backs off like any other. The pause ends in time for its next chance to request it.
+    WithBackoff {
+        at_most: Duration,
+    },
 }
 
 impl<V: Clone> Priority<V> {
@@ -248,15 +252,21 @@ impl<V: Clone> Priority<V> {
         if let Some(time_left) = loss.validity_left {
             patience = patience.min(time_left / 8);
         }
-        if now.since(losing_since) < patience {
-            return Retry::WithBackoff;
+        let lost_for = now.since(losing_since);
+        if lost_for < patience {
+            return Retry::WithBackoff { at_most: patience - lost_for };
         }
         // The next read may show that the lock is taken, and then nobody should have waited for this writer.
         if is_first_loss && loss.may_be_needless {
             return Retry::After(Duration::ZERO);
         }
         let has_priority = self.request(channel, loss, losing_since, patience).await;
-        if has_priority { Retry::After(Duration::ZERO) } else { Retry::WithBackoff }
+        if has_priority {
+            return Retry::After(Duration::ZERO);
+        }
+        // If even an overdue request fails, the writer is one of a crowd, which must keep backing off.
+        let is_overdue = lost_for >= patience * OVERDUE_FACTOR;
+        Retry::WithBackoff { at_most: if is_overdue { Duration::MAX } else { patience } }
     }
 
     /// Adds a request unless another was added within `patience`, and returns true if it did.
@@ -274,7 +284,7 @@ impl<V: Clone> Priority<V> {
             let Some(seen) = &self.seen else { return false };
             let now = channel.clock.now();
             // Without this exception, the requests of slower writers could keep this one out for ever.
-            let is_overdue = now.since(losing_since) >= patience * 3;
+            let is_overdue = now.since(losing_since) >= patience * OVERDUE_FACTOR;
             if now.since(seen.unchanged_since) < patience && !is_overdue {
                 return false;
             }

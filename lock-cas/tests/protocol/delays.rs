@@ -4,7 +4,8 @@
 use std::time::Duration;
 
 use lock_cas::{CasConfig, CasStore};
-use lock_core::{Clock, Locks, Space};
+use lock_conformance::steps::{grant, name};
+use lock_core::{Claim, Clock, Locks, RunStore, Space};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
@@ -60,17 +61,16 @@ async fn release_that_frees_the_name_does_not_wait_for_priority() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn waiter_leaves_without_waiting_for_priority() {
+async fn holder_records_its_run_without_waiting_for_priority() {
     let memory = used_server().await;
-    let holder = locks(&memory).await;
-    let _guard = holder.lock("job").acquire().await.unwrap();
-    let waiter = tokio::spawn(locks(&memory).await.lock("job").acquire());
-    sleep(Duration::from_secs(1)).await;
-    request_priority(&memory, "lh-queue.job", 1);
-    assert_eq!(holder.waiters_in(Space::Locks, "job").await.unwrap().len(), 1);
-    waiter.abort();
-    sleep(NEAR * 10).await;
-    assert_eq!(holder.waiters_in(Space::Locks, "job").await.unwrap().len(), 0);
+    let store = CasStore::open(memory.at_distance(NEAR), CasConfig::new("test"), &Clock::system()).await.unwrap();
+    // The grant reads the request, and waits for only a part of it.
+    request_priority(&memory, "job", 1);
+    let holder = Claim::new(name("job"), Duration::from_secs(2));
+    grant(&store, &holder).await;
+    let started = Instant::now();
+    assert!(store.replace_runs(&name("job"), Some(&holder), None, Some("runs")).await.unwrap());
+    assert!(started.elapsed() < NEAR * 4, "the write took {:?}", started.elapsed());
 }
 
 #[tokio::test(start_paused = true)]

@@ -81,6 +81,13 @@ async fn wait_briefly(locks: Locks) {
     locks.lock("job").wait(Duration::from_millis(300)).acquire().await.unwrap_err();
 }
 
+/// Two waiters overlap, so that one joins the queue while the other leaves it.
+async fn wait_very_briefly(locks: Locks) {
+    let wait = |millis| locks.lock("job").wait(Duration::from_millis(millis)).acquire();
+    let (shorter, longer) = tokio::join!(wait(30), wait(50));
+    assert!(shorter.is_err() && longer.is_err());
+}
+
 #[tokio::test(start_paused = true)]
 async fn short_waits_leave_the_holders_record_alone() {
     let memory = Memory::new(true);
@@ -188,6 +195,24 @@ async fn distant_waiter_is_not_overtaken_once_it_waits() {
     let _guard = far.lock("job").on_wait(on_wait).wait(LONG).acquire().await.unwrap();
     let served_before = crowd.rounds() - refused_at.load(Ordering::Relaxed);
     assert!(served_before <= 8, "{served_before} were served first");
+}
+
+#[tokio::test(start_paused = true)]
+async fn distant_waiter_joins_a_busy_queue_within_seconds() {
+    for distance in [60, 200].map(Duration::from_millis) {
+        for _ in 0..2 {
+            let memory = Memory::new(true);
+            let near = store(&memory, Duration::ZERO).await;
+            let far = store(&memory, distance).await;
+            grant(&near, &claim()).await;
+            let _crowd = Crowd::start(&memory, 2, wait_very_briefly).await;
+            let far = Locks::new(far);
+            let _waiter = tokio::spawn(far.rw_lock("job").read());
+            sleep(Duration::from_secs(2) + distance * 10).await;
+            let waiters = near.waiters(&name("job"), Space::Locks).await.unwrap();
+            assert!(waiters.iter().any(|by| by.share == Share::Read), "no ticket from {distance:?} away");
+        }
+    }
 }
 
 #[tokio::test(start_paused = true)]

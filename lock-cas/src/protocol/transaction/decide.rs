@@ -5,7 +5,7 @@ use crate::backend::Backend;
 use crate::layout::record::{Record, random_id};
 use crate::protocol::backoff::Urgency;
 use crate::protocol::draft::Draft;
-use crate::protocol::slot::{Access, Part};
+use crate::protocol::slot::Access;
 
 impl<B: Backend> Transaction<'_, B> {
     /// Applies the steps to the base.
@@ -36,7 +36,7 @@ impl<B: Backend> Transaction<'_, B> {
         }
 
         let priority = &mut self.memory.priority;
-        if !priority.is_held(now) && !unblocks_waiters(self.link.part, &before, &draft) {
+        if !priority.is_held(now) && !concludes_work(&before, &draft) {
             // A transaction defers only once, so that later requests cannot starve it.
             if self.deferral.is_none() {
                 let cached_age = if base.is_cached { Some(now.since(snapshot.sent)) } else { None };
@@ -79,13 +79,12 @@ impl<B: Backend> Transaction<'_, B> {
     }
 }
 
-/// Returns true if the write frees the name, removes a ticket or answers a call.
+/// Returns true if the write frees the name, or is a holder's record of its run.
 ///
-/// Such a write does not wait for a writer with priority, because the name could be idle meanwhile. It cannot starve
-/// that writer either: each follows a grant, a new ticket or a call, and those do wait.
-fn unblocks_waiters(part: Part, before: &Record, draft: &Draft<'_>) -> bool {
-    match part {
-        Part::Holders => before.holders().next().is_some() && draft.holders().next().is_none(),
-        Part::Queue => draft.is_urgent,
-    }
+/// Such a write does not wait for a writer with priority, because the name would be idle meanwhile. It cannot starve
+/// that writer either: a lease has only a few of them, and the next grant does wait.
+fn concludes_work(before: &Record, draft: &Draft<'_>) -> bool {
+    let frees_name = before.holders().next().is_some() && draft.holders().next().is_none();
+    let records_run = draft.is_urgent && draft.record.runs != before.runs;
+    frees_name || records_run
 }

@@ -105,25 +105,25 @@ impl<B: Backend> Transaction<'_, B> {
             served_requests: before.record.served_requests.clone(),
         };
         let retry = self.memory.priority.after_loss(&self.link.priority_channel(), &loss).await;
-        if let Retry::After(pause) = retry {
-            tokio::time::sleep(pause).await;
-            return;
-        }
+        let longest_pause = match retry {
+            Retry::After(pause) => return tokio::time::sleep(pause).await,
+            Retry::WithBackoff { at_most } => at_most,
+        };
 
         let cycle = lost_at.since(before.sent);
-        let pause = write.urgency.pause(&mut self.memory.backoff, cycle, earlier_conflicts);
+        let pause = write.urgency.pause(&mut self.memory.backoff, cycle, earlier_conflicts).min(longest_pause);
         if matches!(write.urgency, Urgency::Renewal(_)) {
             // Another renewal does not end the pause, or many holders would not back off at all.
             self.pause(pause, |access| access == Access::Holder).await;
             return;
         }
-        // A longer pause would use up the caller's time limit, so a waiter takes it between two requests.
+        // A longer pause would use up the caller's time limit, so a waiter takes the rest between two requests.
         let mut limit = self.yield_after();
         if let Some(time_left) = write.validity_left {
             limit = limit.min(time_left / 4);
         }
         if is_ordinary && lost_at.since(self.started) + pause > limit {
-            self.yield_for = Some(pause);
+            self.yield_for = Some(pause.saturating_sub(limit));
         }
         self.pause(pause.min(limit), Access::is_for_holder).await;
     }
