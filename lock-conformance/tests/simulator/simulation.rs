@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use lock_conformance::Random;
+use lock_core::kit::locked;
 use lock_core::{HeldBy, Share, Space};
 use tokio::runtime::{Builder, Handle};
 use tokio::task::JoinSet;
@@ -57,7 +58,7 @@ pub(crate) fn simulate(seed: u64) -> Outcome {
     let scenario = Arc::new(scenario);
     let runtime = Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
     let timeline = runtime.block_on(async {
-        // The product detects a paused clock by its distance from the real one, so the two must never meet.
+        // Far ahead of the real clock, so that a deadline that is taken from that one by mistake has always passed.
         sleep(Duration::from_secs(86_400)).await;
         Arc::new(Timeline::starting_now())
     });
@@ -104,6 +105,11 @@ async fn run(world: &Arc<World>, workloads: &[&'static Workload], random: &mut R
     }
     tasks.join_all().await;
     world.timeline.sleep_until(world.scenario.settled_at()).await;
+    let last_drop = *locked(&world.last_drop_after_close);
+    if let Some(dropped) = last_drop {
+        // In a move, each store may need a read and a write.
+        world.timeline.sleep_until(dropped + 4 * world.scenario.slowest_round_trip()).await;
+    }
 
     // They connect first, so that no time passes between the closing and the inspection.
     let mut inspectors = Vec::new();

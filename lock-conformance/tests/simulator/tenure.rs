@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use lock_conformance::contention::Observation;
 use lock_conformance::history::ObservedLease;
+use lock_core::kit::locked;
 use lock_core::{ErrorKind, FencingToken, Result, Share, Validity};
 use tokio::time::timeout;
 
@@ -129,6 +130,9 @@ impl Drop for Tenure {
             // Nothing is released, so the next grant must wait for the expiry.
             self.world.timeline.reach(RarePath::CrashedWhileHolding);
             return;
+        }
+        if self.process.phase() == Phase::Closing {
+            *locked(&self.world.last_drop_after_close) = Some(self.world.now());
         }
         self.process.note(format!("releases {name}"));
         self.world.safety().note_drop(self.observation.holder, self.world.now());

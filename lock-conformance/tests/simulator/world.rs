@@ -24,6 +24,8 @@ pub(crate) struct World {
     evictions: Mutex<Evictions>,
     /// When the last fault of a server stops having an effect.
     troubled_until: Mutex<Option<Duration>>,
+    /// When a guard was last dropped after its handle had begun to close. Nothing waits for such a release.
+    pub(crate) last_drop_after_close: Mutex<Option<Duration>>,
 }
 
 impl World {
@@ -40,6 +42,7 @@ impl World {
             progress: Mutex::new(Progress::new(scenario.clone(), timeline.clone())),
             evictions: Mutex::default(),
             troubled_until: Mutex::default(),
+            last_drop_after_close: Mutex::default(),
             scenario,
             timeline,
         }
