@@ -10,7 +10,7 @@ use lock_core::{Error, ErrorKind, LockGuard, LockName, LockStore, Locks, Result,
 
 use crate::process::{Phase, Process};
 use crate::rules::Wait;
-use crate::scenario::{IncidentKind, Scenario};
+use crate::scenario::{IncidentKind, Scenario, StoreKind};
 use crate::stores::{Deployment, Side};
 use crate::tenure::Tenure;
 use crate::timeline::RarePath;
@@ -132,15 +132,14 @@ impl App {
     async fn check_error(&self, waiting: &Waiting<'_>, patience: Patience, error: &Error) {
         let world = &self.world;
         let start = waiting.wait.start;
+        let waited = world.now() - start;
+        // A fast clock ends a wait early.
+        let is_due = matches!(patience, Patience::Limit(limit) if waited + 3 * world.max_drift() >= limit);
         match error.kind() {
             ErrorKind::Closed if !self.is_running() => world.timeline.reach(RarePath::ClosedWhileWaiting),
             ErrorKind::Contended if !error.is_retryable() => self.check_eviction(waiting).await,
-            ErrorKind::Contended => {
-                let waited = world.now() - start;
-                // A fast clock ends a wait early.
-                let is_due = matches!(patience, Patience::Limit(limit) if waited + 3 * world.max_drift() >= limit);
-                assert!(is_due, "a wait with {patience:?} ended after {waited:?}: {error}");
-            }
+            ErrorKind::Contended => assert!(is_due, "a wait with {patience:?} ended after {waited:?}: {error}"),
+            ErrorKind::Unavailable | ErrorKind::TimedOut if is_due && self.may_outlive_session(waited) => {}
             ErrorKind::Unavailable if self.may_be_learning_seats(patience) => {}
             ErrorKind::Unavailable | ErrorKind::TimedOut => {
                 assert!(start < world.scenario.settled_at(), "an acquire failed without any fault: {error}");
@@ -154,6 +153,14 @@ impl App {
     fn may_be_learning_seats(&self, patience: Patience) -> bool {
         let is_short = matches!(patience, Patience::Limit(limit) if limit < 10 * self.round_trip);
         is_short && self.world.scenario.has_incident(IncidentKind::DataLoss)
+    }
+
+    /// An idle session may expire just as its waiter is granted. The waiter asks again, unless its wait limit has passed.
+    /// Returns true if a wait of this length can have outlasted its session, which had half of its TTL at the start.
+    fn may_outlive_session(&self, waited: Duration) -> bool {
+        let world = &self.world;
+        let is_idle = world.sides().iter().any(|&side| world.servers(side).kind == StoreKind::IdleSessions);
+        is_idle && waited >= world.scenario.ttl / 2
     }
 
     async fn check_eviction(&self, waiting: &Waiting<'_>) {
