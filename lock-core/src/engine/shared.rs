@@ -323,10 +323,7 @@ impl Engine {
     ) -> WithdrawalState {
         self.withdrawing.fetch_add(1, Ordering::AcqRel);
         let mut state = WithdrawalState::new(claim, request, now);
-        // A call of a retired claim may still be applied, and its caller-supplied holder cannot be replaced.
-        if state.claim.reuses_holder() && state.claim.is_retired() {
-            state.quiet_at = Some(now.after(state.claim.ttl()));
-        }
+        state.delay_holder_if_retired(now);
         state
     }
 

@@ -174,10 +174,7 @@ impl Withdrawal {
             self.state.claim.set_in_doubt();
         }
         // The request may have retired the claim after this withdrawal began.
-        let claim = &self.state.claim;
-        if claim.reuses_holder() && claim.is_retired() {
-            self.state.quiet_at = Some(self.engine.clock.now().after(claim.ttl()));
-        }
+        self.state.delay_holder_if_retired(self.engine.clock.now());
     }
 
     /// End of the retries: a lease of any earlier request has expired one TTL later.

@@ -41,6 +41,14 @@ impl WithdrawalState {
         WithdrawalState { claim, calls, began, settled: false, releasing: None, quiet_at: None, first_attempt: None }
     }
 
+    /// Delays the holder's next claim by one TTL if this one is retired. A call of a retired claim may still be applied,
+    /// and a caller-supplied holder cannot be replaced.
+    pub(super) fn delay_holder_if_retired(&mut self, now: Moment) {
+        if self.claim.reuses_holder() && self.claim.is_retired() {
+            self.quiet_at = Some(now.after(self.claim.ttl()));
+        }
+    }
+
     pub(super) fn name(&self) -> &LockName {
         self.claim.name()
     }
