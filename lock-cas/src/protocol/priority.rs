@@ -264,7 +264,7 @@ impl<V: Clone> Priority<V> {
         if has_priority {
             return Retry::After(Duration::ZERO);
         }
-        // If even an overdue request fails, the writer is one of a crowd, which must keep backing off.
+        // An overdue writer that still gets no priority is competing with many others, so it takes the full backoff.
         let is_overdue = lost_for >= patience * OVERDUE_FACTOR;
         Retry::WithBackoff { at_most: if is_overdue { Duration::MAX } else { patience } }
     }

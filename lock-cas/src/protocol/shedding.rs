@@ -70,7 +70,7 @@ impl Shedding {
         if departures.count < MIN_DEPARTURES || arrival.at >= ends {
             return None;
         }
-        // They came as far as they did because others before them gave up too, so a queue must be much shorter.
+        // Those waiters advanced partly because others gave up, so only a queue of half that length is short enough.
         if arrival.ahead == 0 || arrival.ahead < departures.fewest_ahead / 2 {
             return None;
         }

@@ -219,7 +219,7 @@ impl<'a, B: Backend> Transaction<'a, B> {
         }
         self.observe(&snapshot.record, now);
         let quiet_for = self.memory.quiet_for(now);
-        // A step has not seen what later steps of the same write did. A release among them must end its caller's watch.
+        // A later step of the same write may have released the lock. Watching the earlier version wakes the waiter at once.
         let version = if self.steps.len() > 1 { self.base_version.clone() } else { snapshot.version.clone() };
         if self.link.part == Part::Queue {
             let versions = Versions { holders: None, queue: version };

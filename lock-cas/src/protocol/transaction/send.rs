@@ -106,7 +106,10 @@ impl<B: Backend> Transaction<'_, B> {
         };
         let retry = self.memory.priority.after_loss(&self.link.priority_channel(), &loss).await;
         let longest_pause = match retry {
-            Retry::After(pause) => return tokio::time::sleep(pause).await,
+            Retry::After(pause) => {
+                tokio::time::sleep(pause).await;
+                return;
+            }
             Retry::WithBackoff { at_most } => at_most,
         };
 

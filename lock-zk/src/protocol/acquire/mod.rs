@@ -55,8 +55,8 @@ async fn try_request(cx: &Arc<Context>, claim: &Claim) -> CallResult<Attempt> {
     let sent = cx.clock.now();
     let mut attempt = resume_or_enter(cx, claim, sent).await?;
     let mut read_at = sent;
-    // That renewal extends the lease without having checked its node, which may have been broken since the queue was
-    // read. Later renewals check it.
+    // A concurrent renewal extends the lease without checking its node, which may have been broken since the queue was
+    // read. `Sessions::request` cannot detect that here, because this store lists its claims after the heartbeat.
     while matches!(attempt, Attempt::Granted(_)) && state.was_listed_since(read_at) {
         let token = state.granted_token();
         read_at = cx.clock.now();
