@@ -4,7 +4,7 @@ use std::error::Error as StdError;
 
 use hyper::body::Bytes;
 use hyper::{Response, StatusCode};
-use lock_core::internal::SERVER_FULL;
+use lock_core::internal::{SERVER_FULL, with_unknown_effect};
 use lock_core::kit::certificate_refusal;
 use lock_core::{Effect, Error, ErrorKind};
 
@@ -124,10 +124,7 @@ pub(crate) fn is_rejection(error: &Error) -> bool {
 
 /// Marks an error as having an unknown effect if an earlier step or attempt may have been applied.
 pub(crate) fn with_effect(error: Error, is_unknown: bool) -> Error {
-    match is_unknown && !error.may_have_taken_effect() {
-        true => Error::new(error.kind(), Effect::Unknown, error.to_string()),
-        false => error,
-    }
+    if is_unknown && !error.may_have_taken_effect() { with_unknown_effect(error) } else { error }
 }
 
 /// The error for a read from which Consul left keys out.

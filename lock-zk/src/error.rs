@@ -107,7 +107,7 @@ pub(crate) fn session_ended() -> CallError {
 
 /// Marks the effect as unknown, for a failure after a node may have been created.
 pub(crate) fn with_unknown_effect(failed: CallError) -> CallError {
-    let error = Error::new(failed.error.kind(), Effect::Unknown, failed.error.to_string());
+    let error = lock_core::internal::with_unknown_effect(failed.error);
     CallError { error, ..failed }
 }
 

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
-use lock_core::internal::Backoff;
+use lock_core::internal::{Backoff, with_unknown_effect};
 use lock_core::kit::locked;
 use lock_core::{Effect, Error, ErrorKind, Result};
 use tokio::sync::Notify;
@@ -265,5 +265,5 @@ pub(crate) fn in_doubt(error: Error) -> Error {
     if error.may_have_taken_effect() {
         return error;
     }
-    Error::new(error.kind(), Effect::Unknown, error.to_string()).with_source(error)
+    with_unknown_effect(error)
 }

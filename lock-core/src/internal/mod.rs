@@ -10,6 +10,7 @@ mod retry_report;
 mod server_full;
 mod simulated_time;
 mod unknown_answer;
+mod unknown_effect;
 
 /// Joining and sorting with little generated code, for calls that are not on the path of an uncontended lock.
 pub mod erased {
@@ -27,6 +28,7 @@ pub use self::retry_report::{RETRY_TARGET, report_retry};
 pub use self::server_full::{SERVER_FULL, is_server_full};
 pub use self::simulated_time::{background_runtime, is_time_simulated};
 pub use self::unknown_answer::{UNKNOWN_ANSWER, is_interruption, opening_error};
+pub use self::unknown_effect::with_unknown_effect;
 use crate::contract::Claim;
 pub use crate::contract::listing::listing_step;
 pub use crate::jobs::keep_previous_mark;

@@ -11,8 +11,9 @@ use futures_util::future::{join, join_all};
 
 use super::single_flight::SingleFlight;
 use crate::contract::{Attempt, Claim, Renewal, RenewalBatch, RenewalOutcome, Session};
+use crate::internal::with_unknown_effect;
 use crate::sync::locked;
-use crate::types::{Clock, Effect, Error, LossReason, Moment, Result};
+use crate::types::{Clock, LossReason, Moment, Result};
 
 /// A store's side of a session: its id, its connection, and the core's [`Session`].
 pub trait SessionHandle: Send + Sync + 'static {
@@ -183,7 +184,7 @@ impl<B: SessionBackend> Sessions<B> {
             let sent = clock.now();
             let lease = match request().await {
                 Ok(Attempt::Granted(lease)) => lease,
-                Err(error) if was_granted => return Err(Error::new(error.kind(), Effect::Unknown, error.to_string())),
+                Err(error) if was_granted => return Err(with_unknown_effect(error)),
                 other => return other,
             };
             let token = lease.token.as_ref().map(|token| token.number());

@@ -6,7 +6,8 @@ use futures_util::future::select;
 use super::Moving;
 use super::sides::{Side, Sides, try_both};
 use crate::contract::{Claim, Publisher, has_news};
-use crate::types::{Effect, Error, ErrorKind, HeldBy, LockName, Result, Space};
+use crate::internal::with_unknown_effect;
+use crate::types::{Error, ErrorKind, HeldBy, LockName, Result, Space};
 
 impl Moving {
     fn publishers(&self) -> Result<Sides<&dyn Publisher>> {
@@ -29,7 +30,7 @@ impl Publisher for Moving {
         let is_held = match try_both(publishers.old.publish(&old, value), publishers.new.publish(&new, value)).await {
             Ok(is_held) => is_held,
             // The other store may have taken the value.
-            Err(error) => return Err(Error::new(error.kind(), Effect::Unknown, error.to_string())),
+            Err(error) => return Err(with_unknown_effect(error)),
         };
         if is_held.old != is_held.new {
             // The guard must release the part that is left.

@@ -9,7 +9,8 @@ use super::Moving;
 use super::parts::{InFlight, Part};
 use super::sides::{Side, Sides};
 use crate::contract::{Claim, ReleaseOutcome};
-use crate::types::{Effect, Error, Result};
+use crate::internal::with_unknown_effect;
+use crate::types::Result;
 
 /// How long the release in the old store waits for the one in the new store.
 const RELEASE_HEAD_START: Duration = Duration::from_millis(250);
@@ -31,8 +32,8 @@ impl Moving {
         let _ = tokio::time::timeout(RELEASE_HEAD_START, new_release.as_mut()).await;
         let (old_result, ()) = join(self.release_part(claim, Side::Old, linger), new_release.as_mut()).await;
         let new_result = new_release.take_output().expect("BUG: the release has ended");
-        let is_held_in_old = old_result.map_err(partly_applied)? == ReleaseOutcome::Held;
-        let is_held_in_new = new_result.map_err(partly_applied)? == ReleaseOutcome::Held;
+        let is_held_in_old = old_result.map_err(with_unknown_effect)? == ReleaseOutcome::Held;
+        let is_held_in_new = new_result.map_err(with_unknown_effect)? == ReleaseOutcome::Held;
 
         if !old.claim.is_in_doubt() && !new.claim.is_in_doubt() {
             claim.clear_doubt();
@@ -84,7 +85,7 @@ impl Moving {
         // Read before the release, in which the store may clear the doubt.
         let was_in_doubt = part.claim.is_in_doubt();
         let mut in_flight = InFlight::release(claim, &part.claim);
-        self.stores[side].release(&part.claim, Duration::ZERO).await.map_err(partly_applied)?;
+        self.stores[side].release(&part.claim, Duration::ZERO).await.map_err(with_unknown_effect)?;
         in_flight.disarm();
         drop(in_flight);
         if was_in_doubt || part.claim.is_retired() {
@@ -104,9 +105,4 @@ impl Moving {
         parts.end_session();
         Ok(())
     }
-}
-
-/// The error of one store, in a call that may have changed the other.
-fn partly_applied(error: Error) -> Error {
-    Error::new(error.kind(), Effect::Unknown, error.to_string()).with_source(error)
 }
