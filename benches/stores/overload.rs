@@ -33,7 +33,7 @@ pub(crate) fn run(field: &mut Field) -> Vec<Outcome> {
     let duration = if field.schedule.is_trial { TRIAL_TURN } else { TURN };
     let mut number = 0;
     field.schedule.take_turns(TURNS, &mut entrants, |contender| {
-        // A name counts as overloaded for some time, so each turn has new ones.
+        // Each turn has new names, so that it meets no withdrawals of the last one.
         number += 1;
         let patient = rates(contender, PATIENT, duration, &format!("patient-{number}"))?;
         let excess = rates(contender, EXCESS, duration, &format!("excess-{number}"))?;
@@ -43,6 +43,8 @@ pub(crate) fn run(field: &mut Field) -> Vec<Outcome> {
             ("offered", excess.calls),
             ("kept", excess.grants / patient.grants),
             ("pause_ms", excess.longest_pause * 1e3),
+            ("fewest_turns", excess.fewest_turns),
+            ("most_turns", excess.most_turns),
         ]))
     })
 }
@@ -53,15 +55,22 @@ struct Rates {
     calls: f64,
     /// The longest time without a grant, in seconds.
     longest_pause: f64,
+    /// The grants of one caller, including the lead-in.
+    fewest_turns: f64,
+    most_turns: f64,
 }
 
 fn rates(contender: &mut Contender, callers: Callers, duration: Duration, name: &str) -> Result<Rates, Reason> {
     let [lead_in, seconds, work, limit] = [LEAD_IN, duration, WORK, callers.wait_limit].map(|time| time.as_secs_f64());
     contender.tell(&format!("crowd {} {lead_in} {seconds} {work} {limit} {name}", callers.count))?;
     match *contender.answer("crowded", LEAD_IN + duration)?.figures {
-        [seconds, grants, timeouts, longest_pause] => {
-            Ok(Rates { grants: grants / seconds, calls: (grants + timeouts) / seconds, longest_pause })
-        }
-        _ => Err("its reply does not have four numbers".into()),
+        [seconds, grants, timeouts, longest_pause, fewest_turns, most_turns] => Ok(Rates {
+            grants: grants / seconds,
+            calls: (grants + timeouts) / seconds,
+            longest_pause,
+            fewest_turns,
+            most_turns,
+        }),
+        _ => Err("its reply does not have six numbers".into()),
     }
 }

@@ -141,8 +141,12 @@ async fn crowd<L: Lock>(
     }
     let mut grant_times = Vec::new();
     let mut timeouts = 0;
+    let mut fewest = usize::MAX;
+    let mut most = 0;
     for ended in tasks.join_all().await {
         let (own_times, own_timeouts) = ended?;
+        fewest = fewest.min(own_times.len());
+        most = most.max(own_times.len());
         grant_times.extend(own_times);
         timeouts += own_timeouts;
     }
@@ -150,7 +154,7 @@ async fn crowd<L: Lock>(
     grant_times.extend([Duration::ZERO, end]);
     grant_times.sort();
     let pause = grant_times.windows(2).map(|pair| pair[1] - pair[0]).max().unwrap_or_default();
-    Ok(format!("crowded {} {grants} {timeouts} {}", duration.as_secs_f64(), pause.as_secs_f64()))
+    Ok(format!("crowded {} {grants} {timeouts} {} {fewest} {most}", duration.as_secs_f64(), pause.as_secs_f64()))
 }
 
 /// Seconds on the wall clock, which processes in every language share.

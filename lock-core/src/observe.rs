@@ -52,6 +52,12 @@ pub(crate) fn waiting(Observed { name, holder, .. }: Observed<'_>, by: &HeldBy) 
     tracing::debug!(%name, %holder, %by, "waiting");
 }
 
+pub(crate) fn nested_acquire(name: &LockName) {
+    const TEXT: &str = "waiting for a lock that this task already holds; locks are not reentrant, so pass the guard to \
+                        the inner code or release it first";
+    tracing::warn!(%name, "{TEXT}");
+}
+
 pub(crate) fn contended(Observed { name, holder, meter }: Observed<'_>) {
     tracing::debug!(%name, %holder, "contended");
     meter.count_contention();

@@ -176,3 +176,66 @@ fn scheduled_start_reports_that_it_cannot_record_its_run() {
     });
     assert!(log.contains("is_lasting=true"), "{log}");
 }
+
+fn nested_warnings(what: impl AsyncFnOnce(Locks)) -> usize {
+    let log = logged(Level::WARN, async { what(Locks::builder(MemoryStore::new()).wait(100 * SECOND).build()).await });
+    log.lines().filter(|line| line.contains("not reentrant") && line.contains("order/7")).count()
+}
+
+#[test]
+fn nested_acquire_warns_once_in_every_form() {
+    const NAME: &str = "order/7";
+    let nested = async |locks: Locks| drop(locks.lock(NAME).wait(SECOND).acquire().await.unwrap_err());
+    let counts = [
+        nested_warnings(async |locks| locks.lock(NAME).run_owned(|_| nested(locks)).await.unwrap()),
+        nested_warnings(async |locks| locks.lock(NAME).run_to_completion(move |_| nested(locks)).await.unwrap()),
+        nested_warnings(async |locks| locks.all(["a", NAME]).run_owned(|_| nested(locks)).await.unwrap()),
+        nested_warnings(async |locks| locks.election(NAME).lead("me", |_| nested(locks.clone())).await.unwrap()),
+        nested_warnings(async |locks| {
+            let _guard = locks.lock(NAME).acquire().await.unwrap();
+            locks.lock(NAME).acquire().await.unwrap_err();
+        }),
+        nested_warnings(async |locks| {
+            let semaphore = locks.semaphore(NAME, 1);
+            semaphore.run(async |_| semaphore.acquire().await.unwrap_err()).await.unwrap();
+        }),
+        nested_warnings(async |locks| {
+            let rw_lock = locks.rw_lock(NAME);
+            let read_behind_writer = async |_: &_| {
+                tokio::spawn(rw_lock.write());
+                tokio::time::sleep(SECOND).await;
+                rw_lock.clone().wait(SECOND).read().await.unwrap_err()
+            };
+            rw_lock.run_read(read_behind_writer).await.unwrap();
+        }),
+    ];
+    assert_eq!(counts, [1; 7]);
+}
+
+#[test]
+#[cfg(feature = "blocking")]
+fn nested_blocking_acquire_warns_once() {
+    let log = Log::default();
+    let writer = log.clone();
+    let subscriber = tracing_subscriber::fmt().with_writer(move || writer.clone()).finish();
+    let lock = Locks::new(MemoryStore::new()).blocking().lock("a").wait(SECOND / 10);
+    tracing::subscriber::with_default(subscriber, || lock.run(|_| lock.acquire().unwrap_err()).unwrap());
+    assert_eq!(String::from_utf8_lossy(&log.0.lock().unwrap()).matches("not reentrant").count(), 1);
+}
+
+#[test]
+fn callers_side_by_side_in_one_task_do_not_warn() {
+    let count = nested_warnings(async |locks| {
+        let lock = locks.lock("order/7");
+        let run = async || lock.run(async |_| tokio::time::sleep(45 * SECOND).await).await.unwrap();
+        tokio::join!(run(), run(), run());
+        let hold = async || {
+            let _guard = lock.acquire().await.unwrap();
+            tokio::time::sleep(20 * SECOND).await;
+        };
+        tokio::join!(hold(), hold(), hold());
+        let rw_lock = locks.rw_lock("order/7");
+        rw_lock.run_read(async |_| drop(rw_lock.read().await.unwrap())).await.unwrap();
+    });
+    assert_eq!(count, 0);
+}

@@ -106,6 +106,8 @@ def overload_table(rows: list[Row]) -> str:
         "200 callers, grants/s": ("rate", count),
         "Rate kept": ("kept", hundredths),
         "Longest pause, ms": ("pause_ms", count),
+        "Fewest turns": ("fewest_turns", count),
+        "Most turns": ("most_turns", count),
     }
     lines = ([row["store_title"], *(with_range(row, *column) for column in columns.values())] for row in rows)
     return table(["Store", *columns], lines) if rows else NOT_MEASURED

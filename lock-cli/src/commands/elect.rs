@@ -1,8 +1,8 @@
 //! `leasehold elect`: runs a command as the leader of an election.
 
 use std::process::ExitCode;
-use std::time::Duration;
 
+use leasehold::internal::Retry;
 use leasehold::{Error, ErrorKind, HolderInfo, Leader, LockName, Locks, Share};
 use tokio::time::Instant;
 
@@ -10,18 +10,12 @@ use super::acquire::{grace, with_hold_options};
 use super::held_command::{HeldCommand, Outcome};
 use super::lifecycle::Lifecycle;
 use super::obstacle;
-use super::outage::Failures;
+use super::outage;
 use crate::cli::{Elect, OnFailure, StoreArgs};
 use crate::failure::Failure;
 use crate::holding::Holding;
 use crate::wait_progress::WaitProgress;
 use crate::{output, store};
-
-/// Delay before retrying a failed campaign.
-const RETRY_DELAY: Duration = Duration::from_millis(500);
-
-/// Delay after a rejected login. It is longer, because servers log and count each rejection.
-const DENIED_RETRY_DELAY: Duration = Duration::from_secs(2);
 
 /// Runs the command each time this process is elected, until the command exits by itself.
 pub(crate) async fn run(mut args: Elect, store_args: &StoreArgs) -> Result<ExitCode, Failure> {
@@ -86,19 +80,18 @@ async fn campaign(
     value: &str,
     was_admitted: impl Fn() -> bool,
 ) -> Result<Leader, Error> {
-    let mut failures = Failures::default();
+    let mut retry = Retry::new(None);
     loop {
         let began = Instant::now();
         let error = match election.campaign(value).await {
             Ok(leader) => return Ok(leader),
             Err(error) => error,
         };
-        let delay = match error.kind() {
-            ErrorKind::Denied if was_admitted() => DENIED_RETRY_DELAY,
-            kind if error.is_retryable() && kind != ErrorKind::Contended => RETRY_DELAY,
-            _ => return Err(error),
-        };
-        failures.note(began, &error, None)?;
+        if error.kind() == ErrorKind::Contended {
+            return Err(error);
+        }
+        retry = retry.had_access(was_admitted());
+        let delay = outage::next_delay(&mut retry, began, &error)?;
         tokio::time::sleep(delay).await;
     }
 }

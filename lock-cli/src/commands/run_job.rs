@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 use std::time::{Duration, SystemTime};
 
-use leasehold::internal::{Denials, is_denial};
+use leasehold::internal::{Retry, is_denial};
 use leasehold::{Error, ErrorKind, Job, LockName, Locks, Profile, RunOutcome, RunRecord, Schedule, Share, Start};
 
 use super::acquire::with_run_options;
@@ -30,7 +30,8 @@ struct Runner<'a> {
     /// it from the queue.
     must_end: bool,
     /// The refusals of consecutive starts, each of which may end at its own wait limit.
-    denials: Denials,
+    /// Adds up the refusals of access over successive starts.
+    retry: Retry,
 }
 
 /// Runs the command for the period of this start, or with `--repeat` for each planned time.
@@ -82,7 +83,7 @@ pub(super) async fn run(mut args: Run, names: &[LockName], store_args: &StoreArg
         lifecycle,
         blocker,
         must_end: false,
-        denials: Denials::default(),
+        retry: Retry::for_holder(None).had_access(true),
     };
     let ended = runner.run(started).await;
     runner.lifecycle.close(&runner.locks, &names[0], args.options.ttl()).await;
@@ -254,10 +255,12 @@ impl Runner<'_> {
         let starting = async {
             let start = if is_try { job.try_start().await } else { job.start().await.map(Some) };
             if !start.as_ref().is_err_and(is_denial) {
-                self.denials = Denials::default();
+                self.retry.note_answer();
             }
             let Err(error) = start else { return start };
-            if let Err(lasting) = self.denials.note(&error) {
+            if is_denial(&error)
+                && let Err(lasting) = self.retry.next_delay(&error)
+            {
                 self.must_end = true;
                 return Err(lasting);
             }

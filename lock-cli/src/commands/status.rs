@@ -2,14 +2,14 @@
 
 use std::io::{self, IsTerminal as _};
 
-use leasehold::internal::is_denial;
+use leasehold::internal::Retry;
 use leasehold::{LockName, Locks};
 use tokio::time::Instant;
 
 use super::changes::Changes;
 use super::jobs;
 use super::name_status::NameStatus;
-use super::outage::Failures;
+use super::outage;
 use crate::cli::{Status, StoreArgs};
 use crate::failure::Failure;
 use crate::{output, store};
@@ -60,12 +60,12 @@ async fn watch(locks: &Locks, name: &LockName, store: &str, json: bool) -> Resul
     let is_live = !json && io::stdout().is_terminal();
     let mut changes = Changes::of(locks, name).await;
     let mut seen = None;
-    let mut failures = Failures::default();
+    let mut retry = Retry::new(None);
     loop {
         let began = Instant::now();
         match NameStatus::read(locks, name).await {
             Ok(status) => {
-                failures = Failures::default();
+                retry.note_answer();
                 let is_new = seen.as_ref().is_none_or(|seen| status.differs(seen));
                 let was_readable = seen.as_ref().and_then(NameStatus::notice).is_none();
                 if let Some(notice) = status.notice().filter(|_| was_readable && !json) {
@@ -81,10 +81,10 @@ async fn watch(locks: &Locks, name: &LockName, store: &str, json: bool) -> Resul
                 }
                 seen = Some(status);
             }
-            Err(error) if error.is_retryable() || seen.is_some() && is_denial(&error) => {
-                failures.note(began, &error, None)?
+            Err(error) => {
+                // The wait for a change serves as the delay.
+                outage::next_delay(&mut retry, began, &error)?;
             }
-            Err(error) => return Err(error.into()),
         }
         changes.next().await;
     }

@@ -6,7 +6,9 @@ use super::cancellation::Cancellation;
 use super::description::Description;
 use super::guard::BlockingGuard;
 use super::wait_for::wait_for;
+use crate::engine::ReleaseWait;
 use crate::locks::Guard;
+use crate::locks::leases::HasLeases as _;
 use crate::types::{Error, ErrorKind, HeldBy, Result};
 
 /// The blocking version of [`crate::Election`].
@@ -34,7 +36,7 @@ impl<G: Guard> Description<crate::Election<G>> {
             let leader = BlockingGuard::new(self.wait_for(self.inner().campaign_through_outages(value))?);
             if let Ok(output) = leader.while_held(|_| work(&leader)) {
                 // The work is done, so an unconfirmed resignation changes nothing.
-                let _ = leader.resign();
+                let _ = wait_for(leader.into_async().leases().release(ReleaseWait::FirstAttempt));
                 return Ok(output);
             }
         }

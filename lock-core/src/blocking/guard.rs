@@ -91,7 +91,7 @@ impl<T: Held> BlockingGuard<T> {
     /// Returns the reason if the lease was lost.
     pub fn while_held<W>(&self, work: impl FnOnce(&Validity) -> W) -> Result<W, LossReason> {
         let validity = self.0.lease().validity();
-        run_if_held(|| validity.check(), validity.work_span(), || work(validity))
+        run_if_held(|| validity.check(), validity.work_span(), || validity.scope().enter(|| work(validity)))
     }
 
     /// Renews the lease now, in addition to the background renewals.

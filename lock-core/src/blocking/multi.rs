@@ -113,7 +113,7 @@ impl<G: Held> MultiGuard<G> {
     ///
     /// Returns the reason for the first lost lease.
     pub fn while_held<W>(&self, work: impl FnOnce(&crate::MultiGuard<G>) -> W) -> Result<W, LossReason> {
-        run_if_held(|| self.check(), self.leases().span(), || work(self))
+        run_if_held(|| self.check(), self.leases().span(), || self.leases().scope().enter(|| work(self)))
     }
 
     /// Releases all the locks. Returns `Ok` if all were held until now.

@@ -2,6 +2,7 @@
 
 use super::guard::BlockingGuard;
 use super::wait_for::wait_for;
+use crate::engine::ReleaseWait;
 use crate::locks::leases::HasLeases;
 use crate::locks::scoped::conclude;
 use crate::types::Result;
@@ -12,7 +13,7 @@ pub(super) fn run_and_release<H: HasLeases, T>(
 ) -> Result<T> {
     let ended = H::leases(&guard).run_blocking(|| work(&guard));
     let guard = guard.into_async();
-    let released = wait_for(guard.leases().release());
+    let released = wait_for(guard.leases().release(ReleaseWait::FirstAttempt));
     drop(guard);
     conclude(ended, released)
 }

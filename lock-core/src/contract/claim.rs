@@ -34,6 +34,8 @@ struct Inner {
     name: LockName,
     holder: Holder,
     reuses_holder: bool,
+    /// True if its token is never unknown, but zero before a grant.
+    spares_unseen_leases: bool,
     /// The bits of the share, which a conversion changes.
     share: AtomicU64,
     /// True if a non-exclusive share was requested, or a conversion to one was attempted.
@@ -121,7 +123,11 @@ impl Claim {
         let (name, info) = (inner.name.clone(), inner.info.clone());
         Claim::of(inner.holder, name, inner.ttl, inner.fixed, may_queue && inner.queues, info, ClassMeter::none())
             .with_share(self.share())
-            .described(|other| (other.waits, other.reuses_holder) = (inner.waits, inner.reuses_holder))
+            .described(|other| {
+                other.waits = inner.waits;
+                other.reuses_holder = inner.reuses_holder;
+                other.spares_unseen_leases = inner.spares_unseen_leases;
+            })
     }
 
     pub(crate) fn of(
@@ -137,6 +143,7 @@ impl Claim {
             name,
             holder,
             reuses_holder: false,
+            spares_unseen_leases: false,
             share: AtomicU64::new(Share::Lock.to_bits()),
             shared: AtomicBool::new(false),
             ttl,
@@ -185,6 +192,12 @@ impl Claim {
         self.described(|inner| (inner.holder, inner.reuses_holder) = (holder, true))
     }
 
+    /// Makes every release of this claim name a [token](Claim::token), so that it cannot end a later lease of its
+    /// holder, however late or often it is applied. A lease whose grant was never seen is left to expire.
+    pub(crate) fn sparing_unseen_leases(self) -> Claim {
+        self.described(|inner| inner.spares_unseen_leases = true)
+    }
+
     /// True if the caller supplied the holder, which other claims may therefore have too.
     pub(crate) fn reuses_holder(&self) -> bool {
         self.0.reuses_holder
@@ -222,14 +235,19 @@ impl Claim {
     ///
     /// A holder can acquire a name again with [`as_holder`](crate::Lock::as_holder). A release that arrives
     /// late must not end that newer lease, so a store with individual TTLs leaves a lease alone if its token
-    /// is greater than this one.
+    /// is greater than this one. Until its grant, the claim of such a holder has the token zero: its release
+    /// removes a queue entry, and ends no lease.
     pub fn token(&self) -> Option<u64> {
-        Some(self.0.token.load(Ordering::Acquire)).filter(|number| *number != 0)
+        let number = self.0.token.load(Ordering::Acquire);
+        if number != 0 || self.0.spares_unseen_leases { Some(number) } else { None }
     }
 
     /// Records the [`token`](Claim::token). The core calls this; a store calls it only for claims that it
     /// passes to other stores.
     pub fn set_token(&self, number: Option<u64>) {
+        if number.is_none() && self.0.spares_unseen_leases {
+            return;
+        }
         self.0.token.store(number.unwrap_or_default(), Ordering::Release);
     }
 
@@ -322,7 +340,7 @@ impl Claim {
 
     /// Retires this holder, so that the core retries with a new claim and holder. Call this if an earlier
     /// call, such as a release, may still be applied or be applied twice, and would undo a retry. A
-    /// caller-supplied holder cannot be replaced, so its retry waits for one TTL instead.
+    /// caller-supplied holder cannot be replaced, so its retry waits until this claim is withdrawn.
     pub fn retire(&self) {
         self.0.retired.store(true, Ordering::Release);
     }

@@ -1,86 +1,101 @@
-//! [`Admission`]: which of a process's waiters for one name may send requests.
+//! [`Admission`]: which of a process's waiters for one name send requests, and which of them gets a grant.
+//!
+//! Callers are served in order of arrival. Each has a claim in the store's queue, but that alone is not enough:
+//! requests can overtake each other, and when many callers give up, the front of the store's queue is always a claim
+//! that is being withdrawn. So the claims belong to this queue, and pass between waiters with equal [`Terms`]:
+//!
+//! 1. A grant goes to the oldest waiter that can use it. That waiter gives its own claim in exchange.
+//! 2. Conflicting waiters that cannot exchange claims enter the store's queue one after the other.
+//! 3. When the oldest waiter gives up, the next one continues its claim while those ahead of it are leaving.
+//! 4. Only the first waiters, the *heads*, have claims; the others are *parked*. A head that gives up is not replaced
+//!    until a waiter has been served by its own claim, so a backlog that times out costs the store nothing. The
+//!    claims that the name needs to stay busy pass to the parked waiters instead.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use futures_util::FutureExt as _;
 use tokio::sync::Notify;
 
 use super::handover::{Handover, Terms};
-use super::overload::Overload;
-use crate::types::{Moment, Share};
+use crate::types::Share;
 
-/// How many of the newest waiters are examined in a search for heads.
-const MAX_CANDIDATES: usize = 64;
+/// The notifications of one waiter.
+#[derive(Default)]
+pub(super) struct Wakeups {
+    /// It has become a head, or a local holder has left, so a request may succeed.
+    pub(super) turn: Notify,
+    /// It has been given a claim.
+    pub(super) handover: Notify,
+}
 
 /// One acquire that waits.
-pub(super) struct Waiter {
+struct Waiter {
     share: Share,
     /// `None` if the caller supplied the holder, whose claim is its own.
     terms: Option<Terms>,
-    arrived: Moment,
-    wakeup: Arc<Notify>,
-    /// A claim that it has inherited, and has not taken yet.
-    handover: Option<Handover>,
-    /// True if it was a head, and has not yet learned that it must withdraw its claim.
-    is_demoted: bool,
+    wakeups: Arc<Wakeups>,
+    /// Claims that it has been given, and has not taken yet.
+    handovers: Vec<Handover>,
 }
 
 impl Waiter {
-    pub(super) fn new(share: Share, terms: Option<Terms>, arrived: Moment, wakeup: Arc<Notify>) -> Waiter {
-        Waiter { share, terms, arrived, wakeup, handover: None, is_demoted: false }
+    fn can_exchange_with(&self, other: &Waiter) -> bool {
+        self.terms.is_some() && self.terms == other.terms
+    }
+
+    fn has_grant(&self) -> bool {
+        self.handovers.iter().any(Handover::is_granted)
     }
 }
 
-/// The waiter that arrived first.
-struct Oldest {
-    number: u64,
-    arrived: Moment,
+/// Why a waiter leaves.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Departure {
+    ServedByOwnClaim,
+    ServedByInheritedClaim,
+    GaveUp,
 }
 
-/// What a waiter must do with its claim before it continues.
-pub(super) enum ClaimChange {
-    Keep,
-    Withdraw,
-    Replace(Handover),
-}
-
-/// The waiters for one name, by their arrival numbers. The *heads* send requests, and the others are *parked*.
+/// The waiters for one name, by their arrival numbers.
 ///
-/// Normally the oldest waiters are the heads. Under [`Overload`] that order would serve nobody: the oldest waiter
-/// has less than a round trip left, so the front of the store's queue is always a claim that is being withdrawn.
-/// Three rules then apply instead:
-///
-/// - There are only as many heads as can hold the name together, or one writer and the readers before it. The others
-///   are parked, and cost the store nothing.
-/// - The newest waiter becomes a head, because it has the most time left.
-/// - A head that leaves passes its claim on, with its place in the store's queue and its request in flight.
-///
-/// Invariants: each waiter is either a head or parked, and none is parked while there is room for a head. So there
-/// is a head as long as there is a waiter.
+/// Invariants: every head is older than every parked waiter, and none is parked that could be a head. So there is a
+/// head as long as there is a waiter.
 pub(super) struct Admission {
-    max_heads: usize,
     heads: BTreeMap<u64, Waiter>,
     parked: BTreeMap<u64, Waiter>,
     arrivals: u64,
-    overload: Overload,
-    is_overloaded: bool,
+    max_heads: usize,
+    /// The number of heads that gave up and have not been replaced.
+    vacancies: usize,
+    /// The heads that have no place in the store's queue yet.
+    entering: BTreeSet<u64>,
+    /// The waiters that have passed a grant on, and wait for a claim in exchange.
+    owed: BTreeSet<u64>,
 }
 
 impl Admission {
-    pub(super) fn new(max_heads: usize) -> Admission {
+    pub(super) fn new() -> Admission {
         Admission {
-            max_heads,
             heads: BTreeMap::new(),
             parked: BTreeMap::new(),
             arrivals: 0,
-            overload: Overload::default(),
-            is_overloaded: false,
+            max_heads: usize::MAX,
+            vacancies: 0,
+            entering: BTreeSet::new(),
+            owed: BTreeSet::new(),
         }
     }
 
-    /// Changes the number of heads for later admissions.
+    /// Limits the number of heads, and parks the excess. Each of those withdraws its claim after its next answer.
     pub(super) fn limit_heads(&mut self, max_heads: usize) {
-        self.max_heads = self.max_heads.min(max_heads);
+        self.max_heads = max_heads;
+        while self.heads.len() > max_heads
+            && let Some((number, waiter)) = self.heads.pop_last()
+        {
+            self.entering.remove(&number);
+            self.parked.insert(number, waiter);
+        }
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -91,207 +106,211 @@ impl Admission {
         self.heads.contains_key(&number)
     }
 
+    pub(super) fn is_entering(&self, number: u64) -> bool {
+        self.entering.contains(&number)
+    }
+
+    /// True if this is the oldest waiter, and the one behind it could not continue its claim.
+    pub(super) fn lacks_heir(&self, number: u64) -> bool {
+        let mut waiters = self.heads.iter().chain(&self.parked);
+        let Some((&oldest_number, oldest)) = waiters.next() else { return false };
+        let Some((_, next)) = waiters.next() else { return false };
+        oldest_number == number && !next.can_exchange_with(oldest)
+    }
+
     /// The number of waiters that arrived before this one.
     pub(super) fn ahead_of(&self, number: u64) -> usize {
         self.heads.range(..number).count() + self.parked.range(..number).count()
     }
 
+    pub(super) fn wakeups(&self, number: u64) -> Arc<Wakeups> {
+        self.get(number).wakeups.clone()
+    }
+
     pub(super) fn wake_first_head(&self) {
         if let Some(head) = self.heads.values().next() {
-            head.wakeup.notify_one();
+            head.wakeups.turn.notify_one();
         }
     }
 
-    /// Adds a waiter, and returns its arrival number.
-    pub(super) fn join(&mut self, waiter: Waiter) -> u64 {
-        self.overload.note_arrival();
-        self.update_overload(waiter.arrived);
-        // If an overload has just ended, the parked waiters get the room before the newcomer.
-        self.admit();
+    /// Adds a waiter, and returns its arrival number, which counts from zero.
+    pub(super) fn join(&mut self, share: Share, terms: Option<Terms>) -> u64 {
         let number = self.arrivals;
         self.arrivals += 1;
+        self.parked.insert(number, Waiter { share, terms, wakeups: Arc::default(), handovers: Vec::new() });
         // It is not woken: the notification would stay, and cut its first wait short.
-        if self.has_room() {
-            self.heads.insert(number, waiter);
-        } else {
-            self.parked.insert(number, waiter);
+        if self.next_head() == Some(number) {
+            self.promote(number);
         }
         self.check_invariants();
         number
     }
 
-    /// Returns what has happened to this waiter's claim since the last call.
-    pub(super) fn take_change(&mut self, number: u64) -> ClaimChange {
-        if let Some(head) = self.heads.get_mut(&number) {
-            return match head.handover.take() {
-                Some(handover) => ClaimChange::Replace(handover),
-                None => ClaimChange::Keep,
-            };
-        }
-        let Some(waiter) = self.parked.get_mut(&number) else { return ClaimChange::Keep };
-        if !waiter.is_demoted {
-            return ClaimChange::Keep;
-        }
-        if let Some(handover) = waiter.handover.take() {
-            // It stays demoted, so that the next call withdraws this claim too.
-            return ClaimChange::Replace(handover);
-        }
-        waiter.is_demoted = false;
-        ClaimChange::Withdraw
-    }
-
-    /// Removes a waiter that was granted. Returns a claim that it had inherited meanwhile, to be withdrawn.
-    pub(super) fn remove_served(&mut self, number: u64, now: Moment) -> Option<Handover> {
-        let waiter = self.remove(number);
-        self.update_overload(now);
-        self.admit();
-        waiter.handover
-    }
-
-    /// Removes a waiter that leaves without the lock, and offers its `own` claim to the others. Returns the claims
-    /// that nobody continues, to be withdrawn.
-    pub(super) fn remove_unserved(&mut self, number: u64, own: Option<Handover>, now: Moment) -> Vec<Handover> {
-        let was_oldest = self.oldest().is_some_and(|oldest| oldest.number == number);
-        let was_head = self.is_head(number);
-        let waiter = self.remove(number);
-        if was_oldest {
-            self.overload.note_departure(now, now.since(waiter.arrived));
-        }
-        self.update_overload(now);
-
-        // An inherited claim is further ahead in the store's queue, so it goes last and is passed on.
-        let mut claims = Vec::new();
-        if let Some(own) = own {
-            claims.push(own);
-        }
-        if let Some(inherited) = waiter.handover {
-            claims.push(inherited);
-        }
-        if self.is_overloaded
-            && was_head
-            && let Some(terms) = &waiter.terms
-            && let Some(heir) = self.find_heir(terms)
-            && let Some(handover) = claims.pop()
-        {
-            self.promote(heir, Some(handover));
-        }
-        self.admit();
-        claims
-    }
-
-    /// Notes that a caller was cancelled while it held the name. If the oldest waiters have too little time left to
-    /// use the lock, all are served and none departs, yet no work is done.
-    pub(super) fn note_interruption(&mut self, now: Moment) {
-        self.update_overload(now);
-        // During an overload, only the oldest waiter's departures may prolong it, or that waiter could starve.
-        if !self.is_overloaded
-            && let Some(oldest) = self.oldest()
-        {
-            let waited = now.since(oldest.arrived);
-            self.overload.note_departure(now, waited);
-            self.update_overload(now);
-        }
+    /// Notes that the store has refused this waiter's claim, which therefore has its place.
+    pub(super) fn note_refusal(&mut self, number: u64) {
+        self.entering.remove(&number);
+        self.owed.remove(&number);
         self.admit();
     }
 
-    fn remove(&mut self, number: u64) -> Waiter {
-        let waiter = self.heads.remove(&number).or_else(|| self.parked.remove(&number));
-        waiter.expect("BUG: a waiter must leave its queue only once")
+    pub(super) fn take_handovers(&mut self, number: u64) -> Vec<Handover> {
+        std::mem::take(&mut self.get_mut(number).handovers)
     }
 
-    fn oldest(&self) -> Option<Oldest> {
-        // Under overload, a parked waiter can be older than every head.
-        let head = first_of(&self.heads);
-        let parked = first_of(&self.parked);
-        match (head, parked) {
-            (Some(head), Some(parked)) if parked.number < head.number => Some(parked),
-            (Some(head), _) => Some(head),
-            (None, parked) => parked,
+    /// The oldest waiter before this one that can use its grant.
+    pub(super) fn older_claimant(&self, number: u64) -> Option<u64> {
+        let granted = self.get(number);
+        // A reader takes nothing from an earlier one.
+        if granted.share == Share::Read {
+            return None;
         }
+        let mut older = self.heads.range(..number).chain(self.parked.range(..number));
+        let (&claimant, _) = older.find(|(_, waiter)| waiter.can_exchange_with(granted) && !waiter.has_grant())?;
+        Some(claimant)
     }
 
-    /// The newest parked waiter that can continue a claim with these terms.
-    fn find_heir(&self, terms: &Terms) -> Option<u64> {
-        for (&number, waiter) in self.parked.iter().rev().take(MAX_CANDIDATES) {
-            if waiter.handover.is_none() && waiter.terms.as_ref() == Some(terms) {
-                return Some(number);
-            }
-        }
+    /// Gives this waiter's grant to its [older claimant](Admission::older_claimant), or back to itself if that has
+    /// just left.
+    pub(super) fn pass_grant(&mut self, number: u64, grant: Handover) {
+        let claimant = self.older_claimant(number).unwrap_or(number);
+        self.owed.insert(number);
+        self.give(claimant, grant);
+        self.admit();
+    }
+
+    /// Gives a claim that this waiter no longer needs to one that is owed a claim. Returns it if there is none.
+    pub(super) fn pass_spare(&mut self, number: u64, spare: Handover) -> Option<Handover> {
+        let Some(creditor) = self.creditor_of(self.get(number)) else { return Some(spare) };
+        self.give(creditor, spare);
+        self.admit();
         None
     }
 
-    /// Parks all heads when an overload starts. Their claims would block the store's queue for another wait limit.
-    fn update_overload(&mut self, now: Moment) {
-        let was_overloaded = self.is_overloaded;
-        self.is_overloaded = self.overload.is_active(now);
-        if self.is_overloaded && !was_overloaded {
-            for (number, mut head) in std::mem::take(&mut self.heads) {
-                head.is_demoted = true;
-                head.wakeup.notify_one();
-                self.parked.insert(number, head);
+    /// Removes a waiter, and offers its `claims` to the others, the foremost first. Returns those that nobody
+    /// continues, to be withdrawn.
+    pub(super) fn remove(&mut self, number: u64, departure: Departure, claims: Vec<Handover>) -> Vec<Handover> {
+        let was_oldest = self.heads.keys().next() == Some(&number);
+        match departure {
+            Departure::GaveUp if self.is_head(number) && !self.has_room() => {
+                self.vacancies = (self.vacancies + 1).min(self.max_heads - 1);
+            }
+            Departure::ServedByOwnClaim => self.vacancies = self.vacancies.saturating_sub(1),
+            Departure::GaveUp | Departure::ServedByInheritedClaim => {}
+        }
+        let leaving = self.heads.remove(&number).or_else(|| self.parked.remove(&number));
+        let mut leaving = leaving.expect("BUG: a waiter must leave its queue only once");
+        self.entering.remove(&number);
+        self.owed.remove(&number);
+
+        let mut unused = Vec::new();
+        let mut keeps_place = departure == Departure::GaveUp;
+        for claim in std::mem::take(&mut leaving.handovers).into_iter().chain(claims) {
+            let mut heir = self.creditor_of(&leaving);
+            if heir.is_none() && claim.is_granted() {
+                heir = self.oldest_if_like(&leaving);
+            } else if heir.is_none() && keeps_place && claim.has_place() {
+                keeps_place = false;
+                heir = self.choose_heir(&leaving, was_oldest);
+            }
+            match heir {
+                Some(heir) => self.give(heir, claim),
+                None => unused.push(claim),
             }
         }
+        self.admit();
+        // The news of a local release must not leave with the waiter.
+        if departure == Departure::GaveUp && was_oldest && leaving.wakeups.turn.notified().now_or_never().is_some() {
+            self.wake_first_head();
+        }
+        unused
+    }
+
+    /// The waiter that continues the claim of one that gave up. If it is parked, it becomes a head.
+    fn choose_heir(&mut self, leaving: &Waiter, was_oldest: bool) -> Option<u64> {
+        // With this claim, a parked waiter would overtake any head that cannot take its grant.
+        if let Some(next) = self.next_head()
+            && self.get(next).can_exchange_with(leaving)
+            && self.heads.values().all(|head| head.can_exchange_with(leaving))
+        {
+            self.promote(next);
+            return Some(next);
+        }
+        let oldest = self.oldest_if_like(leaving)?;
+        if was_oldest && self.is_head(oldest) && !self.is_entering(oldest) { Some(oldest) } else { None }
+    }
+
+    fn oldest_if_like(&self, other: &Waiter) -> Option<u64> {
+        let (&number, oldest) = self.heads.iter().chain(&self.parked).next()?;
+        if oldest.can_exchange_with(other) { Some(number) } else { None }
+    }
+
+    fn creditor_of(&self, debtor: &Waiter) -> Option<u64> {
+        self.owed.iter().copied().find(|&number| self.get(number).can_exchange_with(debtor))
+    }
+
+    fn give(&mut self, number: u64, handover: Handover) {
+        self.owed.remove(&number);
+        if handover.refusal.is_some() || handover.is_granted() {
+            self.entering.remove(&number);
+        } else if self.is_head(number) {
+            self.entering.insert(number);
+        }
+        let waiter = self.get_mut(number);
+        waiter.handovers.push(handover);
+        waiter.wakeups.handover.notify_one();
     }
 
     fn has_room(&self) -> bool {
-        let count = self.heads.len();
-        if count >= self.max_heads {
-            return false;
-        }
-        if !self.is_overloaded {
-            return true;
-        }
-        self.heads.values().all(|head| count < head.share.limit() as usize)
+        let Some(oldest) = self.heads.values().next() else { return true };
+        let can_hold_together = (oldest.share.limit() as usize).min(self.max_heads);
+        self.heads.len() < can_hold_together.max(self.max_heads - self.vacancies)
     }
 
-    /// Promotes parked waiters while there is room.
+    /// The oldest parked waiter, if it may become a head.
+    fn next_head(&self) -> Option<u64> {
+        let (&number, next) = self.parked.first_key_value()?;
+        if !self.has_room() {
+            return None;
+        }
+        // The entering heads passed this test among themselves, so one stands for all.
+        let Some(&entering) = self.entering.first() else { return Some(number) };
+        let entering = self.get(entering);
+        let conflicts = next.share.is_exclusive() || entering.share.is_exclusive();
+        if conflicts && !next.can_exchange_with(entering) { None } else { Some(number) }
+    }
+
+    /// Promotes and wakes parked waiters while they may become heads.
     fn admit(&mut self) {
-        while self.has_room() {
-            let next = if self.is_overloaded { self.parked.last_key_value() } else { self.parked.first_key_value() };
-            let Some((&number, waiter)) = next else { break };
-            let is_exclusive = waiter.share.is_exclusive();
-            if self.is_overloaded && is_exclusive {
-                self.admit_recent_readers();
-            }
-            self.promote(number, None);
+        while let Some(number) = self.next_head() {
+            self.promote(number);
+            self.get(number).wakeups.turn.notify_one();
+        }
+        if self.parked.is_empty() {
+            self.vacancies = 0;
         }
         self.check_invariants();
     }
 
-    /// Promotes the readers among the newest waiters, ahead of a writer that will leave no room for them. One at a
-    /// time, they would take as long as writers do.
-    fn admit_recent_readers(&mut self) {
-        let mut readers = Vec::new();
-        for (&number, waiter) in self.parked.iter().rev().take(MAX_CANDIDATES) {
-            if waiter.share == Share::Read {
-                readers.push(number);
-            }
-        }
-        let room_beside_writer = self.max_heads - self.heads.len() - 1;
-        readers.truncate(room_beside_writer);
-        for number in readers {
-            self.promote(number, None);
-        }
+    fn promote(&mut self, number: u64) {
+        let waiter = self.parked.remove(&number).expect("BUG: only a parked waiter can be promoted");
+        self.heads.insert(number, waiter);
+        self.entering.insert(number);
     }
 
-    fn promote(&mut self, number: u64, handover: Option<Handover>) {
-        let mut waiter = self.parked.remove(&number).expect("BUG: only a parked waiter can be promoted");
-        if handover.is_some() {
-            debug_assert!(waiter.handover.is_none(), "a waiter inherits one claim at a time");
-            waiter.handover = handover;
-        }
-        waiter.is_demoted = false;
-        waiter.wakeup.notify_one();
-        self.heads.insert(number, waiter);
+    fn get(&self, number: u64) -> &Waiter {
+        let waiter = self.heads.get(&number).or_else(|| self.parked.get(&number));
+        waiter.expect("BUG: a waiter must be in its queue until it leaves")
+    }
+
+    fn get_mut(&mut self, number: u64) -> &mut Waiter {
+        let waiter = self.heads.get_mut(&number).or_else(|| self.parked.get_mut(&number));
+        waiter.expect("BUG: a waiter must be in its queue until it leaves")
     }
 
     fn check_invariants(&self) {
-        debug_assert!(self.parked.is_empty() || !self.has_room(), "a waiter is parked although there is room");
-        debug_assert!(self.parked.is_empty() || !self.heads.is_empty(), "waiters are parked behind no head");
+        debug_assert!(self.next_head().is_none(), "a waiter is parked although it could be a head");
+        if let Some(parked) = self.parked.keys().next() {
+            debug_assert!(self.heads.keys().next_back() < Some(parked), "a head is newer than a parked waiter");
+        }
     }
-}
-
-fn first_of(waiters: &BTreeMap<u64, Waiter>) -> Option<Oldest> {
-    let (&number, waiter) = waiters.first_key_value()?;
-    Some(Oldest { number, arrived: waiter.arrived })
 }

@@ -58,12 +58,6 @@ fn panicked(doing: &str) -> Error {
     Error::new(ErrorKind::Protocol, Effect::Unknown, text)
 }
 
-/// Returns true if the call is worth repeating. For a caller that `had_access`, so is a refusal of access: a server
-/// that is starting may not know its users yet, and a password may be in rotation.
-pub(crate) fn is_temporary(error: &Error, had_access: bool) -> bool {
-    error.is_retryable() || (had_access && error.kind() == ErrorKind::Denied)
-}
-
 /// Tracks the responses to one kind of call.
 ///
 /// Thousands of simultaneous calls queue up in the client or the server, and the last may wait longer than the

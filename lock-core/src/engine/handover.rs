@@ -1,9 +1,11 @@
-//! [`Handover`]: a claim that passes from a waiter that leaves to one that stays.
+//! [`Handover`]: a claim that passes from one waiter to another, at whatever [`Step`] it has reached.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::contract::{Attempt, Claim, StoreCall};
+use tokio::runtime;
+
+use crate::contract::{Attempt, Claim, Contention, Lease, StoreCall};
 use crate::observe::ClassMeter;
 use crate::types::{Moment, Share};
 
@@ -18,19 +20,42 @@ pub(super) struct Terms {
     pub(super) meter: ClassMeter,
 }
 
-/// A request whose response has not arrived.
-pub(super) struct SentRequest {
-    pub(super) call: StoreCall<Attempt>,
-    /// The validity of a grant counts from this moment, whichever waiter receives it.
-    pub(super) sent: Moment,
+/// What a claim is waiting for. The calls own their data, so another waiter can continue them without a new request.
+#[derive(Default)]
+pub(super) enum Step {
+    /// Its next request is due.
+    #[default]
+    Idle,
+    /// A request is in flight. The validity of a grant counts from `sent`, whichever waiter receives it.
+    Requesting { call: StoreCall<Attempt>, sent: Moment },
+    /// It was refused, and waits for the store's `hint`, or until `retry_at`.
+    Refused { hint: Option<StoreCall<()>>, retry_at: Moment },
+    /// The store has granted it, and no caller has accepted the lease yet.
+    Granted { lease: Lease, sent: Moment },
 }
 
-/// A claim that the store may know, and that no caller has seen granted.
+/// A claim that no caller has seen granted.
 ///
 /// It must become a `Pending` again, which continues or withdraws it. Until then it is registered among the
-/// engine's waiters, so that closing withdraws it.
+/// engine's waiters if the store may know it, so that closing withdraws it.
 #[must_use]
 pub(super) struct Handover {
     pub(super) claim: Claim,
-    pub(super) request: Option<SentRequest>,
+    pub(super) step: Step,
+    pub(super) refusal: Option<Arc<Contention>>,
+    /// True if the store may have a lease or a queue entry of this claim.
+    pub(super) may_be_known: bool,
+    /// The runtime whose timers and connections the hint uses.
+    pub(super) hint_runtime: Option<runtime::Id>,
+}
+
+impl Handover {
+    pub(super) fn is_granted(&self) -> bool {
+        matches!(self.step, Step::Granted { .. })
+    }
+
+    /// True if it may have a place in the store, or is about to get one.
+    pub(super) fn has_place(&self) -> bool {
+        self.may_be_known || matches!(self.step, Step::Requesting { .. })
+    }
 }

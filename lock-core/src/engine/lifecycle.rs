@@ -1,6 +1,6 @@
 //! [`Lifecycle`]: how far a handle has shut down, and how many leases it still has.
 //!
-//! | phase | begins with | campaigns and schedules | other acquisitions | guards |
+//! | phase | begins with | campaigns, schedules and callers without a lease | acquisitions of running work | guards |
 //! |---|---|---|---|---|
 //! | `Open` | | run | run | valid |
 //! | `Draining` | `shutdown` | end | run | valid |

@@ -9,13 +9,12 @@
 //! | `request` | the caller's parameters |
 //! | `acquire` | the first request |
 //! | `waiting` | the loop of requests and waits |
-//! | `retries` | when that loop repeats a failed request, and when it gives up |
+//! | `caller`, `nesting` | the leases that the calling code holds, and the warning if it waits for one |
 //! | `place` | a waiter's claim and ticket, which it gives up together |
 //! | `pending` | one claim while it is requested |
 //! | `wait_mode` | whether a waiter queues in the store or in this process |
 //! | `wait_queue` | this process's own queue |
-//! | `admission` | which waiters of that queue send requests |
-//! | `overload` | detecting that a name has more callers than it can serve |
+//! | `admission` | the order of that queue |
 //! | `handover` | a claim that passes to another waiter |
 //! | `local_turn` | fairness between processes, on a store without a queue |
 //! | `task` | the background task: renewals, losses, withdrawals |
@@ -30,16 +29,16 @@
 mod acquire;
 mod admission;
 mod call;
+mod caller;
 mod handover;
 mod lifecycle;
 mod limits;
 mod local_turn;
-mod overload;
+mod nesting;
 mod pending;
 mod place;
 mod renewal_round;
 mod request;
-mod retries;
 mod reused_holders;
 mod shared;
 mod task;
@@ -54,12 +53,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 pub(crate) use self::acquire::acquire;
-pub(crate) use self::call::{catch_panic, is_temporary};
+pub(crate) use self::call::catch_panic;
+pub(crate) use self::caller::{Caller, Scope, ScopedLease};
 pub(crate) use self::lifecycle::{Lifecycle, Phase};
 pub(crate) use self::pending::Grant;
 pub(crate) use self::request::{AcquireRequest, OnWait, WaitLimit};
 pub(crate) use self::shared::{Engine, check_call_timeout};
-pub(crate) use self::withdrawal::Withdrawal;
+pub(crate) use self::withdrawal::{ReleaseWait, Withdrawal};
 use crate::contract::LockStore;
 use crate::types::{Clock, HolderInfo};
 

@@ -1,11 +1,17 @@
 //! [`Pending`]: a claim that is being requested.
 
+use std::convert::Infallible;
+use std::future::{pending, ready};
+use std::mem;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use super::call::answer_within;
-use super::handover::{Handover, SentRequest};
+use tokio::runtime::{self, Handle};
+
+use super::call::{answer_within, catch_panic};
+use super::handover::{Handover, Step};
+use super::request::AcquireRequest;
 use super::shared::{Engine, closed};
 use crate::contract::{Attempt, Claim, Contention, Lease, Session};
 use crate::observe::{self, Verb};
@@ -17,75 +23,146 @@ pub(crate) struct Grant {
     pub(crate) claim: Claim,
     pub(crate) session: Session,
     pub(crate) token: Option<FencingToken>,
+    /// When the lease was found to be valid.
+    pub(super) accepted: Moment,
 }
 
-/// Outcome of a request.
-pub(super) enum RequestOutcome {
-    /// The store granted a lease, which was valid when the response was handled at `answered`.
-    Granted { grant: Grant, answered: Moment },
-    /// The store refused the request.
-    Held(Box<Contention>),
-    /// It was granted, but its validity is already over.
-    TooLate,
-    /// It was granted, but the handle was closed meanwhile.
-    Closed,
+/// The store's answer to a request.
+pub(super) enum Answer {
+    /// The lease is in the claim's [`Step`].
+    Granted,
+    Held(Arc<Contention>),
 }
 
-/// A claim that is being requested. If it is dropped before it is granted, it is withdrawn.
+/// A claim that is being requested. If it is dropped before its lease is accepted, it is withdrawn.
 ///
 /// | state | next |
 /// |---|---|
 /// | not ready: an earlier release of its holder may be under way | idle, after [`get_ready`](Pending::get_ready) |
-/// | idle | in flight, after [`send`](Pending::send) |
-/// | in flight | idle or decided, after [`answer`](Pending::answer) |
-/// | decided: granted or evicted | none |
+/// | idle | requesting, after [`send`](Pending::send); refused, after [`begin_wait`](Pending::begin_wait) |
+/// | requesting | idle, granted or decided, after [`answer`](Pending::answer) |
+/// | refused | idle, after [`end_wait`](Pending::end_wait) |
+/// | granted | decided, after [`accept`](Pending::accept) |
+/// | decided: accepted, rejected or evicted | none |
 ///
 /// At most one request is in flight. Whatever the store may have of the claim has exactly one owner: this value, the
 /// [`Grant`] or [`Handover`] that it returns, or the withdrawal that its drop starts.
 pub(super) struct Pending<'e> {
     engine: &'e Arc<Engine>,
     pub(super) claim: Claim,
-    /// The request in flight.
-    request: Option<SentRequest>,
+    pub(super) step: Step,
+    /// The last refusal of this claim.
+    pub(super) refusal: Option<Arc<Contention>>,
+    hint_runtime: Option<runtime::Id>,
     /// True if the store may have a lease or a queue entry of this claim.
     may_be_known: bool,
     /// True if it is registered among the engine's waiters.
     is_registered: bool,
     /// True if it may be requested: its holder is fresh, or has no release under way.
     is_ready: bool,
-    /// True if the store has granted or evicted it, so that no other waiter may continue it.
+    /// True if no waiter may continue it.
     is_decided: bool,
+    is_inherited: bool,
+    /// True if another waiter sent its last request.
+    has_inherited_request: bool,
 }
 
 impl<'e> Pending<'e> {
-    pub(super) fn new(engine: &'e Arc<Engine>, claim: Claim) -> Pending<'e> {
-        let is_ready = !claim.reuses_holder();
-        Pending { engine, claim, request: None, may_be_known: false, is_registered: false, is_ready, is_decided: false }
+    /// A new claim for this caller.
+    pub(super) fn new(engine: &'e Arc<Engine>, wanted: &AcquireRequest) -> Pending<'e> {
+        let mut claim = wanted.claim(&engine.info);
+        if claim.reuses_holder() && engine.store.guarantees().tokens_survive.is_some() {
+            claim = claim.sparing_unseen_leases();
+        }
+        Pending::of(engine, claim)
+    }
+
+    fn of(engine: &'e Arc<Engine>, claim: Claim) -> Pending<'e> {
+        Pending {
+            engine,
+            is_ready: !claim.reuses_holder(),
+            claim,
+            step: Step::Idle,
+            refusal: None,
+            hint_runtime: None,
+            may_be_known: false,
+            is_registered: false,
+            is_decided: false,
+            is_inherited: false,
+            has_inherited_request: false,
+        }
     }
 
     /// Continues the claim of another waiter.
     pub(super) fn resume(engine: &'e Arc<Engine>, handover: Handover) -> Pending<'e> {
-        let Handover { claim, request } = handover;
-        debug_assert!(!claim.reuses_holder(), "a caller-supplied holder is never passed on");
-        Pending { engine, claim, request, may_be_known: true, is_registered: true, is_ready: true, is_decided: false }
+        debug_assert!(!handover.claim.reuses_holder(), "a caller-supplied holder is never passed on");
+        let is_registered = handover.has_place();
+        let mut pending = Pending::of(engine, handover.claim);
+        pending.step = handover.step;
+        pending.refusal = handover.refusal;
+        pending.hint_runtime = handover.hint_runtime;
+        pending.may_be_known = handover.may_be_known;
+        pending.is_registered = is_registered;
+        pending.is_inherited = true;
+        pending.has_inherited_request = true;
+        // The other runtime may be idle or gone, and would never deliver the hint.
+        if pending.hint_runtime != current_runtime() {
+            pending.end_wait();
+        }
+        pending
     }
 
     /// Gives up the claim without withdrawing it. Returns `None` and keeps it if no other waiter could use it.
     pub(super) fn hand_over(&mut self) -> Option<Handover> {
-        let has_place = self.may_be_known || self.request.is_some();
-        if !has_place || self.is_decided || self.claim.reuses_holder() || self.engine.is_closed() {
+        if self.is_decided || self.claim.reuses_holder() || self.engine.is_closed() {
             return None;
         }
         // The registration and the duty to withdraw pass to the handover, so dropping this value does nothing more.
-        self.register_waiter();
-        self.is_registered = false;
-        self.may_be_known = false;
-        Some(Handover { claim: self.claim.clone(), request: self.request.take() })
+        if self.has_place() {
+            self.register_waiter();
+            self.is_registered = false;
+        } else {
+            self.unregister_waiter();
+        }
+        self.is_decided = true;
+        Some(Handover {
+            claim: self.claim.clone(),
+            step: mem::take(&mut self.step),
+            refusal: self.refusal.take(),
+            may_be_known: mem::take(&mut self.may_be_known),
+            hint_runtime: self.hint_runtime,
+        })
     }
 
-    /// When the request in flight was sent, if there is one.
-    pub(super) fn in_flight_since(&self) -> Option<Moment> {
-        self.request.as_ref().map(|request| request.sent)
+    /// True if it may have a place in the store, or is about to get one.
+    pub(super) fn has_place(&self) -> bool {
+        self.may_be_known || matches!(self.step, Step::Requesting { .. })
+    }
+
+    pub(super) fn is_granted(&self) -> bool {
+        matches!(self.step, Step::Granted { .. })
+    }
+
+    /// True if the store has seen it, and it has neither a request in flight nor a lease.
+    pub(super) fn is_between_requests(&self) -> bool {
+        let is_seen = self.may_be_known || self.refusal.is_some();
+        is_seen && matches!(self.step, Step::Idle | Step::Refused { .. })
+    }
+
+    /// True if the next request needs a new claim.
+    pub(super) fn is_spent(&self) -> bool {
+        // An entry in the store's queue ends with its session.
+        let session = self.refusal.as_ref().and_then(|held| held.session.as_ref());
+        let has_lost_entry = session.is_some_and(|session| !session.is_valid());
+        matches!(self.step, Step::Idle) && (self.is_decided || has_lost_entry)
+    }
+
+    pub(super) fn is_inherited(&self) -> bool {
+        self.is_inherited
+    }
+
+    pub(super) fn has_inherited_request(&self) -> bool {
+        self.has_inherited_request
     }
 
     pub(super) fn is_ready(&self) -> bool {
@@ -97,7 +174,7 @@ impl<'e> Pending<'e> {
     pub(super) async fn get_ready(&mut self, until: Option<Moment>) -> Result<()> {
         let clock = &self.engine.clock;
         let gives_up = async {
-            let Some(until) = until else { return std::future::pending().await };
+            let Some(until) = until else { return pending().await };
             let call_times_out = clock.now().after(self.engine.call_timeout);
             clock.sleep_until(until.max(call_times_out)).await;
         };
@@ -112,54 +189,55 @@ impl<'e> Pending<'e> {
     }
 
     /// Registers the claim, so that closing withdraws it even if its future is neither polled nor dropped.
-    pub(super) fn register_waiter(&mut self) {
+    fn register_waiter(&mut self) {
         if !self.is_registered {
             self.is_registered = true;
             locked(&self.engine.waiters).insert(self.claim.holder(), self.claim.clone());
         }
     }
 
+    fn unregister_waiter(&mut self) {
+        if self.is_registered {
+            self.is_registered = false;
+            locked(&self.engine.waiters).remove(&self.claim.holder());
+        }
+    }
+
     /// Starts one request. The caller reads `sent` from the clock beforehand, so it is never later than the
     /// actual send.
     pub(super) fn send(&mut self, sent: Moment) {
-        debug_assert!(self.request.is_none(), "a claim has one request in flight at a time");
+        debug_assert!(matches!(self.step, Step::Idle), "a claim has one request in flight at a time");
         debug_assert!(self.is_ready, "an earlier release of this holder could end the lease");
         let call = self.engine.store.clone().request_owned(self.claim.clone());
-        self.request = Some(SentRequest { call, sent });
+        self.step = Step::Requesting { call, sent };
+        self.has_inherited_request = false;
     }
 
     /// Awaits the request in flight for at most `timeout`.
-    pub(super) async fn answer(&mut self, timeout: Duration) -> Result<RequestOutcome> {
-        let request = self.request.as_mut().expect("BUG: a request must be sent before it is awaited");
-        let sent = request.sent;
+    pub(super) async fn answer(&mut self, timeout: Duration) -> Result<Answer> {
+        let Step::Requesting { call: ref mut request, sent } = self.step else {
+            unreachable!("BUG: a request must be sent before it is awaited");
+        };
         let call = self.claim.meter().call(Verb::Request);
         // The request stays in `self` meanwhile, so that a withdrawal can finish it if this future is dropped.
-        let answer = answer_within(timeout, "a request", &mut request.call).await;
+        let answer = answer_within(timeout, "a request", request).await;
         call.ended(answer.as_ref());
-        self.request = None;
+        self.step = Step::Idle;
         if matches!(answer, Some(Ok(_))) {
             self.engine.outage.store_answered();
         }
         match answer {
             Some(Ok(Attempt::Granted(lease))) => {
-                // Set first: if a check below fails or this future is dropped, the lease must be released.
                 self.may_be_known = true;
-                self.is_decided = true;
                 self.claim.set_token(lease.token.as_ref().map(FencingToken::number));
-                self.check_ttl(lease.ttl)?;
-                if let Some(session) = &lease.session
-                    && self.has_aged(session, sent)
-                {
-                    // After a failure the lease keeps its deadline, and the background task tries again.
-                    let _ = Box::pin(self.engine.renew_now(session)).await;
-                }
-                Ok(self.granted(lease, sent))
+                self.step = Step::Granted { lease, sent };
+                Ok(Answer::Granted)
             }
             Some(Ok(Attempt::Held(held))) => {
                 if self.claim.queues() && self.leaves_trace(&held) {
                     self.may_be_known = true;
                 }
-                Ok(RequestOutcome::Held(Box::new(held)))
+                Ok(Answer::Held(Arc::new(held)))
             }
             Some(Err(error)) => {
                 if error.is_eviction() {
@@ -175,6 +253,75 @@ impl<'e> Pending<'e> {
                 Err(self.engine.no_answer(&format!("acquiring \"{}\"", self.claim.name())))
             }
         }
+    }
+
+    /// Starts to wait for the store's hint after a refusal, until `retry_at` at the latest.
+    pub(super) fn begin_wait(&mut self, held: Arc<Contention>, retry_at: Moment) {
+        self.register_waiter();
+        if let Some(session) = &held.session {
+            // The session keeps the claim's entry in the store's queue, so it is renewed during the wait.
+            self.engine.track(session);
+        }
+        self.refusal = Some(held.clone());
+        let store = self.engine.store.clone();
+        let claim = self.claim.clone();
+        let hint = Box::pin(async move { store.wait(&claim, &held).await });
+        self.step = Step::Refused { hint: Some(hint), retry_at };
+        self.hint_runtime = current_runtime();
+    }
+
+    /// Completes when the store's `wait` returns, and never if there is none.
+    pub(super) async fn hint(&mut self) -> Result<()> {
+        let Step::Refused { hint, .. } = &mut self.step else { return pending().await };
+        let Some(call) = hint else { return pending().await };
+        let hinted = catch_panic("a wait", call).await;
+        *hint = None;
+        hinted
+    }
+
+    /// Makes a refused claim wait only for a timer, which ends at `until` at the latest.
+    pub(super) fn wait_without_hint(&mut self, until: Moment) {
+        if let Step::Refused { retry_at, .. } = self.step {
+            self.step = Step::Refused { hint: None, retry_at: retry_at.min(until) };
+        }
+    }
+
+    /// Makes the next request of a refused claim due.
+    pub(super) fn end_wait(&mut self) {
+        if let Step::Refused { .. } = self.step {
+            self.step = Step::Idle;
+        }
+    }
+
+    /// Finishes the call of a claim that is set aside, and keeps its result. The call may have a connection or a turn
+    /// that other claims need.
+    pub(super) async fn keep_polling(set_aside: Option<&mut Pending<'e>>) -> Infallible {
+        if let Some(own) = set_aside {
+            if let Step::Requesting { call, .. } = &mut own.step {
+                let answer = catch_panic("a request", &mut *call).await;
+                *call = Box::pin(ready(answer));
+            } else {
+                let _ = own.hint().await;
+                own.end_wait();
+            }
+        }
+        pending().await
+    }
+
+    /// Turns the granted lease into a [`Grant`]. If it cannot be used, this value keeps it, and releases it when dropped.
+    pub(super) async fn accept(&mut self) -> Result<Grant> {
+        let Step::Granted { lease, sent } = mem::take(&mut self.step) else {
+            unreachable!("BUG: only a granted claim can be accepted");
+        };
+        self.is_decided = true;
+        self.check_ttl(lease.ttl)?;
+        if let Some(session) = &lease.session
+            && self.has_aged(session, sent)
+        {
+            // After a failure the lease keeps its deadline, and the background task tries again.
+            let _ = Box::pin(self.engine.renew_now(session)).await;
+        }
+        self.granted(lease, sent)
     }
 
     /// True if a waiting claim has an entry in the store's queue, or may have left a mark against the shared
@@ -216,8 +363,7 @@ impl<'e> Pending<'e> {
         age > validity / 2 && session.is_valid()
     }
 
-    /// Turns a lease into a [`Grant`]. If it cannot be used, this value keeps it, and releases it when dropped.
-    fn granted(&mut self, lease: Lease, sent: Moment) -> RequestOutcome {
+    fn granted(&mut self, lease: Lease, sent: Moment) -> Result<Grant> {
         let clock = &self.engine.clock;
         let session = match lease.session {
             Some(shared) => shared,
@@ -227,34 +373,37 @@ impl<'e> Pending<'e> {
         session.delay_locks(self.claim.lock_delay());
         let now = clock.now();
         if session.loss_at(now).is_some() || self.claim.deadline().is_over() {
-            return RequestOutcome::TooLate;
+            return Err(too_late(&self.claim));
         }
         if self.engine.is_closed() {
-            return RequestOutcome::Closed;
+            return Err(closed());
         }
         debug_assert!(!self.claim.is_settled(), "a claim that was withdrawn must not become a lease");
         // The grant owns the lease from here on.
         self.may_be_known = false;
         self.engine.track(&session);
         let token = lease.token.map(|token| token.of_share(self.claim.share()));
-        let grant = Grant { claim: self.claim.clone(), session, token };
-        RequestOutcome::Granted { grant, answered: now }
+        Ok(Grant { claim: self.claim.clone(), session, token, accepted: now })
     }
 }
 
 impl Drop for Pending<'_> {
     fn drop(&mut self) {
-        if self.is_registered {
-            locked(&self.engine.waiters).remove(&self.claim.holder());
-        }
-        let has_place = self.request.is_some() || self.may_be_known;
-        // A caller-supplied holder cannot be replaced, so a withdrawal holds its next claim back for one TTL.
+        self.unregister_waiter();
+        // A caller-supplied holder cannot be replaced, so its next claim must wait for the withdrawal of this one.
         let must_delay_holder = self.claim.reuses_holder() && self.claim.is_retired();
-        if has_place || must_delay_holder {
-            let call = self.request.take().map(|request| request.call);
-            self.engine.withdraw(self.claim.clone(), call);
+        if self.has_place() || must_delay_holder {
+            let request = match mem::take(&mut self.step) {
+                Step::Requesting { call, .. } => Some(call),
+                Step::Idle | Step::Refused { .. } | Step::Granted { .. } => None,
+            };
+            self.engine.withdraw(self.claim.clone(), request);
         }
     }
+}
+
+fn current_runtime() -> Option<runtime::Id> {
+    Handle::try_current().ok().map(|runtime| runtime.id())
 }
 
 fn release_under_way(claim: &Claim) -> Error {
@@ -267,7 +416,7 @@ fn release_under_way(claim: &Claim) -> Error {
     Error::refused(ErrorKind::Unavailable, text)
 }
 
-pub(super) fn too_late(claim: &Claim) -> Error {
+fn too_late(claim: &Claim) -> Error {
     let text = format!(
         "\"{}\" was granted, but the response arrived after its validity of {:?} had ended; releasing it",
         claim.name(),

@@ -1,12 +1,14 @@
-//! [`Place`]: a waiter's claim and its ticket, which it gives up together.
+//! [`Place`]: a waiter's claims and its ticket, which it gives up together.
 
+use std::mem;
 use std::sync::Arc;
 
+use super::admission::Departure;
 use super::handover::Handover;
 use super::pending::{Grant, Pending};
+use super::request::AcquireRequest;
 use super::shared::Engine;
 use super::wait_queue::Ticket;
-use crate::types::Moment;
 
 /// A waiter's place in the store's queue and in that of its process.
 ///
@@ -14,21 +16,93 @@ use crate::types::Moment;
 /// nobody to pass a claim to, so nothing stays held or queued after it.
 pub(super) struct Place<'e> {
     engine: &'e Arc<Engine>,
+    wanted: &'e AcquireRequest,
+    pub(super) ticket: Ticket<'e>,
+    /// The claim that it works on.
     pub(super) pending: Pending<'e>,
-    /// `None` until the first refusal, unless the process already had waiters for the name.
-    pub(super) ticket: Option<Ticket>,
+    /// Its own claim, while `pending` is that of an older waiter that gave up.
+    pub(super) set_aside: Option<Box<Pending<'e>>>,
+    has_left: bool,
 }
 
 impl<'e> Place<'e> {
-    pub(super) fn new(engine: &'e Arc<Engine>, pending: Pending<'e>, ticket: Option<Ticket>) -> Place<'e> {
-        Place { engine, pending, ticket }
+    /// Joins the end of the process's queue, with a claim that has not been requested.
+    pub(super) fn join(engine: &'e Arc<Engine>, wanted: &'e AcquireRequest) -> Place<'e> {
+        let pending = Pending::new(engine, wanted);
+        Place { engine, wanted, ticket: engine.queues.join(wanted), pending, set_aside: None, has_left: false }
+    }
+
+    /// Withdraws the current claim, and continues with the one that was set aside, or with a new one.
+    pub(super) fn discard_claim(&mut self) {
+        self.pending = match self.set_aside.take() {
+            Some(own) => *own,
+            None => Pending::new(self.engine, self.wanted),
+        };
+    }
+
+    /// Takes the claims that other waiters have given to this one.
+    pub(super) fn take_handovers(&mut self) {
+        for handover in self.ticket.take_handovers() {
+            let inherited = Pending::resume(self.engine, handover);
+            if self.pending.is_granted() {
+                self.pass_spare(inherited);
+            } else if inherited.is_granted() {
+                if self.set_aside.is_some() {
+                    self.discard_claim();
+                }
+                let own = mem::replace(&mut self.pending, inherited);
+                self.pass_spare(own);
+            } else if !self.pending.has_place() {
+                self.pending = inherited;
+            } else if self.set_aside.is_none() && inherited.has_place() {
+                let own = mem::replace(&mut self.pending, inherited);
+                self.set_aside = Some(Box::new(own));
+            } else {
+                self.pass_spare(inherited);
+            }
+        }
+    }
+
+    fn pass_spare(&self, mut spare: Pending<'e>) {
+        let Some(spare) = spare.hand_over() else { return };
+        if let Some(unused) = self.ticket.pass_spare(spare) {
+            self.withdraw(unused);
+        }
+    }
+
+    /// Gives the granted claim to an older waiter, if one can use it. Returns true if it did.
+    pub(super) fn pass_grant(&mut self) -> bool {
+        if !self.ticket.has_older_claimant() {
+            return false;
+        }
+        let Some(grant) = self.pending.hand_over() else { return false };
+        self.ticket.pass_grant(grant);
+        self.discard_claim();
+        true
     }
 
     /// Leaves the process's queue with a lease.
-    pub(super) fn leave_served(&mut self, grant: &Grant, now: Moment) {
+    pub(super) fn leave_served(&mut self, grant: &Grant) {
         debug_assert!(grant.claim.is(&self.pending.claim), "a waiter is granted only its current claim");
-        let Some(ticket) = self.ticket.take() else { return };
-        if let Some(unused) = ticket.leave_served(&grant.claim, &grant.session, now) {
+        let is_inherited = self.pending.is_inherited();
+        let departure = if is_inherited { Departure::ServedByInheritedClaim } else { Departure::ServedByOwnClaim };
+        self.leave(departure, Some(grant));
+    }
+
+    fn leave(&mut self, departure: Departure, grant: Option<&Grant>) {
+        self.has_left = true;
+        if self.ticket.leave_if_alone() {
+            return;
+        }
+        if let Some(grant) = grant {
+            self.ticket.note_grant(&grant.claim, &grant.session);
+        }
+        let mut claims = Vec::from_iter(self.pending.hand_over());
+        if let Some(own) = &mut self.set_aside {
+            claims.extend(own.hand_over());
+        }
+        // The withdrawals start after the queue is unlocked, because they run the store's code.
+        for unused in self.ticket.leave(departure, claims) {
             self.withdraw(unused);
         }
     }
@@ -41,12 +115,8 @@ impl<'e> Place<'e> {
 
 impl Drop for Place<'_> {
     fn drop(&mut self) {
-        let Some(ticket) = self.ticket.take() else { return };
-        let own = self.pending.hand_over();
-        let unused = ticket.leave_unserved(own, self.engine.clock.now());
-        // The withdrawals start after the queue is unlocked, because they run the store's code.
-        for handover in unused {
-            self.withdraw(handover);
+        if !self.has_left {
+            self.leave(Departure::GaveUp, None);
         }
     }
 }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::caller::Caller;
 use super::handover::Terms;
 use crate::contract::Claim;
 use crate::observe::ClassMeter;
@@ -20,6 +21,10 @@ pub(crate) struct AcquireRequest {
     pub(crate) lock_delay: Duration,
     pub(crate) fixed: bool,
     pub(crate) wait_limit: WaitLimit,
+    /// True if it outlasts any outage, unless it has a wait limit.
+    pub(crate) is_standby: bool,
+    /// Set when the acquire is first polled, because its future may be created in another task.
+    pub(crate) caller: Option<Caller>,
     pub(crate) on_wait: Option<OnWait>,
     pub(crate) meter: ClassMeter,
 }
@@ -53,6 +58,10 @@ impl AcquireRequest {
             claim = claim.with_holder(holder);
         }
         claim
+    }
+
+    pub(super) fn is_for_name_of(&self, claim: &Claim) -> bool {
+        *claim.name() == self.name && claim.share().space() == self.share.space()
     }
 
     /// The terms of its claims; `None` if the caller supplied the holder, so that no other caller's claim will do.

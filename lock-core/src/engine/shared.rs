@@ -11,8 +11,10 @@ use tokio::sync::{Notify, Semaphore};
 use tracing::instrument::WithSubscriber as _;
 
 use super::call::Progress;
+use super::caller::{Caller, Guards, Scope};
 use super::lifecycle::{Lifecycle, Phase};
 use super::limits::Limits;
+use super::request::AcquireRequest;
 use super::reused_holders::ReusedHolders;
 use super::timers::Timers;
 use super::wait_queue::WaitQueues;
@@ -43,7 +45,8 @@ pub(crate) struct Engine {
     pub(crate) info: Arc<HolderInfo>,
     pub(crate) meter: Meter,
     pub(crate) outage: Outage,
-    pub(crate) queues: Arc<WaitQueues>,
+    pub(crate) queues: WaitQueues,
+    pub(crate) guards: Guards,
     pub(super) holders: Arc<ReusedHolders>,
     pub(super) dropped: Arc<Dropped>,
     /// The warning that the store can stretch a minimum hold has been logged.
@@ -108,7 +111,8 @@ impl Engine {
             info: Arc::new(info),
             outage: Outage::new(meter.clone()),
             meter,
-            queues: Arc::default(),
+            queues: WaitQueues::default(),
+            guards: Guards::default(),
             holders: Arc::default(),
             dropped: Arc::default(),
             has_reported_hold: AtomicBool::new(false),
@@ -152,6 +156,29 @@ impl Engine {
 
     pub(crate) fn is_closed(&self) -> bool {
         self.lifecycle.has_reached(Phase::Closed)
+    }
+
+    /// Fails if the engine is closed, or if it is shutting down and the caller is not running work.
+    ///
+    /// A guard of the name that is `awaited` does not count. The caller would wait for itself if it still had that
+    /// guard, so it is a loop that hands guards to other tasks.
+    pub(crate) fn check_open_for(&self, caller: Option<Caller>, awaited: Option<&AcquireRequest>) -> Result<()> {
+        if !self.lifecycle.has_reached(Phase::Draining) {
+            return Ok(());
+        }
+        let counts = |claim: &Claim| awaited.is_none_or(|awaited| !awaited.is_for_name_of(claim));
+        let has_guard = caller.is_some_and(|caller| self.guards.any(caller, counts));
+        let is_running_work = has_guard || Scope::any(|lease| Arc::ptr_eq(&lease.lifecycle, &self.lifecycle));
+        self.lifecycle.refuse_from(if is_running_work { Phase::Closed } else { Phase::Draining })
+    }
+
+    /// Completes when [`check_open_for`](Engine::check_open_for) fails, with its error.
+    pub(crate) async fn closed_for(&self, caller: Option<Caller>, awaited: Option<&AcquireRequest>) -> Error {
+        self.lifecycle.reached(Phase::Draining).await;
+        if self.check_open_for(caller, awaited).is_ok() {
+            self.closing().await;
+        }
+        self.lifecycle.refusal()
     }
 
     /// Completes when the engine is closed.

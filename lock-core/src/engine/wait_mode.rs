@@ -3,7 +3,7 @@
 use crate::contract::Contention;
 use crate::types::WaitStyle;
 
-/// Where an acquire waits, as determined by its first refusal or by the existing local queue that it joins.
+/// Where the waiters for a name wait, as determined by the first refusal.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum WaitMode {
     /// In the store's queue, where an entry needs no requests.
@@ -26,7 +26,7 @@ impl WaitMode {
         }
     }
 
-    /// The number of this process's waiters per name that send requests, unless the name is overloaded.
+    /// The number of this process's waiters per name that send requests.
     pub(super) fn max_heads(self) -> usize {
         match self {
             WaitMode::Store => usize::MAX,

@@ -1,37 +1,48 @@
 //! [`WaitQueues`]: the waiters of this process, one queue per name.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::future::poll_fn;
 use std::sync::{Arc, Mutex};
+use std::task::{Poll, Waker};
 use std::time::Duration;
 
-use tokio::sync::Notify;
-
-use super::admission::{Admission, ClaimChange, Waiter};
-use super::handover::Handover;
+use super::admission::{Admission, Departure, Wakeups};
+use super::handover::{Handover, Terms};
 use super::local_turn::LocalTurn;
 use super::request::AcquireRequest;
 use super::wait_mode::WaitMode;
 use crate::contract::{Claim, Contention, PollInterval, Session};
-use crate::internal::{Denials, is_denial, is_server_full};
+use crate::internal::Retry;
 use crate::sync::locked;
 use crate::types::{Clock, Error, HeldBy, LockName, Moment, Result, Share, Space, WaitStyle};
 
-/// The waiters of this process. Only the heads of a queue send requests; the others wait here.
-///
-/// A queue exists from the first refusal of a name until its last waiter leaves.
+/// The acquires of this process that are prepared to wait, from their arrival until they leave.
 #[derive(Default)]
 pub(crate) struct WaitQueues {
-    by_name: Mutex<HashMap<Key, WaitQueue>>,
+    by_name: Mutex<BTreeMap<Key, Callers>>,
 }
 
-#[derive(PartialEq, Eq, Hash)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct Key {
     space: Space,
     name: LockName,
 }
 
+/// The callers for one name.
+enum Callers {
+    /// One caller during its first request. A free lock needs no more, and so allocates no queue.
+    Alone {
+        share: Share,
+        terms: Option<Terms>,
+        waker: Option<Waker>,
+    },
+    Queue(Box<WaitQueue>),
+}
+
 struct WaitQueue {
-    mode: WaitMode,
+    /// `None` until the first refusal.
+    mode: Option<WaitMode>,
     waiters: Admission,
     /// In [`WaitMode::Local`], former waiters that still hold the name. No request is needed while one of them
     /// conflicts.
@@ -40,9 +51,8 @@ struct WaitQueue {
     turn: Option<LocalTurn>,
     /// Cleared when a waiter is served.
     last_refusal: Option<Refusal>,
-    /// Cleared when the store grants or refuses a request, as are the `denials`.
+    /// Cleared when the store grants or refuses a request.
     outage: Option<Outage>,
-    denials: Denials,
 }
 
 /// A former waiter of this process that holds the name.
@@ -60,18 +70,18 @@ struct Refusal {
 
 /// Consecutive failures of the heads' requests.
 struct Outage {
-    since: Moment,
+    /// The state of the head that failed last.
+    retry: Retry,
     last_error: Error,
 }
 
-/// A waiter's membership of a queue. Its owner must end it with [`leave_served`](Ticket::leave_served) or
-/// [`leave_unserved`](Ticket::leave_unserved), which admit the next waiter.
-pub(super) struct Ticket {
-    queues: Arc<WaitQueues>,
+/// A waiter's membership of a queue. Its owner must end it with [`leave_if_alone`](Ticket::leave_if_alone) or
+/// [`leave`](Ticket::leave), which admits the next waiter.
+pub(super) struct Ticket<'q> {
+    queues: &'q WaitQueues,
     key: Key,
     share: Share,
     number: u64,
-    wakeup: Arc<Notify>,
 }
 
 impl Key {
@@ -89,29 +99,19 @@ impl Key {
 }
 
 impl WaitQueues {
-    /// A ticket at the end of the queue for the wanted name, if there is a queue.
-    pub(super) fn join_existing(self: &Arc<Self>, wanted: &AcquireRequest, started: Moment) -> Option<Ticket> {
-        let mut queues = locked(&self.by_name);
-        // Without a waiter there is nothing to look up, and no name to copy.
-        if queues.is_empty() {
-            return None;
-        }
-        let queue = queues.get_mut(&Key::of_request(wanted))?;
-        Some(self.enter(queue, wanted, started))
-    }
-
-    /// A ticket at the end of the queue for the wanted name. A new queue gets this `mode`.
-    pub(super) fn join(self: &Arc<Self>, wanted: &AcquireRequest, started: Moment, mode: WaitMode) -> Ticket {
-        let mut queues = locked(&self.by_name);
-        let queue = queues.entry(Key::of_request(wanted)).or_insert_with(|| WaitQueue::new(mode));
-        self.enter(queue, wanted, started)
-    }
-
-    fn enter(self: &Arc<Self>, queue: &mut WaitQueue, wanted: &AcquireRequest, started: Moment) -> Ticket {
-        let wakeup = Arc::new(Notify::new());
-        let waiter = Waiter::new(wanted.share, wanted.terms(), started, wakeup.clone());
-        let number = queue.waiters.join(waiter);
-        Ticket { queues: self.clone(), key: Key::of_request(wanted), share: wanted.share, number, wakeup }
+    /// A ticket at the end of the queue for the wanted name.
+    pub(super) fn join(&self, wanted: &AcquireRequest) -> Ticket<'_> {
+        let key = Key::of_request(wanted);
+        let share = wanted.share;
+        let terms = wanted.terms();
+        let number = match locked(&self.by_name).entry(key.clone()) {
+            Entry::Vacant(entry) => {
+                entry.insert(Callers::Alone { share, terms, waker: None });
+                0
+            }
+            Entry::Occupied(entry) => entry.into_mut().queue().waiters.join(share, terms),
+        };
+        Ticket { queues: self, key, share, number }
     }
 
     /// Notes that `claim` is about to be released, which may end this process's turn.
@@ -124,17 +124,9 @@ impl WaitQueues {
         if !claim.deadline().is_over() {
             return;
         }
-        let Some(queue) = queues.get_mut(&Key::of_claim(claim)) else { return };
+        let Some(Callers::Queue(queue)) = queues.get_mut(&Key::of_claim(claim)) else { return };
         if let Some(turn) = &mut queue.turn {
             turn.note_release(clock.now());
-        }
-    }
-
-    /// Notes that the caller of `claim` was cancelled after the grant, which may be a sign of overload.
-    pub(crate) fn note_interruption(&self, claim: &Claim, now: Moment) {
-        let mut queues = locked(&self.by_name);
-        if let Some(queue) = queues.get_mut(&Key::of_claim(claim)) {
-            queue.waiters.note_interruption(now);
         }
     }
 
@@ -144,31 +136,52 @@ impl WaitQueues {
         if queues.is_empty() {
             return;
         }
-        let Some(queue) = queues.get(&Key::new(space, name)) else { return };
-        // In that mode, the store notifies the right waiter itself.
-        if queue.mode != WaitMode::Store {
+        let Some(Callers::Queue(queue)) = queues.get(&Key::new(space, name)) else { return };
+        // Otherwise the store notifies the right waiter itself.
+        if queue.takes_turns() {
             queue.waiters.wake_first_head();
         }
     }
 }
 
-impl WaitQueue {
-    fn new(mode: WaitMode) -> WaitQueue {
-        let turn = if mode == WaitMode::Local { Some(LocalTurn::default()) } else { None };
-        WaitQueue {
-            mode,
-            waiters: Admission::new(mode.max_heads()),
-            holders: Vec::new(),
-            turn,
-            last_refusal: None,
-            outage: None,
-            denials: Denials::default(),
+impl Callers {
+    /// Returns the queue, which begins with the caller that was alone.
+    fn queue(&mut self) -> &mut WaitQueue {
+        match self {
+            Callers::Queue(queue) => queue,
+            Callers::Alone { share, terms, waker } => {
+                let mut waiters = Admission::new();
+                waiters.join(*share, terms.take());
+                if let Some(waker) = waker.take() {
+                    waker.wake();
+                }
+                let queue = WaitQueue {
+                    mode: None,
+                    waiters,
+                    holders: Vec::new(),
+                    turn: None,
+                    last_refusal: None,
+                    outage: None,
+                };
+                *self = Callers::Queue(Box::new(queue));
+                self.queue()
+            }
         }
     }
+}
 
-    fn forget_failures(&mut self) {
-        self.outage = None;
-        self.denials = Denials::default();
+impl WaitQueue {
+    /// True if earlier waiters may have sent requests on behalf of later ones.
+    fn takes_turns(&self) -> bool {
+        matches!(self.mode, Some(WaitMode::LeasedEntry | WaitMode::Local))
+    }
+
+    fn set_mode(&mut self, mode: WaitMode) {
+        self.mode = Some(mode);
+        self.waiters.limit_heads(mode.max_heads());
+        if mode == WaitMode::Local {
+            self.turn = Some(LocalTurn::default());
+        }
     }
 }
 
@@ -181,16 +194,31 @@ impl Refusal {
     }
 }
 
-impl Ticket {
-    /// Completes when this waiter is promoted or demoted, or the head is woken.
-    pub(super) async fn woken(&self) {
-        self.wakeup.notified().await;
+impl Ticket<'_> {
+    /// True if the name had no other caller when this one arrived.
+    pub(super) fn arrived_alone(&self) -> bool {
+        self.number == 0
+    }
+
+    /// Completes when a second caller has arrived.
+    pub(super) fn joined(&self) -> impl Future<Output = ()> {
+        poll_fn(|context| match locked(&self.queues.by_name).get_mut(&self.key) {
+            Some(Callers::Alone { waker, .. }) => {
+                *waker = Some(context.waker().clone());
+                Poll::Pending
+            }
+            _ => Poll::Ready(()),
+        })
+    }
+
+    pub(super) fn wakeups(&self) -> Arc<Wakeups> {
+        self.with_queue(|queue| queue.waiters.wakeups(self.number))
     }
 
     /// Runs `action` on this ticket's queue, and removes the queue if that leaves it empty.
     fn with_queue<T>(&self, action: impl FnOnce(&mut WaitQueue) -> T) -> T {
         let mut queues = locked(&self.queues.by_name);
-        let queue = queues.get_mut(&self.key).expect("BUG: a queue must exist while it has a ticket");
+        let queue = queues.get_mut(&self.key).expect("BUG: a queue must exist while it has a ticket").queue();
         let result = action(queue);
         if queue.waiters.is_empty() {
             queues.remove(&self.key);
@@ -242,12 +270,12 @@ impl Ticket {
         let head = HeldBy { waiting: true, ..describe(claim) };
         self.with_queue(|queue| {
             queue.last_refusal = Some(Refusal { obstacle: held.by.clone(), head });
-            queue.forget_failures();
+            queue.outage = None;
             // A store that combines two others can have both kinds of entry.
-            if queue.mode == WaitMode::Store && held.has_leased_entry {
-                queue.mode = WaitMode::LeasedEntry;
-                queue.waiters.limit_heads(queue.mode.max_heads());
+            if queue.mode.is_none() || (queue.mode == Some(WaitMode::Store) && held.has_leased_entry) {
+                queue.set_mode(WaitMode::choose(style, held));
             }
+            queue.waiters.note_refusal(self.number);
             if let Some(turn) = &mut queue.turn {
                 turn.note_refusal();
                 turn.expect_polls_every(poll_interval(style, held));
@@ -255,23 +283,22 @@ impl Ticket {
         });
     }
 
-    /// Records a failed request, and returns when the failures began.
-    pub(super) fn note_failure(&self, now: Moment, error: &Error) -> Moment {
+    /// Records a failed request, and returns the delay before the next one, or the error that ends the wait.
+    pub(super) fn retry_after(&self, error: &Error, retry: &mut Retry) -> Result<Duration> {
         self.with_queue(|queue| {
-            let since = match &queue.outage {
-                // A full server and a refusal of access show that the store was reachable, so the time starts again.
-                Some(outage) if is_server_full(&outage.last_error) || is_denial(&outage.last_error) => now,
-                Some(outage) => outage.since,
-                None => now,
-            };
-            queue.outage = Some(Outage { since, last_error: error.clone() });
-            since
-        })
-    }
-
-    /// Fails if the heads of this queue have been refused access for too long.
-    pub(super) fn check_denials(&self, error: &Error) -> Result<()> {
-        self.with_queue(|queue| queue.denials.note(error))
+            if queue.takes_turns() {
+                *retry = retry.clone().had_access(true);
+            }
+            // The failures count from when an earlier head first saw them, or each waiter would add its own.
+            let may_have_been_parked = queue.takes_turns() || queue.waiters.is_entering(self.number);
+            if may_have_been_parked && let Some(outage) = &queue.outage {
+                retry.continue_from(&outage.retry);
+            }
+        });
+        // Outside the lock, because it reports the retry.
+        let delay = retry.next_delay(error);
+        self.with_queue(|queue| queue.outage = Some(Outage { retry: retry.clone(), last_error: error.clone() }));
+        delay
     }
 
     /// The error of the head's last request, if it failed.
@@ -279,37 +306,58 @@ impl Ticket {
         self.with_queue(|queue| queue.outage.as_ref().map(|outage| outage.last_error.clone()))
     }
 
-    /// True if earlier waiters of this process may have sent requests on behalf of this one.
-    pub(super) fn takes_turns(&self) -> bool {
-        self.with_queue(|queue| queue.mode != WaitMode::Store)
-    }
-
     pub(super) fn is_head(&self) -> bool {
         self.with_queue(|queue| queue.waiters.is_head(self.number))
     }
 
-    /// Returns what has happened to this waiter's claim since the last call.
-    pub(super) fn take_change(&self) -> ClaimChange {
-        self.with_queue(|queue| queue.waiters.take_change(self.number))
+    /// True if this is the oldest waiter, and the next one could not continue its claim in the store's queue.
+    pub(super) fn lacks_heir(&self) -> bool {
+        self.with_queue(|queue| queue.mode != Some(WaitMode::Local) && queue.waiters.lacks_heir(self.number))
     }
 
-    /// Leaves the queue because `claim` holds its share on `session`. Returns an inherited claim to withdraw.
-    pub(super) fn leave_served(self, claim: &Claim, session: &Session, now: Moment) -> Option<Handover> {
+    pub(super) fn take_handovers(&self) -> Vec<Handover> {
+        self.with_queue(|queue| queue.waiters.take_handovers(self.number))
+    }
+
+    pub(super) fn has_older_claimant(&self) -> bool {
+        self.with_queue(|queue| queue.waiters.older_claimant(self.number).is_some())
+    }
+
+    pub(super) fn pass_grant(&self, grant: Handover) {
+        self.with_queue(|queue| queue.waiters.pass_grant(self.number, grant));
+    }
+
+    /// Offers a claim that this waiter does not need to the others. Returns it if it must be withdrawn.
+    pub(super) fn pass_spare(&self, spare: Handover) -> Option<Handover> {
+        self.with_queue(|queue| queue.waiters.pass_spare(self.number, spare))
+    }
+
+    /// Notes that `claim` holds its share on `session`.
+    pub(super) fn note_grant(&self, claim: &Claim, session: &Session) {
         self.with_queue(|queue| {
             queue.last_refusal = None;
-            queue.forget_failures();
+            queue.outage = None;
             if let Some(turn) = &mut queue.turn {
                 turn.note_grant();
                 queue.holders.retain(|holder| !holder.claim.deadline().is_over());
                 queue.holders.push(LocalHolder { claim: claim.clone(), session: session.clone() });
             }
-            queue.waiters.remove_served(self.number, now)
-        })
+        });
     }
 
-    /// Leaves the queue without the lock, and offers its `own` claim to the others. Returns the claims to withdraw.
-    pub(super) fn leave_unserved(self, own: Option<Handover>, now: Moment) -> Vec<Handover> {
-        self.with_queue(|queue| queue.waiters.remove_unserved(self.number, own, now))
+    /// Leaves and returns true if the name has needed no queue.
+    pub(super) fn leave_if_alone(&self) -> bool {
+        let mut queues = locked(&self.queues.by_name);
+        let is_alone = matches!(queues.get(&self.key), Some(Callers::Alone { .. }));
+        if is_alone {
+            queues.remove(&self.key);
+        }
+        is_alone
+    }
+
+    /// Leaves the queue, and offers its `claims` to the others. Returns the claims to withdraw.
+    pub(super) fn leave(&self, departure: Departure, claims: Vec<Handover>) -> Vec<Handover> {
+        self.with_queue(|queue| queue.waiters.remove(self.number, departure, claims))
     }
 }
 

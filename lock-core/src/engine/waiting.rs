@@ -3,185 +3,373 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::admission::ClaimChange;
-use super::call::catch_panic;
-use super::pending::{Grant, Pending, RequestOutcome, too_late};
+use super::admission::Wakeups;
+use super::handover::Step;
+use super::nesting::Nesting;
+use super::pending::{Answer, Grant, Pending};
 use super::place::Place;
-use super::request::AcquireRequest;
-use super::retries::{Retries, slow_backoff};
-use super::shared::{Engine, closed};
-use super::wait_mode::WaitMode;
+use super::request::{AcquireRequest, WaitLimit};
+use super::shared::Engine;
 use super::wait_queue::Ticket;
 use crate::contract::{Claim, Contention, Session};
-use crate::internal::{Backoff, final_error};
+use crate::internal::{Backoff, Retry, final_error};
 use crate::observe::{self, Waiter};
-use crate::types::{Error, HeldBy, LossReason, Moment, Result};
+use crate::types::{Error, HeldBy, Holder, LossReason, Moment, Result};
 
 /// A store that always answers "retry at once" must not keep a CPU busy.
 const MIN_RETRY_AFTER: Duration = Duration::from_millis(1);
 
+/// How long a waiter that has passed its grant on waits for a claim in exchange, before it starts a new one. Only a
+/// future that is not being polled takes that long.
+const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(1);
+
 /// An acquire that waits.
 ///
-/// It repeats three steps until it is granted or fails: wait for its turn in this process, send a request, and wait
-/// for a hint or back off. It can be dropped at each of them, and its [`Place`] then gives up the claim.
+/// It waits for the next [`Event`] of its claim's [`Step`], and handles it, until it is granted or fails. It can be
+/// dropped, or be given another claim, during any wait, because the step is kept in its [`Place`].
 ///
-/// It has one claim at a time, and assigning another to `place.pending` withdraws the old one. The wait limit ends
-/// only the two waits, never a request in flight, which may already have been granted.
+/// The wait limit never ends the caller's own request in flight, which may already have been granted.
 pub(super) struct WaitingAcquire<'e> {
     engine: &'e Arc<Engine>,
-    wanted: AcquireRequest,
+    wanted: &'e AcquireRequest,
+    wakeups: Arc<Wakeups>,
     started: Moment,
     /// The end of the wait; `None` if it has no limit.
     until: Option<Moment>,
+    /// True once it continues its own claim past the limit.
+    is_overdue: bool,
+    /// The pauses between the requests of a claim whose caller's time is over.
+    advance_backoff: Backoff,
+    retry: Retry,
+    /// No request is sent before this moment.
+    paused_until: Option<Moment>,
+    /// The pauses after the store's `wait` has failed, because each call may take a connection that a holder needs.
+    hint_backoff: Backoff,
+    /// The store's `wait` is not called before this moment.
+    hints_resume_at: Moment,
+    /// True once it has had to wait for another holder or waiter.
+    has_waited: bool,
+    /// True if the caller has been told why the next request is not sent yet.
+    has_reported_parking: bool,
+    nesting: Nesting,
     /// Counts this waiter in the metrics.
-    _counted: Waiter,
+    counted: Option<Waiter>,
 }
 
-/// The pauses after the store's `wait` has failed, because each call may take a connection that a holder needs.
-struct FailedWaits {
-    backoff: Backoff,
-    /// The store's `wait` is not called before this moment.
-    resumes_at: Moment,
+enum Event {
+    /// It must wait within this process, for this holder if there is one.
+    Parked(Option<Claim>),
+    MaySend,
+    Answered(Result<Answer>),
+    /// The store's `wait` has returned.
+    Hinted(Result<()>),
+    /// A refused claim should be requested again for another reason.
+    RetryDue,
+    LimitReached,
+    /// Another waiter has given it a claim.
+    Inherited,
+    NestingDue,
 }
 
 impl<'e> WaitingAcquire<'e> {
     pub(super) fn new(
         engine: &'e Arc<Engine>,
-        wanted: AcquireRequest,
+        wanted: &'e AcquireRequest,
         started: Moment,
-        until: Option<Moment>,
+        ticket: &Ticket<'_>,
     ) -> WaitingAcquire<'e> {
-        WaitingAcquire { _counted: wanted.meter.waiter(), engine, wanted, started, until }
+        let until = match wanted.wait_limit {
+            WaitLimit::For(limit) => Some(started.after(limit)),
+            WaitLimit::None => Some(started),
+            WaitLimit::Unlimited => None,
+        };
+        let retry = Retry::new(until.map(|until| engine.clock.until(until)));
+        let retry = if wanted.is_standby && until.is_none() {
+            retry.had_access(engine.outage.has_answered())
+        } else {
+            retry.outage_limit(wanted.ttl + wanted.lock_delay)
+        };
+        WaitingAcquire {
+            engine,
+            wanted,
+            wakeups: ticket.wakeups(),
+            started,
+            until,
+            is_overdue: false,
+            advance_backoff: Backoff::default(),
+            retry,
+            paused_until: None,
+            hint_backoff: Backoff::slow(),
+            hints_resume_at: started,
+            has_waited: false,
+            has_reported_parking: false,
+            nesting: Nesting::default(),
+            counted: None,
+        }
     }
 
-    /// Continues after the `first` answer, or with the ticket that `place` has in this process's queue.
-    pub(super) async fn acquire(
-        &self,
-        mut place: Place<'e>,
-        mut first: Option<Result<RequestOutcome>>,
-    ) -> Result<Grant> {
-        let mut retries = Retries::new(self.started, self.until);
-        let mut failed_waits = FailedWaits { backoff: slow_backoff(), resumes_at: self.started };
+    /// Continues after the `first` answer, if there was one.
+    pub(super) async fn acquire(mut self, mut place: Place<'e>, mut first: Option<Result<Answer>>) -> Result<Grant> {
         loop {
-            let answer = match first.take() {
-                Some(answer) => answer,
-                None => {
-                    self.wait_for_turn(&mut place).await?;
-                    match self.finish_inherited_request(&mut place.pending).await {
-                        Some(outcome) => Ok(outcome),
-                        None => {
-                            self.send_request(&mut place.pending).await?;
-                            place.pending.answer(self.engine.call_timeout).await
-                        }
+            let event = match first.take() {
+                Some(answer) => Event::Answered(answer),
+                None => self.next_event(&mut place).await?,
+            };
+            match event {
+                Event::Parked(holder) => {
+                    self.has_reported_parking = true;
+                    self.report_wait(None, || place.ticket.obstacle(&place.pending.claim, holder.as_ref()));
+                }
+                // The store may have retired the claim during the pause.
+                Event::MaySend if place.pending.claim.is_retired() => place.discard_claim(),
+                Event::MaySend => {
+                    self.has_reported_parking = false;
+                    self.paused_until = None;
+                    // Validity counts from before the request is sent.
+                    place.pending.send(self.engine.clock.now());
+                }
+                Event::Answered(Ok(Answer::Granted)) => {
+                    if let Some(grant) = self.handle_grant(&mut place).await? {
+                        return Ok(grant);
                     }
                 }
-            };
-            match answer {
-                Ok(RequestOutcome::Granted { grant, answered }) => {
-                    place.leave_served(&grant, answered);
-                    observe::acquired(grant.claim.observed(), answered, answered.since(self.started));
-                    return Ok(grant);
-                }
-                Ok(RequestOutcome::TooLate) => {
-                    let error = too_late(&place.pending.claim);
-                    self.back_off(&mut retries, &place.pending.claim, error).await?;
-                    // Dropping the old claim releases its lease.
-                    place.pending = self.fresh_request();
-                }
-                Ok(RequestOutcome::Closed) => return Err(closed()),
-                Ok(RequestOutcome::Held(held)) => {
-                    retries.note_answer();
-                    self.wait_after_refusal(&mut place, &held, &mut failed_waits).await?;
-                }
-                Err(error) if error.is_eviction() => {
+                Event::Answered(Ok(Answer::Held(held))) => self.handle_refusal(&mut place, held)?,
+                // The caller of that claim has left, so nobody retries it.
+                Event::Answered(Err(_)) if place.set_aside.is_some() => place.discard_claim(),
+                Event::Answered(Err(error)) if error.is_eviction() => {
                     // A request that raced with the eviction may have left an entry or a mark that blocks others.
                     drop(place);
                     self.engine.finish_dropped(&self.wanted.name).await;
                     return Err(error);
                 }
-                Err(error) => {
-                    if let Some(ticket) = &place.ticket {
-                        self.share_failure(ticket, &error, &mut retries)?;
-                    }
-                    self.back_off(&mut retries, &place.pending.claim, error).await?;
+                Event::Answered(Err(error)) => self.handle_failure(&mut place, &error)?,
+                Event::Hinted(Ok(())) => {
+                    self.hint_backoff = Backoff::slow();
+                    place.pending.end_wait();
                 }
+                Event::Hinted(Err(_)) => {
+                    self.hints_resume_at = self.engine.clock.now().after(self.hint_backoff.next_jittered());
+                    place.pending.wait_without_hint(self.hints_resume_at);
+                }
+                Event::RetryDue => place.pending.end_wait(),
+                Event::LimitReached => self.handle_limit(&mut place)?,
+                Event::Inherited => {
+                    self.paused_until = None;
+                    place.take_handovers();
+                    if place.set_aside.is_some() {
+                        // Only a request shows whether the inherited claim moves forward.
+                        place.pending.end_wait();
+                    }
+                }
+                Event::NestingDue => self.nesting.recheck(self.engine, self.wanted),
             }
         }
     }
 
-    /// Records a failure in this process's queue. Fails if its heads have been refused access for too long.
-    fn share_failure(&self, ticket: &Ticket, error: &Error, retries: &mut Retries) -> Result<()> {
-        let since = ticket.note_failure(self.engine.clock.now(), error);
-        // The failures count from when an earlier head first saw them, or each waiter would add its own.
-        if ticket.takes_turns() {
-            ticket.check_denials(error)?;
-            retries.continue_outage(since);
+    async fn next_event(&self, place: &mut Place<'e>) -> Result<Event> {
+        // Only a head may keep a claim that the store has seen. The claim may have an entry in the store's queue, and a
+        // late copy of its request may be granted, which only another request would reveal.
+        let must_withdraw = place.pending.is_between_requests() && !place.ticket.is_head();
+        if must_withdraw || place.pending.is_spent() {
+            place.discard_claim();
         }
-        Ok(())
+        let continues_another = place.set_aside.is_some() && !self.is_overdue;
+        let awaited = if self.has_waited { Some(self.wanted) } else { None };
+        tokio::select! {
+            biased;
+            error = self.engine.closed_for(self.wanted.caller, awaited) => Err(error),
+            () = self.wakeups.handover.notified() => Ok(Event::Inherited),
+            () = self.sleep_until(self.nesting.recheck_at) => Ok(Event::NestingDue),
+            () = self.wait_over(), if continues_another => Ok(Event::LimitReached),
+            event = self.next_event_of(&mut place.pending, &place.ticket) => event,
+            never = Pending::keep_polling(place.set_aside.as_deref_mut()) => match never {},
+        }
     }
 
-    /// Awaits the request that the claim's previous caller had sent, if there is one. An error is discarded, because it
-    /// may concern only that caller, whose runtime may have ended.
-    async fn finish_inherited_request(&self, pending: &mut Pending<'e>) -> Option<RequestOutcome> {
-        let sent = pending.in_flight_since()?;
-        // The timeout counts from the send, or a request that hangs could be passed on for ever.
-        let elapsed = self.engine.clock.now().since(sent);
-        let timeout = self.engine.call_timeout.saturating_sub(elapsed);
-        pending.answer(timeout).await.ok()
+    async fn next_event_of(&self, pending: &mut Pending<'e>, ticket: &Ticket<'_>) -> Result<Event> {
+        match pending.step {
+            Step::Idle => self.wait_for_turn(pending, ticket).await,
+            Step::Requesting { sent, .. } => {
+                // The timeout counts from the send, or a request that hangs could be passed on for ever.
+                let timeout = self.engine.call_timeout.saturating_sub(self.engine.clock.now().since(sent));
+                Ok(Event::Answered(pending.answer(timeout).await))
+            }
+            Step::Refused { retry_at, .. } => Ok(self.wait_after_refusal(pending, retry_at).await),
+            Step::Granted { .. } => Ok(Event::Answered(Ok(Answer::Granted))),
+        }
     }
 
-    async fn send_request(&self, pending: &mut Pending<'e>) -> Result<()> {
-        if pending.claim.is_retired() {
-            *pending = self.fresh_request();
+    /// Waits until any pause is over, the ticket is a head of this process's queue, and the previous local holder has
+    /// lost or released the lock.
+    async fn wait_for_turn(&self, pending: &mut Pending<'e>, ticket: &Ticket<'_>) -> Result<Event> {
+        if self.paused_until.is_some() {
+            self.sleep_until(self.paused_until).await;
         }
-        if !pending.is_ready() {
-            pending.get_ready(self.until).await?;
+        loop {
+            let holder = ticket.local_holder();
+            let held_back = ticket.held_back_until(self.engine.clock.now());
+            if holder.is_none() && held_back.is_none() && ticket.is_head() {
+                if !pending.is_ready() {
+                    pending.get_ready(self.until).await?;
+                }
+                return Ok(Event::MaySend);
+            }
+            let holder_claim = holder.as_ref().map(|holder| &holder.claim);
+            let holder_session = holder.as_ref().map(|holder| &holder.session);
+            if !self.has_reported_parking {
+                return Ok(Event::Parked(holder_claim.cloned()));
+            }
+            tokio::select! {
+                biased;
+                () = self.wait_over() => {
+                    // A store that cannot answer does not mean that the lock is held.
+                    if holder.is_none() && let Some(failure) = ticket.failure() {
+                        return Err(final_error(failure));
+                    }
+                    return Err(self.contended(&pending.claim, ticket.obstacle(&pending.claim, holder_claim)));
+                }
+                () = self.wakeups.turn.notified() => {}
+                () = session_lost(holder_session) => {}
+                () = lease_broken(holder_claim) => {}
+                () = self.sleep_until(held_back) => {}
+            }
         }
-        // Validity counts from before the request is sent.
-        let sent = self.engine.clock.now();
-        pending.send(sent);
-        Ok(())
     }
 
-    /// Joins this process's queue after the first refusal. A head then waits until another request may succeed.
-    async fn wait_after_refusal(
-        &self,
-        place: &mut Place<'e>,
-        held: &Contention,
-        failed_waits: &mut FailedWaits,
-    ) -> Result<()> {
-        place.pending.register_waiter();
-        let style = self.engine.store.guarantees().waiting;
-        let mode = WaitMode::choose(style, held);
-        // The ticket is taken before the refusal is reported, so that a waiter that starts in response is behind it.
-        let ticket = place.ticket.get_or_insert_with(|| self.engine.queues.join(&self.wanted, self.started, mode));
+    /// Waits for a hint, or until the current lease can have ended.
+    async fn wait_after_refusal(&self, pending: &mut Pending<'e>, retry_at: Moment) -> Event {
+        let session = pending.refusal.as_ref().and_then(|held| held.session.clone());
+        // The wait limit comes first, so that a store whose hints are always ready cannot hide it.
+        tokio::select! {
+            biased;
+            () = self.wait_over() => Event::LimitReached,
+            hinted = pending.hint() => Event::Hinted(hinted),
+            () = self.wakeups.turn.notified() => Event::RetryDue,
+            () = self.engine.clock.sleep_until(retry_at) => Event::RetryDue,
+            () = session_lost(session.as_ref()) => Event::RetryDue,
+        }
+    }
+
+    /// Returns the grant, unless it belongs to an older waiter or came too late.
+    async fn handle_grant(&mut self, place: &mut Place<'e>) -> Result<Option<Grant>> {
+        if place.pass_grant() {
+            self.retry.note_answer();
+            self.paused_until = Some(self.engine.clock.now().after(EXCHANGE_TIMEOUT));
+            return Ok(None);
+        }
+        match place.pending.accept().await {
+            Ok(grant) => {
+                place.leave_served(&grant);
+                Ok(Some(grant))
+            }
+            Err(error) => {
+                self.handle_failure(place, &error)?;
+                Ok(None)
+            }
+        }
+    }
+
+    fn handle_refusal(&mut self, place: &mut Place<'e>, held: Arc<Contention>) -> Result<()> {
+        self.retry.note_answer();
         let claim = &place.pending.claim;
-        ticket.note_refusal(claim, held, style);
-        self.note_refusal(claim, held)?;
-        if !ticket.is_head() {
-            // Only a head may keep a claim that the store has seen. The claim may have an entry in the store's queue,
-            // and a late copy of its request may be granted, which only another request would reveal.
-            place.pending = self.fresh_request();
+        // The queue learns of the refusal before the caller, so that a waiter that starts in response sees it too.
+        place.ticket.note_refusal(claim, &held, self.engine.store.guarantees().waiting);
+        observe::waiting(claim.observed(), &held.by);
+        self.report_wait(held.by.holder, || held.by.clone());
+
+        let now = self.engine.clock.now();
+        let mut retry_after = held.retry_after.max(MIN_RETRY_AFTER);
+        // A claim whose caller's time is over stays only while those ahead of it are leaving. Otherwise a free name
+        // could serve nobody, and if it stayed longer, it would take the turn of another process.
+        let mut must_leave = false;
+        if self.is_overdue || place.set_aside.is_some() {
+            if place.pending.refusal.as_ref().is_none_or(|earlier| has_advanced(&earlier.by, &held.by)) {
+                retry_after = Duration::ZERO;
+            } else if self.may_advance(&held.by) {
+                retry_after = retry_after.min(self.advance_backoff.next_delay());
+            } else {
+                must_leave = true;
+            }
+        }
+        place.pending.begin_wait(held, now.after(retry_after));
+        if now < self.hints_resume_at {
+            place.pending.wait_without_hint(self.hints_resume_at);
+        }
+
+        if must_leave && self.is_overdue {
+            return Err(self.gave_up(place));
+        }
+        if must_leave {
+            place.discard_claim();
+        } else if self.deadline().is_some_and(|deadline| now >= deadline) {
+            self.handle_limit(place)?;
+        } else if retry_after.is_zero() {
+            place.pending.end_wait();
+        }
+        Ok(())
+    }
+
+    /// True if the claims ahead may be leaving, although none has left since the last request. A withdrawal can take
+    /// longer than a request.
+    fn may_advance(&self, obstacle: &HeldBy) -> bool {
+        // A waiter with a smaller limit, such as a writer before a reader, may itself be waiting for holders.
+        let is_free = obstacle.waiting && obstacle.share.limit() >= self.wanted.share.limit();
+        is_free || self.engine.dropped.is_pending(&self.wanted.name)
+    }
+
+    /// Ends the wait, unless the next waiter cannot continue the claim. This caller then does so itself.
+    fn handle_limit(&mut self, place: &mut Place<'e>) -> Result<()> {
+        if self.is_overdue || self.engine.clock.now() >= self.overdue_until() || !place.ticket.lacks_heir() {
+            return Err(self.gave_up(place));
+        }
+        self.is_overdue = true;
+        place.pending.end_wait();
+        Ok(())
+    }
+
+    /// The last moment for a request past the wait limit.
+    fn overdue_until(&self) -> Moment {
+        let limit = self.limit();
+        self.started.after(limit).after(limit.min(self.engine.call_timeout))
+    }
+
+    /// Plans the retry after a failure. Returns the error if it is permanent or has lasted too long.
+    fn handle_failure(&mut self, place: &mut Place<'e>, error: &Error) -> Result<()> {
+        // The error may concern only the previous waiter, whose runtime may have ended.
+        if place.pending.has_inherited_request() && !error.is_retryable() {
             return Ok(());
         }
-        self.wait(claim, held, ticket, failed_waits).await?;
-        // The claim's entry in the store's queue ends with its session.
-        if held.session.as_ref().is_some_and(|session| !session.is_valid()) {
-            place.pending = self.fresh_request();
-        }
+        let delay = place.ticket.retry_after(error, &mut self.retry)?;
+        self.engine.outage.retrying(place.pending.claim.observed(), error);
+        self.paused_until = Some(self.engine.clock.now().after(delay));
+        self.count_waiter();
         Ok(())
     }
 
-    fn fresh_request(&self) -> Pending<'e> {
-        Pending::new(self.engine, self.wanted.claim(&self.engine.info))
+    /// Notes that the caller has to wait. `by` is lazy, because it may count the waiters ahead.
+    fn report_wait(&mut self, obstacle: Option<Holder>, by: impl FnOnce() -> HeldBy) {
+        self.count_waiter();
+        if !self.has_waited && self.wanted.wait_limit != WaitLimit::For(Duration::ZERO) {
+            self.has_waited = true;
+            self.nesting = Nesting::check(self.engine, self.wanted, obstacle);
+        }
+        if let Some(on_wait) = &self.wanted.on_wait {
+            on_wait(&by());
+        }
     }
 
-    fn is_wait_over(&self) -> bool {
-        self.until.is_some_and(|until| self.engine.clock.now() >= until)
+    fn count_waiter(&mut self) {
+        if self.counted.is_none() {
+            self.counted = Some(self.wanted.meter.waiter());
+        }
+    }
+
+    fn deadline(&self) -> Option<Moment> {
+        if self.is_overdue { Some(self.overdue_until()) } else { self.until }
     }
 
     async fn wait_over(&self) {
-        self.sleep_until(self.until).await;
+        self.sleep_until(self.deadline()).await;
     }
 
     async fn sleep_until(&self, moment: Option<Moment>) {
@@ -191,139 +379,34 @@ impl<'e> WaitingAcquire<'e> {
         }
     }
 
-    /// Waits until the ticket, if there is one, is a head of this process's queue, and the previous local holder has
-    /// lost or released the lock.
-    async fn wait_for_turn(&self, place: &mut Place<'e>) -> Result<()> {
-        let Some(ticket) = &place.ticket else { return Ok(()) };
-        let mut is_reported = false;
-        loop {
-            // Read first: a waiter is promoted and inherits in one step, so a head then finds its claim below.
-            let is_head = ticket.is_head();
-            match ticket.take_change() {
-                ClaimChange::Keep => {}
-                ClaimChange::Withdraw => {
-                    place.pending = self.fresh_request();
-                    continue;
-                }
-                ClaimChange::Replace(handover) => {
-                    place.pending = Pending::resume(self.engine, handover);
-                    continue;
-                }
-            }
-            // A request in flight may have been granted, so nothing may delay its response.
-            if place.pending.in_flight_since().is_some() {
-                return Ok(());
-            }
-            let claim = &place.pending.claim;
-            let holder = ticket.local_holder();
-            let held_back = ticket.held_back_until(self.engine.clock.now());
-            if holder.is_none() && held_back.is_none() && is_head {
-                return Ok(());
-            }
-            let holder_claim = holder.as_ref().map(|holder| &holder.claim);
-            let holder_session = holder.as_ref().map(|holder| &holder.session);
-            // Lazy, because it counts the waiters ahead.
-            let by = || ticket.obstacle(claim, holder_claim);
-            if !is_reported {
-                is_reported = true;
-                self.report_wait(by);
-            }
-            tokio::select! {
-                biased;
-                () = self.engine.closing() => return Err(closed()),
-                () = self.wait_over() => {
-                    // A store that cannot answer does not mean that the lock is held.
-                    if holder.is_none() && let Some(failure) = ticket.failure() {
-                        return Err(final_error(failure));
-                    }
-                    return Err(self.contended(claim, by()));
-                }
-                () = ticket.woken() => {}
-                () = session_lost(holder_session) => {}
-                () = lease_broken(holder_claim) => {}
-                () = self.sleep_until(held_back) => {}
-            }
-        }
+    fn limit(&self) -> Duration {
+        self.until.map_or(Duration::ZERO, |until| until.since(self.started))
     }
 
-    /// Reports a refusal, and fails if the wait is over.
-    fn note_refusal(&self, claim: &Claim, held: &Contention) -> Result<()> {
-        observe::waiting(claim.observed(), &held.by);
-        self.report_wait(|| held.by.clone());
-        if self.is_wait_over() {
-            return Err(self.contended(claim, held.by.clone()));
-        }
-        if let Some(session) = &held.session {
-            // The session keeps the claim's entry in the store's queue, so it is renewed during the wait.
-            self.engine.track(session);
-        }
-        Ok(())
-    }
-
-    /// Waits for a hint, or until the current lease can have ended. Fails if the wait is over.
-    async fn wait(
-        &self,
-        claim: &Claim,
-        held: &Contention,
-        ticket: &Ticket,
-        failed_waits: &mut FailedWaits,
-    ) -> Result<()> {
-        let clock = &self.engine.clock;
-        let retry_at = clock.now().after(held.retry_after.max(MIN_RETRY_AFTER));
-        // Closing and the wait limit come first, so that a store whose hints are always ready cannot hide them.
-        tokio::select! {
-            biased;
-            () = self.engine.closing() => return Err(closed()),
-            () = self.wait_over() => return Err(self.contended(claim, held.by.clone())),
-            () = self.hint(claim, held, failed_waits) => {}
-            () = ticket.woken() => {}
-            () = clock.sleep_until(retry_at) => {}
-            () = session_lost(held.session.as_ref()) => {}
-        }
-        Ok(())
-    }
-
-    /// Completes when the store hints that a request may succeed, or at the end of the pause after a failed `wait`.
-    async fn hint(&self, claim: &Claim, held: &Contention, failed_waits: &mut FailedWaits) {
-        let clock = &self.engine.clock;
-        if clock.now() >= failed_waits.resumes_at {
-            let is_hinted = catch_panic("a wait", self.engine.store.wait(claim, held)).await.is_ok();
-            if is_hinted {
-                failed_waits.backoff = slow_backoff();
-                return;
-            }
-            failed_waits.resumes_at = clock.now().after(failed_waits.backoff.next_jittered());
-        }
-        clock.sleep_until(failed_waits.resumes_at).await;
-    }
-
-    /// Pauses after a retryable failure. Returns the error if it is permanent or has lasted too long.
-    async fn back_off(&self, retries: &mut Retries, claim: &Claim, error: Error) -> Result<()> {
-        let retry_at = retries.next_attempt(&error, self.engine.clock.now(), claim.ttl())?;
-        self.engine.outage.retrying(claim.observed(), &error);
-        tokio::select! {
-            biased;
-            () = self.engine.closing() => Err(closed()),
-            () = self.engine.clock.sleep_until(retry_at) => Ok(()),
-        }
-    }
-
-    fn report_wait(&self, by: impl FnOnce() -> HeldBy) {
-        if let Some(on_wait) = &self.wanted.on_wait {
-            on_wait(&by());
-        }
+    fn gave_up(&self, place: &Place<'e>) -> Error {
+        let pending = &place.pending;
+        let by = match &pending.refusal {
+            Some(held) => held.by.clone(),
+            None => place.ticket.obstacle(&pending.claim, None),
+        };
+        self.contended(&pending.claim, by)
     }
 
     fn contended(&self, claim: &Claim, by: HeldBy) -> Error {
         observe::contended(claim.observed());
-        let limit = match self.until {
-            Some(until) => until.since(self.started),
-            None => Duration::ZERO,
-        };
+        let limit = self.limit();
         let outcome =
             if limit.is_zero() { "no wait was requested".to_owned() } else { format!("was not free within {limit:?}") };
         let text = format!("\"{}\" {}, and {outcome}", claim.name(), by.obstacle());
         Error::contended(text, Some(by))
+    }
+}
+
+/// True if a claim has moved forward in the store's queue between these two refusals.
+fn has_advanced(earlier: &HeldBy, later: &HeldBy) -> bool {
+    match (earlier.ahead, later.ahead) {
+        (Some(earlier), Some(later)) => later < earlier,
+        _ => false,
     }
 }
 

@@ -4,13 +4,13 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use super::call::{answer_within, is_temporary};
+use super::call::answer_within;
 use super::shared::Engine;
 use super::withdrawal_state::{Calls, WithdrawalState};
-use crate::contract::{Claim, ReleaseOutcome, StoreCall};
-use crate::internal::{Backoff, RELEASE_RETRY_TIME, freed_unverified};
+use crate::contract::{Attempt, Claim, ReleaseOutcome, StoreCall};
+use crate::internal::{Backoff, RELEASE_RETRY_TIME, Retry, freed_unverified};
 use crate::observe::{self, Verb};
-use crate::types::{Error, Moment, Result};
+use crate::types::{Error, ErrorKind, FencingToken, Moment, Result};
 
 /// Releases whatever a claim may hold: a lease, an entry in the queue, or what a request in flight
 /// will still get.
@@ -37,13 +37,21 @@ pub(crate) struct Withdrawal {
 }
 
 const MIN_RETRY_DELAY: Duration = Duration::from_millis(20);
-/// The longest pause between attempts while the caller waits for the release.
-const MAX_CALLER_RETRY_DELAY: Duration = Duration::from_secs(1);
+
+/// How long a caller waits for a release that fails. The background task continues it afterwards.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ReleaseWait {
+    /// For one attempt, because it has the output of finished work to return. A minimum hold is still retried.
+    FirstAttempt,
+    /// For the retries too, because it has asked for the result.
+    Retries,
+}
 
 impl Withdrawal {
     /// Starts to withdraw `claim` as part of the caller's own future.
     pub(crate) fn start(engine: &Arc<Engine>, claim: Claim, now: Moment) -> Withdrawal {
-        let state = engine.begin_withdrawal(claim, None, now);
+        let mut state = engine.begin_withdrawal(claim, None, now);
+        state.had_access = true;
         Withdrawal { engine: engine.clone(), state, in_background: false, done: false }
     }
 
@@ -52,13 +60,18 @@ impl Withdrawal {
         Withdrawal { engine: engine.clone(), state, in_background: true, done: false }
     }
 
-    /// Releases the lease of a guard that would have been valid until `valid_until`, and retries temporary errors for a
-    /// while. If no attempt succeeds or the claim stays in doubt, the withdrawal continues in the background.
-    pub(crate) async fn try_until(mut self, valid_until: Moment) -> Result<ReleaseOutcome> {
+    /// Releases the lease of a guard that would have been valid until `valid_until`. If no attempt succeeds or
+    /// the claim stays in doubt, the withdrawal continues in the background.
+    pub(crate) async fn try_until(mut self, valid_until: Moment, wait: ReleaseWait) -> Result<ReleaseOutcome> {
         match self.attempt().await {
             Ok(outcome) => {
                 self.note_released();
                 Ok(outcome)
+            }
+            Err(error)
+                if wait == ReleaseWait::FirstAttempt && self.state.claim.linger(&self.engine.clock).is_zero() =>
+            {
+                Err(error)
             }
             // Boxed, so that the future of a release that succeeds stays small.
             Err(error) => Box::pin(self.retry(error, valid_until)).await,
@@ -75,9 +88,8 @@ impl Withdrawal {
         let hold_ends = clock.now().after(linger);
         let until = began.after(RELEASE_RETRY_TIME).max(hold_ends).min(valid_until);
         // The store granted this lease, so a refusal of access may be temporary.
-        let had_access = true;
+        let mut retry = Retry::for_holder(Some(clock.until(until))).had_access(true);
 
-        let mut backoff = Backoff::new(MIN_RETRY_DELAY, MAX_CALLER_RETRY_DELAY);
         let mut may_be_applied = false;
         let mut attempted = began;
         let outcome = loop {
@@ -85,7 +97,7 @@ impl Withdrawal {
             // A store that was silent for a whole call timeout has delayed the caller long enough.
             let was_silent = now.since(attempted) >= self.engine.call_timeout;
             let is_out_of_time = now >= until || (was_silent && !has_hold);
-            if !is_temporary(&failure, had_access) || is_out_of_time {
+            if is_out_of_time || retry.back_off(failure.clone()).await.is_err() {
                 // Unless it is done, dropping the withdrawal continues it in the background.
                 self.done = is_final(&failure) && !may_be_applied;
                 return Err(failure);
@@ -93,7 +105,6 @@ impl Withdrawal {
             if failure.may_have_taken_effect() {
                 may_be_applied = true;
             }
-            clock.sleep_until(now.after(backoff.next_delay())).await;
             attempted = clock.now();
             match self.attempt().await {
                 Ok(outcome) => break outcome,
@@ -136,7 +147,7 @@ impl Withdrawal {
             self.state.first_attempt = None;
             match &result {
                 Ok(_) if !self.state.claim.is_in_doubt() => break,
-                Err(error) if is_final(error) => {
+                Err(error) if is_final(error) && !self.may_regain_access(error) => {
                     observe::gave_up_withdrawing(self.state.claim.observed(), error);
                     break;
                 }
@@ -160,11 +171,23 @@ impl Withdrawal {
         self.done = true;
     }
 
+    /// True if this is a refusal of access that a caller's own release would still retry.
+    fn may_regain_access(&self, error: &Error) -> bool {
+        let is_recent = self.engine.clock.now() < self.state.began.after(RELEASE_RETRY_TIME);
+        error.kind() == ErrorKind::Denied && self.state.had_access && is_recent
+    }
+
     /// Awaits the request in flight, if there is one. The release that follows undoes a grant.
     async fn finish_request(&mut self) {
         let Some(request) = self.state.calls.request.as_mut() else { return };
         let answer = answer_within(self.engine.call_timeout, "a request", request).await;
         self.state.calls.request = None;
+        if self.state.claim.reuses_holder()
+            && let Some(Ok(Attempt::Granted(lease))) = &answer
+        {
+            // Its release ends only a lease that it has seen.
+            self.state.claim.set_token(lease.token.as_ref().map(FencingToken::number));
+        }
         let may_still_be_applied = match answer {
             Some(Ok(_)) => false,
             Some(Err(error)) => error.may_have_taken_effect(),
@@ -209,7 +232,7 @@ impl Withdrawal {
         let answer = self.release().await;
         let claim = &self.state.claim;
         let may_be_applied_late = answer.as_ref().is_err_and(Error::may_have_taken_effect);
-        // A late release without a token would end the next lease of the same holder.
+        // On a store without tokens, a late release would end the next lease of the same holder.
         if may_be_applied_late && claim.reuses_holder() && claim.token().is_none() {
             self.state.quiet_at = Some(self.engine.clock.now().after(claim.ttl()));
         }
@@ -316,6 +339,7 @@ impl Drop for Withdrawal {
             calls,
             began: state.began,
             settled: state.settled,
+            had_access: state.had_access,
             releasing: state.releasing.take(),
             quiet_at: state.quiet_at,
             first_attempt: state.first_attempt.take(),

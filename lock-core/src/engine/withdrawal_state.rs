@@ -18,6 +18,8 @@ pub(crate) struct WithdrawalState {
     pub(super) began: Moment,
     /// The store has responded and no caller is waiting. Further attempts only guard against late requests.
     pub(super) settled: bool,
+    /// A caller began this release of a lease, so a refusal of access may be temporary.
+    pub(super) had_access: bool,
     /// Present while a new claim of the same holder must wait.
     pub(super) releasing: Option<Releasing>,
     /// Until then, a release that names no token may still be applied, and would end any lease of the holder.
@@ -38,13 +40,22 @@ pub(super) struct Calls {
 impl WithdrawalState {
     pub(super) fn new(claim: Claim, request: Option<StoreCall<Attempt>>, began: Moment) -> WithdrawalState {
         let calls = Calls { request, ..Calls::default() };
-        WithdrawalState { claim, calls, began, settled: false, releasing: None, quiet_at: None, first_attempt: None }
+        WithdrawalState {
+            claim,
+            calls,
+            began,
+            settled: false,
+            had_access: false,
+            releasing: None,
+            quiet_at: None,
+            first_attempt: None,
+        }
     }
 
-    /// Delays the holder's next claim by one TTL if this one is retired. A call of a retired claim may still be applied,
-    /// and a caller-supplied holder cannot be replaced.
+    /// Delays the holder's next claim by one TTL if this one is retired, on a store without tokens. A call of a retired
+    /// claim may still be applied, and a caller-supplied holder cannot be replaced.
     pub(super) fn delay_holder_if_retired(&mut self, now: Moment) {
-        if self.claim.reuses_holder() && self.claim.is_retired() {
+        if self.claim.reuses_holder() && self.claim.is_retired() && self.claim.token().is_none() {
             self.quiet_at = Some(now.after(self.claim.ttl()));
         }
     }
@@ -82,6 +93,11 @@ impl Dropped {
         let key = Key { name: name.clone(), number };
         locked(&self.pending).insert(key.clone());
         FirstAttempt { dropped: self.clone(), key }
+    }
+
+    pub(super) fn is_pending(&self, name: &LockName) -> bool {
+        let start = Key { name: name.clone(), number: 0 };
+        locked(&self.pending).range(start..).next().is_some_and(|key| key.name == *name)
     }
 
     /// Waits for the releases of this name that are pending now. Later ones must not prolong the wait.

@@ -17,6 +17,11 @@ impl Backoff {
         Backoff { next: first.min(max), max }
     }
 
+    /// For a server that is short of connections, where each attempt may take one that a holder needs.
+    pub(crate) fn slow() -> Backoff {
+        Backoff::new(Duration::from_millis(250), Duration::from_secs(4))
+    }
+
     /// Returns the next delay.
     pub fn next_delay(&mut self) -> Duration {
         let delay = self.next;

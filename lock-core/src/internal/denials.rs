@@ -12,10 +12,10 @@ use crate::types::{Effect, Error, ErrorKind, Result};
 pub const DENIAL_LIMIT: Duration = Duration::from_secs(30);
 
 /// Tracks the refusals of access that one retry loop meets. A new value has seen none.
-#[derive(Debug, Default)]
-pub struct Denials(Option<Series>);
+#[derive(Clone, Debug, Default)]
+pub(super) struct Denials(Option<Series>);
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Series {
     first: Instant,
     last: Instant,
@@ -28,7 +28,7 @@ impl Denials {
     ///
     /// [`Denied`](ErrorKind::Denied) if the loop must end, because this refusal comes [`DENIAL_LIMIT`] after the first,
     /// or because an inner loop has reached that limit.
-    pub fn note(&mut self, error: &Error) -> Result<()> {
+    pub(super) fn note(&mut self, error: &Error) -> Result<()> {
         let now = Instant::now();
         if !is_denial(error) {
             // A timeout between two refusals does not start the count again, but a long outage does.
@@ -47,27 +47,9 @@ impl Denials {
         Err(Error::new(ErrorKind::Denied, effect_of(error), format!("{error}; {cause}")).with_source(cause))
     }
 
-    /// Like [`note`](Denials::note), for a call that `began` earlier and has its own limit on refusals. If it ran for
-    /// that long without reaching the limit, access was restored meanwhile.
-    ///
-    /// # Errors
-    ///
-    /// As [`note`](Denials::note).
-    pub fn note_after(&mut self, began: Instant, error: &Error) -> Result<()> {
-        if began.elapsed() >= DENIAL_LIMIT {
-            self.0 = None;
-        }
-        self.note(error)
-    }
-
     /// Returns true if a refusal was noted, and no long outage has followed it.
-    pub fn is_ongoing(&self) -> bool {
+    pub(super) fn is_ongoing(&self) -> bool {
         self.0.is_some()
-    }
-
-    /// The time since the first refusal.
-    pub fn lasted(&self) -> Duration {
-        self.0.as_ref().map_or(Duration::ZERO, |series| series.first.elapsed())
     }
 }
 

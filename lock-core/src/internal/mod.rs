@@ -6,6 +6,7 @@ mod first_connection;
 mod parameter_table;
 mod queue_poll;
 mod release;
+mod retry;
 mod retry_report;
 mod server_full;
 mod simulated_time;
@@ -18,13 +19,14 @@ pub mod erased {
 }
 
 pub use self::backoff::Backoff;
-pub use self::denials::{DENIAL_LIMIT, Denials, final_error, is_denial, is_lasting_denial};
+pub use self::denials::{DENIAL_LIMIT, final_error, is_denial, is_lasting_denial};
 pub use self::first_connection::FirstConnection;
 pub use self::parameter_table::{Meaning, ParameterTable};
 pub use self::queue_poll::QueuePoll;
 pub(crate) use self::release::freed_unverified;
 pub use self::release::{RELEASE_RETRY_TIME, is_freed_unverified};
-pub use self::retry_report::{RETRY_TARGET, report_retry};
+pub use self::retry::Retry;
+pub use self::retry_report::RETRY_TARGET;
 pub use self::server_full::{SERVER_FULL, is_server_full};
 pub use self::simulated_time::{background_runtime, is_time_simulated};
 pub use self::unknown_answer::{UNKNOWN_ANSWER, is_interruption, opening_error};

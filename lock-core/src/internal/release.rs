@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use crate::types::{Effect, Error};
 
-/// How long a release repeats a temporary error. It covers a leader election, and a request to retry a few seconds later.
-pub const RELEASE_RETRY_TIME: Duration = Duration::from_secs(10);
+/// How long a release repeats a temporary error. It covers the detection of a frozen leader, and the election after it.
+pub const RELEASE_RETRY_TIME: Duration = Duration::from_secs(30);
 
 const FREED: &str = "a retry found the lock free, but cannot show that it was held until the release";
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::types::Error;
 
-/// The `tracing` target of [`report_retry`]. Its events have the fields `error` and `is_lasting`.
+/// The `tracing` target at which [`Retry`](super::Retry) reports. Its events have the fields `error` and `is_lasting`.
 pub const RETRY_TARGET: &str = "leasehold::retry";
 
 /// Shorter failures are routine, such as one broken connection.
@@ -13,7 +13,7 @@ const MIN_FAILURE_TIME: Duration = Duration::from_secs(1);
 const MAX_SHORT_LIMIT: Duration = Duration::from_secs(10);
 
 /// Reports that a loop retries after `error`. Its calls have failed for `lasted`, and it ends after `limit`.
-pub fn report_retry(error: &Error, lasted: Duration, limit: Option<Duration>) {
+pub(super) fn report_retry(error: &Error, lasted: Duration, limit: Option<Duration>) {
     let is_lasting = lasted >= MIN_FAILURE_TIME && limit.is_none_or(|limit| limit > MAX_SHORT_LIMIT);
     let error: &(dyn std::error::Error + 'static) = error;
     tracing::debug!(target: RETRY_TARGET, error = error, is_lasting = is_lasting, "retrying");

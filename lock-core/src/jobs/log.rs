@@ -10,10 +10,9 @@ use std::time::Duration;
 use super::format::{self, Contents};
 use super::record::{RunOutcome, RunRecord};
 use crate::contract::{RunStore, StoredRuns};
-use crate::engine::{Engine, is_temporary};
-use crate::internal::Denials;
+use crate::engine::Engine;
+use crate::internal::Retry;
 use crate::locks::Validity;
-use crate::locks::retry::Retry;
 use crate::observe::Verb;
 use crate::runtime;
 use crate::types::{Error, ErrorKind, HeldBy, LockName, Moment, Result, Space};
@@ -111,8 +110,8 @@ impl RunLog {
         timeout: Duration,
         mut change: impl FnMut(&mut Contents) -> T,
     ) -> Result<T> {
-        let mut retry = Retry::new(&self.engine.clock, lease).timeout(timeout);
-        let mut denials = Denials::default();
+        let had_access = self.engine.has_updated_runs.load(Ordering::Relaxed);
+        let mut retry = Retry::for_holder(Some(timeout)).had_access(had_access);
         loop {
             let error = match self.try_update(lease, &mut change).await {
                 Ok(Update::Applied(output)) => {
@@ -127,10 +126,11 @@ impl RunLog {
                     let text = format!("the run records of \"{}\" kept changing during a write; try again", self.name);
                     Error::refused(ErrorKind::Unavailable, text)
                 }
-                Err(error) if is_temporary(&error, self.engine.has_updated_runs.load(Ordering::Relaxed)) => error,
-                Err(error) => return Err(error),
+                Err(error) => error,
             };
-            denials.note(&error)?;
+            if let Some(lease) = lease {
+                lease.require()?;
+            }
             retry.back_off(error).await?;
         }
     }

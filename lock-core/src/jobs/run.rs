@@ -5,6 +5,7 @@ use std::ops::Deref;
 
 use super::log::RunLog;
 use super::record::{self, RunOutcome, RunRecord};
+use crate::engine::ReleaseWait;
 use crate::locks::leases::{HasLeases, Leases};
 use crate::locks::{Guard, LockGuard, MultiGuard};
 use crate::types::{Effect, Error, ErrorKind, LossReason, Moment, Result};
@@ -86,7 +87,7 @@ impl<G: Guard> Run<G> {
     ///
     /// If the future is dropped, the outcome may not be recorded, and the lock is released in the background.
     pub async fn succeed(self) -> Result<()> {
-        self.end(Some(self.succeeded())).await
+        self.end(Some(self.succeeded()), ReleaseWait::Retries).await
     }
 
     /// Records that the work failed, and releases the lock. Anyone who can read the store can see `reason`,
@@ -100,7 +101,7 @@ impl<G: Guard> Run<G> {
     ///
     /// As [`succeed`](Run::succeed).
     pub async fn fail(self, reason: &str) -> Result<()> {
-        self.end(Some(self.failed(reason))).await
+        self.end(Some(self.failed(reason)), ReleaseWait::Retries).await
     }
 
     /// Withdraws the record of this run and releases the lock, so that another host can start the period.
@@ -115,7 +116,7 @@ impl<G: Guard> Run<G> {
     /// As [`succeed`](Run::succeed).
     pub async fn cancel(self) -> Result<()> {
         self.guards.waive_hold();
-        self.end(self.replaced.clone()).await
+        self.end(self.replaced.clone(), ReleaseWait::Retries).await
     }
 
     pub(super) fn succeeded(&self) -> RunRecord {
@@ -128,14 +129,14 @@ impl<G: Guard> Run<G> {
     }
 
     /// Replaces the record of this run, or deletes it, and releases the locks.
-    pub(super) async fn end(&self, record: Option<RunRecord>) -> Result<()> {
+    pub(super) async fn end(&self, record: Option<RunRecord>, wait: ReleaseWait) -> Result<()> {
         // Checked before the write, during which the lease may expire without harm.
         let was_held = self.check().is_ok();
         // Written before the release, so that the next holder does not take this run for an abandoned one.
         let recorded = self.replace_record(record).await;
         // A break may have happened during the work, however late it is noticed.
         let ended_later = was_held && self.check().is_err_and(|loss| loss != LossReason::NotHeld);
-        let released = self.leases().release().await;
+        let released = self.leases().release(wait).await;
 
         let is_lost = released.as_ref().is_err_and(|error| error.kind() == ErrorKind::Lost);
         if !is_lost {

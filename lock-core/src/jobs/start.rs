@@ -24,15 +24,13 @@ use super::rules::{Rules, Trigger, Verdict};
 use super::run::{Run, Start};
 use super::warnings;
 use crate::engine::Phase;
-use crate::internal::{Denials, final_error, is_denial, report_retry};
+use crate::internal::{Retry, final_error, is_denial};
 use crate::locks::{AllOf, Guard, Lock, MultiGuard};
 use crate::runtime;
 use crate::types::{Error, ErrorKind, Moment, Result};
 
-/// The delay after an error of the store.
+/// The delay before the records are read again after an attempt that decided nothing.
 pub(super) const ERROR_DELAY: Duration = Duration::from_millis(250);
-/// The delay after a refusal of access. It is longer, because servers log and count each one.
-const DENIAL_DELAY: Duration = Duration::from_secs(1);
 /// How long a host that has just acquired the lock may need to record its run.
 pub(super) const RECORD_TIME: Duration = Duration::from_secs(2);
 
@@ -70,8 +68,7 @@ impl<'a, G: Guard> Starter<'a, G> {
     }
 
     pub(super) async fn start(mut self) -> Result<Start<G>> {
-        let mut denials = Denials::default();
-        let mut failing_since = None;
+        let mut retry = Retry::new(self.lock.wait_limit()).had_access(true);
         loop {
             let began = Instant::now();
             let error = match self.attempt().await {
@@ -82,12 +79,13 @@ impl<'a, G: Guard> Starter<'a, G> {
                         return Ok(Start::Skipped(failed));
                     }
                     self.sleep(delay).await;
-                    failing_since = None;
                     self.rules.delayed_after = Some(failed.attempt);
                     // The delay does not count towards the wait limit.
                     if let Some(until) = &mut self.wait_until {
                         *until = until.after(delay);
                     }
+                    let limit = self.wait_until.map(|until| self.log.engine.clock.until(until));
+                    retry = Retry::new(limit).had_access(true);
                     continue;
                 }
                 Ok(Attempt::PeriodOver) => Error::contended("the next planned time has come".to_owned(), None),
@@ -97,26 +95,22 @@ impl<'a, G: Guard> Starter<'a, G> {
             if !self.is_scheduled() || !may_pass {
                 return Err(final_error(error));
             }
-            denials.note_after(began, &error)?;
-            // Refusals are retried beyond the next planned time, or those of a short schedule would never add up.
-            if denials.is_ongoing() && error.kind() != ErrorKind::Contended {
-                if self.wait_until.is_some_and(|until| self.log.engine.clock.now() >= until) {
-                    return Err(final_error(error));
+            let mut delay = ERROR_DELAY;
+            let has_store_failed = !matches!(error.kind(), ErrorKind::Contended | ErrorKind::Lost);
+            if has_store_failed {
+                let next = retry.next_delay_after(began, &error);
+                // Refusals are retried beyond the next planned time, or those of a short schedule would never add up.
+                if is_denial(&error) || retry.is_denied() {
+                    self.sleep(next?).await;
+                    continue;
                 }
-                report_retry(&error, denials.lasted(), self.lock.wait_limit());
-                self.sleep(DENIAL_DELAY).await;
-                continue;
+                let Ok(next) = next else { return self.give_up(error).await };
+                delay = next;
             }
-            let delay = self.time_left().unwrap_or_default().min(ERROR_DELAY);
-            self.sleep(delay).await;
+            self.sleep(delay.min(self.time_left().unwrap_or_default())).await;
             // Checked after the delay, so that no attempt begins without any time left.
             if self.time_left() == Some(Duration::ZERO) {
                 return self.give_up(error).await;
-            }
-            // The acquisition reports only its own failures, and the next planned time may be a day away.
-            if error.kind() != ErrorKind::Contended {
-                let lasted = failing_since.get_or_insert(began).elapsed();
-                report_retry(&error, lasted, self.lock.wait_limit());
             }
         }
     }

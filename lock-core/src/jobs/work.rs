@@ -14,6 +14,7 @@ use tracing::Instrument as _;
 use super::job::Job;
 use super::record::RunRecord;
 use super::run::{Run, Start};
+use crate::engine::ReleaseWait;
 use crate::locks::leases::{Ended, HasLeases as _, KeepHeld};
 use crate::locks::scoped::{SharedGuard, conclude};
 use crate::locks::{Guard, MaybeRan};
@@ -252,7 +253,7 @@ impl<G: Guard> Run<G> {
     pub(crate) async fn conclude<T, E>(&self, supervised: Supervised<T, E>) -> Result<Result<T, E>> {
         let Supervised { ended, returned } = supervised;
         let record = self.final_record(returned, ended.as_ref().err());
-        let released = Box::pin(self.end(record)).await;
+        let released = Box::pin(self.end(record, ReleaseWait::FirstAttempt)).await;
         conclude(ended, released)
     }
 

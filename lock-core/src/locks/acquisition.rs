@@ -11,7 +11,7 @@ use super::guard::sealed::Held;
 use super::handle::EngineHandle;
 use super::held_lease::{HeldLease, check_value};
 use super::options::LockOptions;
-use crate::engine::{AcquireRequest, Phase, WaitLimit, acquire};
+use crate::engine::{AcquireRequest, WaitLimit, acquire};
 use crate::types::{Error, Expiry, Guarantees, LockName, Offer, Offers, Result, Share};
 use crate::{observe, runtime};
 
@@ -46,7 +46,10 @@ impl Acquisition<'_> {
         let class = self.options.class;
         let LockOptions { starts_times, hold_at_least, at_most, write_mark, .. } = *self.options;
         async move {
-            let wanted = wanted?;
+            let mut wanted = wanted?;
+            // Without this, a caller's loop over a store that answers at once would starve other tasks.
+            tokio::task::coop::consume_budget().await;
+            wanted.caller = Some(owner.engine().guards.caller());
             let span = tracing::debug_span!(
                 "acquire",
                 otel.kind = "client",
@@ -59,13 +62,13 @@ impl Acquisition<'_> {
                 error.type = Empty,
                 otel.status_code = Empty,
             );
-            let grant = observe::in_span(&span, runtime::on_any_runtime(acquire(owner.engine(), wanted))).await;
+            let grant = observe::in_span(&span, runtime::on_any_runtime(acquire(owner.engine(), &wanted))).await;
             observe::note_failure(&span, grant.as_ref().err().map(Error::kind));
             let Some(grant) = grant? else { return Ok(None) };
             observe::note_grant(&span, grant.claim.holder(), grant.token.as_ref());
             let lease = HeldLease::granted(owner.engine(), grant);
             // A shutdown on another thread may have found no lease just before this one was counted.
-            owner.engine().lifecycle.refuse_from(Phase::Closed)?;
+            owner.engine().check_open_for(wanted.caller, None)?;
             let lease = match write_mark {
                 Some(write_mark) => runtime::on_any_runtime(write_mark(lease)).await?,
                 None => lease,

@@ -8,7 +8,6 @@ use tokio::time::Instant;
 
 use super::guard::{Guard, LockGuard};
 use super::handle::EngineHandle;
-use super::interruption::Interruption;
 use super::lock::Lock;
 use super::multi::{MultiGuard, non_empty};
 use super::scoped::run_methods;
@@ -64,10 +63,7 @@ impl<G: Guard> AllOf<G> {
                         Some(limit) => lock.untimed().wait(limit.saturating_sub(started.elapsed())),
                         None => lock.untimed(),
                     };
-                    let interruption = Interruption::of(guards.first().map(|guard| guard.lease()));
-                    let guard = lock.acquire().await?;
-                    interruption.disarm();
-                    guards.push(guard);
+                    guards.push(lock.acquire().await?);
                 }
                 let guards = guards.into_iter().map(Some).collect();
                 if let Some(guard) = all.complete(guards).await? {

@@ -6,9 +6,8 @@ use super::fenced::FencedGuard;
 use super::guard::{Guard, LockGuard};
 use super::locks::Locks;
 use super::options::LockOptions;
-use super::retry::Retry;
 use crate::contract::{BreakMode, Claim, ReleaseOutcome, RenewalBatch, RenewalOutcome};
-use crate::internal::RELEASE_RETRY_TIME;
+use crate::internal::{RELEASE_RETRY_TIME, Retry};
 use crate::observe::Verb;
 use crate::types::{
     Effect, Error, ErrorKind, Guarantees, HeldBy, Holder, LeaseNeeds, LockName, LossReason, Result, Space,
@@ -64,7 +63,7 @@ impl FencedGuard {
 /// # Detached leases
 impl<G: Guard> Locks<G> {
     /// Releases the lease that this holder has [detached](LockGuard::detach). If the call reaches the store
-    /// late, it does not end a later lease of the same holder. A temporary error is retried for 10 seconds.
+    /// late, it does not end a later lease of the same holder. A temporary error is retried for 30 seconds.
     ///
     /// Do not use it on the holder of a live guard, which would stay valid until its next renewal.
     ///
@@ -79,7 +78,7 @@ impl<G: Guard> Locks<G> {
     pub async fn release_holder(&self, name: impl AsRef<str>, holder: Holder) -> Result<()> {
         let name = LockName::new(name)?;
         let engine = self.engine();
-        let mut retry = Retry::new(&engine.clock, None).timeout(RELEASE_RETRY_TIME);
+        let mut retry = Retry::for_holder(Some(RELEASE_RETRY_TIME));
         // The lease is read only once, so that a retry cannot end a later lease of the same holder.
         let own = loop {
             match self.lease_of(&name, holder).await {

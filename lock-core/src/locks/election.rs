@@ -5,10 +5,8 @@ use std::future::Future;
 use std::ops::Deref;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
-use std::time::Duration;
 
 use tokio::sync::watch;
-use tokio::time::Instant;
 
 use super::acquisition::Acquisition;
 use super::candidates::Candidate;
@@ -22,8 +20,7 @@ use super::observer::{Observer, leader_of};
 use super::options::option_methods;
 use super::scoped::SharedGuard;
 use super::sequencer::Sequencer;
-use crate::engine::{Lifecycle, Phase, is_temporary};
-use crate::internal::Denials;
+use crate::engine::{Lifecycle, Phase, ReleaseWait};
 use crate::runtime;
 use crate::types::error::WorkState;
 use crate::types::{Error, ErrorKind, FencingToken, HeldBy, LockName, Offer, Result, Share};
@@ -55,9 +52,6 @@ description! {
     /// The store must support [`Publish`](crate::Offer::Publish).
     Election
 }
-
-/// Delay before the next campaign after one that failed.
-const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// How one term of a leader ended.
 enum TermEnd<T> {
@@ -125,9 +119,12 @@ impl<G: Guard> Election<G> {
     /// # #[tokio::main(flavor = "current_thread")] async fn main() {
     /// # let locks = leasehold::Locks::new(leasehold::MemoryStore::new());
     /// # async fn schedule() { std::future::pending().await }
-    /// let leader = tokio::spawn(locks.election("scheduler").lead_owned("10.0.0.7", |_leader| schedule()));
-    /// // At shutdown:
-    /// locks.close().await;
+    /// # let stop = async {};
+    /// let mut leader = tokio::spawn(locks.election("scheduler").lead_owned("10.0.0.7", |_leader| schedule()));
+    /// tokio::select! {
+    ///     ended = &mut leader => panic!("no longer a candidate: {ended:?}"),
+    ///     () = stop => locks.shutdown(std::time::Duration::from_secs(1)).await,
+    /// }
     /// assert_eq!(leader.await.unwrap().unwrap_err().kind(), leasehold::ErrorKind::Closed);
     /// # }
     /// ```
@@ -156,7 +153,7 @@ impl<G: Guard> Election<G> {
                 let ended = election.serve(&candidate, &term.0, pin!(work(term.0.clone()))).await;
                 if let TermEnd::Final(result) = ended {
                     // The work is over, so an unconfirmed resignation changes nothing.
-                    let _ = term.0.lease().release_in_place().await;
+                    let _ = term.0.lease().release_in_place(ReleaseWait::FirstAttempt).await;
                     return result;
                 }
             }
@@ -188,7 +185,7 @@ impl<G: Guard> Election<G> {
                 let term = SharedGuard::new(self.win(&candidate, &value).await?);
                 let ended = self.serve(&candidate, &term.0, pin!((*work)(&term.0))).await;
                 if let TermEnd::Final(result) = ended {
-                    let _ = term.0.lease().release_in_place().await;
+                    let _ = term.0.lease().release_in_place(ReleaseWait::FirstAttempt).await;
                     return result;
                 }
             }
@@ -262,7 +259,7 @@ impl<G: Guard> Election<G> {
     /// # Cancel safety
     ///
     /// This method is read-only and cancel safe. Watching stops when the last receiver is dropped, the
-    /// handle is closed, or the store has refused access for 30 seconds.
+    /// handle is closed, or the store has refused access for 30 seconds. The channel then closes, and holds `None`.
     pub async fn observe(&self) -> Result<watch::Receiver<Option<HeldBy>>> {
         self.owner.require_offers(Offer::Publish.into())?;
         let observer = Observer::new(&self.owner, self.name.clone()?);
@@ -313,22 +310,9 @@ impl<G: Guard> Election<G> {
 
     /// Like [`campaign`](Election::campaign), but retries through outages if there is no wait limit.
     pub(crate) async fn campaign_through_outages(&self, value: &[u8]) -> Result<Leader<G>> {
-        let mut denials = Denials::default();
-        loop {
-            let began = Instant::now();
-            let error = match self.campaign(value).await {
-                Ok(leader) => return Ok(leader),
-                Err(error) => error,
-            };
-            let had_access = self.owner.engine().outage.has_answered();
-            if !is_temporary(&error, had_access) || self.options.wait.is_some() {
-                return Err(error);
-            }
-            denials.note_after(began, &error)?;
-            // A shutdown ends the delay, and the next campaign reports it.
-            let delay = async { tokio::time::timeout(RETRY_DELAY, self.lifecycle().reached(Phase::Draining)).await };
-            let _ = runtime::on_any_runtime(delay).await;
-        }
+        let mut standby = self.clone();
+        standby.options.is_standby = true;
+        standby.campaign(value).await
     }
 }
 

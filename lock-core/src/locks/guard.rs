@@ -49,7 +49,7 @@ macro_rules! guard {
             /// # Errors
             ///
             /// [`Lost`](crate::ErrorKind::Lost) if the lease was already lost. A temporary error is retried
-            /// for 10 seconds, or while a [minimum hold time](crate::Lock::hold_at_least) is left, but not after
+            /// for 30 seconds, or while a [minimum hold time](crate::Lock::hold_at_least) is left, but not after
             /// the lease would have expired. If it lasts, or the store does not respond, returns the store's error:
             /// the lock may or may not be free, and the release continues in the background. That error is also
             /// returned if a reply was lost and the retry found the lock free, because the lease is then unverified.

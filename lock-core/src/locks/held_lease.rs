@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use tracing::field::Empty;
 
-use super::retry::Retry;
 use super::upkeep::{Corrections, leave_time_for_hold};
 use super::validity::Validity;
 use crate::contract::{Claim, ReleaseOutcome, StoreCall, refusal};
-use crate::engine::{Engine, Grant, Withdrawal};
+use crate::engine::{Caller, Engine, Grant, ReleaseWait, Withdrawal};
+use crate::internal::Retry;
 use crate::observe::Verb;
 use crate::types::{
     Error, ErrorKind, Expiry, FencingToken, Guarantees, HeldBy, Holder, LeaseNeeds, LossReason, Moment, Result, Share,
@@ -34,6 +34,8 @@ pub struct HeldLease {
     is_released: AtomicBool,
     /// True while a shutdown waits for this lease.
     is_counted: AtomicBool,
+    /// The task or thread that received the guard.
+    caller: OnceLock<Caller>,
     pub(crate) marked: Option<Box<Marked>>,
 }
 
@@ -48,12 +50,15 @@ impl HeldLease {
             corrections: OnceLock::new(),
             is_released: AtomicBool::new(false),
             is_counted: AtomicBool::new(true),
+            caller: OnceLock::new(),
             marked: None,
         }
     }
 
-    /// Starts the minimum and the maximum hold time, when the work can begin.
+    /// Starts the minimum and the maximum hold time, when the work can begin. From then on, the calling task counts as
+    /// the holder.
     pub(crate) fn start_times(&self, at_least: Option<Duration>, at_most: Option<Duration>) {
+        self.caller.get_or_init(|| self.engine.guards.add(self.claim()));
         if let Some(marked) = &self.marked {
             marked.set_restores_previous(false);
         }
@@ -66,6 +71,13 @@ impl HeldLease {
         if let Some(length) = at_most {
             self.validity.note_limit();
             self.engine.limit(self.claim(), self.engine.clock.now().after(length));
+        }
+    }
+
+    /// Stops counting the whole task as the holder, because the lease has ended or covers only the work of a scope.
+    pub(super) fn leave_task(&self) {
+        if let Some(caller) = self.caller.get() {
+            self.engine.guards.remove(*caller);
         }
     }
 
@@ -118,11 +130,11 @@ impl HeldLease {
     }
 
     pub(crate) async fn release(self) -> Result<()> {
-        self.release_in_place().await
+        self.release_in_place(ReleaseWait::Retries).await
     }
 
     /// Releases a lease whose guard others may still refer to.
-    pub(crate) async fn release_in_place(&self) -> Result<()> {
+    pub(crate) async fn release_in_place(&self, wait: ReleaseWait) -> Result<()> {
         // Without this, a caller's loop over a store that answers at once would starve other tasks.
         tokio::task::coop::consume_budget().await;
         let now = self.engine.clock.now();
@@ -142,7 +154,7 @@ impl HeldLease {
             error.type = Empty,
             otel.status_code = Empty,
         );
-        let released = observe::in_span(&span, runtime::on_any_runtime(withdrawal.try_until(valid_until))).await;
+        let released = observe::in_span(&span, runtime::on_any_runtime(withdrawal.try_until(valid_until, wait))).await;
         let released = match (lost, released) {
             (Some(reason), _) => Err(self.validity.loss_error(reason)),
             (None, Ok(ReleaseOutcome::Held)) => Ok(()),
@@ -190,7 +202,7 @@ impl HeldLease {
             // An upgrade takes a new number, even if its response is lost.
             claim.set_token(None);
         }
-        let mut retry = Retry::new(&engine.clock, Some(&self.validity));
+        let mut retry = Retry::for_holder(None);
         let converted = loop {
             self.validity.require()?;
             match corrections.track(engine.bounded(Verb::Convert, converter.convert(&claim, token, to))).await {
@@ -309,6 +321,7 @@ impl HeldLease {
         }
         // After the release has begun, so that a shutdown that sees no lease also waits for the release.
         if self.is_counted.swap(false, Ordering::AcqRel) {
+            self.leave_task();
             self.engine.lifecycle.remove_lease();
         }
     }

@@ -13,8 +13,8 @@ use tracing::field::Empty;
 
 use super::guard::sealed::Held;
 use super::held_lease::HeldLease;
-use super::interruption::Interruption;
 use super::validity::run_while;
+use crate::engine::{ReleaseWait, Scope};
 use crate::erased;
 use crate::types::error::WorkState;
 use crate::types::{Error, ErrorKind, LossReason, Result};
@@ -44,7 +44,7 @@ impl Leases<'_> {
         let mut state = WorkState::NotStarted;
         // Kept outside the step, because `run_while` discards an output if the lease was lost during the last poll.
         let mut output = None;
-        let interruption = Interruption::of(self.0.first().copied());
+        self.leave_task();
         let held = {
             let step = pin!(poll_fn(|context| {
                 // From the first poll on, a loss cancels work that has begun.
@@ -58,9 +58,8 @@ impl Leases<'_> {
                 }
                 Poll::Ready(())
             }));
-            run_while(|| self.loss(), self.lost(), step, self.span()).await
+            run_while(|| self.loss(), self.lost(), step, self.span(), self.scope()).await
         };
-        interruption.disarm();
         match output {
             Some(output) => self.finished(output, held.err()),
             None => {
@@ -71,8 +70,10 @@ impl Leases<'_> {
     }
 
     /// Polls `work` to its end, even if a lease is lost meanwhile.
-    pub(crate) async fn run_to_completion<W: Future>(&self, work: Pin<&mut W>) -> Ended<W::Output> {
+    pub(crate) async fn run_to_completion<W: Future>(&self, mut work: Pin<&mut W>) -> Ended<W::Output> {
         let span = self.start()?;
+        let scope = self.scope();
+        let work = poll_fn(|context| scope.enter(|| work.as_mut().poll(context)));
         let output = observe::in_span(&span, AssertUnwindSafe(work).catch_unwind()).await;
         self.finish(&span, output)
     }
@@ -81,7 +82,7 @@ impl Leases<'_> {
     #[cfg(feature = "blocking")]
     pub(crate) fn run_blocking<T>(&self, work: impl FnOnce() -> T) -> Ended<T> {
         let span = self.start()?;
-        let output = span.in_scope(|| catch_unwind(AssertUnwindSafe(work)));
+        let output = span.in_scope(|| self.scope().enter(|| catch_unwind(AssertUnwindSafe(work))));
         self.finish(&span, output)
     }
 
@@ -136,6 +137,18 @@ impl Leases<'_> {
         }
     }
 
+    /// The scope of work that runs under these leases.
+    pub(crate) fn scope(&self) -> Scope {
+        Scope::new(self.0.iter().map(|lease| lease.validity().scoped()))
+    }
+
+    /// Notes that the leases cover only their work, and not the other futures of the task that acquired them.
+    pub(super) fn leave_task(&self) {
+        for lease in &self.0 {
+            lease.leave_task();
+        }
+    }
+
     /// The span of work that runs under these leases.
     pub(crate) fn span(&self) -> Span {
         match self.0[..] {
@@ -150,11 +163,11 @@ impl Leases<'_> {
     }
 
     /// Releases all leases. A loss is reported in preference to an unconfirmed release.
-    pub(crate) async fn release(&self) -> Result<()> {
+    pub(crate) async fn release(&self, wait: ReleaseWait) -> Result<()> {
         if self.0.len() == 1 {
-            return self.0[0].release_in_place().await;
+            return self.0[0].release_in_place(wait).await;
         }
-        let releasing = erased::join_all(self.0.iter().map(|lease| lease.release_in_place()));
+        let releasing = erased::join_all(self.0.iter().map(|lease| lease.release_in_place(wait)));
         let released = runtime::on_any_runtime(releasing).await;
         let mut first_error = None;
         for error in released.into_iter().filter_map(Result::err) {

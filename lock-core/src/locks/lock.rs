@@ -37,9 +37,14 @@ impl<G: Guard> Lock<G> {
 
     /// Acquires the lock, waiting up to the limit set by [`wait`](Lock::wait).
     ///
-    /// If the store has a queue, waiters are served in FIFO order, and a try does not overtake them. Otherwise
-    /// only the waiters of one `Locks` are ordered; the process backs off now and then to give other processes
-    /// a turn.
+    /// The callers of one [`Locks`](crate::Locks) are served in order of arrival, under any load. Across processes,
+    /// the store's queue decides, and a try does not overtake it. If the store has none, a process backs off now and
+    /// then to give others a turn.
+    ///
+    /// To shed load, set a wait limit. A timeout that also covers the work serves the oldest caller just before its
+    /// time is over, as with tokio's mutex.
+    ///
+    /// Locks are not reentrant. A task that waits for a name that it holds logs a warning.
     ///
     /// An unanswered request is retried with the same holder ID until the wait limit or, without a limit,
     /// until the store has been unresponsive for one TTL. A request still in flight at the limit is awaited
@@ -54,7 +59,7 @@ impl<G: Guard> Lock<G> {
     /// - [`InvalidName`](crate::ErrorKind::InvalidName) or
     ///   [`InvalidConfig`](crate::ErrorKind::InvalidConfig) for an invalid name or setting.
     /// - [`TooWeak`](crate::ErrorKind::TooWeak) for a setting that the store does not support.
-    /// - [`Closed`](crate::ErrorKind::Closed) after [`Locks::close`](crate::Locks::close).
+    /// - [`Closed`](crate::ErrorKind::Closed) after [`Locks::shutdown`](crate::Locks::shutdown) or `close`.
     /// - [`Unavailable`](crate::ErrorKind::Unavailable), [`TimedOut`](crate::ErrorKind::TimedOut),
     ///   [`Denied`](crate::ErrorKind::Denied) or [`Protocol`](crate::ErrorKind::Protocol) from the store.
     ///
@@ -126,6 +131,10 @@ impl<G: Guard> Lock<G> {
     ///
     /// Within one [`Locks`](crate::Locks), the acquire first waits for any release of this holder that is
     /// under way, and an earlier guard from `as_holder` is lost.
+    ///
+    /// A late or repeated release never ends a later lease of the holder. In return, a lease whose grant was never
+    /// seen stays until it expires or is resumed. A resumed lease is still the old one, which a release in flight can
+    /// end, so discard the saved ID before you release or upgrade its guard.
     ///
     /// Requires a store with a TTL per lease, rather than sessions.
     #[must_use]

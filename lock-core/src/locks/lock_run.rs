@@ -16,6 +16,7 @@ impl<G: Guard> Lock<G> {
     /// Acquires the lock, runs `work` while it is held, and releases it.
     ///
     /// The release is awaited however `work` ends, including by a panic, so the process may exit afterwards.
+    /// If that attempt fails, the output is returned at once, unless a minimum hold has yet to be written.
     /// If the lease is lost, `work` is dropped at its current await point.
     ///
     /// ```

@@ -127,11 +127,11 @@ impl<G: Guard> Locks<G> {
     /// Lets running work finish for up to `grace`, cancels the rest, and closes the handle and its clones. Call it
     /// before the process exits, on leaders and standbys alike.
     ///
-    /// 1. Campaigns and schedules end, and [`shutting_down`](Locks::shutting_down) completes. Locks can still be
-    ///    acquired, because running work may need them.
+    /// 1. Campaigns and schedules end, and [`shutting_down`](Locks::shutting_down) completes. New and queued callers
+    ///    fail with [`Closed`](ErrorKind::Closed). Running work can still take locks: that is code inside `run`,
+    ///    `lead`, a job or `while_held`, and a task that has a guard which it acquired.
     /// 2. It waits until no guard is left, and for the writes of
-    ///    [`Fence::write_to_completion`](crate::Fence::write_to_completion). Callers that still wait for a lock then
-    ///    fail with [`Closed`](ErrorKind::Closed).
+    ///    [`Fence::write_to_completion`](crate::Fence::write_to_completion).
     /// 3. After `grace`, the remaining guards report the loss [`ShutDown`](crate::LossReason::ShutDown). That cancels
     ///    the work of `run`, `lead`, `repeat` and `while_held`, and makes `check` fail.
     /// 4. It waits for the releases, and closes the store.
@@ -155,9 +155,12 @@ impl<G: Guard> Locks<G> {
     /// }
     ///
     /// let shared = locks.clone();
-    /// tokio::spawn(locks.election("scheduler").lead_owned("10.0.0.7", move |_| schedule(shared.clone())));
-    /// // On SIGTERM:
-    /// locks.shutdown(Duration::from_secs(10)).await;
+    /// let leader = tokio::spawn(locks.election("scheduler").lead_owned("10.0.0.7", move |_| schedule(shared.clone())));
+    /// # let sigterm = async {};
+    /// tokio::select! {
+    ///     ended = leader => panic!("no longer a candidate: {ended:?}"),
+    ///     () = sigterm => locks.shutdown(Duration::from_secs(10)).await,
+    /// }
     /// # }
     /// ```
     ///

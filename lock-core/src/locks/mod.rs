@@ -8,7 +8,6 @@
 //! | `acquisition` | from a description to a guard |
 //! | `guard`, `fenced`, `held_lease` | guards, and the lease that each has |
 //! | `detached` | leases without a guard |
-//! | `retry` | backoff between attempts of an idempotent call |
 //! | `upkeep` | background work that only some leases need |
 //! | `validity`, `sequencer` | how long a lease is valid, and its proof |
 //! | `leases`, `scoped`, `lock_run`, `maybe_ran` | the forms of `run`: a lock around some work |
@@ -36,14 +35,12 @@ pub(crate) mod fenced_writes;
 pub(crate) mod guard;
 pub(crate) mod handle;
 mod held_lease;
-mod interruption;
 pub(crate) mod leases;
 pub(crate) mod lock;
 mod maybe_ran;
 pub(crate) mod multi;
 mod observer;
 pub(crate) mod options;
-pub(crate) mod retry;
 pub(crate) mod rw_lock;
 pub(crate) mod scoped;
 pub(crate) mod semaphore;

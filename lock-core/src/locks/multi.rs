@@ -13,6 +13,7 @@ use super::leases::{HasLeases, Leases};
 use super::lock::Lock;
 use super::scoped::run_methods;
 use super::validity::{Validity, run_while};
+use crate::engine::ReleaseWait;
 use crate::types::random::bits128;
 use crate::types::{Error, ErrorKind, LossReason, Result};
 
@@ -216,7 +217,7 @@ impl<G: Held> MultiGuard<G> {
         async move {
             let mut work = work;
             let span = self.leases().span();
-            run_while(|| self.loss(), self.lost(), work.as_mut(), span).await
+            run_while(|| self.loss(), self.lost(), work.as_mut(), span, self.leases().scope()).await
         }
     }
 
@@ -230,7 +231,7 @@ impl<G: Held> MultiGuard<G> {
     ///
     /// If the future is dropped, the locks are released in the background.
     pub async fn release(self) -> Result<()> {
-        self.leases().release().await
+        self.leases().release(ReleaseWait::Retries).await
     }
 }
 

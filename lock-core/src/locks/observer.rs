@@ -4,11 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::watch;
-use tokio::time::Instant;
 
 use super::handle::EngineHandle;
 use crate::contract::has_news;
-use crate::internal::{Denials, report_retry};
+use crate::internal::{Retry, is_lasting_denial};
 use crate::observe::Verb;
 use crate::types::{HeldBy, LockName, Result, Space};
 
@@ -38,9 +37,18 @@ impl Observer {
     }
 
     /// Sends each change since the holders that were `seen`, until the last receiver is dropped or access stays refused.
-    pub(super) async fn run(self, mut seen: Vec<HeldBy>, sender: watch::Sender<Option<HeldBy>>) {
-        let mut denials = Denials::default();
-        let mut failing_since = None;
+    pub(super) async fn run(self, seen: Vec<HeldBy>, sender: watch::Sender<Option<HeldBy>>) {
+        self.follow(seen, &sender).await;
+        // A receiver that only borrows would show the last leader for good. It is told only that the channel has
+        // closed, because the leader may be alive.
+        sender.send_if_modified(|shown| {
+            *shown = None;
+            false
+        });
+    }
+
+    async fn follow(&self, mut seen: Vec<HeldBy>, sender: &watch::Sender<Option<HeldBy>>) {
+        let mut retry = Retry::new(None).had_access(true);
         loop {
             tokio::select! {
                 biased;
@@ -51,18 +59,17 @@ impl Observer {
             seen = match self.holders().await {
                 Ok(found) => found,
                 Err(error) => {
-                    if let Err(error) = denials.note(&error) {
+                    // The poll interval serves as the delay, and the last known leader is kept meanwhile.
+                    if let Err(error) = retry.next_delay(&error)
+                        && is_lasting_denial(&error)
+                    {
                         tracing::warn!(name = %self.name, %error, "stopped observing the election");
                         return;
                     }
-                    // The last known leader is kept.
-                    let since = failing_since.get_or_insert_with(Instant::now);
-                    report_retry(&error, since.elapsed(), None);
                     continue;
                 }
             };
-            denials = Denials::default();
-            failing_since = None;
+            retry.note_answer();
             let leader = leader_of(seen.clone());
             sender.send_if_modified(|shown| {
                 let is_new = has_news(leader.as_slice(), shown.as_slice());

@@ -18,6 +18,8 @@ pub struct LockOptions {
     pub(crate) wait: Option<Duration>,
     /// True while `wait` is the handle's default, rather than set on this description.
     pub(crate) wait_is_default: bool,
+    /// True if a wait without a limit outlasts any outage.
+    pub(super) is_standby: bool,
     pub(super) fixed: bool,
     pub(crate) hold_at_least: Option<Duration>,
     pub(crate) at_most: Option<Duration>,
@@ -41,6 +43,7 @@ impl LockOptions {
             ttl: defaults.ttl,
             wait: defaults.wait,
             wait_is_default: true,
+            is_standby: false,
             fixed: false,
             hold_at_least: None,
             at_most: None,
@@ -87,6 +90,8 @@ impl LockOptions {
             lock_delay: self.lock_delay,
             fixed: self.fixed,
             wait_limit,
+            is_standby: self.is_standby,
+            caller: None,
             on_wait: self.on_wait.clone(),
             meter: ClassMeter::none(),
         })

@@ -13,9 +13,9 @@ use crate::types::{LockName, Result, Share};
 description! {
     /// A read-write lock, held by any number of readers or by one writer. Creating it acquires nothing.
     ///
-    /// It excludes a [`Lock`](crate::Lock) of the same name. Later readers cannot starve a waiting writer: a
-    /// store with a queue serves everyone in FIFO order, and other stores admit no new readers while a
-    /// writer waits.
+    /// It excludes a [`Lock`](crate::Lock) of the same name. Readers and writers are served in one
+    /// [order of arrival](crate::Lock::acquire), so later readers cannot starve a waiting writer. A store without a
+    /// queue admits no new readers while a writer waits.
     ///
     /// ```
     /// # use lock_core as leasehold;

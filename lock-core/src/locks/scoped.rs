@@ -12,6 +12,7 @@ use tracing::Instrument as _;
 use super::handle::EngineHandle;
 use super::leases::{Ended, HasLeases, KeepHeld};
 use super::maybe_ran::MaybeRan;
+use crate::engine::ReleaseWait;
 use crate::runtime;
 use crate::types::error::WorkState;
 use crate::types::{ErrorKind, Result};
@@ -35,7 +36,7 @@ pub(super) async fn run_or_skip<H: HasLeases, A: Future<Output = Result<Option<H
 async fn run_and_release<H: HasLeases, T>(guard: H, work: Box<impl AsyncFnOnce(&H) -> T>) -> Result<T> {
     let leases = guard.leases();
     let ended = leases.run(pin!(async { (*work)(&guard).await })).await;
-    let released = leases.release().await;
+    let released = leases.release(ReleaseWait::FirstAttempt).await;
     conclude(ended, released)
 }
 
@@ -46,7 +47,7 @@ pub(super) async fn run_owned<H: HasLeases, A: Future<Output = Result<H>>, W: Fu
     let guard = SharedGuard::new(acquire().await?);
     let leases = guard.0.leases();
     let ended = leases.run(pin!(async { (*work)(guard.0.clone()).await })).await;
-    let released = leases.release().await;
+    let released = leases.release(ReleaseWait::FirstAttempt).await;
     conclude(ended, released)
 }
 
@@ -71,7 +72,7 @@ where
             let keep_held = KeepHeld::new(guard.0.leases());
             let ended = guard.0.leases().run_to_completion(pin!(async { (*work)(guard.0.clone()).await })).await;
             keep_held.disarm();
-            let released = guard.0.leases().release().await;
+            let released = guard.0.leases().release(ReleaseWait::FirstAttempt).await;
             conclude(ended, released)
         }
         .in_current_span(),
@@ -85,6 +86,7 @@ pub(crate) struct SharedGuard<H: HasLeases>(pub(crate) Arc<H>);
 
 impl<H: HasLeases> SharedGuard<H> {
     pub(crate) fn new(guard: H) -> SharedGuard<H> {
+        guard.leases().leave_task();
         SharedGuard(Arc::new(guard))
     }
 }

@@ -12,7 +12,7 @@ use tracing::Span;
 use tracing::field::Empty;
 
 use crate::contract::{Claim, Session};
-use crate::engine::{Lifecycle, Phase};
+use crate::engine::{Lifecycle, Phase, Scope, ScopedLease};
 use crate::types::{Effect, Error, ErrorKind, Holder, LockName, LossReason, Moment};
 use crate::{observe, runtime};
 
@@ -247,8 +247,17 @@ impl Validity {
         let work = Box::pin(work);
         async move {
             let mut work = work;
-            run_while(|| self.loss(), self.lost(), work.as_mut(), self.work_span()).await
+            run_while(|| self.loss(), self.lost(), work.as_mut(), self.work_span(), self.scope()).await
         }
+    }
+
+    /// The scope for work under this lease.
+    pub(crate) fn scope(&self) -> Scope {
+        Scope::new([self.scoped()])
+    }
+
+    pub(super) fn scoped(&self) -> ScopedLease {
+        ScopedLease { claim: self.claim.clone(), lifecycle: self.lifecycle.clone() }
     }
 
     /// The span for work under this lease.
@@ -263,12 +272,13 @@ impl Validity {
     }
 }
 
-/// Runs `work` inside `span` until `lost` completes. `loss` returns the reason if the lease is already lost.
+/// Runs `work` inside `span` and `scope` until `lost` completes. `loss` returns the reason if the lease is already lost.
 pub(super) async fn run_while<F: Future>(
     loss: impl Fn() -> Option<LossReason>,
     lost: impl Future<Output = LossReason>,
     work: Pin<&mut F>,
     span: Span,
+    scope: Scope,
 ) -> Result<F::Output, LossReason> {
     let mut lost = pin!(lost);
     let mut work = pin!(observe::in_span(&span, work));
@@ -280,7 +290,7 @@ pub(super) async fn run_while<F: Future>(
         if let Poll::Ready(reason) = lost.as_mut().poll(context) {
             return Poll::Ready(Err(reason));
         }
-        let Poll::Ready(output) = work.as_mut().poll(context) else { return Poll::Pending };
+        let Poll::Ready(output) = scope.enter(|| work.as_mut().poll(context)) else { return Poll::Pending };
         match loss() {
             Some(reason) => Poll::Ready(Err(reason)),
             None => Poll::Ready(Ok(output)),

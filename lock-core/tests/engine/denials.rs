@@ -132,3 +132,14 @@ async fn observer_ends_at_the_limit() {
         assert_bounded(&store, vec![observer]).await;
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn observer_that_ends_shows_no_leader() {
+    let store = Watched::new(MemoryStore::new());
+    let election = store.locks().election("a");
+    let _leader = election.campaign("me").await.unwrap();
+    let seen = election.observe().await.unwrap();
+    deny(&store, true);
+    sleep(2 * DENIAL_LIMIT).await;
+    assert!(seen.has_changed().is_err() && seen.borrow().is_none());
+}

@@ -3,6 +3,7 @@
 mod cancellation;
 mod denials;
 mod obstacles;
+mod order;
 mod overload;
 mod panics;
 mod releases;

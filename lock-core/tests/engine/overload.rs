@@ -8,6 +8,7 @@ use lock_conformance::faults::{Call, Disturbance, Faulty};
 use lock_core::internal::moving_store;
 use lock_core::testing::TestStore;
 use lock_core::*;
+use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -46,7 +47,7 @@ enum Workload {
 enum Limit {
     None,
     Wait,
-    /// A `tokio::time::timeout` around both the wait and the work.
+    /// A `tokio::time::timeout` around the wait.
     Timeout,
 }
 
@@ -102,22 +103,36 @@ async fn open(store: Store, handles: usize) -> Vec<Locks> {
     }
 }
 
-/// Returns `Ok` if the caller with this number did its work.
-async fn call(locks: Locks, workload: Workload, number: u32, wait: Duration) -> Result<()> {
+/// Returns `Ok` if the caller with this number did its work. It reports to `begin` that the work has begun.
+async fn call(locks: Locks, workload: Workload, number: u32, wait: Duration, begin: oneshot::Sender<()>) -> Result<()> {
     let lock = locks.lock("a").wait(wait);
+    let work = async {
+        let _ = begin.send(());
+        sleep(WORK).await;
+    };
     match workload {
-        Workload::Lock => lock.run_owned(|_| sleep(WORK)).await,
-        Workload::DistinctTtls => lock.ttl(30 * SECOND + LATENCY * number).run_owned(|_| sleep(WORK)).await,
-        Workload::OwnHolders => lock.as_holder(Holder::fresh()).run_owned(|_| sleep(WORK)).await,
-        Workload::ReadersAndWriters if number.is_multiple_of(4) => lock.run_owned(|_| sleep(WORK)).await,
-        Workload::ReadersAndWriters => locks.rw_lock("a").wait(wait).run_read_owned(|_| sleep(WORK)).await,
-        Workload::Permits => locks.semaphore("a", 3).wait(wait).run_owned(|_| sleep(WORK)).await,
-        Workload::AllOf => locks.all(["a", "b"]).wait(wait).run_owned(|_| sleep(WORK)).await,
-        Workload::AnyOf => locks.any_of(["a", "b"]).wait(wait).run_owned(|_| sleep(WORK)).await,
+        Workload::Lock => lock.run_owned(|_| work).await,
+        Workload::DistinctTtls => lock.ttl(30 * SECOND + LATENCY * number).run_owned(|_| work).await,
+        Workload::OwnHolders => lock.as_holder(Holder::fresh()).run_owned(|_| work).await,
+        Workload::ReadersAndWriters if number.is_multiple_of(4) => lock.run_owned(|_| work).await,
+        Workload::ReadersAndWriters => locks.rw_lock("a").wait(wait).run_read_owned(|_| work).await,
+        Workload::Permits => locks.semaphore("a", 3).wait(wait).run_owned(|_| work).await,
+        Workload::AllOf => locks.all(["a", "b"]).wait(wait).run_owned(|_| work).await,
+        Workload::AnyOf => locks.any_of(["a", "b"]).wait(wait).run_owned(|_| work).await,
         Workload::Election => {
             let leader = locks.election("a").wait(wait).campaign(number.to_string()).await?;
-            sleep(WORK).await;
+            work.await;
             leader.resign().await
+        }
+    }
+}
+
+impl Workload {
+    /// A timeout leaves a set no time for its further locks, and ends a claim that no other caller can continue.
+    fn supported_limits(self) -> &'static [Limit] {
+        match self {
+            Workload::AllOf | Workload::DistinctTtls | Workload::OwnHolders | Workload::Election => &[Limit::Wait],
+            _ => &[Limit::Wait, Limit::Timeout],
         }
     }
 }
@@ -138,11 +153,17 @@ impl Load {
         while Instant::now() < measured.end {
             let wait = if limit == Limit::Wait { PATIENCE } else { 3600 * SECOND };
             let deadline = if limit == Limit::Timeout { PATIENCE } else { 3600 * SECOND };
-            let call = call(handles[number as usize % handles.len()].clone(), self.workload, number, wait);
+            let (begin, begun) = oneshot::channel();
+            let call = call(handles[number as usize % handles.len()].clone(), self.workload, number, wait, begin);
             let done = done.clone();
             let measured = measured.clone();
             callers.spawn(async move {
-                if matches!(timeout(deadline, call).await, Ok(Ok(()))) && measured.contains(&Instant::now()) {
+                let has_worked = tokio::select! {
+                    biased;
+                    ended = call => ended.is_ok(),
+                    Err(_) = timeout(deadline, begun) => false,
+                };
+                if has_worked && measured.contains(&Instant::now()) {
                     done.fetch_add(1, Ordering::SeqCst);
                 }
             });
@@ -166,7 +187,7 @@ async fn assert_half_of_the_rate(loads: impl IntoIterator<Item = Load>) {
     for load in loads {
         let unlimited = load.completed(Limit::None).await;
         assert!(unlimited > 0, "{load:?}");
-        for limit in [Limit::Wait, Limit::Timeout] {
+        for &limit in load.workload.supported_limits() {
             let limited = load.completed(limit).await;
             let report = format!("{load:?}, {limit:?}: {limited} of {unlimited}");
             println!("{report}");
@@ -266,17 +287,11 @@ async fn waiters_that_are_cancelled_together_do_not_change_the_order() {
     assert_eq!(*served.lock().unwrap(), (10..20).collect::<Vec<_>>());
 }
 
-/// Overloads a held lock, releases it, and returns a waiter whose granted request will be answered after two seconds.
+/// Returns a waiter whose granted request will be answered after two seconds.
 async fn waiter_with_a_late_grant(store: &Watched, locks: &Locks) -> tokio::task::JoinHandle<Result<LockGuard>> {
     let holder = store.locks().lock("a").acquire().await.unwrap();
-    let mut waiter = tokio::spawn(locks.lock("a").acquire());
+    let waiter = tokio::spawn(locks.lock("a").acquire());
     sleep(4 * SECOND).await;
-    for _ in 0..5 {
-        let next = tokio::spawn(locks.lock("a").acquire());
-        sleep(4 * SECOND).await;
-        std::mem::replace(&mut waiter, next).abort();
-        sleep(WORK).await;
-    }
     store.script(Call::Request, [Disturbance::DelayReply(2 * SECOND)]);
     holder.release().await.unwrap();
     sleep(SECOND).await;

@@ -99,3 +99,33 @@ async fn release_that_arrives_after_the_expiry_does_not_confirm_a_hold() {
     assert_eq!(locks.inspect("a").await.unwrap(), []);
     assert_eq!(released.unwrap_err().kind(), ErrorKind::Unavailable);
 }
+
+#[tokio::test(start_paused = true)]
+async fn finished_work_returns_during_an_outage_and_is_released_later() {
+    let store = Watched::new(MemoryStore::new());
+    let locks = store.locks();
+    store.always(Call::Release, Disturbance::Fail);
+    let began = Instant::now();
+    locks.lock("run").run(async |_| ()).await.unwrap();
+    locks.lock("owned").run_owned(async |_| ()).await.unwrap();
+    locks.lock("task").run_to_completion(async |_| ()).await.unwrap();
+    locks.all(["first", "second"]).run(async |_| ()).await.unwrap();
+    locks.election("lead").lead("me", async |_| ()).await.unwrap();
+    locks.election("with").lead_with("me", async |_| ()).await.unwrap();
+    let ran = locks.lock("job").once_for("id").run_once(async |_| Ok::<_, ()>(())).await.unwrap();
+    assert_eq!(ran.into_option(), Some(Ok(())));
+    assert_eq!(began.elapsed(), Duration::ZERO);
+    sleep(SECOND).await;
+    store.heal();
+    sleep(2 * SECOND).await;
+    assert_eq!(locks.list(None, 10).await.unwrap(), []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn finished_work_waits_until_its_minimum_hold_is_written() {
+    let store = Watched::new(MemoryStore::new());
+    let locks = store.locks();
+    store.script(Call::Release, [Disturbance::Fail; 5]);
+    locks.lock("a").hold_at_least(60 * SECOND).run(async |_| ()).await.unwrap();
+    assert!(locks.inspect("a").await.unwrap()[0].vacant);
+}

@@ -123,3 +123,21 @@ async fn guard_is_lost_as_soon_as_the_store_reports_it() {
         assert_eq!(reader.try_upgrade().await.unwrap_err().kind(), ErrorKind::Lost);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn withdrawal_spares_the_next_lease_after_a_restart() {
+    for request in [Disturbance::Pass, Disturbance::FailApplied, Disturbance::DelayReply(SECOND)] {
+        for release in [Disturbance::ApplyTwice(5 * SECOND), Disturbance::ApplyLate(5 * SECOND)] {
+            for (faults, own, other) in contenders() {
+                let blocker = other.acquire().await.unwrap();
+                faults.script(Call::Request, [request]);
+                faults.script(Call::Release, [release]);
+                timeout(SECOND / 10, own.acquire()).await.unwrap_err();
+                sleep(2 * SECOND).await;
+                blocker.release().await.unwrap();
+                let restarted = Locks::builder_of(faults).build().lock("a").as_holder(Holder::from_u128(7));
+                assert_exclusive(&restarted.acquire().await.unwrap(), &other).await;
+            }
+        }
+    }
+}

@@ -49,6 +49,6 @@ impl Queue {
 
     /// The entry that a release has to delete; empty after a grant, which has deleted it.
     pub(super) fn entry_to_delete(&self, claim: &Claim) -> String {
-        if claim.token().is_none() { self.entry(claim) } else { String::new() }
+        if matches!(claim.token(), None | Some(0)) { self.entry(claim) } else { String::new() }
     }
 }

@@ -36,19 +36,14 @@ struct Name {
     holders: usize,
     /// The waits in progress, oldest first.
     waiting: Vec<Wait>,
-    /// The number of waits that ended without a grant, by process.
-    abandoned: BTreeMap<usize, u32>,
+    /// How long each wait may stay out of the store's queue, by its ID.
+    joining_limits: BTreeMap<u64, Duration>,
+    /// The start of the earliest abandoned wait whose claim a wait may have inherited, by the heir's ID.
+    inherited_starts: BTreeMap<u64, Duration>,
     /// When a holder or a waiter last left.
     last_departure: Duration,
     /// An exclusive wait that began after the faults has been served, so no dead holder or waiter is left.
     has_recovered: bool,
-}
-
-impl Name {
-    /// True if the process may be serving its newest waiter first, because so many have given up.
-    fn may_be_overloaded(&self, process: usize) -> bool {
-        self.abandoned.get(&process).is_some_and(|count| *count >= 4)
-    }
 }
 
 impl Progress {
@@ -71,12 +66,20 @@ impl Progress {
 
     pub(crate) fn begin_wait(&mut self, name: &LockName, wait: &Wait) {
         self.check_idle_time(name, wait.share);
-        self.name(name, wait.share).waiting.push(wait.clone());
+        let limit = joining_limit(&self.scenario, wait);
+        let state = self.name(name, wait.share);
+        // It may have to let each earlier waiter of its process join first.
+        let earlier = state.waiting.iter().filter(|other| other.process == wait.process).count() as u32;
+        state.joining_limits.insert(wait.id, limit * (earlier + 1));
+        state.waiting.push(wait.clone());
     }
 
     /// Checks both rules for a wait that has returned or is about to be dropped.
     pub(crate) fn check_end(&self, name: &LockName, wait: &Wait, is_served: bool) {
         self.check_idle_time(name, wait.share);
+        if is_served && !wait.is_for_set {
+            self.check_order_in_process(name, wait);
+        }
         // Two stores have two queues.
         let is_ordered = self.scenario.store.is_ordered() && self.scenario.second_store.is_none();
         if is_served && !wait.is_for_set && is_ordered {
@@ -94,8 +97,14 @@ impl Progress {
         state.waiting.retain(|other| other.id != wait.id);
         state.last_departure = now;
         state.has_recovered |= is_served && is_after_faults && wait.share.is_exclusive() && !wait.is_for_set;
+        state.joining_limits.remove(&wait.id);
+        let start = state.inherited_starts.remove(&wait.id).unwrap_or(wait.start);
         if !is_served || wait.is_for_set {
-            *state.abandoned.entry(wait.process).or_default() += 1;
+            let heir = state.waiting.iter().find(|other| other.process == wait.process && !other.is_for_set);
+            if let Some(heir) = heir {
+                let inherited = state.inherited_starts.entry(heir.id).or_insert(heir.start);
+                *inherited = start.min(*inherited);
+            }
         }
     }
 
@@ -139,24 +148,37 @@ impl Progress {
         );
     }
 
+    /// Checks that no conflicting caller of the same process arrived before `served`, on any store and under any load.
+    fn check_order_in_process(&self, name: &LockName, served: &Wait) {
+        let state = &self.names[&(served.share.space(), name.clone())];
+        for wait in state.waiting.iter().take_while(|wait| wait.id != served.id) {
+            let conflicts = wait.share.is_exclusive() || served.share.is_exclusive();
+            let is_ordered = !wait.is_for_set && wait.start >= self.scenario.settled_at();
+            assert!(
+                wait.process != served.process || !conflicts || !is_ordered,
+                "p{} served {name} to its caller of {:?} before that of {:?}",
+                served.process,
+                served.start,
+                wait.start
+            );
+        }
+    }
+
     /// Checks that no conflicting wait was in the queue before `served` began.
     fn check_order(&self, name: &LockName, served: &Wait) {
         let scenario = &self.scenario;
         let state = &self.names[&(served.share.space(), name.clone())];
-        if state.may_be_overloaded(served.process) {
-            return;
-        }
+        let claim_start = *state.inherited_starts.get(&served.id).unwrap_or(&served.start);
         for wait in &state.waiting {
             let conflicts = wait.share.is_exclusive() || served.share.is_exclusive();
-            let is_ordered = !wait.is_for_set && !state.may_be_overloaded(wait.process);
-            if !conflicts || !is_ordered || wait.start < scenario.settled_at() {
+            if !conflicts || wait.is_for_set || wait.start < scenario.settled_at() {
                 continue;
             }
             if wait.start > served.start + joining_limit(scenario, served) {
                 self.timeline.reach(RarePath::ServedInOrder);
             }
             assert!(
-                served.start <= wait.start + joining_limit(scenario, wait),
+                claim_start <= wait.start + state.joining_limits[&wait.id],
                 "p{} has waited for {name} since {:?}, but was overtaken by p{}, which began at {:?}",
                 wait.process,
                 wait.start,

@@ -8,6 +8,7 @@ mod moves;
 mod overload;
 mod sets;
 mod shutdown;
+mod turns;
 mod two_stores;
 mod workload;
 
@@ -25,6 +26,7 @@ pub(crate) const ALL: &[&Workload] = &[
     &overload::WORKLOAD,
     &sets::WORKLOAD,
     &shutdown::WORKLOAD,
+    &turns::WORKLOAD,
     &two_stores::WORKLOAD,
 ];
 

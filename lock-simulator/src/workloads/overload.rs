@@ -70,7 +70,7 @@ async fn overload(hosts: Arc<Hosts>, mut random: Random) {
     let patience = Patience::finite(limit, &mut random);
     world.timeline.note(None, format!("a section takes {cycle:?}; callers now arrive {load} times as fast"));
     let gap = cycle.div_f64(load);
-    // A process notices an overload after several of its callers have given up.
+    // The queue reaches its full length once the first callers have given up.
     let start = world.now() + limit + gap.min(cycle / 2) * 4 * apps.len() as u32;
     let served = Arc::new(AtomicU32::new(0));
     let mut callers = Vec::new();

@@ -12,7 +12,7 @@ use crate::layout::statements::Sql;
 /// Needs no sync: a power loss ends all leases, and the name's token was synced with the grant.
 pub(crate) async fn release(client: &Client, claim: &Claim, linger: Duration) -> Result<ReleaseOutcome> {
     let (key, holder, token) = (Key::of(claim), claim.holder(), claim.token());
-    if claim.queues() && token.is_none() {
+    if claim.queues() && matches!(token, None | Some(0)) {
         Heartbeat::of(client.inode, &key, holder).stop();
     }
     let release = client.run(OpKind::UnsyncedWrite, move |tx| {

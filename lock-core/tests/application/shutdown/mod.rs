@@ -1,5 +1,6 @@
 //! `Locks::shutdown` lets running work finish, cancels the rest, and ends in bounded time.
 
+mod backlog;
 #[cfg(feature = "blocking")]
 mod blocking;
 mod bounds;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use leasehold::testing::{Call, Disturbance, Faulty};
-use leasehold::{Expiry, Holder, LockGuard, Locks, Offer, Sequencer};
+use leasehold::{Expiry, Holder, LockGuard, Locks, Offer, Sequencer, Space};
 use lock_testkit::WAIT_TIMEOUT;
 use store_tests::fixture::{Fixture, Needs};
 
@@ -52,9 +52,19 @@ async fn an_earlier_lease_of_a_holder_is_not_a_later_one(store: &str) {
     }
 
     let blocker = other.wait(WAIT_TIMEOUT).acquire().await.unwrap();
+    // This withdrawal must remove the queue entry, and its duplicate must spare the next lease.
+    faults.script(Call::Release, [Disturbance::ApplyTwice(Duration::from_secs(1))]);
+    let earlier = Locks::builder_of(faults.clone()).ttl(TTL).build();
+    earlier.lock("reused").as_holder(holder).wait(Duration::from_millis(1)).acquire().await.unwrap_err();
+    earlier.close().await;
+    assert_eq!(theirs.waiters_in(Space::Locks, "reused").await.unwrap(), []);
+
     let (waits, mut is_waiting) = tokio::sync::mpsc::unbounded_channel();
     let waiter = tokio::spawn(own.on_wait(move |_| _ = waits.send(())).acquire());
     is_waiting.recv().await;
     blocker.release().await.unwrap();
-    assert_eq!(waiter.await.unwrap().unwrap().holder(), holder, "a waiter lost its holder");
+    let guard = waiter.await.unwrap().unwrap();
+    assert_eq!(guard.holder(), holder, "a waiter lost its holder");
+    faults.late_calls_end().await;
+    guard.release().await.expect("a repeated withdrawal ended the later lease");
 }
