@@ -21,8 +21,12 @@ fn counted(url: &str) -> (String, CountingProxy) {
 
 /// Measures `run job true` on a store that has been used before.
 fn cost_of_run(url: &str) -> Traffic {
+    cost_with_options(url, &[])
+}
+
+fn cost_with_options(url: &str, options: &[&str]) -> Traffic {
     let run = |url: String| {
-        let result = Sandbox::at(url).exec(&["run", "--wait", "1m", "job", "true"]);
+        let result = Sandbox::at(url).exec(&[&["run", "--wait", "1m"], options, &["job", "true"]].concat());
         assert_eq!(result.code, Some(0), "{result:?}");
     };
     run(url.to_owned());
@@ -49,6 +53,15 @@ fn run_on_redis_is_cheap() {
     let cost = cost_of_run(&server.url());
     assert!(cost.round_trips <= 4 && cost.connections == 1, "{cost:?}");
     assert!(cost.bytes_sent < 4_000, "the scripts were sent again: {cost:?}");
+}
+
+#[test]
+fn free_set_on_redis_costs_few_more_round_trips_than_one_lock() {
+    let server = RedisServer::start(&[]);
+    let others: Vec<_> = (1..64).map(|number| format!("--also=job-{number}")).collect();
+    let one = cost_of_run(&server.url());
+    let set = cost_with_options(&server.url(), &Vec::from_iter(others.iter().map(String::as_str)));
+    assert!(set.round_trips <= one.round_trips + 3, "{set:?} for 64 locks, and {one:?} for one");
 }
 
 #[test]

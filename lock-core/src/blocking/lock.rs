@@ -2,7 +2,8 @@
 
 use super::description::Description;
 use super::guard::BlockingGuard;
-use super::scoped::run_methods;
+use super::multi::MultiGuard;
+use super::scoped::{run_and_release, run_methods};
 use crate::locks::{Guard, MaybeRan};
 use crate::types::{Holder, LockName, Result};
 
@@ -134,6 +135,15 @@ pub type Semaphore<G = crate::LockGuard> = Description<crate::Semaphore<G>>;
 /// # Running work
 impl<G: Guard> Description<crate::Semaphore<G>> {
     run_methods!("a permit", G::Permit, acquire, try_acquire => run, run_or_skip);
+
+    /// Runs `work` while holding `count` permits. The work is not interrupted if a lease is lost.
+    ///
+    /// # Errors
+    ///
+    /// As [`crate::Semaphore::run_many`] and [`Lock::acquire`].
+    pub fn run_many<T>(&self, count: u32, work: impl FnOnce(&MultiGuard<G::Permit>) -> T) -> Result<T> {
+        run_and_release(self.acquire_many(count)?, work)
+    }
 }
 
 /// # Acquiring a guard
@@ -154,5 +164,23 @@ impl<G: Guard> Description<crate::Semaphore<G>> {
     /// As [`Lock::try_acquire`].
     pub fn try_acquire(&self) -> Result<Option<BlockingGuard<G::Permit>>> {
         Ok(self.wait_for(self.inner().try_acquire())?.map(BlockingGuard::new))
+    }
+
+    /// Acquires `count` permits, all or none, like [`crate::Semaphore::acquire_many`].
+    ///
+    /// # Errors
+    ///
+    /// As [`crate::Semaphore::acquire_many`] and [`Lock::acquire`].
+    pub fn acquire_many(&self, count: u32) -> Result<MultiGuard<G::Permit>> {
+        self.wait_for(self.inner().acquire_many(count)).map(BlockingGuard::of_several)
+    }
+
+    /// Acquires `count` permits if that many are free, like [`crate::Semaphore::try_acquire_many`].
+    ///
+    /// # Errors
+    ///
+    /// As [`crate::Semaphore::try_acquire_many`] and [`Lock::try_acquire`].
+    pub fn try_acquire_many(&self, count: u32) -> Result<Option<MultiGuard<G::Permit>>> {
+        Ok(self.wait_for(self.inner().try_acquire_many(count))?.map(BlockingGuard::of_several))
     }
 }

@@ -20,6 +20,9 @@ pub(super) struct Nesting {
 impl Nesting {
     /// Checks a caller that starts to wait for the `obstacle`, which it may hold through another handle.
     pub(super) fn check(engine: &Engine, wanted: &AcquireRequest, obstacle: Option<Holder>) -> Nesting {
+        if !wanted.warns_of_nesting {
+            return Nesting::default();
+        }
         let is_nested = Scope::any(|lease| {
             let is_same_store =
                 Arc::ptr_eq(&lease.lifecycle, &engine.lifecycle) || obstacle == Some(lease.claim.holder());

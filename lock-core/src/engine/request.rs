@@ -23,6 +23,8 @@ pub(crate) struct AcquireRequest {
     pub(crate) wait_limit: WaitLimit,
     /// True if it outlasts any outage, unless it has a wait limit.
     pub(crate) is_standby: bool,
+    /// False for all but one of the requests of a single call.
+    pub(crate) warns_of_nesting: bool,
     /// Set when the acquire is first polled, because its future may be created in another task.
     pub(crate) caller: Option<Caller>,
     pub(crate) on_wait: Option<OnWait>,

@@ -114,6 +114,11 @@ impl WaitQueues {
         Ticket { queues: self, key, share, number }
     }
 
+    /// True if a caller of this process waits for this lock.
+    pub(crate) fn has_waiters(&self, name: &LockName) -> bool {
+        locked(&self.by_name).contains_key(&Key::new(Space::Locks, name))
+    }
+
     /// Notes that `claim` is about to be released, which may end this process's turn.
     pub(super) fn note_release(&self, claim: &Claim, clock: &Clock) {
         let mut queues = locked(&self.by_name);

@@ -106,7 +106,9 @@ impl Acquisition<'_> {
             check_value(value)?;
         }
         request.value = self.value.clone();
-        request.meter = engine.meter.class(self.options.class);
+        if self.options.is_metered {
+            request.meter = engine.meter.class(self.options.class);
+        }
         Ok(request)
     }
 }

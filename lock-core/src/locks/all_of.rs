@@ -11,14 +11,21 @@ use super::handle::EngineHandle;
 use super::lock::Lock;
 use super::multi::{MultiGuard, non_empty};
 use super::scoped::run_methods;
+use crate::erased;
 use crate::types::{Error, ErrorKind, Result};
+
+/// The most locks that are tried at once, so that a large set does not flood a store that cannot batch.
+const MAX_CONCURRENT_TRIES: usize = 128;
 
 /// A set of locks that are acquired together, created by [`Locks::all`](crate::Locks::all). Creating it
 /// acquires nothing.
 ///
-/// The locks are acquired one at a time in byte order of their names, so callers with overlapping sets
+/// A caller waits for one lock at a time, in byte order of their names, so callers with overlapping sets
 /// cannot deadlock. This holds only if every caller that needs several of them uses `AllOf`, rather than
 /// acquiring one lock while holding another.
+///
+/// Once it has the first lock, it tries the others together, so a free set of up to 129 locks costs two round trips
+/// on a store that batches. Those behind a busy lock are released again, and can briefly refuse another caller's try.
 ///
 /// [`hold_at_least`](Lock::hold_at_least) and [`at_most`](Lock::at_most) count from the moment at which all
 /// locks are held.
@@ -56,14 +63,20 @@ impl<G: Guard> AllOf<G> {
         let all = self.clone();
         async move {
             let started = Instant::now();
+            // Only once, so that contention costs at most one extra batch. A single further lock gains nothing.
+            let mut may_try_rest = non_empty(&all.0)?.len() > 2;
             loop {
                 let mut guards: Vec<G> = Vec::with_capacity(all.0.len());
-                for lock in non_empty(&all.0)? {
+                while let Some(lock) = all.0.get(guards.len()) {
                     let lock = match lock.wait_limit() {
                         Some(limit) => lock.untimed().wait(limit.saturating_sub(started.elapsed())),
                         None => lock.untimed(),
                     };
                     guards.push(lock.acquire().await?);
+                    if may_try_rest {
+                        may_try_rest = false;
+                        Box::pin(all.try_rest(&mut guards, started)).await?;
+                    }
                 }
                 let guards = guards.into_iter().map(Some).collect();
                 if let Some(guard) = all.complete(guards).await? {
@@ -71,6 +84,31 @@ impl<G: Guard> AllOf<G> {
                 }
             }
         }
+    }
+
+    /// Tries the locks after those in `guards` at once, and adds the ones before the first refusal. Keeping a later
+    /// one during the wait for that lock could deadlock.
+    async fn try_rest(&self, guards: &mut Vec<G>, started: Instant) -> Result<()> {
+        for batch in self.0[guards.len()..].chunks(MAX_CONCURRENT_TRIES) {
+            let answers = erased::join_all(batch.iter().map(Lock::try_tentatively)).await;
+            let mut kept = Vec::new();
+            for (lock, answer) in batch.iter().zip(answers) {
+                match answer {
+                    Ok(Some(guard)) => kept.push(lock.keep(guard)),
+                    Err(error) if lock.wait_limit().is_some_and(|limit| started.elapsed() >= limit) => {
+                        return Err(error);
+                    }
+                    // The wait for this lock retries an error, or reports it.
+                    Ok(None) | Err(_) => break,
+                }
+            }
+            let is_complete = kept.len() == batch.len();
+            guards.extend(erased::try_join_all(kept).await?);
+            if !is_complete {
+                break;
+            }
+        }
+        Ok(())
     }
 
     /// Acquires all the locks if they are all free. Otherwise returns `None` and holds none of them. The
@@ -86,6 +124,7 @@ impl<G: Guard> AllOf<G> {
     pub fn try_acquire(&self) -> impl Future<Output = Result<Option<MultiGuard<G>>>> + Send + 'static + use<G> {
         let all = self.clone();
         async move {
+            // One at a time, or two overlapping tries could both fail.
             let locks = non_empty(&all.0)?;
             let guards = locks.iter().map(|_| None).collect();
             all.complete(guards).await

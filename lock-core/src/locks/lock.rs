@@ -9,6 +9,7 @@ use super::guard::Guard;
 use super::handle::EngineHandle;
 use super::options::{LockOptions, option_methods};
 use super::settings;
+use crate::runtime;
 use crate::types::{Holder, LockName, Result, Share};
 
 description! {
@@ -181,6 +182,24 @@ impl<G: Guard> Lock<G> {
         let mut lock = self.clone();
         lock.options.starts_times = false;
         lock
+    }
+
+    /// Tries this lock out of turn, so that dropping the guard leaves no trace: it writes no abandonment mark and
+    /// starts no hold time. Returns `None` if that is not possible.
+    pub(super) async fn try_tentatively(&self) -> Result<Option<G>> {
+        // A resumed lease must not be dropped, and a store without a queue would let a try overtake local waiters.
+        if self.options.holder.is_some() || self.owner.engine().queues.has_waiters(self.name()?) {
+            return Ok(None);
+        }
+        let mut lock = self.untimed();
+        lock.options.write_mark = None;
+        lock.try_acquire().await
+    }
+
+    /// Keeps the guard of a [tentative try](Lock::try_tentatively), and writes its abandonment mark.
+    pub(super) async fn keep(&self, guard: G) -> Result<G> {
+        let Some(write_mark) = self.options.write_mark else { return Ok(guard) };
+        G::of(runtime::on_any_runtime(write_mark(guard.into_lease())).await?)
     }
 
     pub(super) fn start_times(&self, guard: &G) {

@@ -9,6 +9,7 @@ use std::time::Duration;
 use super::all_of::AllOf;
 use super::election::Election;
 use super::fenced::FencedGuard;
+use super::gate::is_gate;
 use super::guard::{Guard, LockGuard};
 use super::handle::EngineHandle;
 use super::lock::Lock;
@@ -253,6 +254,7 @@ impl<G: Guard> Locks<G> {
     pub async fn list_all(&self) -> Result<Listing> {
         let engine = self.engine();
         let mut listing = engine.within(Duration::MAX, Verb::List, engine.store.list_all(engine.call_timeout)).await?;
+        listing.permits.retain(|(name, _)| !is_gate(name));
         for (_, holders) in listing.locks.iter_mut().chain(&mut listing.permits) {
             *holders = holders.drain(..).map(HeldBy::with_token_of_share).collect();
         }
@@ -336,7 +338,20 @@ impl<G: Guard> Locks<G> {
         if !self.has(space) {
             return Ok(Vec::new());
         }
-        let held = self.engine().scan(Verb::List, self.engine().store.list(space, after, limit)).await?;
+        let engine = self.engine();
+        let mut held = Vec::new();
+        let mut after = after.cloned();
+        // A short page means the last one, so later names take the places of gates.
+        loop {
+            let missing = limit - held.len();
+            let page = engine.scan(Verb::List, engine.store.list(space, after.as_ref(), missing)).await?;
+            let is_last = page.len() < missing;
+            after = page.last().map(|(name, _)| name.clone());
+            held.extend(page.into_iter().filter(|(name, _)| space == Space::Locks || !is_gate(name)));
+            if is_last || held.len() >= limit {
+                break;
+            }
+        }
         let of_share = |by: Vec<HeldBy>| by.into_iter().map(HeldBy::with_token_of_share).collect();
         Ok(held.into_iter().map(|(name, by)| (name, of_share(by))).collect())
     }

@@ -7,6 +7,7 @@
 //! | `description`, `options` | how it is acquired and held, the same for all of them |
 //! | `acquisition` | from a description to a guard |
 //! | `guard`, `fenced`, `held_lease` | guards, and the lease that each has |
+//! | `permits`, `gate` | several permits of one semaphore |
 //! | `detached` | leases without a guard |
 //! | `upkeep` | background work that only some leases need |
 //! | `validity`, `sequencer` | how long a lease is valid, and its proof |
@@ -32,6 +33,7 @@ mod detached;
 pub(crate) mod election;
 pub(crate) mod fenced;
 pub(crate) mod fenced_writes;
+mod gate;
 pub(crate) mod guard;
 pub(crate) mod handle;
 mod held_lease;
@@ -41,6 +43,7 @@ mod maybe_ran;
 pub(crate) mod multi;
 mod observer;
 pub(crate) mod options;
+mod permits;
 pub(crate) mod rw_lock;
 pub(crate) mod scoped;
 pub(crate) mod semaphore;

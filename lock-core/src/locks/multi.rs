@@ -140,7 +140,8 @@ pub struct MultiGuard<G: Held = LockGuard>(Vec<G>);
 
 impl<G: Held> MultiGuard<G> {
     /// Combines lock guards, read guards or permits into one guard. To avoid deadlock, all programs must
-    /// acquire them in the same order.
+    /// acquire different names in the same order. The permits of one semaphore have no order, so take several with
+    /// [`acquire_many`](crate::Semaphore::acquire_many).
     pub fn join(guards: impl IntoIterator<Item = G>) -> MultiGuard<G> {
         MultiGuard(guards.into_iter().collect())
     }

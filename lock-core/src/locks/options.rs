@@ -20,6 +20,9 @@ pub struct LockOptions {
     pub(crate) wait_is_default: bool,
     /// True if a wait without a limit outlasts any outage.
     pub(super) is_standby: bool,
+    pub(super) warns_of_nesting: bool,
+    /// False for a lease that the library takes for itself.
+    pub(super) is_metered: bool,
     pub(super) fixed: bool,
     pub(crate) hold_at_least: Option<Duration>,
     pub(crate) at_most: Option<Duration>,
@@ -44,6 +47,8 @@ impl LockOptions {
             wait: defaults.wait,
             wait_is_default: true,
             is_standby: false,
+            warns_of_nesting: true,
+            is_metered: true,
             fixed: false,
             hold_at_least: None,
             at_most: None,
@@ -91,6 +96,7 @@ impl LockOptions {
             fixed: self.fixed,
             wait_limit,
             is_standby: self.is_standby,
+            warns_of_nesting: self.warns_of_nesting,
             caller: None,
             on_wait: self.on_wait.clone(),
             meter: ClassMeter::none(),

@@ -7,8 +7,11 @@ use std::sync::Arc;
 use super::description::description;
 use super::guard::Guard;
 use super::handle::EngineHandle;
+use super::multi::MultiGuard;
 use super::options::option_methods;
-use super::scoped::run_methods;
+use super::permits::Permits;
+use super::scoped::{self, run_methods};
+use crate::runtime;
 use crate::types::{Error, LockName, Result, Share};
 
 description! {
@@ -39,6 +42,16 @@ description! {
 /// # Running work
 impl<G: Guard> Semaphore<G> {
     run_methods!("a permit", G::Permit, acquire, try_acquire => run, run_or_skip, run_owned, run_to_completion);
+
+    /// Runs `work` while holding `count` permits. See [`acquire_many`](Semaphore::acquire_many) and
+    /// [`Lock::run`](crate::Lock::run) for errors and cancel safety.
+    pub fn run_many<T>(
+        &self,
+        count: u32,
+        work: impl AsyncFnOnce(&MultiGuard<G::Permit>) -> T,
+    ) -> impl Future<Output = Result<T>> {
+        scoped::run(move || self.acquire_many(count), Box::new(work))
+    }
 }
 
 /// # Acquiring a guard
@@ -77,6 +90,61 @@ impl<G: Guard> Semaphore<G> {
     /// As [`Lock::acquire`](crate::Lock::acquire).
     pub fn try_acquire(&self) -> impl Future<Output = Result<Option<G::Permit>>> + Send + 'static + use<G> {
         self.acquisition(self.share).try_acquire()
+    }
+
+    /// Acquires `count` permits, all or none. The wait limit applies to the whole call.
+    ///
+    /// Callers of this method take turns, so they cannot deadlock, and callers that take one permit cannot starve
+    /// them. Those can overtake a call until its turn begins. Each permit is a lease in the store, so keep `count`
+    /// in the tens rather than counting bytes. The turn is a permit of the semaphore `NAME.leasehold-gate`, which
+    /// listings and metrics leave out.
+    ///
+    /// ```
+    /// # use lock_core as leasehold;
+    /// # #[tokio::main(flavor = "current_thread")] async fn main() -> leasehold::Result<()> {
+    /// # let locks = leasehold::Locks::new(leasehold::MemoryStore::new());
+    /// let cores = locks.semaphore("cores", 8);
+    /// let build = cores.acquire_many(6).await?;
+    /// assert!(cores.try_acquire_many(3).await?.is_none());
+    /// build.release().await
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// As [`Lock::acquire`](crate::Lock::acquire); [`InvalidConfig`](crate::ErrorKind::InvalidConfig) if `count` is
+    /// zero or exceeds the semaphore's size.
+    ///
+    /// # Cancel safety
+    ///
+    /// If the future is dropped, the permits that it had collected are released in the background.
+    pub fn acquire_many(
+        &self,
+        count: u32,
+    ) -> impl Future<Output = Result<MultiGuard<G::Permit>>> + Send + 'static + use<G> {
+        let permits = Permits::new(&self.acquisition(self.share), count);
+        // Boxed, so that it adds no more to its caller's future than a single acquire does.
+        runtime::on_any_runtime(Box::pin(async move { permits?.acquire().await }))
+    }
+
+    /// Acquires `count` permits if that many are free. Otherwise returns `None` and holds none of them.
+    ///
+    /// It never waits for a permit. It lets a concurrent call for several permits finish first, for at most the call
+    /// timeout.
+    ///
+    /// # Errors
+    ///
+    /// As [`acquire_many`](Semaphore::acquire_many), without [`Contended`](crate::ErrorKind::Contended).
+    ///
+    /// # Cancel safety
+    ///
+    /// As [`acquire_many`](Semaphore::acquire_many).
+    pub fn try_acquire_many(
+        &self,
+        count: u32,
+    ) -> impl Future<Output = Result<Option<MultiGuard<G::Permit>>>> + Send + 'static + use<G> {
+        let permits = Permits::new(&self.acquisition(self.share), count);
+        runtime::on_any_runtime(Box::pin(async move { permits?.try_acquire().await }))
     }
 
     fn handle(&self) -> Result<Arc<EngineHandle>> {

@@ -4,6 +4,7 @@ mod combinations;
 #[cfg(feature = "test-util")]
 mod detached;
 mod elections;
+mod free_sets;
 mod holders;
 #[cfg(feature = "test-util")]
 mod job_health;
@@ -19,6 +20,7 @@ mod jobs;
 #[cfg(feature = "test-util")]
 mod late_calls;
 mod limits;
+mod many_permits;
 mod multi;
 mod options;
 #[cfg(feature = "test-util")]

@@ -34,5 +34,6 @@ mod fence_moves;
 mod fencing;
 mod holders;
 mod opening;
+mod permits;
 mod redlock;
 mod waiters;

@@ -1,0 +1,200 @@
+//! [`Permits`]: several permits of one semaphore, all or none.
+//!
+//! Each is an ordinary permit, so stores and earlier versions count them correctly. Two callers that each held some and
+//! waited for more would deadlock, so a caller collects them only while it holds the semaphore's [gate](super::gate).
+//! Callers that take one permit ignore the gate. They cannot starve the collector, which queues like them and keeps
+//! what it has.
+
+use std::num::NonZeroU32;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
+
+use futures_util::TryFutureExt as _;
+use tokio::sync::Notify;
+
+use super::acquisition::Acquisition;
+use super::gate::gate_of;
+use super::guard::Permit;
+use super::guard::sealed::Held;
+use super::handle::EngineHandle;
+use super::leases::HasLeases as _;
+use super::multi::MultiGuard;
+use super::options::LockOptions;
+use crate::engine::ReleaseWait;
+use crate::erased;
+use crate::internal::Backoff;
+use crate::observe::Verb;
+use crate::types::{Error, ErrorKind, HeldBy, LockName, Result, Share, Space};
+
+const GATE: Share = Share::Permit(NonZeroU32::MIN);
+
+/// A request for several permits.
+pub(super) struct Permits {
+    owner: Arc<EngineHandle>,
+    name: LockName,
+    share: Share,
+    options: LockOptions,
+    count: u32,
+}
+
+/// What the waits of one attempt share.
+#[derive(Default)]
+struct Progress {
+    held: AtomicU32,
+    blocked: Notify,
+}
+
+impl Permits {
+    /// Validates a request for `count` times this permit.
+    pub(super) fn new(permit: &Acquisition<'_>, count: u32) -> Result<Permits> {
+        let name = permit.name.clone()?;
+        let limit = permit.share.limit();
+        if count == 0 || count > limit {
+            let text = format!("cannot acquire {count} permits of \"{name}\", which has {limit}; ask for 1 to {limit}");
+            return Err(Error::invalid_config(text));
+        }
+        let options = LockOptions { starts_times: false, ..permit.options.clone() };
+        Ok(Permits { owner: permit.owner.clone(), name, share: permit.share, options, count })
+    }
+
+    pub(super) async fn acquire<P: Held + Send + Sync + 'static>(self) -> Result<MultiGuard<P>> {
+        let clock = &self.owner.engine().clock;
+        let until = self.options.wait.map(|limit| clock.now().after(limit));
+        let time_left = || until.map(|until| clock.until(until));
+        loop {
+            let gate = if self.count > 1 { Some(self.acquire_gate(time_left()).await?) } else { None };
+            let gate = MultiGuard::join(gate);
+            let collected = tokio::select! {
+                biased;
+                collected = self.collect(time_left()) => collected?,
+                // Another caller may be collecting by now.
+                _ = gate.lost() => None,
+            };
+            // Awaited, so that the process may exit as soon as it has released the permits.
+            let _ = gate.leases().release(ReleaseWait::FirstAttempt).await;
+            match collected {
+                Some(permits) if permits.is_valid() => return Ok(self.start_times(permits)),
+                _ if time_left() == Some(Duration::ZERO) => return Err(self.contended(None)),
+                _ => {}
+            }
+        }
+    }
+
+    /// Waits for the permits. Returns `None` and releases them if they keep out a waiter that is ahead of the rest.
+    async fn collect<P: Held + Send + 'static>(&self, wait: Option<Duration>) -> Result<Option<MultiGuard<P>>> {
+        let progress = Arc::new(Progress::default());
+        let shared = progress.clone();
+        let on_wait = self.options.on_wait.clone();
+        let watch = move |by: &HeldBy| {
+            // A waiter that states a smaller size waits until fewer permits than that are held.
+            let is_blocked =
+                by.share.space() == Space::Permits && by.share.limit() <= shared.held.load(Ordering::Relaxed);
+            if by.waiting && is_blocked {
+                shared.blocked.notify_one();
+            }
+            if let Some(on_wait) = &on_wait {
+                on_wait(by);
+            }
+        };
+        let mut options = LockOptions { wait, on_wait: Some(Arc::new(watch)), ..self.options.clone() };
+        let name = Ok(self.name.clone());
+        let mut requests = Vec::new();
+        for number in 1..=self.count {
+            // The last one waits if any does.
+            options.warns_of_nesting = number == self.count;
+            let request = self.acquisition(&name, self.share, &options).acquire::<P>();
+            requests.push(request.inspect_ok(|_| _ = progress.held.fetch_add(1, Ordering::Relaxed)));
+        }
+        tokio::select! {
+            biased;
+            permits = erased::try_join_all(requests) => {
+                let permits = permits.map_err(|error| self.explain(error))?;
+                Ok(Some(MultiGuard::join(permits)))
+            }
+            () = progress.blocked.notified() => Ok(None),
+        }
+    }
+
+    pub(super) async fn try_acquire<P: Held + Send + Sync + 'static>(self) -> Result<Option<MultiGuard<P>>> {
+        // Without the gate, two tries could each take a part of the free permits, and both fail.
+        let mut gate = None;
+        if self.count > 1 {
+            gate = self.try_gate().await?;
+            if gate.is_none() {
+                return Ok(None);
+            }
+        }
+        let name = Ok(self.name.clone());
+        let tries = (0..self.count).map(|_| self.acquisition(&name, self.share, &self.options).try_acquire::<P>());
+        let granted = erased::try_join_all(tries).await?;
+        let permits = MultiGuard::join(granted.into_iter().flatten());
+        let is_complete = permits.guards().len() == self.count as usize;
+        if !is_complete {
+            // Before the gate, so that the next caller finds them free.
+            let _ = permits.leases().release(ReleaseWait::FirstAttempt).await;
+        }
+        let _ = MultiGuard::join(gate).leases().release(ReleaseWait::FirstAttempt).await;
+        Ok(if is_complete { Some(self.start_times(permits)) } else { None })
+    }
+
+    async fn acquire_gate(&self, wait: Option<Duration>) -> Result<Permit> {
+        let options = LockOptions { wait, ..self.gate_options() };
+        let acquired = self.acquisition(&gate_of(&self.name), GATE, &options).acquire();
+        acquired.await.map_err(|error| self.explain(error))
+    }
+
+    /// Takes the gate, unless too few permits are free. While enough are, its holder needs only a few round trips.
+    async fn try_gate(&self) -> Result<Option<Permit>> {
+        let engine = self.owner.engine();
+        let until = engine.clock.now().after(engine.call_timeout);
+        let mut backoff = Backoff::default();
+        loop {
+            let tried = self.acquisition(&gate_of(&self.name), GATE, &self.gate_options()).try_acquire();
+            if let Some(gate) = tried.await? {
+                return Ok(Some(gate));
+            }
+            let holders = engine.bounded(Verb::Inspect, engine.store.inspect(&self.name, Space::Permits)).await?;
+            let limit = holders.iter().map(|by| by.share.limit()).fold(self.share.limit(), u32::min);
+            let has_room = holders.len() + self.count as usize <= limit as usize;
+            let retry_at = engine.clock.now().after(backoff.next_jittered());
+            if !has_room || retry_at > until {
+                return Ok(None);
+            }
+            engine.clock.sleep_until(retry_at).await;
+        }
+    }
+
+    fn gate_options(&self) -> LockOptions {
+        LockOptions { hold_at_least: None, lock_delay: Duration::ZERO, is_metered: false, ..self.options.clone() }
+    }
+
+    fn acquisition<'a>(
+        &'a self,
+        name: &'a Result<LockName>,
+        share: Share,
+        options: &'a LockOptions,
+    ) -> Acquisition<'a> {
+        Acquisition { owner: &self.owner, name, options, share, value: None }
+    }
+
+    fn start_times<P: Held>(&self, permits: MultiGuard<P>) -> MultiGuard<P> {
+        for permit in permits.guards() {
+            permit.lease().start_times(self.options.hold_at_least, self.options.at_most);
+        }
+        permits
+    }
+
+    /// Reports the end of a wait in terms of the whole request, and not of the gate or one permit.
+    fn explain(&self, error: Error) -> Error {
+        if error.kind() != ErrorKind::Contended || !error.is_retryable() {
+            return error;
+        }
+        self.contended(error.held_by().cloned())
+    }
+
+    fn contended(&self, by: Option<HeldBy>) -> Error {
+        let limit = self.options.wait.unwrap_or_default();
+        Error::contended(format!("{} permits of \"{}\" were not free within {limit:?}", self.count, self.name), by)
+    }
+}

@@ -1,0 +1,113 @@
+//! Several permits of one semaphore, all or none.
+
+use std::sync::Arc;
+
+use futures_util::future::join_all;
+use lock_conformance::faults::{Call, Disturbance, Faulty};
+use lock_core::*;
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::shares::{SECOND, pairs};
+
+const GATE: &str = "a.leasehold-gate";
+
+fn slow_store() -> Arc<Faulty> {
+    let store = Faulty::new(Arc::new(MemoryStore::new()));
+    store.always(Call::Request, Disturbance::DelayBoth(SECOND / 100));
+    store
+}
+
+fn connect(store: &Arc<Faulty>) -> Locks {
+    Locks::builder_of(store.clone()).wait(600 * SECOND).build()
+}
+
+async fn held(locks: &Locks, name: &str) -> usize {
+    locks.inspect_in(Space::Permits, name).await.unwrap().len()
+}
+
+#[tokio::test(start_paused = true)]
+async fn weighted_callers_neither_deadlock_nor_starve() {
+    let store = slow_store();
+    let end = Instant::now() + 100 * SECOND;
+    let take_turns = async |count| {
+        let semaphore = connect(&store).semaphore("a", 3);
+        let mut turns = 0;
+        while Instant::now() < end {
+            semaphore.run_many(count, async |_| sleep(SECOND).await).await.unwrap();
+            turns += 1;
+        }
+        turns
+    };
+    let turns = join_all([2, 2, 3, 1, 1, 1, 1].map(take_turns)).await;
+    assert!(turns.iter().all(|&turns| turns >= 10), "{turns:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn limit_cancellation_and_try_leave_nothing_held() {
+    for (here, there) in pairs() {
+        let _one = there.semaphore("a", 3).acquire().await.unwrap();
+        let semaphore = here.semaphore("a", 3).hold_at_least(600 * SECOND);
+        let error = semaphore.clone().wait(SECOND).acquire_many(3).await.unwrap_err();
+        assert_eq!(error.to_string(), "3 permits of \"a\" were not free within 1s");
+        timeout(SECOND, semaphore.acquire_many(3)).await.unwrap_err();
+        assert!(semaphore.try_acquire_many(3).await.unwrap().is_none());
+        assert_eq!((held(&there, "a").await, held(&there, GATE).await), (1, 0));
+        assert_eq!(semaphore.try_acquire_many(2).await.unwrap().unwrap().guards().len(), 2);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn concurrent_tries_succeed_while_permits_are_free() {
+    let store = slow_store();
+    let tries = join_all([2; 4].map(|count| connect(&store).semaphore("a", 5).try_acquire_many(count))).await;
+    assert_eq!(tries.iter().filter(|tried| tried.as_ref().unwrap().is_some()).count(), 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn count_must_fit_the_semaphore_and_any_name_has_a_gate() {
+    let semaphore = Locks::new(MemoryStore::new()).semaphore("é".repeat(256), 3);
+    for count in [0, 4] {
+        assert!(semaphore.acquire_many(count).await.unwrap_err().to_string().ends_with("ask for 1 to 3"));
+        assert_eq!(semaphore.try_acquire_many(count).await.unwrap_err().kind(), ErrorKind::InvalidConfig);
+    }
+    assert_eq!(semaphore.acquire_many(3).await.unwrap().guards().len(), 3);
+}
+
+#[tokio::test(start_paused = true)]
+async fn gate_is_not_listed_and_its_loss_causes_no_deadlock() {
+    let store = slow_store();
+    let locks = connect(&store);
+    let blocker = locks.semaphore("a", 3).acquire().await.unwrap();
+    let _other = locks.semaphore("b", 1).acquire().await.unwrap();
+    let collect = async || connect(&store).semaphore("a", 3).run_many(3, async |_| ()).await.unwrap();
+    let operate = async {
+        sleep(SECOND).await;
+        let page = locks.list_in(Space::Permits, None, 2).await.unwrap();
+        assert_eq!(Vec::from_iter(page.iter().map(|(name, _)| name.as_str())), ["a", "b"]);
+        assert_eq!(locks.list_all().await.unwrap().permits.len(), 2);
+        let collector = locks.inspect_in(Space::Permits, GATE).await.unwrap().remove(0);
+        locks.break_lock(GATE, &collector, BreakMode::Now).await.unwrap().unwrap();
+        sleep(60 * SECOND).await;
+        drop(blocker);
+    };
+    tokio::join!(collect(), collect(), operate);
+}
+
+#[tokio::test(start_paused = true)]
+async fn collector_yields_to_a_waiter_with_a_smaller_size() {
+    let store = slow_store();
+    // The gate and the first permit are granted, and the second request arrives behind the other waiter.
+    store.script(Call::Request, [Disturbance::Pass, Disturbance::Pass, Disturbance::Delay(2 * SECOND)]);
+    let collector = tokio::spawn(connect(&store).semaphore("a", 3).acquire_many(2));
+    sleep(SECOND).await;
+    connect(&store).semaphore("a", 1).wait(5 * SECOND).run(async |_| ()).await.unwrap();
+    assert_eq!(collector.await.unwrap().unwrap().guards().len(), 2);
+}
+
+#[test]
+#[cfg(feature = "blocking")]
+fn blocking_caller_takes_several_permits() {
+    let semaphore = Locks::new(MemoryStore::new()).blocking().semaphore("a", 3);
+    assert!(semaphore.run_many(2, |_| semaphore.try_acquire_many(2).unwrap().is_none()).unwrap());
+    assert_eq!(semaphore.acquire_many(3).unwrap().guards().len(), 3);
+}

@@ -1,0 +1,47 @@
+//! Callers that take several permits share a semaphore with those that take one.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
+
+use leasehold::Locks;
+use lock_testkit::WAIT_TIMEOUT;
+use store_tests::fixture::{Fixture, Needs};
+use tokio::task::JoinSet;
+
+const PERMITS: u32 = 3;
+const WEIGHTS: [u32; 6] = [3, 2, 2, 1, 1, 1];
+const MIN_TURNS: u32 = 4;
+
+per_store!(weighted_callers_neither_exceed_the_limit_nor_starve: consul, etcd, mysql, postgres, redis, sqlite, zk);
+
+async fn weighted_callers_neither_exceed_the_limit_nor_starve(store: &str) {
+    let deployment = Fixture::of(store).make(Needs::OnlyData);
+    deployment.init().await;
+    let in_use = Arc::new(AtomicU32::new(0));
+    let unsatisfied = Arc::new(AtomicU32::new(WEIGHTS.len() as u32));
+    let mut callers = JoinSet::new();
+    for weight in WEIGHTS {
+        let locks = Locks::builder_of(deployment.open().await).wait(WAIT_TIMEOUT).build();
+        let in_use = in_use.clone();
+        let unsatisfied = unsatisfied.clone();
+        callers.spawn(async move {
+            let mut turns = 0;
+            // All keep competing until each has had its turns, so a starved caller reaches its wait limit.
+            while unsatisfied.load(Ordering::SeqCst) > 0 {
+                let permits = locks.semaphore("cores", PERMITS).acquire_many(weight).await.unwrap();
+                let used = in_use.fetch_add(weight, Ordering::SeqCst) + weight;
+                assert!(used <= PERMITS, "{used} permits are in use");
+                tokio::time::sleep(Duration::from_millis(10)).await;
+                in_use.fetch_sub(weight, Ordering::SeqCst);
+                permits.release().await.unwrap();
+                turns += 1;
+                if turns == MIN_TURNS {
+                    unsatisfied.fetch_sub(1, Ordering::SeqCst);
+                }
+            }
+            locks.close().await;
+        });
+    }
+    callers.join_all().await;
+}
