@@ -11,6 +11,9 @@
 -- Nobody else enters for that name until the transaction ends. During a move between stores, pass the
 -- sequencer, which has the token of each store.
 --
+-- An implicit commit also ends the transaction, and with it the protection: use `delete from`, not `truncate`,
+-- and no DDL or `lock tables`. In autocommit mode, the call only checks and records the token.
+--
 -- To switch all names with a prefix to another realm, call this outside a transaction:
 --     call adopt_fence_realm('mysql:7a1b', 'invoice/');
 create table if not exists fence_marks (
@@ -46,10 +49,15 @@ begin
     declare realms, current_realms, last_realms varbinary(4096);
     -- One REALM/EXCLUSIVE/HIGHEST for each realm, with a space on both sides.
     declare marks varbinary(8192);
-    declare stored_realm, mark, raised_mark varbinary(8192);
-    declare this_number, seen_exclusive, seen_highest bigint unsigned;
+    declare stored_realm, raised_realm, mark, raised_mark varbinary(8192);
+    declare this_number, stored_exclusive, stored_highest, seen_exclusive, seen_highest bigint unsigned;
     declare is_shared, is_first_current, is_second_current, is_comparable_with_last, is_multi_primary boolean;
-    declare is_raised boolean default false;
+    declare is_raised, is_recorded boolean;
+
+    -- Without a strict sql_mode, the server would store another name.
+    if lock_id is null or length(lock_id) > 512 then
+        signal sqlstate '22023' set message_text = 'invalid lock name: pass a name of at most 512 bytes';
+    end if;
 
     -- A sequencer is ls1.TOKENS.NAME.HOLDER.
     if token regexp '^ls1[.].+[.][^.]+[.][^.]+$' then
@@ -62,84 +70,98 @@ begin
     set second_realm = substring(second_token, locate('.', second_token, 3) + 1);
     if tokens is null or tokens not regexp '^[xs][.][0-9]{1,20}[.][^ +]+([+][xs][.][0-9]{1,20}[.][^ +]+)?$'
         or left(second_token, 1) <> left(first_token, 1) or second_realm = first_realm or length(tokens) > 1024
+        or tokens regexp '[[:space:]]'
     then
         signal sqlstate '22023' set message_text = 'this is no fencing token: it is one word, such as x.42.sqlite:6f0c';
     end if;
     set realms = concat_ws('+', first_realm, second_realm);
 
-    -- A new name admits both realms of a move, until a lease has only one.
-    set stored_realm = if(second_realm is null, first_realm,
-        concat(header, ' current=', realms, ' last=', realms, ' ', first_realm, '/0/0 ', second_realm, '/0/0'));
-    -- Locks the row, which a plain reading would not.
-    insert into fence_marks values (lock_id, stored_realm, 0, 0) on duplicate key update highest = highest;
-    select realm, exclusive, highest into stored_realm, seen_exclusive, seen_highest
-        from fence_marks where name = lock_id for update;
-    if substring_index(stored_realm, ' ', 1) = header then
-        set current_realms = substring_index(substring_index(stored_realm, ' ', 2), '=', -1);
-        set last_realms = substring_index(substring_index(stored_realm, ' ', 3), '=', -1);
-        set marks = concat(substring(stored_realm, length(substring_index(stored_realm, ' ', 3)) + 1), ' ');
-    else
-        set current_realms = stored_realm;
-        set last_realms = stored_realm;
-        set marks = concat(' ', stored_realm, '/', seen_exclusive, '/', seen_highest, ' ');
-    end if;
+    -- In autocommit mode, each statement releases the row lock. So the update requires the marks that were read,
+    -- and the check is repeated if they have changed. Inside a transaction, the first round succeeds.
+    repeat
+        -- A new name admits both realms of a move, until a lease has only one.
+        set stored_realm = if(second_realm is null, first_realm,
+            concat(header, ' current=', realms, ' last=', realms, ' ', first_realm, '/0/0 ', second_realm, '/0/0'));
+        -- Locks the row, which a plain reading would not.
+        insert into fence_marks values (lock_id, stored_realm, 0, 0) on duplicate key update highest = highest;
+        select realm, exclusive, highest into stored_realm, stored_exclusive, stored_highest
+            from fence_marks where name = lock_id for update;
+        if substring_index(stored_realm, ' ', 1) = header then
+            set current_realms = substring_index(substring_index(stored_realm, ' ', 2), '=', -1);
+            set last_realms = substring_index(substring_index(stored_realm, ' ', 3), '=', -1);
+            set marks = concat(substring(stored_realm, length(substring_index(stored_realm, ' ', 3)) + 1), ' ');
+        else
+            set current_realms = stored_realm;
+            set last_realms = stored_realm;
+            set marks = concat(' ', stored_realm, '/', stored_exclusive, '/', stored_highest, ' ');
+        end if;
 
-    set is_first_current = locate(concat('+', first_realm, '+'), concat('+', current_realms, '+')) > 0;
-    set is_second_current = (locate(concat('+', second_realm, '+'), concat('+', current_realms, '+')) > 0) is true;
-    if not is_first_current and not is_second_current then
-        signal sqlstate 'LATE0' set message_text =
-            'the fence refuses this token: a later holder was here, or another realm; pass the sequencer, or call adopt_fence_realm';
-    elseif not is_second_current then
-        set current_realms = first_realm;
-    elseif not is_first_current then
-        set current_realms = second_realm;
-    end if;
-    set is_comparable_with_last = (locate(concat('+', first_realm, '+'), concat('+', last_realms, '+')) > 0
-        or locate(concat('+', second_realm, '+'), concat('+', last_realms, '+')) > 0) is true;
+        set is_first_current = locate(concat('+', first_realm, '+'), concat('+', current_realms, '+')) > 0;
+        set is_second_current = (locate(concat('+', second_realm, '+'), concat('+', current_realms, '+')) > 0) is true;
+        if not is_first_current and not is_second_current then
+            signal sqlstate 'LATE0' set message_text =
+                'the fence refuses this token: a later holder was here, or another realm; pass the sequencer, or call adopt_fence_realm';
+        elseif not is_second_current then
+            set current_realms = first_realm;
+        elseif not is_first_current then
+            set current_realms = second_realm;
+        end if;
+        set is_comparable_with_last = (locate(concat('+', first_realm, '+'), concat('+', last_realms, '+')) > 0
+            or locate(concat('+', second_realm, '+'), concat('+', last_realms, '+')) > 0) is true;
 
-    set this_token = first_token;
-    set this_realm = first_realm;
-    while this_token is not null do
-        set this_number = substring_index(substring(this_token, 3), '.', 1);
-        if locate(concat(' ', this_realm, '/'), marks) = 0 then
-            set mark = concat(this_realm, '/0/0');
-            set marks = concat(marks, mark, ' ');
+        set is_raised = false;
+        set this_token = first_token;
+        set this_realm = first_realm;
+        while this_token is not null do
+            set this_number = substring_index(substring(this_token, 3), '.', 1);
+            if locate(concat(' ', this_realm, '/'), marks) = 0 then
+                set mark = concat(this_realm, '/0/0');
+                set marks = concat(marks, mark, ' ');
+                set seen_exclusive = 0;
+                set seen_highest = 0;
+                set is_raised = true;
+            else
+                set mark = substring_index(substring(marks, locate(concat(' ', this_realm, '/'), marks) + 1), ' ', 1);
+                set seen_exclusive = substring_index(substring_index(mark, '/', -2), '/', 1);
+                set seen_highest = substring_index(mark, '/', -1);
+                if this_number < if(is_shared, seen_exclusive, seen_highest)
+                    -- This holder was here before, and one from another realm has replaced it.
+                    or (this_number = seen_highest and not is_shared and not is_comparable_with_last)
+                then
+                    signal sqlstate 'LATE0'
+                        set message_text = 'the fence refuses this token: a later holder was here, or another realm';
+                end if;
+            end if;
+            set seen_exclusive = if(is_shared, seen_exclusive, this_number);
+            set seen_highest = greatest(seen_highest, this_number);
+            set raised_mark = concat(this_realm, '/', seen_exclusive, '/', seen_highest);
+            set is_raised = is_raised or raised_mark <> mark;
+            set marks = replace(marks, concat(' ', mark, ' '), concat(' ', raised_mark, ' '));
+            set this_token = if(this_token = first_token, second_token, null);
+            set this_realm = second_realm;
+        end while;
+
+        if stored_realm = realms then
+            -- The name has only ever had this realm.
+            set raised_realm = stored_realm;
+        else
+            set raised_realm = concat(header, ' current=', current_realms, ' last=', if(is_raised, realms, last_realms),
+                left(marks, length(marks) - 1));
+            -- Without a strict sql_mode, the server would cut marks off.
+            if length(raised_realm) > 1024 then
+                signal sqlstate '22001' set message_text = 'this name has marks of too many realms; reset its row in fence_marks';
+            end if;
             set seen_exclusive = 0;
             set seen_highest = 0;
-            set is_raised = true;
-        else
-            set mark = substring_index(substring(marks, locate(concat(' ', this_realm, '/'), marks) + 1), ' ', 1);
-            set seen_exclusive = substring_index(substring_index(mark, '/', -2), '/', 1);
-            set seen_highest = substring_index(mark, '/', -1);
-            if this_number < if(is_shared, seen_exclusive, seen_highest)
-                -- This holder was here before, and one from another realm has replaced it.
-                or (this_number = seen_highest and not is_shared and not is_comparable_with_last)
-            then
-                signal sqlstate 'LATE0'
-                    set message_text = 'the fence refuses this token: a later holder was here, or another realm';
-            end if;
         end if;
-        set seen_exclusive = if(is_shared, seen_exclusive, this_number);
-        set seen_highest = greatest(seen_highest, this_number);
-        set raised_mark = concat(this_realm, '/', seen_exclusive, '/', seen_highest);
-        set is_raised = is_raised or raised_mark <> mark;
-        set marks = replace(marks, concat(' ', mark, ' '), concat(' ', raised_mark, ' '));
-        set this_token = if(this_token = first_token, second_token, null);
-        set this_realm = second_realm;
-    end while;
 
-    if stored_realm = realms then
-        -- The name has only ever had this realm.
-        update fence_marks set exclusive = seen_exclusive, highest = seen_highest where name = lock_id;
-    else
-        set stored_realm = concat(header, ' current=', current_realms, ' last=', if(is_raised, realms, last_realms),
-            left(marks, length(marks) - 1));
-        -- Without a strict sql_mode, the server would cut marks off.
-        if length(stored_realm) > 1024 then
-            signal sqlstate '22001' set message_text = 'this name has marks of too many realms; reset its row in fence_marks';
+        set is_recorded = (raised_realm, seen_exclusive, seen_highest) = (stored_realm, stored_exclusive, stored_highest);
+        if is_recorded is not true then
+            update fence_marks set realm = raised_realm, exclusive = seen_exclusive, highest = seen_highest
+                where name = lock_id and realm = stored_realm and exclusive = stored_exclusive and highest = stored_highest;
+            set is_recorded = row_count() > 0;
         end if;
-        update fence_marks set realm = stored_realm, exclusive = 0, highest = 0 where name = lock_id;
-    end if;
+    until is_recorded end repeat;
 
     if version() like '%MariaDB%' then
         -- Only MariaDB runs this comment. MySQL would reject the table even in this branch.

@@ -2,6 +2,7 @@
 -- and give the programs what they need:
 --     grant select, insert, update on fence_marks to app;
 -- To upgrade it, run this file again. That keeps the marks and the privileges, and writers can continue.
+-- It upgrades the fence that the search path finds. If there is none, it creates one in the current schema.
 --
 -- A transaction that writes begins with the lock's name and its sequencer, or its token as text:
 --     select enter_fence('invoice/42', 'x.42.sqlite:6f0c');
@@ -11,6 +12,32 @@
 --
 -- To switch all names with a prefix to another realm, call this outside a transaction:
 --     call adopt_fence_realm('postgres:7a1b', 'invoice/');
+do $install$
+declare
+    callers_path constant text := current_setting('search_path');
+    function_schema constant text :=
+        (select pronamespace::regnamespace from pg_proc where oid = to_regprocedure('enter_fence(text, text)'));
+    table_schema constant text := (select relnamespace::regnamespace from pg_class where oid = to_regclass('fence_marks'));
+    -- A new table that hid an existing one would admit stale holders again.
+    fence_schema constant text := coalesce(function_schema, table_schema, quote_ident(current_schema()));
+    other_schemas text;
+begin
+
+if fence_schema is null then
+    raise exception 'the search path % has no usable schema; set it to the schema for the fence', callers_path;
+end if;
+if function_schema <> table_schema then
+    raise exception 'enter_fence is in %, but fence_marks is in %; move them into one schema', function_schema, table_schema;
+end if;
+select string_agg(relnamespace::regnamespace::text, ', ') into other_schemas
+    from pg_class where relname = 'fence_marks' and relnamespace <> fence_schema::regnamespace;
+if other_schemas is not null then
+    raise notice 'installing the fence in %; it does not share the marks in %', fence_schema, other_schemas;
+end if;
+
+-- enter_fence keeps this path, so neither the caller's role nor a temporary table can select other marks.
+perform set_config('search_path', fence_schema || ', pg_temp', true);
+
 create table if not exists fence_marks (
     name text primary key,
     -- The realm. Once the name has met a second one, this has all its marks, and the numbers below are 0:
@@ -122,7 +149,7 @@ begin
 end $$;
 
 -- A procedure that commits cannot fix its search path, so the table's schema is written into its text.
-do $install$ begin execute replace($procedure$
+execute replace($procedure$
 create or replace procedure adopt_fence_realm(new_realm text, name_prefix text)
 language plpgsql as $$
 declare
@@ -146,4 +173,7 @@ begin
         commit;
     end loop;
 end $$
-$procedure$, 'THIS_SCHEMA', quote_ident(current_schema())); end $install$;
+$procedure$, 'THIS_SCHEMA', fence_schema);
+
+perform set_config('search_path', callers_path, true);
+end $install$;

@@ -133,3 +133,40 @@ fn move_that_the_release_began_is_continued() {
     today.ok(&write("x.8.test:one+x.4.test:two"));
     today.ok(&write("x.5.test:two"));
 }
+
+/// Lets the script of d0b672a and the current one take turns on the marks of a move. `enter` gets a script and a sequencer.
+fn alternate_with_d0b672a(store: &str, today: &str, enter: impl Fn(&str, &str) -> bool) {
+    let released = fixture(&format!("fence-script-{store}-d0b672a.txt"));
+    let lease = |number: u64| sequencer(&format!("x.{number}.test:one+x.{number}.test:two"));
+    assert!(enter(&released, &lease(2)));
+    for (number, script) in [(3, today), (4, &released), (5, today)] {
+        assert!(!enter(script, &lease(number - 2)), "a stale lease passed before token {number}");
+        assert!(enter(script, &lease(number)), "token {number} was refused");
+    }
+}
+
+#[test]
+fn postgres_fence_shares_its_marks_with_d0b672a() {
+    let server = PostgresServer::start(&[]);
+    alternate_with_d0b672a("postgres", leasehold::postgres::FENCE_SQL, |script, lease| {
+        server.psql(script);
+        server.try_psql(&format!("select enter_fence('a', '{lease}')")).is_ok()
+    });
+}
+
+#[test]
+fn mysql_fence_shares_its_marks_with_d0b672a() {
+    let server = MariaDb::start(&[]);
+    alternate_with_d0b672a("mysql", leasehold::mysql::FENCE_SQL, |script, lease| {
+        server.sql(script);
+        server.try_sql(&format!("call enter_fence('a', '{lease}')")).is_ok()
+    });
+}
+
+#[test]
+fn redis_fence_shares_its_marks_with_d0b672a() {
+    let server = RedisServer::start(&[]);
+    alternate_with_d0b672a("redis", leasehold::redis::FENCE_SCRIPT, |script, lease| {
+        server.cli(&["EVAL", script, "2", "data", "fence", lease, "SET", "1"]) == "OK"
+    });
+}

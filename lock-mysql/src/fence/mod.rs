@@ -10,7 +10,8 @@ use crate::config::table::Table;
 /// SQL statements that fence your own transaction, for use with any client.
 ///
 /// Use them for data on the same server. The writing transaction first reads and locks the lease's token, so
-/// no conflicting lease is granted until it ends. Renewals and the release are not blocked.
+/// no conflicting lease is granted until it ends. Renewals and the release are not blocked. An implicit commit also
+/// ends it, so use `delete from` instead of `truncate`, and no DDL or `lock tables`.
 ///
 /// It needs all writers on one server, because row locks are local to one member of a cluster. On Galera and
 /// in a multi-primary group the checks return no row, unless you declare a
