@@ -126,6 +126,10 @@ async fn enter(
     file: &Path,
     wait: Option<Duration>,
 ) -> Result<Pass, Failure> {
+    // The limit applies to waiting for other writers, not to this process's own disk access.
+    if let Some(pass) = fence.try_enter_blocking(name, token)? {
+        return Ok(pass);
+    }
     let mut entering = std::pin::pin!(fence.enter(name, token));
     let mut limit = std::pin::pin!(async {
         match wait {

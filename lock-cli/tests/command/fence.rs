@@ -283,3 +283,51 @@ fn fence_on_tmpfs_prints_a_warning() {
     assert!(result.code == Some(0) && result.err.contains("stale tokens after a power loss"), "{result:?}");
     assert_eq!(exec(args("--quiet")).err, "");
 }
+
+#[test]
+fn zero_wait_enters_an_idle_fence() {
+    let sandbox = Sandbox::new();
+    for token in 1..=10 {
+        let output = writer(&sandbox, &token.to_string(), &["--wait", "0s"], "true").wait_with_output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+    }
+}
+
+#[test]
+#[ignore = "needs root"]
+fn group_member_writes_a_fence_that_it_cannot_replace() {
+    use std::fs::{self, Permissions};
+    use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
+    use std::os::unix::process::CommandExt;
+    const NOBODY: u32 = 65_534;
+
+    let sandbox = Sandbox::new();
+    let program = sandbox.path("leasehold");
+    // A descriptor in this process could leak to another test's child, and keep the copy from being executed.
+    let copied =
+        std::process::Command::new("cp").arg(assert_cmd::cargo::cargo_bin!("leasehold")).arg(&program).status();
+    assert!(copied.unwrap().success());
+    assert!(writer(&sandbox, "7", &[], "true").wait().unwrap().success());
+    for file in ["f", "f.lock"] {
+        chown(sandbox.path(file), None, Some(NOBODY)).unwrap();
+        fs::set_permissions(sandbox.path(file), Permissions::from_mode(0o660)).unwrap();
+    }
+    let clean = sandbox.read("f");
+    let record = clean.split_inclusive('\n').next_back().unwrap();
+    let outdated = clean.clone() + &record.repeat(1_100);
+    let torn = clean.clone() + &record[..20] + &"\0".repeat(200);
+    let without_newline = clean.trim_end().to_owned() + "\0\0";
+    for directory_mode in [0o755, 0o1777] {
+        fs::set_permissions(sandbox.path(""), Permissions::from_mode(directory_mode)).unwrap();
+        for content in [&outdated, &torn, &without_newline] {
+            fs::write(sandbox.path("f"), content).unwrap();
+            let mut member = std::process::Command::new(&program);
+            member.args(["fence", "raise", "--file", "f", "other", "x.8.r"]).uid(NOBODY).gid(NOBODY);
+            let output = member.current_dir(sandbox.path("")).output().unwrap();
+            assert!(output.status.success() && output.stderr.is_empty(), "{output:?}");
+            assert_eq!(sandbox.exec(&["fence", "show", "--file", "f"]).out, "realm r\nn\t7\nother\t8\n");
+            assert_eq!(fs::metadata(sandbox.path("f")).unwrap().uid(), 0);
+            assert!(!sandbox.path("f.new").exists());
+        }
+    }
+}

@@ -5,7 +5,7 @@
 //! outdated, a new file is written beside the old one and renamed over it. A writer holds the lock
 //! of the file itself, and has checked that this file is still the one at the path: a separate lock
 //! file alone could be removed, and then two processes would write. A new file is locked before it
-//! is renamed.
+//! is renamed. A writer that may not replace the file keeps appending to it.
 
 use std::io::ErrorKind as Io;
 use std::path::{Path, PathBuf};
@@ -21,7 +21,7 @@ use super::journal::Journal;
 use super::path::{create, resolve};
 use crate::block_on::block_on;
 use crate::filesystem::Filesystem;
-use crate::types::{Error, FencingToken, LockName, Realm, Result};
+use crate::types::{Error, ErrorKind, FencingToken, LockName, Realm, Result};
 
 /// Maximum number of outdated records before the file is rewritten, in addition to one for each
 /// name.
@@ -93,6 +93,11 @@ impl FenceFile {
 
     pub(super) fn enter_blocking(&self, name: &LockName, token: &FencingToken) -> Result<Arc<FileLock>> {
         Entry { state: self.state(), name: name.clone(), token: token.clone() }.enter_waiting()
+    }
+
+    pub(super) fn try_enter_blocking(&self, name: &LockName, token: &FencingToken) -> Result<Option<Arc<FileLock>>> {
+        let Ok(state) = self.state.clone().try_lock_owned() else { return Ok(None) };
+        Entry { state, name: name.clone(), token: token.clone() }.try_enter()
     }
 
     pub(super) fn adopt(&self, realm: &Realm) -> Result<()> {
@@ -169,10 +174,28 @@ impl State {
         }
         self.journal.sync(&self.path).map_err(failed)?;
         let Some(record) = record else { return Ok(()) };
-        let is_outdated = self.journal.lines > 2 * self.journal.tokens.len() + MAX_OUTDATED_RECORDS;
-        if self.journal.can_append(&record) && !is_outdated {
+        let max_lines = self.journal.lines_at_failed_rewrite.max(2 * self.journal.tokens.len()) + MAX_OUTDATED_RECORDS;
+        let can_append = self.journal.can_append(&record);
+        if can_append && self.journal.lines <= max_lines {
             return self.journal.append(record).map_err(failed);
         }
+        let Err(error) = self.rewrite(file_lock, record.clone()) else { return Ok(()) };
+        if !can_append && error.kind() != ErrorKind::Denied {
+            return Err(error);
+        }
+
+        // A rewrite needs more than an append: ownership of the file, write access to its directory, and space.
+        tracing::info!(%error, "cannot rewrite the fence file; appending to it instead");
+        self.journal.repair_in_place(&self.path)?;
+        self.journal.lines_at_failed_rewrite = self.journal.lines;
+        if !self.journal.can_append(&record) {
+            return Err(error);
+        }
+        self.journal.append(record).map_err(|error| io_error("write", &self.path, error))
+    }
+
+    /// Replaces the file with one that has only the current marks, including `record`.
+    fn rewrite(&mut self, file_lock: &FileLock, record: Record) -> Result<()> {
         // A rewrite that fails may have replaced the file already.
         self.journal.clean = false;
         let mut tokens = self.journal.tokens.clone();

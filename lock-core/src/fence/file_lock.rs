@@ -33,7 +33,7 @@ impl FileLock {
                 },
                 None => None,
             };
-            let file = File::open(path).map_err(|error| match error.kind() {
+            let file = open_for_locking(path).map_err(|error| match error.kind() {
                 Io::NotFound => missing(OpenError::Missing, path),
                 _ => io_error("lock", path, error),
             })?;
@@ -52,12 +52,17 @@ impl FileLock {
     }
 }
 
+/// Opens a file for writing if possible, because NFS refuses an exclusive lock on a read-only descriptor.
+pub(super) fn open_for_locking(path: &Path) -> io::Result<File> {
+    File::options().read(true).write(true).open(path).or_else(|_| File::open(path))
+}
+
 /// Opens `<file>.lock`, and creates it if it is missing: df70faf could create it while a pass is held.
 ///
 /// Returns `None` if this user lacks the permission. Release 13a0f63 needs none beyond the fence
 /// file, and df70faf cannot write as this user either.
 fn open_sidecar(fence: &Path, path: &Path) -> Result<Option<File>> {
-    let opened = match File::open(path) {
+    let opened = match open_for_locking(path) {
         Err(error) if error.kind() == Io::NotFound => create_sidecar(&metadata(fence)?, path),
         opened => opened,
     };
@@ -77,7 +82,7 @@ fn open_sidecar(fence: &Path, path: &Path) -> Result<Option<File>> {
 
 fn create_sidecar(fence: &fs::Metadata, path: &Path) -> io::Result<File> {
     let file = match fresh_file(path) {
-        Err(error) if error.kind() == Io::AlreadyExists => return File::open(path),
+        Err(error) if error.kind() == Io::AlreadyExists => return open_for_locking(path),
         file => file?,
     };
     // Every user of the fence needs access. Only root can change the owner; a member of the fence's

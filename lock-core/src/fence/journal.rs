@@ -2,11 +2,12 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, BufRead, BufReader, ErrorKind as Io, Read};
-use std::os::unix::fs::{FileExt, MetadataExt, fchown};
+use std::os::unix::fs::FileExt;
 use std::path::Path;
 
+use super::access::copy_access;
 use super::file_error::{OpenError, io_error, missing, rolled_back};
-use super::file_lock::FileLock;
+use super::file_lock::{FileLock, open_for_locking};
 use super::format::{HEADER, KIND, check_version, line, parse, unreadable};
 use super::highest::{HighestTokens, Record};
 use super::path::{check_single_path, fresh_file, is_same, metadata, sync_directory, with_suffix};
@@ -29,7 +30,9 @@ pub(super) struct Journal {
     end: u64,
     /// Number of records, including outdated ones.
     pub(super) lines: usize,
-    /// True if the file ends at `end`. Otherwise it is rewritten before the next record.
+    /// The value of `lines` when a rewrite last failed, so that not every record tries again.
+    pub(super) lines_at_failed_rewrite: usize,
+    /// True if the file ends at `end`. Otherwise it is rewritten or repaired before the next record.
     pub(super) clean: bool,
     /// The last record and its position, if it was read from the file: its writer may have failed
     /// to sync it. Each writer syncs the records before its own.
@@ -68,8 +71,17 @@ impl Journal {
         (&file).take(KIND.len() as u64 + 20).read_to_end(&mut start).map_err(|error| io_error("read", path, error))?;
         check_version(&start, path)?;
         let (tokens, end) = (HighestTokens::default(), HEADER.len() as u64);
-        let mut journal =
-            Journal { file, is_writable, tokens, end, lines: 0, clean: true, unsynced: None, is_entry_synced: false };
+        let mut journal = Journal {
+            file,
+            is_writable,
+            tokens,
+            end,
+            lines: 0,
+            lines_at_failed_rewrite: 0,
+            clean: true,
+            unsynced: None,
+            is_entry_synced: false,
+        };
         journal.read_new_records(path)?;
         Ok(journal)
     }
@@ -90,23 +102,63 @@ impl Journal {
             _ => {}
         }
         let file = fresh_file(&fresh).map_err(failed)?;
-        // The file must keep its owner when root raises the fence.
-        if let Ok(before) = fs::metadata(path) {
-            let now = file.metadata().map_err(failed)?;
-            if (before.uid(), before.gid()) != (now.uid(), now.gid()) {
-                fchown(&file, Some(before.uid()), Some(before.gid())).map_err(failed)?;
-            }
-            file.set_permissions(before.permissions()).map_err(failed)?;
-        }
-        file.write_all_at(text.as_bytes(), 0).map_err(failed)?;
-        file.sync_all().map_err(failed)?;
-        let lock = File::open(&fresh).map_err(failed)?;
-        lock.try_lock().map_err(|error| failed(error.into()))?;
-        fs::rename(&fresh, path).map_err(failed)?;
+        let replace = || -> io::Result<File> {
+            copy_access(path, &file)?;
+            file.write_all_at(text.as_bytes(), 0)?;
+            file.sync_all()?;
+            let lock = open_for_locking(&fresh)?;
+            lock.try_lock()?;
+            fs::rename(&fresh, path)?;
+            Ok(lock)
+        };
+        let lock = replace().map_err(|error| {
+            // In a sticky directory, no other user could remove it.
+            let _ = fs::remove_file(&fresh);
+            failed(error)
+        })?;
         file_lock.move_to(lock);
         sync_directory(path, &file).map_err(failed)?;
         let (tokens, end) = (tokens.clone(), text.len() as u64);
-        Ok(Journal { file, is_writable: true, tokens, end, lines, clean: true, unsynced: None, is_entry_synced: true })
+        Ok(Journal {
+            file,
+            is_writable: true,
+            tokens,
+            end,
+            lines,
+            lines_at_failed_rewrite: 0,
+            clean: true,
+            unsynced: None,
+            is_entry_synced: true,
+        })
+    }
+
+    /// Makes the file end with a complete record, after a rewrite has failed. The caller holds the file lock.
+    pub(super) fn repair_in_place(&mut self, path: &Path) -> Result<()> {
+        let failed = |error| io_error("write", path, error);
+        // The rewrite may have replaced the file, and a failed append may have left a complete record.
+        self.catch_up(path)?;
+        self.repair_tail().map_err(failed)?;
+        self.read_new_records(path)?;
+        self.sync(path).map_err(failed)
+    }
+
+    /// Removes a torn write. A record that lacks only its newline is completed, because readers have counted it.
+    fn repair_tail(&self) -> io::Result<()> {
+        let mut tail = Vec::new();
+        ReadAt { file: &self.file, at: self.end }.read_to_end(&mut tail)?;
+        if tail.is_empty() {
+            return Ok(());
+        }
+        let written = tail.split(|byte| *byte == 0).next().unwrap_or_default();
+        let is_complete = parse(written).is_some();
+        let length = if is_complete { self.end + written.len() as u64 } else { self.end };
+        self.file.set_len(length)?;
+        // Otherwise a crash could mix the old tail with the next write.
+        self.file.sync_all()?;
+        if is_complete {
+            self.file.write_all_at(b"\n", length)?;
+        }
+        Ok(())
     }
 
     /// Syncs the records of other writers. They may have been killed before their sync, or it may
@@ -183,7 +235,8 @@ impl Journal {
             line.clear();
             let length = (&mut lines).take(MAX_LINE_BYTES).read_until(b'\n', &mut line).map_err(failed)? as u64;
             if length == 0 {
-                return Err(failed(Io::UnexpectedEof.into()));
+                // Opening takes no lock, so a writer may just have removed a torn write.
+                break;
             }
             left -= length;
             let text = line.strip_suffix(b"\n").unwrap_or(&line);

@@ -24,6 +24,8 @@ use crate::types::{FencingToken, LockName, Realm, Result};
 use crate::{observe, runtime};
 
 #[cfg(unix)]
+mod access;
+#[cfg(unix)]
 mod file;
 #[cfg(not(unix))]
 #[path = "no_file.rs"]
@@ -215,7 +217,8 @@ impl Fence {
         Ok(Pass { name: name.clone(), token: token.clone(), _file_lock: file_lock, _gate: gate })
     }
 
-    /// Like [`enter`](Fence::enter), with the name and token of `sequencer`.
+    /// Like [`enter`](Fence::enter), with the name and token of `sequencer`. If another program sent it, first check
+    /// that it names the lock that protects the resource.
     ///
     /// # Errors
     ///
@@ -241,6 +244,21 @@ impl Fence {
         };
         let file_lock = file_lock.inspect_err(|error| observe::not_admitted(Some(name), error))?;
         Ok(Pass { name: name.clone(), token: token.clone(), _file_lock: file_lock, _gate: gate })
+    }
+
+    /// Like [`enter_blocking`](Fence::enter_blocking), but returns `None` instead of waiting for another writer.
+    #[doc(hidden)]
+    pub fn try_enter_blocking(&self, name: &LockName, token: &FencingToken) -> Result<Option<Pass>> {
+        let Some(gate) = self.pass_gate(name, token).now_or_never() else { return Ok(None) };
+        let file_lock = match &self.0.storage {
+            Storage::InMemory(tokens) => admit_in_memory(tokens, name, token),
+            Storage::File(file) => match file.try_enter_blocking(name, token) {
+                Ok(None) => return Ok(None),
+                entered => entered,
+            },
+        };
+        let file_lock = file_lock.inspect_err(|error| observe::not_admitted(Some(name), error))?;
+        Ok(Some(Pass { name: name.clone(), token: token.clone(), _file_lock: file_lock, _gate: gate }))
     }
 
     /// Enters the fence, runs `work`, and drops the pass. Use it only for work that stops when it is dropped,

@@ -36,6 +36,10 @@ impl FenceFile {
         match self.none {}
     }
 
+    pub(super) fn try_enter_blocking(&self, _: &LockName, _: &FencingToken) -> Result<Option<Arc<FileLock>>> {
+        match self.none {}
+    }
+
     pub(super) fn adopt(&self, _: &Realm) -> Result<()> {
         match self.none {}
     }

@@ -109,3 +109,26 @@ fn fence_reports_its_filesystem() {
     assert_eq!(fence.filesystem(), Some(Filesystem::Memory));
     assert_eq!(Fence::in_memory().filesystem(), None);
 }
+
+#[test]
+#[cfg(target_os = "linux")]
+fn rewrite_keeps_the_acl() {
+    const ACL: &str = "system.posix_acl_access";
+    let (_directory, path) = temp_path();
+    let fence = Fence::open(&path).unwrap();
+    // The version, then the tag, permissions and ID of the owner, a named user, the group, the mask and others.
+    let user = std::os::unix::fs::MetadataExt::uid(&fs::metadata(&path).unwrap());
+    let mut acl = 2_u32.to_le_bytes().to_vec();
+    for (tag, permissions, id) in
+        [(1, 6, u32::MAX), (2, 6, user), (4, 0, u32::MAX), (16, 6, u32::MAX), (32, 0, u32::MAX)]
+    {
+        acl.extend([tag, 0, permissions, 0]);
+        acl.extend(id.to_le_bytes());
+    }
+    rustix::fs::setxattr(&path, ACL, &acl, rustix::fs::XattrFlags::empty()).unwrap();
+    File::options().append(true).open(&path).unwrap().write_all(b"0badc0de").unwrap();
+    fence.raise(&name("a"), &token(1)).unwrap();
+    let mut kept = vec![0_u8; acl.len()];
+    rustix::fs::getxattr(&path, ACL, &mut kept[..]).unwrap();
+    assert_eq!(kept, acl);
+}
