@@ -4,6 +4,8 @@
 
 #[cfg(feature = "http")]
 mod http;
+#[cfg(feature = "http")]
+mod layers;
 #[cfg(feature = "object-store")]
 mod object_store;
 #[cfg(feature = "http")]

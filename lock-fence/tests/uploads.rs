@@ -36,16 +36,16 @@ impl http_body::Body for Pieces {
     }
 }
 
-fn layer() -> FenceLayer {
+pub(crate) fn layer() -> FenceLayer {
     FenceLayer::new(Fence::in_memory(), |_| "ledger".to_owned())
 }
 
 /// Answers with the length of the body.
-fn service(layer: FenceLayer) -> Router {
+pub(crate) fn service(layer: FenceLayer) -> Router {
     Router::new().route("/{name}", put(async |body: Bytes| body.len().to_string())).layer(layer)
 }
 
-fn write(number: u64, body: Body) -> Request<Body> {
+pub(crate) fn write(number: u64, body: Body) -> Request<Body> {
     let mut request = Request::put("/ledger").body(body).unwrap();
     let token = format!("x.{number}.r").parse().unwrap();
     set_sequencer(request.headers_mut(), &Sequencer::new(LockName::new("ledger").unwrap(), token, Holder::fresh()));
@@ -53,7 +53,10 @@ fn write(number: u64, body: Body) -> Request<Body> {
 }
 
 /// Starts a write with token 7, and returns when it waits for more than its first two bytes.
-async fn upload(service: &Router, length: Option<u64>) -> (UnboundedSender<Bytes>, JoinHandle<(StatusCode, Bytes)>) {
+pub(crate) async fn upload(
+    service: &Router,
+    length: Option<u64>,
+) -> (UnboundedSender<Bytes>, JoinHandle<(StatusCode, Bytes)>) {
     let (sender, pieces) = unbounded_channel();
     sender.send("ab".into()).unwrap();
     let response = service.clone().oneshot(write(7, Body::new(Pieces(pieces, length))));
@@ -67,7 +70,7 @@ async fn upload(service: &Router, length: Option<u64>) -> (UnboundedSender<Bytes
 }
 
 /// How long the write of a later holder takes.
-async fn delay_of_next(service: &Router) -> Duration {
+pub(crate) async fn delay_of_next(service: &Router) -> Duration {
     let started = Instant::now();
     let response = timeout(600 * SECOND, service.clone().oneshot(write(8, "next".into()))).await;
     assert_eq!(response.expect("the later holder is blocked").unwrap().status(), StatusCode::OK);

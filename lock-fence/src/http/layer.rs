@@ -1,5 +1,6 @@
 //! [`FenceLayer`].
 
+use std::sync::{Arc, Once};
 use std::time::Duration;
 
 use ::http::request::Parts;
@@ -21,6 +22,7 @@ use super::service::FenceService;
 /// | 412 Precondition Failed | the fence has seen a later holder; acquire the lock again and start over |
 /// | 428 Precondition Required | the header is missing |
 /// | 400 Bad Request | the header is malformed or is for another lock, or the body cannot be read |
+/// | 413 Content Too Large | a buffered body exceeds a limit around this layer |
 /// | 503 Service Unavailable | the fence is unavailable, for example because the disk is full |
 ///
 /// GET, HEAD, OPTIONS and TRACE requests pass without a sequencer.
@@ -34,13 +36,18 @@ use super::service::FenceService;
 /// 2 MiB is therefore read before the fence is entered. Any other is streamed to the handler, and returns an
 /// error after the [`stall_timeout`](FenceLayer::stall_timeout), or when a timeout around this layer expires.
 ///
-/// This needs the body type of axum 0.8. With another framework, convert the body with
-/// `axum_core::body::Body::new` before this layer, or limit the time for reading it in the handler.
+/// This needs the body type of axum 0.8, and any other logs one warning. A body limit or decompression changes the
+/// type, so add this layer with its own call of `Router::layer`, which changes it back. With another framework,
+/// convert the body with `axum_core::body::Body::new` before this layer.
 ///
 /// # Limits
 ///
-/// - Protection ends when the handler returns its response. Later writes, from a spawned task or while the
-///   body is streamed, are not fenced.
+/// - Protection ends when the inner service returns its response. Later writes, from a spawned task or while the
+///   body is streamed, are not fenced. **Put a `TimeoutLayer` outside this layer**: inside, it responds while the
+///   handler's write can still be running.
+/// - On HTTP/2, a streamed upload that waits for the fence occupies its connection's flow-control window, and can
+///   stall the upload that holds the pass. Make the server's connection window twice the sum of its stream windows.
+/// - A refused request's streamed body is not read, so its client may see a closed connection instead of the status.
 /// - All instances of a service must share one fence: the same file on one machine, or a fence in their
 ///   shared database.
 /// - A sequencer is not a secret and does not authenticate the sender.
@@ -48,6 +55,7 @@ use super::service::FenceService;
 pub struct FenceLayer {
     gate: Gate,
     stall_timeout: Duration,
+    body_warning: Arc<Once>,
 }
 
 impl FenceLayer {
@@ -55,7 +63,11 @@ impl FenceLayer {
     /// [`name_from_path`](super::name_from_path). The client must not be able to choose the name, or it could
     /// present the lease of an unrelated lock. Equivalent paths must map to the same name.
     pub fn new(fence: Fence, name_of: impl Fn(&Parts) -> String + Send + Sync + 'static) -> FenceLayer {
-        FenceLayer { gate: Gate::new(fence, name_of), stall_timeout: Duration::from_secs(10) }
+        FenceLayer {
+            gate: Gate::new(fence, name_of),
+            stall_timeout: Duration::from_secs(10),
+            body_warning: Arc::new(Once::new()),
+        }
     }
 
     /// Sets how long a handler may wait for a streamed body while it keeps other holders out. The default is
@@ -71,6 +83,11 @@ impl<S> Layer<S> for FenceLayer {
     type Service = FenceService<S>;
 
     fn layer(&self, service: S) -> FenceService<S> {
-        FenceService { service, gate: self.gate.clone(), stall_timeout: self.stall_timeout }
+        FenceService {
+            service,
+            gate: self.gate.clone(),
+            stall_timeout: self.stall_timeout,
+            body_warning: self.body_warning.clone(),
+        }
     }
 }

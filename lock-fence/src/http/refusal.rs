@@ -4,6 +4,7 @@ use std::fmt;
 
 use ::http::header::CONTENT_TYPE;
 use ::http::{HeaderValue, Response, StatusCode};
+use http_body_util::LengthLimitError;
 use lock_core::{Error, ErrorKind, LockName};
 
 use super::request::SEQUENCER;
@@ -29,8 +30,11 @@ impl Refusal {
         Refusal { status: StatusCode::BAD_REQUEST, text: format!("invalid {SEQUENCER} header: {why}") }
     }
 
-    pub(super) fn unreadable_body(why: impl fmt::Display) -> Refusal {
-        Refusal { status: StatusCode::BAD_REQUEST, text: format!("cannot read the request body: {why}") }
+    pub(super) fn unreadable_body(why: &(dyn std::error::Error + 'static)) -> Refusal {
+        let mut causes = std::iter::successors(Some(why), |cause| cause.source());
+        let is_too_long = causes.any(|cause| cause.is::<LengthLimitError>());
+        let status = if is_too_long { StatusCode::PAYLOAD_TOO_LARGE } else { StatusCode::BAD_REQUEST };
+        Refusal { status, text: format!("cannot read the request body: {why}") }
     }
 
     /// The fence rejected the request, or failed.

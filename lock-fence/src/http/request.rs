@@ -30,6 +30,8 @@ pub(super) fn sequencer(headers: &HeaderMap) -> Result<Option<Sequencer>> {
 /// [`FenceLayer::new`](super::FenceLayer::new). The lock `my file` protects `/my%20file`.
 ///
 /// Dot segments and trailing slashes are kept. If your service ignores them, normalize the path first.
+///
+/// axum's `Router::nest` removes its prefix from the path. To keep it in the name, add the layer to the outer router.
 pub fn name_from_path(request: &Parts) -> String {
     percent_decode_str(request.uri.path()).decode_utf8_lossy().trim_start_matches('/').to_owned()
 }

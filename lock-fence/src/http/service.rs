@@ -3,6 +3,7 @@
 use std::future::Future;
 use std::panic::resume_unwind;
 use std::pin::Pin;
+use std::sync::{Arc, Once};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -23,6 +24,8 @@ pub struct FenceService<S> {
     pub(super) service: S,
     pub(super) gate: Gate,
     pub(super) stall_timeout: Duration,
+    /// Shared by all services of one layer.
+    pub(super) body_warning: Arc<Once>,
 }
 
 impl<S, B, R> Service<Request<B>> for FenceService<S>
@@ -41,9 +44,12 @@ where
         self.service.poll_ready(context)
     }
 
-    fn call(&mut self, request: Request<B>) -> Self::Future {
+    fn call(&mut self, mut request: Request<B>) -> Self::Future {
         if request.method().is_safe() {
             return Box::pin(self.service.call(request));
+        }
+        if upload::as_axum(request.body_mut()).is_none() {
+            self.body_warning.call_once(|| upload::warn_of_body_type(std::any::type_name::<B>()));
         }
         // The service that was polled is ready, and its clone is not.
         let next = self.service.clone();
@@ -99,7 +105,7 @@ impl Drop for RunningHandler {
 async fn enter<B: 'static>(gate: &Gate, parts: &mut Parts, body: &mut B) -> Result<Pass, Refusal> {
     let sequencer = gate.sequencer(parts)?;
     if let Some(body) = upload::as_axum(body) {
-        upload::buffer_if_small(body).await.map_err(Refusal::unreadable_body)?;
+        upload::buffer_if_small(body).await.map_err(|error| Refusal::unreadable_body(&error))?;
     }
     let pass = gate.enter(&sequencer).await?;
     parts.extensions.insert(sequencer);

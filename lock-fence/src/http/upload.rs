@@ -27,6 +27,14 @@ pub(super) fn as_axum(body: &mut impl Any) -> Option<&mut Body> {
     (body as &mut dyn Any).downcast_mut()
 }
 
+pub(super) fn warn_of_body_type(body_type: &str) {
+    tracing::warn!(
+        body_type,
+        "the fence's stall timeout does not apply to this body type, so a stalled upload can block later holders; add \
+         FenceLayer with its own call of axum's Router::layer, or convert the body with axum_core::body::Body::new first"
+    );
+}
+
 /// Reads a body into memory if it is known to be small.
 pub(super) async fn buffer_if_small(body: &mut Body) -> Result<(), Error> {
     if body.size_hint().upper().is_some_and(|length| length <= MAX_BUFFERED_BYTES) {

@@ -1,5 +1,6 @@
 //! Fenced writes to object stores such as S3, Google Cloud Storage and Azure.
 
+mod conditions;
 mod error;
 mod history;
 mod sidecar;
@@ -17,6 +18,7 @@ use ::object_store::{
 use bytes::Bytes;
 use lock_core::{Effect, Error, ErrorKind, FenceMarks, FencingToken, Realm, Result, random};
 
+use self::conditions::ConditionCheck;
 use self::error::{MAX_ATTEMPTS, failed, is_conflict, missing_bucket, too_many_conflicts};
 use self::history::History;
 use self::sidecar::Sidecar;
@@ -56,17 +58,22 @@ const HISTORY: Attribute = Attribute::Metadata(Cow::Borrowed("leaseholdhistory")
 ///
 /// - The store must support metadata and conditional writes. S3, most S3-compatible stores, Google Cloud
 ///   Storage, Azure and the in-memory store do. Local directories do not; use a [`Fence`](lock_core::Fence)
-///   for those.
+///   for those. A handle's first write checks the server, and refuses one that ignores a false condition, so keep
+///   the handle or clone it.
 /// - **In S3, an `ETag` is a digest of the content**, and a write cannot be conditional on anything else. If a
 ///   later holder writes the bytes that a stale holder has seen, that holder's write in flight still succeeds.
 ///   Include the token in the content to prevent this. When content repeats within 32 writes, the token is
-///   copied to the object `NAME.leasehold`, so that the stale holder's further writes are refused. All
-///   writers need access to that name too.
+///   copied to the object `NAME.leasehold`, so that the stale holder's further writes are refused. The same
+///   happens when an earlier holder's write overtakes a new holder's. All writers need access to that name too.
 /// - All writers must use this type. Overwriting or deleting the object by other means erases the token,
 ///   after which stale holders are accepted.
-/// - Writes preserve the object's other metadata, such as its content type.
+/// - Writes preserve the object's user metadata, `Cache-Control` and `Content-*` headers. They reset its tags,
+///   storage class, ACL and `Expires`, which `object_store` cannot read.
 #[derive(Clone)]
-pub struct FencedObjects(Arc<dyn ObjectStore>);
+pub struct FencedObjects {
+    store: Arc<dyn ObjectStore>,
+    conditions: Arc<ConditionCheck>,
+}
 
 /// The state of an object when it was read.
 #[derive(Default)]
@@ -80,7 +87,7 @@ struct Seen {
 impl FencedObjects {
     /// Wraps an object store.
     pub fn new(store: Arc<dyn ObjectStore>) -> FencedObjects {
-        FencedObjects(store)
+        FencedObjects { store, conditions: Arc::default() }
     }
 
     /// Writes the object unless a later holder has. If the new content depends on the old, use
@@ -136,8 +143,9 @@ impl FencedObjects {
     ///
     /// If the future is dropped, the realm may have been adopted. The call can be repeated.
     pub async fn adopt(&self, object: &Path, realm: &Realm) -> Result<()> {
-        let sidecar = Sidecar::read(&*self.0, object, Effect::None).await?;
-        sidecar.adopt(&*self.0, object, realm).await
+        let sidecar = Sidecar::read(&*self.store, object, Effect::None).await?;
+        self.conditions.verify(&*self.store, object, &sidecar).await?;
+        sidecar.adopt(&*self.store, object, realm).await
     }
 
     async fn write(
@@ -147,7 +155,7 @@ impl FencedObjects {
         reads: bool,
         mut change: impl FnMut(Option<Bytes>) -> PutPayload,
     ) -> Result<()> {
-        let store = &*self.0;
+        let store = &*self.store;
         let write = random::hex128();
         let mut effect = Effect::None;
         let mut seen = self.fetch(object, reads).await.map_err(|error| failed(object, error, effect))?;
@@ -155,6 +163,7 @@ impl FencedObjects {
             let refused = |error: Error| Error::new(error.kind(), effect, format!("{object}: {error}"));
             let sidecar = Sidecar::read(store, object, effect).await?;
             let marks = seen.marks().and_then(|marks| sidecar.admit(marks, token)).map_err(refused)?;
+            self.conditions.verify(store, object, &sidecar).await?;
             let before = seen.history();
             let history = before.with(&write, seen.e_tag());
             let (content, options) = seen.replace(&marks, &write, &history);
@@ -168,6 +177,12 @@ impl FencedObjects {
                     let after = seen.history();
                     if after.contains(&write) {
                         after.repeats_an_e_tag(seen.e_tag())
+                    } else if seen.is_of_earlier_holder(token) {
+                        // That holder could win every race, so shut it out first. Without that, a retry can still win.
+                        if let Err(error) = sidecar.raise(store, object, &marks).await {
+                            tracing::warn!(%error, "cannot stop an earlier holder's writes to {object}");
+                        }
+                        continue;
                     } else if after.continues(&before) {
                         continue;
                     } else {
@@ -187,7 +202,7 @@ impl FencedObjects {
 
     async fn fetch(&self, object: &Path, reads: bool) -> Result<Seen, StoreError> {
         let options = GetOptions { head: !reads, ..GetOptions::default() };
-        let found = match self.0.get_opts(object, options).await {
+        let found = match self.store.get_opts(object, options).await {
             Err(StoreError::NotFound { .. }) => return Ok(Seen::default()),
             found => found?,
         };
@@ -201,6 +216,16 @@ impl FencedObjects {
 impl Seen {
     fn marks(&self) -> Result<FenceMarks> {
         self.attributes.get(&MARKS).map_or("", |marks| marks).parse()
+    }
+
+    /// True if the object's marks have not reached `token`. No write with that token has then been applied.
+    fn is_of_earlier_holder(&self, token: &FencingToken) -> bool {
+        let recorded = self.marks().unwrap_or_default().tokens();
+        let is_reached = |own: &FencingToken| {
+            recorded.iter().any(|mark| mark.realm() == own.realm() && mark.number() >= own.number())
+        };
+        // Without marks, the object was replaced by other means, which proves nothing.
+        !recorded.is_empty() && !is_reached(token) && !token.in_new_store().is_some_and(|new| is_reached(&new))
     }
 
     fn history(&self) -> History {
@@ -237,6 +262,6 @@ fn in_doubt(object: &Path, admitted: Result<FenceMarks>) -> Error {
 
 impl fmt::Debug for FencedObjects {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "FencedObjects({})", self.0)
+        write!(f, "FencedObjects({})", self.store)
     }
 }

@@ -68,7 +68,12 @@ impl Sidecar {
         Ok(admitted)
     }
 
-    /// Raises the copy to `marks`, after they were written to `object`.
+    /// Writes the content that was read, with this condition.
+    pub(super) async fn write_back(&self, store: &dyn ObjectStore, mode: PutMode) -> Result<(), StoreError> {
+        store.put_opts(&self.path, self.content.to_string().into(), mode.into()).await.map(drop)
+    }
+
+    /// Raises the copy to `marks`, which [`admit`](Sidecar::admit) has returned.
     pub(super) async fn raise(self, store: &dyn ObjectStore, object: &Path, marks: &FenceMarks) -> Result<()> {
         self.change(store, object, |content| content.raise(marks.tokens())).await
     }

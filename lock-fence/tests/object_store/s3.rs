@@ -1,10 +1,11 @@
 //! An S3-compatible server, and the tests that are specific to S3.
 
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use http::header::{CONTENT_LENGTH, HOST};
+use http::header::{CONTENT_LENGTH, HOST, HeaderName, IF_MATCH, IF_NONE_MATCH};
 use http::{Method, Response, StatusCode};
 use http_body_util::BodyExt;
 use lock_core::{ErrorKind, Result};
@@ -34,6 +35,11 @@ pub(crate) struct S3 {
     service: S3Service,
     /// Makes the next write succeed, but lose its response.
     loses_answer: Arc<Mutex<Option<LostAnswer>>>,
+    /// A condition that the server ignores.
+    ignored: Option<HeaderName>,
+    /// Denies all access to the fence's second object.
+    denies_sidecar: bool,
+    sidecar_writes: Arc<AtomicUsize>,
 }
 
 /// Reports that the write was applied, and delays its 503 response until the test continues.
@@ -45,7 +51,21 @@ impl S3 {
         std::fs::create_dir(folder.path().join(BUCKET)).unwrap();
         let mut service = S3ServiceBuilder::new(s3s_fs::FileSystem::new(folder.path()).unwrap());
         service.set_auth(SimpleAuth::from_single(USER, SECRET));
-        S3 { _folder: Arc::new(folder), service: service.build(), loses_answer: Arc::default() }
+        S3 {
+            _folder: Arc::new(folder),
+            service: service.build(),
+            loses_answer: Arc::default(),
+            ignored: None,
+            denies_sidecar: false,
+            sidecar_writes: Arc::default(),
+        }
+    }
+
+    /// A server that ignores a condition. It has no authentication, because a signature covers that header.
+    fn ignoring(header: HeaderName) -> S3 {
+        let server = S3::start();
+        let service = S3ServiceBuilder::new(s3s_fs::FileSystem::new(server._folder.path()).unwrap()).build();
+        S3 { service, ignored: Some(header), ..server }
     }
 
     /// A client, as another process would have.
@@ -53,7 +73,7 @@ impl S3 {
         self.client_with(BUCKET, SECRET)
     }
 
-    /// Runs `write`, whose first PUT is applied and answered with 503 after `meanwhile`.
+    /// Runs `write`, whose first PUT of the object is applied and answered with 503 after `meanwhile`.
     async fn losing_answer(&self, write: impl Future<Output = Result<()>>, meanwhile: impl Future) -> Result<()> {
         let ((made, is_made), (go_on, goes_on)) = (oneshot::channel(), oneshot::channel());
         *self.loses_answer.lock().unwrap() = Some((made, goes_on));
@@ -72,6 +92,7 @@ impl S3 {
     fn client_with(&self, bucket: &str, secret: &str) -> Arc<AmazonS3> {
         let builder = AmazonS3Builder::new().with_endpoint(format!("http://{HOST_NAME}")).with_allow_http(true);
         let builder = builder.with_region("us-east-1").with_bucket_name(bucket).with_http_connector(self.clone());
+        let builder = builder.with_skip_signature(self.ignored.is_some());
         Arc::new(builder.with_access_key_id(USER).with_secret_access_key(secret).build().unwrap())
     }
 }
@@ -85,7 +106,18 @@ impl HttpConnector for S3 {
 #[async_trait]
 impl HttpService for S3 {
     async fn call(&self, mut request: HttpRequest) -> Result<HttpResponse, HttpError> {
-        let loses_answer = self.loses_answer.lock().unwrap().take_if(|_| request.method() == Method::PUT);
+        let is_put = request.method() == Method::PUT;
+        let is_sidecar = request.uri().path().ends_with(".leasehold");
+        let loses_answer = self.loses_answer.lock().unwrap().take_if(|_| is_put && !is_sidecar);
+        if is_put && is_sidecar {
+            self.sidecar_writes.fetch_add(1, Ordering::Relaxed);
+        }
+        if is_sidecar && self.denies_sidecar {
+            return Ok(Response::builder().status(StatusCode::FORBIDDEN).body(Bytes::new().into()).unwrap());
+        }
+        if let Some(header) = &self.ignored {
+            request.headers_mut().remove(header);
+        }
         // Respond as S3 does. This server would create the bucket instead.
         if !request.uri().path().starts_with(&format!("/{BUCKET}")) {
             let mut missing = Response::new(Bytes::from("<Error><Code>NoSuchBucket</Code></Error>").into());
@@ -248,4 +280,65 @@ async fn wrong_secret_is_denied_and_not_shown() {
     let refusal = objects.put(&Path::from("report"), &token(7), "").await.unwrap_err();
     assert_eq!(refusal.kind(), ErrorKind::Denied, "{refusal:?}");
     assert!(!format!("{refusal:?}").contains("wrong-secret"), "{refusal:?}");
+}
+
+#[tokio::test]
+async fn server_that_ignores_a_condition_is_refused() {
+    for (header, has_sidecar) in [(IF_MATCH, false), (IF_MATCH, true), (IF_NONE_MATCH, true)] {
+        let server = S3::ignoring(header);
+        let (object, sidecar) = (Path::from("report"), Path::from("report.leasehold"));
+        if has_sidecar {
+            server.client().put(&sidecar, "x.6.test:one".into()).await.unwrap();
+        }
+        let objects = FencedObjects::new(server.client());
+        for result in [objects.put(&object, &token(7), "").await, objects.adopt(&object, token(7).realm()).await] {
+            let refusal = result.unwrap_err();
+            assert_eq!((refusal.kind(), refusal.may_have_taken_effect()), (ErrorKind::InvalidConfig, false));
+        }
+        assert!(server.client().head(&object).await.is_err(), "the object was written");
+        assert_eq!(server.content(&sidecar).await, if has_sidecar { "x.6.test:one" } else { "" });
+    }
+}
+
+#[tokio::test]
+async fn conditions_are_checked_once_per_handle() {
+    for denies_sidecar in [false, true] {
+        let server = S3 { denies_sidecar, ..S3::start() };
+        let objects = FencedObjects::new(server.client());
+        for object in ["a", "b"] {
+            objects.clone().put(&object.into(), &token(7), "").await.unwrap();
+        }
+        assert_eq!(server.sidecar_writes.load(Ordering::Relaxed), 1);
+    }
+}
+
+#[tokio::test]
+async fn conflict_is_retried_without_access_to_the_second_object() {
+    let server = S3 { denies_sidecar: true, ..S3::start() };
+    let (objects, object) = (FencedObjects::new(server.client()), Path::from("report"));
+    let overtaken_once = |content: Option<Bytes>| {
+        if content.is_none() {
+            elsewhere(objects.put(&object, &token(7), "A")).unwrap();
+        }
+        append("B")(content)
+    };
+    objects.update(&object, &token(8), overtaken_once).await.unwrap();
+    assert_eq!(server.content(&object).await, "AB");
+}
+
+#[tokio::test]
+async fn busy_stale_holder_does_not_keep_the_new_one_out() {
+    // The second count is longer than the object's history.
+    for stale_writes in [1, 40] {
+        let server = S3::start();
+        let (objects, object) = (FencedObjects::new(server.client()), Path::from("report"));
+        let always_overtaken = |content| {
+            for _ in 0..stale_writes {
+                let _ = elsewhere(objects.update(&object, &token(7), append("A")));
+            }
+            append("B")(content)
+        };
+        objects.update(&object, &token(8), always_overtaken).await.unwrap();
+        assert_eq!(server.content(&object).await, "A".repeat(stale_writes) + "B");
+    }
 }
