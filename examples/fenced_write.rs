@@ -8,7 +8,7 @@
 use std::time::Duration;
 
 use leasehold::locking::FencedGuard;
-use leasehold::{ErrorKind, Fence, FencedLocks, Result};
+use leasehold::{ErrorKind, Fence, FencedLocks, Pass, Result};
 
 /// The protected resource. Writing replaces all orders.
 struct Orders {
@@ -17,12 +17,22 @@ struct Orders {
 }
 
 impl Orders {
+    async fn enter(&self, guard: &FencedGuard) -> Result<Option<Pass>> {
+        match &self.fence {
+            Some(fence) => Ok(Some(fence.enter(guard.name(), guard.token()).await?)),
+            None => Ok(None),
+        }
+    }
+
+    /// Enters the fence too, so that no earlier holder can change the orders after they were read.
+    async fn read(&self, guard: &FencedGuard) -> Result<Vec<&'static str>> {
+        let _pass = self.enter(guard).await?;
+        Ok(self.list.clone())
+    }
+
     async fn write(&mut self, list: Vec<&'static str>, guard: &FencedGuard) -> Result<()> {
         // Enough for a change in memory. A file needs `Fence::write_blocking`, which survives cancellation.
-        let _pass = match &self.fence {
-            Some(fence) => Some(fence.enter(guard.name(), guard.token()).await?), // kept until the write is done
-            None => None,
-        };
+        let _pass = self.enter(guard).await?; // kept until the write is done
         self.list = list;
         Ok(())
     }
@@ -32,12 +42,13 @@ impl Orders {
 async fn race(locks: &FencedLocks, orders: &mut Orders) -> Result<()> {
     // A fixed lease is not renewed, as if this client's process had been stopped.
     let slow = locks.lock("orders").ttl(Duration::from_millis(300)).fixed().acquire().await?;
-    let seen = orders.list.clone();
     slow.check()?; // the lease is valid here …
+    let seen = orders.read(&slow).await?;
 
     // The pause outlasts the lease, and another client acquires the lock.
     let quick = locks.lock("orders").acquire().await?;
-    orders.write([orders.list.clone(), vec!["quick"]].concat(), &quick).await?;
+    let current = orders.read(&quick).await?;
+    orders.write([current, vec!["quick"]].concat(), &quick).await?;
     quick.release().await?;
 
     orders.write([seen, vec!["slow"]].concat(), &slow).await // … but may have expired here

@@ -6,6 +6,7 @@
 //! Run with `cargo run --example http_fence --features http,sqlite`. It uses a temporary SQLite file.
 
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use axum::Router;
 use axum::extract::State;
@@ -15,20 +16,27 @@ use leasehold::Fence;
 use leasehold::http::{FenceLayer, name_from_path, set_sequencer};
 use leasehold::locking::FencedGuard;
 use tokio::net::TcpListener;
+use tower_http::limit::RequestBodyLimitLayer;
+use tower_http::timeout::TimeoutLayer;
 
 /// Only the latest holder of the lock "ledger" reaches this handler.
 async fn write(State(ledger): State<Arc<Mutex<String>>>, text: String) {
     *ledger.lock().expect("the mutex is not poisoned") = text;
 }
 
-fn service(fence: Fence, ledger: Arc<Mutex<String>>) -> Router {
-    // The lock "ledger" protects the path /ledger.
-    let fenced = FenceLayer::new(fence, name_from_path);
-    Router::new().route("/ledger", put(write)).layer(fenced).with_state(ledger)
+/// The timeout must be outside the fence. Inside, it would release the pass while a write can still be running.
+pub(crate) fn service(fence: Fence, ledger: Arc<Mutex<String>>) -> Router {
+    // Each layer wraps those above it.
+    Router::new()
+        .route("/ledger", put(write))
+        .layer(FenceLayer::new(fence, name_from_path)) // the lock "ledger" protects the path /ledger
+        .layer(RequestBodyLimitLayer::new(1 << 20))
+        .layer(TimeoutLayer::with_status_code(StatusCode::GATEWAY_TIMEOUT, Duration::from_secs(30)))
+        .with_state(ledger)
 }
 
 /// Builds a request that carries the holder's sequencer.
-fn request(guard: &FencedGuard, url: &str, text: &'static str) -> reqwest::RequestBuilder {
+pub(crate) fn request(guard: &FencedGuard, url: &str, text: &'static str) -> reqwest::RequestBuilder {
     let mut headers = HeaderMap::new();
     set_sequencer(&mut headers, &guard.sequencer());
     reqwest::Client::new().put(url).headers(headers).body(text)

@@ -16,6 +16,7 @@ mod election;
 #[cfg(feature = "etcd")]
 mod etcd;
 mod fence;
+mod fence_guide;
 mod file;
 #[cfg(all(feature = "etcd", feature = "postgres", feature = "redis"))]
 mod fleet_move;

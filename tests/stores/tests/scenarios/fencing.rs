@@ -1,5 +1,7 @@
 //! The functions shown in `docs/guides/fencing.md`, each tested with a stale holder.
 
+mod pauses;
+
 use std::fs;
 use std::path::Path;
 use std::sync::Arc;
@@ -45,9 +47,9 @@ async fn set_stock(redis: &mut MultiplexedConnection, guard: &FencedGuard, stock
     Ok(fence.key(&keys).arg(guard.sequencer().to_string()).arg("SET").arg(stock).invoke_async(redis).await?)
 }
 
-async fn publish(store: Arc<dyn ObjectStore>, guard: &FencedGuard, rows: u32) -> Result {
+async fn publish(objects: &FencedObjects, guard: &FencedGuard, rows: u32) -> Result {
     let report = format!(r#"{{"rows": {rows}, "token": "{}"}}"#, guard.token());
-    Ok(FencedObjects::new(store).put(&"report.json".into(), guard.token(), report).await?)
+    Ok(objects.put(&"report.json".into(), guard.token(), report).await?)
 }
 
 #[derive(Serialize, Deserialize)]
@@ -61,6 +63,9 @@ where
     F: Future<Output = Result> + Send + 'static,
 {
     let Order { lease, amount } = serde_json::from_str(message)?;
+    if lease.name().as_str() != "orders" {
+        return Err("the message has the sequencer of another lock".into());
+    }
     fence.write_to_completion(lease.name(), lease.token(), book(amount)).await? // fails if the token is stale
 }
 
@@ -213,16 +218,17 @@ async fn redis_keys() -> Result {
 #[tokio::test]
 async fn object_rejects_a_stale_holder() -> Result {
     let ((late, next), store) = (holders("report").await?, Arc::new(InMemory::new()));
-    publish(store.clone(), &next, 1000).await?;
-    assert_refused(publish(store.clone(), &late, 0).await);
+    let objects = FencedObjects::new(store.clone());
+    publish(&objects, &next, 1000).await?;
+    assert_refused(publish(&objects, &late, 0).await);
     let report = store.get(&"report.json".into()).await?.bytes().await?;
     assert_eq!(serde_json::from_slice::<serde_json::Value>(&report)?["rows"], 1000);
 
     let (moved, marks) = moved(INTERNALS, "report", "Object").await?;
     let metadata = Attributes::from_iter([(Attribute::Metadata("leasehold".into()), marks)]);
     store.put_opts(&"report.json".into(), report.into(), metadata.into()).await?;
-    assert_refused(publish(store.clone(), &late, 0).await);
-    publish(store, &moved, 2000).await
+    assert_refused(publish(&objects, &late, 0).await);
+    publish(&objects, &moved, 2000).await
 }
 
 #[tokio::test]
@@ -236,6 +242,8 @@ async fn messages() -> Result {
     };
     consume(&fence, &message(&next, 41)?, book).await?;
     assert_refused(consume(&fence, &message(&late, 42)?, book).await);
+    let (_, other) = holders("audit").await?;
+    consume(&fence, &message(&other, 43)?, book).await.expect_err("the holder of another lock booked");
     assert_eq!(booked.try_iter().collect::<Vec<_>>(), [41]);
     Ok(())
 }

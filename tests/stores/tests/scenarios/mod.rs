@@ -31,6 +31,8 @@ mod diagnosis;
 mod faults;
 mod fence_condition;
 mod fence_moves;
+mod fence_sql;
+mod fence_trial;
 mod fencing;
 mod holders;
 mod opening;
