@@ -45,11 +45,16 @@ begin
     -- One token, or OLD+NEW.
     declare tokens varchar(4096) character set ascii collate ascii_bin default token;
     declare first_token, second_token, this_token, first_realm, second_realm, this_realm varbinary(4096);
+    declare sequencer_name varbinary(4096);
+    declare escape_at int;
+    declare is_other_lock boolean default false;
+    declare other_lock varchar(128)
+        default 'this sequencer is for another lock; pass that of the named lock, or only the token if this is intended';
     -- Lists of realms, joined by +.
     declare realms, current_realms, last_realms varbinary(4096);
     -- One REALM/EXCLUSIVE/HIGHEST for each realm, with a space on both sides.
     declare marks varbinary(8192);
-    declare stored_realm, raised_realm, mark, raised_mark varbinary(8192);
+    declare initial_realm, stored_realm, raised_realm, mark, raised_mark varbinary(8192);
     declare this_number, stored_exclusive, stored_highest, seen_exclusive, seen_highest bigint unsigned;
     declare is_shared, is_first_current, is_second_current, is_comparable_with_last, is_multi_primary boolean;
     declare is_raised, is_recorded boolean;
@@ -62,6 +67,7 @@ begin
     -- A sequencer is ls1.TOKENS.NAME.HOLDER.
     if token regexp '^ls1[.].+[.][^.]+[.][^.]+$' then
         set tokens = substring(token, 5, length(token) - length(substring_index(token, '.', -2)) - 5);
+        set sequencer_name = substring_index(substring_index(token, '.', -2), '.', 1);
     end if;
     set is_shared = left(tokens, 1) = 's';
     set first_token = substring_index(tokens, '+', 1);
@@ -74,18 +80,30 @@ begin
     then
         signal sqlstate '22023' set message_text = 'this is no fencing token: it is one word, such as x.42.sqlite:6f0c';
     end if;
+    if sequencer_name is not null then
+        set escape_at = locate('%', sequencer_name);
+        while escape_at > 0 do
+            set sequencer_name = insert(sequencer_name, escape_at, 3, unhex(substring(sequencer_name, escape_at + 1, 2)));
+            set escape_at = locate('%', sequencer_name, escape_at + 1);
+        end while;
+        set is_other_lock = not (sequencer_name <=> lock_id);
+    end if;
     set realms = concat_ws('+', first_realm, second_realm);
 
     -- In autocommit mode, each statement releases the row lock. So the update requires the marks that were read,
     -- and the check is repeated if they have changed. Inside a transaction, the first round succeeds.
     repeat
         -- A new name admits both realms of a move, until a lease has only one.
-        set stored_realm = if(second_realm is null, first_realm,
+        set initial_realm = if(second_realm is null, first_realm,
             concat(header, ' current=', realms, ' last=', realms, ' ', first_realm, '/0/0 ', second_realm, '/0/0'));
         -- Locks the row, which a plain reading would not.
-        insert into fence_marks values (lock_id, stored_realm, 0, 0) on duplicate key update highest = highest;
+        insert into fence_marks values (lock_id, initial_realm, 0, 0) on duplicate key update highest = highest;
         select realm, exclusive, highest into stored_realm, stored_exclusive, stored_highest
             from fence_marks where name = lock_id for update;
+        -- Release d0b672a let any sequencer create a name's marks, so that case only warns.
+        if is_other_lock and (stored_realm, stored_highest) <> (initial_realm, 0) then
+            signal sqlstate '22023' set message_text = other_lock;
+        end if;
         if substring_index(stored_realm, ' ', 1) = header then
             set current_realms = substring_index(substring_index(stored_realm, ' ', 2), '=', -1);
             set last_realms = substring_index(substring_index(stored_realm, ' ', 3), '=', -1);
@@ -176,6 +194,10 @@ begin
     if is_multi_primary then
         insert into fence_marks values (concat(x'00', sha2(lock_id, 256)), '', 0, 0)
             on duplicate key update highest = highest + 1;
+    end if;
+    -- Last, because a later statement would clear the warning.
+    if is_other_lock then
+        signal sqlstate '01000' set message_text = other_lock;
     end if;
 end //
 

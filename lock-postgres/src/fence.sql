@@ -56,12 +56,16 @@ declare
     header constant text := 'v2:x.0.upgrade=needed';
     -- A sequencer is ls1.TOKENS.NAME.HOLDER, and TOKENS is one token or OLD+NEW.
     tokens constant text := coalesce(substring(token from '^ls1\.(\S+)\.[^.]+\.[^.]+$'), token);
+    encoded_name constant text := substring(token from '^ls1\.\S+\.([^.]+)\.[^.]+$');
+    sequencer_name bytea;
     parts constant text[] :=
         regexp_match(tokens, '^([xs])\.(\d{1,20})\.([^\s+]+)(?:\+([xs])\.(\d{1,20})\.([^\s+]+))?$');
     is_shared constant boolean := parts[1] = 's';
     numbers constant numeric[] := array_remove(array[parts[2], parts[5]], null);
     realms constant text[] := array_remove(array[parts[3], parts[6]], null);
     refusal constant text := 'the fence refuses token %s for %s: a later holder was here, or another realm';
+    other_lock constant text :=
+        'the sequencer %s is for another lock than %L; pass that of the named lock, or only the token if this is intended';
     stored fence_marks;
     words text[];
     current_realms text[];
@@ -77,6 +81,19 @@ begin
     if parts is null or parts[4] <> parts[1] or parts[6] = parts[3] then
         raise exception '% is no fencing token: it is one word, such as x.42.sqlite:6f0c', quote_nullable(token)
             using errcode = 'invalid_parameter_value';
+    end if;
+
+    if encoded_name <> lock_name or strpos(encoded_name, '%') > 0 then
+        select string_agg(coalesce(decode(piece[1], 'hex'), convert_to(piece[2], 'UTF8')), '' order by place)
+            into sequencer_name
+            from regexp_matches(encoded_name, '%([0-9A-Fa-f]{2})|(.)', 'g') with ordinality as pieces (piece, place);
+        if sequencer_name <> convert_to(lock_name, 'UTF8') then
+            -- Release d0b672a let any sequencer create a name's marks, so that case only warns.
+            if exists (select from fence_marks where name = lock_name) then
+                raise exception using errcode = 'invalid_parameter_value', message = format(other_lock, token, lock_name);
+            end if;
+            raise warning using message = format(other_lock, token, lock_name), detail = 'Its next write will be refused.';
+        end if;
     end if;
 
     if cardinality(realms) = 1 then

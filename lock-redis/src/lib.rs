@@ -60,7 +60,8 @@ pub use self::store::RedisStore;
 /// Its keys are the data key and a fence key, which stores the highest token. Its arguments are the
 /// [sequencer](lock_core::Sequencer) as text, the command, and the command's arguments after the key. It
 /// returns the command's reply, or an error with the code `FENCED`. Outside a move between stores, the
-/// [token](lock_core::FencingToken) can take the sequencer's place.
+/// [token](lock_core::FencingToken) can take the sequencer's place. Put `LOCK` and the lock's name before
+/// these arguments to refuse the sequencer of any other lock, with the code `BADTOKEN`.
 ///
 /// ```no_run
 /// # use redis::aio::MultiplexedConnection;
@@ -76,8 +77,7 @@ pub use self::store::RedisStore;
 ///
 /// The check and write are atomic, and are replicated together. The fence is only as durable as the data, so
 /// after data loss it may admit a holder that it had rejected. The fence key must not expire or be evicted.
-pub const FENCE_SCRIPT: &str =
-    concat!(include_str!("layout/scripts/compare.lua"), include_str!("layout/scripts/fence.lua"));
+pub const FENCE_SCRIPT: &str = include_str!("layout/scripts/fence.lua");
 
 /// A Lua script that switches a fence of [`FENCE_SCRIPT`] to another realm, like
 /// [`Fence::adopt`](lock_core::Fence::adopt). Its key is the fence key, and its argument is the realm.

@@ -80,3 +80,19 @@ pub fn fenced(holder: &Sequencer) -> Error {
     let text = format!("\"{name}\" is no longer held with token {token}; roll back the transaction");
     Error::new(ErrorKind::Fenced, Effect::None, text)
 }
+
+/// Checks that a store's own fence can protect this holder.
+///
+/// # Errors
+///
+/// [`InvalidConfig`](ErrorKind::InvalidConfig) during a move: a row lock in one store does not stop the other's grants.
+pub fn require_one_store(holder: &Sequencer) -> lock_core::Result<()> {
+    if holder.token().in_new_store().is_none() {
+        return Ok(());
+    }
+    Err(Error::invalid_config(format!(
+        "\"{}\" is held in the two stores of a move, which one store's fence cannot protect; use enter_fence from \
+         fence.sql until the move has ended",
+        holder.name()
+    )))
+}

@@ -106,7 +106,16 @@ fn as_json(name: &LockName, broken: &Eviction, after: &[HeldBy]) -> String {
     value["free_in_ms"] = json!((!endless).then_some(free_in));
     value["used_up_token"] = json!(broken.token.as_ref().map(FencingToken::number));
     value["used_up_realm"] = json!(broken.token.as_ref().map(|token| token.realm().as_str()));
+    value["fence_token"] = json!(broken.token.as_ref().map(fence_token));
     value.to_string()
+}
+
+/// The argument for `fence raise`. During a move it has both stores' tokens, so a fence accepts it in either realm.
+fn fence_token(token: &FencingToken) -> String {
+    match token.in_new_store() {
+        Some(new) => format!("{token}+{new}"),
+        None => token.to_string(),
+    }
 }
 
 fn as_text(name: &LockName, broken: &Eviction, after: &[HeldBy], is_now: bool) -> String {
@@ -116,11 +125,10 @@ fn as_text(name: &LockName, broken: &Eviction, after: &[HeldBy], is_now: bool) -
         format!("evicted {}", output::escape(&broken.evicted.to_string()))
     }];
     lines.push(describe_after(name, broken.free_in, after));
-    // During a move, each store consumes a token, and a fence needs the one from its realm.
-    for token in broken.token.iter().flat_map(|token| [Some(token.clone()), token.in_new_store()]).flatten() {
+    if let Some(token) = &broken.token {
         lines.push(format!(
             "the token {} was used up: raise the fence to it to reject the evicted holder",
-            output::escape(&token.to_string())
+            output::escape(&fence_token(token))
         ));
     }
     if is_now {

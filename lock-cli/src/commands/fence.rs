@@ -77,7 +77,7 @@ fn given_token(args: &FenceRun) -> Result<FencingToken, Failure> {
         None => parse_token(&variable("--token", environment::TOKEN)?)?,
     };
     let realm = args.realm.clone().map_or_else(|| variable("--realm", environment::REALM), Ok)?;
-    Ok(FencingToken::new(Realm::new(utf8(&realm)?), number))
+    Ok(FencingToken::new(Realm::new(realm_text(&realm)?), number))
 }
 
 /// Completes one token of an enclosing run's lease with its other one, during a move. Any other token is unchanged.
@@ -173,7 +173,7 @@ fn raise(args: FenceRaise) -> Result<(), Failure> {
 /// Returns the realm for a token that was given as a number.
 fn realm_of(realm: Option<OsString>, fence: &Fence) -> Result<Realm, Failure> {
     match realm.or_else(|| std::env::var_os(environment::REALM)) {
-        Some(realm) => Ok(Realm::new(utf8(&realm)?)),
+        Some(realm) => Ok(Realm::new(realm_text(&realm)?)),
         None => fence
             .realm()?
             .ok_or_else(|| Failure::usage("the fence has no realm yet; give the token's realm with --realm")),
@@ -199,15 +199,29 @@ fn check_increase(fence: &Fence, name: &LockName, token: &FencingToken) -> Resul
 }
 
 fn adopt(args: FenceAdopt) -> Result<(), Failure> {
-    let realm = Realm::new(utf8(&args.realm)?);
+    let realm = realm_to_adopt(&args.realm)?;
     if !args.create && matches!(args.file.try_exists(), Ok(false)) {
         let file = args.file.display();
-        let text = format!("there is no fence file {file}; check the path, or pass --create if nobody has used it yet");
+        let text = format!(
+            "there is no fence file {file}; check the path; an unused fence needs no adoption, but --create makes one"
+        );
         return Err(Error::invalid_config(text).into());
     }
     let fence = if args.create { Fence::open(&args.file)? } else { Fence::open_existing(&args.file)? };
     fence.adopt(&realm)?;
     output::print(&format!("tokens of {} are admitted from now on, and no others", output::escape(realm.as_str())))
+}
+
+/// Refuses a URL, a token or several words, because a fence that adopted them would admit nobody.
+fn realm_to_adopt(argument: &OsStr) -> Result<Realm, Failure> {
+    let text = realm_text(argument)?;
+    let is_token = text.parse::<FencingToken>().is_ok() || text.starts_with("ls1.");
+    let is_sqlite_url = text.starts_with("sqlite:") && text.contains('.');
+    let is_one_word = text.chars().all(|c| c.is_alphanumeric() || "_:%-.".contains(c));
+    if is_token || is_sqlite_url || !is_one_word {
+        return Err(invalid_realm(argument));
+    }
+    Ok(Realm::new(text))
 }
 
 fn show(args: FenceShow) -> Result<(), Failure> {
@@ -238,8 +252,13 @@ fn parse_token(text: &OsStr) -> Result<u64, Failure> {
     })
 }
 
-fn utf8(text: &OsStr) -> Result<&str, Failure> {
-    text.to_str()
-        .filter(|text| !text.is_empty())
-        .ok_or_else(|| Failure::usage(format!("invalid realm {text:?}; use the output of \"leasehold realm\"")))
+/// Returns a realm's text, without the white space, quotes or byte order mark that a file or a shell can add.
+fn realm_text(text: &OsStr) -> Result<&str, Failure> {
+    let is_padding = |c: char| c.is_whitespace() || ['"', '\'', '\u{feff}'].contains(&c);
+    let trimmed = text.to_str().unwrap_or_default().trim_matches(is_padding);
+    if trimmed.is_empty() { Err(invalid_realm(text)) } else { Ok(trimmed) }
+}
+
+fn invalid_realm(text: &OsStr) -> Failure {
+    Failure::usage(format!("invalid realm {text:?}; use the output of \"leasehold realm\""))
 }

@@ -331,3 +331,36 @@ fn group_member_writes_a_fence_that_it_cannot_replace() {
         }
     }
 }
+
+#[test]
+fn adopt_trims_a_realm_and_refuses_other_text() {
+    let sandbox = Sandbox::new();
+    let adopt = |realm: &str| sandbox.exec(&["fence", "adopt", "--create", "--file", "f", realm]);
+    for padded in ["a:1 ", "a:1\r\n", "\u{feff}a:1", "\"a:1\""] {
+        assert_eq!(adopt(padded).code, Some(0));
+        assert_eq!(sandbox.exec(&["fence", "show", "--file", "f"]).out, "realm a:1\n");
+    }
+    for wrong in ["redis://app:S3cret@host", "sqlite:locks.db", "x.7.a:1", "realm a:1", "a:1+b:1", " "] {
+        let result = adopt(wrong);
+        assert!(result.code == Some(64) && !result.err.contains("S3cret"), "{result:?}");
+    }
+}
+
+#[test]
+fn token_of_a_broken_lease_raises_the_fence_in_either_realm() {
+    let sandbox = Sandbox::new();
+    let stores = Move::new(&sandbox);
+    let in_both = |args: &[&str]| sandbox.exec(&[args, &[&stores.both[0], &stores.both[1]]].concat()).json();
+    assert_eq!(write_in(&sandbox, &stores.old, ""), Some(0));
+    for realm in [&stores.old_realm, &stores.new_realm] {
+        assert_eq!(sandbox.exec(&["fence", "adopt", "--file", "f", realm]).code, Some(0));
+        let lease = in_both(&["acquire", "--json", "--ttl", "1h", "demo"]);
+        let broken = in_both(&["break", "--json", "--now", "demo"]);
+        let raised = sandbox.exec(&["fence", "raise", "--file", "f", "demo", broken["fence_token"].as_str().unwrap()]);
+        assert_eq!(raised.code, Some(0), "{raised:?}");
+        let evicted = format!("x.{}.{}+{}", lease["token"], stores.old_realm, broken["new_token"].as_str().unwrap());
+        let late = sandbox.exec(&["fence", "run", "--file", "f", "--name", "demo", "--token", &evicted, "true"]);
+        assert_eq!(late.code, Some(77), "{late:?}");
+        assert_eq!(write_in(&sandbox, &stores.both, ""), Some(0));
+    }
+}

@@ -28,7 +28,7 @@ impl FenceCondition {
     /// # Errors
     ///
     /// [`Fenced`](lock_core::ErrorKind::Fenced) if this holder no longer holds the lock;
-    /// [`InvalidConfig`](lock_core::ErrorKind::InvalidConfig) on a multi-primary cluster;
+    /// [`InvalidConfig`](lock_core::ErrorKind::InvalidConfig) on a multi-primary cluster, or during a move;
     /// [`Unavailable`](lock_core::ErrorKind::Unavailable) and other kinds as for any store operation. Nothing was
     /// changed.
     ///
@@ -37,6 +37,7 @@ impl FenceCondition {
     /// The transaction may or may not be fenced. Roll it back, or call this again.
     pub async fn admit(&self, transaction: &mut Transaction<'_, MySql>, holder: impl Into<Sequencer>) -> Result<()> {
         let holder = holder.into();
+        lock_sql::require_one_store(&holder)?;
         let (name, number, id) = (holder.name(), holder.token().number(), holder.holder().to_string());
         let query = |sql: &str, leases: usize| {
             let query = sqlx::query(AssertSqlSafe(sql.to_owned()));

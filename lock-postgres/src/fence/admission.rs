@@ -26,6 +26,7 @@ impl FenceCondition {
     /// # Errors
     ///
     /// [`Fenced`](lock_core::ErrorKind::Fenced) if this holder no longer holds the lock;
+    /// [`InvalidConfig`](lock_core::ErrorKind::InvalidConfig) during a move between stores;
     /// [`Unavailable`](lock_core::ErrorKind::Unavailable) and other kinds as for any store operation. Nothing was
     /// changed.
     ///
@@ -35,6 +36,7 @@ impl FenceCondition {
     pub async fn admit(&self, transaction: &mut Transaction<'_, Postgres>, holder: impl Into<Sequencer>) -> Result<()> {
         const ACTION: &str = "checking a fencing token";
         let holder = holder.into();
+        lock_sql::require_one_store(&holder)?;
         let check = |sql: &str| {
             sqlx::query(AssertSqlSafe(sql.to_owned()))
                 .bind(holder.name().as_str())

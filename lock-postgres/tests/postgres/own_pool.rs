@@ -120,6 +120,9 @@ async fn stale_writer_is_fenced_in_its_transaction() {
     };
     let refused = write(sequencer).await.unwrap_err();
     assert_eq!(refused.kind(), ErrorKind::Fenced, "{refused}");
+    let both_tokens = format!("{}+x.1.new", next.token()).parse().unwrap();
+    let moving = write(Sequencer::new(next.name().clone(), both_tokens, next.holder())).await.unwrap_err();
+    assert!(moving.to_string().contains("use enter_fence"), "{moving}");
     write(next.sequencer()).await.unwrap();
     assert_eq!(table.server.psql(&format!("select value from {accounts}")), "11");
 

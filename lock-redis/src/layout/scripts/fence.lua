@@ -1,7 +1,8 @@
 -- Runs a command on a key unless a later holder was there.
 --
 -- KEYS: the key, and the fence's, which remembers the highest token; in a cluster both are in one slot.
--- ARGV: the sequencer or the token as text, the command, and what follows the key in it.
+-- ARGV: the sequencer or the token as text, the command, and what follows the key in it. Put LOCK and the lock's name
+-- before them to refuse the sequencer of any other lock.
 --
 -- The fence has the token in the same form. Where others share the name, that of the highest holder who
 -- was alone stands before it. A fence that has met a second realm has the form
@@ -10,6 +11,11 @@
 local HEADER = 'v2:x.0.upgrade=needed'
 -- Leading zeros are dropped, since numbers are compared by their length first.
 local TOKEN = '^([xs])%.0*(%d+)%.([^%s+]+)$'
+
+-- Numbers are compared as text, because Lua's are exact only up to 2^53. Clients load this file alone, so it shares no code.
+local function is_less(a, b)
+  return #a < #b or #a == #b and a < b
+end
 
 local function max(a, b)
   return is_less(a, b) and b or a
@@ -103,6 +109,22 @@ local function format_fence(fence)
     end
   end
   return table.concat(words, ' ')
+end
+
+local function percent_decode(text)
+  return (string.gsub(text, '%%(%x%x)', function(hex) return string.char(tonumber(hex, 16)) end))
+end
+
+if ARGV[1] == 'LOCK' then
+  table.remove(ARGV, 1)
+  local name = table.remove(ARGV, 1)
+  local encoded_name = string.match(ARGV[1] or '', '^ls1%..+%.([^.]+)%.[^.]+$')
+  if encoded_name and percent_decode(encoded_name) ~= name then
+    return redis.error_reply('BADTOKEN this sequencer is for another lock: ' .. ARGV[1])
+  end
+end
+if #ARGV < 2 then
+  return redis.error_reply('ERR pass the sequencer and a command')
 end
 
 local tokens = parse_lease(ARGV[1])

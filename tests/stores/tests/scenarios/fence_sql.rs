@@ -1,6 +1,7 @@
-//! Where the SQL fences keep their marks, and which statements end their protection.
+//! Where the database fences keep their marks, which names they accept, and which statements end their protection.
 
-use lock_testkit::{MariaDb, PostgresServer};
+use leasehold::{Holder, LockName, Sequencer};
+use lock_testkit::{MariaDb, PostgresServer, RedisServer};
 use sqlx::{Connection, MySqlConnection};
 
 const POSTGRES_SQL: &str = leasehold::postgres::FENCE_SQL;
@@ -71,4 +72,42 @@ async fn mysql_fence_survives_delete_but_not_truncate() {
         let next = server.try_sql("set innodb_lock_wait_timeout = 1; call enter_fence('report', 'x.8.r')");
         assert_eq!(next.is_err_and(|error| error.contains("1205")), is_fenced, "{statement}");
     }
+}
+
+/// `enter` gets a lock name and a sequencer.
+fn check_sequencer_names(enter: impl Fn(&str, &str) -> Result<String, String>) {
+    let sequencer = |name: &str, token: &str| {
+        Sequencer::new(LockName::new(name).unwrap(), token.parse().unwrap(), Holder::fresh()).to_string()
+    };
+    for (name, other) in [("ledger", "audit"), ("a", "A"), ("b", "b "), ("c%2Fd", "c/d"), ("ключ/4.2 %", "ключ")]
+    {
+        enter(name, &sequencer(name, "x.1.r")).unwrap();
+        assert_fails(enter(name, &sequencer(other, "x.9.r")), "for another lock");
+        assert_fails(enter(name, &sequencer(other, "x.9.r+x.9.s")), "for another lock");
+        enter(name, &sequencer(name, "x.2.r+x.1.s")).unwrap();
+    }
+}
+
+#[test]
+fn postgres_refuses_the_sequencer_of_another_lock() {
+    let server = PostgresServer::start(&[]);
+    server.psql(POSTGRES_SQL);
+    check_sequencer_names(|name, lease| server.try_psql(&format!("select enter_fence('{name}', '{lease}')")));
+}
+
+#[test]
+fn mysql_refuses_the_sequencer_of_another_lock() {
+    let server = MariaDb::start(&[]);
+    server.sql(leasehold::mysql::FENCE_SQL);
+    check_sequencer_names(|name, lease| server.try_sql(&format!("call enter_fence('{name}', '{lease}')")));
+}
+
+#[test]
+fn redis_refuses_the_sequencer_of_another_lock() {
+    let server = RedisServer::start(&[]);
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../../lock-redis/src/layout/scripts/fence.lua");
+    check_sequencer_names(|name, lease| {
+        let reply = server.cli(&["--eval", script, "data", name, ",", "LOCK", name, lease, "SET", "1"]);
+        if reply == "OK" { Ok(reply) } else { Err(reply) }
+    });
 }

@@ -35,7 +35,7 @@ async fn add_line(fence: &Fence, ledger: &Path, guard: &FencedGuard, line: &str)
 async fn pay(database: &mut PgConnection, guard: &FencedGuard) -> Result {
     let mut transaction = database.begin().await?;
     let sequencer = guard.sequencer().to_string();
-    let enter = sqlx::query("select enter_fence($1, $2)").bind(guard.name().as_str()).bind(sequencer);
+    let enter = sqlx::query("select enter_fence('invoice', $1)").bind(sequencer);
     enter.execute(&mut *transaction).await?; // fails if the token is stale
     sqlx::query("update invoice set payments = payments + 1").execute(&mut *transaction).await?;
     Ok(transaction.commit().await?)
@@ -44,7 +44,8 @@ async fn pay(database: &mut PgConnection, guard: &FencedGuard) -> Result {
 async fn set_stock(redis: &mut MultiplexedConnection, guard: &FencedGuard, stock: u32) -> Result {
     let fence = redis::Script::new(leasehold::redis::FENCE_SCRIPT);
     let keys = ["stock", "stock:fence"]; // on a cluster, use "{stock}:fence" to share the slot
-    Ok(fence.key(&keys).arg(guard.sequencer().to_string()).arg("SET").arg(stock).invoke_async(redis).await?)
+    let lease = ("LOCK", "stock", guard.sequencer().to_string()); // refuses the sequencer of another lock
+    Ok(fence.key(&keys).arg(lease).arg("SET").arg(stock).invoke_async(redis).await?)
 }
 
 async fn publish(objects: &FencedObjects, guard: &FencedGuard, rows: u32) -> Result {
@@ -107,7 +108,7 @@ async fn moved(page: &str, name: &str, kind: &str) -> Result<(FencedGuard, Strin
     let guard = TestStore::new().locks().lock(name).acquire().await?;
     let row = page.lines().find(|line| line.starts_with(&format!("| {kind} |")));
     let text = row.and_then(|row| row.rsplit('`').nth(1)).ok_or("the page has no row for this fence")?;
-    let text = text.replace("REALM", guard.token().realm().as_str());
+    let text = text.replace("REALM", guard.token().realm().as_str()).replace("PREFIX", name);
     Ok((guard, text))
 }
 
