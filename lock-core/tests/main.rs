@@ -8,6 +8,8 @@ mod application;
 #[cfg(feature = "blocking")]
 mod blocking;
 mod cost;
+#[cfg(feature = "test-util")]
+mod denied_access;
 mod engine;
 mod events;
 #[cfg(all(feature = "metrics", feature = "test-util"))]

@@ -42,8 +42,8 @@ use self::parts::Parts;
 pub use self::report::{CarryOverReport, carry_over_finding};
 use self::sides::{Side, Sides, try_both};
 use crate::contract::{
-    Attempt, BreakMode, Claim, Contention, Converter, Eviction, Fact, Finding, Listing, LockStore, Publisher,
-    ReleaseOutcome, RenewalBatch, RunStore, TokenRaiser,
+    Attempt, BreakMode, Claim, Contention, Converter, Eviction, Fact, Finding, HandOver, Listing, LockStore, Publisher,
+    ReleaseOutcome, RenewalBatch, RunStore, StoreCall, TokenRaiser,
 };
 use crate::locks::settings::DEFAULT_CALL_TIMEOUT;
 use crate::sync::locked;
@@ -115,6 +115,7 @@ impl Moving {
     }
 }
 
+#[deny(clippy::missing_trait_methods)]
 #[async_trait]
 impl LockStore for Moving {
     fn guarantees(&self) -> Guarantees {
@@ -226,6 +227,22 @@ impl LockStore for Moving {
 
     async fn close(&self) {
         join(self.stores.old.close(), self.stores.new.close()).await;
+    }
+
+    fn raises(&self) -> Option<&dyn TokenRaiser> {
+        self.token_raiser()
+    }
+
+    fn hand_over(&self) -> Option<&dyn HandOver> {
+        None
+    }
+
+    fn request_owned(self: Arc<Self>, claim: Claim) -> StoreCall<Attempt> {
+        Box::pin(async move { self.request(&claim).await })
+    }
+
+    fn release_owned(self: Arc<Self>, claim: Claim, linger: Duration) -> StoreCall<ReleaseOutcome> {
+        Box::pin(async move { self.release(&claim, linger).await })
     }
 }
 

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use super::random::Random;
 
-/// A kind of store call into which faults can be injected. Operator calls other than diagnosis are never
-/// affected.
+/// A kind of store call into which faults can be injected. Operator calls other than diagnosis and inspection
+/// are never affected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Call {
@@ -31,6 +31,8 @@ pub enum Call {
     ReadRuns,
     /// [`RunStore::replace_runs`](crate::RunStore::replace_runs).
     ReplaceRuns,
+    /// [`LockStore::inspect`](crate::LockStore::inspect), which observers use. A random schedule never affects it.
+    Inspect,
 }
 
 /// A fault injected into one call.
@@ -57,6 +59,8 @@ pub enum Disturbance {
     ApplyLate(Duration),
     /// It is applied and answered, and applied a second time after this delay.
     ApplyTwice(Duration),
+    /// The store refuses it with [`Denied`](crate::ErrorKind::Denied). A random schedule never draws this.
+    Deny,
 }
 
 /// The fault rate and the longest delay of a random schedule.
@@ -133,6 +137,10 @@ impl Plan {
         }
         if let Some(disturbance) = self.always.get(&call) {
             return *disturbance;
+        }
+        // A draw would change the schedules of existing seeds.
+        if call == Call::Inspect {
+            return Disturbance::Pass;
         }
         self.random.as_mut().map_or(Disturbance::Pass, |(random, mix)| mix.draw(random))
     }

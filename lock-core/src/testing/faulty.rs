@@ -13,7 +13,7 @@ use super::late_calls::{LateCalls, sleep};
 use crate::contract::claim::WeakClaim;
 use crate::contract::{
     Attempt, BreakMode, Claim, Contention, Converter, Eviction, Fact, Finding, HandOver, Lease, Listing, LockStore,
-    Publisher, RaiseOutcome, RecordStore, ReleaseOutcome, RenewalBatch, RunStore, StoredRecord, StoredRuns,
+    Publisher, RaiseOutcome, RecordStore, ReleaseOutcome, RenewalBatch, RunStore, StoreCall, StoredRecord, StoredRuns,
     TokenRaiser,
 };
 use crate::sync::locked;
@@ -122,6 +122,7 @@ impl Faulty {
             Disturbance::DelayBoth(time) => delayed(Some(time), call(), Some(time)).await,
             Disturbance::DelayReply(time) => delayed(None, call(), Some(time)).await,
             Disturbance::Fail => Err(not_applied()),
+            Disturbance::Deny => Err(denied()),
             Disturbance::FailApplied => {
                 let _ = call().await;
                 Err(lost_reply())
@@ -164,6 +165,7 @@ impl Faulty {
     }
 }
 
+#[deny(clippy::missing_trait_methods)]
 #[async_trait]
 impl LockStore for Faulty {
     fn guarantees(&self) -> Guarantees {
@@ -225,6 +227,7 @@ impl LockStore for Faulty {
                 }
             },
             Disturbance::Fail => Err(not_applied()),
+            Disturbance::Deny => Err(denied()),
             Disturbance::FailApplied => {
                 self.renew_copy(batch).await;
                 Err(lost_reply())
@@ -274,7 +277,11 @@ impl LockStore for Faulty {
     }
 
     async fn inspect(&self, name: &LockName, space: Space) -> Result<Vec<HeldBy>> {
-        self.store.inspect(name, space).await
+        self.disturb(Call::Inspect, || {
+            let (store, name) = (self.store.clone(), name.clone());
+            async move { store.inspect(&name, space).await }
+        })
+        .await
     }
 
     async fn waiters(&self, name: &LockName, space: Space) -> Result<Vec<HeldBy>> {
@@ -307,6 +314,22 @@ impl LockStore for Faulty {
 
     async fn close(&self) {
         self.store.close().await;
+    }
+
+    fn raises(&self) -> Option<&dyn TokenRaiser> {
+        self.token_raiser()
+    }
+
+    fn as_any(&self) -> Option<&dyn std::any::Any> {
+        self.store.as_any()
+    }
+
+    fn request_owned(self: Arc<Self>, claim: Claim) -> StoreCall<Attempt> {
+        Box::pin(async move { self.request(&claim).await })
+    }
+
+    fn release_owned(self: Arc<Self>, claim: Claim, linger: Duration) -> StoreCall<ReleaseOutcome> {
+        Box::pin(async move { self.release(&claim, linger).await })
     }
 }
 
@@ -439,6 +462,10 @@ async fn delayed<T>(before: Option<Duration>, call: impl Future<Output = T>, aft
         sleep(time).await;
     }
     reply
+}
+
+fn denied() -> Error {
+    Error::refused(ErrorKind::Denied, "injected fault: access was denied")
 }
 
 fn not_applied() -> Error {

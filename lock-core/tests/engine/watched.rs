@@ -127,6 +127,7 @@ impl Drop for InFlight<'_> {
     }
 }
 
+#[deny(clippy::missing_trait_methods)]
 #[async_trait]
 impl LockStore for Watching {
     fn guarantees(&self) -> Guarantees {
@@ -220,5 +221,49 @@ impl LockStore for Watching {
 
     async fn new_realm(&self) -> Result<Realm> {
         self.memory.new_realm().await
+    }
+
+    fn facts(&self) -> Vec<Fact> {
+        self.memory.facts()
+    }
+
+    fn raises(&self) -> Option<&dyn TokenRaiser> {
+        self.token_raiser()
+    }
+
+    fn hand_over(&self) -> Option<&dyn HandOver> {
+        None
+    }
+
+    fn has_permits(&self) -> bool {
+        self.memory.has_permits()
+    }
+
+    async fn list_all(&self, timeout: Duration) -> Result<Listing> {
+        self.memory.list_all(timeout).await
+    }
+
+    fn bounds_scans(&self) -> bool {
+        self.memory.bounds_scans()
+    }
+
+    fn migrates_on_write(&self) -> bool {
+        self.memory.migrates_on_write()
+    }
+
+    fn as_any(&self) -> Option<&dyn std::any::Any> {
+        self.memory.as_any()
+    }
+
+    async fn close(&self) {
+        self.memory.close().await;
+    }
+
+    fn request_owned(self: Arc<Self>, claim: Claim) -> StoreCall<Attempt> {
+        Box::pin(async move { self.request(&claim).await })
+    }
+
+    fn release_owned(self: Arc<Self>, claim: Claim, linger: Duration) -> StoreCall<ReleaseOutcome> {
+        Box::pin(async move { self.release(&claim, linger).await })
     }
 }

@@ -1,5 +1,6 @@
 //! A memory store with different guarantees, or without a quorum record.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use lock_core::*;
@@ -35,6 +36,7 @@ impl TokenRaiser for WithGuarantees {
     }
 }
 
+#[deny(clippy::missing_trait_methods)]
 #[async_trait]
 impl LockStore for WithGuarantees {
     fn guarantees(&self) -> Guarantees {
@@ -98,5 +100,53 @@ impl LockStore for WithGuarantees {
 
     async fn new_realm(&self) -> Result<Realm> {
         self.memory.new_realm().await
+    }
+
+    fn facts(&self) -> Vec<Fact> {
+        self.memory.facts()
+    }
+
+    fn raises(&self) -> Option<&dyn TokenRaiser> {
+        self.token_raiser()
+    }
+
+    fn run_store(&self) -> Option<&dyn RunStore> {
+        self.memory.run_store()
+    }
+
+    fn hand_over(&self) -> Option<&dyn HandOver> {
+        self.memory.hand_over()
+    }
+
+    fn has_permits(&self) -> bool {
+        self.memory.has_permits()
+    }
+
+    async fn list_all(&self, timeout: Duration) -> Result<Listing> {
+        self.memory.list_all(timeout).await
+    }
+
+    fn bounds_scans(&self) -> bool {
+        self.memory.bounds_scans()
+    }
+
+    fn migrates_on_write(&self) -> bool {
+        self.memory.migrates_on_write()
+    }
+
+    fn as_any(&self) -> Option<&dyn std::any::Any> {
+        self.memory.as_any()
+    }
+
+    async fn close(&self) {
+        self.memory.close().await;
+    }
+
+    fn request_owned(self: Arc<Self>, claim: Claim) -> StoreCall<Attempt> {
+        Box::pin(async move { self.request(&claim).await })
+    }
+
+    fn release_owned(self: Arc<Self>, claim: Claim, linger: Duration) -> StoreCall<ReleaseOutcome> {
+        Box::pin(async move { self.release(&claim, linger).await })
     }
 }
