@@ -443,3 +443,28 @@ async fn mistakes_in_nested_stores_are_explained_without_secrets() {
         assert!(refusal.contains(expected) && !refusal.contains("S3cret"), "{refusal}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn gate_opens_for_holders_with_any_ttl_and_phase() {
+    for ttl in [TTL / 10, TTL * 3, TTL * 20] {
+        for Fleet { both, .. } in Fleet::all() {
+            let _first = both.lock("first").ttl(ttl).acquire().await.unwrap();
+            sleep(ttl / 6).await;
+            let _second = both.lock("second").ttl(ttl).acquire().await.unwrap();
+            for options in [CarryOver::new(), CarryOver::new().back()].iter().cycle().take(6) {
+                sleep(ttl / 13).await;
+                let report = both.carry_over(options.clone()).await.unwrap();
+                assert!(report.is_complete(), "{ttl:?}: {report:?}");
+            }
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn move_with_injected_faults_can_be_carried_over() {
+    let registry = Registry::new().with(MemoryDriver);
+    let old = registry.connect("memory:faulty-old").await.unwrap();
+    assert!(runs(&old, "monday").await);
+    let (both, _faults) = registry.connect("memory:faulty-new").move_from("memory:faulty-old").faulty().await.unwrap();
+    assert_eq!(both.carry_over(CarryOver::new()).await.unwrap().copied, 1);
+}

@@ -149,7 +149,11 @@ impl Diagnosis {
 
 /// Copies in both directions, because `doctor` is not told which store will be dropped.
 async fn carry_over(locks: &Locks, is_read_only: bool) -> leasehold::Result<[CarryOverReport; 2]> {
-    let options = if is_read_only { CarryOver::new().read_only() } else { CarryOver::new() };
+    let mut options = CarryOver::new().brief();
+    // A write would migrate a store of an earlier format, which shuts out that release's processes.
+    if is_read_only || locks.migrates_on_write() {
+        options = options.read_only();
+    }
     let forward = locks.carry_over(options.clone()).await?;
     let back = locks.carry_over(options.back()).await?;
     Ok([forward, back])

@@ -7,11 +7,12 @@ use std::time::Duration;
 use super::carry_over::Pass;
 use super::pairs;
 use super::report::{Outcome, Unverified};
+use super::sides::Side;
 use crate::contract::listing::listing_step;
 use crate::contract::{Attempt, Claim};
 use crate::locks::settings::DEFAULT_TTL;
 use crate::observe::ClassMeter;
-use crate::types::{Expiry, FencingToken, HeldBy, Holder, HolderInfo, LockName, Result, Space};
+use crate::types::{Expiry, FencingToken, HeldBy, Holder, HolderInfo, LockName, Moment, Result, Space};
 
 /// How much the remaining times of one lease or hold may differ, because stores round them to seconds.
 const ROUNDING: Duration = Duration::from_secs(2);
@@ -19,8 +20,9 @@ const ROUNDING: Duration = Duration::from_secs(2);
 const COPIED_HOLD: &str = "minimum hold, carried over";
 /// Not every store keeps that description, so the last moments of a hold are not copied either.
 const MIN_COPIED_HOLD: Duration = Duration::from_secs(1);
-/// How often leases are inspected for a renewal, at intervals of a second. The default TTL is renewed every ten.
-const RENEWAL_CHECKS: usize = 11;
+/// The shortest wait for a renewal. The default TTL is renewed every ten seconds.
+const MIN_RENEWAL_WAIT: Duration = Duration::from_secs(11);
+const RENEWAL_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// An entry of the store that is dropped, which the other store does not cover.
 struct Gap {
@@ -97,13 +99,32 @@ impl Pass<'_> {
             if !entry.vacant && !may_be_extended {
                 continue;
             }
+            let holder = entry.holder;
+            let unverified = |watched, left, why| Unverified {
+                name: name.clone(),
+                space,
+                holder,
+                watched,
+                why,
+                end: now.after(left),
+            };
             match (entry.remaining, other.remaining) {
                 (Some(needed), Some(covered)) if covered.saturating_add(tolerance) < needed => {
-                    comparison.gaps.push(Gap { entry, covered_for: Some(covered) });
+                    let gap = Gap { entry, covered_for: Some(covered) };
+                    if gap.entry.vacant {
+                        comparison.gaps.push(gap);
+                    } else {
+                        // A healthy lease looks like this too, if a store shortens its TTL or shares its session.
+                        comparison.unverified.push(unverified(self.to, covered, self.describe(&gap)));
+                    }
                 }
                 (Some(needed), None) if !entry.vacant => {
-                    let end = now.after(needed);
-                    comparison.unverified.push(Unverified { name: name.clone(), space, holder: entry.holder, end });
+                    let why = format!(
+                        "a lease has {} left, which the {} cannot confirm; wait for its renewal or end",
+                        in_seconds(needed),
+                        self.to.subject()
+                    );
+                    comparison.unverified.push(unverified(self.from, needed, why));
                 }
                 _ => {}
             }
@@ -145,39 +166,49 @@ impl Pass<'_> {
         }
     }
 
-    /// Returns the leases that neither end nor are renewed soon. A holder that renews its lease does so in both stores.
-    pub(super) async fn await_renewals(&self, mut leases: Vec<Unverified>) -> Result<Vec<(LockName, String)>> {
+    /// Returns the leases that neither end nor are renewed in time. A holder that renews its lease does so in both stores.
+    pub(super) async fn await_renewals(&self, mut leases: Vec<Unverified>, is_brief: bool) -> Result<Vec<Unverified>> {
         let clock = &self.moving.clock;
-        for _ in 0..RENEWAL_CHECKS {
-            if leases.is_empty() {
+        let began = clock.now();
+        while let Some(longest) = leases.iter().map(|lease| self.renewal_wait(lease, began)).max() {
+            let limit = if is_brief { MIN_RENEWAL_WAIT } else { longest };
+            let time_left = clock.until(began.after(limit));
+            if time_left.is_zero() {
                 break;
             }
-            clock.sleep_until(clock.now().after(Duration::from_secs(1))).await;
+            self.report_wait(leases.len(), time_left);
+            clock.sleep_until(clock.now().after(RENEWAL_CHECK_INTERVAL)).await;
             for lease in std::mem::take(&mut leases) {
                 if !self.is_renewed_or_ended(&lease).await? {
                     leases.push(lease);
                 }
             }
         }
-        let target = self.to.subject();
-        let mut pending = Vec::new();
-        for lease in leases {
-            let left = in_seconds(clock.until(lease.end));
-            let why =
-                format!("a lease has {left} left, which the {target} cannot confirm; wait for its renewal or end");
-            pending.push((lease.name, why));
-        }
-        Ok(pending)
+        Ok(leases)
+    }
+
+    /// How long after `now` a healthy holder has renewed this lease. It does so when a third of the TTL has passed,
+    /// which is within half of the remaining time.
+    fn renewal_wait(&self, lease: &Unverified, now: Moment) -> Duration {
+        let longest_ttl = self.moving.guarantees.limits.longest_ttl.unwrap_or(Duration::MAX);
+        let remaining = lease.end.since(now).min(longest_ttl);
+        (remaining / 2 + ROUNDING).max(MIN_RENEWAL_WAIT)
     }
 
     async fn is_renewed_or_ended(&self, lease: &Unverified) -> Result<bool> {
         // Read before the call, so that a slow answer does not look like a renewal.
         let sent = self.moving.clock.now();
-        let inspect = self.moving.stores[self.from].inspect(&lease.name, lease.space);
+        match self.entry_of(lease, lease.watched).await? {
+            Some(entry) => Ok(entry.remaining.is_some_and(|left| sent.after(left) > lease.end.after(ROUNDING))),
+            // It has ended only if the store that is dropped agrees.
+            None => Ok(lease.watched == self.from || self.entry_of(lease, self.from).await?.is_none()),
+        }
+    }
+
+    async fn entry_of(&self, lease: &Unverified, side: Side) -> Result<Option<HeldBy>> {
+        let inspect = self.moving.stores[side].inspect(&lease.name, lease.space);
         let holders = listing_step(self.moving.call_timeout, inspect).await?;
-        let Some(entry) = holders.iter().find(|by| by.holder == lease.holder && !by.vacant) else { return Ok(true) };
-        let Some(remaining) = entry.remaining else { return Ok(false) };
-        Ok(sent.after(remaining) > lease.end.after(ROUNDING))
+        Ok(holders.into_iter().find(|by| by.holder == lease.holder && !by.vacant))
     }
 }
 

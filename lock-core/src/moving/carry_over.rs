@@ -13,6 +13,7 @@ use super::Moving;
 use super::report::{CarryOverReport, Outcome};
 use super::sides::Side;
 use super::weaker;
+use crate::contract::listing::listing_step;
 use crate::locks::{Guard, Lock, Locks};
 use crate::runtime;
 use crate::types::{Effect, Error, ErrorKind, HeldBy, LockName, Offer, Result, Space};
@@ -32,6 +33,8 @@ pub struct CarryOver {
     is_back: bool,
     is_read_only: bool,
     on_progress: Option<Arc<dyn Fn(usize, usize) + Send + Sync>>,
+    on_wait: Option<Arc<dyn Fn(usize, Duration) + Send + Sync>>,
+    is_brief: bool,
 }
 
 impl CarryOver {
@@ -67,6 +70,22 @@ impl CarryOver {
         self.on_progress = Some(Arc::new(report));
         self
     }
+
+    /// Calls `report` every second while leases must be seen to be renewed, with their number and the longest time that
+    /// this can still take.
+    #[must_use]
+    pub fn on_wait(mut self, report: impl Fn(usize, Duration) + Send + Sync + 'static) -> CarryOver {
+        self.on_wait = Some(Arc::new(report));
+        self
+    }
+
+    /// Waits for renewals only as long as the default TTL needs, for `leasehold doctor`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn brief(mut self) -> CarryOver {
+        self.is_brief = true;
+        self
+    }
 }
 
 impl fmt::Debug for CarryOver {
@@ -86,7 +105,8 @@ impl<G: Guard> Locks<G> {
     ///
     /// Call it when no process uses only the old store any more, and repeat it until the report
     /// [is complete](CarryOverReport::is_complete). Processes may then drop the old store. If the new store does not
-    /// report how long a lease lasts, this waits up to 11 seconds to see that the lease is being renewed.
+    /// show that a lease lasts as long as in the old one, this waits to see it renewed: for half of its remaining time,
+    /// or 11 seconds if that is longer.
     ///
     /// ```
     /// # use lock_core as leasehold;
@@ -167,15 +187,22 @@ impl<'m> Pass<'m> {
         let target = &self.moving.stores[self.to];
         let mut listing = source.list_all(self.moving.call_timeout).await?;
         let is_covered = |name: &LockName| name.as_str().starts_with(&self.options.prefix);
-        listing.locks.retain(|(name, _)| is_covered(name) && name.as_str() != PERMITS_LOCK);
-        listing.permits.retain(|(name, _)| is_covered(name));
         let mut records = listing.records?;
+        listing.locks.retain(|(name, _)| name.as_str() != PERMITS_LOCK);
+        let listed_count = records.len() + listing.locks.len() + listing.permits.len();
+        listing.locks.retain(|(name, _)| is_covered(name));
+        listing.permits.retain(|(name, _)| is_covered(name));
         records.retain(is_covered);
         let has_permit_holds = listing.permits.iter().any(|(_, holders)| holders.iter().any(|by| by.vacant));
 
         let name_count = records.len() + listing.locks.len() + listing.permits.len();
         let shortfalls = weaker::losses(&source.guarantees(), &target.guarantees());
         let mut report = CarryOverReport::new(name_count, shortfalls);
+        report.skipped = listed_count - name_count;
+        if matches!(mode, Mode::Full { .. }) {
+            report.waiters = self.waiters(&listing.locks, Space::Locks).await;
+            report.waiters.extend(self.waiters(&listing.permits, Space::Permits).await);
+        }
         self.visit_all(Subject::Records, records, &mut report).await?;
 
         let offers = self.moving.guarantees.offers;
@@ -194,12 +221,40 @@ impl<'m> Pass<'m> {
             guard.release().await?;
         }
 
-        let unverified = std::mem::take(&mut report.unverified);
+        let mut unverified = std::mem::take(&mut report.unverified);
         if matches!(mode, Mode::Full { .. }) {
-            let not_renewed = self.await_renewals(unverified).await?;
-            report.pending.extend(not_renewed);
+            // A long wait cannot complete a report that has other objections.
+            let is_brief = self.options.is_brief || !report.is_complete();
+            unverified = self.await_renewals(unverified, is_brief).await?;
+        } else {
+            // Without waiting, report only the leases that are known to end earlier.
+            unverified.retain(|lease| lease.watched == self.to);
         }
+        report.pending.extend(unverified.into_iter().map(|lease| (lease.name, lease.why)));
         Ok(report)
+    }
+
+    pub(super) fn report_wait(&self, lease_count: usize, time_left: Duration) {
+        if let Some(on_wait) = &self.options.on_wait {
+            on_wait(lease_count, time_left);
+        }
+    }
+
+    /// Lists the waiters for these names in the store that is dropped.
+    async fn waiters(&self, held: &[(LockName, Vec<HeldBy>)], space: Space) -> Vec<(LockName, HeldBy)> {
+        let source = &self.moving.stores[self.from];
+        let mut waiters = Vec::new();
+        for held in held.chunks(MAX_CONCURRENT_NAMES) {
+            let reads: Vec<_> = held
+                .iter()
+                .map(|(name, _)| listing_step(self.moving.call_timeout, source.waiters(name, space)))
+                .collect();
+            for ((name, _), queue) in held.iter().zip(join_all(reads).await) {
+                // This user may not be allowed to read the queue.
+                waiters.extend(queue.unwrap_or_default().into_iter().map(|waiter| (name.clone(), waiter)));
+            }
+        }
+        waiters
     }
 
     async fn visit_all(&self, subject: Subject, names: Vec<LockName>, report: &mut CarryOverReport) -> Result<()> {

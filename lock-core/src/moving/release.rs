@@ -94,7 +94,7 @@ impl Moving {
             return Ok(());
         }
         // Without a token, a duplicate of this release would end any later lease of the holder. A caller-supplied
-        // holder would have to wait one TTL between two requests, so it relies on the answer, as on a single store.
+        // holder cannot be retired, and its release ends no lease until it has been granted one.
         if part.claim.token().is_none() && !claim.reuses_holder() {
             claim.retire();
         }

@@ -1,7 +1,8 @@
 //! [`CarryOverReport`]: what a carry-over has copied, and what keeps a store from being dropped.
 
+use super::sides::Side;
 use crate::contract::Finding;
-use crate::types::{Holder, LockName, Moment, Result, Shortfall, Space};
+use crate::types::{HeldBy, Holder, LockName, Moment, Result, Shortfall, Space};
 
 /// The result of [`Locks::carry_over`](crate::Locks::carry_over).
 #[derive(Clone, Debug)]
@@ -18,6 +19,11 @@ pub struct CarryOverReport {
     /// What the store that stays lacks, compared with the one that is dropped. Only the application knows whether it
     /// needs these, so they do not make the report incomplete.
     pub shortfalls: Vec<Shortfall>,
+    /// The number of names outside the prefix, which were not compared.
+    pub skipped: usize,
+    /// The queued waiters of the compared names, in the store that is dropped. A waiter does not show whether it uses
+    /// both stores, so these do not make the report incomplete.
+    pub waiters: Vec<(LockName, HeldBy)>,
     /// The number of names that are done.
     pub(super) visited: usize,
     /// The leases that must be seen to be renewed before the report is final.
@@ -37,18 +43,22 @@ pub(super) enum Outcome {
     Unverified(Vec<Unverified>),
 }
 
-/// A lease in both stores, of which the one that stays does not report the remaining time.
+/// A lease in both stores, which may end earlier in the one that stays. That is safe if its holder renews it.
 #[derive(Clone, Debug)]
 pub(super) struct Unverified {
     pub(super) name: LockName,
     pub(super) space: Space,
     pub(super) holder: Option<Holder>,
-    /// The latest time at which it ends in the other store, unless it is renewed.
+    /// The store in which to look for a renewal: the one that stays, if it reports remaining times.
+    pub(super) watched: Side,
+    /// The reason to report if it is not renewed.
+    pub(super) why: String,
+    /// The latest time at which it ends in the watched store, unless it is renewed.
     pub(super) end: Moment,
 }
 
 impl CarryOverReport {
-    /// True if the store can be dropped without losing a record, a mark, a minimum hold or a lease.
+    /// True if the store can be dropped without losing a record, a mark, a minimum hold or a lease of the compared names.
     pub fn is_complete(&self) -> bool {
         self.pending.is_empty() && self.lost.is_empty()
     }
@@ -60,6 +70,8 @@ impl CarryOverReport {
             pending: Vec::new(),
             lost: Vec::new(),
             shortfalls,
+            skipped: 0,
+            waiters: Vec::new(),
             visited: 0,
             unverified: Vec::new(),
         }

@@ -50,6 +50,36 @@ impl Answer {
 
 impl Moving {
     pub(super) async fn request_both(&self, claim: &Claim) -> Result<Attempt> {
+        let attempt = self.request_in_order(claim).await?;
+        if cfg!(debug_assertions) {
+            self.assert_state(claim, &attempt);
+        }
+        Ok(attempt)
+    }
+
+    /// Asserts the table in this module's documentation.
+    fn assert_state(&self, claim: &Claim, attempt: &Attempt) {
+        let parts = self.parts(claim);
+        let in_old = parts.lock(Side::Old).may_be_known;
+        let in_new = parts.lock(Side::New).may_be_known;
+        if matches!(attempt, Attempt::Granted(_)) {
+            assert!(in_old && in_new, "BUG: a granted claim must have a lease in both stores");
+            return;
+        }
+        // A retired claim keeps its parts in doubt, for the engine's withdrawal.
+        if claim.is_retired() {
+            return;
+        }
+        let refused_by = locked(&parts.refusal).as_ref().map(|refusal| refusal.side);
+        let queues = claim.queues() && self.has_queue();
+        match refused_by {
+            Some(Side::Old) => assert!(!in_new, "BUG: a claim that the old store refuses must leave the new one"),
+            Some(Side::New) => assert!(queues || !in_old, "BUG: only a queued claim may keep its old lease"),
+            None => assert!(!in_old && !in_new, "BUG: a claim that polls must leave both stores"),
+        }
+    }
+
+    async fn request_in_order(&self, claim: &Claim) -> Result<Attempt> {
         // Each repetition also extends the old lease of a claim that waits in the new store.
         let mut old = match self.request_part(claim, Side::Old).await? {
             Answer::Granted(grant) => grant,

@@ -1,5 +1,6 @@
 //! Options that a store cannot honour are refused, with the cause.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use lock_core::*;
@@ -8,7 +9,7 @@ use crate::shares::SECOND;
 
 const LONGEST_TTL: Duration = Duration::from_secs(40);
 
-/// A store that shortens TTLs, as a ZooKeeper server does.
+/// A store that shortens TTLs and reports no remaining time, as a ZooKeeper server does.
 #[derive(Debug)]
 struct Limited {
     store: MemoryStore,
@@ -20,6 +21,7 @@ fn limited(limits: LeaseLimits, facts: impl Into<Vec<Fact>>) -> Locks {
     Locks::new(Limited { store: MemoryStore::new(), limits, facts: facts.into() })
 }
 
+#[deny(clippy::missing_trait_methods)]
 #[async_trait]
 impl LockStore for Limited {
     fn guarantees(&self) -> Guarantees {
@@ -59,7 +61,11 @@ impl LockStore for Limited {
     }
 
     async fn inspect(&self, name: &LockName, space: Space) -> Result<Vec<HeldBy>> {
-        self.store.inspect(name, space).await
+        let mut holders = self.store.inspect(name, space).await?;
+        for holder in &mut holders {
+            holder.remaining = None;
+        }
+        Ok(holders)
     }
 
     async fn list(&self, space: Space, after: Option<&LockName>, limit: usize) -> Result<Vec<(LockName, Vec<HeldBy>)>> {
@@ -72,6 +78,66 @@ impl LockStore for Limited {
 
     async fn new_realm(&self) -> Result<Realm> {
         self.store.new_realm().await
+    }
+
+    fn raises(&self) -> Option<&dyn TokenRaiser> {
+        self.token_raiser()
+    }
+
+    fn converter(&self) -> Option<&dyn Converter> {
+        self.store.converter()
+    }
+
+    fn publisher(&self) -> Option<&dyn Publisher> {
+        self.store.publisher()
+    }
+
+    fn run_store(&self) -> Option<&dyn RunStore> {
+        self.store.run_store()
+    }
+
+    fn hand_over(&self) -> Option<&dyn HandOver> {
+        self.store.hand_over()
+    }
+
+    fn has_permits(&self) -> bool {
+        self.store.has_permits()
+    }
+
+    async fn waiters(&self, name: &LockName, space: Space) -> Result<Vec<HeldBy>> {
+        self.store.waiters(name, space).await
+    }
+
+    async fn list_all(&self, timeout: Duration) -> Result<Listing> {
+        self.store.list_all(timeout).await
+    }
+
+    fn bounds_scans(&self) -> bool {
+        self.store.bounds_scans()
+    }
+
+    async fn diagnose(&self) -> Result<Vec<Finding>> {
+        self.store.diagnose().await
+    }
+
+    fn migrates_on_write(&self) -> bool {
+        self.store.migrates_on_write()
+    }
+
+    fn as_any(&self) -> Option<&dyn std::any::Any> {
+        self.store.as_any()
+    }
+
+    async fn close(&self) {
+        self.store.close().await;
+    }
+
+    fn request_owned(self: Arc<Self>, claim: Claim) -> StoreCall<Attempt> {
+        Box::pin(async move { self.request(&claim).await })
+    }
+
+    fn release_owned(self: Arc<Self>, claim: Claim, linger: Duration) -> StoreCall<ReleaseOutcome> {
+        Box::pin(async move { self.release(&claim, linger).await })
     }
 }
 
@@ -149,4 +215,18 @@ fn each_lease_requirement_refuses_only_unsuitable_stores() {
     assert_eq!(Guarantees::NONE.shortfalls(&least("exact-hold = true")), [Shortfall::Offers(Offer::Linger.into())]);
     // A store's own limits are not requirements.
     assert_eq!(store.shortfalls(&Guarantees::NONE.limits(LeaseLimits::NONE.longest_ttl(99 * SECOND))), []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn move_waits_for_renewals_that_the_new_store_cannot_show() {
+    let new = Limited { store: MemoryStore::new(), limits: LeaseLimits::NONE, facts: Vec::new() };
+    let both = Locks::builder_of(internal::moving_store(Arc::new(MemoryStore::new()), Arc::new(new))).build();
+    let _renewed = both.lock("renewed").ttl(LONGEST_TTL).acquire().await.unwrap();
+    let (sender, waits) = std::sync::mpsc::channel();
+    let options = CarryOver::new().on_wait(move |count, _| sender.send(count).unwrap());
+    assert!(both.carry_over(options).await.unwrap().is_complete());
+    assert!(waits.try_iter().count() > 11, "the first renewal is due after 13 seconds");
+
+    let _fixed = both.lock("fixed").ttl(LONGEST_TTL).fixed().acquire().await.unwrap();
+    assert_eq!(both.carry_over(CarryOver::new()).await.unwrap().pending.len(), 1);
 }
