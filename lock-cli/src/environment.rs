@@ -22,10 +22,13 @@ pub(crate) const SEQUENCER: &str = "LEASEHOLD_SEQUENCER";
 /// The store's URL, without secrets. It does not select the store: a nested command uses it only to warn when it falls
 /// back to a different one.
 pub(crate) const OUTER_STORE: &str = "LEASEHOLD_OUTER_STORE";
-/// The move of an enclosing run with `--move-from`: its new store without secrets, and the option's value. A nested
+/// The move of an enclosing run: its new store without secrets, and the URL of its old store. A nested
 /// command on that store takes part in the move.
 pub(crate) const OUTER_MOVE_TO: &str = "LEASEHOLD_OUTER_MOVE_TO";
 pub(crate) const OUTER_MOVE_FROM: &str = "LEASEHOLD_OUTER_MOVE_FROM";
+/// The same for a move that a profile names: a JSON array of the new store, the file and the profile. The old store's
+/// URL would put the file's passwords into the environment.
+pub(crate) const OUTER_MOVE_PROFILE: &str = "LEASEHOLD_OUTER_MOVE_PROFILE";
 /// The period of a scheduled job, its planned time and the number of its attempt. Nested commands inherit them.
 const PERIOD: &str = "LEASEHOLD_PERIOD";
 const SCHEDULED_TIME: &str = "LEASEHOLD_SCHEDULED_TIME";

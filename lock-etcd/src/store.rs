@@ -107,7 +107,9 @@ impl EtcdStore {
     async fn open(client: Client, config: &EtcdConfig, clock: &Clock) -> Result<EtcdStore> {
         let keys = Keys::new(&config.prefix);
         // A connection that is being opened outlives an attempt, so a slow one needs no longer timeout.
-        let attempt = |_| join(realm::load_or_create(&client, &keys), client.count_voters()).map(first_replies);
+        let attempt = |_| {
+            join(realm::load_or_create(&client, &keys, config.must_exist), client.count_voters()).map(first_replies)
+        };
         let replies = Box::pin(client.first.connect(config.connect_timeout, attempt)).await;
         let FirstReplies { mark, voters } = replies.map_err(opening_error)?;
         let cx = Arc::new(Context::new(client, keys, mark, clock));

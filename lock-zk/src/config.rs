@@ -37,6 +37,8 @@ pub struct ZkConfig {
     /// Supplies the password of `login` for each new session.
     pub(crate) credentials: Option<CredentialsProvider>,
     pub(crate) is_connect_timeout_in_url: bool,
+    /// True if connecting must not create the realm.
+    pub(crate) must_exist: bool,
 }
 
 /// The credentials of a client.
@@ -68,6 +70,7 @@ impl ZkConfig {
             tls: None,
             response_timeout: None,
             connect_timeout: DEFAULT_CONNECT_TIMEOUT,
+            must_exist: false,
             tick: None,
             durable: None,
             credentials: None,
@@ -107,6 +110,7 @@ impl ZkConfig {
         }
         let servers = url.endpoints(DEFAULT_PORT).into_iter().map(|(host, port)| host_and_port(&host, port));
         let mut config = ZkConfig::new(servers, Layout::new(url.path())?.base());
+        config.must_exist = url.must_exist();
         config.login = Login::from_url(url)?;
         config.credentials = url.credentials().cloned();
         config.tls = is_tls.then(|| Tls::from_url(url)).transpose()?;

@@ -99,11 +99,11 @@ impl<'a> HeldCommand<'a> {
 
     /// The command, with the variables that describe the store to nested commands.
     fn job(&self) -> Job {
-        let job = Job::new(self.command).env(environment::OUTER_STORE, &self.store);
-        match store::move_option() {
-            Some(old) => job.env(environment::OUTER_MOVE_TO, &self.store).env(environment::OUTER_MOVE_FROM, old),
-            None => job,
+        let mut job = Job::new(self.command).env(environment::OUTER_STORE, &self.store);
+        for (name, value) in store::move_variables(&self.store) {
+            job = job.env(name, &value);
         }
+        job
     }
 
     /// Returns true if the next holder must be told that this command did not finish its work.

@@ -60,7 +60,7 @@ impl Lifecycle {
         let mut store = store.clone();
         store.wait = None;
         let attempt = async || {
-            let mut connect = store.connect(&leasehold::registry())?;
+            let mut connect = store.connect(&leasehold::registry())?.for_command();
             if let Some(info) = &options.info {
                 connect = connect.holder_info(info);
             }

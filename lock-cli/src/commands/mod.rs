@@ -118,7 +118,7 @@ async fn prepared_locks(store: &StoreArgs) -> Result<Locks, Failure> {
 async fn open(store: &StoreArgs, wait: &mut Option<Duration>, must_exist: bool) -> Result<Locks, Failure> {
     let (named, chosen) = (store::named(store)?, store::chosen(store)?);
     let locks = outage::retry(wait, async || {
-        let connect = chosen.connect(&leasehold::registry())?;
+        let connect = chosen.connect(&leasehold::registry())?.for_command();
         if must_exist { connect.existing() } else { connect }.await
     })
     .await?;

@@ -30,6 +30,8 @@ mod mistakes;
 #[cfg(all(feature = "postgres", feature = "redis"))]
 mod move_guide;
 mod moving;
+#[cfg(all(feature = "etcd", feature = "mysql", feature = "postgres", feature = "redis", feature = "zk"))]
+mod old_store;
 mod once;
 mod operators;
 mod outages;

@@ -15,7 +15,7 @@ const WRITERS: usize = 2;
 const INCREMENT: &str = r#"set -e
 n=$(psql "$DB" -XAtc 'select n from counter')
 psql "$DB" -Xq -v ON_ERROR_STOP=1 -1 -c "select enter_fence('ledger', '$LEASEHOLD_SEQUENCER')" -c "update counter set n = $n + 1"
-echo "$LEASEHOLD_SEQUENCER" >> writes"#;
+"$LEASEHOLD" fence run --file ledger.fence -- echo "$LEASEHOLD_SEQUENCER" >> writes"#;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Deployment {
@@ -91,6 +91,7 @@ impl Fleet {
             let mut command =
                 self.sandbox.leasehold(&["run", "--store", &sandbox_store, "operator", "sh", "-c", &script]);
             command.env("OLD", &self.old).env("NEW", &self.new).env("DB", self.database.url());
+            command.env("FENCE", "ledger.fence").env("PREFIX", "ledger");
             Some(CommandOutput::of(command.output().unwrap())).filter(|result| result.code != Some(75))
         });
         assert_eq!(result.code, Some(0), "{block}: {result:?}");
@@ -168,6 +169,7 @@ fn run_makes_as_many_calls_with_ten_thousand_names_as_with_ten() {
         let result = sandbox.exec(&["run", "--move-from", &old, "--ttl", "1h", "--once-for", "monday", name, "true"]);
         assert_eq!(result.code, Some(0), "{result:?}");
     };
+    assert_eq!(sandbox.exec(&["run", "--store", &old, "made", "true"]).code, Some(0));
     // This also loads the scripts.
     run("seed");
     let calls_with = |names: usize| {

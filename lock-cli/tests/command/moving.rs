@@ -6,6 +6,7 @@ use crate::command::sandbox::{CommandOutput, Sandbox, UNTIL_GO};
 fn sandbox() -> (Sandbox, String) {
     let sandbox = Sandbox::initialized();
     let old = format!("sqlite:{}", sandbox.path("old.db").display());
+    assert_eq!(sandbox.exec(&["run", "--store", &old, "made", "true"]).code, Some(0));
     (sandbox, old)
 }
 
@@ -118,7 +119,9 @@ fn procedure_of_the_guide_moves_a_job_and_a_fence() {
     let blocks = guide.split("```").filter_map(|block| block.strip_prefix("sh\n")).take(3);
     let lines: Vec<_> = blocks.flat_map(str::lines).filter(|line| !line.contains("psql")).collect();
     let lines = lines.join("\n");
-    let script = format!("set -e; leasehold() {{ \"$LEASEHOLD\" \"$@\"; }}; OLD='{old}' NEW='{new}'\n{lines}");
+    let script = format!(
+        "set -e; leasehold() {{ \"$LEASEHOLD\" \"$@\"; }}; OLD='{old}' NEW='{new}' FENCE=ledger.fence\n{lines}"
+    );
     let moved = sandbox.run(&["operator"], &script).end();
     assert!(moved.code == Some(0) && moved.out.contains("the old store can be dropped"), "{moved:?}");
     assert_eq!([run(&new, "monday"), run(&new, "tuesday"), run(&old, "friday")], [75, 0, 77].map(Some));
@@ -129,7 +132,11 @@ fn move_succeeds_only_if_the_store_can_be_dropped() {
     let (sandbox, old) = sandbox();
     let gate = |options: &[&str]| sandbox.exec(&[&["move", "--json", "--move-from", &old], options].concat());
     assert_eq!(sandbox.exec(&["move"]).code, Some(64));
-    assert_eq!(gate(&[]).code, Some(78), "a mistyped path counts as an empty store");
+    assert_eq!(
+        sandbox.exec(&["move", "--move-from", "sqlite:typo.db"]).code,
+        Some(78),
+        "a mistyped path counts as an empty store"
+    );
 
     assert_eq!(sandbox.exec(&["run", "--store", &old, "--once-for", "monday", "app/job", "true"]).code, Some(0));
     let holder = sandbox.run(&["--store", &old, "straggler"], &format!("echo yes > started; {UNTIL_GO}"));
@@ -175,4 +182,43 @@ fn password_of_the_old_store_is_not_printed() {
         let result = CommandOutput::of(output);
         assert!(result.code == Some(78) && !format!("{result:?}").contains("S3cret"), "{result:?}");
     }
+}
+
+#[test]
+fn old_store_of_a_profile_stays_with_its_new_store() {
+    let (sandbox, old) = sandbox();
+    let new = sandbox.store();
+    let other = format!("sqlite:{}", sandbox.path("other.db").display());
+    std::fs::write(sandbox.path("locks.toml"), format!("[locks.app]\nurl = {new:?}\nmove-from = {old:?}")).unwrap();
+    assert_eq!(sandbox.exec(&["acquire", "--store", &old, "--ttl", "1h", "job"]).code, Some(0));
+    for variable in ["LEASEHOLD_LOCKS_APP_URL", "LEASEHOLD_STORE"] {
+        for (store, code) in [(&format!("{new}?busy_timeout=20s"), 75), (&other, 0)] {
+            let mut command = sandbox.leasehold(&["run", "--try", "job", "true"]);
+            command.env_remove("LEASEHOLD_STORE").env("LEASEHOLD_CONFIG", "locks.toml").env(variable, store);
+            let result = CommandOutput::of(command.output().unwrap());
+            assert_eq!(
+                (result.code, result.err.contains("is ignored")),
+                (Some(code), code == 0),
+                "{variable}: {result:?}"
+            );
+        }
+    }
+    for (store, code) in [(&new, 75), (&other, 0)] {
+        let nested = format!("cd /; LEASEHOLD_STORE={store} \"$LEASEHOLD\" run --try job true");
+        let of_profile =
+            sandbox.run(&["--config", "locks.toml", "outer"], &format!("env | grep old.db && exit 1; {nested}"));
+        assert_eq!(of_profile.end().code, Some(code));
+        let of_variable =
+            sandbox.leasehold(&["run", "outer", "sh", "-c", &nested]).env("LEASEHOLD_MOVE_FROM", &old).output();
+        assert_eq!(of_variable.unwrap().status.code(), Some(code));
+    }
+}
+
+#[test]
+fn move_with_a_prefix_does_not_approve_the_whole_store() {
+    let (sandbox, old) = sandbox();
+    assert_eq!(sandbox.exec(&["run", "--store", &old, "--once-for", "monday", "app/job", "true"]).code, Some(0));
+    let result = sandbox.exec(&["move", "--move-from", &old, "--prefix", "ap/"]);
+    assert!(result.out.contains("no name has the prefix \"ap/\"; names not compared: 1"), "{result:?}");
+    assert!(!result.out.contains("can be dropped"), "{result:?}");
 }

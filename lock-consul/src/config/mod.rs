@@ -40,6 +40,8 @@ pub struct ConsulConfig {
     pub response_timeout: Duration,
     /// The timeout for connecting to one agent. The default is one second.
     pub connect_timeout: Duration,
+    /// True if connecting must not create the realm.
+    pub(crate) must_exist: bool,
 }
 
 const URL_KEYS: [&str; 5] = ["connect_timeout", "dc", "durable", "lock_delay", "response_timeout"];
@@ -67,6 +69,7 @@ impl ConsulConfig {
             durable: None,
             response_timeout: DEFAULT_RESPONSE_TIMEOUT,
             connect_timeout: DEFAULT_CONNECT_TIMEOUT,
+            must_exist: false,
         }
     }
 
@@ -116,6 +119,7 @@ impl ConsulConfig {
         let endpoints = url.endpoints(port).into_iter().map(|(host, port)| host_and_port(&host, port));
         let slash = if path.is_empty() || path.ends_with('/') { "" } else { "/" };
         let mut config = ConsulConfig::new(endpoints).prefix(format!("{path}{slash}"));
+        config.must_exist = url.must_exist();
         config.token = token(url)?;
         config.credentials = url.credentials().cloned();
         if config.token.is_some() && config.credentials.is_some() {

@@ -31,6 +31,9 @@ impl RealmMark {
         if let Some(mark) = RealmMark::load(client, key).await? {
             return Ok(mark);
         }
+        if client.config.must_exist {
+            return Err(Error::unused_store());
+        }
         // If another process is first, its mark is used.
         write(client, "creating the realm", key, 0).await?;
         reload(client, key).await

@@ -51,7 +51,7 @@ use crate::types::{Error, Expiry, Faults, Guarantees, LeaseNeeds, Offers, Result
 /// An environment variable such as `LEASEHOLD_LOCKS_LEDGER_URL` overrides the store of the profile `ledger`.
 /// The profile name is uppercased, and characters other than letters and digits become `_`. The profile's
 /// `password-file` then applies only if the server is the same; `LEASEHOLD_LOCKS_LEDGER_PASSWORD_FILE` names another.
-/// `LEASEHOLD_LOCKS_LEDGER_MOVE_FROM` overrides `move-from`.
+/// Likewise, `move-from` applies only if the store is the same; `LEASEHOLD_LOCKS_LEDGER_MOVE_FROM` names another.
 ///
 /// An unknown key in a profile is a deserialization error. `Debug` hides passwords, but a deserialization
 /// error may quote the offending line. `Serialize` writes `***` for passwords and tokens; to include them,
@@ -212,13 +212,18 @@ impl Config {
             return Err(Error::invalid_config(format!("unknown lock profile {name:?}{known}")));
         };
         let password_file = environment::password_file_of(name);
-        let move_from = environment::old_store_of(name)?.map(|url| Box::new(Profile::at(url)));
+        let override_url = environment::override_of(name)?;
+        let move_from = match (environment::old_store_of(name)?, &override_url) {
+            (Some(old_url), _) => Some(Box::new(Profile::at(old_url))),
+            (None, Some(url)) => found.old_store_for(name, url),
+            (None, None) => found.move_from.clone(),
+        };
         let found = &Profile {
             password_file: password_file.clone().or(found.password_file.clone()),
-            move_from: move_from.or(found.move_from.clone()),
+            move_from,
             ..found.clone()
         };
-        Ok(match environment::override_of(name)? {
+        Ok(match override_url {
             Some(url) => found.with_store(name, url, password_file.is_some()),
             None => {
                 if let Some(path) = found.relative_sqlite_path() {
@@ -285,6 +290,23 @@ impl Profile {
             }
         }
         Profile { url: Some(url), ..profile }
+    }
+
+    /// Returns the old store that remains when `url` overrides this profile's store. It belongs to the store that was
+    /// named with it: any other would take locks and run records from the fleet.
+    fn old_store_for(&self, name: &str, url: &str) -> Option<Box<Profile>> {
+        let old_store = self.move_from.clone()?;
+        let had_no_store = self.has_no_store() && self.members.is_empty();
+        let is_same = || matches!((self.configured_url(), url.parse()), (Ok(own), Ok(new)) if own.is_same_store(&new));
+        if had_no_store || is_same() {
+            return Some(old_store);
+        }
+        warn_of_other_locks(format_args!(
+            "move-from is ignored, because the environment names another store for the profile {name:?}; if that store \
+             is moving too, set {}",
+            environment::old_store_variable(name)
+        ));
+        None
     }
 
     fn has_no_store(&self) -> bool {

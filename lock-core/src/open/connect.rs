@@ -48,20 +48,30 @@ pub struct Connect<G: Guard = LockGuard> {
     settings: Settings,
     least: Vec<Guarantees>,
     existing: bool,
+    is_command: bool,
     guard: PhantomData<fn() -> G>,
 }
 
 impl Connect {
     pub(crate) fn new(registry: Registry, url: Result<StoreUrl>) -> Connect {
         let (settings, least) = (Settings::default(), Vec::new());
-        Connect { registry, url, old_store: None, settings, least, existing: false, guard: PhantomData }
+        Connect {
+            registry,
+            url,
+            old_store: None,
+            settings,
+            least,
+            existing: false,
+            is_command: false,
+            guard: PhantomData,
+        }
     }
 
     /// Makes the guards carry fencing tokens, and rejects a store that cannot keep them in order. Use it
     /// when two concurrent holders would be a bug.
     pub fn for_correctness(self) -> Connect<FencedGuard> {
-        let Connect { registry, url, old_store, settings, least, existing, .. } = self;
-        Connect { registry, url, old_store, settings, least, existing, guard: PhantomData }
+        let Connect { registry, url, old_store, settings, least, existing, is_command, .. } = self;
+        Connect { registry, url, old_store, settings, least, existing, is_command, guard: PhantomData }
     }
 }
 
@@ -86,6 +96,13 @@ impl<G: Guard> Connect<G> {
         self
     }
 
+    /// Connects for the `leasehold` command, which reads `LEASEHOLD_MOVE_FROM` itself, and never creates an old store.
+    #[doc(hidden)]
+    pub fn for_command(mut self) -> Self {
+        self.is_command = true;
+        self
+    }
+
     /// Also holds every lock in the store at `old_url`, so that a running fleet can change its store. Deploy the old
     /// URL alone, then the new URL with this option, then the new URL alone, and finish each deployment before the next.
     ///
@@ -95,7 +112,8 @@ impl<G: Guard> Connect<G> {
     /// before the last deployment. The manual's guide to changing stores has the whole procedure.
     ///
     /// Connecting fails with [`InvalidConfig`](crate::ErrorKind::InvalidConfig) if both stores have the same realm,
-    /// or if a quorum on one side has a member that the other side also uses.
+    /// or if a quorum on one side has a member that the other side also uses. An old store that has never been used is
+    /// probably mistyped: that logs a warning, and is an error with [`existing`](Connect::existing).
     pub fn move_from(mut self, old_url: impl AsRef<str>) -> Self {
         self.old_store = Some(OldStore::new(old_url.as_ref().parse()));
         self
@@ -112,9 +130,9 @@ impl<G: Guard> Connect<G> {
 
     /// Opens the store, and returns it with the settings for its handle.
     pub(crate) fn open_store(self) -> BoxFuture<'static, Result<(Arc<dyn LockStore>, Settings)>> {
-        let Connect { registry, url, old_store, settings, mut least, existing, .. } = self;
+        let Connect { registry, url, old_store, settings, mut least, existing, is_command, .. } = self;
         least.insert(0, G::LEAST);
-        ConnectRequest { registry, url, old_store, settings, least, existing }.open()
+        ConnectRequest { registry, url, old_store, settings, least, existing, is_command }.open()
     }
 }
 

@@ -7,10 +7,12 @@ use futures_util::future::BoxFuture;
 
 use super::login::timeout_except_login;
 use super::move_side::MoveSide;
+use super::old_store::{describe_unused, is_unused, open_used};
 use super::registry::Registry;
 use super::url::StoreUrl;
 use crate::contract::LockStore;
 use crate::engine::check_call_timeout;
+use crate::input::likely_mistake::warn_of_other_locks;
 use crate::internal::FirstConnection;
 use crate::locks::settings::{self, Alternatives, Settings};
 use crate::moving::Moving;
@@ -26,6 +28,7 @@ pub(super) struct ConnectRequest {
     /// The guarantees that each store must have.
     pub(super) least: Vec<Guarantees>,
     pub(super) existing: bool,
+    pub(super) is_command: bool,
 }
 
 /// The store that a fleet moves from.
@@ -86,12 +89,15 @@ impl ConnectRequest {
         };
         check_call_timeout(limit)?;
         let Some(old_store) = self.old_store.take() else {
+            if !self.is_command {
+                warn_of_ignored_move(&url);
+            }
             return self.open_url(&url, open_limit(&url), None).await;
         };
         let old_url = old_store.url?;
         let [old_side, new_side] = MoveSide::pair();
         let new = self.open_url(&url, open_limit(&url), Some(new_side)).await?;
-        let old = self.open_url(&old_url, open_limit(&old_url), Some(old_side.clone())).await;
+        let old = self.open_old(&old_url, open_limit(&old_url), &old_side).await;
         // Before the old store's error, which may only be a consequence.
         old_side.check()?;
         let clock = self.settings.clock.clone();
@@ -99,10 +105,36 @@ impl ConnectRequest {
         Ok((old_store.combine)(stores))
     }
 
+    async fn open_old(&self, url: &StoreUrl, limit: Duration, side: &MoveSide) -> Result<Arc<dyn LockStore>> {
+        let mut registry = self.registry.clone();
+        registry.move_side = Some(side.clone());
+        let opening = open_used(&registry, url, &self.settings.clock, self.existing);
+        match self.finish_opening(url, limit, Box::pin(opening)).await {
+            Err(error) if is_unused(&error) => {}
+            opened => return opened,
+        }
+        if self.is_command || self.existing {
+            return Err(Error::invalid_config(describe_unused(url)));
+        }
+        // Released programs may rely on its creation.
+        warn_of_other_locks(describe_unused(url));
+        self.open_url(url, limit, Some(side.clone())).await
+    }
+
     async fn open_url(&self, url: &StoreUrl, limit: Duration, side: Option<MoveSide>) -> Result<Arc<dyn LockStore>> {
         let mut registry = self.registry.clone();
         registry.move_side = side;
         let opening = registry.open_any(url, &self.settings.clock, self.existing);
+        self.finish_opening(url, limit, Box::pin(opening)).await
+    }
+
+    /// Applies the time limit, and checks the store's guarantees.
+    async fn finish_opening(
+        &self,
+        url: &StoreUrl,
+        limit: Duration,
+        opening: BoxFuture<'_, Result<Arc<dyn LockStore>>>,
+    ) -> Result<Arc<dyn LockStore>> {
         let late = || Err(Error::no_answer(url, limit, Effect::None));
         let store = timeout_except_login(limit, opening).await.unwrap_or_else(late);
         let store = store.map_err(|error| add_timeout_hint(error, url.scheme()))?;
@@ -111,6 +143,18 @@ impl ConnectRequest {
         }
         Ok(store)
     }
+}
+
+/// Warns a program whose environment names an old store, which only the command reads.
+fn warn_of_ignored_move(url: &StoreUrl) {
+    let old = std::env::var("LEASEHOLD_MOVE_FROM").unwrap_or_default();
+    if old.is_empty() || url.scheme() == "memory" || old.parse().is_ok_and(|old| url.is_same_store(&old)) {
+        return;
+    }
+    warn_of_other_locks(format_args!(
+        "only the leasehold command reads LEASEHOLD_MOVE_FROM, so locks in {url} do not exclude the old store's; call \
+         move_from, or set move-from in the profile"
+    ));
 }
 
 /// Adds a hint to a connection timeout. Usually the server is of another kind, or it and the URL disagree about TLS.

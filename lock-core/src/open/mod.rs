@@ -6,6 +6,7 @@ mod connect_request;
 pub(crate) mod credentials;
 pub(crate) mod login;
 mod move_side;
+mod old_store;
 #[cfg(test)]
 #[cfg(feature = "test-util")]
 mod properties;

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 
+use super::old_store::require_any_used;
 use super::registry::{Driver, Registry, StoreKind};
 use super::url::StoreUrl;
 use crate::contract::LockStore;
@@ -80,6 +81,10 @@ impl Driver for QuorumDriver {
     }
 
     async fn open(&self, url: &StoreUrl, all: &Registry, clock: &Clock) -> Result<Arc<dyn LockStore>> {
-        all.open_quorum(open_hosts, url, self.members(url)?, clock, false).await
+        let members = self.members(&url.clone().with_must_exist(false))?;
+        if url.must_exist() {
+            require_any_used(all, &members, clock).await?;
+        }
+        all.open_quorum(open_hosts, url, members, clock, false).await
     }
 }

@@ -34,6 +34,8 @@ pub struct EtcdConfig {
     /// Declares whether acknowledged writes survive a power loss. See [`durable`](EtcdConfig::durable()).
     pub durable: Option<bool>,
     pub(crate) is_connect_timeout_in_url: bool,
+    /// True if connecting must not create the realm.
+    pub(crate) must_exist: bool,
 }
 
 const URL_KEYS: [&str; 3] = ["connect_timeout", "response_timeout", "durable"];
@@ -55,6 +57,7 @@ impl EtcdConfig {
             tls: None,
             response_timeout: DEFAULT_TIMEOUT,
             connect_timeout: DEFAULT_TIMEOUT,
+            must_exist: false,
             durable: None,
             is_connect_timeout_in_url: false,
         }
@@ -97,6 +100,7 @@ impl EtcdConfig {
         let prefix = if path.is_empty() || path.ends_with('/') { path.to_owned() } else { format!("{path}/") };
         let endpoints = url.endpoints(DEFAULT_PORT).into_iter().map(|(host, port)| host_and_port(&host, port));
         let mut config = EtcdConfig::new(endpoints).prefix(prefix);
+        config.must_exist = url.must_exist();
         config.login = url.login()?;
         config.credentials = match (url.credentials(), url.user()) {
             (Some(provider), Some(user)) if !user.is_empty() => Some(with_default_user(provider.clone(), user)),

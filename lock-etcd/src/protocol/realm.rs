@@ -16,9 +16,12 @@ pub(crate) async fn load(client: &Client, keys: &Keys, action: &str) -> Result<O
     read.kvs().first().map(|kv| parse(client, kv.key(), kv.value())).transpose()
 }
 
-pub(crate) async fn load_or_create(client: &Client, keys: &Keys) -> Result<RealmMark> {
+pub(crate) async fn load_or_create(client: &Client, keys: &Keys, must_exist: bool) -> Result<RealmMark> {
     if let Some(mark) = load(client, keys, "connecting").await? {
         return Ok(mark);
+    }
+    if must_exist {
+        return Err(Error::unused_store());
     }
     let (key, mark) = (keys.realm_key(), random::hex128().into_bytes());
     parse(client, &key, &put(client, "creating the realm", &key, &mark, absent(&key)).await?)

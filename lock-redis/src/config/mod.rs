@@ -61,6 +61,8 @@ pub struct RedisConfig {
     /// Tried if the server requires a password and none is set. Only `from_url` reads the environment.
     pub(crate) env_passwords: Vec<EnvPassword>,
     pub(crate) is_connect_timeout_in_url: bool,
+    /// True if connecting must not create the realm.
+    pub(crate) must_exist: bool,
 }
 
 impl RedisConfig {
@@ -106,6 +108,7 @@ impl RedisConfig {
             verify_hostname: true,
             prefix: Self::DEFAULT_PREFIX.to_owned(),
             connect_timeout: Self::DEFAULT_CONNECT_TIMEOUT,
+            must_exist: false,
             response_timeout: Self::DEFAULT_RESPONSE_TIMEOUT,
             wait: 0,
             wait_timeout: Self::DEFAULT_WAIT_TIMEOUT,
@@ -136,6 +139,7 @@ impl RedisConfig {
         Self::check_keys(url)?;
         let (topology, database) = Topology::from_url(url)?;
         let mut config = RedisConfig::new(topology);
+        config.must_exist = url.must_exist();
         config.database = database;
         config.set_logins(url)?;
         config.set_tls(url)?;

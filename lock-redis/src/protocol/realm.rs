@@ -20,6 +20,11 @@ pub(crate) async fn read(cx: &Context) -> Result<String> {
     if cx.rights == Rights::ReadWithoutScripts {
         return read_existing(cx).await;
     }
+    // Only while connecting: a running process continues after Redis has lost its data.
+    let must_exist = cx.config.must_exist && cx.tokens.realm() == realm_from_id("");
+    if must_exist && plain_read::get(cx, &cx.keys.realm()).await?.is_none() {
+        return Err(Error::unused_store());
+    }
     read_id(cx, &cx.keys.realm(), false).await
 }
 

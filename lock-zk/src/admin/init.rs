@@ -24,10 +24,11 @@ async fn prepare(client: &Arc<Client>, realm: &Arc<RealmNode>, base: &str) -> Re
     let acls = node_acls(client, base).await?;
     let node = realm.clone();
     let base = base.to_owned();
+    let must_exist = client.config().must_exist;
     let load = move |client: ZkClient| async move {
         // Renewals need this request, which servers before 3.6 lack. It shares the round trip of the next.
         let listed = client.list_ephemerals(&base);
-        let loaded = node.load_or_create(&client, &base, acls).await;
+        let loaded = node.load_or_create(&client, &base, acls, must_exist).await;
         listed.await.reading("connecting")?;
         Ok(loaded?)
     };

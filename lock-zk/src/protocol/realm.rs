@@ -47,10 +47,17 @@ impl RealmNode {
     }
 
     /// Reads the realm when the store is opened, creating it if there is none.
-    pub(crate) async fn load_or_create(&self, client: &ZkClient, base: &str, acls: Acls<'static>) -> Result<()> {
+    pub(crate) async fn load_or_create(
+        &self,
+        client: &ZkClient,
+        base: &str,
+        acls: Acls<'static>,
+        must_exist: bool,
+    ) -> Result<()> {
         for _ in 0..MAX_CREATE_ATTEMPTS {
             let found = match self.read(client).await? {
                 Some(found) => Some(found),
+                None if must_exist => return Err(Error::unused_store()),
                 None => self.create(client, base, acls).await?,
             };
             if let Some(found) = found {

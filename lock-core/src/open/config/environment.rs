@@ -24,7 +24,7 @@ pub(super) fn override_of(profile: &str) -> Result<Option<String>> {
 /// The profile's `move-from` URL from the environment, if it is set. An empty value may be a missing secret,
 /// and ignoring it would not exclude the processes on the old store.
 pub(super) fn old_store_of(profile: &str) -> Result<Option<String>> {
-    let variable = variable(profile, "MOVE_FROM");
+    let variable = old_store_variable(profile);
     match env::var(&variable) {
         Ok(url) if url.trim().is_empty() => {
             Err(Error::invalid_config(format!("{variable} is empty; give it a value, or unset it")))
@@ -33,6 +33,10 @@ pub(super) fn old_store_of(profile: &str) -> Result<Option<String>> {
         Err(VarError::NotPresent) => Ok(None),
         Err(VarError::NotUnicode(_)) => Err(not_utf8(&variable)),
     }
+}
+
+pub(super) fn old_store_variable(profile: &str) -> String {
+    variable(profile, "MOVE_FROM")
 }
 
 /// The name of the variable that overrides the store.

@@ -53,6 +53,8 @@ pub struct StoreUrl {
     members: Vec<StoreUrl>,
     /// Set if there are members.
     open_members: Option<OpenQuorum>,
+    /// True if opening must not create the store. It has no URL syntax.
+    must_exist: bool,
 }
 
 /// The two forms in which a driver can get the password of a file.
@@ -102,6 +104,7 @@ impl StoreUrl {
             password_file: None,
             members: Vec::new(),
             open_members: None,
+            must_exist: false,
         }
     }
 
@@ -245,6 +248,35 @@ impl StoreUrl {
         url.keys.retain(|key, _| !without.contains(&key.as_str()));
         url
     }
+
+    pub(crate) fn with_must_exist(self, must_exist: bool) -> StoreUrl {
+        StoreUrl { must_exist, ..self }
+    }
+
+    /// True if a driver must fail with [`Error::unused_store`] instead of creating a realm.
+    #[doc(hidden)]
+    pub fn must_exist(&self) -> bool {
+        self.must_exist
+    }
+
+    /// True if the URLs differ at most in their logins, their timeouts and the order of their hosts.
+    #[doc(hidden)]
+    pub fn is_same_store(&self, other: &StoreUrl) -> bool {
+        let address = |url: &StoreUrl| {
+            let mut url = url.clone().with_standard_scheme();
+            url.hosts.sort();
+            url.keys.retain(|key, _| {
+                !key.ends_with("_timeout") && !["password", "token", "session_token"].contains(&&**key)
+            });
+            url.user = None;
+            url.password = None;
+            url.to_string()
+        };
+        // A PostgreSQL role selects the default database and schema.
+        let has_other_role = self.scheme.starts_with("postgres")
+            && matches!((&self.user, &other.user), (Some(one), Some(other)) if one != other);
+        !has_other_role && address(self) == address(other)
+    }
 }
 
 /// The known word closest to a misspelled `word`.
@@ -270,6 +302,7 @@ impl PartialEq for StoreUrl {
             password_file: _,
             members,
             open_members: _,
+            must_exist: _,
         } = self;
         *scheme == other.scheme
             && *user == other.user

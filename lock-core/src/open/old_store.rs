@@ -1,0 +1,92 @@
+//! Opening the old store of a move without creating it.
+//!
+//! A fleet has used its old store, so one without a realm is mistyped or has lost its data. It would exclude nobody.
+
+use std::sync::Arc;
+
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
+
+use super::registry::Registry;
+use super::url::StoreUrl;
+use crate::contract::LockStore;
+use crate::types::{Clock, Error, ErrorKind, Result};
+
+const UNUSED: &str = "has never been used";
+
+/// These stores open without writing only for tools, and then report the realm `KIND:unused`.
+const LAZY_SCHEMES: [&str; 3] = ["az", "kubernetes", "s3"];
+
+impl Error {
+    /// The error of a driver that finds no realm at a URL that [must exist](StoreUrl::must_exist).
+    #[doc(hidden)]
+    pub fn unused_store() -> Error {
+        Error::invalid_config(format!("the store {UNUSED}"))
+    }
+}
+
+/// True if opening failed because the store does not exist.
+pub(super) fn is_unused(error: &Error) -> bool {
+    let text = error.to_string();
+    // The SQL stores and SQLite advise creating their tables or file.
+    let needs_init = text.contains("`leasehold init") && (text.contains(" missing") || text.contains("does not exist"));
+    error.kind() == ErrorKind::InvalidConfig && (text.contains(UNUSED) || needs_init)
+}
+
+/// Describes an unused old store, and the parts of its URL that are likely to be mistyped.
+pub(super) fn describe_unused(url: &StoreUrl) -> String {
+    let parts = match url.scheme() {
+        "sqlite" => "path",
+        "kubernetes" => "namespace and prefix",
+        "quorum" => "members",
+        "postgres" | "postgresql" | "mysql" | "mariadb" => "database and table",
+        scheme if scheme.starts_with("red") => "prefix and database number",
+        _ => "address and prefix",
+    };
+    format!(
+        "the old store {url} {UNUSED}; compare its {parts} with the old deployment's; if it has lost its data, take one \
+         lock in it alone"
+    )
+}
+
+/// Opens a store, unless it [is unused](is_unused).
+pub(super) async fn open_used(
+    all: &Registry,
+    url: &StoreUrl,
+    clock: &Clock,
+    existing: bool,
+) -> Result<Arc<dyn LockStore>> {
+    if !url.members().is_empty() {
+        require_any_used(all, url.members(), clock).await?;
+    } else if LAZY_SCHEMES.contains(&url.scheme()) {
+        require_any_used(all, std::slice::from_ref(url), clock).await?;
+    } else {
+        return all.open_existing(&url.clone().with_must_exist(true), clock).await;
+    }
+    all.open_any(url, clock, existing).await
+}
+
+/// Fails unless one of these stores is used. One is enough, because a quorum must be able to take back a member that
+/// has lost its data.
+pub(super) async fn require_any_used(all: &Registry, urls: &[StoreUrl], clock: &Clock) -> Result<()> {
+    let mut all = all.clone();
+    all.move_side = None;
+    let mut checks: FuturesUnordered<_> = urls.iter().map(|url| require_used(&all, url, clock)).collect();
+    let mut unused_count = 0;
+    let mut failure = Error::unused_store();
+    while let Some(checked) = checks.next().await {
+        match checked {
+            Ok(()) => return Ok(()),
+            Err(error) if is_unused(&error) => unused_count += 1,
+            Err(error) => failure = error,
+        }
+    }
+    Err(if unused_count > urls.len() / 2 { Error::unused_store() } else { failure })
+}
+
+async fn require_used(all: &Registry, url: &StoreUrl, clock: &Clock) -> Result<()> {
+    let store = all.open_existing(&url.clone().with_must_exist(true), clock).await?;
+    let has_realm = !store.realm().as_str().ends_with(":unused");
+    store.close().await;
+    if has_realm { Ok(()) } else { Err(Error::unused_store()) }
+}
