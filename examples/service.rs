@@ -8,6 +8,7 @@ use std::time::Duration;
 use leasehold::connecting::MemoryStore;
 use leasehold::{Locks, Result};
 use tokio::signal::unix::{SignalKind, signal};
+use tokio::sync::Semaphore;
 use tokio::sync::mpsc::{self, Receiver};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
@@ -15,8 +16,15 @@ use tokio::time::sleep;
 /// The grace period for running jobs. The service manager must wait 10 s longer before it kills the process.
 const GRACE: Duration = Duration::from_secs(2);
 
+/// Gains a permit for each job that starts, so that `main` knows when to stop the service.
+static STARTED: Semaphore = Semaphore::const_new(0);
+
 async fn work(locks: Locks, job: &'static str, time: Duration) -> Result<()> {
-    locks.lock(job).run(async |_guard| sleep(time).await).await?;
+    let steps = async {
+        STARTED.add_permits(1);
+        sleep(time).await;
+    };
+    locks.lock(job).run(async |_guard| steps.await).await?;
     println!("Done: {job}."); // dequeue the job only now, so that a cancelled job stays queued
     Ok(())
 }
@@ -42,13 +50,11 @@ pub(crate) async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let store = MemoryStore::new();
     let locks = Locks::new(store.clone());
     let (sender, receiver) = mpsc::channel(8);
-    let service = tokio::spawn(serve(locks.clone(), receiver));
+    let service = tokio::spawn(serve(locks, receiver));
     sender.send(("mail", Duration::from_millis(100))).await?;
     sender.send(("export", Duration::from_secs(3600))).await?;
-    while locks.inspect("export").await?.is_empty() {
-        sleep(Duration::from_millis(1)).await;
-    }
-    // Stop the service while both jobs are running.
+    // Stop the service once both jobs have started. A job that still waited for its lock would fail with `Closed`.
+    STARTED.acquire_many(2).await?.forget();
     std::process::Command::new("kill").arg(std::process::id().to_string()).status()?;
     let left = service.await??;
 

@@ -5,7 +5,7 @@ mod service;
 
 use std::net::SocketAddr;
 
-use leasehold::Locks;
+use leasehold::{ErrorKind, Locks};
 use lock_testkit::{PostgresServer, bounded, equal, eventually};
 use sqlx::{Connection as _, PgConnection};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -110,5 +110,21 @@ async fn postgres_balance_is_exact_when_clients_hang_up() -> Result {
     second.stop().await?;
     assert_eq!(locks.list(None, 10).await?, []);
     assert_eq!(server.psql("select count(*) from pg_stat_activity where state like 'idle in transaction%'"), "0");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "full tier"]
+async fn postgres_refusal_of_access_ends_the_service() -> Result {
+    let server = PostgresServer::start(&[]);
+    let instance = Instance::start(&server).await?;
+    eventually("the first total", async || equal(server.psql("select count(*) > 0 from totals"), "t")).await;
+    server.psql(
+        "alter role postgres nologin; commit;
+         select pg_terminate_backend(pid) from pg_stat_activity
+         where backend_type = 'client backend' and pid <> pg_backend_pid()",
+    );
+    let error = bounded("the end of the service", instance.task).await?.unwrap_err();
+    assert_eq!(error.downcast_ref::<leasehold::Error>().unwrap().kind(), ErrorKind::Denied, "{error}");
     Ok(())
 }

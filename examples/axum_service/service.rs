@@ -13,6 +13,7 @@ use leasehold::{ErrorKind, FencedLocks, Locks};
 use sqlx::PgPool;
 use sqlx::postgres::PgPoolOptions;
 use tokio::net::TcpListener;
+use tokio::sync::oneshot;
 
 pub(crate) type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
 
@@ -44,29 +45,39 @@ impl App {
         Ok(App { pool, locks, fence })
     }
 
-    /// Serves requests and competes for leadership until `shutdown` completes.
+    /// Serves requests and competes for leadership until `shutdown` completes or the campaign fails.
     pub(crate) async fn serve(
         self,
         listener: TcpListener,
         shutdown: impl Future<Output = ()> + Send + 'static,
     ) -> Result {
-        let (app, address) = (self.clone(), listener.local_addr()?.to_string());
+        let app = self.clone();
+        let address = listener.local_addr()?.to_string();
+        let (campaigning, campaign_ended) = oneshot::channel::<()>();
         let leader = tokio::spawn(async move {
-            let election = app.locks.election("totals");
-            match election.lead(address, |leader| app.record_totals(leader)).await {
-                Err(error) if error.kind() != ErrorKind::Closed => eprintln!("no longer a candidate: {error}"),
-                _ => {}
-            }
+            let _campaigning = campaigning; // dropped when this task ends, also by a panic
+            app.locks.election("totals").lead(address, |leader| app.record_totals(leader)).await
         });
+        // Without a candidate, the service would look healthy while nobody records the totals.
+        let stop = async move {
+            tokio::select! {
+                () = shutdown => {}
+                _ = campaign_ended => {}
+            }
+        };
 
         let routes = Router::new().route("/accounts/{account}/deposits/{id}", put(deposit)).with_state(self.clone());
-        let served = axum::serve(listener, routes).with_graceful_shutdown(shutdown).await;
+        // Finish the open requests first: `Locks::shutdown` would fail those that still wait for their lock.
+        let served = axum::serve(listener, routes).with_graceful_shutdown(stop).await;
 
         // The leader finishes its step, and the deposits of clients that hung up finish. Both still need the pool.
         self.locks.shutdown(GRACE).await;
-        leader.await?;
+        let led = leader.await;
         self.pool.close().await;
-        Ok(served?)
+        match led? {
+            Err(error) if error.kind() != ErrorKind::Closed => Err(error.into()),
+            _ => Ok(served?),
+        }
     }
 
     /// Books a deposit unless its ID is known, and returns the balance.
