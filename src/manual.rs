@@ -14,6 +14,7 @@ mod configuration {}
 #[doc = include_str!("../docs/guides/errors.md")]
 mod errors {}
 
+#[cfg(all(feature = "postgres", feature = "sqlx-pool"))]
 #[doc = include_str!("../docs/guides/recipes.md")]
 mod recipes {}
 

@@ -37,4 +37,6 @@ mod first_attempts;
 #[cfg(all(feature = "sqlite", feature = "test-util"))]
 mod readme;
 #[cfg(feature = "test-util")]
+mod recipes;
+#[cfg(feature = "test-util")]
 mod testing;

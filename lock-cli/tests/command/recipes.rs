@@ -1,5 +1,7 @@
 //! The options of `run` beyond a plain lock: hold times, readers, slots, multiple locks and reentrancy.
 
+mod python;
+
 use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
