@@ -35,6 +35,7 @@ pub(crate) use self::serve::Serve;
 pub(crate) use self::steps::{Acquire, Extend, Release};
 use self::store_args::GLOBAL;
 pub(crate) use self::store_args::StoreArgs;
+pub(crate) use self::time::PlannedTime;
 #[cfg(feature = "torture")]
 pub(crate) use self::torture::Torture;
 use crate::failure::Failure;
@@ -76,7 +77,7 @@ pub(crate) enum Command {
     Status(Status),
     /// List held locks and their waiters
     List(List),
-    /// List scheduled jobs, check that they ran, or pause one
+    /// List scheduled jobs and check that they ran; declare, pause or retire one
     Jobs(Jobs),
     /// Serve a read-only page of locks and jobs, with Prometheus metrics and JSON
     #[cfg(feature = "serve")]
@@ -91,7 +92,7 @@ pub(crate) enum Command {
     Release(Release),
     /// Evict the holder of a lock, or a waiter
     Break(Break),
-    /// Delete the record of a job's period, so that it can run again; or an unused schedule, or a dead holder's mark
+    /// Delete a stored record: of a job's run, of a whole schedule, or of a holder that died
     Clear(Clear),
     /// Show the supported stores and their guarantees
     Stores(Stores),
@@ -133,8 +134,7 @@ const RUN_EXAMPLES: &str = "\
 Examples:
   leasehold run --wait 5m nightly -- ./report.sh
   leasehold run --try --store redis://10.0.0.1 nightly -- ./report.sh
-  leasehold run --schedule '0 3 * * *' --store redis://10.0.0.1 nightly -- /opt/report.sh
-  leasehold run --once-per 1d --store redis://10.0.0.1 nightly -- /opt/report.sh";
+  leasehold run --schedule '0 3 * * *' --store redis://10.0.0.1 nightly -- /opt/report.sh";
 
 const COMPLETIONS_EXAMPLES: &str = "\
 Examples:

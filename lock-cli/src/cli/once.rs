@@ -19,6 +19,9 @@ const NOT_FOR_JOBS: [&str; 5] = ["read", "write", "slots", "or", "reentrant"];
 pub(crate) struct Once {
     /// Run once for each planned time on all hosts, such as '0 3 * * *' or 15m
     ///
+    /// Without --repeat this does not wait for a planned time: started at noon, '0 3 * * *' runs at once, unless today's
+    /// 03:00 has run.
+    ///
     /// Exit with 0 if another host has this run, and with 75 if nobody could start it before the next one.
     #[arg(long, value_name = "CRON", value_parser = parse::<Schedule>, group = "once", help_heading = HEADING)]
     #[arg(conflicts_with_all = NOT_FOR_JOBS)]
@@ -30,7 +33,13 @@ pub(crate) struct Once {
     #[arg(value_name = "TIME", value_parser = duration, require_equals = true)]
     #[arg(long, requires = "repeat", conflicts_with_all = ["once_per", "once_for"], help_heading = HEADING)]
     pub(crate) catch_up: Option<Option<Duration>>,
+    /// How late a run may start before monitors count it as missed; stored with the schedule
+    #[arg(long, value_name = "TIME", value_parser = duration, requires = "schedule", help_heading = HEADING)]
+    #[arg(conflicts_with_all = ["once_per", "once_for"])]
+    pub(crate) missed_after: Option<Duration>,
     /// Start the run of this planned time by hand, such as 2026-03-29T03:00, even if the job is paused
+    ///
+    /// The time is in the job's stored zone. A time that has run is skipped, even if it failed, unless you add --again.
     #[arg(long, value_name = "WHEN", requires = "calendar", help_heading = HEADING)]
     #[arg(conflicts_with_all = ["repeat", "once_for"])]
     pub(crate) at: Option<PlannedTime>,
@@ -70,48 +79,75 @@ impl Once {
     }
 }
 
-/// `pause` and `resume` are not subcommands, because `jobs --check pause` must still check a job of that name.
+/// The verbs are not subcommands, because `jobs --check pause` must still check a job of that name.
 const JOBS_USAGE: &str = "\
 leasehold jobs [OPTIONS] [NAME]...
+       leasehold jobs declare NAME --schedule CRON [--replaces CRON]
+       leasehold jobs retire NAME [--schedule CRON]
        leasehold jobs pause NAME --for TIME
        leasehold jobs resume NAME";
 
+const JOBS_VERBS: &str = "\
+Without a verb, this lists the named jobs, or all of them.
+  declare  store a schedule without running it, so that its next run is expected
+  retire   stop monitoring a schedule or a job, until it is started again
+  pause    skip the job's planned times for a while
+  resume   end a pause";
+
+const CLEAR_USAGE: &str = "\
+leasehold clear NAME PERIOD
+       leasehold clear NAME --schedule CRON
+       leasehold clear NAME --abandoned";
+
 #[derive(Debug, Args)]
-#[command(override_usage = JOBS_USAGE)]
+#[command(override_usage = JOBS_USAGE, after_help = JOBS_VERBS)]
 pub(crate) struct Jobs {
-    /// Exit with 1 if a run has failed or was missed, and no later one has succeeded; print only these problems
+    /// Exit with 1 if a run has failed or was missed, and no later one has succeeded; print only these problems, on
+    /// standard error
     #[arg(long)]
     pub(crate) check: bool,
     /// With --check, also fail for a failure or a miss this recent, even if a success has followed
     #[arg(long, value_name = "TIME", value_parser = duration, requires = "check")]
     pub(crate) since: Option<Duration>,
-    /// How long after its planned time a run may start before it counts as missed (default: 5m, or half the period if
-    /// that is less)
-    #[arg(long, value_name = "TIME", value_parser = duration)]
+    /// How long after its planned time a run may start before it counts as missed, unless its job sets that; with
+    /// declare, set it for the job (default: 5m, or half the period if that is less)
+    #[arg(long, visible_alias = "missed-after", value_name = "TIME", value_parser = duration)]
     pub(crate) grace: Option<Duration>,
+    /// With declare or retire, the schedule, as in `run --schedule`
+    #[arg(long, value_name = "CRON", value_parser = parse::<Schedule>, conflicts_with_all = ["check", "json", "pause_for"])]
+    pub(crate) schedule: Option<Schedule>,
+    /// With declare, end this schedule, so that hosts which still have it skip their starts
+    #[arg(long, value_name = "CRON", value_parser = parse::<Schedule>, requires = "schedule")]
+    #[arg(conflicts_with_all = ["check", "json", "pause_for"])]
+    pub(crate) replaces: Option<Schedule>,
+    /// With declare, the zone of the job's hosts (default: the stored zone, or else this host's)
+    #[arg(long, value_name = "ZONE", value_parser = zone, requires = "schedule")]
+    #[arg(conflicts_with_all = ["check", "json", "pause_for"])]
+    pub(crate) time_zone: Option<String>,
     /// With pause, skip the job's planned times for this long, without an alert
     #[arg(long = "for", value_name = "TIME", value_parser = duration, conflicts_with_all = ["check", "grace", "json"])]
     pub(crate) pause_for: Option<Duration>,
     /// Print a JSON array
     #[arg(long)]
     pub(crate) json: bool,
-    /// Lock names of the jobs (default: all jobs that have records)
+    /// Lock names of the jobs (default: all jobs)
     #[arg(value_name = "NAME")]
     pub(crate) names: Vec<OsString>,
 }
 
 #[derive(Debug, Args)]
+#[command(override_usage = CLEAR_USAGE)]
 pub(crate) struct Clear {
     /// Lock name of the job
     #[arg(value_name = "NAME")]
     pub(crate) name: OsString,
-    /// The period, as shown by `status`
+    /// Delete the run of this period, as shown by `status`; it can run again, and until then counts as missed
     #[arg(value_name = "PERIOD", required_unless_present_any = ["schedule", "abandoned"])]
     pub(crate) period: Option<String>,
-    /// Instead, delete all records of a schedule that is no longer used
+    /// Delete this schedule and all its runs; `jobs retire` keeps the runs
     #[arg(long, value_name = "CRON", value_parser = parse::<Schedule>, conflicts_with = "period")]
     pub(crate) schedule: Option<Schedule>,
-    /// Instead, delete the mark of a holder that died, so that `run --on-abandoned fail` starts again
+    /// Delete the mark of a holder that died, so that `run --on-abandoned fail` starts again
     #[arg(long, conflicts_with_all = ["period", "schedule"])]
     pub(crate) abandoned: bool,
 }

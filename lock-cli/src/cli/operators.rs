@@ -110,7 +110,7 @@ pub(crate) struct Prune {
     /// Store URL (default: --store or LEASEHOLD_STORE)
     #[arg(id = URL_ARGUMENT, conflicts_with_all = STORE_OPTIONS)]
     pub(crate) url: Option<String>,
-    /// Delete records unused for this long (default: for locks the URL's prune_after or 7days, for jobs 90days)
+    /// Delete records unused for this long, except of scheduled or failing jobs (default: for locks the URL's prune_after or 7days, for jobs 90days)
     #[arg(long, value_name = "TIME", value_parser = duration)]
     pub(crate) idle: Option<Duration>,
     /// Use this time instead of --idle for the records of jobs; a deleted record lets its --once-for ID run again

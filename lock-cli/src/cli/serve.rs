@@ -26,10 +26,11 @@ pub(crate) struct Serve {
     /// Pause between scans of the store
     #[arg(long, value_name = "TIME", default_value = "5s", value_parser = interval)]
     pub(crate) interval: Duration,
-    /// How long after its planned time a run may start before it counts as missed [default: 5m, or half the period]
-    #[arg(long, value_name = "TIME", value_parser = duration)]
+    /// How long after its planned time a run may start before it counts as missed, unless its job sets that
+    /// [default: 5m, or half the period]
+    #[arg(long, visible_alias = "missed-after", value_name = "TIME", value_parser = duration)]
     pub(crate) grace: Option<Duration>,
-    /// Report this job as missing while it has no run records (repeatable)
+    /// Report this job as missing while it is neither declared nor has run (repeatable)
     #[arg(long, value_name = "NAME")]
     pub(crate) expect_job: Vec<OsString>,
     /// Do not report long holds of these locks; * stands for any text, as in 'shard/*' (repeatable)

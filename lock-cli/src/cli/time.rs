@@ -1,11 +1,10 @@
 //! Parsers for durations and times on the command line.
 
 use std::str::FromStr;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use jiff::Timestamp;
 use jiff::civil::DateTime;
-use jiff::tz::TimeZone;
 use leasehold::Lock;
 use leasehold::store::kit::duration_mistake;
 
@@ -15,20 +14,6 @@ pub(crate) enum PlannedTime {
     Exact(Timestamp),
     /// A date, or a date and a time, without an offset.
     InJobZone(DateTime),
-}
-
-impl PlannedTime {
-    /// Resolves the time in the named zone, or by default the host's. Returns `None` if it is out of range.
-    pub(crate) fn in_zone(self, zone: Option<&str>) -> Option<SystemTime> {
-        let timestamp = match self {
-            PlannedTime::Exact(timestamp) => timestamp,
-            PlannedTime::InJobZone(time) => {
-                let zone = zone.and_then(|name| TimeZone::get(name).ok()).unwrap_or_else(TimeZone::system);
-                zone.to_timestamp(time).ok()?
-            }
-        };
-        timestamp.try_into().ok()
-    }
 }
 
 impl FromStr for PlannedTime {

@@ -1,6 +1,7 @@
-//! `leasehold jobs`: lists scheduled jobs, checks that their runs took place, and pauses them.
+//! `leasehold jobs`: lists scheduled jobs, and checks that their runs took place.
 
-use std::ffi::OsStr;
+mod steering;
+
 use std::io::{self, IsTerminal as _};
 use std::process::ExitCode;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -18,40 +19,25 @@ const HEADER: [&str; 6] = ["NAME", "SCHEDULE", "STATE", "LAST OUTCOME", "LAST SU
 
 pub(crate) async fn run(args: Jobs, store_args: &StoreArgs) -> Result<ExitCode, Failure> {
     let has_list_option = args.check || args.json || args.grace.is_some();
+    let has_declare_option = args.replaces.is_some() || args.time_zone.is_some();
     match (args.names.as_slice(), args.pause_for) {
-        ([verb, name], Some(duration)) if verb == "pause" => pause(name, duration, store_args).await,
+        ([verb, name], Some(duration)) if verb == "pause" => steering::pause(name, duration, store_args).await,
         (_, Some(_)) => Err(Failure::usage("--for pauses one job: leasehold jobs pause NAME --for TIME")),
+        ([verb, name], None) if verb == "declare" && (args.schedule.is_some() || !has_list_option) => {
+            steering::declare(name, &args, store_args).await
+        }
+        ([verb, name], None) if verb == "retire" && !has_list_option && !has_declare_option => {
+            steering::retire(name, args.schedule.as_ref(), store_args).await
+        }
+        _ if args.schedule.is_some() => Err(Failure::usage(
+            "--schedule belongs to `leasehold jobs declare NAME`, or without other options to `leasehold jobs retire NAME`",
+        )),
         ([verb, _], None) if verb == "pause" && !has_list_option => {
             Err(Failure::usage("a pause needs a length, such as --for 2h, so that it cannot be forgotten"))
         }
-        ([verb, name], None) if verb == "resume" && !has_list_option => resume(name, store_args).await,
+        ([verb, name], None) if verb == "resume" && !has_list_option => steering::resume(name, store_args).await,
         _ => list(&args, store_args).await,
     }
-}
-
-async fn pause(name: &OsStr, duration: Duration, store_args: &StoreArgs) -> Result<ExitCode, Failure> {
-    if duration.is_zero() {
-        return Err(Failure::usage("a pause of 0s has no effect; to end a pause, run `leasehold jobs resume NAME`"));
-    }
-    let name = store::name(name)?;
-    let locks = super::locks(store_args).await?;
-    if !locks.pause_job(&name, duration).await? {
-        let text = format!("\"{name}\" has no run records; `leasehold jobs` lists the known jobs");
-        return Err(Failure::new(status::NOTHING_DONE, text));
-    }
-    let length = output::format_duration(duration);
-    output::print_notice(&format!("\"{name}\" is paused for {length}; a run in progress continues"));
-    Ok(ExitCode::SUCCESS)
-}
-
-async fn resume(name: &OsStr, store_args: &StoreArgs) -> Result<ExitCode, Failure> {
-    let name = store::name(name)?;
-    let locks = super::locks(store_args).await?;
-    if !locks.resume_job(&name).await? {
-        return Err(Failure::new(status::NOTHING_DONE, format!("\"{name}\" is not paused")));
-    }
-    output::print_notice(&format!("\"{name}\" runs again from its next planned time"));
-    Ok(ExitCode::SUCCESS)
 }
 
 /// Shows one line per schedule of each job.
@@ -62,10 +48,7 @@ async fn list(args: &Jobs, store_args: &StoreArgs) -> Result<ExitCode, Failure> 
     let (mut jobs, mut problems) = (Vec::new(), Vec::new());
     for name in &names {
         match locks.job_health(name, args.grace).await {
-            Ok(statuses) if statuses.is_empty() => {
-                problems
-                    .push(format!("\"{name}\" has no run records in {store}; `leasehold jobs` lists the known jobs"));
-            }
+            Ok(statuses) if statuses.is_empty() => problems.push(unknown_job(name, &store)),
             Ok(statuses) => jobs.extend(statuses.into_iter().map(|status| (name, status))),
             // One damaged record must not hide the other jobs.
             Err(error) if error.kind() == ErrorKind::Protocol => problems.push(error.to_string()),
@@ -90,6 +73,15 @@ async fn list(args: &Jobs, store_args: &StoreArgs) -> Result<ExitCode, Failure> 
     }
     problems.iter().for_each(|problem| output::print_warning(problem));
     Ok(if problems.is_empty() { ExitCode::SUCCESS } else { ExitCode::from(status::CHECK_FAILED) })
+}
+
+fn unknown_job(name: &LockName, store: &str) -> String {
+    let advice = match name.as_str() {
+        "list" => "to list all jobs, run `leasehold jobs` without a name".to_owned(),
+        "declare" | "retire" | "pause" | "resume" => format!("to {name} a job, run `leasehold jobs {name} NAME`"),
+        _ => "`leasehold jobs` lists the known jobs".to_owned(),
+    };
+    format!("\"{name}\" has no run records in {store}, or is retired; {advice}")
 }
 
 fn print_table(rows: Vec<Vec<String>>) -> Result<(), Failure> {
@@ -150,6 +142,11 @@ pub(super) fn notes(name: &LockName, job: &JobStatus) -> Vec<String> {
     if let Some(until) = job.paused_until {
         notes.push(format!("paused     until {}", runs::format_utc(until)));
     }
+    if job.state == JobState::New
+        && let Some(first_run) = job.next_run
+    {
+        notes.push(format!("new        next run at {}", runs::format_utc(first_run)));
+    }
     let missed: Vec<_> = job.due_runs.iter().filter(|due| due.state == JobState::Missed && due.run.is_none()).collect();
     if let Some(latest) = missed.first() {
         let count = missed.len();
@@ -170,13 +167,14 @@ fn describe(due: &DueRun) -> String {
         Some(run) if due.state == JobState::Failed => {
             format!("the run for {period} on {} is recorded as {}", run.host, runs::outcome(run))
         }
+        None if due.is_waiting => format!("the run for {period} is late"),
         _ => format!("the run for {period} was missed"),
     }
 }
 
 fn remedy(job: &JobStatus, due: &DueRun) -> Option<String> {
     if job.state == JobState::Blocked {
-        return Some("an earlier run still holds the lock; see `leasehold status`".to_owned());
+        return Some("another process or an earlier run still holds the lock; see `leasehold status`".to_owned());
     }
     if job.runs.iter().any(|run| run.outcome == RunOutcome::Running) {
         return None;
@@ -187,7 +185,7 @@ fn remedy(job: &JobStatus, due: &DueRun) -> Option<String> {
         JobState::Failed => format!("to repeat it, add --at {period} --again to the job's `leasehold run`"),
         _ => format!(
             "to run it now, add --at {period} to the job's `leasehold run`; if this schedule is no longer used, run \
-             `leasehold clear` with the job's name and --schedule '{schedule}'"
+             `leasehold jobs retire` with the job's name and --schedule '{schedule}'"
         ),
     })
 }

@@ -3,14 +3,14 @@
 use std::process::ExitCode;
 use std::time::{Duration, SystemTime};
 
-use leasehold::internal::{Retry, is_denial};
+use leasehold::internal::{Retry, at_wall_time, is_denial};
 use leasehold::{Error, ErrorKind, Job, LockName, Locks, Profile, RunOutcome, RunRecord, Schedule, Share, Start};
 
 use super::acquire::with_run_options;
 use super::held_command::{HeldCommand, Outcome};
 use super::lifecycle::Lifecycle;
 use super::{obstacle, runs};
-use crate::cli::{Once, Run, StoreArgs};
+use crate::cli::{Once, PlannedTime, Run, StoreArgs};
 use crate::failure::{Failure, status};
 use crate::holding::Holding;
 use crate::output::{self, Mistake};
@@ -91,7 +91,7 @@ pub(super) async fn run(mut args: Run, names: &[LockName], store_args: &StoreArg
 }
 
 /// The store, which must be shared between hosts if the job is to run only once.
-fn shared_store(args: &StoreArgs, is_required: bool) -> Result<Profile, Failure> {
+pub(super) fn shared_store(args: &StoreArgs, is_required: bool) -> Result<Profile, Failure> {
     if is_required {
         return store::named(args)?.ok_or_else(|| {
             Failure::config(
@@ -137,7 +137,7 @@ impl Runner<'_> {
         let lock = |name: &LockName| with_run_options(self.locks.lock(name), args, &self.blocker);
         let own = lock(&self.names[0]);
         let period = in_zone(once.once_per.clone(), once, leasehold::Period::in_time_zone)?;
-        let mut job = match (self.schedule.clone(), period.clone()) {
+        let mut job = match (self.schedule.clone(), period) {
             (Some(schedule), _) => own.on_schedule(schedule),
             (None, Some(period)) => own.once_per(period),
             (None, None) => own.once_for(once.once_for.clone().unwrap_or_default()),
@@ -151,11 +151,16 @@ impl Runner<'_> {
         if let Some(delay) = once.retry_delay {
             job = job.retry_delay(delay);
         }
-        if let Some(at) = once.at {
-            let calendar = self.schedule.clone().or(period.map(Schedule::from));
-            let zone = calendar.as_ref().and_then(Schedule::time_zone);
-            let out_of_range = || Error::invalid_config("the time of --at is out of range; check its year");
-            job = job.at(at.in_zone(zone.as_deref()).ok_or_else(out_of_range)?);
+        if let Some(grace) = once.missed_after {
+            job = job.missed_after(grace);
+        }
+        match once.at {
+            Some(PlannedTime::Exact(time)) => {
+                let out_of_range = |_| Error::invalid_config("the time of --at is out of range; check its year");
+                job = job.at(time.try_into().map_err(out_of_range)?);
+            }
+            Some(PlannedTime::InJobZone(time)) => job = at_wall_time(job, time),
+            None => {}
         }
         if once.again {
             job = job.again();

@@ -32,10 +32,12 @@ pub(crate) async fn run(args: Status, store_args: &StoreArgs) -> Result<(), Fail
     }
     let mut json = status.json();
     let mut text = status.text();
-    // A name without readable runs needs no further request.
-    let has_runs = json["runs"].as_array().is_some_and(|runs| !runs.is_empty());
-    let health = if has_runs { locks.job_health(&name, None).await? } else { Vec::new() };
-    if !json["runs"].is_null() {
+    let are_runs_readable = !json["runs"].is_null();
+    let mut health = Vec::new();
+    if are_runs_readable {
+        if locks.guarantees().run_records {
+            health = locks.job_health(&name, None).await?;
+        }
         json["jobs"] = health.iter().map(jobs::health_json).collect();
     }
     let notes: Vec<_> =

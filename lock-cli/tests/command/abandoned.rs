@@ -84,7 +84,8 @@ fn fail_refuses_until_the_mark_is_cleared() {
     assert_eq!(sandbox.run(&["ledger"], REPORT).end().out, "nobody\n");
     assert_eq!(sandbox.exec(&["run", "--on-abandoned", "warn", "ledger", "./missing"]).code, Some(127));
 
-    // Pruning removes the job's record, and the mark that remains is no job.
+    // Pruning removes a healthy job's records, and the mark that remains is no job.
+    assert_eq!(sandbox.exec(&["run", "--once-for", "wednesday", "ledger", "true"]).code, Some(0));
     until("a pruned record", || sandbox.exec(&["prune", "--idle", "1ms"]).out.contains("1 job").then_some(()));
     assert_eq!(sandbox.exec(&["jobs", "--json"]).out, "[]\n");
     assert_eq!(sandbox.exec(&["status", "--json", "ledger"]).json()["abandoned_by"]["pid"].to_string(), pid);

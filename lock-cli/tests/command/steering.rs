@@ -77,13 +77,47 @@ fn edited_schedule_is_not_caught_up() {
     let host = host_with_a_run(&sandbox);
     let options = ["--schedule", "0 4 * * *", "--repeat", "--catch-up=12h"];
     let repeating = host.at("2027-03-01T12:00:00Z").start(&options, LOG_START);
-    until("the record of the edit", || {
-        (host.exec(&["status", "--json", "job"]).json()["runs"][0]["outcome"] == "skipped").then_some(())
+    until("the new schedule", || {
+        (host.exec(&["status", "--json", "job"]).json()["jobs"][0]["state"] == "new").then_some(())
     });
     host.at("2027-03-02T03:00:01Z");
     assert_eq!(sandbox.line("log"), "2027-03-02T04:00:00+01:00 1");
     repeating.signal(Signal::TERM);
     assert!(repeating.end().err.contains("2027-03-01T04:00:00+01:00 is not caught up"));
+}
+
+#[test]
+fn schedule_is_declared_replaced_and_retired() {
+    let sandbox = Sandbox::new();
+    let host = Host::new(&sandbox, "Europe/Berlin");
+    let laptop = Host::new(&sandbox, "Asia/Tokyo");
+    let declare = ["jobs", "declare", "job", "--schedule", "0 4 * * *", "--time-zone", "Europe/Berlin"];
+    assert_message(laptop.at("2027-03-01T12:00:00Z").exec(&declare), 0, "2027-03-02T04:00:00+01:00");
+    assert_silent(laptop.exec(&["jobs", "--check", "job"]));
+    assert!(laptop.exec(&["status", "job"]).out.contains("next run at 2027-03-02T03:00:00Z"));
+
+    let replace = ["-q", "jobs", "declare", "job", "--schedule", NIGHTLY, "--replaces", "0 4 * * *"];
+    assert_message(laptop.at("2027-03-02T02:30:00Z").exec(&replace), 0, "add --at 2027-03-02T03:00:00+01:00");
+    assert_message(host.at("2027-03-02T03:00:01Z").run(&["--schedule", "0 4 * * *"], "false"), 0, "was replaced");
+    assert_message(host.exec(&["jobs", "--check"]), 1, "was missed");
+
+    assert_message(host.exec(&["jobs", "retire", "job"]), 0, "is retired");
+    assert_message(host.exec(&["jobs", "retire", "job"]), 1, "already retired");
+    assert_message(host.exec(&["jobs", "declare", "job"]), 64, "--schedule");
+    assert_message(host.exec(&["jobs", "job", "--schedule", NIGHTLY]), 64, "jobs declare NAME");
+}
+
+#[test]
+fn run_by_hand_uses_the_stored_zone_and_warns_of_an_unknown_schedule() {
+    let sandbox = Sandbox::new();
+    host_with_a_run(&sandbox);
+    let laptop = Host::new(&sandbox, "Asia/Tokyo");
+    for at in ["2027-03-02T03:00", "2027-03-03T03:00:00+01:00"] {
+        assert_silent(laptop.at("2027-03-03T12:00:00Z").run(&["--schedule", NIGHTLY, "--at", at], LOG_START));
+    }
+    assert_eq!(sandbox.read("log"), "2027-03-02T03:00:00+01:00 1\n2027-03-03T03:00:00+01:00 1\n");
+    assert_eq!(laptop.exec(&["jobs", "--json"]).json()[0]["next_run"], "2027-03-04T02:00:00Z");
+    assert_message(laptop.run(&["--schedule", "@daily", "--at", "2027-03-03"], "true"), 0, "has no schedule '@daily'");
 }
 
 #[test]

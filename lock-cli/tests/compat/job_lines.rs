@@ -97,3 +97,28 @@ fn release_reads_the_records_of_an_edit_and_of_a_repeated_run() {
     old.ok("jobs --check job");
     assert_eq!(old.ok(&format!("{SCHEDULE} job -- echo ran")), "");
 }
+
+#[test]
+#[ignore = "full tier"]
+fn declared_schedule_survives_the_writes_of_a_release() {
+    for release in [FOURTH, "d0b672a"] {
+        let directory = tempfile::tempdir().unwrap();
+        let store = format!("sqlite:{}", directory.path().join("locks.db").display());
+        let old = Program::released(release, &store);
+        let new = Program::today(&store);
+        new.ok("jobs declare later --schedule 100y");
+        old.ok("jobs --check later");
+
+        new.ok("jobs declare job --schedule 1s");
+        lock_testkit::until("a missed run", || (new.run("jobs --check job").code == 1).then_some(()));
+        old.expect(1, "jobs --check job");
+        assert_eq!(old.ok(&format!("{SCHEDULE} job -- echo ran")), "ran");
+        new.expect(1, "jobs --check job");
+        assert_eq!(new.ok(&format!("{SCHEDULE} job -- echo ran")), "");
+
+        new.ok("jobs retire job --schedule 1s");
+        old.ok("run --once-for a job -- true");
+        new.ok("jobs --check job");
+        old.ok("jobs --check job");
+    }
+}

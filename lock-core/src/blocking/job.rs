@@ -88,6 +88,27 @@ impl<G: Guard> Description<crate::Job<G>> {
     }
 }
 
+/// # Declaring a schedule
+impl<G: Guard> Description<crate::Job<G>> {
+    /// Stores this job's schedule without running it.
+    ///
+    /// # Errors
+    ///
+    /// As [`crate::Job::declare`].
+    pub fn declare(&self) -> Result<()> {
+        self.wait_for(self.inner().declare())
+    }
+
+    /// Stores this job's schedule, and ends the schedule `old`.
+    ///
+    /// # Errors
+    ///
+    /// As [`crate::Job::declare_replacing`].
+    pub fn declare_replacing(&self, old: &Schedule) -> Result<()> {
+        self.wait_for(self.inner().declare_replacing(old))
+    }
+}
+
 /// # Settings of a job
 impl<G: Guard> Description<crate::Job<G>> {
     /// Also starts a period whose last run failed or was abandoned, like [`crate::Job::retry`].
@@ -106,6 +127,12 @@ impl<G: Guard> Description<crate::Job<G>> {
     #[must_use]
     pub fn retry_delay(self, delay: Duration) -> Self {
         self.map(|job| job.retry_delay(delay))
+    }
+
+    /// Sets how late a run may start before it counts as missed, like [`crate::Job::missed_after`].
+    #[must_use]
+    pub fn missed_after(self, grace: Duration) -> Self {
+        self.map(|job| job.missed_after(grace))
     }
 
     /// Also holds this lock during each run, like [`crate::Job::also`].

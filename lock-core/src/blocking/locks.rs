@@ -308,7 +308,7 @@ impl<G: Guard> Locks<G> {
         wait_for(self.0.runs(name))
     }
 
-    /// Returns the names of all jobs that have records.
+    /// Returns the names of all jobs that are not retired.
     ///
     /// # Errors
     ///
@@ -335,7 +335,7 @@ impl<G: Guard> Locks<G> {
         wait_for(self.0.job_status(name, grace))
     }
 
-    /// Stops a job from starting for `duration`. Returns false if the name has no run records.
+    /// Stops a job from starting for `duration`. Returns false if the job is unknown.
     ///
     /// # Errors
     ///
@@ -360,6 +360,15 @@ impl<G: Guard> Locks<G> {
     /// As [`crate::Locks::clear_schedule`].
     pub fn clear_schedule(&self, name: impl AsRef<str>, schedule: &crate::Schedule) -> Result<bool> {
         wait_for(self.0.clear_schedule(name, schedule))
+    }
+
+    /// Stops monitoring one schedule of a job, or the whole job. Returns false if there was nothing to retire.
+    ///
+    /// # Errors
+    ///
+    /// As [`crate::Locks::retire_job`].
+    pub fn retire_job(&self, name: impl AsRef<str>, schedule: Option<&crate::Schedule>) -> Result<bool> {
+        wait_for(self.0.retire_job(name, schedule))
     }
 
     /// Deletes the record of one period, so that the job can run in it again.

@@ -1,10 +1,11 @@
 //! Showing, pausing, clearing and pruning jobs.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use futures_util::future::join_all;
 
 use super::calendar::Schedule;
+use super::definition::{Definition, Definitions};
 use super::format::Contents;
 use super::health::History;
 use super::identity;
@@ -42,7 +43,7 @@ impl<G: Guard> Locks<G> {
         Ok(runs)
     }
 
-    /// Returns the names of all jobs that have records, in byte order.
+    /// Returns the names of all jobs that are declared or have run, and are not retired, in byte order.
     ///
     /// # Errors
     ///
@@ -55,12 +56,11 @@ impl<G: Guard> Locks<G> {
         let mut jobs = Vec::new();
         for names in self.stored_names().await?.chunks(MAX_CONCURRENT_READS) {
             let logs: Vec<_> = names.iter().map(|name| self.run_log(name.clone())).collect();
-            let reads: Vec<_> = logs.iter().map(RunLog::read).collect();
+            let reads: Vec<_> = logs.iter().map(RunLog::read_contents).collect();
             let results = join_all(reads).await;
-            for (name, runs) in names.iter().zip(results) {
-                let is_job = match runs {
-                    // A name without runs has only a mark, a pause or the counts of a move.
-                    Ok(runs) => !runs.is_empty(),
+            for (name, contents) in names.iter().zip(results) {
+                let is_job = match contents {
+                    Ok(contents) => contents.is_job(),
                     // Damaged records are listed, so that they are noticed.
                     Err(error) if error.kind() == ErrorKind::Protocol => true,
                     Err(error) => return Err(error),
@@ -87,13 +87,13 @@ impl<G: Guard> Locks<G> {
         }
     }
 
-    /// Returns the health of each schedule that has records under this name, by this host's clock. The list is empty
-    /// for an unknown job.
+    /// Returns the health of each schedule of this job, by this host's clock. The list is empty
+    /// for an unknown or retired job.
     ///
     /// A schedule is unhealthy from a planned time that failed or was missed until a later one has succeeded. A run is
     /// missed if it has not started `grace` after its planned time, or by the next planned time. The default is 5
     /// minutes, or half the period if that is less. A job [per period](crate::Lock::once_per) has no planned time, so
-    /// its run is missed only when the period is over.
+    /// its run is missed only when the period is over. A job's [own grace](crate::Job::missed_after) takes precedence.
     ///
     /// # Errors
     ///
@@ -107,10 +107,8 @@ impl<G: Guard> Locks<G> {
         let log = self.run_log(LockName::new(name)?);
         // The clock is read before and after the records, so that a slow store makes no run look late or early.
         let now = log.engine.clock.wall_time();
-        let mut contents = log.inspect().await?;
-        let read_at = log.engine.clock.wall_time();
-        contents.runs.reverse();
-        History { runs: &contents.runs, pauses: &contents.pauses, now, read_at, grace }.statuses()
+        let contents = log.inspect().await?;
+        statuses(contents, now, log.engine.clock.wall_time(), grace)
     }
 
     /// Like [`job_health`](Locks::job_health), with the same `grace` however short the period is.
@@ -127,7 +125,7 @@ impl<G: Guard> Locks<G> {
     }
 
     /// Stops all schedules of this job from starting for `duration`, in place of any current pause. Returns false,
-    /// and changes nothing, if the name has no run records.
+    /// and changes nothing, if the job is unknown.
     ///
     /// Planned times in the pause are skipped for good, and do not count as missed. A run in progress continues, an
     /// earlier failure stands, and a start [by hand](crate::Job::at) still runs. Versions before 0.1.2 do not honour
@@ -148,9 +146,11 @@ impl<G: Guard> Locks<G> {
         let now_ms = record::unix_millis(log.engine.clock.wall_time());
         let pause = Pause::new(now_ms, now_ms.saturating_add(record::millis(duration)));
         let change = |contents: &mut Contents| {
-            let is_job = !contents.runs.is_empty();
+            let is_job = contents.is_job();
             if is_job {
-                contents.pauses.add(&pause);
+                for forgotten in contents.pauses.add(&pause) {
+                    contents.definitions.keep_excuse(forgotten);
+                }
             }
             is_job
         };
@@ -179,8 +179,8 @@ impl<G: Guard> Locks<G> {
         Ok(true)
     }
 
-    /// Deletes all records of a schedule that is no longer used, so that it does not show as missed. Returns false if
-    /// there were none. If the schedule is still in use, its current period can run again.
+    /// Deletes a schedule with all its records. Returns false if it is unknown. If the schedule is still in use, its
+    /// current period can run again, which [`retire_job`](Locks::retire_job) avoids.
     ///
     /// # Errors
     ///
@@ -191,9 +191,24 @@ impl<G: Guard> Locks<G> {
     /// As [`clear_run`](Locks::clear_run).
     pub async fn clear_schedule(&self, name: impl AsRef<str>, schedule: &Schedule) -> Result<bool> {
         let log = self.run_log(LockName::new(name)?);
-        let mut runs = log.read().await?;
+        let now = log.engine.clock.wall_time();
+        let Contents { mut runs, definitions, .. } = log.read_contents().await?;
         let seen = identity::take_runs_of(schedule, &mut runs);
-        remove(&log, &seen).await
+        let definition = definitions.get(schedule.text());
+        if seen.is_empty() && definition.is_none() {
+            return Ok(false);
+        }
+        let change = |contents: &mut Contents| {
+            remove(&mut contents.runs, &seen);
+            if let Some(definition) = definition {
+                contents.definitions.retain(|other| other.text != definition.text);
+                if definition.is_active() {
+                    contents.definitions.end_replacements(now);
+                }
+            }
+        };
+        log.update_contents(None, Locks::DEFAULT_CALL_TIMEOUT, change).await?;
+        Ok(true)
     }
 
     /// Deletes the record of one period, so that the job can run in it again. Returns false if there was none. If
@@ -209,11 +224,18 @@ impl<G: Guard> Locks<G> {
     pub async fn clear_run(&self, name: impl AsRef<str>, period: &str) -> Result<bool> {
         let log = self.run_log(LockName::new(name)?);
         let seen = log.read().await?.into_iter().rfind(|run| run.period == period);
-        remove(&log, seen.as_slice()).await
+        if seen.is_none() {
+            return Ok(false);
+        }
+        log.update(None, Locks::DEFAULT_CALL_TIMEOUT, |runs| remove(runs, seen.as_slice())).await?;
+        Ok(true)
     }
 
     /// Deletes the records of jobs whose last run, calendar period and pause all ended more than `idle` ago, by
-    /// this host's clock. Returns the number of jobs. Records that cannot be parsed are kept.
+    /// this host's clock. Returns the number of jobs.
+    ///
+    /// Pruning never ends an alert: a job that is unhealthy or has an active schedule stays until it is
+    /// [retired](Locks::retire_job). Records that cannot be parsed are kept too.
     ///
     /// # Errors
     ///
@@ -245,37 +267,48 @@ impl<G: Guard> Locks<G> {
     }
 }
 
-/// Deletes these records, and returns false if there are none.
-async fn remove(log: &RunLog, seen: &[RunRecord]) -> Result<bool> {
-    if seen.is_empty() {
-        return Ok(false);
-    }
-    // A retry after a lost reply must leave alone a run that has begun since.
-    let change = |runs: &mut Vec<RunRecord>| runs.retain(|run| !seen.iter().any(|seen| seen.is(run)));
-    log.update(None, Locks::DEFAULT_CALL_TIMEOUT, change).await?;
-    Ok(true)
+fn statuses(
+    contents: Contents,
+    now: SystemTime,
+    read_at: SystemTime,
+    grace: Option<Duration>,
+) -> Result<Vec<JobStatus>> {
+    let Contents { mut runs, definitions, pauses, .. } = contents;
+    runs.reverse();
+    History { runs: &runs, definitions: &definitions, pauses: &pauses, now, read_at, grace }.statuses()
 }
 
-/// Deletes the runs and pauses of a job that has not been used since the cutoff. Returns true if they are gone.
+/// Deletes only the records that were `seen`, so that a retry after a lost reply spares a run that has begun since.
+fn remove(runs: &mut Vec<RunRecord>, seen: &[RunRecord]) {
+    runs.retain(|run| !seen.iter().any(|seen| seen.is(run)));
+}
+
+/// Deletes a job that needs no attention and has not been used since the cutoff. Returns true if it is gone.
 async fn prune(log: &RunLog, cutoff_ms: u64) -> Result<bool> {
     let seen = log.inspect().await?;
     if seen.is_empty() {
         merged::forget_old(log, &seen, cutoff_ms).await?;
     }
     let last_run_ms = seen.runs.iter().map(RunRecord::last_use_ms).max();
-    let Some(last_use_ms) = last_run_ms.max(seen.pauses.last_end_ms()) else { return Ok(false) };
+    let last_change_ms = seen.definitions.iter().map(|definition| definition.changed_ms).max();
+    let Some(last_use_ms) = last_run_ms.max(last_change_ms).max(seen.pauses.last_end_ms()) else { return Ok(false) };
     let is_running = seen.runs.iter().any(|run| run.outcome == RunOutcome::Running);
-    if last_use_ms > cutoff_ms || is_running {
+    if last_use_ms > cutoff_ms || is_running || seen.definitions.iter().any(Definition::is_active) {
         return Ok(false);
     }
-    // The job may have been started or paused since the read.
+    let now = log.engine.clock.wall_time();
+    if statuses(seen.clone(), now, now, None)?.iter().any(|status| !status.state.is_healthy()) {
+        return Ok(false);
+    }
+    // The job may have been started, declared or paused since the read.
     let change = |contents: &mut Contents| {
         let has_no_new_run = contents.runs.iter().all(|run| seen.runs.iter().any(|seen| seen.is(run)));
-        if has_no_new_run && contents.pauses == seen.pauses {
+        if has_no_new_run && contents.pauses == seen.pauses && contents.definitions == seen.definitions {
+            contents.definitions = Definitions::default();
             contents.runs.clear();
             contents.pauses = Pauses::default();
         }
-        contents.runs.is_empty()
+        contents.runs.is_empty() && contents.definitions.is_empty()
     };
     log.update_contents(None, Locks::DEFAULT_CALL_TIMEOUT, change).await
 }

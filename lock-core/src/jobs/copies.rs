@@ -17,7 +17,7 @@ use crate::types::Holder;
 /// store before a deletion, and the other after it.
 const DELETIONS_KEPT: usize = 32;
 
-/// Identifies a record or a mark among those of one name.
+/// Identifies a record, a definition or a mark among those of one name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) struct ItemId(u64);
 

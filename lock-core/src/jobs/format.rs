@@ -1,23 +1,21 @@
-//! The stored text that lists a job's recent runs, and which of them it keeps.
+//! The stored text that lists a job's schedules and recent runs.
 //!
-//! The text is JSON: `{"format":1,"runs":[…],"missed":[…],"skipped":[…],"pauses":[…],"mark":{…}}`, with the runs in
+//! The text is JSON: `{"format":1,"runs":[…],"missed":[…],"schedules":[…],"pauses":[…],"mark":{…}}`, with the runs in
 //! the order in which they started. Earlier versions ignore the fields that they do not know, and drop them when they
 //! write.
-
-use std::cmp::Reverse;
-use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
 use super::copies::Copies;
+use super::definition::{Definition, Definitions};
+use super::older_versions;
 use super::pause::Pauses;
 use super::record::{RunOutcome, RunRecord};
+use super::retention::Retained;
 use crate::contract::StoredRuns;
 use crate::types::{Error, FencingToken, HeldBy, Holder, HolderInfo, LockName, Result};
 
 const FORMAT: u32 = 1;
-/// The number of missed and skipped runs that are remembered for each job.
-const MISSED_KEPT: usize = 16;
 
 #[derive(Serialize, Deserialize)]
 struct Stored<R> {
@@ -26,9 +24,11 @@ struct Stored<R> {
     /// Missed runs, each with its position among all records. In `runs`, version 0.1.0 would refuse their outcome.
     #[serde(default = "Vec::new", skip_serializing_if = "Vec::is_empty")]
     missed: Vec<(usize, R)>,
-    /// Skipped runs, likewise. In `missed`, version 0.1.1 would refuse their outcome.
+    /// The runs that version 0.1.2 skipped, likewise. In `missed`, version 0.1.1 would refuse their outcome.
     #[serde(default = "Vec::new", skip_serializing_if = "Vec::is_empty")]
     skipped: Vec<(usize, R)>,
+    #[serde(default, skip_serializing_if = "Definitions::is_empty")]
+    schedules: Definitions,
     #[serde(default, skip_serializing_if = "Pauses::is_empty")]
     pauses: Pauses,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -41,6 +41,7 @@ struct Stored<R> {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Contents {
     pub(crate) runs: Vec<RunRecord>,
+    pub(crate) definitions: Definitions,
     pub(crate) pauses: Pauses,
     pub(crate) mark: Option<Mark>,
     /// Written only during a move. Other writers keep it as it is.
@@ -48,9 +49,19 @@ pub(crate) struct Contents {
 }
 
 impl Contents {
-    /// True if there is no record, pause or mark.
+    /// True if there is no record, definition, pause or mark.
     pub(crate) fn is_empty(&self) -> bool {
-        self.runs.is_empty() && self.pauses.is_empty() && self.mark.is_none()
+        self.runs.is_empty() && self.definitions.is_empty() && self.pauses.is_empty() && self.mark.is_none()
+    }
+
+    /// False for a retired job, and for a name that has only a mark, a pause or the counts of a move.
+    pub(super) fn is_job(&self) -> bool {
+        self.definitions.iter().any(Definition::is_active) || self.runs.iter().any(|run| self.is_monitored(run))
+    }
+
+    fn is_monitored(&self, run: &RunRecord) -> bool {
+        let Some(text) = &run.schedule else { return true };
+        self.definitions.get(text).is_none_or(Definition::is_monitored)
     }
 
     /// Combines the contents of two stores. Of two records of one period, it keeps the more advanced.
@@ -64,12 +75,13 @@ impl Contents {
             }
         }
         runs.sort_by_key(|run| run.started_ms);
+        let definitions = Definitions::merge(a.definitions, b.definitions);
         let pauses = Pauses::merge(a.pauses, b.pauses);
         let mark = match (a.mark, b.mark) {
             (Some(a), Some(b)) if a.written_ms > b.written_ms => Some(a),
             (a, b) => b.or(a),
         };
-        Contents { runs, pauses, mark, copies: None }
+        Contents { runs, definitions, pauses, mark, copies: None }
     }
 }
 
@@ -122,10 +134,8 @@ fn decode(name: &LockName, text: &str) -> Result<Contents> {
     {
         return Err(unreadable(format!("they have format {format}; upgrade leasehold")));
     }
-    let stored: Stored<RunRecord> = match serde_json::from_str(text) {
-        Ok(stored) => stored,
-        Err(error) => return Err(unreadable(format!("{error}; delete them in the store"))),
-    };
+    let damaged = |error: serde_json::Error| unreadable(format!("{error}; delete them in the store"));
+    let stored: Stored<RunRecord> = serde_json::from_str(text).map_err(damaged)?;
     let mut runs = stored.runs;
     let mut not_started = stored.missed;
     not_started.extend(stored.skipped);
@@ -134,66 +144,45 @@ fn decode(name: &LockName, text: &str) -> Result<Contents> {
     for (position, run) in not_started {
         runs.insert(position.min(runs.len()), run);
     }
-    Ok(Contents { runs, pauses: stored.pauses, mark: stored.mark, copies: stored.copies })
+    let definitions = match older_versions::take_backup(&mut runs) {
+        Some(backup) if stored.schedules.is_empty() => older_versions::restore(&backup, &runs).map_err(damaged)?,
+        _ => stored.schedules,
+    };
+    Ok(Contents { runs, definitions, pauses: stored.pauses, mark: stored.mark, copies: stored.copies })
 }
 
-/// Encodes the mark, the pauses and the most recent runs that fit; `None` if there is nothing to store.
+/// Encodes the contents, with the most recent runs that fit; `None` if there is nothing to store.
 pub(crate) fn encode(contents: &Contents) -> Option<String> {
-    let Contents { runs, pauses, mark, copies } = contents;
-    let mut runs: Vec<_> = runs.iter().collect();
-    // Runs that never started have their own limit, so that a long outage evicts no real run.
-    evict_beyond(RunRecord::KEPT, &mut runs, RunRecord::was_started);
-    evict_beyond(MISSED_KEPT, &mut runs, |run| !run.was_started());
+    let Contents { runs, definitions, pauses, mark, copies } = contents;
+    if contents.is_empty() && copies.is_none() {
+        return None;
+    }
+    let mut retained = Retained::within_limits(runs, definitions);
     loop {
-        if runs.is_empty() && pauses.is_empty() && mark.is_none() && copies.is_none() {
-            return None;
-        }
+        let backup = older_versions::backup(&retained.definitions, &retained.runs);
+        // The backup comes first, so that no older version takes it for the latest run.
+        let mut runs: Vec<_> = backup.iter().collect();
+        runs.extend(&retained.runs);
         let stored = Stored {
             format: FORMAT,
             runs: runs.iter().copied().filter(|run| run.was_started()).collect(),
             missed: with_positions(&runs, RunOutcome::Missed),
             skipped: with_positions(&runs, RunOutcome::Skipped),
+            schedules: retained.definitions.clone(),
             pauses: pauses.clone(),
             mark: mark.clone(),
             copies: copies.clone(),
         };
         let text = serde_json::to_string(&stored).ok()?;
-        if text.len() <= StoredRuns::MAX_BYTES || runs.is_empty() {
+        if text.len() <= StoredRuns::MAX_BYTES || retained.runs.is_empty() {
             return Some(text);
         }
-        evict(&mut runs, |_| true);
+        retained.evict(|_| true);
     }
 }
 
 fn with_positions<'r>(runs: &[&'r RunRecord], outcome: RunOutcome) -> Vec<(usize, &'r RunRecord)> {
     runs.iter().copied().enumerate().filter(|(_, run)| run.outcome == outcome).collect()
-}
-
-/// Evicts candidates until at most `limit` of them are left.
-fn evict_beyond(limit: usize, runs: &mut Vec<&RunRecord>, is_candidate: fn(&RunRecord) -> bool) {
-    while runs.iter().filter(|run| is_candidate(run)).count() > limit {
-        evict(runs, is_candidate);
-    }
-}
-
-/// Removes the oldest candidate of the schedule that has the most, so that a frequent schedule cannot push out a rare
-/// one. While there is an alternative, it keeps the schedule's last success, and its last regular run, which many
-/// runs by hand would otherwise let start again.
-fn evict(runs: &mut Vec<&RunRecord>, is_candidate: fn(&RunRecord) -> bool) {
-    let mut by_schedule = BTreeMap::<_, Vec<usize>>::new();
-    for (position, run) in runs.iter().enumerate() {
-        if is_candidate(run) {
-            by_schedule.entry(run.schedule.as_deref()).or_default().push(position);
-        }
-    }
-    // Of two schedules with as many records, the one with the oldest record loses it.
-    let largest = by_schedule.into_values().max_by_key(|positions| (positions.len(), Reverse(positions[0])));
-    let Some(positions) = largest else { return };
-    let last_success = positions.iter().rfind(|at| runs[**at].outcome == RunOutcome::Succeeded);
-    let last_regular = positions.iter().rfind(|at| !runs[**at].manual);
-    let kept = [last_success, last_regular, positions.last()];
-    let oldest = positions.iter().find(|at| !kept.contains(&Some(*at))).unwrap_or(&positions[0]);
-    runs.remove(*oldest);
 }
 
 /// Shows that a holder has begun its work and has not released the lock. It is stored with the lock's run records.
@@ -229,6 +218,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
+    use crate::jobs::retention::MISSED_KEPT;
 
     const TEXT: &str = r#"{"format":1,"runs":[{"period":"2026-03-29","attempt":2,"holder":"00000000000000000000000000000007","token":41,"host":"web-1","pid":9,"outcome":"failed","reason":"exit code 3","started_ms":1774749600000,"duration_ms":1500,"period_end_ms":1774828800000}]}"#;
 

@@ -1,4 +1,4 @@
-//! [`History`]: computes a job's health from its records.
+//! [`History`]: computes a job's health from its definitions and records.
 //!
 //! Each planned time that has come due gets a state, whether or not a host wrote a record for it. A job is unhealthy
 //! from a planned time that failed or was missed until a later planned time has succeeded. The order is that of the
@@ -8,26 +8,29 @@ use std::cmp::Reverse;
 use std::time::{Duration, SystemTime};
 
 use super::calendar::{Interval, Schedule};
+use super::definition::{Definition, Definitions};
 use super::identity::{self, RunId};
-use super::pause::{Pause, Pauses};
+use super::pause::Pauses;
 use super::record::{self, RunOutcome, RunRecord};
+use super::rules::Bar;
 use super::status::{self, DueRun, JobState, JobStatus};
-use crate::types::Result;
+use crate::types::{Error, Result};
 
-/// How long after its planned time a run may start, unless half of its period is less.
-const DEFAULT_GRACE: Duration = Duration::from_secs(5 * 60);
+/// How long after the end of a run the one that it delayed may need to record its start.
+const HANDOVER_TIME: Duration = Duration::from_secs(5);
 const MILLISECOND: Duration = Duration::from_millis(1);
 
 /// The records of one name, as seen at one time.
 pub(super) struct History<'a> {
     /// The latest first.
     pub(super) runs: &'a [RunRecord],
+    pub(super) definitions: &'a Definitions,
     pub(super) pauses: &'a Pauses,
     /// The time before the records were read, so that a slow store makes no run look late.
     pub(super) now: SystemTime,
     /// The time after they were read, so that a slow store puts no run in the future.
     pub(super) read_at: SystemTime,
-    /// How long after its planned time a run may start, or `None` for the default.
+    /// How long after its planned time a run may start, if its schedule does not say.
     pub(super) grace: Option<Duration>,
 }
 
@@ -36,15 +39,30 @@ impl History<'_> {
     pub(super) fn statuses(&self) -> Result<Vec<JobStatus>> {
         let mut left = self.runs.to_vec();
         let mut statuses = Vec::new();
-        while let Some(schedule) = left.iter().find_map(Schedule::of_run) {
+        let mut replaced_at = None;
+        for definition in self.definitions.iter() {
+            let Some(schedule) = definition.schedule() else {
+                let text = format!(
+                    "cannot read the stored schedule {:?}; upgrade leasehold, or retire its job",
+                    definition.text
+                );
+                if definition.is_monitored() {
+                    return Err(Error::unexpected_reply(text));
+                }
+                continue;
+            };
             let runs = identity::take_runs_of(&schedule, &mut left);
-            statuses.push(self.of_schedule(schedule, runs)?);
+            replaced_at = replaced_at.max(runs.first().map(|run| run.started_ms));
+            if definition.is_active() || (definition.is_monitored() && !runs.is_empty()) {
+                statuses.push(self.of_schedule(definition, schedule, runs)?);
+            }
         }
+        // New schedules come first, and then the one that ran last.
+        statuses.sort_by_key(|status| self.runs.iter().position(|run| run.is(&status.runs[0])));
         // What is left are periods that name no schedule, and IDs that the caller gave.
         let unnamed: Vec<_> = left.extract_if(.., |run| run.period_end_ms.is_some()).collect();
         let given = left;
         // Records of version 0.1.0 that ended before a named schedule last ran are from a schedule that was replaced.
-        let replaced_at = statuses.iter().map(|status| status.runs[0].started_ms).max();
         if unnamed.first().is_some_and(|run| run.period_end_ms > replaced_at) {
             statuses.push(self.without_schedule(unnamed));
         }
@@ -54,67 +72,107 @@ impl History<'_> {
         Ok(statuses)
     }
 
-    fn of_schedule(&self, schedule: Schedule, runs: Vec<RunRecord>) -> Result<JobStatus> {
-        let mut due_runs = self.recent_due_runs(&schedule, &runs)?;
+    fn of_schedule(&self, definition: &Definition, schedule: Schedule, mut runs: Vec<RunRecord>) -> Result<JobStatus> {
+        let past = runs.iter().filter(|run| !run.is_from_future(self.read_at));
+        let recorded: Vec<_> = past.filter_map(|run| self.of_scheduled_record(definition, run)).collect();
+        let mut due_runs = self.recent_due_runs(definition, &schedule, &recorded)?;
         // Older records count too, such as a failure before a long pause.
-        for run in &runs {
-            let is_listed = due_runs.iter().any(|due| due.period == run.period || due.has_record(run));
-            if !is_listed && !run.is_from_future(self.read_at) {
-                due_runs.push(self.of_record(run));
+        for older in recorded {
+            let has_record = |due: &DueRun| older.run.as_ref().is_some_and(|run| due.has_record(run));
+            if !due_runs.iter().any(|due| due.period == older.period || has_record(due)) {
+                due_runs.push(older);
             }
         }
         due_runs.sort_by_key(|due| Reverse(due.scheduled_time));
 
-        let mut status = self.judge(runs, due_runs);
-        let mut next_run = schedule.next_after(self.now)?;
-        // A run that is planned for the very end of a pause takes place.
-        if let Some(until) = status.paused_until
-            && let Ok(after_pause) = schedule.next_after(until - MILLISECOND)
-        {
-            next_run = next_run.max(after_pause);
+        let is_new = runs.is_empty() && due_runs.is_empty();
+        if runs.is_empty() {
+            runs.push(self.before_first_run(definition, &schedule)?);
         }
-        status.next_run = Some(next_run);
+        let mut status = self.judge(runs, due_runs);
+        if is_new {
+            // This shows which planned time a catch-up has left out.
+            status.due_runs.push(self.of_record(&status.runs[0]));
+        }
+        if definition.is_active() {
+            status.next_run = Some(self.next_run(definition, &schedule, status.paused_until)?);
+        }
         status.schedule = Some(schedule);
         Ok(status)
     }
 
-    /// Walks back through the planned times, as far as the lack of a record proves that no host started one.
-    fn recent_due_runs(&self, schedule: &Schedule, runs: &[RunRecord]) -> Result<Vec<DueRun>> {
-        // A run by hand does not show how the job is usually started.
-        let last_regular = runs.iter().find(|run| run.planned || !run.manual);
-        let has_planned_times = !schedule.is_period() || last_regular.is_some_and(|run| run.planned);
-        let complete_since = self.complete_since(runs);
-        let mut interval =
-            if has_planned_times { schedule.interval_of_start(self.now)? } else { schedule.interval_at(self.now)? };
-        let mut is_current = true;
+    /// Stands in for the records of a schedule that has none, because [`JobStatus::runs`] is never empty.
+    fn before_first_run(&self, definition: &Definition, schedule: &Schedule) -> Result<RunRecord> {
+        let interval = schedule.interval_at(record::from_unix_millis(definition.since_ms) - MILLISECOND)?;
+        let mut run =
+            RunRecord::without_host(RunOutcome::Skipped, definition.created_ms.min(record::unix_millis(self.now)));
+        let bar = if definition.is_successor { Bar::Predecessor } else { Bar::Inactive };
+        run.reason = bar.reason().to_owned();
+        RunId::Planned(schedule.clone(), interval).describe(&mut run);
+        Ok(run)
+    }
+
+    fn next_run(
+        &self,
+        definition: &Definition,
+        schedule: &Schedule,
+        paused_until: Option<SystemTime>,
+    ) -> Result<SystemTime> {
+        let since = record::from_unix_millis(definition.since_ms);
+        let mut next_run = schedule.next_after(self.now.max(since - MILLISECOND))?;
+        // A run that is planned for the very end of a pause takes place.
+        if let Some(until) = paused_until
+            && let Ok(after_pause) = schedule.next_after(until - MILLISECOND)
+        {
+            next_run = next_run.max(after_pause);
+        }
+        Ok(next_run)
+    }
+
+    /// Walks back through the planned times since the schedule became active. It ends early only behind a success or
+    /// a problem, so a time whose record may have been dropped never makes a job healthy.
+    fn recent_due_runs(
+        &self,
+        definition: &Definition,
+        schedule: &Schedule,
+        recorded: &[DueRun],
+    ) -> Result<Vec<DueRun>> {
+        let mut interval = if definition.has_planned_times {
+            schedule.interval_of_start(self.now)?
+        } else {
+            schedule.interval_at(self.now)?
+        };
         let mut due_runs = Vec::new();
-        loop {
+        while definition.is_due(&interval) {
             let run = self.find(schedule, &interval);
-            if run.is_none() && interval.start < complete_since {
+            let is_unknown = run.is_none() && definition.may_have_dropped(&interval);
+            let is_full = due_runs.len() >= RunRecord::KEPT;
+            let decides = |due: &DueRun| due.scheduled_time > Some(interval.start) && due.is_conclusive();
+            if (is_unknown || is_full) && due_runs.iter().chain(recorded).any(decides) {
                 break;
             }
-            let deadline = if has_planned_times { self.deadline(&interval) } else { interval.end };
-            let pause = self.pause_before(deadline, &interval);
 
-            if let Some(run) = run {
-                due_runs.push(DueRun { scheduled_time: Some(interval.start), ..self.of_record(run) });
-            } else if !is_current || self.now >= deadline {
-                let state = if pause.is_some() { JobState::Skipped } else { JobState::Missed };
-                let since = deadline.min(self.now);
-                due_runs.push(DueRun {
-                    period: interval.id,
-                    scheduled_time: Some(interval.start),
-                    state,
-                    run: None,
-                    since,
-                });
+            let deadline = definition.deadline(&interval, self.grace);
+            let excuse = definition.excuse_for(&interval, self.pauses);
+            let due = match run {
+                Some(run) => self.of_scheduled_record(definition, run),
+                None if self.now < deadline => None,
+                None if excuse.is_some() => Some(DueRun::unrecorded(interval.id.clone(), JobState::Skipped, deadline)),
+                None => Some(DueRun::unrecorded(interval.id.clone(), JobState::Missed, deadline)),
+            };
+            if let Some(mut due) = due {
+                due.scheduled_time = Some(interval.start);
+                due.is_waiting = self.now < interval.end && self.is_waiting(definition, &due);
+                due_runs.push(due);
             }
 
+            // A long grace or pause can contain any number of planned times, so the walk jumps over it.
             let mut earlier = interval.start - MILLISECOND;
-            if due_runs.len() >= RunRecord::KEPT {
-                // However long a pause is, it must not hide a miss just before it.
-                let Some(pause) = pause else { break };
-                earlier = earlier.min(record::from_unix_millis(pause.from_ms));
+            if let Some(grace_ms) = definition.grace_ms {
+                earlier = earlier.min(record::from_unix_millis(record::unix_millis(self.now).saturating_sub(grace_ms)));
+            }
+            if is_full && let Some(paused) = excuse {
+                earlier = earlier.min(record::from_unix_millis(paused.from_ms));
             }
             let previous = schedule.interval_at(earlier)?;
             if previous.start >= interval.start {
@@ -122,46 +180,37 @@ impl History<'_> {
                 break;
             }
             interval = previous;
-            is_current = false;
         }
         Ok(due_runs)
     }
 
-    /// The pause that may have turned away the hosts between the start of `interval` and its deadline.
-    fn pause_before(&self, deadline: SystemTime, interval: &Interval) -> Option<&Pause> {
-        let start_ms = record::unix_millis(interval.start);
-        let last_chance_ms = record::unix_millis(deadline).saturating_sub(1).max(start_ms);
-        self.pauses.during(start_ms..=last_chance_ms)
-    }
-
-    /// The time from which a run without a record counts as missed.
-    fn deadline(&self, interval: &Interval) -> SystemTime {
-        // The default leaves half of each period in which a monitor can see the miss.
-        let grace = self.grace.unwrap_or(DEFAULT_GRACE.min(interval.length() / 2));
-        interval.start + grace.min(interval.length())
-    }
-
-    /// The time since which this schedule has existed, and has lost no record of a success or of a pause.
-    fn complete_since(&self, runs: &[RunRecord]) -> SystemTime {
-        let started_count = self.runs.iter().filter(|run| run.was_started()).count();
-        let may_have_lost_runs = started_count >= RunRecord::KEPT / 2;
-        let past: Vec<_> = runs.iter().filter(|run| !run.is_from_future(self.read_at)).collect();
-        let mut oldest = past.last();
-        if may_have_lost_runs {
-            // Records without a start have their own limit, so they outlast the runs that followed them.
-            oldest = past.iter().rfind(|run| run.was_started()).or(oldest);
+    /// Returns `None` for a miss that the job's own grace still allows.
+    fn of_scheduled_record(&self, definition: &Definition, run: &RunRecord) -> Option<DueRun> {
+        let mut due = self.of_record(run);
+        let Some(planned_ms) = run.period_start_ms() else { return Some(due) };
+        // Version 0.1.2 also skipped runs that were due, when it took a second schedule for an edit.
+        if run.outcome == RunOutcome::Skipped && planned_ms >= definition.since_ms {
+            due.state = JobState::Missed;
         }
-        let mut oldest_ms = match oldest {
-            Some(run) => run.started_ms.max(run.period_start_ms.unwrap_or(0)),
-            None => u64::MAX,
+        if due.state == JobState::Missed
+            && let Some(grace_ms) = definition.grace_ms
+            && record::unix_millis(self.now) < planned_ms.saturating_add(grace_ms)
+        {
+            return None;
+        }
+        Some(due)
+    }
+
+    /// True if the run of the current period is late only because a lock is held.
+    fn is_waiting(&self, definition: &Definition, due: &DueRun) -> bool {
+        let has_waiter = definition.waiting_until_ms > Some(record::unix_millis(self.now));
+        // A loop that is busy with its previous run has not started this one, and older versions do not say that they wait.
+        let was_just_blocking = |run: &RunRecord| {
+            let ended = record::from_unix_millis(run.ended_ms());
+            (run.started()..ended).contains(&due.since) && self.now < ended + HANDOVER_TIME
         };
-        if !may_have_lost_runs {
-            // A later attempt has replaced the record that showed how early the schedule was in use.
-            for run in past.iter().filter(|run| run.attempt > 1) {
-                oldest_ms = oldest_ms.min(run.period_start_ms.unwrap_or(u64::MAX));
-            }
-        }
-        record::from_unix_millis(oldest_ms.max(self.pauses.complete_since_ms()))
+        let is_next = self.is_blocked(due, &[]) || (due.run.is_none() && self.runs.iter().any(was_just_blocking));
+        due.state == JobState::Missed && (has_waiter || is_next)
     }
 
     fn without_schedule(&self, runs: Vec<RunRecord>) -> JobStatus {
@@ -187,13 +236,8 @@ impl History<'_> {
         if record::unix_millis(self.now) < missed_ms {
             return None;
         }
-        Some(DueRun {
-            period: format!("after {}", latest.period),
-            scheduled_time: None,
-            state: JobState::Missed,
-            run: None,
-            since: record::from_unix_millis(missed_ms),
-        })
+        let period = format!("after {}", latest.period);
+        Some(DueRun::unrecorded(period, JobState::Missed, record::from_unix_millis(missed_ms)))
     }
 
     /// The record of this interval. One of a started run is preferred.
@@ -225,6 +269,7 @@ impl History<'_> {
             state,
             run: Some(run.clone()),
             since,
+            is_waiting: false,
         }
     }
 
@@ -237,7 +282,11 @@ impl History<'_> {
         let state;
         let period;
         if let Some(problem) = problem {
-            state = if self.is_blocked(problem, &due_runs) { JobState::Blocked } else { problem.state };
+            state = if problem.is_waiting || self.is_blocked(problem, &due_runs) {
+                JobState::Blocked
+            } else {
+                problem.state
+            };
             period = problem.period.clone();
         } else if let Some(run) = &future_run {
             state = JobState::Future;
@@ -246,10 +295,10 @@ impl History<'_> {
             state = if pause.is_some() && last.state != JobState::Running { JobState::Paused } else { last.state };
             period = last.period.clone();
         } else {
-            // There are records, but none of them has come due.
-            state = JobState::Future;
+            state = if pause.is_some() { JobState::Paused } else { JobState::New };
             period = runs[0].period.clone();
         }
+        debug_assert_eq!(state.is_healthy(), problem.is_none() && future_run.is_none(), "the job is {state}");
         let paused_until = pause.map(|pause| record::from_unix_millis(pause.until_ms));
         JobStatus { schedule: None, runs, state, period, next_run: None, due_runs, paused_until, future_run }
     }
@@ -268,6 +317,10 @@ impl History<'_> {
 }
 
 impl DueRun {
+    fn unrecorded(period: String, state: JobState, since: SystemTime) -> DueRun {
+        DueRun { period, scheduled_time: None, state, run: None, since, is_waiting: false }
+    }
+
     fn has_record(&self, run: &RunRecord) -> bool {
         self.run.as_ref().is_some_and(|own| own.is(run))
     }

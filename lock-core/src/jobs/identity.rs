@@ -109,11 +109,11 @@ pub(super) fn take_runs_of(schedule: &Schedule, runs: &mut Vec<RunRecord>) -> Ve
     runs.extract_if(.., is_own).collect()
 }
 
-/// The latest record of this schedule, apart from those of missed runs.
+/// The latest record of this schedule, apart from those of missed runs and of runs by hand.
 fn latest_run_of<'r>(schedule: &Schedule, runs: &'r [RunRecord]) -> Option<&'r RunRecord> {
     let mut spellings = BTreeSet::new();
     for run in runs.iter().rev() {
-        if run.outcome == RunOutcome::Missed {
+        if run.outcome == RunOutcome::Missed || run.manual {
             continue;
         }
         let is_new_spelling = spellings.insert(&run.schedule);

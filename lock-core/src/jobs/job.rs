@@ -2,13 +2,19 @@
 
 use std::time::{Duration, SystemTime};
 
+use jiff::civil::DateTime;
+
 use super::calendar::{Interval, Period, Schedule};
+use super::definition::Declaration;
 use super::identity::RunId;
 use super::log::RunLog;
 use super::passed::PassedTimes;
 use super::rules::{Retries, Rules, Trigger};
 use super::run::Start;
 use super::start::Starter;
+use super::warnings;
+use crate::engine::Phase;
+use crate::internal::Retry;
 use crate::locks::{Guard, Lock, LockGuard};
 use crate::types::{Error, Guarantees, Result};
 
@@ -43,7 +49,10 @@ pub struct Job<G: Guard = LockGuard> {
     pub(super) plan: Plan,
     pub(super) started_at: Option<SystemTime>,
     /// The planned time that an operator named.
-    at: Option<SystemTime>,
+    at: Option<NamedTime>,
+    pub(super) grace: Option<Duration>,
+    /// True once a loop has stored its schedule.
+    pub(super) is_declared: bool,
     pub(super) trigger: Trigger,
     /// How late the first run of a loop may be, if it catches up.
     pub(super) catch_up_limit: Option<Duration>,
@@ -59,6 +68,18 @@ pub(super) enum Plan {
     /// A start belongs to the period that contains it, and waits like a lock.
     Period(Schedule),
     Id(String),
+}
+
+#[derive(Clone, Copy, Debug)]
+enum NamedTime {
+    Instant(SystemTime),
+    /// In the job's time zone, which is known only once its definition has been read.
+    Wall(DateTime),
+}
+
+/// Like [`Job::at`], for a time in the job's zone.
+pub fn at_wall_time<G: Guard>(job: Job<G>, time: DateTime) -> Job<G> {
+    job.at_named(NamedTime::Wall(time))
 }
 
 /// # Jobs
@@ -99,6 +120,8 @@ impl<G: Guard> Job<G> {
             plan,
             started_at: None,
             at: None,
+            grace: None,
+            is_declared: false,
             trigger: Trigger::Regular,
             catch_up_limit: None,
             passed: PassedTimes::default(),
@@ -134,6 +157,14 @@ impl<G: Guard> Job<G> {
         Job { retry_delay: Some(delay), ..self.retry() }
     }
 
+    /// Sets how long after its planned time a run may start before [monitors](crate::Locks::job_health) count it as missed. This
+    /// is stored with the schedule, and overrides their grace. It may exceed the period, so that a run which is left
+    /// out raises no alert if a later one succeeds in time. It applies only to a job [on a schedule](Lock::on_schedule).
+    #[must_use]
+    pub fn missed_after(self, grace: Duration) -> Self {
+        Job { grace: Some(grace), ..self }
+    }
+
     /// Also holds this lock during each run. The locks are acquired as by [`Locks::all`](crate::Locks::all), within
     /// the wait limit of the job's own lock, which keeps the records.
     #[must_use]
@@ -151,12 +182,17 @@ impl<G: Guard> Job<G> {
 
     /// Starts the run of this planned time by hand, however long ago it was, and even if the job is
     /// [paused](crate::Locks::pause_job). As usual, a time that has a run is skipped unless it may be
-    /// [retried](Job::retry). The start waits like a lock, and records no missed run.
+    /// [retried](Job::retry). The start waits like a lock, and records no missed run. It uses the job's stored time
+    /// zone unless the schedule names one, and never changes what monitors expect.
     ///
     /// The start fails with [`InvalidConfig`](crate::ErrorKind::InvalidConfig) if `time` is not a planned time, has not
     /// come yet, or is so old that its record may have been dropped.
     #[must_use]
-    pub fn at(mut self, time: SystemTime) -> Self {
+    pub fn at(self, time: SystemTime) -> Self {
+        self.at_named(NamedTime::Instant(time))
+    }
+
+    fn at_named(mut self, time: NamedTime) -> Self {
         self.at = Some(time);
         if self.trigger != Trigger::Again {
             self.trigger = Trigger::Manual;
@@ -190,7 +226,7 @@ impl<G: Guard> Job<G> {
     /// If the future is dropped, the run may be recorded as started, and then shows as abandoned.
     pub async fn start(&self) -> Result<Start<G>> {
         // Boxed, so that the future of the work around it stays small.
-        Box::pin(self.starter()?.start()).await
+        Box::pin(async { self.starter(self.lock.wait_limit()).await?.start().await }).await
     }
 
     /// Like [`start`](Job::start), but returns `None` without waiting if the lock is held or a
@@ -204,7 +240,7 @@ impl<G: Guard> Job<G> {
     ///
     /// As [`start`](Job::start).
     pub async fn try_start(&self) -> Result<Option<Start<G>>> {
-        Box::pin(self.starter()?.try_start()).await
+        Box::pin(async { self.starter(Some(Duration::ZERO)).await?.try_start().await }).await
     }
 
     pub(super) fn run_log(&self) -> Result<RunLog> {
@@ -214,15 +250,26 @@ impl<G: Guard> Job<G> {
         Ok(log)
     }
 
-    fn starter(&self) -> Result<Starter<'_, G>> {
+    /// Returns `None` for a job for one ID.
+    pub(super) fn declaration(&self) -> Option<Declaration> {
+        match self.plan.clone() {
+            Plan::Schedule(schedule) => Some(Declaration { schedule, has_planned_times: true, grace: self.grace }),
+            Plan::Period(schedule) => Some(Declaration { schedule, has_planned_times: false, grace: None }),
+            Plan::Id(_) => None,
+        }
+    }
+
+    /// A start by hand reads its definition first, and waits up to `wait` for the store.
+    async fn starter(&self, wait: Option<Duration>) -> Result<Starter<'_, G>> {
         let log = self.run_log()?;
         let now = log.engine.clock.wall_time();
-        let id = self.run_id(now)?;
+        let id = self.run_id(&log, now, wait).await?;
         let scheduled = if matches!(self.plan, Plan::Schedule(_)) { id.interval() } else { None };
         let retries = self.retries(scheduled);
         let ends_at = if self.trigger.is_manual() { None } else { scheduled.map(|interval| interval.end) };
         let rules = Rules {
             id,
+            declaration: self.declaration(),
             trigger: self.trigger,
             retries,
             started_at: self.started_at.unwrap_or(now),
@@ -233,7 +280,7 @@ impl<G: Guard> Job<G> {
         Ok(Starter::new(&self.lock, &self.also, log, rules))
     }
 
-    fn run_id(&self, now: SystemTime) -> Result<RunId> {
+    async fn run_id(&self, log: &RunLog, now: SystemTime, wait: Option<Duration>) -> Result<RunId> {
         let schedule = match &self.plan {
             Plan::Schedule(schedule) | Plan::Period(schedule) => schedule,
             Plan::Id(_) if self.at.is_some() => {
@@ -243,12 +290,44 @@ impl<G: Guard> Job<G> {
         };
         let started_at = self.started_at.unwrap_or(now);
         let interval = match self.at {
-            Some(at) => named_interval(schedule, at, now)?,
+            Some(at) => return Self::named_run(log, schedule, at, now, wait).await,
             // Only a start on a schedule may be a little early.
             None if matches!(self.plan, Plan::Schedule(_)) => schedule.interval_of_start(started_at)?,
             None => schedule.interval_at(started_at)?,
         };
         Ok(RunId::Planned(schedule.clone(), interval))
+    }
+
+    /// The run that an operator means, whose host may be in another time zone than the job's.
+    async fn named_run(
+        log: &RunLog,
+        schedule: &Schedule,
+        at: NamedTime,
+        now: SystemTime,
+        wait: Option<Duration>,
+    ) -> Result<RunId> {
+        let mut retry = Retry::new(wait);
+        let contents = loop {
+            log.engine.lifecycle.refuse_from(Phase::Closed)?;
+            match log.read_contents().await {
+                Err(error) => retry.back_off(error).await?,
+                Ok(contents) => break contents,
+            }
+        };
+        let definition = contents.definitions.get(schedule.text());
+        let schedule = match definition {
+            Some(definition) => schedule.clone().with_default_zone(&definition.zone),
+            None => schedule.clone(),
+        };
+        let time = match at {
+            NamedTime::Instant(time) => time,
+            NamedTime::Wall(time) => schedule.instant_of(time)?,
+        };
+        let interval = named_interval(&schedule, time, now)?;
+        if definition.is_none() {
+            warnings::warn_of_unknown_schedule(&log.name, &schedule);
+        }
+        Ok(RunId::Planned(schedule, interval))
     }
 
     /// The limits on attempts. `scheduled` is the period of a start on a schedule.

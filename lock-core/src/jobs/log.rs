@@ -8,6 +8,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use super::format::{self, Contents};
+use super::older_versions;
 use super::record::{RunOutcome, RunRecord};
 use crate::contract::{RunStore, StoredRuns};
 use crate::engine::Engine;
@@ -49,7 +50,14 @@ impl RunLog {
 
     pub(super) async fn read_contents(&self) -> Result<Contents> {
         let stored = self.read_stored().await?;
-        format::decode_stored(&self.name, stored.as_ref())
+        self.decode(stored.as_ref())
+    }
+
+    /// The contents, with a definition for every schedule that has records.
+    fn decode(&self, stored: Option<&StoredRuns>) -> Result<Contents> {
+        let mut contents = format::decode_stored(&self.name, stored)?;
+        older_versions::define_recorded(&mut contents.definitions, &contents.runs);
+        Ok(contents)
     }
 
     /// The runs as stored, oldest first.
@@ -103,7 +111,7 @@ impl RunLog {
         self.update_contents(lease, timeout, |contents: &mut Contents| change(&mut contents.runs)).await
     }
 
-    /// Like [`update`](RunLog::update), for the runs, the pauses and the mark.
+    /// Like [`update`](RunLog::update), for the whole contents.
     pub(super) async fn update_contents<T>(
         &self,
         lease: Option<&Validity>,
@@ -141,13 +149,17 @@ impl RunLog {
         change: &mut impl FnMut(&mut Contents) -> T,
     ) -> Result<Update<T>> {
         let stored = self.read_stored().await?;
-        let before = format::decode_stored(&self.name, stored.as_ref())?;
+        let before = self.decode(stored.as_ref())?;
         let mut contents = before.clone();
         let output = change(&mut contents);
         if contents == before {
             return Ok(Update::Applied(output));
         }
         let text = format::encode(&contents);
+        // The limits of the text can undo a change.
+        if text.as_ref() == stored.as_ref().map(|stored| &stored.text) {
+            return Ok(Update::Applied(output));
+        }
         let holder = lease.map(Validity::claim);
         let write = self.store()?.replace_runs(&self.name, holder, stored.as_ref(), text.as_deref());
         let is_replaced = self.engine.bounded(Verb::Runs, write).await?;

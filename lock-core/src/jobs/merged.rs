@@ -6,11 +6,12 @@
 //! Pauses need no counts, because a resumed pause stays in the text.
 
 use super::copies::{Copies, ItemId};
+use super::definition::Definition;
 use super::format::{Contents, Mark};
 use super::log::RunLog;
 use super::record::{self, RunRecord};
 use crate::locks::Locks;
-use crate::types::{Clock, HeldBy, Result};
+use crate::types::{Clock, HeldBy, Holder, Result};
 
 /// The texts of one name in two stores, and what they mean together.
 pub(crate) struct Merged {
@@ -161,6 +162,7 @@ impl Merged {
 fn without_deleted(stored: &Contents, copies: &Copies) -> Contents {
     let mut kept = stored.clone();
     kept.runs.retain(|run| copies.is_present(ItemId::of_run(run)));
+    kept.definitions.retain(|definition| copies.is_present(ItemId::of_definition(definition)));
     if kept.mark.as_ref().is_some_and(|mark| !copies.is_present(ItemId::of_mark(mark))) {
         kept.mark = None;
     }
@@ -172,7 +174,10 @@ fn is_up_to_date(stored: &Contents, wanted: &Contents) -> bool {
 }
 
 fn has_same_items(one: &Contents, other: &Contents) -> bool {
-    one.runs == other.runs && one.pauses == other.pauses && one.mark == other.mark
+    one.runs == other.runs
+        && one.definitions == other.definitions
+        && one.pauses == other.pauses
+        && one.mark == other.mark
 }
 
 /// Deletes a text that has only the counts of a move, if they were `seen` to be no later than the cutoff.
@@ -194,12 +199,17 @@ impl ItemId {
         ItemId::new(run.holder, run.started_ms, &format!("{} {}", run.attempt, run.period))
     }
 
+    fn of_definition(definition: &Definition) -> ItemId {
+        ItemId::new(Holder::from_u128(0), definition.created_ms, &definition.text)
+    }
+
     fn of_mark(mark: &Mark) -> ItemId {
         ItemId::new(mark.holder, mark.written_ms, "mark")
     }
 
     fn all_in(contents: &Contents) -> Vec<ItemId> {
         let mut items: Vec<_> = contents.runs.iter().map(ItemId::of_run).collect();
+        items.extend(contents.definitions.iter().map(ItemId::of_definition));
         if let Some(mark) = &contents.mark {
             items.push(ItemId::of_mark(mark));
         }

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use super::format::Contents;
 use super::record::{self, RunOutcome, RunRecord};
+use super::rules::Bar;
 use super::run::Start;
 use super::start::{ERROR_DELAY, RECORD_TIME, Starter};
 use crate::locks::Guard;
@@ -13,13 +14,14 @@ use crate::types::{Effect, Error, ErrorKind, Holder, Result};
 #[allow(clippy::large_enum_variant, reason = "it is matched at once")]
 enum Conclusion {
     Missed,
-    /// This record shows that another host has started the run, or that the job was paused.
+    /// This record shows that another host has started the run, or why none had to.
     NotMissed(RunRecord),
 }
 
 impl<G: Guard> Starter<'_, G> {
     /// Ends a start whose time is over: with another host's run, or by recording that there was none.
     pub(super) async fn give_up(mut self, cause: Error) -> Result<Start<G>> {
+        debug_assert!(self.is_scheduled(), "only a start on a schedule can miss its run");
         let is_contended = cause.kind() == ErrorKind::Contended;
         if is_contended {
             let holder = cause.held_by().and_then(|by| by.holder);
@@ -72,11 +74,18 @@ impl<G: Guard> Starter<'_, G> {
             contents.runs.push(replaced.clone());
             return Conclusion::Missed;
         }
-        if self.rules.is_paused(contents, self.log.engine.clock.wall_time()) {
-            return Conclusion::NotMissed(self.skipped_record("the job was paused"));
+        match self.rules.bar(contents, self.log.engine.clock.wall_time()) {
+            // A catch-up that has waited beyond its limit has missed the run too.
+            None | Some(Bar::TooLate) => {
+                self.add_record(contents, missed);
+                Conclusion::Missed
+            }
+            Some(Bar::Paused) => {
+                self.note_pause(contents);
+                Conclusion::NotMissed(self.skipped_record(Bar::Paused))
+            }
+            Some(bar) => Conclusion::NotMissed(self.skipped_record(bar)),
         }
-        contents.runs.push(missed.clone());
-        Conclusion::Missed
     }
 
     /// Waits briefly for the lock's holder to write a record, since it may be a host that started at the same moment.

@@ -3,10 +3,9 @@
 //! A pause is active until its end, or until it is resumed or replaced. It is never extended or made active again, so
 //! two copies of it can be merged in any order.
 
-use std::ops::RangeInclusive;
-
 use serde::{Deserialize, Serialize};
 
+use super::span::Span;
 use crate::types::Holder;
 
 /// The number of pauses that are remembered for each job.
@@ -17,7 +16,7 @@ const KEPT: usize = 16;
 pub(super) struct Pause {
     /// Lets a repeated write, and the other store of a move, recognize this pause.
     id: Holder,
-    pub(super) from_ms: u64,
+    from_ms: u64,
     pub(super) until_ms: u64,
     /// True if it was ended early, which also holds for hosts whose clocks have not reached `until_ms`.
     resumed: bool,
@@ -31,6 +30,10 @@ impl Pause {
     /// The start is not compared, so that the pause also applies at once on a host whose clock is behind.
     fn is_active(&self, now_ms: u64) -> bool {
         !self.resumed && now_ms < self.until_ms
+    }
+
+    fn span(&self) -> Span {
+        Span { from_ms: self.from_ms, until_ms: self.until_ms }
     }
 
     fn end(&mut self, now_ms: u64) {
@@ -62,17 +65,22 @@ impl Pauses {
         self.0.is_empty()
     }
 
-    /// Adds a pause in place of the active one. Adding it again changes nothing.
-    pub(super) fn add(&mut self, pause: &Pause) {
+    /// Adds a pause in place of the active one, and returns those that are forgotten. Adding it again changes nothing.
+    pub(super) fn add(&mut self, pause: &Pause) -> Vec<Span> {
         if self.0.iter().any(|known| known.id == pause.id) {
-            return;
+            return Vec::new();
         }
         let earlier = self.clone();
         self.resume(&earlier, pause.from_ms);
         // Room is made first, so that the new pause stays even if a wrong clock makes it the oldest.
-        self.keep_latest(KEPT - 1);
+        let forgotten = self.keep_latest(KEPT - 1);
         self.0.push(pause.clone());
         self.sort();
+        debug_assert!(
+            self.0.iter().all(|other| other == pause || !other.is_active(pause.from_ms)),
+            "two pauses are active"
+        );
+        forgotten
     }
 
     /// Ends the pauses that are active in `seen`. A retry after a lost reply thus spares one that has begun since.
@@ -89,14 +97,8 @@ impl Pauses {
         self.0.iter().filter(|pause| pause.is_active(now_ms)).max_by_key(|pause| pause.until_ms)
     }
 
-    /// The first pause that includes one of these moments.
-    pub(super) fn during(&self, times_ms: RangeInclusive<u64>) -> Option<&Pause> {
-        self.0.iter().find(|pause| pause.from_ms <= *times_ms.end() && *times_ms.start() < pause.until_ms)
-    }
-
-    /// The time before which pauses may have been forgotten.
-    pub(super) fn complete_since_ms(&self) -> u64 {
-        if self.0.len() < KEPT { 0 } else { self.0[0].from_ms }
+    pub(super) fn spans(&self) -> Vec<Span> {
+        self.0.iter().map(Pause::span).collect()
     }
 
     pub(super) fn last_end_ms(&self) -> Option<u64> {
@@ -108,10 +110,10 @@ impl Pauses {
         self.0.sort_by_key(|pause| (pause.from_ms, pause.id));
     }
 
-    fn keep_latest(&mut self, count: usize) {
+    fn keep_latest(&mut self, count: usize) -> Vec<Span> {
         self.sort();
         let excess = self.0.len().saturating_sub(count);
-        self.0.drain(..excess);
+        self.0.drain(..excess).map(|pause| pause.span()).collect()
     }
 }
 

@@ -104,6 +104,30 @@ impl RunRecord {
         self.duration_ms.map(Duration::from_millis)
     }
 
+    /// A record that names no period, attempt or process yet.
+    pub(super) fn without_host(outcome: RunOutcome, started_ms: u64) -> RunRecord {
+        RunRecord {
+            period: String::new(),
+            attempt: 0,
+            holder: Holder::from_u128(0),
+            token: None,
+            host: String::new(),
+            pid: 0,
+            outcome,
+            reason: String::new(),
+            started_ms,
+            duration_ms: None,
+            period_end_ms: None,
+            period_start_ms: None,
+            schedule: None,
+            time_zone: None,
+            utc_offset_s: None,
+            planned: false,
+            manual: false,
+            repeats_success: false,
+        }
+    }
+
     /// The start of the period. Version 0.1.0 stored it only in the ID, which for whole days has no time zone.
     pub(super) fn period_start_ms(&self) -> Option<u64> {
         if self.period_start_ms.is_some() {

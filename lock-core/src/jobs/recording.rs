@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use super::format::Contents;
 use super::identity::{self, RunId};
+use super::older_versions;
 use super::record::{self, RunOutcome, RunRecord};
-use super::rules::{Bar, Verdict};
+use super::rules::{Bar, Trigger, Verdict};
 use super::run::Run;
-use super::start::{Attempt, RECORD_TIME, Starter};
-use crate::input::likely_mistake::MISTAKE_TARGET;
+use super::start::{Attempt, Starter};
 use crate::locks::{Guard, MultiGuard};
-use crate::types::{Error, FencingToken, Holder, Moment, Result};
+use crate::types::{FencingToken, Holder, Moment, Result};
 
 /// What a start decides when it has the locks and the current records.
 #[allow(clippy::large_enum_variant, reason = "it is matched at once")]
@@ -35,6 +35,7 @@ impl<G: Guard> Starter<'_, G> {
         let guards = MultiGuard::join(guards);
         let own_guard = &guards.guards()[0];
         let lease = own_guard.lease().validity();
+        debug_assert!(*lease.name() == self.log.name, "a run is recorded without the lock of its job");
         let log = self.log.clone();
         let began = log.engine.clock.now();
         let mut record = self.new_record(lease.holder(), RunOutcome::Running);
@@ -45,7 +46,7 @@ impl<G: Guard> Starter<'_, G> {
         let attempt = match decision {
             Ok(Decision::Recorded) => return self.begin(guards, record, began).await,
             Ok(Decision::Barred(bar)) => {
-                // Released first, because a skip may write a record, which needs no lock.
+                // Released first, because a skip may write a note, which needs no lock.
                 release_unused(guards).await;
                 return self.skip(bar).await.map(Attempt::Skipped);
             }
@@ -87,8 +88,22 @@ impl<G: Guard> Starter<'_, G> {
         }
         // Noted before the write, whose reply may be lost.
         self.rules.unconfirmed.push(record.clone());
-        contents.runs.push(record.clone());
+        let is_allowed = record.attempt <= self.rules.retries.attempts.max(1) && !record.repeats_success;
+        debug_assert!(is_allowed || self.rules.trigger == Trigger::Again, "a finished period starts again: {record:?}");
+        self.add_record(contents, record);
         Decision::Recorded
+    }
+
+    /// Adds the only record of this period, and its schedule in the same write.
+    pub(super) fn add_record(&self, contents: &mut Contents, record: &RunRecord) {
+        debug_assert!(self.rules.id.matches(record), "a start would not find its own record: {record:?}");
+        debug_assert!(!contents.runs.iter().any(|run| self.rules.id.matches(run)), "{} has two records", record.period);
+        // The records of version 0.1.0 have only just been given their schedule.
+        older_versions::define_recorded(&mut contents.definitions, &contents.runs);
+        if let Some(definition) = self.rules.define(&mut contents.definitions, self.log.engine.clock.wall_time()) {
+            definition.waiting_until_ms = None;
+        }
+        contents.runs.push(record.clone());
     }
 
     /// Hands a recorded run to the caller. If a lease was lost during the write, it withdraws the record instead.
@@ -115,49 +130,8 @@ impl<G: Guard> Starter<'_, G> {
         }
     }
 
-    /// Returns the record that tells the caller why this start runs nothing.
-    pub(super) async fn skip(&self, bar: Bar) -> Result<RunRecord> {
-        match bar {
-            Bar::Paused => Ok(self.skipped_record("the job was paused")),
-            Bar::TooLate => Ok(self.skipped_record("it is too late to catch up")),
-            // Boxed, because it is rare and would enlarge the future of every start.
-            Bar::BeforeEdit => Box::pin(self.record_edit()).await,
-            Bar::Forgotten => Err(Error::invalid_config(format!(
-                "the records of \"{}\" do not reach back to {}, so it may have run; use --again or Job::again to run it anyway",
-                self.log.name,
-                self.rules.id.text()
-            ))),
-        }
-    }
-
-    /// Stores a skipped run as the first record of an edited schedule. Later catch-ups then know that the schedule
-    /// existed, also when the old one's records have been cleared, and monitors expect its next run.
-    async fn record_edit(&self) -> Result<RunRecord> {
-        let skipped = self.skipped_record("planned before the schedule was changed");
-        let change = |runs: &mut Vec<RunRecord>| {
-            if let Some(run) = self.rules.latest(runs) {
-                return run.clone();
-            }
-            runs.retain(|run| !self.rules.id.matches(run));
-            runs.push(skipped.clone());
-            skipped.clone()
-        };
-        let run = self.log.update(None, RECORD_TIME, change).await?;
-        if run.is(&skipped) {
-            tracing::warn!(
-                target: MISTAKE_TARGET,
-                may_not_exclude = true,
-                "\"{}\" has records of another schedule, so the run for {} is not caught up; start it with --at if it is \
-                 needed, and delete a replaced schedule with `leasehold clear --schedule`",
-                self.log.name,
-                run.period
-            );
-        }
-        Ok(run)
-    }
-
-    pub(super) fn skipped_record(&self, reason: &str) -> RunRecord {
-        RunRecord { reason: reason.to_owned(), ..self.new_record(Holder::fresh(), RunOutcome::Skipped) }
+    pub(super) fn skipped_record(&self, bar: Bar) -> RunRecord {
+        RunRecord { reason: bar.reason().to_owned(), ..self.new_record(Holder::fresh(), RunOutcome::Skipped) }
     }
 
     pub(super) fn new_record(&self, holder: Holder, outcome: RunOutcome) -> RunRecord {
@@ -165,24 +139,12 @@ impl<G: Guard> Starter<'_, G> {
         // A cron expression always has planned times, so only a period needs to say so.
         let is_period = matches!(&self.rules.id, RunId::Planned(schedule, _) if schedule.is_period());
         let mut record = RunRecord {
-            period: String::new(),
-            attempt: 0,
             holder,
-            token: None,
             host: engine.info.host.clone(),
             pid: engine.info.pid,
-            outcome,
-            reason: String::new(),
-            started_ms: record::unix_millis(engine.clock.wall_time()),
-            duration_ms: None,
-            period_end_ms: None,
-            period_start_ms: None,
-            schedule: None,
-            time_zone: None,
-            utc_offset_s: None,
             planned: is_period && self.is_scheduled(),
             manual: self.rules.trigger.is_manual(),
-            repeats_success: false,
+            ..RunRecord::without_host(outcome, record::unix_millis(engine.clock.wall_time()))
         };
         self.rules.id.describe(&mut record);
         record

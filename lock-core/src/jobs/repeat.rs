@@ -12,6 +12,8 @@ use std::time::{Duration, SystemTime};
 use futures_util::future::BoxFuture;
 
 use super::calendar::{Interval, Schedule};
+use super::declare::declare_loop;
+use super::definition::Declaration;
 use super::identity::RunId;
 use super::job::{Job, Plan};
 use super::passed::MAX_CLOCK_STEP;
@@ -37,8 +39,8 @@ impl<G: Guard> Job<G> {
     /// Makes [`repeat`](Job::repeat) begin with the latest planned time instead of the next one, so that a run that
     /// was missed while all hosts were down takes place late. A new job therefore runs at once.
     ///
-    /// A new schedule on a name that has records of another counts as an edit. The time that it planned before the
-    /// edit is recorded as [skipped](crate::RunOutcome::Skipped), because the old schedule has done that work.
+    /// A time from before the schedule was [declared](Job::declare) is not caught up. Nor is the latest time of a new
+    /// schedule on an existing job, unless another schedule has [the same run](Job::declare_replacing) outstanding.
     #[must_use]
     pub fn catch_up(self) -> Self {
         self.catch_up_within(Duration::MAX)
@@ -52,24 +54,30 @@ impl<G: Guard> Job<G> {
     }
 
     /// Runs `work` at each planned time that no other host runs, with [retries](Job::retry) if they are enabled, until
-    /// the handle is closed. Failed runs, missed runs and outages are logged as warnings, and do not end the loop.
+    /// the handle is shut down. Failed runs, missed runs and outages are logged as warnings, and do not end the loop.
     /// A panic of `work` does end it.
     ///
+    /// The loop stores its schedule when it begins, so that monitors know the job before its first run.
     /// [`tick`](Job::tick) describes what happens after a restart, or when the clock is set back.
     ///
     /// Each run is a separate task, which is cancelled only if its lease is lost.
-    /// [`Locks::close`](crate::Locks::close) waits for a run in progress, and this future then returns `Ok`.
+    /// [`Locks::shutdown`](crate::Locks::shutdown) waits for a run in progress, and this future then returns `Ok`.
     ///
     /// ```
     /// # use lock_core as leasehold;
     /// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// # let locks = leasehold::Locks::new(leasehold::MemoryStore::new());
     /// # async fn build_report(_: &str) -> std::io::Result<()> { Ok(()) }
+    /// # async fn serve_until_stopped() {}
     /// let job = locks.lock("nightly-report").on_schedule("0 3 * * *".parse()?);
-    /// let reports = tokio::spawn(job.repeat(|run| async move { build_report(run.period()).await }));
-    /// // At shutdown:
-    /// locks.close().await;
-    /// reports.await??;
+    /// let reports = job.repeat(|run| async move { build_report(run.period()).await });
+    /// let service = async {
+    ///     serve_until_stopped().await;
+    ///     locks.shutdown(std::time::Duration::from_secs(20)).await;
+    ///     Ok(())
+    /// };
+    /// // If the loop fails, the service ends too, so that its supervisor restarts it.
+    /// tokio::try_join!(reports, service)?;
     /// # Ok(()) }
     /// ```
     ///
@@ -86,7 +94,7 @@ impl<G: Guard> Job<G> {
     /// # Cancel safety
     ///
     /// Dropping the future starts no further run; one in progress continues. A run that is being started may show as
-    /// abandoned, which closing the handle avoids.
+    /// abandoned, which a shutdown avoids.
     pub fn repeat<F, W, E>(&self, work: F) -> impl Future<Output = Result<()>> + use<G, F, W, E>
     where
         F: FnMut(Arc<Run<G>>) -> W,
@@ -146,6 +154,8 @@ impl<G: Guard> Job<G> {
         let due = self.wait_until_due(&engine, &schedule, began).await?;
         let period = schedule.period_of_start(due.planned)?;
 
+        debug_assert!(due.planned <= due.now, "a tick ended before its planned time");
+
         // Nothing below waits or fails, so a cancelled tick uses up no planned time.
         let is_first_tick = self.started_at.is_none();
         self.trigger = match self.catch_up_limit {
@@ -169,6 +179,9 @@ impl<G: Guard> Job<G> {
         let resumes = self.retries && self.started_at.is_none();
         let mut current = schedule.interval_at(began)?;
         let mut unfinished = self.unfinished_run(schedule, &current)?;
+        let declaration = Declaration { schedule: schedule.clone(), has_planned_times: true, grace: self.grace };
+        // This runs during the wait, so that an outage delays no planned time. A run stores its schedule anyway.
+        let mut declared = Box::pin(declare_loop(self.run_log()?, declaration, began));
         // The clock may also have been set back since the last tick.
         let mut last_reading = began.max(self.started_at.unwrap_or(began));
         loop {
@@ -191,6 +204,7 @@ impl<G: Guard> Job<G> {
                 biased;
                 () = engine.lifecycle.reached(Phase::Draining) => {}
                 () = runtime::on_any_runtime(engine.clock.sleep_towards(next)) => {}
+                () = &mut declared, if !self.is_declared => self.is_declared = true,
                 () = &mut unfinished, if resumes => return Ok(Due { planned: current.start, now }),
             }
         }

@@ -2,9 +2,12 @@
 
 use std::time::{Duration, SystemTime};
 
+use super::definition::{Declaration, Definition, Definitions, Standing};
 use super::format::Contents;
-use super::identity::{self, RunId};
+use super::identity::RunId;
+use super::moved_runs;
 use super::record::{self, RunOutcome, RunRecord};
+use super::span::Span;
 
 /// The limits on further attempts in one period.
 #[derive(Clone, Copy)]
@@ -52,15 +55,34 @@ pub(super) enum Bar {
     Paused,
     /// A catch-up is later than its limit.
     TooLate,
-    /// A catch-up is for a time at which the job had another schedule.
-    BeforeEdit,
+    /// A catch-up is for a time at which its schedule was not active.
+    Inactive,
+    /// Another schedule has replaced this one.
+    Replaced,
+    /// The time belongs to the schedule that this one replaced.
+    Predecessor,
     /// A start by hand is for a time whose record may have been dropped.
     Forgotten,
+}
+
+impl Bar {
+    pub(super) fn reason(self) -> &'static str {
+        match self {
+            Bar::Paused => "the job was paused",
+            Bar::TooLate => "it is too late to catch up",
+            Bar::Inactive => "planned before the schedule was declared",
+            Bar::Replaced => "its schedule was replaced",
+            Bar::Predecessor => "it belongs to the schedule that was replaced",
+            Bar::Forgotten => "its record may have been dropped",
+        }
+    }
 }
 
 /// The settings of one start, and what it has done so far.
 pub(super) struct Rules {
     pub(super) id: RunId,
+    /// `None` for an ID that the caller chose.
+    pub(super) declaration: Option<Declaration>,
     pub(super) trigger: Trigger,
     pub(super) retries: Retries,
     /// The time by which the period was chosen.
@@ -86,15 +108,15 @@ impl Rules {
         {
             return Verdict::Done(run.clone());
         }
-        if self.is_paused(contents, now) {
-            return Verdict::Barred(Bar::Paused);
-        }
         let Some(run) = latest else {
-            return match self.bar_of_first_attempt(&contents.runs, now) {
+            return match self.bar(contents, now) {
                 Some(bar) => Verdict::Barred(bar),
                 None => Verdict::Due,
             };
         };
+        if self.is_paused(contents, now) {
+            return Verdict::Barred(Bar::Paused);
+        }
         // A wrong clock on the other host can change the delay only within these bounds.
         let elapsed = now.duration_since(record::from_unix_millis(run.ended_ms())).unwrap_or_default();
         let delay = self.retries.delay.saturating_sub(elapsed);
@@ -122,7 +144,7 @@ impl Rules {
     }
 
     /// True during a pause, and afterwards for the planned times that fell into it.
-    pub(super) fn is_paused(&self, contents: &Contents, now: SystemTime) -> bool {
+    fn is_paused(&self, contents: &Contents, now: SystemTime) -> bool {
         if self.trigger.is_manual() {
             return false;
         }
@@ -134,44 +156,57 @@ impl Rules {
             return false;
         }
         let Some(interval) = self.id.interval() else { return false };
-        let planned_ms = record::unix_millis(interval.start);
-        contents.pauses.during(planned_ms..=planned_ms).is_some()
+        Span::due(interval, true).covered_by(&contents.pauses.spans()).is_some()
     }
 
-    /// Checks a start for an earlier time, by a catch-up or by hand, in a period without a run.
-    fn bar_of_first_attempt(&self, runs: &[RunRecord], now: SystemTime) -> Option<Bar> {
+    /// Why this start must not make the first attempt of its period.
+    pub(super) fn bar(&self, contents: &Contents, now: SystemTime) -> Option<Bar> {
+        if self.is_paused(contents, now) {
+            return Some(Bar::Paused);
+        }
         let RunId::Planned(schedule, interval) = &self.id else { return None };
-        if matches!(self.trigger, Trigger::Regular | Trigger::Again) {
+        let definition = contents.definitions.get(schedule.text());
+        if self.trigger.is_manual() {
+            let is_known_not_to_have_run = contents.runs.iter().any(|run| self.id.matches(run));
+            let is_forgotten = definition.is_some_and(|definition| definition.may_have_dropped(interval));
+            return if is_forgotten && !is_known_not_to_have_run { Some(Bar::Forgotten) } else { None };
+        }
+        if let Some(definition) = definition {
+            if definition.standing == Standing::Replaced {
+                return Some(Bar::Replaced);
+            }
+            if definition.is_active() && definition.is_successor && !definition.is_due(interval) {
+                return Some(Bar::Predecessor);
+            }
+        }
+
+        let Trigger::CatchUp { max_lateness } = self.trigger else { return None };
+        let is_due = match definition {
+            Some(definition) if definition.is_active() => definition.is_due(interval),
+            _ => moved_runs::may_begin_with(schedule, interval, contents),
+        };
+        if !is_due {
+            return Some(Bar::Inactive);
+        }
+        let lateness = now.duration_since(interval.start).unwrap_or_default();
+        if lateness > max_lateness { Some(Bar::TooLate) } else { None }
+    }
+
+    /// Stores the schedule of this start. Returns its definition, if the start may change that.
+    pub(super) fn define<'d>(&self, definitions: &'d mut Definitions, now: SystemTime) -> Option<&'d mut Definition> {
+        let declaration = self.declaration.as_ref()?;
+        let interval = self.id.interval()?;
+        // A start for a period that is long over does not make the periods since then due.
+        let current = declaration.schedule.interval_at(now).ok()?;
+        let since_ms = record::unix_millis(interval.start.max(current.start));
+        if self.trigger.is_manual() {
+            definitions.get_or_insert(Definition::new(declaration, Standing::ByHand, since_ms, now));
             return None;
         }
-        let mut others = runs.to_vec();
-        let own = identity::take_runs_of(schedule, &mut others);
-
-        if let Trigger::CatchUp { max_lateness } = self.trigger {
-            if is_edited(&own, &others, interval.start) {
-                return Some(Bar::BeforeEdit);
-            }
-            let lateness = now.duration_since(interval.start).unwrap_or_default();
-            return if lateness > max_lateness { Some(Bar::TooLate) } else { None };
+        // A retry may finish the last run of a replaced schedule.
+        if definitions.is_replaced(&declaration.schedule) {
+            return None;
         }
-
-        // Old records are dropped only from a full list.
-        let is_full = runs.iter().filter(|run| run.was_started()).count() >= RunRecord::KEPT;
-        let oldest = own.iter().find(|run| run.was_started());
-        let is_older = oldest.is_some_and(|oldest| interval.end <= oldest.started());
-        let is_known_not_to_have_run = own.iter().any(|run| self.id.matches(run));
-        if is_full && is_older && !is_known_not_to_have_run { Some(Bar::Forgotten) } else { None }
-    }
-}
-
-/// True if the schedule with the records `own` may have replaced another after the time `planned`.
-fn is_edited(own: &[RunRecord], others: &[RunRecord], planned: SystemTime) -> bool {
-    let mut of_schedules = others.iter().filter(|run| run.period_end_ms.is_some());
-    // A host whose clock is behind may ask for an earlier time than the one that dates the edit.
-    let earlier = own.iter().filter(|run| run.scheduled_time() <= Some(planned));
-    match earlier.map(|run| run.started_ms).max() {
-        None => of_schedules.next().is_some(),
-        // A skipped record dates an edit. If this schedule has not been used since, that edit is being undone.
-        Some(last_use_ms) => of_schedules.any(|run| run.outcome == RunOutcome::Skipped && run.started_ms > last_use_ms),
+        Some(definitions.activate(declaration, since_ms, now))
     }
 }

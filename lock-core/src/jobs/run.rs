@@ -130,6 +130,10 @@ impl<G: Guard> Run<G> {
 
     /// Replaces the record of this run, or deletes it, and releases the locks.
     pub(super) async fn end(&self, record: Option<RunRecord>, wait: ReleaseWait) -> Result<()> {
+        debug_assert!(
+            self.record.outcome == RunOutcome::Running && self.record.attempt > 0,
+            "a run ends that never started"
+        );
         // Checked before the write, during which the lease may expire without harm.
         let was_held = self.check().is_ok();
         // Written before the release, so that the next holder does not take this run for an abandoned one.

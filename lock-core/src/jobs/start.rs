@@ -11,13 +11,14 @@
 //!
 //! Work begins only after its record is confirmed, and that write requires both the lock and unchanged records. So
 //! every read before it is only a shortcut, and the [`Rules`] are applied again to the text that the write replaces.
-//! No lock is kept between two attempts. The writes are in `recording` and `missed`.
+//! No lock is kept between two attempts. The writes are in `recording`, `missed` and `not_started`.
 
 use std::pin::pin;
 use std::time::Duration;
 
 use tokio::time::Instant;
 
+use super::format::Contents;
 use super::log::RunLog;
 use super::record::RunRecord;
 use super::rules::{Rules, Trigger, Verdict};
@@ -186,7 +187,7 @@ impl<'a, G: Guard> Starter<'a, G> {
         let began = self.log.engine.clock.now();
         loop {
             self.log.sleep_before_poll(began).await;
-            match self.find_skip().await {
+            match self.poll(began).await {
                 Ok(Some(run)) => return Ok(run),
                 Ok(None) => {}
                 // The acquisition reports an outage or a refusal.
@@ -196,17 +197,32 @@ impl<'a, G: Guard> Starter<'a, G> {
         }
     }
 
+    /// Like [`find_skip`](Starter::find_skip), for a start that `began` to wait then.
+    async fn poll(&self, began: Moment) -> Result<Option<RunRecord>> {
+        let contents = self.log.read_contents().await?;
+        let skip = self.skip_for(&contents).await?;
+        // Cron starts all hosts together, so a short wait is ordinary and must cost no write.
+        if skip.is_none() && self.log.engine.clock.now().since(began) >= RECORD_TIME {
+            self.report_waiting(&contents).await;
+        }
+        Ok(skip)
+    }
+
     /// Reads the records, and returns the one to report if this start need not wait for the lock.
     async fn find_skip(&self) -> Result<Option<RunRecord>> {
         let contents = self.log.read_contents().await?;
+        self.skip_for(&contents).await
+    }
+
+    async fn skip_for(&self, contents: &Contents) -> Result<Option<RunRecord>> {
         let now = self.log.engine.clock.wall_time();
-        if self.is_scheduled() {
+        if self.is_scheduled() || self.rules.trigger.is_manual() {
             warnings::warn_of_other_zone(&self.log.name, &self.rules.id, &contents.runs);
         }
         if self.rules.id.interval().is_some() {
             warnings::warn_of_future_run(&self.log.name, &contents.runs, now);
         }
-        match self.rules.verdict(&contents, now) {
+        match self.rules.verdict(contents, now) {
             Verdict::Done(run) => {
                 if self.is_scheduled() && self.rules.trigger == Trigger::Regular {
                     warnings::warn_of_unplanned_start(&self.log.name, &self.rules.id, self.rules.started_at, &run);

@@ -10,10 +10,11 @@ use super::record::{RunOutcome, RunRecord};
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct JobStatus {
-    /// The schedule, in the time zone of its latest record. It is `None` for the runs of
+    /// The schedule, in its stored time zone. It is `None` for the runs of
     /// [`once_for`](crate::Lock::once_for), and for those that only version 0.1.0 has recorded.
     pub schedule: Option<Schedule>,
-    /// Its records, the latest first. There is at least one.
+    /// Its records, the latest first. There is at least one: a schedule without records shows the planned time before
+    /// its first as [skipped](RunOutcome::Skipped), without a host.
     pub runs: Vec<RunRecord>,
     /// The latest failure or miss that no success has followed, or else the state of the last due run.
     pub state: JobState,
@@ -44,7 +45,9 @@ pub struct DueRun {
     /// Its record, if a host wrote one.
     pub run: Option<RunRecord>,
     /// When it reached this state.
-    pub(super) since: SystemTime,
+    pub since: SystemTime,
+    /// True for a [missed](JobState::Missed) run that can still start, and is only waiting for its turn at a lock.
+    pub is_waiting: bool,
 }
 
 /// The state of a job, or of one of its planned times.
@@ -59,20 +62,22 @@ pub enum JobState {
     Failed,
     /// The run has not been started, and is late.
     Missed,
-    /// The run is late because an earlier one has not ended.
+    /// The run is late because an earlier one has not ended, or because its start is waiting for a lock.
     Blocked,
-    /// The run was left out on purpose: during a pause, or because it was planned before an edit of the schedule.
+    /// The run was left out on purpose: during a pause, or because it was planned before its schedule was declared.
     Skipped,
     /// The job is [paused](crate::Locks::pause_job).
     Paused,
     /// Nothing has failed, but the job has a [run from the future](JobStatus::future_run).
     Future,
+    /// The schedule is [declared](crate::Job::declare), and no planned time has come due yet.
+    New,
 }
 
 impl JobState {
     /// Returns true if the job needs no attention.
     pub fn is_healthy(self) -> bool {
-        matches!(self, JobState::Succeeded | JobState::Running | JobState::Skipped | JobState::Paused)
+        matches!(self, JobState::Succeeded | JobState::Running | JobState::Skipped | JobState::Paused | JobState::New)
     }
 }
 
@@ -87,6 +92,7 @@ impl fmt::Display for JobState {
             JobState::Skipped => "skipped",
             JobState::Paused => "paused",
             JobState::Future => "future",
+            JobState::New => "new",
         })
     }
 }
@@ -109,8 +115,20 @@ impl JobStatus {
     }
 }
 
+impl DueRun {
+    /// A success also stands while an operator repeats it.
+    fn has_succeeded(&self) -> bool {
+        self.state.is_healthy() && self.run.as_ref().is_some_and(RunRecord::has_succeeded)
+    }
+
+    /// True if earlier planned times cannot change whether the job is healthy.
+    pub(super) fn is_conclusive(&self) -> bool {
+        self.has_succeeded() || !self.state.is_healthy()
+    }
+}
+
 /// The failures and misses that no success has followed, the latest first.
 pub(super) fn open_problems(due_runs: &[DueRun]) -> impl Iterator<Item = &DueRun> {
-    let since_success = due_runs.iter().take_while(|due| due.state != JobState::Succeeded);
+    let since_success = due_runs.iter().take_while(|due| !due.has_succeeded());
     since_success.filter(|due| !due.state.is_healthy())
 }

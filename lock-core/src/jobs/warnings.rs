@@ -2,6 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
+use super::calendar::Schedule;
 use super::identity::RunId;
 use super::record::RunRecord;
 use crate::input::likely_mistake::MISTAKE_TARGET;
@@ -54,5 +55,33 @@ pub(super) fn warn_of_future_run(name: &LockName, runs: &[RunRecord], now: Syste
         "\"{name}\" has a run on {} that began in the future, so runs may be skipped or repeated; check the clock there \
          and on this host, and see `leasehold jobs --check`",
         run.host
+    );
+}
+
+pub(super) fn warn_of_replaced_schedule(name: &LockName, id: &RunId) {
+    let RunId::Planned(schedule, _) = id else { return };
+    tracing::warn!(
+        target: MISTAKE_TARGET,
+        may_not_exclude = true,
+        "\"{name}\" is skipped, because its schedule '{schedule}' was replaced; update this host, or restore the \
+         schedule with `leasehold jobs declare`"
+    );
+}
+
+pub(super) fn warn_of_no_catch_up(name: &LockName, id: &RunId) {
+    tracing::warn!(
+        target: MISTAKE_TARGET,
+        may_not_exclude = true,
+        "\"{name}\" did not have this schedule yet, so the run for {} is not caught up; start it with --at if it is needed",
+        id.text()
+    );
+}
+
+pub(super) fn warn_of_unknown_schedule(name: &LockName, schedule: &Schedule) {
+    tracing::warn!(
+        target: MISTAKE_TARGET,
+        may_not_exclude = true,
+        "\"{name}\" has no schedule '{schedule}', so this run may repeat the work of another; `leasehold jobs` lists the \
+         known names and schedules"
     );
 }

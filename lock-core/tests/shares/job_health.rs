@@ -115,3 +115,14 @@ async fn run_from_the_future_is_unhealthy() {
         assert_eq!((status.state, status.future_run.is_some()), (state, state == JobState::Future));
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn delayed_run_is_not_missed_during_the_handover() {
+    let store = store();
+    let slow = start(hourly(&store)).await;
+    sleep(70 * MINUTE).await;
+    slow.succeed().await.unwrap();
+    assert_eq!(health(&store).await.state, JobState::Blocked);
+    sleep(MINUTE).await;
+    assert_eq!(health(&store).await.state, JobState::Missed);
+}

@@ -1,4 +1,4 @@
-//! Pauses of a job during a move between stores, in paused time.
+//! Pauses and schedules of a job during a move between stores, in paused time.
 
 use lock_core::{CarryOver, Clock, Locks, MemoryDriver, Registry, RunOutcome, Start};
 use tokio::time::sleep;
@@ -103,6 +103,32 @@ async fn resume_is_not_undone_by_the_copy_in_the_other_store() {
             };
             for locks in order {
                 assert!(!is_paused(locks).await, "{case}");
+            }
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn declared_schedule_is_carried_over_and_its_end_is_not_undone() {
+    for ends_in in 0..3 {
+        for is_cleared in [false, true] {
+            let case = format!("declared-{ends_in}-{is_cleared}");
+            let Fleet { old, both, new } = Fleet::with_a_run(&case).await;
+            let daily = schedule("@daily", "Asia/Tokyo");
+            old.lock("new").on_schedule(daily.clone()).declare().await.unwrap();
+            assert!(both.carry_over(CarryOver::new()).await.unwrap().is_complete(), "{case}");
+            assert_eq!(new.job_health("new", None).await.unwrap()[0].next_run, Some(time("2027-03-01T15:00Z")));
+
+            let operator = [&old, &both, &new][ends_in];
+            let ended = if is_cleared {
+                operator.clear_schedule("new", &daily).await
+            } else {
+                operator.retire_job("new", None).await
+            };
+            assert!(ended.unwrap(), "{case}");
+            assert!(both.carry_over(CarryOver::new()).await.unwrap().is_complete(), "{case}");
+            for locks in [&old, &both, &new] {
+                assert!(locks.job_health("new", None).await.unwrap().is_empty(), "{case}");
             }
         }
     }

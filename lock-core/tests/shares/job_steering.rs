@@ -10,7 +10,7 @@ use tokio::time::sleep;
 use crate::shares::job_health::{health, hourly, job, marks, start, store, succeed};
 use crate::shares::schedules::{HOUR, MINUTE, schedule, time};
 
-async fn skip(job: Job<FencedGuard>) -> RunRecord {
+pub(crate) async fn skip(job: Job<FencedGuard>) -> RunRecord {
     match job.start().await.unwrap() {
         Start::Started(run) => panic!("started {run:?}"),
         Start::Skipped(run) => run,
@@ -18,7 +18,7 @@ async fn skip(job: Job<FencedGuard>) -> RunRecord {
 }
 
 /// Repeats the job for this many minutes, and returns the planned times of day that ran.
-async fn repeat_for(minutes: u32, job: Job<FencedGuard>) -> Vec<String> {
+pub(crate) async fn repeat_for(minutes: u32, job: Job<FencedGuard>) -> Vec<String> {
     let times = Arc::new(Mutex::new(Vec::new()));
     let repeating = job.repeat(|run| {
         times.lock().unwrap().push(run.period()[11..16].to_owned());
@@ -29,7 +29,7 @@ async fn repeat_for(minutes: u32, job: Job<FencedGuard>) -> Vec<String> {
 }
 
 /// A store in which the run of 03:00 has succeeded, and whose clock shows 03:30.
-async fn store_with_a_run() -> TestStore {
+pub(crate) async fn store_with_a_run() -> TestStore {
     let store = store();
     succeed(hourly(&store)).await;
     sleep(30 * MINUTE).await;
@@ -140,6 +140,7 @@ async fn catch_up_starts_nothing_from_before_an_edit() {
     assert!(repeat_for(1, edited()).await.is_empty());
     assert_eq!(repeat_for(50, edited()).await, ["04:15"]);
     // Undoing the edit does not run 04:00.
+    assert!(store.locks().retire_job("job", Some(&schedule("0 * * * *", "UTC"))).await.unwrap());
     assert!(repeat_for(1, hourly(&store).catch_up()).await.is_empty());
 }
 
@@ -163,4 +164,64 @@ async fn catch_up_has_a_limit() {
     assert!(repeat_for(1, hourly(&store).catch_up_within(20 * MINUTE)).await.is_empty());
     assert_eq!(health(&store).await.state, JobState::Missed);
     assert_eq!(repeat_for(1, hourly(&store).catch_up_within(40 * MINUTE)).await, ["04:00"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn pause_excuses_a_period_only_if_it_prevented_the_run() {
+    for (minutes, is_started, expected) in
+        [(40, false, JobState::Missed), (40, true, JobState::Skipped), (90, false, JobState::Skipped)]
+    {
+        let store = store();
+        let job = || store.locks().lock("job").once_per(lock_core::Period::HOUR);
+        succeed(job()).await;
+        sleep(30 * MINUTE).await;
+        store.locks().pause_job("job", minutes * MINUTE).await.unwrap();
+        sleep(35 * MINUTE).await;
+        if is_started {
+            skip(job()).await;
+        }
+        sleep(HOUR).await;
+        assert_eq!(health(&store).await.state, expected, "{minutes} minutes, started: {is_started}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn pause_after_a_planned_time_excuses_only_a_regular_start() {
+    let store = store_with_a_run().await;
+    sleep(31 * MINUTE).await;
+    store.locks().pause_job("job", 30 * MINUTE).await.unwrap();
+    assert!(repeat_for(19, hourly(&store).catch_up()).await.is_empty());
+    assert_eq!(health(&store).await.state, JobState::Missed);
+    skip(hourly(&store)).await;
+    assert_eq!(marks(&store).await, [JobState::Skipped, JobState::Succeeded]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn many_later_pauses_change_no_earlier_state() {
+    let store = store_with_a_run().await;
+    store.locks().pause_job("job", HOUR).await.unwrap();
+    sleep(100 * MINUTE).await;
+    for _ in 0..40 {
+        store.locks().pause_job("job", MINUTE / 2).await.unwrap();
+        sleep(MINUTE).await;
+    }
+    assert_eq!(marks(&store).await, [JobState::Missed, JobState::Skipped, JobState::Succeeded]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn long_backfill_runs_each_time_once_in_either_order() {
+    for hours in [(1..=90).collect::<Vec<u32>>(), (1..=90).rev().collect()] {
+        let store = store();
+        for _ in 0..5 {
+            succeed(hourly(&store)).await;
+            sleep(HOUR).await;
+        }
+        let by_hand = |hours: u32| hourly(&store).at(time("2027-03-01T03:00Z") - hours * HOUR);
+        for hours in &hours {
+            succeed(by_hand(*hours)).await;
+        }
+        for hours in hours {
+            assert!(!matches!(by_hand(hours).start().await, Ok(Start::Started(_))), "{hours} ran twice");
+        }
+    }
 }

@@ -7,6 +7,8 @@ mod elections;
 mod free_sets;
 mod holders;
 #[cfg(feature = "test-util")]
+mod job_definitions;
+#[cfg(feature = "test-util")]
 mod job_health;
 #[cfg(feature = "test-util")]
 mod job_holders;

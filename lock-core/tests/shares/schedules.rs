@@ -64,7 +64,7 @@ async fn rewrite_as_released(store: &TestStore) {
     let (runs, name) = (store.run_store().unwrap(), LockName::new("job").unwrap());
     let before = runs.read_runs(&name).await.unwrap().unwrap();
     let mut stored: serde_json::Value = serde_json::from_str(&before.text).unwrap();
-    stored.as_object_mut().unwrap().remove("missed");
+    stored.as_object_mut().unwrap().retain(|key, _| ["format", "runs"].contains(&&**key));
     for run in stored["runs"].as_array_mut().unwrap() {
         run.as_object_mut().unwrap().retain(|key, _| !["schedule", "time_zone", "period_start_ms"].contains(&&**key));
     }

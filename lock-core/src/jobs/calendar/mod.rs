@@ -10,3 +10,4 @@ mod zone;
 pub(super) use self::interval::Interval;
 pub use self::period::Period;
 pub use self::schedule::Schedule;
+pub(super) use self::zone::StoredZone;

@@ -6,7 +6,7 @@ use std::str::FromStr;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use jiff::civil::{Date, date};
+use jiff::civil::{Date, DateTime, date};
 use jiff::tz::{Offset, TimeZone};
 use jiff::{Timestamp, ToSpan as _};
 use serde::{Deserialize, Deserializer};
@@ -14,6 +14,7 @@ use serde::{Deserialize, Deserializer};
 use super::crontab::Crontab;
 use super::interval::{Interval, out_of_range};
 use super::period::{Length, Period};
+use super::zone::StoredZone;
 use super::{mistakes, zone};
 use crate::jobs::record::{self, RunRecord};
 use crate::types::{Error, Result};
@@ -165,15 +166,41 @@ impl Schedule {
 
     /// The schedule that wrote this record, if the record names one.
     pub(in crate::jobs) fn of_run(run: &RunRecord) -> Option<Schedule> {
-        let mut schedule: Schedule = run.schedule.as_ref()?.parse().ok()?;
-        schedule.zone = run.time_zone.as_ref().and_then(|name| zone::named(name).ok());
-        // A zone from a copied or mounted /etc/localtime has no name, or one that means another zone here.
-        if let Some(offset) = run.utc_offset_s
-            && schedule.offset_at_end_of(run) != Some(offset)
+        let schedule: Schedule = run.schedule.as_ref()?.parse().ok()?;
+        let at_ms = run.period_end_ms.unwrap_or(run.started_ms);
+        Some(schedule.in_stored_zone(&StoredZone { name: run.time_zone.clone(), offset_s: run.utc_offset_s, at_ms }))
+    }
+
+    /// The zone, with its offset at the planned time that follows a start `now`.
+    pub(in crate::jobs) fn stored_zone(&self, now: SystemTime) -> StoredZone {
+        let next = self.interval_of_start(now).map_or(now, |interval| interval.end);
+        StoredZone { name: self.time_zone(), offset_s: self.offset_at(next), at_ms: record::unix_millis(next) }
+    }
+
+    pub(in crate::jobs) fn in_stored_zone(mut self, stored: &StoredZone) -> Schedule {
+        self.zone = stored.name.as_ref().and_then(|name| zone::named(name).ok());
+        if let Some(offset) = stored.offset_s
+            && !self.has_offset_of(stored)
         {
-            schedule.zone = Offset::from_seconds(offset).ok().map(TimeZone::fixed);
+            self.zone = Offset::from_seconds(offset).ok().map(TimeZone::fixed);
         }
-        Some(schedule)
+        self
+    }
+
+    /// Uses the stored zone instead of the host's, unless the caller has chosen one.
+    pub(in crate::jobs) fn with_default_zone(self, stored: &StoredZone) -> Schedule {
+        let is_same_zone = self.time_zone() == stored.name && self.has_offset_of(stored);
+        if self.zone.is_some() || is_same_zone { self } else { self.in_stored_zone(stored) }
+    }
+
+    fn has_offset_of(&self, stored: &StoredZone) -> bool {
+        self.offset_at(record::from_unix_millis(stored.at_ms)) == stored.offset_s
+    }
+
+    /// The instant at which the clocks of this schedule's zone show `time`.
+    pub(in crate::jobs) fn instant_of(&self, time: DateTime) -> Result<SystemTime> {
+        let timestamp = self.zone()?.to_timestamp(time).map_err(out_of_range)?;
+        timestamp.try_into().map_err(out_of_range)
     }
 
     fn offset_at_end_of(&self, run: &RunRecord) -> Option<i32> {

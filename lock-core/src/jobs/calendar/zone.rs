@@ -1,8 +1,19 @@
 //! Time zones by name, and the host's zone.
 
 use jiff::tz::TimeZone;
+use serde::{Deserialize, Serialize};
 
 use crate::types::{Error, Result};
+
+/// A time zone as it is stored. A zone from a copied or mounted /etc/localtime has no name, or one that means another
+/// zone to a reader, who then plans with the offset.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(in crate::jobs) struct StoredZone {
+    pub(in crate::jobs) name: Option<String>,
+    /// Seconds east of UTC at the time `at_ms`.
+    pub(in crate::jobs) offset_s: Option<i32>,
+    pub(super) at_ms: u64,
+}
 
 /// An IANA zone, or the host's zone for `local`.
 pub(super) fn named(name: &str) -> Result<TimeZone> {

@@ -1,0 +1,96 @@
+//! `leasehold jobs declare`, `retire`, `pause` and `resume`.
+
+use std::ffi::OsStr;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use leasehold::Schedule;
+use leasehold::scheduling::JobState;
+
+use crate::cli::{Jobs, StoreArgs};
+use crate::commands::{self, run_job};
+use crate::failure::{Failure, status};
+use crate::{output, store};
+
+pub(super) async fn declare(name: &OsStr, args: &Jobs, store_args: &StoreArgs) -> Result<ExitCode, Failure> {
+    let name = store::name(name)?;
+    let Some(mut schedule) = args.schedule.clone() else {
+        return Err(Failure::usage("declare needs the job's schedule, such as --schedule '0 3 * * *'"));
+    };
+    if let Some(zone) = &args.time_zone {
+        schedule = schedule.in_time_zone(zone)?;
+    }
+    run_job::shared_store(store_args, true)?;
+    // Like the job's first run, its declaration may be the first use of the store.
+    let locks = commands::open(store_args, &mut Some(Duration::ZERO), false).await?;
+    let mut job = locks.lock(&name).on_schedule(schedule.clone());
+    if let Some(grace) = args.grace {
+        job = job.missed_after(grace);
+    }
+    match &args.replaces {
+        Some(old) => job.declare_replacing(old).await?,
+        None => job.declare().await?,
+    }
+
+    for status in locks.job_health(&name, None).await? {
+        let Some(stored) = &status.schedule else { continue };
+        if stored.to_string() != schedule.to_string() {
+            continue;
+        }
+        if let Some(next_run) = status.next_run {
+            let time = output::format_time(next_run, stored.time_zone().as_deref());
+            output::print_notice(&format!("\"{name}\" has the schedule '{schedule}'; its next run is at {time}"));
+        }
+        if status.state == JobState::Missed {
+            let period = &status.period;
+            output::print_warning(&format!(
+                "warning: the run for {period} is overdue; add --at {period} to the job's `leasehold run` to start it"
+            ));
+        }
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+pub(super) async fn retire(
+    name: &OsStr,
+    schedule: Option<&Schedule>,
+    store_args: &StoreArgs,
+) -> Result<ExitCode, Failure> {
+    let name = store::name(name)?;
+    let locks = commands::locks(store_args).await?;
+    let subject = match schedule {
+        Some(schedule) => format!("the schedule '{schedule}' of \"{name}\""),
+        None => format!("\"{name}\""),
+    };
+    if !locks.retire_job(&name, schedule).await? {
+        let text = format!("{subject} is unknown or already retired; `leasehold jobs` lists the known jobs");
+        return Err(Failure::new(status::NOTHING_DONE, text));
+    }
+    output::print_notice(&format!("{subject} is retired, until a host starts it again"));
+    Ok(ExitCode::SUCCESS)
+}
+
+pub(super) async fn pause(name: &OsStr, duration: Duration, store_args: &StoreArgs) -> Result<ExitCode, Failure> {
+    if duration.is_zero() {
+        return Err(Failure::usage("a pause of 0s has no effect; to end a pause, run `leasehold jobs resume NAME`"));
+    }
+    let name = store::name(name)?;
+    let locks = commands::locks(store_args).await?;
+    if !locks.pause_job(&name, duration).await? {
+        let text = format!("\"{name}\" has no run records; `leasehold jobs` lists the known jobs");
+        return Err(Failure::new(status::NOTHING_DONE, text));
+    }
+    let length = output::format_duration(duration);
+    output::print_notice(&format!("\"{name}\" is paused for {length}; a run in progress continues"));
+    Ok(ExitCode::SUCCESS)
+}
+
+pub(super) async fn resume(name: &OsStr, store_args: &StoreArgs) -> Result<ExitCode, Failure> {
+    let name = store::name(name)?;
+    let locks = commands::locks(store_args).await?;
+    if !locks.resume_job(&name).await? {
+        return Err(Failure::new(status::NOTHING_DONE, format!("\"{name}\" is not paused")));
+    }
+    output::print_notice(&format!("\"{name}\" runs again from its next planned time"));
+    Ok(ExitCode::SUCCESS)
+}

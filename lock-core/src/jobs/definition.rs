@@ -1,0 +1,298 @@
+//! [`Definition`]: the stored facts about one schedule of a job.
+//!
+//! | standing | monitored | a regular start or a new loop | reached by |
+//! |---|---|---|---|
+//! | `Active` | from `since_ms` | runs | a declaration, a loop or a regular start |
+//! | `ByHand` | only its records | makes it active | a run by hand of an unknown schedule |
+//! | `Retired` | no | makes it active | an operator |
+//! | `Replaced` | no | is skipped | the declaration of its successor |
+//!
+//! A name has one definition per schedule, however that is spelled. A schedule is `Replaced` only while another is
+//! active, so a job whose starts are all skipped is still monitored.
+
+use std::time::{Duration, SystemTime};
+
+use serde::{Deserialize, Serialize};
+
+use super::calendar::{Interval, Schedule, StoredZone};
+use super::pause::Pauses;
+use super::record;
+use super::span::Span;
+
+/// These limits keep the definitions well below the size limit of the text.
+pub(super) const MAX_DEFINITIONS: usize = 24;
+const EXCUSES_KEPT: usize = 16;
+/// How long after its planned time a run may start, unless half of its period is less.
+const DEFAULT_GRACE: Duration = Duration::from_secs(5 * 60);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(super) enum Standing {
+    ByHand,
+    Retired,
+    Replaced,
+    Active,
+}
+
+/// A schedule as one process has configured it.
+#[derive(Clone)]
+pub(super) struct Declaration {
+    pub(super) schedule: Schedule,
+    /// False for a job per period, which may start at any time in it.
+    pub(super) has_planned_times: bool,
+    pub(super) grace: Option<Duration>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(super) struct Definition {
+    /// When a setting or the standing last changed. It always rises, and comes first so that it orders two versions.
+    pub(super) changed_ms: u64,
+    /// When it was created. With the text, this identifies it during a move.
+    pub(super) created_ms: u64,
+    pub(super) text: String,
+    pub(super) zone: StoredZone,
+    pub(super) standing: Standing,
+    pub(super) has_planned_times: bool,
+    /// The planned times from this one on are due.
+    pub(super) since_ms: u64,
+    /// True if the times before `since_ms` belong to the schedule that this one replaced.
+    pub(super) is_successor: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) grace_ms: Option<u64>,
+    /// Includes every planned time whose run has lost its record.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) dropped: Option<Span>,
+    /// Paused times that the job's pauses do not show: those of starts that were turned away, and forgotten pauses.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) excused: Vec<Span>,
+    /// A start is waiting for a lock. It extends this time while it waits, but never beyond its period.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) waiting_until_ms: Option<u64>,
+}
+
+impl Definition {
+    pub(super) fn new(declaration: &Declaration, standing: Standing, since_ms: u64, now: SystemTime) -> Definition {
+        Definition {
+            changed_ms: record::unix_millis(now),
+            created_ms: record::unix_millis(now),
+            text: declaration.schedule.to_string(),
+            zone: declaration.schedule.stored_zone(now),
+            standing,
+            has_planned_times: declaration.has_planned_times,
+            since_ms,
+            is_successor: false,
+            grace_ms: declaration.grace.map(record::millis),
+            dropped: None,
+            excused: Vec::new(),
+            waiting_until_ms: None,
+        }
+    }
+
+    /// Returns `None` if the text is damaged.
+    pub(super) fn schedule(&self) -> Option<Schedule> {
+        let schedule: Schedule = self.text.parse().ok()?;
+        Some(schedule.in_stored_zone(&self.zone))
+    }
+
+    pub(super) fn is_active(&self) -> bool {
+        self.standing == Standing::Active
+    }
+
+    pub(super) fn is_monitored(&self) -> bool {
+        matches!(self.standing, Standing::Active | Standing::ByHand)
+    }
+
+    pub(super) fn is_due(&self, interval: &Interval) -> bool {
+        self.is_active() && record::unix_millis(interval.start) >= self.since_ms
+    }
+
+    /// The time from which a run that has not started counts as missed.
+    pub(super) fn deadline(&self, interval: &Interval, monitor_grace: Option<Duration>) -> SystemTime {
+        if !self.has_planned_times {
+            return interval.end;
+        }
+        if let Some(grace_ms) = self.grace_ms {
+            return record::from_unix_millis(record::unix_millis(interval.start).saturating_add(grace_ms));
+        }
+        // The default leaves half of each period in which a monitor can see the miss.
+        let grace = monitor_grace.unwrap_or(DEFAULT_GRACE.min(interval.length() / 2));
+        // A monitor has one grace for all jobs, which must not delay the alert of a frequent one.
+        interval.start + grace.min(interval.length())
+    }
+
+    pub(super) fn may_have_dropped(&self, interval: &Interval) -> bool {
+        self.dropped.is_some_and(|dropped| dropped.contains(record::unix_millis(interval.start)))
+    }
+
+    /// The paused time that prevented the run of `interval`.
+    pub(super) fn excuse_for(&self, interval: &Interval, pauses: &Pauses) -> Option<Span> {
+        let mut paused = pauses.spans();
+        paused.extend(&self.excused);
+        Span::due(interval, self.has_planned_times).covered_by(&paused)
+    }
+
+    pub(super) fn add_excuse(&mut self, paused: Span) {
+        self.excused.push(paused);
+        self.excused.sort();
+        self.excused.dedup();
+        let excess = self.excused.len().saturating_sub(EXCUSES_KEPT);
+        self.excused.drain(..excess);
+    }
+
+    pub(super) fn add_dropped(&mut self, span: Span) {
+        self.dropped = Some(self.dropped.unwrap_or(span).including(span));
+    }
+
+    /// Changes settings or the standing. A change without effect leaves the text as it is, and so needs no write.
+    pub(super) fn edit(&mut self, now: SystemTime, change: impl FnOnce(&mut Definition)) {
+        let before = self.clone();
+        change(self);
+        if *self != before {
+            self.changed_ms = record::unix_millis(now).max(before.changed_ms.saturating_add(1));
+        }
+    }
+
+    fn activate(&mut self, declaration: &Declaration, since_ms: u64, now: SystemTime) {
+        if !self.is_active() {
+            self.standing = Standing::Active;
+            self.since_ms = since_ms;
+            self.is_successor = false;
+        } else if !self.is_successor {
+            // Moving it forward would hide a miss. Moving it back corrects a declaration by a fast clock.
+            self.since_ms = self.since_ms.min(since_ms);
+        }
+        self.text = declaration.schedule.to_string();
+        self.has_planned_times = declaration.has_planned_times;
+        let zone = declaration.schedule.stored_zone(now);
+        if zone.name != self.zone.name || zone.offset_s != self.zone.offset_s {
+            self.zone = zone;
+        }
+        // A cron line need not repeat the grace that its deployment has declared.
+        if let Some(grace) = declaration.grace {
+            self.grace_ms = Some(record::millis(grace));
+        }
+    }
+
+    /// Takes the settings of the later version, and what either knows about past runs.
+    fn merge(&mut self, mut other: Definition) {
+        if other > *self {
+            std::mem::swap(self, &mut other);
+        }
+        let were_declared_separately = self.created_ms != other.created_ms;
+        if were_declared_separately && other.is_active() && !self.is_successor {
+            self.since_ms = self.since_ms.min(other.since_ms);
+            if self.standing == Standing::ByHand {
+                self.standing = Standing::Active;
+            }
+        }
+        if let Some(dropped) = other.dropped {
+            self.add_dropped(dropped);
+        }
+        for paused in other.excused {
+            self.add_excuse(paused);
+        }
+        self.waiting_until_ms = self.waiting_until_ms.max(other.waiting_until_ms);
+    }
+}
+
+/// The definitions of one name.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(transparent)]
+pub(crate) struct Definitions(Vec<Definition>);
+
+impl Definitions {
+    /// Combines the definitions of the two stores of a move.
+    pub(super) fn merge(mut merged: Definitions, other: Definitions) -> Definitions {
+        for definition in other.0 {
+            match merged.position(&definition.text) {
+                Some(at) => merged.0[at].merge(definition),
+                None => merged.0.push(definition),
+            }
+        }
+        merged.normalize();
+        merged
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = &Definition> {
+        self.0.iter()
+    }
+
+    pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = &mut Definition> {
+        self.0.iter_mut()
+    }
+
+    pub(super) fn retain(&mut self, keep: impl FnMut(&Definition) -> bool) {
+        self.0.retain(keep);
+    }
+
+    /// The definition of the schedule with this text, in any spelling.
+    pub(super) fn get(&self, text: &str) -> Option<&Definition> {
+        self.position(text).map(|at| &self.0[at])
+    }
+
+    pub(super) fn get_mut(&mut self, text: &str) -> Option<&mut Definition> {
+        self.position(text).map(|at| &mut self.0[at])
+    }
+
+    fn position(&self, text: &str) -> Option<usize> {
+        // Comparing planned times is slow, and seldom needed.
+        if let Some(at) = self.0.iter().position(|definition| definition.text == text) {
+            return Some(at);
+        }
+        let schedule: Schedule = text.parse().ok()?;
+        self.0.iter().position(|definition| definition.schedule().is_some_and(|own| own.has_same_times(&schedule)))
+    }
+
+    /// Adds `definition`, unless its schedule has one.
+    pub(super) fn get_or_insert(&mut self, definition: Definition) -> &mut Definition {
+        let at = self.position(&definition.text).unwrap_or(self.0.len());
+        if at == self.0.len() {
+            self.0.push(definition);
+        }
+        &mut self.0[at]
+    }
+
+    /// Stores the settings of a schedule, and makes it active from `since_ms` unless it already is.
+    pub(super) fn activate(&mut self, declaration: &Declaration, since_ms: u64, now: SystemTime) -> &mut Definition {
+        let definition = self.get_or_insert(Definition::new(declaration, Standing::Active, since_ms, now));
+        definition.edit(now, |definition| definition.activate(declaration, since_ms, now));
+        definition
+    }
+
+    pub(super) fn is_replaced(&self, schedule: &Schedule) -> bool {
+        self.get(schedule.text()).is_some_and(|definition| definition.standing == Standing::Replaced)
+    }
+
+    /// Lets replaced schedules start again, because their successor may be gone.
+    pub(super) fn end_replacements(&mut self, now: SystemTime) {
+        for definition in &mut self.0 {
+            if definition.standing == Standing::Replaced {
+                definition.edit(now, |definition| definition.standing = Standing::Retired);
+            }
+        }
+    }
+
+    /// Keeps a pause that the job forgets, for each schedule that had a planned time in it.
+    pub(super) fn keep_excuse(&mut self, paused: Span) {
+        let before = record::from_unix_millis(paused.from_ms.saturating_sub(1));
+        for definition in &mut self.0 {
+            let Some(schedule) = definition.schedule() else { continue };
+            if schedule.next_after(before).is_ok_and(|planned| paused.contains(record::unix_millis(planned))) {
+                definition.add_excuse(paused);
+            }
+        }
+    }
+
+    /// Applies the limit, and sorts the definitions so that both stores of a move have the same order.
+    pub(super) fn normalize(&mut self) {
+        self.0.sort_by_key(|definition| (definition.is_active(), definition.changed_ms));
+        let excess = self.0.len().saturating_sub(MAX_DEFINITIONS);
+        self.0.drain(..excess);
+        self.0.sort_by(|one, other| one.text.cmp(&other.text));
+        debug_assert!(self.0.windows(2).all(|pair| pair[0].text != pair[1].text), "a schedule has two definitions");
+    }
+}

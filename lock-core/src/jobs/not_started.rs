@@ -1,0 +1,81 @@
+//! Tells the caller and the monitors why a start has not run its period: it is barred, or is waiting for a lock.
+
+use std::time::Duration;
+
+use super::format::Contents;
+use super::record::{self, RunRecord};
+use super::rules::{Bar, Trigger};
+use super::span::Span;
+use super::start::{RECORD_TIME, Starter};
+use super::warnings;
+use crate::locks::Guard;
+use crate::types::{Error, Result};
+
+/// How long a start counts as waiting after it last said so. It says so again after half of this time.
+const WAITING_TTL: Duration = Duration::from_secs(15 * 60);
+
+impl<G: Guard> Starter<'_, G> {
+    /// Returns the record that tells the caller why this start runs nothing.
+    pub(super) async fn skip(&self, bar: Bar) -> Result<RunRecord> {
+        let name = &self.log.name;
+        let id = &self.rules.id;
+        match bar {
+            Bar::Paused => self.tell_monitors(Self::note_pause).await,
+            Bar::Replaced => warnings::warn_of_replaced_schedule(name, id),
+            Bar::Inactive => warnings::warn_of_no_catch_up(name, id),
+            Bar::TooLate | Bar::Predecessor => {}
+            Bar::Forgotten => {
+                return Err(Error::invalid_config(format!(
+                    "the records of \"{name}\" do not reach back to {}, so it may have run; use --again or Job::again to run it anyway",
+                    id.text()
+                )));
+            }
+        }
+        Ok(self.skipped_record(bar))
+    }
+
+    /// Stores that this start is waiting for its turn, unless the contents that it has `seen` say so.
+    pub(super) async fn report_waiting(&self, seen: &Contents) {
+        let mut noted = seen.clone();
+        self.note_waiting(&mut noted);
+        if noted != *seen {
+            self.tell_monitors(Self::note_waiting).await;
+        }
+    }
+
+    /// A failure does not end the start. Monitors then report a missed run, which is the safe mistake.
+    async fn tell_monitors(&self, note: fn(&Self, &mut Contents)) {
+        let change = |contents: &mut Contents| note(self, contents);
+        // Boxed, because it is rare and would enlarge the future of every start.
+        if let Err(error) = Box::pin(self.log.update_contents(None, RECORD_TIME, change)).await {
+            tracing::debug!(name = %self.log.name, %error, "could not store why a run has not started");
+        }
+    }
+
+    /// Excuses the run that a pause has just prevented.
+    pub(super) fn note_pause(&self, contents: &mut Contents) {
+        let Some(interval) = self.rules.id.interval() else { return };
+        let now = self.log.engine.clock.wall_time();
+        // A catch-up, or a start after its period, is for a run that was missed before the pause.
+        if self.rules.trigger != Trigger::Regular || now >= interval.end {
+            return;
+        }
+        let Some(definition) = self.rules.define(&mut contents.definitions, now) else { return };
+        if definition.excuse_for(interval, &contents.pauses).is_none() {
+            definition.add_excuse(Span::due(interval, definition.has_planned_times));
+        }
+    }
+
+    fn note_waiting(&self, contents: &mut Contents) {
+        let now = self.log.engine.clock.wall_time();
+        let Some(ends_at) = self.rules.ends_at else { return };
+        if self.rules.latest(&contents.runs).is_some() || self.rules.bar(contents, now).is_some() {
+            return;
+        }
+        let Some(definition) = self.rules.define(&mut contents.definitions, now) else { return };
+        let after_ms = |time: Duration| Some(record::unix_millis(ends_at.min(now + time)));
+        if definition.waiting_until_ms < after_ms(WAITING_TTL / 2) {
+            definition.waiting_until_ms = after_ms(WAITING_TTL);
+        }
+    }
+}
