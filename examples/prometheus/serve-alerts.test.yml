@@ -193,3 +193,38 @@ tests:
               summary: deploy has been held for more than an hour
               page_url: http://a/?filter=deploy
               runbook_url: docs/guides/operators.md#holder-stuck
+
+  - name: blocked and flapping jobs are warnings
+    interval: 1m
+    input_series:
+      - { series: 'leasehold_job_unhealthy{instance="a", name="backup", state="blocked"}', values: 1x2 }
+      - { series: 'leasehold_job_problem_streaks{instance="a", name="sync"}', values: 1 2 3 }
+    alert_rule_test:
+      - { alertname: LeaseholdJobMissed, eval_time: 2m, exp_alerts: [] }
+      - alertname: LeaseholdJobBlocked
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: a, name: backup, state: blocked }
+            exp_annotations:
+              summary: backup is late, because its lock is held
+              page_url: http://a/?filter=backup
+              runbook_url: docs/guides/operators.md#job-missed
+      - { alertname: LeaseholdJobFlapping, eval_time: 1m, exp_alerts: [] }
+      - alertname: LeaseholdJobFlapping
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: a, name: sync }
+            exp_annotations:
+              summary: sync keeps failing or missing runs between successes
+              page_url: http://a/?filter=sync
+              runbook_url: docs/guides/operators.md#job-failed
+
+  - name: the alert of a retired job resolves although healthy IDs are left out
+    interval: 1m
+    input_series:
+      - { series: 'up{job="leasehold", instance="a"}', values: 1x3 }
+      - { series: 'leasehold_store_all_jobs_read{job="leasehold", instance="a"}', values: 0x3 }
+      - { series: 'leasehold_store_all_schedules_read{job="leasehold", instance="a"}', values: 1x3 }
+      - { series: 'leasehold_job_unhealthy{job="leasehold", instance="a", name="old", state="missed"}', values: 1 stale }
+    alert_rule_test:
+      - { alertname: LeaseholdJobMissed, eval_time: 3m, exp_alerts: [] }

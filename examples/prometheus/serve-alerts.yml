@@ -11,6 +11,7 @@ groups:
             leasehold:job_unhealthy
             and on (job, instance) up
             unless on (job, instance) leasehold_store_all_jobs_read == 1
+            unless on (job, instance) leasehold_store_all_schedules_read == 1
           )
 
       - alert: LeaseholdStoreUnreachable
@@ -70,7 +71,7 @@ groups:
           summary: "The store of {{ $labels.instance }} has a warning in the check {{ $labels.code }}"
           runbook_url: docs/guides/operators.md#store-error-or-warning
 
-      # The server's --grace has already passed when a run counts as missed.
+      # The job's grace has already passed when a run counts as missed.
       - alert: LeaseholdJobMissed
         expr: leasehold:job_unhealthy{state="missed"} == 1
         labels:
@@ -79,6 +80,27 @@ groups:
           summary: "{{ $labels.name }} missed a run, and has not succeeded since"
           page_url: &page "http://{{ $labels.instance }}/?filter={{ $labels.name | urlquery }}"
           runbook_url: docs/guides/operators.md#job-missed
+
+      # The run can still start. It becomes missed at the next planned time.
+      - alert: LeaseholdJobBlocked
+        expr: leasehold:job_unhealthy{state="blocked"} == 1
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.name }} is late, because its lock is held"
+          page_url: *page
+          runbook_url: docs/guides/operators.md#job-missed
+
+      # Each success resolves the other alerts, so they overlook a job that fails every second time.
+      - alert: LeaseholdJobFlapping
+        expr: leasehold_job_problem_streaks >= 3
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.name }} keeps failing or missing runs between successes"
+          page_url: *page
+          runbook_url: docs/guides/operators.md#job-failed
 
       # The delay leaves time for a retry.
       - alert: LeaseholdJobFailed

@@ -44,7 +44,7 @@ pub(crate) async fn run(args: Serve, store_args: &StoreArgs) -> Result<(), Failu
             ignored_holds: args.ignore_hold.clone(),
             first_seen: FirstSeen::default(),
             queues: QueueReader::default(),
-            records: RecordReader { grace: args.grace, expected, describe: describe_job },
+            records: RecordReader::new(args.grace, expected, describe_job),
             diagnosis: None,
             max_diagnosis_age: MAX_DIAGNOSIS_AGE.min(args.interval * INTERVALS_PER_DIAGNOSIS),
         };

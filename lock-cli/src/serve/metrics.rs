@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use leasehold::RunRecord;
-use leasehold::scheduling::{JobState, JobStatus};
+use leasehold::scheduling::{DueRun, JobState, JobStatus};
 
 use super::monitor::State;
 use super::records::{Job, Records};
@@ -16,12 +16,16 @@ use crate::secrets;
 const MAX_NAMED_LOCKS: usize = 100;
 const MIN_NAMED_HOLD: Duration = Duration::from_secs(60);
 
+/// The number of due runs in which streaks of problems are counted.
+const RECENT_RUNS: usize = 20;
+
 /// The reasons why a job is unhealthy. Several can apply at once, so that a miss does not resolve the alert for a
 /// failure.
 #[derive(Default)]
 struct Unhealthy {
     failed: bool,
     missed: bool,
+    blocked: bool,
     future: bool,
     missing: bool,
 }
@@ -31,11 +35,12 @@ impl Unhealthy {
         if status.state.is_healthy() {
             return Unhealthy::default();
         }
-        let since_success = status.due_runs.iter().map(|due| due.state).take_while(|due| *due != JobState::Succeeded);
-        let states: Vec<_> = since_success.chain([status.state]).collect();
+        let problems = status.due_runs.iter().filter(|due| !due.state.is_healthy());
+        let open: Vec<_> = problems.take(status.problems_since_success()).collect();
         Unhealthy {
-            failed: states.contains(&JobState::Failed),
-            missed: states.contains(&JobState::Missed) || states.contains(&JobState::Blocked),
+            failed: open.iter().any(|due| due.state == JobState::Failed),
+            missed: open.iter().any(|due| due.state == JobState::Missed && !due.is_waiting),
+            blocked: status.state == JobState::Blocked,
             future: status.future_run.is_some(),
             missing: false,
         }
@@ -101,13 +106,15 @@ impl Metrics {
     fn add_records(&mut self, records: &Records) {
         let help = "Whether every job and abandonment mark was read.";
         self.add("leasehold_store_all_jobs_read", help, &[], flag(records.errors.is_empty()));
+        let help = "Whether every job was read, except healthy jobs without a schedule.";
+        self.add("leasehold_store_all_schedules_read", help, &[], flag(records.has_all_schedules));
         let mut jobs: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for job in &records.jobs {
             jobs.entry(&job.name.shown).or_default().push(job);
         }
         // A count of what happened to be readable could say that there is nothing.
         if records.errors.is_empty() {
-            self.add("leasehold_store_jobs", "Jobs that have records.", &[], jobs.len() as f64);
+            self.add("leasehold_store_jobs", "Jobs that are monitored.", &[], jobs.len() as f64);
             let help = "Locks whose last holder did not finish.";
             self.add("leasehold_store_abandoned_locks", help, &[], records.abandoned.len() as f64);
         }
@@ -125,8 +132,10 @@ impl Metrics {
 
     /// Zeros are exported too, so that the alert rules can tell a healthy job from one that was not read.
     fn add_unhealthy(&mut self, name: &str, unhealthy: &Unhealthy) {
-        let Unhealthy { failed, missed, future, missing } = *unhealthy;
-        for (state, applies) in [("failed", failed), ("missed", missed), ("future", future), ("missing", missing)] {
+        let Unhealthy { failed, missed, blocked, future, missing } = *unhealthy;
+        let states =
+            [("failed", failed), ("missed", missed), ("blocked", blocked), ("future", future), ("missing", missing)];
+        for (state, applies) in states {
             let help = "Whether the job is unhealthy for this reason.";
             self.add("leasehold_job_unhealthy", help, &[("name", name), ("state", state)], flag(applies));
         }
@@ -141,6 +150,12 @@ impl Metrics {
             self.add_unhealthy(&job.name.shown, &Unhealthy::of(&job.status));
             let help = "Failed and missed runs since the last success.";
             self.add("leasehold_job_problems_since_success", help, &[name], job.status.problems_since_success() as f64);
+            let help = "Separate streaks of failed or missed runs among the recent planned times.";
+            self.add("leasehold_job_problem_streaks", help, &[name], problem_streaks(&job.status) as f64);
+            if let Some(time) = job.status.due_runs.iter().filter(|due| is_problem(due)).map(|due| due.since).max() {
+                let help = "When a run last failed or became missed, even if a success has followed.";
+                self.add("leasehold_job_last_problem_timestamp_seconds", help, &[name], unix_seconds(time));
+            }
             if let Some(end) = job.status.paused_until {
                 let help = "When the job's pause ends.";
                 self.add("leasehold_job_paused_until_timestamp_seconds", help, &[name], unix_seconds(end));
@@ -178,6 +193,17 @@ pub(super) fn text(state: &State) -> String {
         metrics.add_diagnosis(scan);
     }
     metrics.text()
+}
+
+fn is_problem(due: &DueRun) -> bool {
+    !due.state.is_healthy() && !due.is_waiting
+}
+
+/// How often the job has recently begun to fail. One long outage counts once, because other alerts report it.
+fn problem_streaks(status: &JobStatus) -> usize {
+    let recent = &status.due_runs[..status.due_runs.len().min(RECENT_RUNS)];
+    let between_successes = recent.split(|due| due.state == JobState::Succeeded);
+    between_successes.filter(|streak| streak.iter().any(is_problem)).count()
 }
 
 fn flag(is_set: bool) -> f64 {

@@ -1,6 +1,6 @@
 //! [`Records`]: the jobs and the abandonment marks of a store, which are stored together.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use leasehold::scheduling::JobStatus;
@@ -12,6 +12,8 @@ use crate::{failure, secrets};
 
 /// This bounds the number of metric series.
 const MAX_JOBS: usize = 500;
+/// How many jobs beyond the limit a scan reads again, to notice those that have failed or got a schedule.
+const MAX_REREADS: usize = 500;
 const MAX_CONCURRENT_READS: usize = 16;
 
 #[derive(Default)]
@@ -23,6 +25,8 @@ pub(crate) struct Records {
     pub(super) abandoned: Vec<Abandoned>,
     /// Why some records were not read.
     pub(super) errors: Vec<String>,
+    /// True if only healthy jobs without a schedule were left out, so that no alert can be missing.
+    pub(super) has_all_schedules: bool,
 }
 
 /// One schedule of a job.
@@ -44,10 +48,27 @@ pub(super) struct Abandoned {
 }
 
 pub(crate) struct RecordReader {
-    pub(crate) grace: Option<Duration>,
+    grace: Option<Duration>,
     /// The jobs that must exist.
-    pub(crate) expected: Vec<LockName>,
-    pub(crate) describe: fn(&LockName, JobStatus) -> Job,
+    expected: Vec<LockName>,
+    describe: fn(&LockName, JobStatus) -> Job,
+    /// The jobs beyond the limit, in the order in which they were last read.
+    left_out: Vec<Ranked>,
+}
+
+/// Decides which jobs stay within the limit. The most important comes first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Rank {
+    Expected,
+    Scheduled,
+    UnhealthyIds,
+    HealthyIds,
+}
+
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Ranked {
+    rank: Rank,
+    name: LockName,
 }
 
 /// What is stored under one name.
@@ -57,11 +78,19 @@ struct Stored {
 }
 
 impl RecordReader {
+    pub(crate) fn new(
+        grace: Option<Duration>,
+        expected: Vec<LockName>,
+        describe: fn(&LockName, JobStatus) -> Job,
+    ) -> RecordReader {
+        RecordReader { grace, expected, describe, left_out: Vec::new() }
+    }
+
     /// Reads the records of the `listed` names. Only a temporary error fails the call, so that one damaged record does
     /// not hide the others.
-    pub(crate) async fn read(&self, locks: &Locks, listed: Result<Vec<LockName>, Error>) -> Result<Records, Error> {
+    pub(crate) async fn read(&mut self, locks: &Locks, listed: Result<Vec<LockName>, Error>) -> Result<Records, Error> {
         let mut records = Records::default();
-        let mut names = match listed {
+        let names = match listed {
             Ok(names) => names,
             Err(error) if error.is_retryable() => return Err(error),
             Err(error) => {
@@ -69,11 +98,10 @@ impl RecordReader {
                 return Ok(records);
             }
         };
-        // The expected jobs go first, so that the limit never makes one look missing.
-        names.sort_by_key(|name| !self.expected.contains(name));
+        let names = self.names_to_read(names);
         let mut missing: BTreeSet<_> = self.expected.iter().collect();
-        let mut job_count = 0;
-        'names: for chunk in names.chunks(MAX_CONCURRENT_READS) {
+        let mut kept = BTreeMap::new();
+        for chunk in names.chunks(MAX_CONCURRENT_READS) {
             for (name, stored) in chunk.iter().zip(self.read_concurrently(locks, chunk).await) {
                 let stored = match stored {
                     Ok(stored) => stored,
@@ -85,24 +113,56 @@ impl RecordReader {
                     }
                 };
                 if !stored.statuses.is_empty() {
-                    if job_count >= MAX_JOBS && !self.expected.contains(name) {
-                        records.add_error(&format!(
-                            "only the first {job_count} jobs were read; `leasehold prune` deletes those that are idle"
-                        ));
-                        break 'names;
-                    }
-                    job_count += 1;
                     missing.remove(name);
+                    kept.insert(Ranked { rank: self.rank(name, &stored), name: name.clone() }, stored.statuses);
                 }
-                records.jobs.extend(stored.statuses.into_iter().map(|status| (self.describe)(name, status)));
+                if kept.len() > MAX_JOBS.max(self.expected.len())
+                    && let Some((least_important, _)) = kept.pop_last()
+                {
+                    self.left_out.push(least_important);
+                }
                 if let Some(by) = stored.abandoned_by {
                     records.abandoned.push(Abandoned { name: name.clone().into(), by });
                 }
             }
         }
+        records.has_all_schedules =
+            records.errors.is_empty() && self.left_out.iter().all(|job| job.rank == Rank::HealthyIds);
+        if !self.left_out.is_empty() {
+            let count = kept.len();
+            records.add_error(&format!(
+                "only the first {count} jobs are shown, beginning with scheduled ones; `leasehold prune` deletes those that are idle"
+            ));
+        }
+        for (job, statuses) in kept {
+            records.jobs.extend(statuses.into_iter().map(|status| (self.describe)(&job.name, status)));
+        }
         records.jobs.sort_by(|job, other| job.name.stored.as_str().cmp(other.name.stored.as_str()));
         records.missing = missing.into_iter().map(|name| name.clone().into()).collect();
         Ok(records)
+    }
+
+    /// Only its records show whether a name has a schedule, so every new name is read. Those beyond the limit take turns.
+    fn names_to_read(&mut self, listed: Vec<LockName>) -> Vec<LockName> {
+        let mut names: BTreeSet<_> = listed.into_iter().collect();
+        self.left_out.retain(|job| names.contains(&job.name));
+        self.left_out.drain(..self.left_out.len().min(MAX_REREADS));
+        for job in &self.left_out {
+            names.remove(&job.name);
+        }
+        names.into_iter().collect()
+    }
+
+    fn rank(&self, name: &LockName, stored: &Stored) -> Rank {
+        if self.expected.contains(name) {
+            Rank::Expected
+        } else if stored.statuses.iter().any(|status| status.schedule.is_some()) {
+            Rank::Scheduled
+        } else if stored.abandoned_by.is_some() || stored.statuses.iter().any(|status| !status.state.is_healthy()) {
+            Rank::UnhealthyIds
+        } else {
+            Rank::HealthyIds
+        }
     }
 
     async fn read_concurrently(&self, locks: &Locks, names: &[LockName]) -> Vec<Result<Stored, Error>> {

@@ -56,6 +56,44 @@ fn planned_times_without_a_record_are_marked_as_missed() {
 }
 
 #[test]
+fn waiting_start_is_blocked_and_not_missed() {
+    let store = Store::sqlite();
+    store.acquire("sync");
+    let _waiter = store.start(&["run", "--schedule", "100y", "sync", "true"]);
+    let metrics = store.serve(&[]).wait_for_sample(&unhealthy("sync", "blocked"), 1.0);
+    assert_eq!(sample(&metrics, &unhealthy("sync", "missed")), Some(0.0));
+}
+
+#[test]
+fn failures_between_successes_are_counted() {
+    let store = Store::sqlite();
+    for (id, program) in ["false", "false", "true", "false", "true"].into_iter().enumerate() {
+        store.output(&["run", "--once-for", &id.to_string(), "sync", program]);
+    }
+    let metrics = store.serve(&[]).wait_for_sample(r#"leasehold_job_problem_streaks{name="sync"}"#, 2.0);
+    assert_eq!(sample(&metrics, &unhealthy("sync", "failed")), Some(0.0));
+    assert!(sample(&metrics, r#"leasehold_job_last_problem_timestamp_seconds{name="sync"}"#).is_some());
+}
+
+#[test]
+fn many_redis_ids_hide_no_scheduled_or_failed_job() {
+    let redis = RedisServer::start(&[]);
+    let store = Store::redis(&redis);
+    store.succeed(&["run", "--once-for", "a", "customer", "true"]);
+    let copy = "for n = 1, 1100 do redis.call('COPY', KEYS[1], KEYS[1] .. n) end";
+    redis.cli(&["EVAL", copy, "1", "lock:\u{1f}runs:customer"]);
+    store.succeed(&["jobs", "declare", "payroll", "--schedule", "100y"]);
+    let server = store.serve(&[]);
+    let metrics = server.wait_for_sample(r#"leasehold_job_state{name="payroll",state="new"}"#, 1.0);
+    assert_eq!(sample(&metrics, "leasehold_store_all_jobs_read"), Some(0.0));
+    assert_eq!(sample(&metrics, "leasehold_store_all_schedules_read"), Some(1.0));
+    assert_eq!(sample(&metrics, &unhealthy("customer999", "failed")), None);
+
+    store.output(&["run", "--once-for", "b", "customer999", "false"]);
+    server.wait_for_sample(&unhealthy("customer999", "failed"), 1.0);
+}
+
+#[test]
 fn pause_is_shown_and_is_healthy() {
     let store = Store::sqlite();
     store.run_job("sync", "true");

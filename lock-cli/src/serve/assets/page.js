@@ -17,6 +17,7 @@ const STATES = {
   blocked: ["■", "warn"],
   missing: ["!", "bad"],
   future: ["»", "warn"],
+  new: ["+", "muted"],
   paused: ["‖", "active"],
   skipped: ["–", "muted"],
   error: ["✕", "bad"],
@@ -193,7 +194,8 @@ function jobRow(job, now) {
     // A time from this second may be rounded to either side of the scan.
     return ms > 1000 ? `in ${duration(ms)}` : `${duration(Math.max(1000, -ms))} ago`;
   };
-  const last = job.last_run;
+  // A schedule that has never run has a stand-in without a host.
+  const last = job.last_run?.host ? job.last_run : null;
   const took = last && (last.duration_ms === null || last.attempt === 0 ? last.outcome : `took ${duration(last.duration_ms)}`);
   const next = job.next_run && `in ${duration(Math.max(1000, Date.parse(job.next_run) - now))}`;
   const streak = !job.ok && job.problems_since_success > 1 && `${job.problems_since_success} in a row`;
@@ -213,7 +215,7 @@ function missingJobRow(name) {
   return h("div.job.missing", { "data-key": name },
     h("span.state", badge("missing")),
     h("span.title", h("span.name", name), h("span.note", "named by --expect-job")),
-    h("span.explanation", "No run records: it has never run, or the store has lost them."));
+    h("span.explanation", "No run records: it is undeclared or retired, or the store has lost them."));
 }
 
 function jobs(scan, isFiltered) {
