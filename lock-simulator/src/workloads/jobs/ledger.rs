@@ -1,9 +1,10 @@
-//! [`Ledger`]: what really ran, and the rules that compare it with the settings and with what the monitor is told.
+//! [`Ledger`]: what really ran, and the rules that compare it with the settings.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use lock_core::{JobState, JobStatus, RunRecord, Schedule};
+use lock_core::{Period, RunRecord, Schedule};
 
 use crate::process::{Phase, Process};
 use crate::timeline::RarePath;
@@ -11,22 +12,25 @@ use crate::world::World;
 
 const RETRIED: RarePath = RarePath::Named("a failed run was retried");
 const REPEATED: RarePath = RarePath::Named("a run was repeated by hand");
-const SAW_MISS: RarePath = RarePath::Named("a monitor saw a missed run");
-const SAW_FAILURE: RarePath = RarePath::Named("a monitor saw a failure during a later run");
-const SAW_PAUSE: RarePath = RarePath::Named("a pause skipped a planned time");
-const SAW_EDIT: RarePath = RarePath::Named("an edited schedule was not caught up");
-const SAW_FUTURE: RarePath = RarePath::Named("a monitor saw a run from the future");
-pub(super) const RARE_PATHS: &[RarePath] = &[RETRIED, REPEATED, SAW_MISS, SAW_FAILURE, SAW_PAUSE, SAW_EDIT, SAW_FUTURE];
+pub(super) const SAW_MISS: RarePath = RarePath::Named("a monitor saw a missed run");
+pub(super) const SAW_FAILURE: RarePath = RarePath::Named("a monitor saw a failure during a later run");
+pub(super) const SAW_PAUSE: RarePath = RarePath::Named("a pause skipped a planned time");
+pub(super) const SAW_NEW: RarePath = RarePath::Named("a monitor saw a schedule before its first run");
+pub(super) const SAW_DROPPED: RarePath = RarePath::Named("a monitor saw a job that had dropped records");
+pub(super) const BLOCKED: RarePath = RarePath::Named("a blocked start was recorded as missed");
+pub(super) const CAUGHT_UP: RarePath = RarePath::Named("a run was caught up after all hosts were down");
+pub(super) const SAW_FUTURE: RarePath = RarePath::Named("a monitor saw a run from the future");
+pub(super) const RARE_PATHS: &[RarePath] =
+    &[RETRIED, REPEATED, SAW_MISS, SAW_FAILURE, SAW_PAUSE, SAW_NEW, SAW_DROPPED, BLOCKED, CAUGHT_UP, SAW_FUTURE];
 
-/// A record that is further ahead than this is reported as coming from the future.
-const FUTURE: Duration = Duration::from_secs(60);
 /// Records and pauses keep whole milliseconds.
-const ROUNDING: Duration = Duration::from_millis(2);
+pub(super) const ROUNDING: Duration = Duration::from_millis(2);
 
 #[derive(Clone, Copy)]
 pub(super) struct Settings {
     pub(super) period: Duration,
     pub(super) edited_period: Duration,
+    pub(super) catches_up: bool,
     pub(super) attempts: u32,
     /// The most by which a host's clock is wrong, in either direction.
     pub(super) clock_error: Duration,
@@ -42,30 +46,40 @@ pub(super) struct Pause {
 
 impl Pause {
     /// True if the pause, once it is confirmed, certainly includes this planned time.
-    fn covers(&self, planned: SystemTime) -> bool {
+    pub(super) fn covers(&self, planned: SystemTime) -> bool {
         self.from <= planned && planned + ROUNDING < self.until.min(self.resumed_at.unwrap_or(self.until))
     }
 }
 
+/// The operator's declaration that the edited schedule replaces the first.
+#[derive(Clone, Copy)]
+pub(super) struct Replacement {
+    pub(super) confirmed_at: Option<SystemTime>,
+}
+
 /// One start of the work. All times are true ones.
-struct Attempt {
+pub(super) struct Attempt {
     /// The period of its schedule, which identifies that schedule.
-    period: Duration,
-    planned: SystemTime,
+    pub(super) period: Duration,
+    pub(super) planned: SystemTime,
     number: u32,
-    is_manual: bool,
+    pub(super) is_manual: bool,
     process: Arc<Process>,
-    started_at: SystemTime,
+    pub(super) started_at: SystemTime,
     ended_at: Option<SystemTime>,
-    has_succeeded: bool,
+    pub(super) has_succeeded: bool,
 }
 
 pub(super) struct Ledger {
-    world: Arc<World>,
-    settings: Settings,
-    began_at: SystemTime,
-    attempts: Vec<Attempt>,
-    edited_at: Option<SystemTime>,
+    pub(super) world: Arc<World>,
+    pub(super) settings: Settings,
+    pub(super) began_at: SystemTime,
+    pub(super) attempts: Vec<Attempt>,
+    /// For each schedule, when a process first tried to declare or repeat it.
+    pub(super) first_used_at: BTreeMap<Duration, SystemTime>,
+    /// When the operator's declaration of a schedule was confirmed.
+    pub(super) declared_at: BTreeMap<Duration, SystemTime>,
+    pub(super) replacement: Option<Replacement>,
     pub(super) pause: Option<Pause>,
     /// The planned time of the first schedule that the operator runs again.
     pub(super) repeated: Option<SystemTime>,
@@ -77,23 +91,34 @@ pub(super) fn latest_planned_time(time: SystemTime, period: Duration) -> SystemT
 }
 
 /// The planned times after `after`, up to and including `last`.
-fn planned_times(period: Duration, after: SystemTime, last: SystemTime) -> impl Iterator<Item = SystemTime> {
+pub(super) fn planned_times(period: Duration, after: SystemTime, last: SystemTime) -> impl Iterator<Item = SystemTime> {
     let first = latest_planned_time(after, period) + period;
     std::iter::successors(Some(first), move |time| Some(*time + period)).take_while(move |time| *time <= last)
 }
 
-fn period_of(schedule: &str) -> Duration {
-    Duration::from_secs(schedule.trim_end_matches('s').parse().unwrap())
+pub(super) fn period_of(schedule: &str) -> Duration {
+    let schedule = Schedule::from(schedule.parse::<Period>().unwrap());
+    schedule.next_after(UNIX_EPOCH).unwrap().duration_since(UNIX_EPOCH).unwrap()
 }
 
 impl Ledger {
     pub(super) fn new(world: Arc<World>, settings: Settings) -> Ledger {
         let began_at = world.date() - world.now();
-        Ledger { world, settings, began_at, attempts: Vec::new(), edited_at: None, pause: None, repeated: None }
+        Ledger {
+            world,
+            settings,
+            began_at,
+            attempts: Vec::new(),
+            first_used_at: BTreeMap::new(),
+            declared_at: BTreeMap::new(),
+            replacement: None,
+            pause: None,
+            repeated: None,
+        }
     }
 
-    pub(super) fn note_edit(&mut self) {
-        self.edited_at.get_or_insert(self.world.date());
+    pub(super) fn note_use(&mut self, period: Duration) {
+        self.first_used_at.entry(period).or_insert(self.world.date());
     }
 
     /// Checks that this run was allowed to start, and returns its index.
@@ -147,111 +172,47 @@ impl Ledger {
         {
             assert!(!pause.covers(attempt.planned), "a planned time ran during a pause");
         }
-        if let Some(edited_at) = self.edited_at
-            && attempt.period == self.settings.edited_period
-            && self.attempts.first().is_some_and(|first| first.started_at < edited_at)
+        if attempt.period == self.settings.period
+            && let Some(Replacement { confirmed_at: Some(confirmed_at) }) = self.replacement
         {
-            assert!(attempt.planned + clock_error + ROUNDING >= edited_at, "a time from before the edit was caught up");
+            assert!(attempt.number > 1 || decided_at <= confirmed_at + clock_error, "a replaced schedule ran");
         }
-    }
-
-    /// Checks the answer to a monitor that asked at `asked_at`.
-    pub(super) fn check_health(&self, statuses: &[JobStatus], asked_at: SystemTime) {
-        for period in [self.settings.period, self.settings.edited_period] {
-            // A job is monitored from its first run on.
-            let is_first = |attempt: &&Attempt| {
-                let is_past = attempt.started_at < asked_at && attempt.planned < attempt.started_at + FUTURE;
-                attempt.period == period && !attempt.is_manual && is_past
+        if attempt.period == self.settings.edited_period {
+            let edited_at = self.first_used_at[&attempt.period];
+            let is_catch_up = attempt.planned + clock_error + ROUNDING < edited_at;
+            let half_period = self.settings.period / 2;
+            let is_same_run = |other: &Attempt| {
+                let is_near =
+                    other.planned < attempt.planned + half_period && attempt.planned < other.planned + half_period;
+                other.period == self.settings.period && other.started_at < edited_at && is_near
             };
-            let Some(first) = self.attempts.iter().find(is_first) else { continue };
-            let is_own = |schedule: &Schedule| period_of(&schedule.to_string()) == period;
-            let status = statuses.iter().find(|status| status.schedule.as_ref().is_some_and(is_own));
-            let status = status.expect("a schedule that has run is not listed");
-
-            let small_error =
-                if self.settings.clock_error < FUTURE { self.settings.clock_error } else { Duration::ZERO };
-            for planned in planned_times(period, first.started_at + small_error, asked_at) {
-                self.check_planned_time(status, period, planned, asked_at);
-            }
-        }
-        for status in statuses {
-            if status.future_run.is_some() {
-                assert!(self.settings.clock_error > FUTURE, "a run is reported as coming from the future");
-                assert!(!status.state.is_healthy(), "a job with a run from the future is {}", status.state);
-                self.world.timeline.reach(SAW_FUTURE);
-            }
-            if status.due_runs.iter().any(|due| due.state == JobState::Skipped && due.run.is_some()) {
-                assert!(self.edited_at.is_some(), "a run was skipped for an edit that never happened");
-                self.world.timeline.reach(SAW_EDIT);
-            }
+            assert!(
+                !is_catch_up || !self.attempts.iter().any(is_same_run),
+                "an edit repeated a run of the old schedule"
+            );
         }
     }
 
-    fn check_planned_time(&self, status: &JobStatus, period: Duration, planned: SystemTime, asked_at: SystemTime) {
-        let timeline = &self.world.timeline;
-        let due = status.due_runs.iter().find(|due| due.scheduled_time == Some(planned));
-        let mark = due.map(|due| due.state);
-        let has_record = due.is_some_and(|due| due.run.is_some());
-        let offset = planned.duration_since(self.began_at).unwrap();
-        let context = format!("the run planned at {offset:?} is shown as {mark:?}, and its job as {}", status.state);
-
-        match self.attempts_of(period, planned).next_back() {
-            // The operator's attempt may have a record before its work begins.
-            Some(last) if last.has_succeeded && self.is_repeated(period, planned) => return,
-            Some(last) if !self.is_recorded(last, asked_at) => return,
-            Some(last) if last.has_succeeded => {
-                assert!(mark == Some(JobState::Succeeded), "although it succeeded, {context}");
-                return;
-            }
-            Some(_) if self.is_repeated(period, planned) && mark == Some(JobState::Running) => return,
-            Some(_) => {
-                assert!(mark == Some(JobState::Failed), "although it failed, {context}");
-                if status.due_runs[0].state == JobState::Running {
-                    timeline.reach(SAW_FAILURE);
-                }
-            }
-            None if asked_at < planned + period / 2 => return,
-            // Its work is about to begin, or it was planned before an edit.
-            None if has_record && matches!(mark, Some(JobState::Running | JobState::Skipped)) => return,
-            None => {
-                if let Some(pause) = self.pause.filter(|_| !has_record) {
-                    if pause.covers(planned) && pause.confirmed_at.is_some_and(|time| time < asked_at) {
-                        assert!(mark == Some(JobState::Skipped), "although it was paused, {context}");
-                        timeline.reach(SAW_PAUSE);
-                    }
-                    let is_near_pause = pause.from < planned + period / 2 + ROUNDING && planned < pause.until;
-                    if is_near_pause && mark == Some(JobState::Skipped) {
-                        return;
-                    }
-                }
-                // A record whose work never began shows as a failure.
-                assert!(mark.is_some_and(|mark| !mark.is_healthy()), "although it was missed, {context}");
-                timeline.reach(SAW_MISS);
-            }
-        }
-
-        let is_later_success =
-            |other: &Attempt| other.period == period && other.planned > planned && other.has_succeeded;
-        assert!(
-            !status.state.is_healthy() || self.attempts.iter().any(is_later_success),
-            "without a success, {context}"
-        );
-    }
-
-    /// Checks that every planned time between these two times of the run was started.
-    pub(super) fn check_progress(&self, from: Duration, end: Duration) {
-        let period = if self.edited_at.is_some() { self.settings.edited_period } else { self.settings.period };
-        for planned in planned_times(period, self.began_at + from, self.began_at + end - period) {
+    /// Checks that every planned time of this schedule after `from`, up to and including `last`, was started.
+    pub(super) fn check_progress(&self, period: Duration, from: SystemTime, last: SystemTime) {
+        for planned in planned_times(period, from, last) {
             let offset = planned.duration_since(self.began_at).unwrap();
-            assert!(self.attempts_of(period, planned).next().is_some(), "nobody started the run planned at {offset:?}");
+            assert!(
+                self.attempts_of(period, planned).next().is_some(),
+                "nobody started the run planned at {offset:?} of every {period:?}"
+            );
         }
     }
 
-    fn attempts_of(&self, period: Duration, planned: SystemTime) -> impl DoubleEndedIterator<Item = &Attempt> {
+    pub(super) fn attempts_of(
+        &self,
+        period: Duration,
+        planned: SystemTime,
+    ) -> impl DoubleEndedIterator<Item = &Attempt> {
         self.attempts.iter().filter(move |attempt| attempt.period == period && attempt.planned == planned)
     }
 
-    fn is_repeated(&self, period: Duration, planned: SystemTime) -> bool {
+    pub(super) fn is_repeated(&self, period: Duration, planned: SystemTime) -> bool {
         period == self.settings.period && self.repeated == Some(planned)
     }
 
@@ -261,7 +222,7 @@ impl Ledger {
         attempt.process.phase() == Phase::Running && self.world.is_healthy_since(&attempt.process, started)
     }
 
-    fn is_recorded(&self, attempt: &Attempt, time: SystemTime) -> bool {
+    pub(super) fn is_recorded(&self, attempt: &Attempt, time: SystemTime) -> bool {
         let write_time = self.world.scenario.ttl / 2;
         self.is_reliable(attempt) && attempt.ended_at.is_some_and(|ended_at| ended_at + write_time < time)
     }

@@ -1,0 +1,158 @@
+//! The rules that compare a monitor's answer with what really ran: no false health, and no false alarm.
+
+use std::time::{Duration, SystemTime};
+
+use lock_core::{JobState, JobStatus, RunRecord};
+
+use super::ledger::{
+    Attempt, Ledger, ROUNDING, SAW_DROPPED, SAW_FAILURE, SAW_FUTURE, SAW_MISS, SAW_NEW, SAW_PAUSE, period_of,
+    planned_times,
+};
+
+/// A record that is further ahead than this is reported as coming from the future.
+const FUTURE: Duration = Duration::from_secs(60);
+/// The three schedules of a name share its records, so each keeps at least this many.
+const ALWAYS_KEPT: u32 = RunRecord::KEPT as u32 / 4;
+
+fn period_of_status(status: &JobStatus) -> Duration {
+    period_of(&status.schedule.as_ref().unwrap().to_string())
+}
+
+impl Ledger {
+    /// Checks the answer to a monitor that asked at `asked_at`.
+    pub(super) fn check_health(&self, statuses: &[JobStatus], asked_at: SystemTime) {
+        for &period in self.first_used_at.keys() {
+            let status = statuses.iter().find(|status| period_of_status(status) == period);
+            if period == self.settings.period
+                && let Some(replacement) = self.replacement
+            {
+                let is_confirmed = replacement.confirmed_at.is_some_and(|time| time < asked_at);
+                assert!(!is_confirmed || status.is_none(), "a replaced schedule is still monitored");
+                continue;
+            }
+            let Some(from) = self.monitored_from(period, asked_at) else { continue };
+            let status = status.expect("a schedule that was declared or has run is not listed");
+            for planned in planned_times(period, from, asked_at) {
+                self.check_planned_time(status, period, planned, asked_at);
+            }
+        }
+        for status in statuses {
+            self.check_alarms(status, asked_at);
+            if status.state == JobState::New {
+                self.world.timeline.reach(SAW_NEW);
+            }
+        }
+    }
+
+    /// The time after which every planned time of this schedule is certainly due.
+    fn monitored_from(&self, period: Duration, asked_at: SystemTime) -> Option<SystemTime> {
+        if let Some(&declared_at) = self.declared_at.get(&period) {
+            return if declared_at < asked_at { Some(declared_at) } else { None };
+        }
+        let is_first = |attempt: &&Attempt| {
+            let is_past = attempt.started_at < asked_at && attempt.planned < attempt.started_at + FUTURE;
+            attempt.period == period && !attempt.is_manual && is_past
+        };
+        let first = self.attempts.iter().find(is_first)?;
+        Some(first.started_at.max(first.planned))
+    }
+
+    /// Checks that each reported problem is real, and that the job is unhealthy only for one that still stands.
+    fn check_alarms(&self, status: &JobStatus, asked_at: SystemTime) {
+        let period = period_of_status(status);
+        let mut has_open_problem = false;
+        for due in status.due_runs.iter().filter(|due| !due.state.is_healthy()) {
+            let planned = due.scheduled_time.unwrap();
+            let context = format!("the run for {} of every {period:?} is shown as {}", due.period, due.state);
+            if due.state == JobState::Missed {
+                let has_started = self.attempts_of(period, planned).any(|attempt| attempt.started_at < asked_at);
+                assert!(!has_started, "although it started, {context}");
+            }
+            if due.run.is_none() {
+                assert!(planned + period / 2 <= self.world.date(), "within its grace, {context}");
+                // Only a catch-up or a moved run can make a time before the first use due.
+                let reach =
+                    if self.settings.catches_up || period == self.settings.edited_period { period } else { ROUNDING };
+                let is_in_use = planned + reach + self.settings.clock_error >= self.first_used_at[&period];
+                assert!(is_in_use, "before its schedule existed, {context}");
+            }
+            let ends_problem = |other: &Attempt| {
+                let is_later = other.period == period && (planned..asked_at).contains(&other.planned);
+                is_later
+                    && other.has_succeeded
+                    && self.is_recorded(other, asked_at)
+                    && !self.is_repeated(period, other.planned)
+            };
+            has_open_problem |= !self.attempts.iter().any(ends_problem);
+        }
+        if status.future_run.is_some() {
+            assert!(self.settings.clock_error > FUTURE, "a run is reported as coming from the future");
+            assert!(!status.state.is_healthy(), "a job with a run from the future is {}", status.state);
+            self.world.timeline.reach(SAW_FUTURE);
+        } else {
+            assert!(status.state.is_healthy() || has_open_problem, "without a problem, the job is {}", status.state);
+        }
+    }
+
+    /// Checks that a planned time is shown as what it was, and that its problem stands until a later success.
+    fn check_planned_time(&self, status: &JobStatus, period: Duration, planned: SystemTime, asked_at: SystemTime) {
+        let timeline = &self.world.timeline;
+        let due = status.due_runs.iter().find(|due| due.scheduled_time == Some(planned));
+        let mark = due.map(|due| due.state);
+        let has_record = due.is_some_and(|due| due.run.is_some());
+        let offset = planned.duration_since(self.began_at).unwrap();
+        let context = format!(
+            "the run planned at {offset:?} of every {period:?} is shown as {mark:?}, and its job as {}",
+            status.state
+        );
+
+        let is_old = planned + ALWAYS_KEPT * period < asked_at && self.attempts.len() > RunRecord::KEPT / 2;
+        if due.is_none() && is_old {
+            timeline.reach(SAW_DROPPED);
+            return;
+        }
+        match self.attempts_of(period, planned).next_back() {
+            // The operator's attempt may have a record before its work begins.
+            Some(last) if last.has_succeeded && self.is_repeated(period, planned) => return,
+            Some(last) if !self.is_recorded(last, asked_at) => return,
+            Some(last) if last.has_succeeded => {
+                assert!(mark == Some(JobState::Succeeded), "although it succeeded, {context}");
+                return;
+            }
+            Some(_) if self.is_repeated(period, planned) && mark == Some(JobState::Running) => return,
+            Some(_) => {
+                assert!(mark == Some(JobState::Failed), "although it failed, {context}");
+                if status.due_runs[0].state == JobState::Running {
+                    timeline.reach(SAW_FAILURE);
+                }
+            }
+            None if asked_at < planned + period / 2 => return,
+            // Its work is about to begin.
+            None if has_record && mark == Some(JobState::Running) => return,
+            None => {
+                if let Some(pause) = self.pause.filter(|_| !has_record) {
+                    if pause.covers(planned) && pause.confirmed_at.is_some_and(|time| time < asked_at) {
+                        assert!(mark == Some(JobState::Skipped), "although it was paused, {context}");
+                        timeline.reach(SAW_PAUSE);
+                    }
+                    // The pause may have turned away a start that was still waiting.
+                    let is_near_pause =
+                        pause.from < planned + period + self.settings.clock_error && planned < pause.until;
+                    if is_near_pause && mark == Some(JobState::Skipped) {
+                        return;
+                    }
+                }
+                // A record whose work never began shows as a failure.
+                assert!(mark.is_some_and(|mark| !mark.is_healthy()), "although it was missed, {context}");
+                timeline.reach(SAW_MISS);
+            }
+        }
+
+        let is_later_success =
+            |other: &Attempt| other.period == period && other.planned > planned && other.has_succeeded;
+        assert!(
+            !status.state.is_healthy() || self.attempts.iter().any(is_later_success),
+            "without a success, {context}"
+        );
+    }
+}
