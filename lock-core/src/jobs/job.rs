@@ -15,7 +15,7 @@ use super::start::Starter;
 use super::warnings;
 use crate::engine::Phase;
 use crate::internal::Retry;
-use crate::locks::{Guard, Lock, LockGuard};
+use crate::locks::{Guard, Lock, LockGuard, Locks};
 use crate::types::{Error, Guarantees, Result};
 
 /// The defaults of [`Job::retry`] on a schedule.
@@ -133,7 +133,7 @@ impl<G: Guard> Job<G> {
 
     /// Also starts a period whose last run failed or was abandoned. The work can then run more than once, so
     /// it must be safe to repeat. While another host runs the period, this one waits as a standby; the default
-    /// wait limit of [`Locks`](crate::Locks) does not apply to it.
+    /// wait limit of [`Locks`] does not apply to it.
     ///
     /// A job [on a schedule](Lock::on_schedule) has 3 attempts, which are 10 seconds apart, or a tenth of the time
     /// between planned runs if that is less. Other jobs have no limit and no delay.
@@ -165,7 +165,7 @@ impl<G: Guard> Job<G> {
         Job { grace: Some(grace), ..self }
     }
 
-    /// Also holds this lock during each run. The locks are acquired as by [`Locks::all`](crate::Locks::all), within
+    /// Also holds this lock during each run. The locks are acquired as by [`Locks::all`], within
     /// the wait limit of the job's own lock, which keeps the records.
     #[must_use]
     pub fn also(mut self, lock: Lock<G>) -> Self {
@@ -306,7 +306,7 @@ impl<G: Guard> Job<G> {
         now: SystemTime,
         wait: Option<Duration>,
     ) -> Result<RunId> {
-        let mut retry = Retry::new(wait);
+        let mut retry = Retry::new(wait).outage_limit(<Locks>::DEFAULT_TTL);
         let contents = loop {
             log.engine.lifecycle.refuse_from(Phase::Closed)?;
             match log.read_contents().await {
