@@ -38,11 +38,22 @@ pub struct Fact {
     pub records: Faults,
     /// The faults that the order of tokens survives only if the fact holds.
     pub tokens: Faults,
+    /// It is unknown only because its server did not respond.
+    pub(crate) is_unanswered: bool,
 }
 
 impl Fact {
     fn new(evidence: Evidence, code: &'static str, reason: String, remedy: String) -> Fact {
-        Fact { code, subject: None, evidence, reason, remedy, records: Faults::NONE, tokens: Faults::NONE }
+        Fact {
+            code,
+            subject: None,
+            evidence,
+            reason,
+            remedy,
+            records: Faults::NONE,
+            tokens: Faults::NONE,
+            is_unanswered: false,
+        }
     }
 
     /// Creates a fact that a probe showed to hold.
@@ -84,6 +95,15 @@ impl Fact {
     #[must_use]
     pub fn about(mut self, subject: impl Into<String>) -> Fact {
         self.subject = self.finding().about(subject).subject;
+        self
+    }
+
+    /// Notes that the server did not respond. If that leaves the fact unknown, a connect that requires it fails with a
+    /// temporary error. For the stores of this workspace. Not a stable API.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn unanswered(mut self) -> Fact {
+        self.is_unanswered = self.evidence == Evidence::Unknown;
         self
     }
 

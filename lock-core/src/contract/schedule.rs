@@ -16,11 +16,17 @@ pub(crate) struct Schedule {
     in_flight: u32,
     failures: u32,
     failure: Option<Error>,
+    /// How much earlier each renewal starts.
+    lead: Duration,
 }
 
 impl Schedule {
     pub(crate) fn renewed_at(sent: Moment) -> Schedule {
-        Schedule { renewed: sent, last_sent: sent, in_flight: 0, failures: 0, failure: None }
+        Schedule { renewed: sent, last_sent: sent, in_flight: 0, failures: 0, failure: None, lead: Duration::ZERO }
+    }
+
+    pub(crate) fn set_lead(&mut self, lead: Duration) {
+        self.lead = lead;
     }
 
     pub(crate) fn confirmed(&mut self, sent: Moment) {
@@ -70,7 +76,7 @@ impl Schedule {
 
     /// When the next renewal is due.
     pub(crate) fn due(&self, ttl: Duration) -> Moment {
-        let due = self.renewed.after(ttl / 3);
+        let due = self.renewed.after(ttl / 3 - self.lead.min(ttl / 6));
         match (self.in_flight, self.failures) {
             (0, 0) => due,
             (0, _) => due.max(self.last_sent.after(ttl / 20)),

@@ -236,6 +236,13 @@ impl Session {
         }
     }
 
+    /// Starts each renewal this much earlier, but at most twice as often, for a store whose renewals take long. Call it
+    /// before the first grant. For the stores of this workspace. Not a stable API.
+    #[doc(hidden)]
+    pub fn renew_earlier_by(&self, lead: Duration) {
+        self.schedule().set_lead(lead);
+    }
+
     /// Records that a renewal is about to list the granted claims.
     pub(crate) fn note_listing(&self) {
         let Kind::Shared(shared) = &self.0.kind else { return };

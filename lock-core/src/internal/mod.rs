@@ -36,9 +36,10 @@ pub use crate::contract::listing::listing_step;
 pub use crate::jobs::{at_wall_time, keep_previous_mark};
 pub use crate::kit::extra_connection::{ExtraConnection, SharedConnection};
 pub use crate::kit::keep_alive::KeepAlive;
+pub use crate::kit::server_failures::ServerFailures;
 pub use crate::kit::sql::pools::shared_pools;
 pub use crate::moving::{carry_over_finding, moving_store};
-pub use crate::open::login::{CredentialHelper, Login, Reloading, Renewal};
+pub use crate::open::login::{CredentialHelper, LastAccepted, Login, Reloading, Renewal};
 use crate::types::{Error, LockName};
 
 /// The error that a store returns to a waiter whose queue entry an operator has evicted. It is not retryable.

@@ -15,6 +15,7 @@ pub(crate) mod holder_record;
 pub(crate) mod idle_connections;
 pub(crate) mod keep_alive;
 pub(crate) mod name_encoding;
+pub(crate) mod server_failures;
 pub(crate) mod sessions;
 pub(crate) mod single_flight;
 #[cfg_attr(not(semver_checks), doc(hidden))]

@@ -10,7 +10,7 @@ use super::move_side::MoveSide;
 use super::url::{StoreUrl, most_similar};
 use crate::contract::{LockStore, refusal};
 use crate::quorum::{Member, OpenQuorum, Parameters, Quorum};
-use crate::types::{Clock, Error, Guarantees, Result};
+use crate::types::{Clock, Error, ErrorKind, Guarantees, Result};
 
 /// Opens stores for a set of URL schemes. Each store crate provides one.
 #[async_trait]
@@ -315,12 +315,18 @@ impl Registry {
 
     /// Checks that `store` guarantees at least `least`.
     pub(crate) fn require(&self, scheme: &str, store: &dyn LockStore, least: &Guarantees) -> Result<()> {
-        refusal::require(store, least, &format!("the {scheme}: store"), || {
+        let checked = refusal::require(store, least, &format!("the {scheme}: store"), || {
             let is_fixable =
                 self.kinds().any(|kind| kind.schemes.contains(&scheme) && kind.at_best.shortfalls(least).is_empty());
             let hint = if is_fixable { "; `leasehold doctor` shows which settings to change" } else { "" };
             format!("{hint}; suitable stores: {}", self.suitable_stores(least))
-        })
+        });
+        match checked {
+            Err(error) if lacks_only_answers(store, least) => {
+                Err(Error::refused(ErrorKind::Unavailable, error.to_string()))
+            }
+            checked => checked,
+        }
     }
 
     /// Lists the available stores whose best-case guarantees meet `least`, for an error message.
@@ -332,6 +338,15 @@ impl Registry {
             .collect();
         if suitable_stores.is_empty() { "none in this build".to_owned() } else { suitable_stores.join(", ") }
     }
+}
+
+/// Returns true if the store falls short of `least` only because some of its servers did not respond.
+fn lacks_only_answers(store: &dyn LockStore, least: &Guarantees) -> bool {
+    let facts = store.facts();
+    store.guarantees().shortfalls(least).iter().all(|shortfall| {
+        let causes: Vec<_> = facts.iter().filter(|fact| fact.explains(shortfall)).collect();
+        !causes.is_empty() && causes.iter().all(|fact| fact.is_unanswered)
+    })
 }
 
 /// The members of a listed quorum, or else the store itself.
@@ -375,7 +390,6 @@ mod tests {
     use super::*;
     use crate::memory::{MemoryDriver, MemoryStore};
     use crate::open::{Credentials, CredentialsProvider};
-    use crate::types::ErrorKind;
 
     /// A store that needs a table.
     struct Tables;

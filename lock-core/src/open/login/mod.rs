@@ -1,6 +1,7 @@
 //! [`Login`]: short-lived credentials that are replaced in the background before they expire.
 
 mod helper;
+mod last_accepted;
 mod reloading;
 mod time_limit;
 
@@ -11,6 +12,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 pub use self::helper::CredentialHelper;
+pub use self::last_accepted::LastAccepted;
 pub use self::reloading::Reloading;
 pub(crate) use self::time_limit::timeout_except_login;
 use crate::runtime;

@@ -1,11 +1,15 @@
 //! [`Reloading`]: a value that follows the files it was loaded from.
 
+use std::borrow::Borrow;
 use std::fmt;
 use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::SystemTime;
 
+use futures_util::future::BoxFuture;
+
+use super::last_accepted::LastAccepted;
 use crate::input::text_file;
 use crate::open::credentials::{Credentials, CredentialsProvider};
 use crate::sync::locked;
@@ -23,11 +27,25 @@ struct Shared<T> {
     files: Vec<PathBuf>,
     load: Box<dyn Fn() -> Result<T> + Send + Sync>,
     state: Mutex<State<T>>,
+    accepted: LastAccepted<Loaded<T>>,
+}
+
+/// A value and the number of loads before it, by which values such as TLS configurations can be compared.
+#[derive(Clone)]
+struct Loaded<T> {
+    value: T,
+    generation: u64,
+}
+
+impl<T> PartialEq for Loaded<T> {
+    fn eq(&self, other: &Loaded<T>) -> bool {
+        self.generation == other.generation
+    }
 }
 
 struct State<T> {
-    value: T,
-    /// The version of each file before `value` was loaded.
+    loaded: Loaded<T>,
+    /// The version of each file before the value was loaded.
     versions: Vec<Option<Version>>,
     /// The failure that was logged last, until a load succeeds.
     failure: Option<String>,
@@ -58,8 +76,8 @@ impl<T: Clone + Send + 'static> Reloading<T> {
     pub fn new(value: T, files: Vec<PathBuf>, load: impl Fn() -> Result<T> + Send + Sync + 'static) -> Reloading<T> {
         // The files may have changed since the caller read them, so their versions are unknown.
         let versions = files.iter().map(|_| None).collect();
-        let state = Mutex::new(State { value, versions, failure: None });
-        Reloading(Arc::new(Shared { files, load: Box::new(load), state }))
+        let state = Mutex::new(State { loaded: Loaded { value, generation: 0 }, versions, failure: None });
+        Reloading(Arc::new(Shared { files, load: Box::new(load), state, accepted: LastAccepted::default() }))
     }
 
     /// A value that depends on no file.
@@ -73,25 +91,57 @@ impl<T: Clone + Send + 'static> Reloading<T> {
     ///
     /// A load that has begun is completed, and a later call gets its result.
     pub async fn current(&self) -> T {
-        if !self.0.files.is_empty() {
-            let this = self.clone();
-            if let Ok(value) = tokio::task::spawn_blocking(move || this.current_blocking()).await {
-                return value;
-            }
-        }
-        locked(&self.0.state).value.clone()
+        self.load().await.value
     }
 
     /// Like [`current`](Reloading::current), but reads the files on this thread.
     pub fn current_blocking(&self) -> T {
+        self.load_blocking().value
+    }
+
+    /// Calls `attempt` with the current value, and if that fails, with the one that worked last.
+    ///
+    /// # Errors
+    ///
+    /// Those of `attempt`, which must succeed only if `server` has accepted the value.
+    pub fn log_in<'a, R, E, F>(
+        &'a self,
+        server: &'a str,
+        attempt: impl Fn(T) -> F + Send + 'a,
+    ) -> BoxFuture<'a, Result<R, E>>
+    where
+        R: Send,
+        E: Borrow<Error> + Send,
+        F: Future<Output = Result<R, E>> + Send,
+    {
+        Box::pin(async move {
+            let current = self.load().await;
+            self.0.accepted.log_in(server, current, move |loaded| attempt(loaded.value)).await
+        })
+    }
+
+    async fn load(&self) -> Loaded<T> {
+        if !self.0.files.is_empty() {
+            let this = self.clone();
+            if let Ok(loaded) = tokio::task::spawn_blocking(move || this.load_blocking()).await {
+                return loaded;
+            }
+        }
+        locked(&self.0.state).loaded.clone()
+    }
+
+    fn load_blocking(&self) -> Loaded<T> {
         let mut state = locked(&self.0.state);
         // Read before the load, so that a change during it causes another.
         let versions: Vec<_> = self.0.files.iter().map(|file| Version::of(file)).collect();
         if versions == state.versions {
-            return state.value.clone();
+            return state.loaded.clone();
         }
         match (self.0.load)() {
-            Ok(value) => *state = State { value, versions, failure: None },
+            Ok(value) => {
+                let loaded = Loaded { value, generation: state.loaded.generation + 1 };
+                *state = State { loaded, versions, failure: None };
+            }
             Err(error) => {
                 let failure = Some(error.to_string());
                 if state.failure != failure {
@@ -100,7 +150,7 @@ impl<T: Clone + Send + 'static> Reloading<T> {
                 }
             }
         }
-        state.value.clone()
+        state.loaded.clone()
     }
 }
 

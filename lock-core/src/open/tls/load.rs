@@ -1,5 +1,8 @@
 //! [`Tls::load`]: checks certificate files and converts them to plain PEM, for every store.
 
+use std::path::PathBuf;
+use std::sync::Arc;
+
 use pem::{EncodeConfig, LineEnding, Pem};
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -59,9 +62,24 @@ impl Tls {
         first: T,
         build: impl Fn(&TlsFiles) -> Result<T> + Send + Sync + 'static,
     ) -> Reloading<T> {
-        let paths = [&self.ca, &self.certificate, &self.key].into_iter().flatten().cloned().collect();
         let tls = self.clone();
-        Reloading::new(first, paths, move || build(&tls.load_files()?))
+        Reloading::new(first, self.paths(), move || build(&tls.load_files()?))
+    }
+
+    /// Loads the files, and loads them again whenever they change. For the stores of this workspace. Not a stable API.
+    ///
+    /// # Errors
+    ///
+    /// As [`load`](Tls::load).
+    #[doc(hidden)]
+    pub fn reloading_files(&self) -> Result<Reloading<Arc<TlsFiles>>> {
+        let tls = self.clone();
+        let load = move || tls.load_files().map(Arc::new);
+        Ok(Reloading::new(load()?, self.paths(), load))
+    }
+
+    fn paths(&self) -> Vec<PathBuf> {
+        [&self.ca, &self.certificate, &self.key].into_iter().flatten().cloned().collect()
     }
 }
 
