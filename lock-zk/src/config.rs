@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use lock_core::kit::host_and_port;
 use lock_core::kit::sql::with_own_keys;
-use lock_core::{CredentialsProvider, Error, Result, StoreUrl, Tls};
+use lock_core::{Credentials, CredentialsProvider, Error, Result, StoreUrl, Tls};
 
 use crate::layout::keys::Layout;
 
@@ -126,19 +126,18 @@ impl ZkConfig {
         Ok(config)
     }
 
-    /// The login for a new session.
-    pub(crate) async fn current_login(&self) -> Result<Option<Login>> {
+    /// The login, with the provider's credentials if there are any.
+    pub(crate) fn login_with(&self, credentials: Option<&Credentials>) -> Option<Login> {
         let mut login = self.login.clone();
-        if let (Some(Login::Digest(user, password) | Login::Sasl(user, password)), Some(provider)) =
-            (&mut login, &self.credentials)
+        if let (Some(Login::Digest(user, password) | Login::Sasl(user, password)), Some(credentials)) =
+            (&mut login, credentials)
         {
-            let credentials = provider.credentials(self.connect_timeout).await?;
             if let Some(other) = credentials.user() {
                 other.clone_into(user);
             }
             credentials.password().clone_into(password);
         }
-        Ok(login)
+        login
     }
 
     /// The response timeout for a session with this TTL.

@@ -1,5 +1,7 @@
 //! Maps failures of the ZooKeeper client to the core's errors.
 
+use std::borrow::Borrow;
+
 use lock_core::internal::UNKNOWN_ANSWER;
 use lock_core::{Effect, Error, ErrorKind};
 use zookeeper_client::Error as ZkError;
@@ -12,6 +14,12 @@ pub(crate) struct CallError {
     pub(crate) error: Error,
     /// The session on which it was made has ended.
     pub(crate) session_is_gone: bool,
+}
+
+impl Borrow<Error> for CallError {
+    fn borrow(&self) -> &Error {
+        &self.error
+    }
 }
 
 impl From<CallError> for Error {

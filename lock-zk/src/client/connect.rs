@@ -2,10 +2,11 @@
 
 use std::time::{Duration, Instant};
 
-use lock_core::internal::Reloading;
-use lock_core::{Clock, Error, ErrorKind, PendingSession, Result, Session};
+use lock_core::internal::{LastAccepted, Reloading};
+use lock_core::{Clock, Credentials, Error, ErrorKind, PendingSession, Result, Session, async_trait};
 use zookeeper_client::{Client as ZkClient, Connector, Error as ZkError, SaslOptions};
 
+use super::reconnect::Target;
 use super::resolve::ServerResolver;
 use super::tls;
 use crate::config::{Login, ZkConfig};
@@ -17,6 +18,15 @@ pub(crate) const MAX_SESSION_TTL: Duration = Duration::from_millis(i32::MAX.unsi
 pub(super) const READ_SESSION_TTL: Duration = Duration::from_secs(10);
 /// Each of a name's addresses has this fraction of the time limit to respond.
 const ADDRESS_TIMEOUT_DIVISOR: u32 = 4;
+
+/// The client chooses the server, so all of them share one entry among the accepted credentials.
+const ANY_SERVER: &str = "";
+
+/// A check that each new session must pass before it is used.
+#[async_trait]
+pub(crate) trait SessionCheck: Send + Sync {
+    async fn check(&self, client: &ZkClient) -> CallResult<()>;
+}
 
 pub(crate) struct OpenedSession {
     pub(crate) client: ZkClient,
@@ -32,6 +42,7 @@ pub(super) struct Dialer {
     resolver: ServerResolver,
     /// Without the login.
     connector: Reloading<Connector>,
+    accepted: LastAccepted<Option<Credentials>>,
     clock: Clock,
 }
 
@@ -43,12 +54,47 @@ impl Dialer {
             Some(tls) => tls::configure(plain, tls)?,
             None => Reloading::fixed(plain),
         };
-        Ok(Dialer { config, resolver, connector, clock: clock.clone() })
+        Ok(Dialer { config, resolver, connector, accepted: LastAccepted::default(), clock: clock.clone() })
     }
 
-    /// Opens a session. The client tries each server once, for the response timeout. If one was silent rather
-    /// than down, it may only be busy, so all are tried again.
-    pub(super) async fn open(&self, ttl: impl Fn(u32) -> Duration, is_detached: bool) -> CallResult<OpenedSession> {
+    /// Opens a session with the current credentials, or else with those that worked last.
+    ///
+    /// The check is part of the login, because a server accepts any digest password and only then denies access.
+    pub(super) async fn open(
+        &self,
+        ttl: impl Fn(u32) -> Duration + Copy + Send + Sync,
+        is_detached: bool,
+        check: Option<&dyn SessionCheck>,
+    ) -> CallResult<OpenedSession> {
+        let credentials = self.credentials().await?;
+        let with_files = |connector: Connector| {
+            self.accepted.log_in(ANY_SERVER, credentials.clone(), move |credentials| {
+                let connector = with_login(connector.clone(), self.config.login_with(credentials.as_ref()));
+                async move {
+                    let opened = self.open_with(&connector, ttl, is_detached).await?;
+                    if let Some(check) = check {
+                        check.check(&opened.client).await?;
+                    }
+                    Ok(opened)
+                }
+            })
+        };
+        self.connector.log_in(ANY_SERVER, with_files).await
+    }
+
+    async fn credentials(&self) -> Result<Option<Credentials>> {
+        let (Some(_), Some(provider)) = (&self.config.login, &self.config.credentials) else { return Ok(None) };
+        provider.credentials(self.config.connect_timeout).await.map(Some)
+    }
+
+    /// The client tries each server once, for the response timeout. If one was silent rather than down, it may only be
+    /// busy, so all are tried again.
+    async fn open_with(
+        &self,
+        connector: &Connector,
+        ttl: impl Fn(u32) -> Duration,
+        is_detached: bool,
+    ) -> CallResult<OpenedSession> {
         let mut timeouts = 0;
         loop {
             let ttl = ttl(timeouts).min(MAX_SESSION_TTL);
@@ -58,7 +104,7 @@ impl Dialer {
                 return Err(self.cannot_open("no host name could be resolved", &resolved.failures));
             }
             let (pending, began) = (Session::start(&self.clock), Instant::now());
-            let failed = match self.connect(&resolved.connect_string, ttl, is_detached).await {
+            let failed = match self.connect(connector.clone(), resolved.connect_string, ttl, is_detached).await {
                 Ok(client) => return Ok(OpenedSession { ttl: client.session_timeout(), client, pending }),
                 Err(failed) => failed,
             };
@@ -80,22 +126,28 @@ impl Dialer {
     /// Makes one attempt to open a session with one server.
     pub(super) async fn connect_to(&self, server: String, limit: Duration) -> CallResult<ZkClient> {
         let resolved = self.resolver.resolve(&[server], limit / ADDRESS_TIMEOUT_DIVISOR).await;
-        self.connect(&resolved.connect_string, READ_SESSION_TTL, false).await
+        let login = self.config.login_with(self.credentials().await?.as_ref());
+        let connector = with_login(self.connector.current().await, login);
+        self.connect(connector, resolved.connect_string, READ_SESSION_TTL, false).await
     }
 
-    async fn connect(&self, servers: &str, ttl: Duration, is_detached: bool) -> CallResult<ZkClient> {
-        let login = self.config.current_login().await?;
-        let connector = with_login(self.connector.current().await, login);
-        let connector = if is_detached { connector.with_detached() } else { connector };
-        let connector =
-            connector.with_session_timeout(ttl).with_connection_timeout(self.config.response_timeout_of(ttl));
-        let client = match &self.config.tls {
-            #[cfg(feature = "tls-aws-lc-rs")]
-            Some(_) => connector.secure_connect(servers).await,
+    async fn connect(
+        &self,
+        connector: Connector,
+        connect_string: String,
+        ttl: Duration,
+        is_detached: bool,
+    ) -> CallResult<ZkClient> {
+        let target = Target {
+            connector: connector
+                .with_session_timeout(ttl)
+                .with_connection_timeout(self.config.response_timeout_of(ttl)),
+            connect_string,
             // In a build without TLS, `Dialer::new` has refused such a configuration.
-            _ => connector.connect(servers).await,
+            #[cfg(feature = "tls-aws-lc-rs")]
+            is_secure: self.config.tls.is_some(),
         };
-        client.reading("opening a ZooKeeper session")
+        target.open(is_detached).await.reading("opening a ZooKeeper session")
     }
 
     pub(super) fn cannot_open(&self, why: &str, failures: &[String]) -> CallError {

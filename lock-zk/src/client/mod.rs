@@ -5,6 +5,7 @@ pub(crate) mod connect;
 pub(crate) mod heartbeat;
 pub(crate) mod nodes;
 mod reader;
+mod reconnect;
 mod resolve;
 pub(crate) mod server_time;
 pub(crate) mod session;
@@ -17,10 +18,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use lock_core::kit::SingleFlight;
-use lock_core::{Clock, ErrorKind, Result, async_trait};
+use lock_core::{Clock, ErrorKind, Result};
 use tokio::sync::{RwLock, Semaphore};
 use zookeeper_client::{Client as ZkClient, StateWatcher};
 
+pub(crate) use self::connect::SessionCheck;
 use self::connect::{Dialer, MAX_SESSION_TTL, OpenedSession, READ_SESSION_TTL};
 use self::reader::ReadSession;
 use self::session::{Call, SessionClient, run_limited};
@@ -36,12 +38,6 @@ const MAX_CLOSE_WAIT: Duration = Duration::from_secs(1);
 const MAX_READ_SESSIONS: usize = 3;
 /// The pause before a read is repeated.
 pub(crate) const RETRY_INTERVAL: Duration = Duration::from_millis(100);
-
-/// A check that each new session must pass before it is used.
-#[async_trait]
-pub(crate) trait SessionCheck: Send + Sync {
-    async fn check(&self, client: &ZkClient) -> CallResult<()>;
-}
 
 /// Opens sessions, each with a dedicated connection, and chooses one for the calls on which no lease depends.
 ///
@@ -84,9 +80,7 @@ impl Client {
     }
 
     async fn open_checked(&self, ttl: Duration, is_detached: bool) -> CallResult<OpenedSession> {
-        let opened = self.dialer.open(|_| ttl, is_detached).await?;
-        self.check.check(&opened.client).await?;
-        Ok(opened)
+        self.dialer.open(|_| ttl, is_detached, Some(&*self.check)).await
     }
 
     /// Opens a session for leases and runs `establish` on it, both within `connect_timeout`. The session replaces a
@@ -125,7 +119,7 @@ impl Client {
     /// disconnect, calls wait for as long as that timeout.
     pub(crate) async fn open_first(self: &Arc<Self>) -> Result<Duration> {
         let this = self.clone();
-        let opening = async move { this.dialer.open(|_| MAX_SESSION_TTL, false).await };
+        let opening = async move { this.dialer.open(|_| MAX_SESSION_TTL, false, None).await };
         let opened = self.run_opening(self.config().connect_timeout, opening).await?;
         self.reader.set_dedicated(SessionClient::new(opened.client));
         Ok(opened.ttl)
@@ -185,7 +179,7 @@ impl Client {
         let ttl = |timeouts: u32| MIN_REQUESTED_TTL * 2_u32.saturating_pow(timeouts.saturating_sub(1));
         let this = self.clone();
         let probe = async move {
-            let opened = this.dialer.open(ttl, false).await?;
+            let opened = this.dialer.open(ttl, false, None).await?;
             Ok((opened.ttl, opened.client.state_watcher()))
         };
         let (shortest, states) = self.run_opening(self.config().connect_timeout, probe).await?;
