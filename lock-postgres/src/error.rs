@@ -40,10 +40,16 @@ pub(crate) fn is_read_only(error: &sqlx::Error) -> bool {
     sqlstate(error).as_deref() == Some("25006")
 }
 
+const READ_ONLY_SERVER: &str = "the server is a read-only standby, or default_transaction_read_only is on";
+
 /// The refusal of a server that is not the primary.
 pub(crate) fn read_only_server(server: &str) -> Error {
-    let text = format!("{server}: the server is a read-only standby, or default_transaction_read_only is on");
-    Error::refused(ErrorKind::Unavailable, text)
+    Error::refused(ErrorKind::Unavailable, format!("{server}: {READ_ONLY_SERVER}"))
+}
+
+/// Returns true for the error of [`read_only_server`].
+pub(crate) fn is_read_only_server(error: &Error) -> bool {
+    error.to_string().ends_with(READ_ONLY_SERVER)
 }
 
 /// The server's own message, if `error` has one.

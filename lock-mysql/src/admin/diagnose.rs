@@ -8,7 +8,7 @@ use lock_core::{Finding, Guarantees, Realm, Result};
 
 use crate::admin::guarantees::ServerStatus;
 use crate::admin::{fence_rows, init};
-use crate::client::{Client, connect};
+use crate::client::Client;
 
 /// The finding codes that every diagnosis includes.
 pub(crate) const FINDING_CODES: &[&str] = &[
@@ -35,7 +35,7 @@ pub(crate) async fn findings(client: &Arc<Client>, promised: &Guarantees, known:
         Err(_) => {}
     }
     let (server, config) = (ServerStatus::read(client).await?, client.config());
-    let outsiders = if config.hosts.len() > 1 { connect::outsiders(config).await } else { Vec::new() };
+    let outsiders = if config.hosts.len() > 1 { client.dialer().outsiders().await } else { Vec::new() };
     findings.extend(server.findings(&outsiders));
     findings.push(lock_sql::queue_finding(server.has_queue));
     findings.push(connections_finding(config.connections, client.is_borrowed()));

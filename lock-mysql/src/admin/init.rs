@@ -82,7 +82,7 @@ pub async fn init(config: MySqlConfig) -> Result<()> {
     const ACTION: &str = "creating the tables";
     config.check()?;
     let config = MySqlConfig { response_timeout: INIT_TIMEOUT, ..config };
-    let mut connection = PrimaryConnector::new(Arc::new(config.clone()), None).connect().await?;
+    let mut connection = PrimaryConnector::new(Arc::new(config.clone()), None)?.connect().await?;
     let mut script = schema::script(&config.table);
     let mut without_updates = Some(schema::script_without_updates(&config.table));
     let creating = async {

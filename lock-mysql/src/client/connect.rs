@@ -3,21 +3,23 @@
 use std::fmt;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::future::join_all;
+use lock_core::internal::{LastAccepted, Reloading, ServerFailures};
 use lock_core::kit::host_and_port;
 use lock_core::kit::sql::TlsMode;
-use lock_core::{Effect, Error, ErrorKind, Result, random};
+use lock_core::{Credentials, Effect, Error, ErrorKind, Result, TlsFiles, random};
 use sqlx::mysql::{MySqlConnectOptions, MySqlSslMode};
 use sqlx::{ConnectOptions as _, Connection as _, MySqlConnection};
 use tokio::time::timeout;
 
 use crate::client::connection::{Connection, RawConnection, run};
 use crate::client::failover::{
-    CLUSTER_VARIABLES, IS_GROUP_MEMBER, PrimaryCheck, READ_ONLY, check_group_mode, check_writable,
+    CLUSTER_VARIABLES, IS_GROUP_MEMBER, PrimaryCheck, READ_ONLY, check_group_mode, check_writable, is_read_only_server,
 };
 use crate::client::login::Logins;
-use crate::client::tls::with_tls;
+use crate::client::tls::{load_files, with_tls};
 use crate::client::variables::{Variables, named};
 use crate::config::MySqlConfig;
 use crate::error;
@@ -57,40 +59,76 @@ const CHECKED: [&str; 9] = [
     "transaction_isolation",
 ];
 
-/// Connects to the primary with the current credentials. Each server gets the full connect timeout. A read-only session
-/// is the last choice.
-pub(crate) async fn connect(config: &MySqlConfig) -> Result<Connection> {
-    let config = &*config.logged_in().await?;
-    let (mut refusal, mut read_only) = (None, None);
-    for address in addresses(config) {
-        let limit = config.connect_timeout;
-        let connected = timeout(limit, connect_to(config, address)).await;
-        let late = || Error::no_answer(format_args!("{address}: connecting"), limit, Effect::None);
-        match connected.unwrap_or_else(|_| Err(late())) {
-            Ok(connection) if connection.is_read_only => read_only = read_only.or(Some(connection)),
-            Ok(connection) => return Ok(connection),
-            // A refusal is more informative than the timeout of a server that is down.
-            Err(error) if !error.is_retryable() => refusal = Some(error),
-            Err(error) => drop(refusal.get_or_insert(error)),
-        }
+/// Opens the dedicated connections of a store.
+#[derive(Debug)]
+pub(crate) struct Dialer {
+    pub(crate) config: Arc<MySqlConfig>,
+    files: Reloading<Arc<TlsFiles>>,
+    accepted: LastAccepted<Option<Credentials>>,
+}
+
+impl Dialer {
+    pub(super) fn new(config: Arc<MySqlConfig>) -> Result<Dialer> {
+        Ok(Dialer { files: load_files(&config)?, config, accepted: LastAccepted::default() })
     }
-    read_only.ok_or_else(|| refusal.unwrap_or_else(|| Error::invalid_config("no host is configured")))
+
+    /// Connects to the primary, within the connect timeout for each server.
+    pub(crate) async fn connect(&self) -> Result<Connection> {
+        self.connect_within(self.config.connect_timeout).await
+    }
+
+    /// Connects to the primary. Each server gets the full `limit`. A read-only session is the last choice.
+    pub(super) async fn connect_within(&self, limit: Duration) -> Result<Connection> {
+        let credentials = self.credentials(limit).await?;
+        let mut failures = ServerFailures::default();
+        let mut read_only = None;
+        for address in addresses(&self.config) {
+            let connected = timeout(limit, self.connect_to(address, credentials.as_ref())).await;
+            let late = || Error::no_answer(format_args!("{address}: connecting"), limit, Effect::None);
+            match connected.unwrap_or_else(|_| Err(late())) {
+                Ok(connection) if connection.is_read_only => read_only = read_only.or(Some(connection)),
+                Ok(connection) => return Ok(connection),
+                Err(error) if is_read_only_server(&error) => failures.add_standby(error),
+                Err(error) => failures.add(error),
+            }
+        }
+        read_only.ok_or_else(|| failures.into_error().unwrap_or_else(|| Error::invalid_config("no host is configured")))
+    }
+
+    /// Returns the configured servers that answer, but are outside their cluster or have no majority.
+    pub(crate) async fn outsiders(&self) -> Vec<String> {
+        let Ok(credentials) = &self.credentials(self.config.connect_timeout).await else { return Vec::new() };
+        let limit = self.config.connect_timeout.min(MySqlConfig::DEFAULT_CONNECT_TIMEOUT);
+        let probes = addresses(&self.config).into_iter().map(|address| async move {
+            let refusal = timeout(limit, self.connect_to(address, credentials.as_ref())).await.ok()?.err()?;
+            refusal.to_string().contains(error::OUTSIDE_CLUSTER).then(|| address.to_string())
+        });
+        join_all(probes).await.into_iter().flatten().collect()
+    }
+
+    async fn credentials(&self, limit: Duration) -> Result<Option<Credentials>> {
+        let Some(provider) = &self.config.credentials else { return Ok(None) };
+        provider.credentials(limit).await.map(Some)
+    }
+
+    /// Connects with the `current` credentials and TLS files, or else with those that worked last.
+    async fn connect_to(&self, address: Address<'_>, current: Option<&Credentials>) -> Result<Connection> {
+        let server = address.to_string();
+        let with_files = |files: Arc<TlsFiles>| {
+            self.accepted.log_in(&server, current.cloned(), move |credentials| {
+                let config = self.config.logged_in(credentials.as_ref());
+                let files = files.clone();
+                async move { log_in(&config, address, &files).await }
+            })
+        };
+        let client = self.files.log_in(&server, with_files).await?;
+        open_session(RawConnection::Own(client), server, &self.config).await
+    }
 }
 
-/// Returns the configured servers that answer, but are outside their cluster or have no majority.
-pub(crate) async fn outsiders(config: &MySqlConfig) -> Vec<String> {
-    let Ok(config) = config.logged_in().await else { return Vec::new() };
-    let (config, limit) = (&*config, config.connect_timeout.min(MySqlConfig::DEFAULT_CONNECT_TIMEOUT));
-    let probes = addresses(config).into_iter().map(|address| async move {
-        let refusal = timeout(limit, connect_to(config, address)).await.ok()?.err()?;
-        refusal.to_string().contains(error::OUTSIDE_CLUSTER).then(|| address.to_string())
-    });
-    join_all(probes).await.into_iter().flatten().collect()
-}
-
-async fn connect_to(config: &MySqlConfig, address: Address<'_>) -> Result<Connection> {
+async fn log_in(config: &MySqlConfig, address: Address<'_>, files: &TlsFiles) -> Result<MySqlConnection> {
     let server = address.to_string();
-    let options = connect_options(config, address)?;
+    let options = connect_options(config, address, files)?;
     let is_plain_socket = matches!(address, Address::Socket(_)) && config.tls_mode == TlsMode::Disable;
     let (logins, mut refusal) = (Logins::of(config), None);
     for (user, password) in logins.all() {
@@ -101,7 +139,7 @@ async fn connect_to(config: &MySqlConfig, address: Address<'_>) -> Result<Connec
             client = MySqlConnection::connect_with(&options.ssl_mode(MySqlSslMode::Preferred)).await;
         }
         match client {
-            Ok(client) => return open_session(RawConnection::Own(client), server, config).await,
+            Ok(client) => return Ok(client),
             Err(failed) if error::is_wrong_login(&failed) => refusal = refusal.or(Some(failed)),
             Err(failed) => return Err(error::classify_connect(&server, &failed)),
         }
@@ -226,14 +264,14 @@ pub(crate) fn addresses(config: &MySqlConfig) -> Vec<Address<'_>> {
 }
 
 /// Returns the connect options for this server, without credentials. Session settings are applied after connecting.
-pub(crate) fn connect_options(config: &MySqlConfig, address: Address<'_>) -> Result<MySqlConnectOptions> {
+fn connect_options(config: &MySqlConfig, address: Address<'_>, files: &TlsFiles) -> Result<MySqlConnectOptions> {
     let options = MySqlConnectOptions::new().set_names(false).timezone(None);
     let mut options = options.pipes_as_concat(false).no_engine_substitution(false);
     options = match address {
         Address::Host(host, port) => options.host(host).port(port),
         Address::Socket(path) => options.socket(path),
     };
-    Ok(with_tls(options, config)?.disable_statement_logging())
+    Ok(with_tls(options, config, files)?.disable_statement_logging())
 }
 
 #[cfg(test)]

@@ -51,11 +51,18 @@ impl PrimaryCheck {
     }
 }
 
+const READ_ONLY_SERVER: &str = "the server is a replica or read-only";
+
+/// Returns true for the error of [`check_writable`].
+pub(crate) fn is_read_only_server(error: &Error) -> bool {
+    error.kind() == ErrorKind::Unavailable && error.to_string().contains(READ_ONLY_SERVER)
+}
+
 /// Refuses a server on which an operator has forbidden writes.
 pub(crate) fn check_writable(server: &str, variables: &Variables) -> Result<()> {
     let is_off = |value: &str| ["", "0"].contains(&value) || value.eq_ignore_ascii_case("off");
     let Some(name) = READ_ONLY.iter().find(|name| !is_off(variables.get(name))) else { return Ok(()) };
-    let text = format!("{server}: the server is a replica or read-only ({name} is on)");
+    let text = format!("{server}: {READ_ONLY_SERVER} ({name} is on)");
     Err(Error::refused(ErrorKind::Unavailable, text))
 }
 

@@ -19,6 +19,7 @@ use lock_core::kit::{BatchExecutor, Batcher, ConnectionPool, PendingOp, Priority
 use lock_sql::{Lender, Usage};
 
 use crate::client::batch::{Outcome, send};
+use crate::client::connect::Dialer;
 use crate::client::pool::PrimaryConnector;
 use crate::client::reply::Reply;
 use crate::config::MySqlConfig;
@@ -42,9 +43,8 @@ pub(crate) struct Client {
 impl Client {
     /// Creates a client that opens its own connections.
     pub(crate) fn dedicated(config: &MySqlConfig) -> Result<Arc<Client>> {
-        tls::check_files(config)?;
         let config = Arc::new(config.clone());
-        let connector = PrimaryConnector::new(config.clone(), None);
+        let connector = PrimaryConnector::new(config.clone(), None)?;
         Client::new(shared_pools(connector, config.connections), config)
     }
 
@@ -56,7 +56,7 @@ impl Client {
         let server = format!("mysql {}", host_and_port(options.get_host(), options.get_port()));
         let (config, lender) = (Arc::new(config), Arc::new(Lender { pool, server, classify: error::classify_connect }));
         let settings = (config.table.database(), config.failover, config.connect_timeout, config.response_timeout);
-        let pools = lender.reserve(settings, PrimaryConnector::new(config.clone(), Some(lender.clone()))).await?;
+        let pools = lender.reserve(settings, PrimaryConnector::new(config.clone(), Some(lender.clone()))?).await?;
         Client::new(pools, config)
     }
 
@@ -73,6 +73,10 @@ impl Client {
 
     pub(crate) fn config(&self) -> &MySqlConfig {
         &self.config
+    }
+
+    pub(crate) fn dialer(&self) -> &Dialer {
+        &self.pool.connector().dialer
     }
 
     /// Runs one step. A row that stays locked for too long is an error.

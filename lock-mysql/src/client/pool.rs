@@ -13,7 +13,7 @@ use sqlx::pool::PoolConnection;
 use sqlx::{Connection as _, MySqlConnection};
 use tokio::time::timeout;
 
-use crate::client::connect::{self, open_session};
+use crate::client::connect::{Dialer, open_session};
 use crate::client::connection::{Connection, RawConnection, run};
 use crate::config::MySqlConfig;
 
@@ -23,22 +23,21 @@ pub(crate) type PooledConnection = kit::PooledConnection<PrimaryConnector>;
 #[derive(Clone, Debug)]
 pub(crate) struct PrimaryConnector {
     pub(super) config: Arc<MySqlConfig>,
+    pub(super) dialer: Arc<Dialer>,
     pub(super) lender: Option<Arc<Lender<sqlx::MySql>>>,
     pub(super) has_logged_in: Arc<AtomicBool>,
     first: Arc<FirstConnection>,
 }
 
 impl PrimaryConnector {
-    pub(crate) fn new(config: Arc<MySqlConfig>, lender: Option<Arc<Lender<sqlx::MySql>>>) -> PrimaryConnector {
+    pub(crate) fn new(config: Arc<MySqlConfig>, lender: Option<Arc<Lender<sqlx::MySql>>>) -> Result<PrimaryConnector> {
         let first = Arc::new(FirstConnection::new(config.has_explicit_connect_timeout()));
-        PrimaryConnector { config, lender, has_logged_in: Arc::default(), first }
+        let dialer = Arc::new(Dialer::new(config.clone())?);
+        Ok(PrimaryConnector { config, dialer, lender, has_logged_in: Arc::default(), first })
     }
 
     async fn open_dedicated(&self) -> Result<Connection> {
-        let attempt = |connect_timeout| {
-            let config = MySqlConfig { connect_timeout, ..MySqlConfig::clone(&self.config) };
-            async move { connect::connect(&config).await }.boxed()
-        };
+        let attempt = |limit| self.dialer.connect_within(limit).boxed();
         self.first.connect(self.config.connect_timeout, attempt).await
     }
 

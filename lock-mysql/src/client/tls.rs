@@ -1,24 +1,29 @@
 //! The TLS options of a connection.
 
-use std::sync::Once;
+use std::sync::{Arc, Once};
 
+use lock_core::internal::Reloading;
 use lock_core::kit::MISTAKE_TARGET;
 use lock_core::kit::sql::TlsMode;
-use lock_core::{Error, ErrorKind, Result, Tls};
+use lock_core::{Result, Tls, TlsFiles};
 use sqlx::mysql::{MySqlConnectOptions, MySqlSslMode};
 
 use crate::config::MySqlConfig;
 
-/// Reports an unusable file as a mistake, when the store is opened.
-pub(super) fn check_files(config: &MySqlConfig) -> Result<()> {
+/// Loads the files, unless no connection will use them.
+pub(super) fn load_files(config: &MySqlConfig) -> Result<Reloading<Arc<TlsFiles>>> {
     if config.tls_mode != TlsMode::Disable && sqlx_core::net::tls::available() {
-        config.tls.load_files()?;
+        config.tls.reloading_files()
+    } else {
+        Tls::default().reloading_files()
     }
-    Ok(())
 }
 
-/// Reads the files for each connection, so that renewed certificates are used.
-pub(super) fn with_tls(mut options: MySqlConnectOptions, config: &MySqlConfig) -> Result<MySqlConnectOptions> {
+pub(super) fn with_tls(
+    mut options: MySqlConnectOptions,
+    config: &MySqlConfig,
+    files: &TlsFiles,
+) -> Result<MySqlConnectOptions> {
     let mode = match config.tls_mode {
         TlsMode::Disable => return Ok(options.ssl_mode(MySqlSslMode::Disabled)),
         TlsMode::VerifyFull => MySqlSslMode::VerifyIdentity,
@@ -39,12 +44,10 @@ pub(super) fn with_tls(mut options: MySqlConnectOptions, config: &MySqlConfig) -
         // In this mode sqlx uses the default provider of the process. With native-tls it needs none.
         let _ = Tls::install_provider();
     }
-    // They have passed `check_files`. A failure now may be a rotation, so it counts as a refusal.
-    let files = config.tls.load_files().map_err(|error| Error::refused(ErrorKind::Denied, error.to_string()))?;
-    if let Some(ca) = files.ca {
+    if let Some(ca) = &files.ca {
         options = options.ssl_ca_from_pem(ca.bytes().to_vec());
     }
-    if let Some((certificate, key)) = files.identity {
+    if let Some((certificate, key)) = &files.identity {
         options = options.ssl_client_cert_from_pem(certificate.bytes()).ssl_client_key_from_pem(key.bytes());
     }
     Ok(options.ssl_mode(mode))

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use lock_core::kit::refuse_beside;
 use lock_core::kit::sql::{FailOver, TlsMode};
-use lock_core::{CredentialsProvider, Error, Result, StoreUrl, Tls};
+use lock_core::{Credentials, CredentialsProvider, Error, Result, StoreUrl, Tls};
 
 use crate::config::other_clients::translate;
 use crate::config::table::Table;
@@ -261,14 +261,13 @@ impl MySqlConfig {
         self.check_limits()
     }
 
-    /// Returns this configuration with the current credentials.
-    pub(crate) async fn logged_in(&self) -> Result<Cow<'_, MySqlConfig>> {
-        let Some(provider) = &self.credentials else { return Ok(Cow::Borrowed(self)) };
-        let credentials = provider.credentials(self.connect_timeout).await?;
+    /// Returns this configuration with the provider's credentials, if there are any.
+    pub(crate) fn logged_in(&self, credentials: Option<&Credentials>) -> Cow<'_, MySqlConfig> {
+        let Some(credentials) = credentials else { return Cow::Borrowed(self) };
         let mut config = self.clone();
         config.user = credentials.user().map(str::to_owned).or(config.user);
         config.password = Some(credentials.password().to_owned());
-        Ok(Cow::Owned(config))
+        Cow::Owned(config)
     }
 }
 

@@ -11,10 +11,9 @@ use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
 
 use crate::client::Client;
-use crate::client::connect::connect;
+use crate::client::connect::Dialer;
 use crate::client::connection::Connection;
 use crate::client::reply::StatementResult;
-use crate::config::MySqlConfig;
 use crate::error;
 use crate::layout::record::{bytes, number};
 use crate::layout::statement::{Statement, Value};
@@ -84,7 +83,7 @@ impl NamedLocks {
                 Some(held) => held.holder == wanted.holder,
                 None => {
                     let sql = format!("{}; {}", state.idle_timeout_sql(wanted.ttl), get_lock(&name, wanted.holder, 0));
-                    is_granted(state.run(locks.client.config(), &sql).await?.last())
+                    is_granted(state.run(locks.client.dialer(), &sql).await?.last())
                 }
             };
             if is_granted {
@@ -101,7 +100,7 @@ impl NamedLocks {
         let token = claim.token().unwrap_or(u64::MAX);
         let released = background()?.spawn(async move {
             let is_own = |one: &str, held: &HeldLock| one == name && held.holder == holder && held.token <= token;
-            locks.state.lock().await.unlock(locks.client.config(), is_own).await
+            locks.state.lock().await.unlock(locks.client.dialer(), is_own).await
         });
         released.await.unwrap_or_else(|_| Err(error::runtime_ended()))
     }
@@ -115,7 +114,7 @@ impl NamedLocks {
                 *state = State::default();
                 return;
             }
-            let followed = state.follow_primary(self.client.config()).await;
+            let followed = state.follow_primary(self.client.dialer()).await;
             let (held, lost) = (state.held.clone(), state.lost.clone());
             // The tables are used on other connections and without the mutex, since they can be locked.
             drop(state);
@@ -150,29 +149,29 @@ impl NamedLocks {
             Some(None) => false,
             Some(Some(holder)) => **holder != held.holder.as_u128().to_be_bytes(),
         };
-        self.state.lock().await.unlock(self.client.config(), has_ended).await
+        self.state.lock().await.unlock(self.client.dialer(), has_ended).await
     }
 }
 
 impl State {
     /// Runs statements on the connection; if it was lost, on a new one that has the same locks.
-    async fn run(&mut self, config: &MySqlConfig, sql: &str) -> Result<Vec<StatementResult>> {
-        if let Ok(answer) = self.run_once(config, sql).await {
+    async fn run(&mut self, dialer: &Dialer, sql: &str) -> Result<Vec<StatementResult>> {
+        if let Ok(answer) = self.run_once(dialer, sql).await {
             return answer;
         }
-        self.move_to(connect(config).await.map_err(lock_sql::reconnect_error)?, config).await?;
-        self.run_once(config, sql).await?
+        self.move_to(dialer.connect().await.map_err(lock_sql::reconnect_error)?, dialer).await?;
+        self.run_once(dialer, sql).await?
     }
 
     /// Runs statements. The outer error means that there is no connection any more. A refusal by the server,
     /// the inner error, keeps the connection and its locks.
-    async fn run_once(&mut self, config: &MySqlConfig, sql: &str) -> Result<Result<Vec<StatementResult>>> {
+    async fn run_once(&mut self, dialer: &Dialer, sql: &str) -> Result<Result<Vec<StatementResult>>> {
         let Some(mut connection) = self.connection.take() else {
             return Err(Error::refused(ErrorKind::Unavailable, format!("mysql: {ACTION}: not connected")));
         };
         // Closing the connection frees all its locks, so a stall well below the TTL is waited out.
         let shortest = self.held.values().map(|held| held.ttl).min().unwrap_or_default();
-        let (limit, mut results) = ((shortest / 2).min(MAX_STALL).max(config.response_timeout), Vec::new());
+        let (limit, mut results) = ((shortest / 2).min(MAX_STALL).max(dialer.config.response_timeout), Vec::new());
         let (ended, server) = (timeout(limit, connection.run(sql.to_owned(), &mut results)).await, &connection.server);
         let answer = match ended {
             Ok(Ok(())) => Ok(results),
@@ -187,22 +186,22 @@ impl State {
     }
 
     /// Keeps the connection busy, and replaces it if it is lost or another server has become the primary.
-    async fn follow_primary(&mut self, config: &MySqlConfig) -> Result<()> {
+    async fn follow_primary(&mut self, dialer: &Dialer) -> Result<()> {
         let check = self.connection.as_ref().map(|connection| connection.primary_check.statement.clone());
-        match self.run_once(config, &check.unwrap_or_default()).await {
+        match self.run_once(dialer, &check.unwrap_or_default()).await {
             Ok(Ok(_)) => Ok(()),
-            _ => self.move_to(connect(config).await?, config).await,
+            _ => self.move_to(dialer.connect().await?, dialer).await,
         }
     }
 
     /// Retakes all locks on a new connection. If another program took one first, its lease ends too.
-    async fn move_to(&mut self, connection: Connection, config: &MySqlConfig) -> Result<()> {
+    async fn move_to(&mut self, connection: Connection, dialer: &Dialer) -> Result<()> {
         self.connection = Some(connection);
         let locks: Vec<_> = self.held.iter().map(|(name, held)| (name.clone(), *held)).collect();
         // The server may not have noticed yet that the earlier connection has ended.
         let again = locks.iter().map(|(name, held)| format!("; {}", get_lock(name, held.holder, 1)));
         let sql: String = std::iter::once(self.idle_timeout_sql(Duration::ZERO)).chain(again).collect();
-        let results = self.run_once(config, &sql).await?.inspect_err(|_| self.connection = None)?;
+        let results = self.run_once(dialer, &sql).await?.inspect_err(|_| self.connection = None)?;
         for (lock, result) in locks.into_iter().zip(&results[1..]) {
             if !is_granted(Some(result)) {
                 self.held.remove(&lock.0);
@@ -219,14 +218,14 @@ impl State {
         format!("set session wait_timeout = {}", longest.as_secs() + 2)
     }
 
-    async fn unlock(&mut self, config: &MySqlConfig, has_ended: impl Fn(&str, &HeldLock) -> bool) -> Result<()> {
+    async fn unlock(&mut self, dialer: &Dialer, has_ended: impl Fn(&str, &HeldLock) -> bool) -> Result<()> {
         // They are removed first, so that a reconnect does not take them again.
         let ended = self.held.extract_if(|name, held| has_ended(name, held));
         let release = |(name, held): (String, HeldLock)| {
             format!("do release_lock({}), release_lock({})", lock_name(&name), marker_of(held.holder))
         };
         let sql = ended.map(release).collect::<Vec<_>>().join(";");
-        if sql.is_empty() { Ok(()) } else { self.run(config, &sql).await.map(drop) }
+        if sql.is_empty() { Ok(()) } else { self.run(dialer, &sql).await.map(drop) }
     }
 }
 

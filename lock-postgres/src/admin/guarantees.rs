@@ -26,6 +26,8 @@ pub(crate) struct ServerStatus {
     pub(crate) server: String,
     /// The facts from which the guarantees follow.
     pub(crate) facts: Vec<Fact>,
+    /// The warning about a synchronous standby that is disconnected.
+    standby_absence: Option<String>,
     pub(crate) version: i32,
     pub(crate) connection: ConnectionKind,
     pub(crate) shares: SharesTable,
@@ -127,6 +129,7 @@ impl ServerStatus {
         Ok(ServerStatus {
             server: reply.server.to_string(),
             facts: facts.map(|fact| fact.about(&*reply.server)).into(),
+            standby_absence: standbys.absence(),
             version: reply.get(row, "version")?,
             connection: client.kind(),
             shares: table.map_or(SharesTable::Missing, TableInfo::described_shares),
@@ -168,6 +171,12 @@ impl ServerStatus {
         let table = findings.iter_mut().find(|finding| finding.code == "table" && finding.severity == Severity::Info);
         if let Some((table, shares)) = table.zip(self.shares_finding()) {
             *table = shares.about(&*self.server);
+        }
+        let standby =
+            findings.iter_mut().find(|finding| finding.code == "standby" && finding.severity == Severity::Info);
+        if let (Some(standby), Some(absence)) = (standby, &self.standby_absence) {
+            standby.severity = Severity::Warning;
+            standby.text.clone_from(absence);
         }
         findings.extend([self.pooler_finding(), self.clock_finding()].map(|finding| finding.about(&*self.server)));
         findings
@@ -270,6 +279,7 @@ mod tests {
         ServerStatus {
             server: "here".to_owned(),
             facts: vec![fsync_fact(true, true), table_fact(true)],
+            standby_absence: None,
             version: 150_000,
             connection: ConnectionKind::Direct,
             shares: SharesTable::Ready,

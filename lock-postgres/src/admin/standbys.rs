@@ -11,7 +11,7 @@ use crate::layout::statement::Statement;
 
 /// Reads the [`Senders`]. Backups and logical consumers are recognised by columns that every role can see.
 pub(crate) const READ_SENDERS: &str = "with r as materialized (
-        select r.sync_state,
+        select r.sync_state, r.state, r.flush_lsn,
             r.application_name not in ('pg_basebackup', 'pg_receivewal', 'barman_streaming_backup', 'barman_receive_wal')
             and not exists (select from pg_stat_progress_basebackup b where b.pid = r.pid)
             and not exists (
@@ -20,7 +20,10 @@ pub(crate) const READ_SENDERS: &str = "with r as materialized (
             ) as is_standby
         from pg_stat_replication r)
     select count(*) filter (where is_standby) as connected,
+        count(*) filter (where is_standby and state = 'startup') as starting,
+        count(*) filter (where is_standby and sync_state = 'async' and flush_lsn is not null) as unlisted,
         count(*) filter (where is_standby and sync_state is null) as hidden,
+        count(*) filter (where not is_standby and sync_state <> 'async') as substitutes,
         count(*) filter (where is_standby and sync_state in ('sync', 'quorum')) as waited_for,
         count(*) filter (where sync_state <> 'async') as candidates,
         (select count(*) from pg_replication_slots where slot_type = 'physical' and not active) as idle_slots,
@@ -47,11 +50,17 @@ const DECLARE: &str = "declare failover=none if no other server can take over, o
 pub(crate) struct Senders {
     /// Connected standbys.
     pub(crate) connected: i64,
+    /// Those that have not taken their replication slot yet.
+    starting: i64,
+    /// Those that the setting does not name. Until its first reply, every standby shows as asynchronous.
+    unlisted: i64,
     /// Those whose state this role may not see.
     hidden: i64,
     waited_for: i64,
     /// All connections whose confirmation can satisfy a commit, including those that are not standbys.
     candidates: i64,
+    /// The candidates that are not standbys.
+    substitutes: i64,
     /// Physical replication slots without a connection.
     idle_slots: i64,
     /// This role may not see the standbys' replication progress.
@@ -62,6 +71,9 @@ impl Senders {
     pub(crate) fn decode(row: &PgRow) -> sqlx::Result<Senders> {
         Ok(Senders {
             connected: row.try_get("connected")?,
+            starting: row.try_get("starting")?,
+            unlisted: row.try_get("unlisted")?,
+            substitutes: row.try_get("substitutes")?,
             hidden: row.try_get("hidden")?,
             waited_for: row.try_get("waited_for")?,
             candidates: row.try_get("candidates")?,
@@ -102,21 +114,43 @@ impl Standbys {
         FailOver::declare(declared, fact)
     }
 
+    /// Returns a warning if commits are waiting for a synchronous standby.
+    pub(crate) fn absence(&self) -> Option<String> {
+        let senders = self.senders.as_ref().ok()?;
+        let required = SynchronousSetting::parse(&self.setting).required;
+        if senders.hidden > 0 || senders.candidates >= required {
+            return None;
+        }
+        let connected = senders.candidates;
+        Some(format!(
+            "{connected} of {required} synchronous standbys are connected, so no lock can be granted or renewed; start \
+             the others, or correct synchronous_standby_names"
+        ))
+    }
+
+    /// The setting decides. A disconnected standby is only an outage, because no commit completes without it.
     fn synchronous_fact(&self, setting: SynchronousSetting, senders: &Senders) -> Fact {
         let other_hosts = i64::try_from(self.hosts).unwrap_or(i64::MAX) - 1;
-        let known = [senders.connected + senders.idle_slots, senders.candidates, setting.named, other_hosts];
+        let known = [
+            senders.connected,
+            senders.connected - senders.starting + senders.idle_slots,
+            senders.candidates,
+            setting.required.saturating_add(senders.unlisted),
+            setting.named,
+            other_hosts,
+        ];
         let (known, required) = (known.into_iter().fold(0, i64::max), setting.required);
         if known > required {
             return lagging(&format!("a commit waits for {required} of {known} standbys"));
         }
-        if senders.hidden > 0 {
+        if senders.hidden > 0 || (senders.is_blind && senders.waited_for < required) {
             let reason = "this role cannot see whether the standbys are synchronous";
             return Fact::unknown(CODE, reason, GRANT);
         }
-        match senders.waited_for == required {
-            true => Fact::confirmed(CODE, format!("{required} connected, each with every commit")),
-            false => lagging(&format!("{} of {required} synchronous standbys are connected", senders.waited_for)),
+        if senders.substitutes > 0 {
+            return lagging("a backup or a logical consumer can confirm a commit in place of a standby");
         }
+        Fact::confirmed(CODE, format!("{} connected, each with every commit", senders.waited_for))
     }
 
     fn lone_fact(&self) -> Fact {
@@ -187,7 +221,8 @@ mod tests {
         for standbys in [
             standbys("", Senders { connected: 1, ..Senders::default() }),
             standbys("", Senders { idle_slots: 1, ..Senders::default() }),
-            standbys("a", Senders::default()),
+            standbys("a", Senders { connected: 1, unlisted: 1, ..Senders::default() }),
+            standbys("*", Senders { candidates: 1, substitutes: 1, ..Senders::default() }),
             standbys("a", Senders { connected: 2, ..synchronous(1) }),
             standbys("*", Senders { candidates: 2, ..synchronous(1) }),
             standbys("*", Senders { connected: 1, hidden: 1, ..Senders::default() }),
@@ -201,6 +236,19 @@ mod tests {
         ] {
             assert!(!standbys.fact(None).holds(), "{standbys:?}");
             assert!(standbys.fact(Some(FailOver::Synchronous)).holds(), "{standbys:?}");
+        }
+    }
+
+    #[test]
+    fn reconnecting_synchronous_standby_keeps_guarantee() {
+        for senders in [
+            Senders::default(),
+            Senders { idle_slots: 1, ..Senders::default() },
+            Senders { connected: 1, starting: 1, idle_slots: 1, ..Senders::default() },
+            Senders { connected: 1, candidates: 1, ..Senders::default() },
+        ] {
+            assert!(standbys("a", senders).fact(None).holds(), "{senders:?}");
+            assert!(!standbys("a", Senders { is_blind: true, ..senders }).fact(None).holds(), "{senders:?}");
         }
     }
 

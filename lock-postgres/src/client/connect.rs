@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 
-use lock_core::internal::FirstConnection;
+use lock_core::internal::{FirstConnection, ServerFailures};
 use lock_core::kit::sql::TlsMode;
 use lock_core::{Effect, Error, ErrorKind, Result, random};
 use sqlx::postgres::{PgConnectOptions, PgRow, PgSslMode};
@@ -14,6 +14,8 @@ use tokio::time::{Instant, timeout};
 
 use crate::client::connection::{Backend, Connection, ConnectionKind, SEARCH_PATH, SETTINGS, set_local, set_session};
 use crate::client::failover::{CurrentPrimary, PrimaryCheck, ReadOnlySession, STARTED, ServerState};
+use crate::client::login::{Login, Logins};
+use crate::client::pooler::PoolName;
 use crate::client::socket::{RawConnection, Socket};
 use crate::client::tls::Endpoint;
 use crate::config::{DEFAULT_PORT, PostgresConfig};
@@ -27,20 +29,35 @@ const SERVER_CHECK: &str = "select current_setting('leasehold.connection', true)
 
 const SYSTEM_IDENTIFIER: &str = "(select system_identifier::text from pg_control_system())";
 
+/// What the attempts at all hosts have in common.
+#[derive(Clone, Copy)]
+struct Attempt<'a> {
+    config: &'a PostgresConfig,
+    kind: ConnectionKind,
+    logins: &'a Logins,
+    /// It is not known yet whether there is a pooler.
+    detects_pooler: bool,
+}
+
 /// Connects to the primary with the current credentials, trying the last known primary first. Each host gets the full
 /// connect timeout. A read-only role gets the server with the latest timeline.
 pub(crate) async fn connect(
     config: &PostgresConfig,
     kind: ConnectionKind,
+    logins: &Logins,
     primary: &Arc<CurrentPrimary>,
 ) -> Result<Connection> {
     let config = &*config.logged_in().await?;
-    let (mut refusal, known) = (None, primary.host());
+    let detects_pooler = config.pooler.is_none() && !primary.was_reached();
+    let attempt = Attempt { config, kind, logins, detects_pooler };
+    let mut failures = ServerFailures::default();
+    let known = primary.host();
     let mut hosts: Vec<_> = (0..config.hosts.len()).map(|position| (position, Host::at(config, position))).collect();
     hosts.sort_by_key(|(position, _)| *position != known);
     let mut read_only = Vec::new();
+    let mut pooler = None;
     for (position, host) in hosts {
-        let connected = match connect_to_host(config, host, kind).await {
+        let connected = match connect_to_host(attempt, host).await {
             Ok(connection) if connection.read_only_timeline().is_some() => {
                 read_only.push((connection, position));
                 continue;
@@ -50,17 +67,20 @@ pub(crate) async fn connect(
         };
         match connected {
             Ok(connection) => return Ok(connection),
-            // A refusal is more informative than the timeout of a host that is down.
-            Err(error) if is_final(&error) => refusal = Some(error),
-            Err(error) => drop(refusal.get_or_insert(error)),
+            Err(error) if error::is_read_only_server(&error) => failures.add_standby(error),
+            Err(error) if detects_pooler && error.kind() == ErrorKind::TooWeak => pooler = Some(error),
+            Err(error) => failures.add(error),
         }
+    }
+    if let Some(error) = pooler {
+        return Err(error);
     }
     match read_only.into_iter().min_by_key(|(connection, _)| Reverse(connection.read_only_timeline())) {
         // The host that refused the login may be the primary.
-        Some((connection, position)) if !refusal.as_ref().is_some_and(is_final) => {
+        Some((connection, position)) if !failures.has_refusal() => {
             register(config, connection, primary, position).await
         }
-        _ => Err(refusal.unwrap_or_else(|| Error::invalid_config("no host is configured"))),
+        _ => Err(failures.into_error().unwrap_or_else(|| Error::invalid_config("no host is configured"))),
     }
 }
 
@@ -78,32 +98,33 @@ async fn register(
 /// Opens a store's first connection, and detects a pooler unless the configuration says whether there is one.
 pub(crate) async fn connect_first(
     config: &PostgresConfig,
+    logins: &Arc<Logins>,
     primary: &Arc<CurrentPrimary>,
 ) -> Result<(ConnectionKind, Connection)> {
     // Boxed, to keep the future small: it has room for three attempts.
     let attempt = move |connect_timeout| {
         let config = PostgresConfig { connect_timeout, ..config.clone() };
         let primary = primary.clone();
-        let detecting: Pin<Box<dyn Future<Output = _> + Send>> = Box::pin(detect_pooler(config, primary));
+        let detecting: Pin<Box<dyn Future<Output = _> + Send>> =
+            Box::pin(detect_pooler(config, logins.clone(), primary));
         detecting
     };
     FirstConnection::new(config.has_explicit_connect_timeout()).connect(config.connect_timeout, attempt).await
 }
 
-async fn detect_pooler(config: PostgresConfig, primary: Arc<CurrentPrimary>) -> Result<(ConnectionKind, Connection)> {
+async fn detect_pooler(
+    config: PostgresConfig,
+    logins: Arc<Logins>,
+    primary: Arc<CurrentPrimary>,
+) -> Result<(ConnectionKind, Connection)> {
     if config.pooler != Some(true) {
-        match connect(&config, ConnectionKind::Direct, &primary).await {
+        match connect(&config, ConnectionKind::Direct, &logins, &primary).await {
             Ok(connection) => return Ok((ConnectionKind::Direct, connection)),
             Err(error) if error.kind() == ErrorKind::TooWeak && config.pooler.is_none() => {}
             Err(error) => return Err(error),
         }
     }
-    Ok((ConnectionKind::Pooled, connect(&config, ConnectionKind::Pooled, &primary).await?))
-}
-
-/// True if another address of the same name would refuse for the same reason.
-fn is_final(error: &Error) -> bool {
-    !matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::TimedOut)
+    Ok((ConnectionKind::Pooled, connect(&config, ConnectionKind::Pooled, &logins, &primary).await?))
 }
 
 fn location(config: &PostgresConfig, host: Host<'_>) -> String {
@@ -111,11 +132,12 @@ fn location(config: &PostgresConfig, host: Host<'_>) -> String {
     format!("postgres {}:{}/{database}", host.name, host.port)
 }
 
-async fn connect_to_host(config: &PostgresConfig, host: Host<'_>, kind: ConnectionKind) -> Result<Connection> {
+async fn connect_to_host(attempt: Attempt<'_>, host: Host<'_>) -> Result<Connection> {
+    let config = attempt.config;
     let limit = config.connect_timeout;
     let deadline = Instant::now() + limit;
     let addresses = timeout(limit, resolve(host)).await.unwrap_or_default();
-    let connected = connect_to_addresses(config, host, kind, &addresses, deadline).await;
+    let connected = connect_to_addresses(attempt, host, &addresses, deadline).await;
     connected.map_err(|failure| failure.unwrap_or_else(|| connect_timed_out(config, host)))
 }
 
@@ -136,37 +158,66 @@ async fn resolve(host: Host<'_>) -> Vec<SocketAddr> {
 
 /// Tries the addresses in order until one is the primary's. Each gets an equal share of the remaining time. `Err(None)`
 /// means that all timed out.
+///
+/// A refusal outweighs an unreachable address, because that is usually another address of the same server.
 async fn connect_to_addresses(
-    config: &PostgresConfig,
+    attempt: Attempt<'_>,
     host: Host<'_>,
-    kind: ConnectionKind,
     addresses: &[SocketAddr],
     deadline: Instant,
 ) -> Result<Connection, Option<Error>> {
     let (mut failure, mut read_only) = (None, Vec::new());
+    let mut refusal = None;
     for number in 0..addresses.len().max(1) {
         let remaining = deadline.saturating_duration_since(Instant::now());
         let share = remaining / u32::try_from(addresses.len().max(1) - number).unwrap_or(u32::MAX);
         // The client itself connects to the first address of a name.
         let address = addresses.get(number).copied().filter(|_| number > 0);
         let host = Host { address: address.or(host.address), ..host };
-        match timeout(share, connect_by_ssl_mode(config, host, kind)).await {
+        match timeout(share, connect_to_address(attempt, host)).await {
             Ok(Ok(connection)) if connection.read_only_timeline().is_some() => read_only.push(connection),
             Ok(Ok(connection)) => return Ok(connection),
-            Ok(Err(error)) if is_final(&error) => return Err(Some(error)),
+            Ok(Err(error)) if error.kind() == ErrorKind::TooWeak => return Err(Some(error)),
+            Ok(Err(error)) if !error.is_retryable() => drop(refusal.get_or_insert(error)),
             Ok(Err(error)) => drop(failure.get_or_insert(error)),
             Err(_) => {}
         }
     }
+    if refusal.is_some() {
+        return Err(refusal);
+    }
     read_only.into_iter().min_by_key(|connection| Reverse(connection.read_only_timeline())).ok_or(failure)
+}
+
+async fn connect_to_address(attempt: Attempt<'_>, host: Host<'_>) -> Result<Connection> {
+    let Attempt { config, kind, logins, detects_pooler } = attempt;
+    let mark = random::hex128();
+    let server = location(config, host);
+    let endpoint = endpoint(config, host, kind, &mark)?;
+    let may_be_pooled = kind == ConnectionKind::Pooled || detects_pooler;
+    let pool =
+        PoolName { server: server.clone(), address: host.address, user: endpoint.options.get_username().to_owned() };
+    if may_be_pooled {
+        pool.until_answered().await;
+    }
+    let login = Login::at(config, host.name, host.port);
+    let open = |endpoint| connect_by_ssl_mode(attempt, host, endpoint);
+    let (client, endpoint) = logins.log_in(&server, &endpoint, login, open).await?;
+    let client = Socket::Plain(RawConnection::Own(client));
+    let config = config.clone();
+    let check = async move { check_server(&config, client, endpoint, &server, kind, &mark).await };
+    if may_be_pooled { pool.run_first(check).await } else { check.await }
 }
 
 /// Connects as `sslmode` demands. With `allow` and `prefer`, libpq tries the other kind of connection if
 /// `pg_hba.conf` rejects the first, which sqlx does not.
-async fn connect_by_ssl_mode(config: &PostgresConfig, host: Host<'_>, kind: ConnectionKind) -> Result<Connection> {
-    let mark = random::hex128();
+async fn connect_by_ssl_mode(
+    attempt: Attempt<'_>,
+    host: Host<'_>,
+    mut endpoint: Endpoint,
+) -> Result<(PgConnection, Endpoint)> {
+    let Attempt { config, kind, .. } = attempt;
     let server = location(config, host);
-    let mut endpoint = endpoint(config, host, kind, &mark)?;
     let mut client = open_client(&endpoint).await;
     if let Err(failure) = &client
         && error::sqlstate(failure).as_deref() == Some("28000")
@@ -185,9 +236,7 @@ async fn connect_by_ssl_mode(config: &PostgresConfig, host: Host<'_>, kind: Conn
         }
     }
     match client {
-        Ok(client) => {
-            check_server(config, Socket::Plain(RawConnection::Own(client)), endpoint, &server, kind, &mark).await
-        }
+        Ok(client) => Ok((client, endpoint)),
         // A pooler refuses settings that it does not pass on.
         Err(failure) if kind == ConnectionKind::Direct && error::is_unknown_setting(&failure) => {
             Err(pooler_error(&server))
@@ -347,7 +396,7 @@ const DIRECT_SETTINGS: [(&str, &str); 8] = [
 /// A setting that only this crate sends. If it reaches the server, the connection is direct.
 pub(crate) const MARK_SETTING: &str = "leasehold.connection";
 
-/// How to connect to this host. A direct connection carries `mark`.
+/// How to connect to this host, without a password or TLS files. A direct connection carries `mark`.
 pub(crate) fn endpoint(config: &PostgresConfig, host: Host<'_>, kind: ConnectionKind, mark: &str) -> Result<Endpoint> {
     let options = of_host(config, host)?.ssl_mode(ssl_mode(config, host)?);
     let options = match kind {
@@ -363,7 +412,7 @@ pub(crate) fn endpoint(config: &PostgresConfig, host: Host<'_>, kind: Connection
     Ok(Endpoint {
         options: options.disable_statement_logging(),
         address: host.address,
-        tls: Some(config.tls.clone()),
+        tls: None,
         needs_tls13: config.libpq.get("ssl_min_protocol_version").is_some_and(|least| least.ends_with("1.3")),
     })
 }
@@ -402,23 +451,11 @@ fn of_host(config: &PostgresConfig, host: Host<'_>) -> Result<PgConnectOptions> 
         (None, Some(name)) => options = options.socket(format!("\0{name}")),
         _ => {}
     }
-    options = with_login(options, config);
-    if let Some(password) = config.password_for(host.name, host.port) {
-        options = options.password(&password);
-    }
-    let database = config.database.clone().unwrap_or_else(|| options.get_username().to_owned());
-    Ok(options.database(&database).application_name(&config.application_name()))
-}
-
-/// Adds the configured user and password, if any.
-pub(crate) fn with_login(mut options: PgConnectOptions, config: &PostgresConfig) -> PgConnectOptions {
     if let Some(user) = &config.user {
         options = options.username(user);
     }
-    if let Some(password) = &config.password {
-        options = options.password(password);
-    }
-    options
+    let database = config.database.clone().unwrap_or_else(|| options.get_username().to_owned());
+    Ok(options.database(&database).application_name(&config.application_name()))
 }
 
 fn ssl_mode(config: &PostgresConfig, host: Host<'_>) -> Result<PgSslMode> {
@@ -460,6 +497,16 @@ mod tests {
         PostgresServer::give_to_server_user(&folder.join("key.pem"));
     }
 
+    async fn connect_directly(
+        config: &PostgresConfig,
+        addresses: &[SocketAddr],
+        deadline: Instant,
+    ) -> Result<Connection, Option<Error>> {
+        let logins = &Logins::new(config).unwrap();
+        let attempt = Attempt { config, kind: ConnectionKind::Direct, logins, detects_pooler: false };
+        connect_to_addresses(attempt, Host::at(config, 0), addresses, deadline).await
+    }
+
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn silent_address_uses_only_its_share_of_the_timeout() {
         let folder = tempfile::tempdir().unwrap();
@@ -479,8 +526,7 @@ mod tests {
             let url = format!("postgres://postgres@{silent}/postgres?sslmode={mode}{root}");
             let config = PostgresConfig::from_url(&url.parse().unwrap()).unwrap();
             let deadline = Instant::now() + 2 * Duration::from_secs(5);
-            let connected =
-                connect_to_addresses(&config, Host::at(&config, 0), ConnectionKind::Direct, &addresses, deadline).await;
+            let connected = connect_directly(&config, &addresses, deadline).await;
             let mut connection = connected.map_err(|error| format!("{mode}: {error:?}")).unwrap();
             assert_eq!(server.psql(uses_tls), has_tls, "{mode}");
             connection.client.fetch_one("select 1".into()).await.unwrap();
@@ -491,9 +537,7 @@ mod tests {
         let config =
             PostgresConfig::from_url(&format!("postgres://postgres@{silent}/postgres").parse().unwrap()).unwrap();
         let deadline = Instant::now() + Duration::from_millis(200);
-        let none =
-            connect_to_addresses(&config, Host::at(&config, 0), ConnectionKind::Direct, &[silent, silent], deadline)
-                .await;
+        let none = connect_directly(&config, &[silent, silent], deadline).await;
         assert!(none.is_err_and(|error| error.is_none()));
     }
 }

@@ -6,7 +6,9 @@ pub(crate) mod connect;
 pub(crate) mod connection;
 pub(crate) mod failover;
 pub(crate) mod lender;
+mod login;
 pub(crate) mod pool;
+mod pooler;
 pub(crate) mod reply;
 pub(crate) mod socket;
 pub(crate) mod tls;
@@ -27,6 +29,7 @@ use tokio::time::timeout;
 
 use crate::client::connect::connect_first;
 use crate::client::connection::{Connection, ConnectionKind};
+use crate::client::login::Logins;
 use crate::client::pool::{Pool, PrimaryConnector, RunStatement as _, take_primary};
 use crate::client::reply::Reply;
 use crate::config::{PostgresConfig, libpq};
@@ -49,8 +52,10 @@ impl Client {
         let config = Arc::new(libpq::resolve(config)?);
         let opening = async move {
             let primary = Arc::default();
-            let (kind, first) = connect_first(&config, &primary).await?;
-            let (size, connector) = (config.connections, PrimaryConnector { config, kind, primary, lender: None });
+            let logins = Arc::new(Logins::new(&config)?);
+            let (kind, first) = connect_first(&config, &logins, &primary).await?;
+            let (size, connector) =
+                (config.connections, PrimaryConnector { config, kind, logins, primary, lender: None });
             let client = Client::new(&shared_pools(connector.clone(), size), connector)?;
             client.pool.add(first);
             Ok(client)
@@ -76,7 +81,8 @@ impl Client {
         let kind = if has_pooler { ConnectionKind::Pooled } else { ConnectionKind::Direct };
         let settings = (kind, config.connect_timeout, config.response_timeout);
         let (config, primary) = (Arc::new(config.clone()), Arc::default());
-        let connector = PrimaryConnector { config, kind, primary, lender: Some(lender.clone()) };
+        let logins = Arc::new(Logins::new(&config)?);
+        let connector = PrimaryConnector { config, kind, logins, primary, lender: Some(lender.clone()) };
         Client::new(&lender.reserve(settings, connector.clone()).await?, connector)
     }
 

@@ -4,15 +4,16 @@ use std::sync::Arc;
 
 use lock_core::kit::{self, ConnectionPool, Connector};
 use lock_core::{Effect, Error, Result};
-use sqlx::postgres::PgConnectOptions;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::client::commit::confirm_commit;
-use crate::client::connect::{self, with_login};
+use crate::client::connect;
 use crate::client::connection::{Connection, ConnectionKind};
 use crate::client::failover::CurrentPrimary;
 use crate::client::lender::{self, PgLender};
+use crate::client::login::{Login, Logins};
 use crate::client::reply::Reply;
+use crate::client::tls::Endpoint;
 use crate::config::PostgresConfig;
 use crate::error::{self, StepError};
 use crate::layout::statement::{Statement, Value};
@@ -28,22 +29,26 @@ pub(crate) type PooledConnection = kit::PooledConnection<PrimaryConnector>;
 pub(crate) struct PrimaryConnector {
     pub(crate) config: Arc<PostgresConfig>,
     pub(crate) kind: ConnectionKind,
+    pub(super) logins: Arc<Logins>,
     pub(super) primary: Arc<CurrentPrimary>,
     pub(super) lender: Option<Arc<PgLender>>,
 }
 
 impl PrimaryConnector {
-    /// Returns these options with the current credentials.
-    pub(crate) async fn with_current_login(&self, options: PgConnectOptions) -> Result<PgConnectOptions> {
+    /// Calls `attempt` with the endpoint of an earlier connection and the credentials that work now.
+    pub(crate) async fn log_in<T: Send, F: Future<Output = Result<T>> + Send>(
+        &self,
+        server: &str,
+        endpoint: &Endpoint,
+        attempt: impl Fn(Endpoint) -> F + Sync,
+    ) -> Result<T> {
         if let Some(lender) = &self.lender {
-            return Ok(lender::options(lender).application_name(&self.config.application_name()));
+            let options = lender::options(lender).application_name(&self.config.application_name());
+            return attempt(Endpoint::of_pool(options)).await;
         }
         let config = self.config.logged_in().await?;
-        let options = with_login(options, &config);
-        Ok(match config.password_for(options.get_host(), options.get_port()) {
-            Some(password) => options.password(&password),
-            None => options,
-        })
+        let login = Login::at(&config, endpoint.options.get_host(), endpoint.options.get_port());
+        self.logins.log_in(server, endpoint, login, attempt).await
     }
 }
 
@@ -54,7 +59,7 @@ impl Connector for PrimaryConnector {
         let is_reconnect = self.primary.was_reached();
         let connected = match &self.lender {
             Some(lender) => lender::lend(lender, &self.config, self.kind, &self.primary).await,
-            None => connect::connect(&self.config, self.kind, &self.primary).await,
+            None => connect::connect(&self.config, self.kind, &self.logins, &self.primary).await,
         };
         if is_reconnect { connected.map_err(lock_sql::reconnect_error) } else { connected }
     }

@@ -18,6 +18,7 @@ use crate::client::connection::{ConnectionKind, SEARCH_PATH, set_local};
 use crate::client::failover::PrimaryCheck;
 use crate::client::pool::{Pool, take_primary};
 use crate::client::socket::{SharedListener, Socket};
+use crate::client::tls::Endpoint;
 use crate::error;
 use crate::layout::queue::{DEPARTURE_MARK, END_MARK};
 use crate::layout::statement::{Statement, Value};
@@ -298,22 +299,12 @@ async fn open_listener(
     let (config, connector) = (client.config(), client.pool.connector());
     let mut pooled = client.pool.acquire().await?;
     let (model, _) = take_primary(&mut pooled).await?;
-    let (mut endpoint, check) = (model.endpoint.clone(), model.backend.check.clone());
+    let (endpoint, check) = (model.endpoint.clone(), model.backend.check.clone());
     let (server, mark) = (model.server.clone(), model.mark.clone());
     pooled.put_back(model);
     drop(pooled);
-    endpoint.options = connector.with_current_login(endpoint.options).await?;
-    // sqlx can only listen on a pooled connection.
-    let pool = PgPoolOptions::new().max_connections(1).max_lifetime(None).idle_timeout(None);
-    let pool = pool.test_before_acquire(false).acquire_timeout(config.connect_timeout);
-    let listening = async {
-        let mut listener =
-            PgListener::connect_with(&endpoint.open(|options| pool.connect_with(options)).await?).await?;
-        listener.eager_reconnect(false);
-        listener.listen(channel).await?;
-        Ok(listener)
-    };
-    let mut listener = listening.await.map_err(|failed| error::classify_connect(&server, &failed))?;
+    let attempt = |endpoint| listen_at(endpoint, &server, channel, config.connect_timeout);
+    let mut listener = connector.log_in(&server, &endpoint, attempt).await?;
     // A proxy may accept `listen` and forward nothing, so only a received notification proves that it works.
     client.run(&Statement::new(ACTION, "select pg_notify($1, '')"), &[Value::text(channel)]).await?;
     if !matches!(listener.try_recv().await, Ok(Some(_))) {
@@ -328,6 +319,18 @@ async fn open_listener(
         client.pool.acquire().await?.put_back(connection);
     }
     Ok((listener, check))
+}
+
+async fn listen_at(endpoint: Endpoint, server: &str, channel: &str, limit: Duration) -> Result<PgListener> {
+    let failure = |failed| error::classify_connect(server, &failed);
+    // sqlx can only listen on a pooled connection.
+    let pool = PgPoolOptions::new().max_connections(1).max_lifetime(None).idle_timeout(None);
+    let pool = pool.test_before_acquire(false).acquire_timeout(limit);
+    let pool = endpoint.open(|options| pool.connect_with(options)).await.map_err(failure)?;
+    let mut listener = PgListener::connect_with(&pool).await.map_err(failure)?;
+    listener.eager_reconnect(false);
+    listener.listen(channel).await.map_err(failure)?;
+    Ok(listener)
 }
 
 impl Subscription {

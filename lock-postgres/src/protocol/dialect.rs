@@ -1,5 +1,6 @@
 //! PostgreSQL as a [`Dialect`].
 
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -45,6 +46,7 @@ pub(crate) fn context(
         statements: Statements::new(&config.table, shares_error.is_none(), may_read_shares),
         queue: Queue::new(queue::statements(&config.table), has_queue, config.poll_interval),
         decoder,
+        may_write_runs: shares_error.is_none().into(),
         shares_error,
         pruner: Pruner::new::<Context>(config.prune_after),
         wakeups: Wakeups::new(&client),
@@ -96,6 +98,23 @@ impl Dialect for Context {
 
     fn shares_error(&self) -> Option<&Error> {
         self.shares_error.as_ref()
+    }
+
+    fn may_write_runs(&self) -> bool {
+        self.may_write_runs.load(Ordering::Acquire)
+    }
+
+    async fn check_run_access(&self) -> Result<()> {
+        const HAS_PRIVILEGES: &str = "select bool_and(has_table_privilege(to_regclass('{s}'), p)) is true as may_write
+            from unnest(array['select', 'insert', 'update', 'delete']) as p";
+        let Some(refusal) = &self.shares_error else { return Ok(()) };
+        let statement = Statement::new("checking privileges", self.client.config().table.with_names(HAS_PRIVILEGES));
+        let reply = self.client.run(&statement, &[]).await?;
+        if !reply.get::<bool>(reply.first()?, "may_write")? {
+            return Err(refusal.clone());
+        }
+        self.may_write_runs.store(true, Ordering::Release);
+        Ok(())
     }
 
     fn queue(&self) -> &Queue<Statement> {

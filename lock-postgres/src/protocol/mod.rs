@@ -17,6 +17,7 @@ pub(crate) mod renew;
 pub(crate) mod wait;
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use lock_core::{Claim, Error};
@@ -37,6 +38,8 @@ pub(crate) struct Context {
     pub(crate) decoder: RowDecoder,
     /// Why the shares table cannot be used.
     shares_error: Option<Error>,
+    /// The shares table could be used at connect, or has become usable since.
+    may_write_runs: AtomicBool,
     queue: Queue<Statement>,
     pruner: Pruner,
     wakeups: Wakeups,

@@ -57,6 +57,16 @@ pub trait Dialect: Send + Sync + 'static {
         None
     }
 
+    /// Returns false if this user could not write run records when that was last checked.
+    fn may_write_runs(&self) -> bool {
+        true
+    }
+
+    /// Checks again that this user may write run records.
+    fn check_run_access(&self) -> impl Future<Output = Result<()>> + Send {
+        async { Ok(()) }
+    }
+
     /// Returns the access to the queue table.
     fn queue(&self) -> &Queue<Self::Statement>;
 

@@ -8,7 +8,7 @@ use crate::protocol::dialect::Dialect;
 /// Reads a job's run record.
 pub async fn read_runs<D: Dialect>(dialect: &D, name: &LockName) -> Result<Option<StoredRuns>> {
     let mut statements = &dialect.statements().read_runs[..];
-    if dialect.shares_error().is_some() {
+    if !dialect.may_write_runs() {
         // The later statements confirm a write, which this user cannot have made, and may need its privileges.
         statements = &statements[..1];
     }
@@ -32,8 +32,8 @@ pub async fn replace_runs<D: Dialect>(
     before: Option<&StoredRuns>,
     text: Option<&str>,
 ) -> Result<bool> {
-    if let Some(error) = dialect.shares_error() {
-        return Err(error.clone());
+    if !dialect.may_write_runs() {
+        dialect.check_run_access().await?;
     }
     let statement = match (before, text) {
         (None, None) => return Ok(false),

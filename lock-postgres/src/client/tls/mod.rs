@@ -4,10 +4,10 @@ mod relay;
 mod verifier;
 
 use std::net::SocketAddr;
-use std::sync::Once;
+use std::sync::{Arc, Once};
 
 use lock_core::kit::MISTAKE_TARGET;
-use lock_core::{Error, Tls};
+use lock_core::{Error, Tls, TlsFiles};
 use sqlx::postgres::{PgConnectOptions, PgSslMode};
 
 /// Everything that is needed to open a connection to one server.
@@ -16,8 +16,8 @@ pub(crate) struct Endpoint {
     pub(crate) options: PgConnectOptions,
     /// Used instead of looking up the host's name.
     pub(crate) address: Option<SocketAddr>,
-    /// Read for each connection, so that certificates can be rotated. `None` if `options` has them.
-    pub(crate) tls: Option<Tls>,
+    /// `None` if `options` has them.
+    pub(crate) tls: Option<Arc<TlsFiles>>,
     pub(crate) needs_tls13: bool,
 }
 
@@ -37,11 +37,9 @@ impl Endpoint {
         F: Future<Output = sqlx::Result<T>>,
     {
         let mode = self.options.get_ssl_mode();
-        let Some(tls) = self.tls.as_ref().filter(|_| !matches!(mode, PgSslMode::Disable | PgSslMode::Allow)) else {
+        let Some(files) = self.tls.as_ref().filter(|_| !matches!(mode, PgSslMode::Disable | PgSslMode::Allow)) else {
             return connect(self.addressed_options()).await;
         };
-        // They were loaded when the store was opened. A failure now may be a rotation, so it counts as a refusal.
-        let files = tls.load_files().map_err(|error| sqlx::Error::Tls(error.into()))?;
         // sqlx reads these variables itself, and cannot be told to forget them.
         let is_set = |variable| std::env::var_os(variable).is_some();
         let has_stray_identity = files.identity.is_none() && (is_set("PGSSLCERT") || is_set("PGSSLKEY"));
@@ -52,7 +50,7 @@ impl Endpoint {
             // For `verify-ca`, sqlx would need a default provider for the whole process.
             Ok(_) if suits_sqlx && self.address.is_none() && !matches!(mode, PgSslMode::VerifyCa) => {}
             // Boxed, because the TLS state would enlarge every future that may connect.
-            Ok(_) => return Box::pin(relay::open(self, &files, connect)).await,
+            Ok(_) => return Box::pin(relay::open(self, files, connect)).await,
             // The application's sqlx has native-tls.
             Err(_) if suits_sqlx && self.name_resolves_to_address().await => {}
             Err(why) if !sqlx_has_tls && matches!(mode, PgSslMode::Prefer) && files.ca.is_none() => {
