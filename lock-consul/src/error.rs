@@ -1,10 +1,11 @@
 //! Classification of failed calls.
 
+use std::borrow::Borrow;
 use std::error::Error as StdError;
 
 use hyper::body::Bytes;
 use hyper::{Response, StatusCode};
-use lock_core::internal::{SERVER_FULL, with_unknown_effect};
+use lock_core::internal::{SERVER_FULL, UNKNOWN_ANSWER, with_unknown_effect};
 use lock_core::kit::certificate_refusal;
 use lock_core::{Effect, Error, ErrorKind};
 
@@ -27,6 +28,12 @@ impl Failure {
     /// True for a transport failure in which a new connection ended or timed out before anything was sent.
     pub(crate) fn is_refused_connection(&self) -> bool {
         self.fail_over && self.error.is_retryable() && !self.error.may_have_taken_effect()
+    }
+}
+
+impl Borrow<Error> for Failure {
+    fn borrow(&self) -> &Error {
+        &self.error
     }
 }
 
@@ -89,6 +96,10 @@ pub(crate) fn classify_reply(action: &str, agent: &str, reply: &Response<Bytes>)
         Some((LEADER_RATE_LIMIT, ..)) => false,
         _ => matches!(kind, ErrorKind::Unavailable | ErrorKind::TimedOut),
     };
+    // Consul reports its own passing failures with these codes. Others come from a proxy, and may last.
+    let is_passing = matches!(status, StatusCode::INTERNAL_SERVER_ERROR | StatusCode::TOO_MANY_REQUESTS);
+    let is_unknown = known.is_none() && kind != ErrorKind::Denied && !is_passing;
+    let message = if is_unknown { &format!("{UNKNOWN_ANSWER}: {message}") } else { message };
     let text = format!("{action} failed at Consul agent {agent}: {message} ({})", status.as_u16());
     Some(Failure { error: Error::new(kind, effect, text), fail_over })
 }

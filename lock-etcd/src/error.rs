@@ -1,5 +1,7 @@
 //! [`classify`]: maps failures of the etcd client to the core's errors.
 
+use std::borrow::Borrow;
+
 use lock_core::internal::UNKNOWN_ANSWER;
 use lock_core::kit::certificate_refusal;
 use lock_core::{Effect, Error, ErrorKind};
@@ -34,6 +36,12 @@ impl From<Error> for Failure {
     /// A failure that no other member can avoid.
     fn from(error: Error) -> Failure {
         Failure { error, fail_over: false, reached: true, is_reply: false, lease_is_gone: false, login_expired: false }
+    }
+}
+
+impl Borrow<Error> for Failure {
+    fn borrow(&self) -> &Error {
+        &self.error
     }
 }
 

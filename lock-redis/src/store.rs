@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use lock_core::internal::{KeepAlive, is_interruption, opening_error};
 use lock_core::{
-    Attempt, BreakMode, Claim, Contention, Converter, Error, ErrorKind, Eviction, Fact, Finding, Guarantees, HandOver,
-    HeldBy, Lease, Listing, LockName, LockStore, Publisher, RaiseOutcome, Realm, RecordStore, ReleaseOutcome,
-    RenewalBatch, Result, RunStore, Share, Space, StoredRecord, StoredRuns, TokenRaiser, async_trait,
+    Attempt, BreakMode, Claim, Contention, Converter, ErrorKind, Eviction, Fact, Finding, Guarantees, HandOver, HeldBy,
+    Lease, Listing, LockName, LockStore, Publisher, RaiseOutcome, Realm, RecordStore, ReleaseOutcome, RenewalBatch,
+    Result, RunStore, Share, Space, StoredRecord, StoredRuns, TokenRaiser, async_trait,
 };
 use tokio::task::JoinSet;
 
@@ -133,14 +133,14 @@ impl RedisStore {
         } else {
             let mut realm_id = realm::read(&cx).await;
             if realm_id.as_ref().is_err_and(|error| error.kind() == ErrorKind::Denied) {
-                cx.rights = Rights::ReadWithoutScripts;
+                cx.rights_at_connect = Rights::ReadWithoutScripts;
                 realm_id = realm::read(&cx).await;
             }
             cx.tokens.adopt(&realm_id?);
             guarantees::Access::probe(&cx).await
         };
-        if cx.rights == Rights::Write && access.as_ref().is_ok_and(|access| access.is_read_only) {
-            cx.rights = Rights::Read;
+        if cx.rights() == Rights::Write && access.as_ref().is_ok_and(|access| access.is_read_only) {
+            cx.rights_at_connect = Rights::Read;
         }
         // A transient failure must not disable the queue permanently. The scripts skip the queue if they are denied.
         let has_queue = access.map_or_else(|error| is_interruption(&error), |access| access.allows_queue());
@@ -175,14 +175,9 @@ impl LockStore for RedisStore {
     }
 
     async fn request(&self, claim: &Claim) -> Result<Attempt> {
-        // Even if the privileges have grown since: a holder must not rely on plain reads, which a replica answers too.
-        if self.cx.rights == Rights::ReadWithoutScripts {
-            let text = format!(
-                "permission denied: this Redis user may not run scripts on the keys {}*, so it can only inspect \
-                 locks; grant +evalsha +eval and write access, and reconnect",
-                self.cx.config.prefix
-            );
-            return Err(Error::refused(ErrorKind::Denied, text));
+        // Before the request, because a holder must not rely on plain reads, which a replica answers too.
+        if self.cx.rights() != Rights::Write {
+            Box::pin(guarantees::require_write_access(&self.cx)).await?;
         }
         self.keep_alive.extend(claim.ttl());
         acquire::request(&self.cx, claim).await

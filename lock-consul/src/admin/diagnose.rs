@@ -1,5 +1,6 @@
 //! The diagnosis of a [`ConsulStore`](crate::ConsulStore): its agents, its servers and its data.
 
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use futures_util::future::{join, join_all, join4};
@@ -59,7 +60,8 @@ pub(crate) async fn diagnose(cx: &Context, at_connect: &Facts) -> Result<Vec<Fin
 }
 
 async fn datacenter_findings(cx: &Context, at_connect: &Facts) -> [Finding; 8] {
-    let probes = Probes { client: &cx.client, deadline: Some(Instant::now() + PROBE_TIMEOUT) };
+    let probes =
+        Probes { client: &cx.client, deadline: Some(Instant::now() + PROBE_TIMEOUT), interruption: &OnceLock::new() };
     let ((facts, ttl_range), leader, mark, scope) = join4(
         probes.run(),
         probes.get::<String>("looking up the leader", "/v1/status/leader"),

@@ -1,9 +1,11 @@
 //! The probes of a datacenter, and the guarantees that follow from them.
 
 use std::collections::HashMap;
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use futures_util::future::join;
+use lock_core::internal::is_interruption;
 use lock_core::kit::host_and_port;
 use lock_core::{Error, ErrorKind, Fact, Fault, Faults, Guarantees, LeaseLimits, Offer, Offers, Result, WaitStyle};
 use serde::Deserialize;
@@ -110,6 +112,8 @@ impl Facts {
 pub(crate) struct Probes<'a> {
     pub(crate) client: &'a Client,
     pub(crate) deadline: Option<Instant>,
+    /// Receives the error of the first probe that was interrupted rather than refused.
+    pub(crate) interruption: &'a OnceLock<Error>,
 }
 
 impl Probes<'_> {
@@ -141,7 +145,13 @@ impl Probes<'_> {
                 answer => return answer,
             }
             tokio::time::sleep(RETRY_PAUSE).await;
-            probe().await
+            let answer = probe().await;
+            if let Err(error) = &answer
+                && is_interruption(error)
+            {
+                self.interruption.get_or_init(|| error.clone());
+            }
+            answer
         })
         .await
     }

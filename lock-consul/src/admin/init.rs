@@ -1,9 +1,9 @@
 //! Connecting: probes the datacenter, and creates the realm if there is none.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use futures_util::future::try_join;
-use lock_core::{Clock, Error, ErrorKind, Result};
+use lock_core::{Clock, Error, ErrorKind, Evidence, Result};
 
 use super::guarantees::{Facts, Probes};
 use crate::client::{CallKind, Client};
@@ -23,9 +23,15 @@ pub(crate) async fn connect(config: &ConsulConfig, clock: &Clock) -> Result<(Con
         let checked = client.transact(CallKind::Request, "checking privileges", &ops, true).await;
         Ok::<_, Error>((mark, !checked.is_err_and(|error| error.kind() == ErrorKind::Denied)))
     };
-    let probed = async { Ok(Probes { client: &client, deadline: None }.run().await) };
+    let interruption = OnceLock::new();
+    let probed = async { Ok(Probes { client: &client, deadline: None, interruption: &interruption }.run().await) };
     // Without the realm, the remaining probes are not worth their timeouts.
     let ((facts, ttl_range), (mark, may_withdraw)) = try_join(probed, stored).await?;
+    // The handle would keep the weaker guarantees for ever.
+    let has_unknown_fact = facts.all().iter().any(|fact| fact.evidence == Evidence::Unknown);
+    if has_unknown_fact && let Some(error) = interruption.get() {
+        return Err(Error::refused(error.kind(), error.to_string()));
+    }
     // The probes' connections would fill the agent when many processes of a host start within seconds.
     client.close_spare_connections();
     let ttl_range = match ttl_range {

@@ -35,6 +35,11 @@ impl Call {
         Call::get(kind, action, "/v1/status/leader")
     }
 
+    /// Returns false if an agent answers this call whatever the token is.
+    pub(super) fn checks_token(&self) -> bool {
+        !self.path.starts_with("/v1/status/")
+    }
+
     pub(super) fn put(kind: CallKind, action: &'static str, path: impl Into<String>, body: Vec<u8>) -> Call {
         Call { method: Method::PUT, body: body.into(), ..Call::get(kind, action, path) }
     }

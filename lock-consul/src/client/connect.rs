@@ -29,7 +29,7 @@ use tokio_rustls::client::TlsStream;
 pub(super) struct Connection {
     /// `None` once the task is known to have ended.
     sender: Option<SendRequest<Full<Bytes>>>,
-    token: Option<HeaderValue>,
+    pub(super) token: Option<HeaderValue>,
     task: MaybeDone<JoinHandle<hyper::Result<()>>>,
     /// Counts this connection as open in its pool.
     pub(super) pool: Weak<()>,
@@ -137,24 +137,27 @@ impl AsyncWrite for WriteFirst {
 }
 
 /// Opens TLS connections to the agents.
+#[derive(Clone)]
 pub(crate) struct Connector {
-    connector: Reloading<TlsConnector>,
+    connector: TlsConnector,
     /// The name to verify instead of an agent's host.
     server_name: Option<ServerName<'static>>,
 }
 
 impl Connector {
     /// Loads the files, and trusts the system's CAs if none is given.
-    pub(crate) fn new(tls: &Tls, server_name: Option<&str>) -> Result<Connector> {
-        let build = |files: &TlsFiles| files.client_config().map(|config| TlsConnector::from(Arc::new(config)));
-        let connector = tls.reloading(build(&tls.load_files()?)?, build);
+    pub(crate) fn load(tls: &Tls, server_name: Option<&str>) -> Result<Reloading<Connector>> {
         let server_name = server_name.map(parse_name).transpose()?;
-        Ok(Connector { connector, server_name })
+        let build = move |files: &TlsFiles| -> Result<Connector> {
+            let connector = TlsConnector::from(Arc::new(files.client_config()?));
+            Ok(Connector { connector, server_name: server_name.clone() })
+        };
+        Ok(tls.reloading(build(&tls.load_files()?)?, build))
     }
 
     pub(crate) async fn connect(&self, host: &str, stream: TcpStream) -> io::Result<TlsStream<TcpStream>> {
         let name = self.server_name.clone().map_or_else(|| ServerName::try_from(host.to_owned()), Ok);
-        self.connector.current().await.connect(name.map_err(io::Error::other)?, stream).await
+        self.connector.connect(name.map_err(io::Error::other)?, stream).await
     }
 }
 

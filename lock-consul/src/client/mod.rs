@@ -4,6 +4,7 @@ mod batch;
 mod call;
 mod connect;
 mod kv;
+mod login;
 mod pool;
 mod session;
 mod watch;
@@ -18,13 +19,14 @@ use http_body_util::Full;
 use hyper::body::Bytes;
 use hyper::header::{CONTENT_TYPE, HOST, HeaderValue};
 use hyper::{Request, Response, StatusCode};
+use lock_core::internal::{LastAccepted, Reloading, ServerFailures};
 use lock_core::kit::{ConcurrencyLimit, ConcurrencyPermit, host_and_port, locked};
 use lock_core::{Effect, Error, ErrorKind, Result, runtime};
 use serde::de::DeserializeOwned;
 
 pub(crate) use self::batch::Batches;
 pub(crate) use self::call::{Call, CallKind};
-use self::connect::{Connection, Connector, SendError};
+use self::connect::{Connector, SendError};
 use self::pool::{IDLE_TIMEOUT, Pool, RENEWAL_IDLE_TIMEOUT};
 pub(crate) use self::session::{NODE, NewSession, REMEDY, SessionInfo};
 pub(crate) use self::watch::SeenKey;
@@ -43,7 +45,8 @@ pub(crate) struct Client {
     pub(crate) config: ConsulConfig,
     pub(crate) agents: Vec<Agent>,
     token: Option<HeaderValue>,
-    tls: Option<Connector>,
+    accepted_tokens: LastAccepted<Option<HeaderValue>>,
+    tls: Option<Reloading<Connector>>,
     /// The agent that answered last.
     preferred: AtomicUsize,
     lost_calls: AtomicU64,
@@ -73,7 +76,8 @@ impl Client {
             config: config.clone(),
             agents,
             token: config.token.as_deref().map(token_header).transpose()?,
-            tls: config.tls.as_ref().map(|tls| Connector::new(tls, config.tls_server_name.as_deref())).transpose()?,
+            accepted_tokens: LastAccepted::default(),
+            tls: config.tls.as_ref().map(|tls| Connector::load(tls, config.tls_server_name.as_deref())).transpose()?,
             preferred: AtomicUsize::new(0),
             lost_calls: AtomicU64::new(0),
             has_worked: AtomicBool::new(false),
@@ -133,6 +137,7 @@ impl Client {
         let _permit = self.acquire_permit(call).await?;
         let (mut index, mut left) = (self.preferred.load(Ordering::Relaxed), self.agents.len());
         let mut is_lost = false;
+        let mut failures = ServerFailures::default();
         let outcome = loop {
             let Failure { error, fail_over } = match self.call_agent(index, call, self.config.response_timeout).await {
                 Ok(reply) => break Ok(reply),
@@ -143,8 +148,12 @@ impl Client {
                 self.lost_calls.fetch_add(1, Ordering::AcqRel);
             }
             (index, left) = ((index + usize::from(fail_over)) % self.agents.len(), left - 1);
-            if !fail_over || (is_lost && !call.is_repeatable) || left == 0 {
+            if !fail_over {
                 break Err(with_effect(error, is_lost));
+            }
+            failures.add(error.clone());
+            if (is_lost && !call.is_repeatable) || left == 0 {
+                break Err(with_effect(failures.into_error().unwrap_or(error), is_lost));
             }
         };
         self.preferred.store(index, Ordering::Relaxed);
@@ -243,47 +252,29 @@ impl Client {
     /// Sends a call over an idle connection or a new one.
     async fn send(&self, agent: &Agent, call: &Call) -> Result<Response<Bytes>, Failure> {
         let idle = agent.pool.local().map_err(Failure::permanent)?;
-        loop {
-            let (mut connection, is_new) = match idle.take(call.kind) {
-                Some(connection) => (connection, false),
-                None => (self.connect(agent, call.action).await?, true),
-            };
-            // A full agent can apply a request that arrives with the end of a TLS handshake, and still refuse it.
-            let mut is_probe = is_new && self.tls.is_some();
-            let first = if is_probe { &Call::ping(call.kind, call.action) } else { call };
-            let mut reply = connection.send(self.request(agent, first)).await;
-            if is_probe && reply.as_ref().is_ok_and(|reply| !is_full(reply)) {
-                is_probe = false;
-                // A proxy may close the connection after each reply.
-                if connection.ready().await.is_none() {
-                    connection = self.connect(agent, call.action).await?;
-                }
-                reply = connection.send(self.request(agent, call)).await;
-            }
-            match reply {
+        while let Some(mut connection) = idle.take(call.kind) {
+            match connection.send(self.request(agent, call)).await {
                 // A new connection fetches another token.
-                Ok(reply) if !is_new && self.may_have_expired_token(&reply) => idle.clear(call.kind),
+                Ok(reply) if self.may_have_expired_token(&reply) => idle.clear(call.kind),
                 Ok(reply) if is_full(&reply) => return Ok(reply),
                 Ok(reply) => {
+                    if self.proves_token(call, &reply) {
+                        self.accepted_tokens.accept(&agent.address, connection.token.clone());
+                    }
                     idle.put_back(call.kind, connection);
                     return Ok(reply);
                 }
-                Err(SendError::NotSent) if !is_new => {}
-                Err(SendError::NotSent) => {
-                    let closed = match connection.failure().await {
-                        Some(error) => std::io::Error::other(error),
-                        None => std::io::Error::other("the agent closed the connection immediately"),
-                    };
-                    return Err(classify_transport(call.action, &agent.address, &closed, Effect::None));
-                }
+                Err(SendError::NotSent) => {}
                 Err(SendError::Broken(error)) => {
-                    let cause = if is_new && error.is_canceled() { connection.failure().await } else { None };
-                    let error = cause.unwrap_or(error);
-                    let effect = if is_probe { Effect::None } else { Effect::Unknown };
-                    return Err(classify_transport(call.action, &agent.address, &error, effect));
+                    return Err(classify_transport(call.action, &agent.address, &error, Effect::Unknown));
                 }
             }
         }
+        let (connection, reply) = Box::pin(self.send_on_new(agent, call)).await?;
+        if !is_full(&reply) {
+            idle.put_back(call.kind, connection);
+        }
+        Ok(reply)
     }
 
     fn may_have_expired_token(&self, reply: &Response<Bytes>) -> bool {
@@ -298,20 +289,6 @@ impl Client {
         let text =
             format!("{error}; no ACL token was given: set CONSUL_HTTP_TOKEN, or put it in the URL before the host");
         Error::refused(ErrorKind::Denied, text)
-    }
-
-    async fn connect(&self, agent: &Agent, action: &str) -> Result<Connection, Failure> {
-        let timeout = self.config.connect_timeout;
-        let token = match &self.config.credentials {
-            None => Ok(self.token.clone()),
-            Some(source) => source.credentials(timeout).await.and_then(|new| token_header(new.password()).map(Some)),
-        };
-        let opened = Connection::open(&agent.host, agent.port, self.tls.as_ref(), token.map_err(Failure::permanent)?);
-        let opened = tokio::time::timeout(timeout, opened).await.map_err(|_| {
-            let what = format_args!("connecting to the Consul agent {}", agent.address);
-            Failure { error: Error::no_answer(what, timeout, Effect::None), fail_over: true }
-        })?;
-        opened.map_err(|error| classify_transport(action, &agent.address, &error, Effect::None))
     }
 
     fn request(&self, agent: &Agent, call: &Call) -> Request<Full<Bytes>> {

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use lock_core::{Evidence, Fault, Finding, Guarantees, Locks, Result, Severity};
 use lock_testkit::{Consul, ConsulServer, until};
 
-use crate::fixture::{FIRST_RELEASE_PRIVILEGES, locks_at, secs, shared_server, unique_name};
+use crate::fixture::{FIRST_RELEASE_PRIVILEGES, locks_at, open, secs, shared_server, unique_name};
 use crate::privileges;
 use crate::relay::{Relay, response};
 
@@ -37,6 +37,17 @@ async fn failed_probe_adds_no_guarantee_and_allows_locking() {
     assert_eq!(deny_each_probe(shared_server().server(0)).await.shortfalls(&Guarantees::FOR_CORRECTNESS), []);
     let in_memory = Consul::start_in_memory();
     assert_ne!(deny_each_probe(in_memory.server(0)).await.shortfalls(&Guarantees::FOR_CORRECTNESS), []);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn interrupted_probe_is_a_temporary_error() {
+    for probe in ["/v1/agent/", "/v1/catalog/"] {
+        let relay = Relay::to(shared_server().server(0), move |request| {
+            if request.line.contains(probe) { response(500, "No cluster leader") } else { request.forward() }
+        });
+        let error = open(&format!("consul://{}", relay.endpoint)).await.expect_err(probe);
+        assert!(error.is_retryable(), "{probe}: {error}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

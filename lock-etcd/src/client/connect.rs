@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use etcd_client::{Client as Etcd, ConnectOptions};
-use lock_core::internal::{FirstConnection, Reloading, SharedConnection};
+use lock_core::internal::{FirstConnection, LastAccepted, Reloading, SharedConnection};
 use lock_core::kit::SingleFlight;
 use lock_core::{CredentialsProvider, Error, Result, Tls};
 use tokio::sync::Mutex;
@@ -41,7 +41,17 @@ pub(super) struct Dialer {
     options: Reloading<Arc<ConnectOptions>>,
     /// Called for each login.
     credentials: Option<CredentialsProvider>,
+    accepted: LastAccepted<Option<(String, String)>>,
+    has_tls: bool,
+    has_login: bool,
     response_timeout: Duration,
+}
+
+/// A new client.
+struct Dialed {
+    etcd: Arc<Etcd>,
+    /// Without the provider's login.
+    options: Arc<ConnectOptions>,
 }
 
 /// One connection to a member. The client reopens its socket when needed, on the runtime that created it.
@@ -60,37 +70,61 @@ pub(super) struct Connection {
 
 impl Dialer {
     pub(super) fn new(config: &EtcdConfig) -> Result<Dialer> {
-        let credentials = config.credentials.clone();
-        Ok(Dialer { options: options(config)?, credentials, response_timeout: config.response_timeout })
+        Ok(Dialer {
+            options: options(config)?,
+            credentials: config.credentials.clone(),
+            accepted: LastAccepted::default(),
+            has_tls: config.tls.is_some(),
+            has_login: config.login.is_some() || config.credentials.is_some(),
+            response_timeout: config.response_timeout,
+        })
     }
 
     /// The user and password from the credentials provider, if there is one.
-    pub(super) async fn login(&self) -> Result<Option<(String, String)>> {
+    async fn login(&self) -> Result<Option<(String, String)>> {
         let Some(provider) = &self.credentials else { return Ok(None) };
         let credentials = provider.credentials(self.response_timeout).await?;
         let missing = || Error::invalid_config("the credentials provider returned no user name, which etcd requires");
         Ok(Some((credentials.user().ok_or_else(missing)?.to_owned(), credentials.password().to_owned())))
     }
 
-    /// Creates a client on the current runtime. Without a login, it connects only at its first call.
-    async fn dial(&self, endpoint: &str, options: &ConnectOptions) -> Result<Arc<Etcd>, Failure> {
-        let options = match self.login().await? {
-            Some((user, password)) => options.clone().with_user(user, password),
-            None => options.clone(),
+    /// Creates a client on the current runtime, with the current credentials or else those that worked last. Without a
+    /// login or TLS, it connects only at its first call.
+    async fn dial(&self, endpoint: &str) -> Result<Dialed, Failure> {
+        let login = self.login().await?;
+        let with_files = |options: Arc<ConnectOptions>| {
+            self.accepted.log_in(endpoint, login.clone(), move |login| self.dial_as(endpoint, options.clone(), login))
         };
+        self.options.log_in(endpoint, with_files).await
+    }
+
+    async fn dial_as(
+        &self,
+        endpoint: &str,
+        options: Arc<ConnectOptions>,
+        login: Option<(String, String)>,
+    ) -> Result<Dialed, Failure> {
+        let mut with_login = ConnectOptions::clone(&options);
+        if let Some((user, password)) = login {
+            with_login = with_login.with_user(user, password);
+        }
         // Callers time out sooner. The login continues for their next attempt.
         let limit = self.response_timeout.max(FirstConnection::TIMEOUT);
-        match timeout(limit, Etcd::connect([endpoint], Some(options))).await {
-            Ok(Ok(etcd)) => Ok(Arc::new(etcd)),
-            Ok(Err(failure)) => Err(classify("connecting", endpoint, &failure)),
-            Err(_) => Err(no_answer("connecting", endpoint, limit)),
+        let etcd = match timeout(limit, Etcd::connect([endpoint], Some(with_login))).await {
+            Ok(Ok(etcd)) => Arc::new(etcd),
+            Ok(Err(failure)) => return Err(classify("connecting", endpoint, &failure)),
+            Err(_) => return Err(no_answer("connecting", endpoint, limit)),
+        };
+        // Only a reply shows that the TLS files work.
+        if self.has_tls && !self.has_login {
+            ping(&etcd, "connecting", endpoint, limit).await?;
         }
+        Ok(Dialed { etcd, options })
     }
 
     /// Opens a connection on the current runtime, and returns it once the member has replied on it.
     pub(super) async fn open(self: Arc<Self>, endpoint: String) -> Result<Arc<Connection>> {
-        let options = self.options.current().await;
-        let etcd = Box::pin(self.dial(&endpoint, &options)).await?;
+        let Dialed { etcd, options } = self.dial(&endpoint).await?;
         let connection = Connection { options: OnceLock::from(options), ..Connection::of(etcd) };
         connection.ping(&endpoint, self.response_timeout.max(FirstConnection::TIMEOUT)).await?;
         Ok(Arc::new(connection))
@@ -124,18 +158,20 @@ impl Connection {
                 if let Some(etcd) = connection.etcd() {
                     return Ok(Ok(etcd.clone()));
                 }
-                let options = dialer.options.current().await;
-                let dialed = dialer.dial(&endpoint, &options).await;
-                if dialed.is_ok() {
-                    connection.options.get_or_init(|| options);
-                }
-                Ok(dialed.map(|etcd| connection.etcd.get_or_init(|| etcd).clone()))
+                let Dialed { etcd, options } = match dialer.dial(&endpoint).await {
+                    Ok(dialed) => dialed,
+                    Err(failure) => return Ok(Err(failure)),
+                };
+                connection.options.get_or_init(|| options);
+                // With TLS the member has replied. A closed connection with previous files would be replaced at once.
+                connection.set_open(dialer.has_tls);
+                Ok(Ok(connection.etcd.get_or_init(|| etcd).clone()))
             }
         };
         self.dialing.run(dial).await?
     }
 
-    /// Returns true if the TLS files have changed since the client was created. It would reconnect with the old ones.
+    /// Returns true if the client does not have the current TLS files. It would reconnect without trying them.
     pub(super) async fn is_outdated(&self, dialer: &Dialer) -> bool {
         let Some(options) = self.options.get() else { return false };
         !Arc::ptr_eq(options, &dialer.options.current().await)
@@ -146,19 +182,12 @@ impl Connection {
         self.is_open.store(has_reply, Ordering::Relaxed);
     }
 
-    /// Makes a cheap call. It fails only if the member does not reply.
+    /// Checks that the member replies, and records the result.
     pub(super) async fn ping(&self, endpoint: &str, limit: Duration) -> Result<()> {
         let Some(etcd) = self.etcd() else { return Ok(()) };
-        let failure = match timeout(limit, etcd.cluster_client().member_list()).await {
-            Ok(Ok(_)) => None,
-            Ok(Err(failure)) => Some(classify("pinging", endpoint, &failure)).filter(|failure| !failure.is_reply),
-            Err(_) => Some(no_answer("pinging", endpoint, limit)),
-        };
-        self.set_open(failure.is_none());
-        match failure {
-            Some(failure) => Err(failure.error),
-            None => Ok(()),
-        }
+        let pinged = ping(etcd, "pinging", endpoint, limit).await;
+        self.set_open(pinged.is_ok());
+        Ok(pinged?)
     }
 
     /// The generation of the login that calls use now.
@@ -166,25 +195,41 @@ impl Connection {
         self.login_generation.load(Ordering::Acquire)
     }
 
-    /// Logs in again, unless another call has done so since `generation` was found to have expired. If given, `login`
-    /// replaces the user and password.
+    /// Logs in again, unless another call has done so since `generation` was found to have expired.
     pub(super) async fn log_in_again(
         &self,
+        dialer: &Dialer,
         etcd: &Etcd,
         generation: u64,
-        login: Option<(String, String)>,
-    ) -> Result<(), etcd_client::Error> {
+        action: &str,
+        endpoint: &str,
+    ) -> Result<(), Failure> {
         let _guard = self.login_mutex.lock().await;
-        if self.login_generation() == generation {
-            match login {
-                None => etcd.refresh_token().await?,
-                // Clones share their login.
-                login => etcd.clone().update_user(login).await?,
-            }
-            self.login_generation.fetch_add(1, Ordering::AcqRel);
+        if self.login_generation() != generation {
+            return Ok(());
         }
+        let attempt = |login| async move {
+            let logged_in = match login {
+                None => etcd.refresh_token().await,
+                // Clones share their login.
+                login => etcd.clone().update_user(login).await,
+            };
+            logged_in.map_err(|failure| classify(action, endpoint, &failure))
+        };
+        dialer.accepted.log_in(endpoint, dialer.login().await?, attempt).await?;
+        self.login_generation.fetch_add(1, Ordering::AcqRel);
         Ok(())
     }
+}
+
+/// Makes a cheap call. It fails only if the member does not reply.
+async fn ping(etcd: &Etcd, action: &str, endpoint: &str, limit: Duration) -> Result<(), Failure> {
+    let failure = match timeout(limit, etcd.cluster_client().member_list()).await {
+        Ok(Ok(_)) => return Ok(()),
+        Ok(Err(failure)) => classify(action, endpoint, &failure),
+        Err(_) => no_answer(action, endpoint, limit),
+    };
+    if failure.is_reply { Ok(()) } else { Err(failure) }
 }
 
 fn options(config: &EtcdConfig) -> Result<Reloading<Arc<ConnectOptions>>> {

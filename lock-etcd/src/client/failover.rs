@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
-use lock_core::ErrorKind;
+use lock_core::internal::ServerFailures;
+use lock_core::{Error, ErrorKind};
 use tokio::time::{Instant, sleep_until};
 
 use crate::error::Failure;
@@ -54,16 +55,23 @@ pub(super) async fn fail_over<'a, T>(
 ) -> Result<Answer<T>, Failure> {
     // The only member gets its whole timeout before it is tried again.
     let interval = if members == 1 { member_timeout } else { member_timeout / RETRY_INTERVAL_DIVISOR };
-    let (mut busy, mut denied) = (vec![false; members], vec![false; members]);
-    (busy[first], denied[first]) = (in_flight.is_some(), failure.error.kind() == ErrorKind::Denied);
+    let mut busy = vec![false; members];
+    busy[first] = in_flight.is_some();
+    let mut errors = vec![None; members];
+    errors[first] = Some(failure.error.clone());
     let mut attempts: FuturesUnordered<_> = in_flight.into_iter().collect();
     let (mut in_doubt, mut reached) = (failure.error.may_have_taken_effect(), failure.reached);
     let (mut started, mut next, mut next_at) = (1, first + 1, Instant::now());
     loop {
         // Until a member is reached, there is no election to wait for.
         let may_start = if reached { Instant::now() < deadline } else { started < members * TIMEOUTS_PER_MEMBER };
-        // A refused certificate often shows only as a broken connection, so a later attempt would hide the reason.
-        if !failure.fail_over || !denied.contains(&false) || (!may_start && attempts.is_empty()) {
+        let is_denied_by_all = errors.iter().all(|error| error.as_ref().is_some_and(is_denied));
+        if !failure.fail_over || is_denied_by_all || (!may_start && attempts.is_empty()) {
+            if failure.fail_over
+                && let Some(error) = error_of_all(errors)
+            {
+                failure.error = error;
+            }
             return Err(failure.in_doubt_if(in_doubt || !attempts.is_empty()));
         }
         if !may_start && reached {
@@ -89,10 +97,25 @@ pub(super) async fn fail_over<'a, T>(
         busy[member] = false;
         in_doubt |= failure.error.may_have_taken_effect();
         reached |= failure.reached;
-        denied[member] |= failure.error.kind() == ErrorKind::Denied;
+        // A refused certificate often shows only as a broken connection, so a later attempt would hide the reason.
+        if !errors[member].as_ref().is_some_and(is_denied) {
+            errors[member] = Some(failure.error.clone());
+        }
         let backoff = if started.is_multiple_of(members) { member_timeout / BACKOFF_DIVISOR } else { Duration::ZERO };
         next_at = next_at.min(Instant::now() + backoff);
     }
+}
+
+fn is_denied(error: &Error) -> bool {
+    error.kind() == ErrorKind::Denied
+}
+
+fn error_of_all(errors: Vec<Option<Error>>) -> Option<Error> {
+    let mut failures = ServerFailures::default();
+    for error in errors.into_iter().flatten() {
+        failures.add(error);
+    }
+    failures.into_error()
 }
 
 #[cfg(test)]

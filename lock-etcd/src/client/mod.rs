@@ -356,8 +356,7 @@ impl Client {
                 return Err(Failure { error, fail_over: true, ..failure });
             }
             logins += 1;
-            let login = Box::pin(self.dialer.login()).await?;
-            Box::pin(connection.log_in_again(&etcd, generation, login)).await.map_err(classify)?;
+            Box::pin(connection.log_in_again(&self.dialer, &etcd, generation, action, endpoint)).await?;
         }
     }
 

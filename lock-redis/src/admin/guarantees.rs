@@ -48,10 +48,14 @@ pub(crate) struct Access {
 impl Access {
     /// Needs the realm key, which reading the realm creates.
     pub(crate) async fn probe(cx: &Context) -> Result<Access> {
-        if cx.rights == Rights::ReadWithoutScripts {
+        if cx.rights() == Rights::ReadWithoutScripts {
             let missing_commands = Vec::new();
             return Ok(Access { missing_commands, lacks_inbox: false, is_out_of_memory: false, is_read_only: true });
         }
+        Access::ask(cx).await
+    }
+
+    async fn ask(cx: &Context) -> Result<Access> {
         Ok(Access::decode(cx, cx.client()?.run(Access::call(cx)).await?.parse()?))
     }
 
@@ -69,6 +73,26 @@ impl Access {
     /// A read-only user never waits, so its privileges do not weaken the store's guarantees.
     pub(crate) fn allows_queue(&self) -> bool {
         self.is_read_only || (self.missing_commands.is_empty() && !self.lacks_inbox)
+    }
+}
+
+/// Probes a user again who could only read so far, and fails unless it may take locks now.
+pub(crate) async fn require_write_access(cx: &Context) -> Result<()> {
+    match Access::ask(cx).await {
+        Ok(access) if !access.is_read_only => {
+            cx.queue.set_enabled(access.allows_queue());
+            cx.promote();
+            Ok(())
+        }
+        Err(error) if error.kind() != ErrorKind::Denied => Err(error),
+        _ => {
+            let text = format!(
+                "permission denied: this Redis user may not run scripts that write the keys {}*, so it can only \
+                 inspect locks; grant +evalsha +eval and write access",
+                cx.config.prefix
+            );
+            Err(Error::refused(ErrorKind::Denied, text))
+        }
     }
 }
 
@@ -94,7 +118,11 @@ pub(crate) async fn probe(cx: &Context) -> Result<Vec<ServerInfo>> {
         match answer {
             Probe::Reached(server) => servers.push(*server?),
             Probe::Down(error) if !is_any_up || !error.is_retryable() => return Err(error),
-            Probe::Down(_) => servers.push(ServerInfo::parse(&node.name, Vec::new())),
+            Probe::Down(_) => {
+                let mut server = ServerInfo::parse(&node.name, Vec::new());
+                server.is_down = true;
+                servers.push(server);
+            }
         }
     }
     refuse_replicas(&servers)?;
@@ -120,7 +148,9 @@ impl ServerInfo {
     pub(crate) fn facts(&self, config: &RedisConfig) -> [Fact; 3] {
         let replicas = self.replicas_fact(config).protects(Fault::FailOver);
         let replicas = FailOver::declare(config.failover, replicas);
-        [self.eviction_fact(), self.persistence_fact(config.durable), replicas].map(|fact| fact.about(&self.name))
+        let facts = [self.eviction_fact(), self.persistence_fact(config.durable), replicas];
+        let facts = facts.map(|fact| fact.about(&self.name));
+        if self.is_down { facts.map(Fact::unanswered) } else { facts }
     }
 
     fn eviction_fact(&self) -> Fact {

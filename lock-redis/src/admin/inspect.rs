@@ -46,7 +46,7 @@ pub(crate) async fn waiters(cx: &Context, space: Space, name: &LockName) -> Resu
 
 /// The number of holders, and the live entries with their age and remaining time in milliseconds.
 async fn read_queue(cx: &Context, space: Space, name: &LockName) -> Result<(u32, Vec<(String, u64, u64)>)> {
-    if cx.rights != Rights::ReadWithoutScripts {
+    if cx.rights() != Rights::ReadWithoutScripts {
         let keys = [cx.keys.of_name(space, name), cx.keys.queue(space, name)];
         let call = Call::new(&script::WAITERS, cx.keys.lock_slot(name), &keys, NO_ARGUMENTS);
         // While a slot migration has split the keys, they can only be read one by one.
@@ -64,7 +64,7 @@ async fn read_queue(cx: &Context, space: Space, name: &LockName) -> Result<(u32,
 
 /// The held names among `names` with their holders, sorted by name.
 pub(super) async fn holders_of(cx: &Context, space: Space, names: &[LockName]) -> Result<Vec<(LockName, Vec<HeldBy>)>> {
-    let mut holders = if cx.rights == Rights::ReadWithoutScripts {
+    let mut holders = if cx.rights() == Rights::ReadWithoutScripts {
         let holders = erased::try_join_all(names.iter().map(|name| without_scripts::holders(cx, space, name))).await?;
         names.iter().cloned().zip(holders).collect()
     } else {

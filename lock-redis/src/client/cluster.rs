@@ -5,8 +5,8 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
-use lock_core::internal::Backoff;
 use lock_core::internal::erased::{self, TaskSet};
+use lock_core::internal::{Backoff, ServerFailures};
 use lock_core::kit::locked;
 use lock_core::{Error, ErrorKind, Result};
 
@@ -179,7 +179,7 @@ impl Cluster {
         for node in known {
             queries.spawn(async move { SlotMap::query(&node).await.map(|map| (map, node)) });
         }
-        let mut failure = Error::refused(ErrorKind::Unavailable, "no cluster node is reachable");
+        let mut failures = ServerFailures::default();
         let mut best: Option<(SlotMap, Arc<Node>)> = None;
         let mut complete = 0;
         tokio::pin!(straggler_timeout);
@@ -195,12 +195,13 @@ impl Cluster {
                         best = Some((map, node));
                     }
                 }
-                Some(Ok(Err(error))) => failure = error,
+                Some(Ok(Err(error))) => failures.add(error),
                 Some(Err(_)) => {}
                 None => break,
             }
         }
-        best.ok_or(failure)
+        let unreachable = || Error::refused(ErrorKind::Unavailable, "no cluster node is reachable");
+        best.ok_or_else(|| failures.into_error().unwrap_or_else(unreachable))
     }
 
     /// Installs the slot map from `source`, and drops the nodes that are neither slot owners nor seeds.

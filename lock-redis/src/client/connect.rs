@@ -5,14 +5,15 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
-use lock_core::internal::FirstConnection;
 use lock_core::internal::erased::TaskSet;
-use lock_core::{Effect, Error, ErrorKind, Result};
+use lock_core::internal::{FirstConnection, LastAccepted, ServerFailures};
+use lock_core::{Credentials, Effect, Error, ErrorKind, Result};
 use redis::io::tcp::{TcpSettings, socket2::TcpKeepalive};
 use redis::{
     AsyncConnectionConfig, Client, Cmd, ConnectionAddr, FromRedisValue, IntoConnectionInfo, Pipeline, ProtocolVersion,
     RedisConnectionInfo, RedisError, RedisResult,
 };
+use tokio_rustls::TlsConnector;
 
 use super::connection::{Handle, Multiplexed};
 use super::endpoint::Endpoint;
@@ -30,6 +31,7 @@ pub(crate) struct Connector {
     pub(crate) tls: Option<TlsSettings>,
     /// Shared by all connectors of a store; `None` on a cluster.
     pub(super) primary: Option<Arc<Primary>>,
+    pub(super) accepted: Arc<LastAccepted<Option<Credentials>>>,
     pub(super) first: Arc<FirstConnection>,
     /// The application's connection, which is used instead of new ones.
     pub(super) own: Option<Handle>,
@@ -58,7 +60,16 @@ impl Connector {
         let (tls, primary) = (TlsSettings::load(&config)?, (!config.is_cluster()).then(Arc::default));
         let is_own = config.topology == Topology::OwnConnection;
         let first = Arc::new(FirstConnection::new(is_own || config.has_explicit_connect_timeout()));
-        Ok(Connector { config, endpoint, tls, primary, first, own: None, opening_queries: Arc::default() })
+        Ok(Connector {
+            config,
+            endpoint,
+            tls,
+            primary,
+            accepted: Arc::default(),
+            first,
+            own: None,
+            opening_queries: Arc::default(),
+        })
     }
 
     /// The same settings for another server.
@@ -77,35 +88,47 @@ impl Connector {
             return Ok((own.clone(), self.endpoint.clone()));
         }
         let connecting = async {
-            let login = &self.login(limit).await?;
+            let credentials = match &self.config.credentials {
+                Some(provider) => Some(provider.credentials(limit).await?),
+                None => None,
+            };
             let address = match &self.endpoint {
                 Endpoint::Address(host, port) => self.address(host, *port),
                 Endpoint::Socket(path) => ConnectionAddr::Unix(path.clone()),
                 Endpoint::Master { sentinels, service } => {
-                    return self.connect_to_master(sentinels, service, login, subscriptions, limit).await;
+                    return self.connect_to_master(sentinels, service, credentials, subscriptions, limit).await;
                 }
                 Endpoint::Own => {
                     return Err(Error::invalid_config("no connection was provided; use RedisStore::from_connection"));
                 }
             };
-            Ok((self.open(address, login, subscriptions).await?, self.endpoint.clone()))
+            Ok((self.log_in(address, credentials, subscriptions).await?, self.endpoint.clone()))
         };
         let timed_out = |_| Error::no_answer(format_args!("{}: connecting", self.endpoint), limit, Effect::None);
         let (connection, endpoint) = tokio::time::timeout(limit, connecting).await.map_err(timed_out)??;
         Ok((Handle::Multiplexed(connection), endpoint))
     }
 
-    /// The current login. A credentials provider is asked for each new connection.
-    async fn login(&self, limit: Duration) -> Result<RedisConnectionInfo> {
-        let RedisConfig { user, password, credentials, database, .. } = &*self.config;
+    /// Connects with the provider's current credentials, if there are any, or else with those that worked last.
+    async fn log_in(
+        &self,
+        address: ConnectionAddr,
+        credentials: Option<Credentials>,
+        subscriptions: Arc<Subscriptions>,
+    ) -> Result<Multiplexed> {
+        let attempt = |credentials: Option<Credentials>| {
+            self.open(address.clone(), self.login(credentials.as_ref()), subscriptions.clone())
+        };
+        self.accepted.log_in(&address.to_string(), credentials, attempt).await
+    }
+
+    fn login(&self, credentials: Option<&Credentials>) -> RedisConnectionInfo {
+        let RedisConfig { user, password, database, .. } = &*self.config;
         let login = match credentials {
-            Some(provider) => {
-                let current = provider.credentials(limit).await?;
-                login_as(current.user().or(user.as_deref()), Some(current.password()))
-            }
+            Some(provided) => login_as(provided.user().or(user.as_deref()), Some(provided.password())),
             None => login_as(user.as_deref(), password.as_deref()),
         };
-        Ok(login.set_db(i64::from(*database)))
+        login.set_db(i64::from(*database))
     }
 
     fn address(&self, host: &str, port: u16) -> ConnectionAddr {
@@ -115,10 +138,25 @@ impl Connector {
         }
     }
 
-    /// Connects and logs in. A password from the environment may be meant for another server, so it is sent only
-    /// if this server asks for one, or the login names a user.
+    /// Connects with the current TLS files, if there are any, or else with those that worked last.
     async fn open(
         &self,
+        address: ConnectionAddr,
+        login: RedisConnectionInfo,
+        subscriptions: Arc<Subscriptions>,
+    ) -> Result<Multiplexed> {
+        let attempt = |connector| self.open_over(connector, address.clone(), &login, subscriptions.clone());
+        match self.tls.as_ref().and_then(|tls| tls.connector.as_ref()) {
+            Some(files) => files.log_in(&address.to_string(), |connector| attempt(Some(connector))).await,
+            None => attempt(None).await,
+        }
+    }
+
+    /// Connects and logs in. A password from the environment may be meant for another server, so it is sent only
+    /// if this server asks for one, or the login names a user.
+    async fn open_over(
+        &self,
+        connector: Option<TlsConnector>,
         address: ConnectionAddr,
         login: &RedisConnectionInfo,
         subscriptions: Arc<Subscriptions>,
@@ -128,17 +166,18 @@ impl Connector {
         loop {
             let login = from_env.map_or_else(|| login.clone(), |env| login.clone().set_password(&env.password));
             // Boxed, because the nested futures would exceed the compiler's recursion limit.
-            let error = match self.open_as(address.clone(), &login, subscriptions.clone()).boxed().await {
-                Ok(connection) => return Ok(connection),
-                Err(error) => error,
-            };
+            let error =
+                match self.open_as(connector.as_ref(), address.clone(), &login, subscriptions.clone()).boxed().await {
+                    Ok(connection) => return Ok(connection),
+                    Err(error) => error,
+                };
+            subscriptions.reopen();
             match passwords.next() {
                 Some(next) if error.code() == Some("NOAUTH") || error::is_wrong_password(&error) => {
                     from_env = Some(next)
                 }
                 _ => return Err(self.explain(&error, &login, from_env)),
             }
-            subscriptions.reopen();
         }
     }
 
@@ -166,6 +205,7 @@ impl Connector {
 
     async fn open_as(
         &self,
+        connector: Option<&TlsConnector>,
         address: ConnectionAddr,
         login: &RedisConnectionInfo,
         subscriptions: Arc<Subscriptions>,
@@ -181,9 +221,7 @@ impl Connector {
         // No Nagle delay for small messages; keepalive notices a host that vanished.
         let keepalive = TcpKeepalive::new().with_time(Duration::from_secs(5)).with_interval(Duration::from_secs(2));
         let tls = self.tls.as_ref().filter(|_| matches!(address, ConnectionAddr::TcpTls { .. }));
-        if let (Some(connector), ConnectionAddr::TcpTls { host, port, .. }) =
-            (tls.and_then(|tls| tls.connector.as_ref()), &address)
-        {
+        if let (Some(connector), ConnectionAddr::TcpTls { host, port, .. }) = (connector, &address) {
             let stream = tls::connect(connector, host, *port, &keepalive).await?;
             return Multiplexed::over(Box::pin(stream), login, settings).await;
         }
@@ -202,12 +240,12 @@ impl Connector {
         &self,
         sentinels: &[(String, u16)],
         service: &str,
-        login: &RedisConnectionInfo,
+        credentials: Option<Credentials>,
         subscriptions: Arc<Subscriptions>,
         limit: Duration,
     ) -> Result<(Multiplexed, Endpoint)> {
         let (host, port) = self.nominated_master(sentinels, service, limit / 2).await?;
-        let mut connection = self.open(self.address(&host, port), login, subscriptions).await?;
+        let mut connection = self.log_in(self.address(&host, port), credentials, subscriptions).await?;
         let master = Endpoint::Address(host, port);
         if query_role(&mut connection).await.is_some_and(|role| role != "master") {
             let text = format!("{}: {master} is no longer the master", self.endpoint);
@@ -225,7 +263,7 @@ impl Connector {
         limit: Duration,
     ) -> Result<(String, u16)> {
         let unavailable = |why: &str| Error::refused(ErrorKind::Unavailable, format!("{}: {why}", self.endpoint));
-        let mut last = unavailable("no sentinel knows this service");
+        let mut failures = ServerFailures::default();
         let mut queries = TaskSet::default();
         for (host, port) in sentinels {
             let (sentinel, service) = (self.for_address(host, *port), service.to_owned());
@@ -236,7 +274,7 @@ impl Connector {
             while let Some(answer) = queries.join_next().await {
                 match answer {
                     Ok(Ok(Some(master))) => *votes.entry(master).or_default() += 1,
-                    Ok(Err(error)) => last = error,
+                    Ok(Err(error)) => failures.add(error),
                     Ok(Ok(None)) | Err(_) => {}
                 }
                 if votes.values().any(|count| *count > sentinels.len() / 2) {
@@ -253,7 +291,7 @@ impl Connector {
         match votes.into_iter().find(|(_, count)| *count > total / 2) {
             Some((master, _)) => Ok(master),
             None if total > 0 => Err(unavailable("the sentinels disagree about the master")),
-            None => Err(last),
+            None => Err(failures.into_error().unwrap_or_else(|| unavailable("no sentinel knows this service"))),
         }
     }
 
@@ -271,7 +309,7 @@ impl Connector {
         // A user name without a password is not sent to sentinels.
         let password = self.config.sentinel_password.as_deref();
         let login = login_as(password.and(self.config.sentinel_user.as_deref()), password);
-        self.open(self.address(host, *port), &login, subscriptions).await
+        self.open(self.address(host, *port), login, subscriptions).await
     }
 }
 

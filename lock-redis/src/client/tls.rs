@@ -125,14 +125,13 @@ fn client_config(files: &TlsFiles, verifies_certificate: bool, verifies_hostname
 
 /// Tries all addresses of the host at once, as the `redis` crate does, and returns the first to complete a handshake.
 pub(super) async fn connect(
-    connector: &Reloading<TlsConnector>,
+    connector: &TlsConnector,
     host: &str,
     port: u16,
     keepalive: &TcpKeepalive,
 ) -> RedisResult<TlsStream<TcpStream>> {
     let invalid = (ErrorKind::InvalidClientConfig, "invalid host name");
     let name = &ServerName::try_from(host.to_owned()).map_err(|_| invalid)?;
-    let connector = &connector.current().await;
     let attempt = |address| async move {
         let stream = TcpStream::connect(address).await?;
         stream.set_nodelay(true)?;

@@ -11,6 +11,8 @@ use redis::{Pipeline, Value};
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ServerInfo {
     pub(crate) name: String,
+    /// The server did not respond, so nothing else is known.
+    pub(crate) is_down: bool,
     /// The version of Redis, or the one with which Valkey is compatible.
     pub(crate) version: Option<String>,
     pub(crate) valkey_version: Option<String>,

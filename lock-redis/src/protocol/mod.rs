@@ -16,7 +16,7 @@ pub(crate) mod tokens;
 pub(crate) mod wait;
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use lock_core::runtime::PerRuntime;
 use lock_core::{Effect, Error, ErrorKind, Result};
@@ -32,7 +32,7 @@ use crate::config::{RedisConfig, Topology};
 use crate::layout::keys::Keys;
 use crate::layout::record::InfoSuffixCache;
 
-/// What the user was allowed to do at connect.
+/// What the user was allowed to do when that was last probed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Rights {
     Write,
@@ -42,7 +42,9 @@ pub(crate) enum Rights {
 }
 
 pub(crate) struct Context {
-    pub(crate) rights: Rights,
+    pub(crate) rights_at_connect: Rights,
+    /// A user who could only read at connect has been allowed to write since.
+    is_promoted: AtomicBool,
     pub(crate) config: Arc<RedisConfig>,
     pub(crate) keys: Keys,
     pub(crate) tokens: Arc<Tokens>,
@@ -69,7 +71,8 @@ impl Context {
         };
         let (info_suffixes, has_warned_of_token) = Default::default();
         Ok(Context {
-            rights: Rights::Write,
+            rights_at_connect: Rights::Write,
+            is_promoted: AtomicBool::new(false),
             config,
             keys,
             tokens,
@@ -79,6 +82,15 @@ impl Context {
             info_suffixes,
             has_warned_of_token,
         })
+    }
+
+    pub(crate) fn rights(&self) -> Rights {
+        if self.is_promoted.load(Ordering::Acquire) { Rights::Write } else { self.rights_at_connect }
+    }
+
+    /// Notes that the user may write now.
+    pub(crate) fn promote(&self) {
+        self.is_promoted.store(true, Ordering::Release);
     }
 
     /// The client of the current runtime.
@@ -102,7 +114,7 @@ impl Context {
     /// Like [`acknowledge`](Context::acknowledge), after a read. A read-only user has no write to confirm.
     async fn acknowledge_read(&self, what: &str, reply: &Reply) -> Result<()> {
         match self.acknowledge(what, reply).await {
-            Err(error) if error.kind() == ErrorKind::Denied && self.rights == Rights::Read => Ok(()),
+            Err(error) if error.kind() == ErrorKind::Denied && self.rights() == Rights::Read => Ok(()),
             acknowledged => acknowledged,
         }
     }

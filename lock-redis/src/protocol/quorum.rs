@@ -42,7 +42,7 @@ pub(crate) async fn replace_record(cx: &Context, before: &StoredRecord, text: &s
 
 /// Returns the record, after applying `change`: the expected realm id, the expected text and the new text.
 pub(crate) async fn record(cx: &Context, change: Option<(&str, &str, &str)>) -> Result<StoredRecord> {
-    if change.is_none() && cx.rights == Rights::ReadWithoutScripts {
+    if change.is_none() && cx.rights() == Rights::ReadWithoutScripts {
         let realm = realm_from_id(&realm::read(cx).await?);
         let text = plain_read::get(cx, &cx.keys.quorum_record()).await?;
         return Ok(StoredRecord { realm, text: text.filter(|text| !text.is_empty()) });

@@ -17,7 +17,7 @@ const MAX_REALM_CHANGES: usize = 4;
 
 /// The id of the realm, which is created if there is none.
 pub(crate) async fn read(cx: &Context) -> Result<String> {
-    if cx.rights == Rights::ReadWithoutScripts {
+    if cx.rights() == Rights::ReadWithoutScripts {
         return read_existing(cx).await;
     }
     // Only while connecting: a running process continues after Redis has lost its data.

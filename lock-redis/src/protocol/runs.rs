@@ -7,7 +7,7 @@ use crate::layout::record::owner;
 use crate::layout::script::{self, Call, NO_ARGUMENTS};
 
 pub(crate) async fn read(cx: &Context, name: &LockName) -> Result<Option<StoredRuns>> {
-    if cx.rights == Rights::ReadWithoutScripts {
+    if cx.rights() == Rights::ReadWithoutScripts {
         return Ok(plain_read::get(cx, &cx.keys.runs(name)).await?.map(StoredRuns::new));
     }
     let call = Call::new(&script::READ_RUNS, cx.keys.lock_slot(name), &[cx.keys.runs(name)], NO_ARGUMENTS);
