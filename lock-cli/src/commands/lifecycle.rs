@@ -4,8 +4,9 @@ use std::future::Future;
 use std::pin::pin;
 use std::time::Duration;
 
+use leasehold::internal::RELEASE_RETRY_TIME;
 use leasehold::{Error, Guarantees, HolderInfo, LockName, Locks, Profile, Start};
-use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
+use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout, timeout_at};
 
 use super::outage;
 use crate::cli::HoldOptions;
@@ -48,13 +49,18 @@ pub(super) struct Lifecycle {
     signals: Signals,
     /// The profile's call timeout, which extends the time limits for a slow store.
     call_timeout: Duration,
+    /// Set if the last release failed and continues in the background, to the end of its retries.
+    releases_until: Option<Instant>,
 }
 
 impl Lifecycle {
     /// Opens the store. Time spent waiting for it is taken off the wait.
     pub(super) async fn connect(options: &mut HoldOptions, store: &Profile) -> Result<(Lifecycle, Locks), Failure> {
-        let mut lifecycle =
-            Lifecycle { signals: Signals::new()?, call_timeout: store.call_timeout.unwrap_or_default() };
+        let mut lifecycle = Lifecycle {
+            signals: Signals::new()?,
+            call_timeout: store.call_timeout.unwrap_or_default(),
+            releases_until: None,
+        };
         Phase::Connecting.enter();
         // Only `options` limits a wait, so that a standby can have no limit.
         let mut store = store.clone();
@@ -158,17 +164,27 @@ impl Lifecycle {
     /// Records the outcome and releases the names. Returns `None` if the time after a signal was not enough.
     pub(super) async fn release(&mut self, holding: Holding, work: Work) -> Option<Result<(), Error>> {
         Phase::Releasing.enter();
+        let retries_end = Instant::now() + holding.first().remaining().min(RELEASE_RETRY_TIME);
         let deadline = async {
             if self.signals.stop_request().is_none() {
                 self.signals.next_terminating().await;
             }
             sleep(RELEASE_TIMEOUT.max(self.call_timeout)).await;
         };
-        holding.release(work, deadline).await
+        let released = holding.release(work, deadline).await;
+        let continues = matches!(&released, Some(Err(error)) if error.is_retryable());
+        self.releases_until = continues.then_some(retries_end);
+        released
     }
 
     /// Waits for the withdrawals and releases that continue in the background.
-    pub(super) async fn close(self, locks: &Locks, name: &LockName, ttl: Duration) {
+    pub(super) async fn close(mut self, locks: &Locks, name: &LockName, ttl: Duration) {
+        // A store is silent during a failover. Exiting then would block the name for another TTL.
+        if let Some(until) = self.releases_until
+            && self.stop_request().is_none()
+        {
+            _ = self.or_signal(timeout_at(until, locks.close())).await;
+        }
         Phase::Closing.enter();
         if timeout(CLOSE_TIMEOUT.max(self.call_timeout), locks.close()).await.is_err() {
             output::print_warning(&format!(

@@ -39,3 +39,25 @@ fn run_retries_its_release_without_a_warning() {
     drop(blocker);
     assert_released(&sandbox, run);
 }
+
+#[cfg(feature = "zk")]
+#[test]
+#[ignore = "full tier"]
+fn run_releases_after_a_silent_zk_failover() {
+    /// A frozen leader is replaced after `syncLimit`, which is 10 s in the vendor's configuration.
+    const FAILOVER_TIME: std::time::Duration = std::time::Duration::from_secs(13);
+    let zookeeper = lock_testkit::ZooKeeper::start(1);
+    let url = format!("zk://{}/app", zookeeper.proxy_endpoints()[0]);
+    let proxy = zookeeper.server(0).proxy();
+    let sandbox = Sandbox::initialized();
+    let script = format!("echo > started; {UNTIL_GO}");
+    let run = start(&sandbox, &["--store", &url, "run", "--ttl", "2m", "demo", "sh", "-c", &script]);
+    sandbox.line("started");
+    // The client queues its calls while it is disconnected, and a proxy that only held the release would deliver it.
+    proxy.cut();
+    sandbox.go();
+    std::thread::sleep(FAILOVER_TIME);
+    proxy.forward();
+    assert_eq!(run.end().code, Some(0), "{}", sandbox.read("log"));
+    assert_eq!(sandbox.exec(&["--store", &url, "status", "--json", "demo"]).json()["held"], false);
+}

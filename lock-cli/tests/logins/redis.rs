@@ -69,6 +69,8 @@ pub(crate) fn quorum() -> impl Deployment {
 
 pub(crate) fn moving() -> impl Deployment {
     let servers = start_members(2);
+    // The command refuses an old store without a realm.
+    servers[1].cli(&["SET", "lock:\x1frealm", &"0".repeat(32)]);
     let new = format!("url = '{}'\npassword-file = 'password-0'\n", as_app(&servers[0].url()));
     SeparatePasswords { profile: format!("{new}move-from = {}\n", table(1, &servers[1])), servers }
 }
