@@ -55,7 +55,7 @@ impl PgBouncer {
             let text = format!(
                 "[databases]\n* = host=127.0.0.1 port={}\n[pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = {port}\n\
                  unix_socket_dir =\nauth_type = trust\nauth_file = {}\npool_mode = transaction\n\
-                 default_pool_size = 4\nmax_client_conn = 1000\nlogfile = {}\n{settings}",
+                 default_pool_size = 4\nmax_client_conn = 1000\nadmin_users = postgres\nlogfile = {}\n{settings}",
                 server.port(),
                 users.display(),
                 folder.path().join("log").display(),

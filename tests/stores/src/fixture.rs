@@ -206,7 +206,8 @@ impl Deployment {
         Deployment { store, disk: None }
     }
 
-    fn served(url: String, server: impl Server + 'static) -> Deployment {
+    /// A store at `url` on these dedicated servers.
+    pub fn served(url: String, server: impl Server + 'static) -> Deployment {
         Deployment::of(Store::Served { url, server: Box::new(server) })
     }
 

@@ -5,4 +5,6 @@
 #[cfg(all(feature = "azure", feature = "s3"))]
 mod cloud_errors;
 mod portability;
+#[macro_use]
 mod scenarios;
+mod outages;

@@ -1,0 +1,6 @@
+//! Ordinary outages and rotations, which must end no process and weaken no handle.
+
+mod duration;
+mod logins;
+mod passing_states;
+mod secured;

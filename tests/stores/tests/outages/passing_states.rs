@@ -1,0 +1,104 @@
+//! States that end by themselves or with a grant, and so must not decide anything for a handle's life.
+
+use std::process::Command;
+use std::time::Duration;
+
+use leasehold::{ErrorKind, LockName, Locks, Severity, registry};
+use lock_testkit::{PgBouncer, PostgresServer, RedisCluster, RedisServer, eventually};
+use store_tests::fixture::answered;
+use store_tests::servers::open;
+
+const TIMEOUTS: &str = "connect_timeout=30s&response_timeout=30s";
+
+async fn start_postgres() -> PostgresServer {
+    let server = PostgresServer::start(&[]);
+    registry().init(&format!("{}?{TIMEOUTS}", server.url()).parse().unwrap()).await.unwrap();
+    server
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn postgres_without_its_synchronous_standby_is_only_unavailable() {
+    let primary = start_postgres().await;
+    let mut standby = PostgresServer::standby_of(&primary, &["cluster_name=b"]);
+    standby.stop();
+    primary.set("synchronous_standby_names", "b");
+    let locks = answered(async || leasehold::connect(primary.url()).for_correctness().await).await;
+    let findings = answered(async || locks.diagnose().await).await;
+    assert!(findings.iter().any(|it| it.severity == Severity::Warning && it.text.contains("0 of 1")), "{findings:?}");
+    assert!(locks.lock("early").try_acquire().await.unwrap_err().is_retryable());
+
+    standby.start_again();
+    drop(answered(async || locks.lock("job").acquire().await).await);
+
+    // The standby is now one that commits do not wait for.
+    primary.set("synchronous_standby_names", "absent");
+    let is_refused = async || {
+        leasehold::connect(primary.url()).for_correctness().await.is_err_and(|error| error.kind() == ErrorKind::TooWeak)
+    };
+    eventually("the refusal of an asynchronous standby", is_refused).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn redis_cluster_with_a_master_down_is_only_unavailable_for_correctness() {
+    let settings = ["--appendonly", "yes", "--appendfsync", "always", "--cluster-require-full-coverage", "no"];
+    let mut cluster = RedisCluster::start_without_replicas(&settings);
+    let url = format!("{}?failover=none&{TIMEOUTS}", cluster.url());
+    answered(async || leasehold::connect(&url).for_correctness().await).await;
+    // Without the master of the realm, no store would open.
+    cluster.servers().iter_mut().find(|server| server.cli(&["DBSIZE"]) == "0").unwrap().kill();
+    answered(async || leasehold::connect(&url).await).await;
+    let error = leasehold::connect(&url).for_correctness().await.unwrap_err();
+    assert_eq!(error.kind(), ErrorKind::Unavailable, "{error}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn redis_privileges_apply_without_reconnecting() {
+    let server = RedisServer::start(&[]);
+    let url = format!("{}?{TIMEOUTS}", server.url());
+    open(&url).await;
+    for missing in ["-@scripting", "-@write"] {
+        assert_eq!(server.cli(&["ACL", "SETUSER", "app", "on", ">secret", "~*", "&*", "+@all", missing]), "OK");
+        let locks = leasehold::connect(url.replace("://", "://app:secret@")).await.unwrap();
+        assert_eq!(locks.lock("job").acquire().await.unwrap_err().kind(), ErrorKind::Denied, "{missing}");
+        assert_eq!(server.cli(&["ACL", "SETUSER", "app", "+@all"]), "OK");
+        locks.lock("job").acquire().await.unwrap().release().await.unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn postgres_privileges_apply_without_reconnecting() {
+    let server = start_postgres().await;
+    server.psql("create role app login; grant select on all tables in schema public to app");
+    let store = open(&format!("{}?{TIMEOUTS}", server.url().replace("postgres@", "app@"))).await;
+    let name = LockName::new("job").unwrap();
+    let write_record = async || store.run_store().unwrap().replace_runs(&name, None, None, Some("text")).await;
+    assert_eq!(write_record().await.unwrap_err().kind(), ErrorKind::Denied);
+    server.psql("grant insert, update, delete on all tables in schema public to app");
+    assert!(write_record().await.unwrap());
+    Locks::builder_of(store.clone()).build().lock(&name).acquire().await.unwrap().release().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn paused_postgres_pooler_is_not_filled() {
+    const ATTEMPTS: usize = 6;
+    let server = start_postgres().await;
+    let pooler = PgBouncer::start(&server);
+    let admin = |command: &str| {
+        let console = format!("postgres://postgres@127.0.0.1:{}/pgbouncer", pooler.port());
+        let output = Command::new("psql").args(["-XAt", "-c", command, &console]).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8(output.stdout).unwrap()
+    };
+    let url = format!("{}?connect_timeout=500ms&response_timeout=500ms", pooler.url());
+    let locks = answered(async || leasehold::connect(&url).await).await;
+    admin("pause");
+    for _ in 0..ATTEMPTS {
+        assert!(locks.inspect("job").await.unwrap_err().is_retryable());
+        assert!(leasehold::connect(&url).await.unwrap_err().is_retryable());
+    }
+    let clients = admin("show clients");
+    // The connection that the pause interrupted, and one that waits for its end.
+    assert!((1..=2).contains(&clients.matches("|waiting|").count()), "{clients}");
+    admin("resume");
+    drop(locks.lock("job").wait(Duration::from_secs(50)).acquire().await.unwrap());
+}
