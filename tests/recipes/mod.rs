@@ -2,6 +2,7 @@
 
 mod election;
 mod readiness;
+mod scheduler;
 mod shard;
 #[cfg(all(feature = "postgres", feature = "sqlx-pool"))]
 mod transactions;
@@ -12,6 +13,7 @@ fn guide_prints_the_tested_code() {
     let modules = [
         include_str!("election.rs"),
         include_str!("readiness.rs"),
+        include_str!("scheduler.rs"),
         include_str!("shard.rs"),
         include_str!("transactions.rs"),
     ];
