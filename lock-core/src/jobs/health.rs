@@ -73,7 +73,9 @@ impl History<'_> {
     }
 
     fn of_schedule(&self, definition: &Definition, schedule: Schedule, mut runs: Vec<RunRecord>) -> Result<JobStatus> {
-        let past = runs.iter().filter(|run| !run.is_from_future(self.read_at));
+        // The success of a time that has not come would hide every miss until then.
+        let past =
+            runs.iter().filter(|run| !run.is_from_future(self.read_at) && !run.is_planned_in_future(self.read_at));
         let recorded: Vec<_> = past.filter_map(|run| self.of_scheduled_record(definition, run)).collect();
         let mut due_runs = self.recent_due_runs(definition, &schedule, &recorded)?;
         // Older records count too, such as a failure before a long pause.

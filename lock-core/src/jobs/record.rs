@@ -164,6 +164,11 @@ impl RunRecord {
         self.started().duration_since(now).is_ok_and(|lead| lead > MAX_CLOCK_DIFFERENCE)
     }
 
+    /// A clock that is corrected while a start waits leaves such a record, although its start time is right.
+    pub(super) fn is_planned_in_future(&self, now: SystemTime) -> bool {
+        self.scheduled_time().is_some_and(|planned| planned > now + MAX_CLOCK_DIFFERENCE)
+    }
+
     /// The end of the run, or its start if it recorded none.
     pub(super) fn ended_ms(&self) -> u64 {
         self.started_ms.saturating_add(self.duration_ms.unwrap_or(0))

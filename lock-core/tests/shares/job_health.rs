@@ -126,3 +126,12 @@ async fn delayed_run_is_not_missed_during_the_handover() {
     sleep(MINUTE).await;
     assert_eq!(health(&store).await.state, JobState::Missed);
 }
+
+#[tokio::test(start_paused = true)]
+async fn success_of_a_future_time_hides_no_miss() {
+    let store = store();
+    succeed(hourly(&store)).await;
+    succeed(hourly(&store).started_at(time("2027-03-02T03:00Z"))).await;
+    sleep(90 * MINUTE).await;
+    assert_eq!(health(&store).await.state, JobState::Missed);
+}

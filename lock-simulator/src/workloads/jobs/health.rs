@@ -148,8 +148,10 @@ impl Ledger {
             }
         }
 
-        let is_later_success =
-            |other: &Attempt| other.period == period && other.planned > planned && other.has_succeeded;
+        let has_come = |time| time <= self.world.date() + FUTURE;
+        let is_later_success = |other: &Attempt| {
+            other.period == period && other.planned > planned && has_come(other.planned) && other.has_succeeded
+        };
         assert!(
             !status.state.is_healthy() || self.attempts.iter().any(is_later_success),
             "without a success, {context}"
