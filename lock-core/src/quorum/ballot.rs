@@ -43,6 +43,8 @@ impl Ballot {
 
     /// Counts one member's response. Returns the member's realm if it has no seat.
     pub(super) fn count(&mut self, at: usize, answer: Result<Attempt>) -> Option<Realm> {
+        debug_assert!(!self.is_decided(), "a response after the decision must not count");
+        debug_assert!(!self.granted().contains(&at), "member {} votes twice", at + 1);
         match answer {
             Ok(Attempt::Held(waiting)) => self.held.push(waiting.by),
             Err(error) => self.failed.push(error),
@@ -106,6 +108,8 @@ impl Ballot {
 
     /// The lease of a won ballot, with the token that a majority acknowledged.
     pub(super) fn lease(&self, token: Option<FencingToken>) -> Option<Lease> {
+        debug_assert!(2 * self.granted.len() > self.rules.members, "only a majority can grant a lease");
+        debug_assert_eq!(token.is_some(), self.has_token(), "a quorum with seats gives every lease a token");
         let ttl = self.granted.iter().map(|grant| grant.lease.ttl).min()?;
         let retention = self.granted.iter().map(|grant| grant.lease.retention).reduce(shorter_retention)?;
         Some(Lease::new(ttl, token, retention))

@@ -104,6 +104,7 @@ impl Decisions {
             .filter(|member| promised.contains(&member.at))
             .map(|member| (member.realm(), &member.record))
             .collect();
+        debug_assert_eq!(promising.len(), promised.len(), "each promise reveals one record");
         let seat_map = next.seat_map(self.members, &promising);
         let accept = {
             let next = next.clone();

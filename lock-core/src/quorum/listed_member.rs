@@ -7,8 +7,9 @@ use async_trait::async_trait;
 use serde_json::{Value, json};
 
 use crate::contract::{
-    Attempt, BreakMode, Claim, Contention, Eviction, Fact, Finding, Listing, LockStore, RaiseOutcome, RecordStore,
-    ReleaseOutcome, RenewalBatch, RunStore, StoredRecord, StoredRuns, TokenRaiser,
+    Attempt, BreakMode, Claim, Contention, Converter, Eviction, Fact, Finding, HandOver, Listing, LockStore, Publisher,
+    RaiseOutcome, RecordStore, ReleaseOutcome, RenewalBatch, RunStore, StoreCall, StoredRecord, StoredRuns,
+    TokenRaiser,
 };
 use crate::sync::locked;
 use crate::types::{Error, ErrorKind, Guarantees, HeldBy, LockName, Realm, Result, Space};
@@ -108,7 +109,7 @@ impl TokenRaiser for ListedMember {
     }
 }
 
-/// It forwards the calls that a quorum makes.
+#[deny(clippy::missing_trait_methods)]
 #[async_trait]
 impl LockStore for ListedMember {
     fn guarantees(&self) -> Guarantees {
@@ -173,5 +174,49 @@ impl LockStore for ListedMember {
 
     async fn close(&self) {
         self.store.close().await;
+    }
+
+    fn raises(&self) -> Option<&dyn TokenRaiser> {
+        self.token_raiser()
+    }
+
+    fn converter(&self) -> Option<&dyn Converter> {
+        self.store.converter()
+    }
+
+    fn publisher(&self) -> Option<&dyn Publisher> {
+        self.store.publisher()
+    }
+
+    fn run_store(&self) -> Option<&dyn RunStore> {
+        self.store.run_store()
+    }
+
+    fn hand_over(&self) -> Option<&dyn HandOver> {
+        self.store.hand_over()
+    }
+
+    fn has_permits(&self) -> bool {
+        self.store.has_permits()
+    }
+
+    async fn waiters(&self, name: &LockName, space: Space) -> Result<Vec<HeldBy>> {
+        self.store.waiters(name, space).await
+    }
+
+    fn migrates_on_write(&self) -> bool {
+        self.store.migrates_on_write()
+    }
+
+    fn as_any(&self) -> Option<&dyn std::any::Any> {
+        self.store.as_any()
+    }
+
+    fn request_owned(self: Arc<Self>, claim: Claim) -> StoreCall<Attempt> {
+        Box::pin(async move { self.request(&claim).await })
+    }
+
+    fn release_owned(self: Arc<Self>, claim: Claim, linger: Duration) -> StoreCall<ReleaseOutcome> {
+        Box::pin(async move { self.release(&claim, linger).await })
     }
 }

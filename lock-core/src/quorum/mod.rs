@@ -49,8 +49,8 @@ pub(crate) use self::opening::{OpenQuorum, Parameters, open_hosts, open_listed};
 use self::rules::Rules;
 use self::vote::Votes;
 use crate::contract::{
-    Attempt, BreakMode, Claim, Contention, Converter, Eviction, Fact, Finding, Lease, Listing, LockStore, Publisher,
-    RaiseOutcome, ReleaseOutcome, RenewalBatch, TokenRaiser,
+    Attempt, BreakMode, Claim, Contention, Converter, Eviction, Fact, Finding, HandOver, Lease, Listing, LockStore,
+    Publisher, RaiseOutcome, ReleaseOutcome, RenewalBatch, RunStore, StoreCall, TokenRaiser,
 };
 use crate::types::{
     Effect, Error, ErrorKind, Faults, FencingToken, Guarantees, HeldBy, LeaseLimits, LockName, Realm, Result, Space,
@@ -347,6 +347,7 @@ impl Quorum {
     }
 }
 
+#[deny(clippy::missing_trait_methods)]
 #[async_trait]
 impl LockStore for Quorum {
     fn guarantees(&self) -> Guarantees {
@@ -470,6 +471,38 @@ impl LockStore for Quorum {
             }
         });
         while closed.recv().await.is_some() {}
+    }
+
+    fn raises(&self) -> Option<&dyn TokenRaiser> {
+        self.token_raiser()
+    }
+
+    fn run_store(&self) -> Option<&dyn RunStore> {
+        None
+    }
+
+    fn hand_over(&self) -> Option<&dyn HandOver> {
+        None
+    }
+
+    fn has_permits(&self) -> bool {
+        false
+    }
+
+    fn migrates_on_write(&self) -> bool {
+        self.stores().any(|(_, store)| store.migrates_on_write())
+    }
+
+    fn as_any(&self) -> Option<&dyn std::any::Any> {
+        None
+    }
+
+    fn request_owned(self: Arc<Self>, claim: Claim) -> StoreCall<Attempt> {
+        Box::pin(async move { self.request(&claim).await })
+    }
+
+    fn release_owned(self: Arc<Self>, claim: Claim, linger: Duration) -> StoreCall<ReleaseOutcome> {
+        Box::pin(async move { self.release(&claim, linger).await })
     }
 }
 

@@ -63,6 +63,7 @@ impl Quorum {
             }
         }
         let answered = held + not_held;
+        debug_assert!(answered + failed.len() <= self.len(), "each member answers a release once");
         if answered < self.majority() {
             return Err(self.too_few(answered, &failed, Effect::Unknown));
         }

@@ -106,6 +106,7 @@ impl Tally<'_> {
     }
 
     fn answer(&self, quorum: &Quorum) {
+        debug_assert!(self.kept.len() + self.gone <= quorum.len(), "each member answers a renewal once");
         if self.kept.len() >= quorum.majority() {
             // The core accepts it only while the lease is still valid: "extend only within the
             // validity".

@@ -30,6 +30,7 @@ pub(super) struct SeatMap {
 impl SeatMap {
     /// The seat map of a new quorum of `of` members with these founders.
     pub(super) fn formed(generation: u64, of: usize, founders: Vec<Realm>) -> SeatMap {
+        debug_assert!(founders.len() <= of, "a quorum has one seat per member");
         SeatMap { generation, realm: Realm::fresh("quorum"), of, founders: founders.len(), seats: founders }
     }
 

@@ -241,6 +241,7 @@ impl Votes {
     }
 
     pub(super) fn granted_token(&self, token: FencingToken) {
+        debug_assert!(self.token(token.realm()) <= Some(token.number()), "the token of a claim never falls");
         *locked(&self.token) = Some(token);
     }
 
