@@ -2,8 +2,8 @@
 # Installs what the tests need (on Debian and Ubuntu) and runs them. CONTRIBUTING.md describes the tiers.
 #
 #   ./test.sh [STORE]             the standard tier, for one store or for all but Consul, Kubernetes and S3
-#   ./test.sh --all-stores        also Consul, the doctests, and the conformance suite on Kubernetes and S3
-#   ./test.sh --full [STORE]      also load tests, histories, models, mutants and every deployment variant
+#   ./test.sh --all-stores        also Consul, the doctests, conformance on Kubernetes and S3, and the simulator on servers
+#   ./test.sh --full [STORE]      also load tests, more seeds, models, mutants and every deployment variant
 #   ./test.sh --install [--full]  only install
 #   ./test.sh -p CRATE [FILTER]   only the tests of this crate that have FILTER in their name
 set -euo pipefail

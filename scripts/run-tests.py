@@ -38,10 +38,10 @@ CROSS_STORE = {"leasehold", "lock-cli", "lock-sql", "stores"}
 SLOWEST_FIRST = ["lock-cli", "lock-zk", "stores", "lock-etcd", "lock-consul", "lock-sql", "lock-postgres", "doctests"]
 # These load the whole machine, and run alone.
 EXCLUSIVE = {
-    "stores/load", "stores/histories", "models/search", "models/places", "leasehold/hosts",
+    "stores/load", "stores/simulator", "models/search", "models/places", "leasehold/hosts",
     "lock-kubernetes/cloud-conformance", "lock-object-store/cloud-conformance", "lock-object-store/azure-conformance",
     "lock-cli/crowd", "lock-cli/cloud_crowd",
-    "semver", "install", "macos", "windows", "features", "targets", "cost",
+    "semver", "install", "macos", "windows", "features", "targets", "cost", "seeds",
 }
 # The real-time group: programs whose short leases race the machine. At most one per CPU runs at a time.
 REAL_TIME = re.compile(r".*/(azure-|cloud-)?conformance|lock-conformance/(memory|quorum|mutants)|stores/semantics")
@@ -246,6 +246,7 @@ def checks(full: bool, all_stores: bool) -> Iterator[Job]:
         yield Job("doctests", [*cargo_test(all_stores), "--doc"])
     if full:
         yield Job("cost", ["cargo", "run", "--release", "--locked", "--package=cycle-cost"])
+        yield Job("seeds", ["cargo", "test", "--profile=simulator", "--locked", "-p", "lock-simulator", "--", "--ignored"])
         yield Job("features", ["scripts/check-each-feature.sh"])
         yield Job("targets", ["scripts/check-platforms.sh", "--targets"])
         yield Job("semver", ["scripts/check-semver.sh"])
@@ -271,10 +272,15 @@ def plan(full: bool, all_stores: bool, store: str | None, package: str | None, w
     if full:
         programs |= build(all_stores, "--test", "*")
     elif all_stores and not store:
-        programs |= build(all_stores, "--test", "cloud-conformance")
+        programs |= build(all_stores, "--test", "cloud-conformance", "--test", "simulator")
     for job in programs.values():
         if full:
             job.command.append("--include-ignored")
+        if job.name == "lock-simulator/simulator":
+            # The full tier runs these from an optimised build instead.
+            job.skipped.append("fresh_seeds")
+        if job.name == "stores/simulator" and not full:
+            job.command.append("--test-threads=2")
         if job.name.endswith("/cloud-conformance") and not full:
             job.skipped.extend(SLOW_CLOUD_CASES)
         if job.package in CROSS_STORE and not job.name.endswith("/unit") and not all_stores:

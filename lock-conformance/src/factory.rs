@@ -86,6 +86,18 @@ pub trait Deployment: Send + Sync + 'static {
     /// Any error fails the case.
     async fn open(&self) -> Result<Arc<dyn LockStore>, Failure>;
 
+    /// Like [`open`](Deployment::open), but connects through proxies, with which `lock-simulator` cuts and holds
+    /// connections. `proxy` takes the port of a server on 127.0.0.1, and returns the port to use instead.
+    ///
+    /// The default connects directly. The simulator then disturbs only whole calls.
+    ///
+    /// # Errors
+    ///
+    /// As for [`open`](Deployment::open).
+    async fn open_through(&self, _proxy: &(dyn Fn(u16) -> u16 + Sync)) -> Result<Arc<dyn LockStore>, Failure> {
+        self.open().await
+    }
+
     /// Inflicts `fault` and waits until the store can be used again. Handles that were opened
     /// before may be broken.
     ///

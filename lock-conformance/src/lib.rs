@@ -82,6 +82,8 @@ pub use self::killable_servers::{KillableServers, ServerControls};
 pub use self::report::{Outcome, Report, Verdict};
 pub use self::rotation::{Rotation, survive_rotation};
 pub use self::shared_server::SharedServer;
+#[doc(hidden)] // For lock-simulator; not a stable API.
+pub use self::stall_monitor::StallMonitor;
 pub use self::suite::Suite;
 
 /// Faults between a program and its store, for any [`LockStore`](lock_core::LockStore).

@@ -9,7 +9,8 @@ use std::time::{Duration, Instant};
 /// or the disk as saturated, or a CPU as stolen by the hypervisor.
 ///
 /// It uses neither the store nor leasehold's background thread, so blocked renewals do not look like overload.
-pub(crate) struct StallMonitor {
+#[derive(Debug)]
+pub struct StallMonitor {
     longest: Arc<AtomicU64>,
     stopped: Arc<AtomicBool>,
 }
@@ -22,7 +23,8 @@ const IO_THRESHOLD: f64 = 0.5;
 const STEAL_THRESHOLD: f64 = 0.5;
 
 impl StallMonitor {
-    pub(crate) fn start() -> StallMonitor {
+    /// Starts measuring, until the monitor is dropped.
+    pub fn start() -> StallMonitor {
         let monitor = StallMonitor { longest: Arc::default(), stopped: Arc::default() };
         let (longest, stopped) = (monitor.longest.clone(), monitor.stopped.clone());
         std::thread::spawn(move || {
@@ -39,7 +41,7 @@ impl StallMonitor {
     }
 
     /// The longest stall so far.
-    pub(crate) fn longest(&self) -> Duration {
+    pub fn longest(&self) -> Duration {
         Duration::from_nanos(self.longest.load(Ordering::Relaxed))
     }
 }

@@ -2,10 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use libtest_mimic::Failed;
+
 use crate::rules::FenceAnomalies;
+use crate::seeds;
 use crate::simulation::Outcome;
 use crate::timeline::RarePath;
-use crate::workloads::{self, Workload};
+use crate::workloads;
 
 /// A smaller batch may miss a rare path by chance.
 pub(crate) const MIN_SEEDS_FOR_COVERAGE: u64 = 1_500;
@@ -28,7 +31,10 @@ pub(crate) struct Batch {
 
 impl Batch {
     /// Adds a run, and prints its failure. Only the first of its kind has a timeline.
-    pub(crate) fn add(&mut self, outcome: Outcome) {
+    pub(crate) fn add(&mut self, outcome: &Outcome) {
+        if seeds::only_seed().is_some() {
+            println!("{}", outcome.trace());
+        }
         self.seeds += 1;
         self.fence_anomalies.add(outcome.fence_anomalies);
         for path in &outcome.paths {
@@ -43,12 +49,18 @@ impl Batch {
         let seed = outcome.seed;
         println!("\nseed {seed}, number {} of the batch, failed at {}", self.seeds, failure.location);
         println!("{}", failure.message);
+        if outcome.scenario.is_real() {
+            // The seed may not fail again, so its whole trace is kept.
+            let path = std::env::temp_dir().join(format!("leasehold-{}-seed-{seed}.log", std::process::id()));
+            match std::fs::write(&path, outcome.trace()) {
+                Ok(()) => println!("its trace is in {}", path.display()),
+                Err(error) => println!("cannot write its trace to {}: {error}", path.display()),
+            }
+        }
         if *count > 1 {
             return;
         }
-        println!(
-            "repeat it: LEASEHOLD_SEED={seed} cargo test -p lock-conformance --test simulator seeds_keep -- --nocapture"
-        );
+        println!("to repeat it and see every call, run this test with LEASEHOLD_SEED={seed}");
         println!("{}; workloads: {}", outcome.scenario, outcome.workloads.join(", "));
         let events: Vec<_> = outcome.events.iter().filter(|event| !event.is_call).collect();
         for event in &events[events.len().saturating_sub(SHOWN_EVENTS)..] {
@@ -56,14 +68,26 @@ impl Batch {
         }
     }
 
-    /// Fails if a seed has failed, or if the batch was too tame to prove anything. If the seeds were chosen for
-    /// `only` one workload, they need to reach only its paths.
-    pub(crate) fn conclude(self, only: Option<&Workload>) {
+    /// Fails if a seed has failed.
+    pub(crate) fn conclude(&self) -> Result<(), Failed> {
         println!("\n{} seeds; those that reached each rare path: {:?}", self.seeds, self.paths);
-        assert!(self.failures.is_empty(), "failed seeds: {:#?}", self.failures);
-        match only {
+        if self.seeds == 0 {
+            return Err(
+                "no seed has the workload in LEASEHOLD_WORKLOAD; set LEASEHOLD_SCHEDULES, or choose another".into()
+            );
+        }
+        if !self.failures.is_empty() {
+            return Err(format!("failed seeds, with details above: {:#?}", self.failures).into());
+        }
+        Ok(())
+    }
+
+    /// Checks that a large batch was not too tame to prove anything. The seeds of one workload need to reach only its
+    /// paths.
+    pub(crate) fn check_coverage(&self) {
+        match seeds::only_workload() {
             Some(workload) if self.seeds >= MIN_SEEDS_OF_ONE_WORKLOAD => self.check_paths(workload.rare_paths),
-            None if self.seeds >= MIN_SEEDS_FOR_COVERAGE => self.check_coverage(),
+            None if self.seeds >= MIN_SEEDS_FOR_COVERAGE => self.check_all_workloads(),
             _ => {}
         }
     }
@@ -74,7 +98,7 @@ impl Batch {
         }
     }
 
-    fn check_coverage(&self) {
+    fn check_all_workloads(&self) {
         self.check_paths(RarePath::COMMON);
         for workload in workloads::ALL {
             self.check_paths(workload.rare_paths);

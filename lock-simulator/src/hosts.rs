@@ -10,8 +10,9 @@ use lock_core::{Clock, Locks, Result};
 use tokio::sync::Notify;
 
 use crate::app::App;
+use crate::failure::assert_timely;
 use crate::process::Process;
-use crate::scenario::HostPlan;
+use crate::scenario::{DEFAULT_TTL, HostPlan};
 use crate::stores::{Deployment, Side, connect_moving};
 use crate::world::World;
 
@@ -94,18 +95,21 @@ impl Hosts {
     /// Creates a process that belongs to no host, and connects it. That is retried for as long as there are faults.
     pub(crate) async fn connect(&self, deployment: Deployment, plan: HostPlan, random: &mut Random) -> App {
         let world = &self.world;
-        let process = Process::new(self.process_count.fetch_add(1, Ordering::Relaxed), world.timeline.clone());
+        let process =
+            Process::new(self.process_count.fetch_add(1, Ordering::Relaxed), deployment, world.timeline.clone());
         process.note(format!("starts as {deployment:?}, {:?} from the store", plan.latency));
         let (clock, suspender) = world.clocks.add(random);
         suspender.set_wall_time(world.date());
+        // A real store measures its sessions on the system's clock, with the default margin.
+        let clock = if world.scenario.is_real() { Clock::system() } else { clock };
         let locks = loop {
             let started = world.now();
             match self.open(&process, deployment, plan, &clock, random).await {
                 Ok(locks) => break locks,
-                Err(error) => assert!(
-                    error.is_retryable() && started < world.scenario.settled_at(),
-                    "the store could not be opened: {error}"
-                ),
+                Err(error) => {
+                    assert!(error.is_retryable(), "the store could not be opened: {error}");
+                    assert_timely!(started < world.settled_at(), "the store could not be opened: {error}");
+                }
             }
             tokio::time::sleep(world.scenario.ttl / 10).await;
         };
@@ -121,20 +125,33 @@ impl Hosts {
         random: &mut Random,
     ) -> Result<Locks> {
         let world = &self.world;
-        // The memory store has one session per TTL, so a different TTL gives each process its own.
-        let ttl = world.scenario.ttl + Duration::from_millis(process.id as u64);
-        let call_timeout = world.scenario.call_timeout();
+        let ttl = world.scenario.ttl_of(process.id);
+        let settings = world.scenario.settings;
+        // The two builders have the same methods, but no common trait.
+        macro_rules! configure {
+            ($builder:expr) => {{
+                let mut builder = $builder.clock(clock.clone()).holder_info(process.name());
+                if ttl != DEFAULT_TTL {
+                    builder = builder.ttl(ttl);
+                }
+                if let Some(limit) = settings.call_timeout {
+                    builder = builder.call_timeout(limit);
+                }
+                if let Some(limit) = settings.wait {
+                    builder = builder.wait(limit);
+                }
+                builder
+            }};
+        }
         match deployment {
             Deployment::Only(side) => {
                 let store = world.servers(side).open(process, plan, clock, random).await?;
-                let builder = Locks::builder_of(store).clock(clock.clone()).holder_info(process.name());
-                Ok(builder.ttl(ttl).call_timeout(call_timeout).build())
+                Ok(configure!(Locks::builder_of(store)).build())
             }
             Deployment::Moving { to } => {
                 let old = world.servers(to.other()).open(process, plan, clock, random).await?;
                 let new = world.servers(to).open(process, plan, clock, random).await?;
-                let connect = connect_moving(old, new).clock(clock.clone()).holder_info(process.name());
-                connect.ttl(ttl).call_timeout(call_timeout).await
+                configure!(connect_moving(old, new)).await
             }
         }
     }

@@ -1,9 +1,10 @@
 //! What happens to processes and servers, and what an operator does to locks.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use lock_conformance::Random;
-use lock_core::{BreakMode, Result};
+use lock_core::{BreakMode, HeldBy, LockName, Result};
 
 use crate::app::App;
 use crate::hosts::Hosts;
@@ -18,7 +19,8 @@ pub(crate) async fn strike(hosts: Arc<Hosts>, incident: Incident, mut random: Ra
     let timeline = &world.timeline;
     let recovered_at = end + world.scenario.recovery_time();
     // Only the first store can be a quorum, which alone survives a loss of data.
-    let side = if kind == IncidentKind::DataLoss { Side::First } else { random.one_of(world.sides()) };
+    let needs_quorum = matches!(kind, IncidentKind::DataLoss | IncidentKind::MinorityFailure);
+    let side = if needs_quorum { Side::First } else { random.one_of(world.sides()) };
     let servers = world.servers(side);
     let server = random.below(servers.availability.len() as u64) as usize;
     timeline.sleep_until(start).await;
@@ -46,6 +48,32 @@ pub(crate) async fn strike(hosts: Arc<Hosts>, incident: Incident, mut random: Ra
             process.note(format!("is cut off until {end:.3?}"));
             process.trouble_until(recovered_at);
             process.partition_until(end);
+            drop(app);
+            process.proxies.hold();
+            timeline.sleep_until(end).await;
+            process.proxies.forward();
+        }
+        IncidentKind::Isolation => {
+            process.note("is cut off for ever");
+            timeline.reach(RarePath::ProcessIsolated);
+            world.progress().isolate(process.id);
+            process.trouble_until(Duration::MAX);
+            process.proxies.cut_for_ever();
+            if random.one_in(2) {
+                process.partition_until(Duration::MAX);
+            } else {
+                process.refuse_until(Duration::MAX);
+            }
+        }
+        IncidentKind::MinorityFailure => {
+            timeline.note(None, "a minority of the servers fails for ever");
+            timeline.reach(RarePath::MinorityFailed);
+            // A current lease may have had only a bare majority.
+            world.trouble_until(recovered_at);
+            let members = &servers.availability;
+            for member in members.iter().cycle().skip(server).take(members.len() / 2) {
+                member.fail_for_ever(random.one_in(2));
+            }
         }
         IncidentKind::Outage => {
             timeline.note(None, format!("server {server} of {side:?} is down until {end:.3?}"));
@@ -56,7 +84,7 @@ pub(crate) async fn strike(hosts: Arc<Hosts>, incident: Incident, mut random: Ra
             timeline.note(None, format!("server {server} loses its data"));
             timeline.reach(RarePath::MemberLostData);
             world.trouble_until(recovered_at);
-            servers.memory_stores()[server].forget();
+            servers.lose_data(server, timeline.now());
         }
         IncidentKind::Break | IncidentKind::Evict => {
             let operator = process.spawn(async move {
@@ -84,18 +112,26 @@ async fn intervene(app: &App, kind: IncidentKind, mut random: Random) -> Result<
             continue;
         }
         let victim = &found[random.below(found.len() as u64) as usize];
-        let owner = victim.info.as_ref().map_or("a process", |info| &info.text);
         let mode = random.one_of(&[BreakMode::Revoke, BreakMode::Now]);
-        if victim.waiting {
-            app.process.note(format!("evicts a waiter of {owner} from {name}"));
-            world.evictions().begin(&name, victim);
-        } else {
-            app.process.note(format!("breaks a lease of {owner} on {name}: {mode:?}"));
-            world.safety().note_break(victim.holder.unwrap(), mode, world.now());
-        }
-        if app.locks.break_lock(&name, victim, mode).await?.is_some() && !victim.waiting {
-            world.timeline.reach(RarePath::LeaseBroken);
-        }
+        remove(app, &name, victim, mode).await?;
+    }
+    Ok(())
+}
+
+/// Breaks a lease or evicts a waiter, and tells the rules.
+pub(crate) async fn remove(operator: &App, name: &LockName, victim: &HeldBy, mode: BreakMode) -> Result<()> {
+    let world = &operator.world;
+    let owner = victim.info.as_ref().map_or("a process", |info| &info.text);
+    if victim.waiting {
+        operator.process.note(format!("evicts a waiter of {owner} from {name}"));
+        world.evictions().begin(name, victim);
+    } else {
+        operator.process.note(format!("breaks a lease of {owner} on {name}: {mode:?}"));
+        world.safety().note_break(victim.holder.unwrap(), mode, world.now());
+    }
+    if operator.locks.break_lock(name, victim, mode).await?.is_some() && !victim.waiting {
+        world.timeline.reach(RarePath::LeaseBroken);
+        world.timeline.server_changed.notify_waiters();
     }
     Ok(())
 }

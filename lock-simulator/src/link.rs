@@ -3,6 +3,7 @@
 use std::fmt;
 use std::future::pending;
 use std::pin::Pin;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -12,6 +13,7 @@ use lock_core::{Effect, Error, ErrorKind, Result};
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
+use crate::faults::Fate;
 use crate::process::{Phase, Process};
 use crate::scenario::{HostPlan, Scenario};
 use crate::timeline::RarePath;
@@ -23,12 +25,19 @@ pub(crate) type Operation<T> = Pin<Box<dyn Future<Output = Result<T>> + Send>>;
 #[derive(Default)]
 pub(crate) struct Availability {
     down_until: Mutex<Duration>,
+    is_silent: AtomicBool,
 }
 
 impl Availability {
     pub(crate) fn fail_until(&self, end: Duration) {
         let mut down_until = locked(&self.down_until);
         *down_until = end.max(*down_until);
+    }
+
+    /// From now on the server refuses every call, or answers none.
+    pub(crate) fn fail_for_ever(&self, is_silent: bool) {
+        self.fail_until(Duration::MAX);
+        self.is_silent.store(is_silent, Ordering::Relaxed);
     }
 
     fn check(&self, now: Duration) -> Result<()> {
@@ -39,23 +48,17 @@ impl Availability {
     }
 }
 
-/// What happens to one call.
-#[derive(Clone, Copy, Debug)]
-enum Fate {
-    Delivered,
-    DelayedRequest(Duration),
-    DelayedReply(Duration),
-    LostRequest,
-    LostReply,
-    /// The caller gets an error that says that nothing was applied.
-    Refused,
-    /// The caller gets an error with an unknown effect, and the call arrives after this delay.
-    FailedButApplied(Duration),
-    /// The call is answered, and arrives again after this delay.
-    Repeated(Duration),
-    /// A proxy sends the call twice, and the caller gets the second reply.
-    Resent,
+/// The calls of one link.
+#[derive(Default)]
+struct CallCount {
+    total: u32,
+    /// The calls since `quiet_since`, when something last happened that a client could react to.
+    while_quiet: u32,
+    quiet_since: Duration,
 }
+
+/// No workload needs nearly this many calls on one link.
+const MAX_CALLS: u32 = 50_000;
 
 pub(crate) struct Link {
     pub(crate) process: Arc<Process>,
@@ -64,6 +67,7 @@ pub(crate) struct Link {
     plan: HostPlan,
     has_proxy: bool,
     random: Mutex<Random>,
+    calls: Mutex<CallCount>,
 }
 
 impl Link {
@@ -74,7 +78,15 @@ impl Link {
         plan: HostPlan,
         seed: u64,
     ) -> Link {
-        Link { process, server, scenario, plan, has_proxy: false, random: Mutex::new(Random::new(seed)) }
+        Link {
+            process,
+            server,
+            scenario,
+            plan,
+            has_proxy: false,
+            calls: Mutex::default(),
+            random: Mutex::new(Random::new(seed)),
+        }
     }
 
     /// Adds a proxy that may resend a call without the caller's knowledge, as can happen with HTTP.
@@ -82,12 +94,15 @@ impl Link {
         Link { has_proxy: true, ..self }
     }
 
-    /// Makes a call. Once it has been sent, it is applied even if the caller is dropped.
+    /// Makes a call. Once it has been sent, a simulated server applies it even if the caller is dropped.
     pub(crate) async fn call<T: Send + 'static>(
         &self,
         verb: &'static str,
         operation: &(dyn Fn() -> Operation<T> + Sync),
     ) -> Result<T> {
+        if self.scenario.is_real() {
+            return self.call_in_place(verb, operation()).await;
+        }
         let exchange = async {
             let fate = self.send(verb).await?;
             let delay = match fate {
@@ -108,7 +123,7 @@ impl Link {
                 _ => Duration::ZERO,
             };
             let reply = self.deliver(delay, operation()).await.expect("the server panicked");
-            self.receive(fate).await?;
+            self.receive(verb, fate).await?;
             let has_copy = matches!(fate, Fate::Repeated(_) | Fate::Resent);
             match reply {
                 // A store must not report "no effect" for a call whose other copy may be applied.
@@ -121,18 +136,30 @@ impl Link {
 
     /// Makes a call that changes nothing, and that the server answers when `change` completes.
     pub(crate) async fn watch(&self, change: impl Future<Output = Result<()>>) -> Result<()> {
+        self.call_in_place("watch", change).await
+    }
+
+    /// Makes a call that is neither repeated nor continued without its caller, which a real client would not expect.
+    pub(crate) async fn call_in_place<T>(
+        &self,
+        verb: &'static str,
+        operation: impl Future<Output = Result<T>>,
+    ) -> Result<T> {
         let exchange = async {
-            let fate = self.send("watch").await?;
+            let fate = self.send(verb).await?;
             match fate {
                 Fate::DelayedRequest(delay) => sleep(self.latency() + delay).await,
                 _ => sleep(self.latency()).await,
             }
             self.server.check(self.process.timeline.now())?;
-            change.await?;
-            self.receive(fate).await?;
+            let reply = operation.await;
+            if let Err(error) = &reply {
+                self.process.timeline.note_call(self.process.id, format_args!("{verb} fails: {error}"));
+            }
+            self.receive(verb, fate).await?;
             match fate {
                 Fate::FailedButApplied(_) => Err(broken_connection()),
-                _ => Ok(()),
+                _ => reply,
             }
         };
         self.process.run(exchange).await
@@ -141,12 +168,16 @@ impl Link {
     /// Decides a call's fate, and returns it if the call will reach the server.
     async fn send(&self, verb: &'static str) -> Result<Fate> {
         self.check_process()?;
+        self.check_rate(verb);
+        if self.server.is_silent.load(Ordering::Relaxed) {
+            return pending().await;
+        }
         let timeline = &self.process.timeline;
-        let fate = self.choose_fate();
+        let fate = self.choose_fate(verb);
         if matches!(fate, Fate::Delivered) {
-            timeline.note_call(self.process.id, verb);
+            timeline.note_call(self.process.id, format_args!("sends {verb}"));
         } else {
-            timeline.note_call(self.process.id, format!("{verb}: {fate:?}"));
+            timeline.note_call(self.process.id, format_args!("sends {verb}: {fate:?}"));
             self.process.trouble_until(timeline.now() + self.scenario.recovery_time());
         }
         match fate {
@@ -159,28 +190,75 @@ impl Link {
         }
     }
 
-    fn choose_fate(&self) -> Fate {
+    /// Checks that the client does not spin: while nothing happens, it only polls, renews and backs off.
+    fn check_rate(&self, verb: &str) {
+        const BURST: f64 = 20.0;
+        /// Allows for leases, withdrawals and the waits that a workload does not report.
+        const OTHER_CALLERS: u32 = 3;
+        let process = &self.process;
+        let last_event = process.timeline.last_event();
+        let mut calls = locked(&self.calls);
+        if last_event != calls.quiet_since {
+            calls.quiet_since = last_event;
+            calls.while_quiet = 0;
+        }
+        calls.while_quiet += 1;
+        calls.total += 1;
+        assert!(calls.total <= MAX_CALLS, "p{} has made {MAX_CALLS} calls, the last to {verb}", process.id);
+
+        // A quorum retries a split vote within 40 ms, and a move may join and leave a queue at each poll.
+        let scenario = &self.scenario;
+        let per_second = if scenario.store.is_quorum() || scenario.second_store.is_some() || scenario.is_real() {
+            50.0
+        } else {
+            20.0
+        };
+        let callers = OTHER_CALLERS + process.open_waits.load(Ordering::Relaxed);
+        let quiet = process.timeline.now() - last_event;
+        let count = calls.while_quiet;
+        let limit = f64::from(callers) * (BURST + per_second * quiet.as_secs_f64());
+        assert!(f64::from(count) <= limit, "p{} made {count} calls in {quiet:?}, the last to {verb}", process.id);
+    }
+
+    fn choose_fate(&self, verb: &str) -> Fate {
         if self.process.is_partitioned() {
             return Fate::LostRequest;
+        }
+        if self.process.is_refused() {
+            return Fate::Refused;
+        }
+        if let Some(fate) = self.single_fault(verb) {
+            return fate;
         }
         let mut random = locked(&self.random);
         if random.below(100) >= self.plan.fault_percent || self.process.timeline.now() >= self.scenario.faults_end {
             return Fate::Delivered;
         }
-        // Short delays reorder calls, and long ones outlast timeouts and leases.
-        let scale = random.one_of(&[1, 1, 10]);
-        let delay = random.duration_below(self.scenario.max_delay() / scale);
-        match random.below(10) {
-            0..2 => Fate::DelayedRequest(delay),
-            2..4 => Fate::DelayedReply(delay),
-            4 => Fate::LostRequest,
-            5 => Fate::LostReply,
-            6 => Fate::Refused,
-            7 => Fate::FailedButApplied(Duration::ZERO),
-            8 => Fate::FailedButApplied(delay),
-            _ if self.has_proxy && random.one_in(2) => Fate::Resent,
-            _ => Fate::Repeated(delay),
+        Fate::choose_fault(self.scenario.max_delay(), self.has_proxy, &mut random)
+    }
+
+    /// Returns the call's fate if the run's single fault strikes it.
+    fn single_fault(&self, verb: &str) -> Option<Fate> {
+        let scenario = &self.scenario;
+        let timeline = &self.process.timeline;
+        let fault = scenario.single_fault?;
+        if !self.plan.is_exposed || !fault.counts(verb) {
+            return None;
         }
+        let mut timeout = scenario.call_timeout();
+        if timeout >= scenario.ttl && verb == "release" {
+            // A release is not repeated after a whole TTL. Its session may have been renewed meanwhile, and must expire.
+            timeout += 2 * scenario.ttl;
+        }
+        // A watch has no timeout, so the waiter's next poll replaces it.
+        let noticed_in = if verb == "watch" { scenario.ttl / 2 } else { fault.repair_time(timeout) };
+        let first_backoff = Duration::from_millis(50);
+        if !timeline.strikes(fault.after_calls, noticed_in + first_backoff + scenario.step_time()) {
+            return None;
+        }
+        self.process.note(format!("has the only fault, in {verb}; it is over at {:.3?}", timeline.repaired_at()));
+        self.process.refuse_until(timeline.now() + fault.reconnect_time);
+        Some(fault.fate)
     }
 
     fn deliver<T: Send + 'static>(&self, delay: Duration, operation: Operation<T>) -> JoinHandle<Result<T>> {
@@ -193,12 +271,14 @@ impl Link {
         tokio::spawn(async move {
             arrival.await;
             server.check(timeline.now())?;
-            operation.await
+            let reply = operation.await;
+            timeline.server_changed.notify_waiters();
+            reply
         })
     }
 
     /// Completes when the reply has arrived, which may be never.
-    async fn receive(&self, fate: Fate) -> Result<()> {
+    async fn receive(&self, verb: &str, fate: Fate) -> Result<()> {
         match fate {
             Fate::LostReply => pending().await,
             Fate::DelayedReply(delay) => sleep(self.latency() + delay).await,
@@ -207,6 +287,7 @@ impl Link {
         if self.process.is_partitioned() {
             pending::<()>().await;
         }
+        self.process.timeline.note_call(self.process.id, format_args!("receives the reply to {verb}"));
         self.check_process()
     }
 

@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::future::poll_fn;
 use std::pin::pin;
+use std::sync::atomic::AtomicU32;
 use std::sync::{Arc, Mutex};
 use std::task::{Poll, Waker};
 use std::time::Duration;
@@ -11,11 +12,17 @@ use lock_core::kit::locked;
 use tokio::sync::Notify;
 use tokio::task::{AbortHandle, JoinHandle};
 
+use crate::proxies::Proxies;
+use crate::stores::Deployment;
 use crate::timeline::Timeline;
 
 pub(crate) struct Process {
     pub(crate) id: usize,
     pub(crate) timeline: Arc<Timeline>,
+    pub(crate) deployment: Deployment,
+    pub(crate) proxies: Proxies,
+    /// The number of names that its callers are waiting for.
+    pub(crate) open_waits: AtomicU32,
     state: Mutex<State>,
     stopping: Notify,
 }
@@ -36,14 +43,24 @@ struct State {
     /// The tasks that were woken during a pause.
     parked: Vec<Waker>,
     tasks: Vec<AbortHandle>,
+    paused_until: Option<Duration>,
     partitioned_until: Duration,
+    refused_until: Duration,
     /// When its last fault stops having an effect.
     troubled_until: Option<Duration>,
 }
 
 impl Process {
-    pub(crate) fn new(id: usize, timeline: Arc<Timeline>) -> Arc<Process> {
-        Arc::new(Process { id, timeline, state: Mutex::default(), stopping: Notify::new() })
+    pub(crate) fn new(id: usize, deployment: Deployment, timeline: Arc<Timeline>) -> Arc<Process> {
+        Arc::new(Process {
+            id,
+            timeline,
+            deployment,
+            proxies: Proxies::default(),
+            open_waits: AtomicU32::new(0),
+            state: Mutex::default(),
+            stopping: Notify::new(),
+        })
     }
 
     /// The text by which the store shows its holders and waiters.
@@ -91,15 +108,27 @@ impl Process {
     }
 
     pub(crate) async fn pause_until(&self, end: Duration) {
-        locked(&self.state).pauses += 1;
+        {
+            let mut state = locked(&self.state);
+            state.pauses += 1;
+            state.paused_until = state.paused_until.max(Some(end));
+        }
+        // A real client's own tasks keep running, and would send heartbeats.
+        self.proxies.hold();
         self.timeline.sleep_until(end).await;
+        self.proxies.forward();
         let mut state = locked(&self.state);
         state.pauses -= 1;
         state.parked.drain(..).for_each(Waker::wake);
     }
 
+    pub(crate) fn was_paused_since(&self, time: Duration) -> bool {
+        locked(&self.state).paused_until >= Some(time)
+    }
+
     /// Drops the tasks. The links are dead from now on, so the dropped guards release nothing.
     pub(crate) fn crash(&self) {
+        self.proxies.cut_for_ever();
         let mut state = locked(&self.state);
         state.phase = Phase::Crashed;
         state.troubled_until = Some(Duration::MAX);
@@ -126,6 +155,15 @@ impl Process {
 
     pub(crate) fn is_partitioned(&self) -> bool {
         self.timeline.now() < locked(&self.state).partitioned_until
+    }
+
+    /// Makes its calls fail at once until then.
+    pub(crate) fn refuse_until(&self, end: Duration) {
+        locked(&self.state).refused_until = end;
+    }
+
+    pub(crate) fn is_refused(&self) -> bool {
+        self.timeline.now() < locked(&self.state).refused_until
     }
 
     pub(crate) fn trouble_until(&self, end: Duration) {

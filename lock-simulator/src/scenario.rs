@@ -5,7 +5,9 @@ use std::num::NonZeroU32;
 use std::time::Duration;
 
 use lock_conformance::Random;
-use lock_core::Share;
+use lock_core::{Guarantees, Locks, Offer, Share, WaitStyle};
+
+use crate::faults::SingleFault;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum StoreKind {
@@ -28,6 +30,8 @@ pub(crate) enum StoreKind {
         is_notified: bool,
         has_clock: bool,
     },
+    /// A store of the conformance suite's `Factory`, in real time.
+    Real,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -36,11 +40,14 @@ pub(crate) struct HostPlan {
     pub(crate) latency: Duration,
     /// The share of the calls that are disturbed until the faults end.
     pub(crate) fault_percent: u64,
+    /// Whether a [`SingleFault`] can strike it.
+    pub(crate) is_exposed: bool,
 }
 
 impl HostPlan {
     /// A nearby host whose link has no faults.
-    pub(crate) const RELIABLE: HostPlan = HostPlan { latency: Duration::from_millis(1), fault_percent: 0 };
+    pub(crate) const RELIABLE: HostPlan =
+        HostPlan { latency: Duration::from_millis(1), fault_percent: 0, is_exposed: false };
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -53,6 +60,10 @@ pub(crate) enum IncidentKind {
     DataLoss,
     Break,
     Evict,
+    /// A process never reaches the store again, but keeps trying.
+    Isolation,
+    /// A minority of a quorum never answers again.
+    MinorityFailure,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -68,7 +79,10 @@ pub(crate) struct Scenario {
     pub(crate) store: StoreKind,
     /// The other store of a move.
     pub(crate) second_store: Option<StoreKind>,
+    /// The guarantees of a real store.
+    pub(crate) real: Option<Guarantees>,
     pub(crate) ttl: Duration,
+    pub(crate) settings: Settings,
     pub(crate) hosts: Vec<HostPlan>,
     /// The shares that callers request.
     pub(crate) shares: &'static [Share],
@@ -82,7 +96,20 @@ pub(crate) struct Scenario {
     pub(crate) incidents: Vec<Incident>,
     /// No fault begins or lasts after this time. It is zero if there are none.
     pub(crate) faults_end: Duration,
+    /// If there is one, there are no other faults, and `faults_end` is zero.
+    pub(crate) single_fault: Option<SingleFault>,
 }
+
+/// The settings of every handle. `None` leaves the product's default.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Settings {
+    pub(crate) call_timeout: Option<Duration>,
+    pub(crate) member_timeout: Option<Duration>,
+    pub(crate) margin: Option<Duration>,
+    pub(crate) wait: Option<Duration>,
+}
+
+pub(crate) const DEFAULT_TTL: Duration = Duration::from_secs(30);
 
 pub(crate) const fn permit_of(permits: u32) -> Share {
     Share::Permit(NonZeroU32::new(permits).expect("a semaphore has a permit"))
@@ -118,47 +145,157 @@ impl StoreKind {
         matches!(self, StoreKind::Quorum { .. })
     }
 
-    pub(crate) fn has_sessions(self) -> bool {
-        matches!(self, StoreKind::Sessions | StoreKind::PolledSessions | StoreKind::IdleSessions)
+    /// True if the server may expire nothing, so that the next waiter must remove what a fault has left.
+    pub(crate) fn expires_lazily(self) -> bool {
+        self.is_cas() || self == StoreKind::Real
     }
 
-    /// True if waiters are served in order. An entry on an idle session lapses, and its waiter starts again.
-    pub(crate) fn is_ordered(self) -> bool {
-        matches!(self, StoreKind::Queued | StoreKind::TwoStepQueue | StoreKind::Sessions | StoreKind::Cas { .. })
+    pub(crate) fn has_sessions(self) -> bool {
+        matches!(self, StoreKind::Sessions | StoreKind::PolledSessions | StoreKind::IdleSessions)
     }
 }
 
 impl Scenario {
-    pub(crate) fn choose(random: &mut Random) -> Scenario {
+    pub(crate) fn choose(real: Option<Guarantees>, random: &mut Random) -> Scenario {
         let is_large = random.one_in(32);
-        let store = StoreKind::choose(is_large, random);
-        // The polls and timeouts of `lock-cas` are measured in seconds.
-        let ttl = Duration::from_secs(if store.is_cas() { 4 } else { 1 });
+        let store = if real.is_some() { StoreKind::Real } else { StoreKind::choose(is_large, random) };
+        // The polls and timeouts of `lock-cas` and of real stores are measured in seconds.
+        let is_slow = store.is_cas() || real.is_some();
+        let shortest_ttl = real.and_then(|real| real.limits.shortest_ttl).unwrap_or_default();
+        let ttl = Duration::from_secs(if is_slow { 4 } else { 1 }).max(shortest_ttl);
+        let call_timeout = if is_slow { None } else { Some(ttl / 4) };
         let host_count = if is_large { 3 + random.below(3) } else { 2 + random.below(2) };
-        let shares = match random.below(4) {
-            0 => READERS_AND_WRITERS,
-            1 if !store.is_quorum() => PERMITS,
-            _ => LOCKS,
-        };
         let mut scenario = Scenario {
             store,
             second_store: None,
+            real,
+            settings: Settings { call_timeout, ..Settings::default() },
+            single_fault: None,
             ttl,
             hosts: place_hosts(store, host_count, random),
-            shares,
+            shares: LOCKS,
             pace: ttl / if is_large { random.one_of(&[30, 15]) } else { random.one_of(&[20, 3, 1, 1]) },
             is_large,
             impatient_percent: random.one_of(&[0, 50, 100]),
             // A session of the memory store is measured on the store's clock, so its clients must share that clock.
-            has_drift: !store.has_sessions() && random.one_in(3),
+            has_drift: real.is_none() && !store.has_sessions() && random.one_in(3),
             incidents: Vec::new(),
             faults_end: Duration::ZERO,
         };
+        match random.below(4) {
+            0 if scenario.offers(Offer::Read) => scenario.shares = READERS_AND_WRITERS,
+            1 if scenario.offers(Offer::Permits) => scenario.shares = PERMITS,
+            _ => {}
+        }
         if !random.one_in(if is_large { 2 } else { 5 }) {
-            let busy_time = scenario.pace * if is_large { 20 } else { 3 };
-            scenario.choose_faults(busy_time, random);
+            scenario.choose_faults(scenario.busy_time(), random);
         }
         scenario
+    }
+
+    /// Draws the TTL, the settings and the kind of faults, for workloads that can run with any.
+    pub(crate) fn vary(&mut self, random: &mut Random) {
+        let has_single_fault = !self.is_large && random.one_in(if self.is_real() { 3 } else { 2 });
+        if self.is_real() {
+            self.pace = self.pace.min(self.ttl / 6);
+            if has_single_fault {
+                // An expiry must take clearly longer than a repair.
+                self.ttl *= 2;
+            }
+        } else if !self.is_large {
+            self.choose_times(has_single_fault, random);
+        }
+        if !self.is_real() && random.one_in(4) {
+            self.settings.margin = Some(self.ttl / 10);
+        }
+
+        if has_single_fault {
+            self.remove_faults();
+            for host in &mut self.hosts {
+                host.is_exposed = true;
+            }
+            self.single_fault = Some(SingleFault::choose(self.ttl, self.store.is_cas(), random));
+            return;
+        }
+        self.spread_faults(self.busy_time(), random);
+        if random.one_in(3) {
+            self.add_lasting_fault(random);
+        } else if random.one_in(4) {
+            self.settings.wait = Some(self.time_limit());
+        }
+    }
+
+    pub(crate) fn remove_faults(&mut self) {
+        self.incidents.clear();
+        self.faults_end = Duration::ZERO;
+        self.single_fault = None;
+        for host in &mut self.hosts {
+            *host = HostPlan { latency: host.latency, ..HostPlan::RELIABLE };
+        }
+    }
+
+    fn choose_times(&mut self, has_single_fault: bool, random: &mut Random) {
+        // With a long TTL, a wait for an expiry stands out. It is rarer on stores whose waiters poll all the time.
+        let seconds: &[u64] = match self.store {
+            StoreKind::Quorum { .. } => &[1, 1, 1, 1, 1, 4, 4, 8],
+            StoreKind::Cas { .. } => &[4, 4, 4, 12, 30],
+            _ if has_single_fault => &[1, 4, 4, 30, 30],
+            _ => &[1, 1, 4, 30],
+        };
+        let ttl = Duration::from_secs(random.one_of(seconds));
+        if !self.store.is_quorum() && !self.store.is_cas() && random.one_in(2) {
+            self.pace = self.pace.mul_f64(ttl.div_duration_f64(self.ttl));
+        }
+        self.ttl = ttl;
+        if !self.store.is_cas() {
+            self.settings.call_timeout = random.one_of(&[None, self.settings.call_timeout, Some(ttl / 4)]);
+        }
+        if self.store.is_quorum() && random.one_in(2) {
+            self.settings.member_timeout = Some(Duration::from_millis(80));
+        }
+    }
+
+    fn add_lasting_fault(&mut self, random: &mut Random) {
+        let mut kind = IncidentKind::Isolation;
+        if self.store.is_quorum() && !random.one_in(4) {
+            kind = IncidentKind::MinorityFailure;
+            // Together they could leave no majority, and a ballot may now wait for a member's timeout.
+            self.incidents.retain(|incident| incident.kind != IncidentKind::DataLoss);
+            self.settings.call_timeout = None;
+        }
+        let start = random.duration_below(self.busy_time() / 2);
+        let end = start + self.pace;
+        self.incidents.push(Incident { kind, host: 0, start, end });
+        self.faults_end = self.faults_end.max(end);
+    }
+
+    /// About how long the callers of most workloads are busy.
+    fn busy_time(&self) -> Duration {
+        self.pace * if self.is_large { 20 } else { 3 }
+    }
+
+    pub(crate) fn is_real(&self) -> bool {
+        self.real.is_some()
+    }
+
+    pub(crate) fn offers(&self, offer: Offer) -> bool {
+        match self.real {
+            Some(real) => real.offers.contains(offer.into()),
+            None => !self.store.is_quorum() || matches!(offer, Offer::Read | Offer::Linger),
+        }
+    }
+
+    pub(crate) fn has_run_records(&self) -> bool {
+        self.real.map_or(!self.store.is_quorum(), |real| real.run_records)
+    }
+
+    /// True if waiters are served in order. An entry on an idle session lapses, and two stores have two queues.
+    pub(crate) fn is_ordered(&self) -> bool {
+        use StoreKind::{Cas, Queued, Sessions, TwoStepQueue};
+        match self.real {
+            Some(real) => real.waiting == WaitStyle::Queued,
+            None => self.second_store.is_none() && matches!(self.store, Queued | TwoStepQueue | Sessions | Cas { .. }),
+        }
     }
 
     /// Adds a store to move to. It is `lock-cas` only if the first one is, because that needs longer timeouts.
@@ -217,12 +354,47 @@ impl Scenario {
     }
 
     pub(crate) fn call_timeout(&self) -> Duration {
-        if self.store.is_cas() { lock_core::Locks::DEFAULT_CALL_TIMEOUT } else { self.ttl / 4 }
+        self.settings.call_timeout.unwrap_or(Locks::DEFAULT_CALL_TIMEOUT)
+    }
+
+    /// The memory store has one session per TTL, so a different TTL gives each process its own.
+    pub(crate) fn ttl_of(&self, process: usize) -> Duration {
+        if self.is_real() { self.ttl } else { self.ttl + Duration::from_millis(process as u64) }
+    }
+
+    /// The documented margin of a lease with this TTL.
+    pub(crate) fn margin(&self, ttl: Duration) -> Duration {
+        self.settings.margin.unwrap_or(ttl / 100 + Duration::from_millis(2))
+    }
+
+    /// How late a timer can be. In paused time it is only rounded up to a millisecond.
+    pub(crate) fn timer_slack(&self) -> Duration {
+        Duration::from_millis(if self.is_real() { 500 } else { 3 })
+    }
+
+    /// The longest time that one step of a healthy client takes, such as a renewal or a release.
+    pub(crate) fn step_time(&self) -> Duration {
+        let calls = 4 * self.slowest_round_trip() + self.timer_slack();
+        let step = match self.store {
+            // Writers of one record may conflict, and back off.
+            StoreKind::Cas { .. } | StoreKind::Real => {
+                3 * calls.min(Duration::from_millis(800)) + Duration::from_secs(1)
+            }
+            // A ballot may wait for the timeout of a silent member.
+            StoreKind::Quorum { .. } => calls + Duration::from_secs(1).min(self.ttl / 4),
+            _ => calls,
+        };
+        if self.second_store.is_some() { 2 * step } else { step }
+    }
+
+    /// The time limit of a run. Most take less than twenty TTLs.
+    pub(crate) fn time_limit(&self) -> Duration {
+        if self.is_real() { Duration::from_secs(90) + 4 * self.ttl } else { 500 * self.ttl }
     }
 
     /// The longest time for which a faulty link holds back a message.
     pub(crate) fn max_delay(&self) -> Duration {
-        self.ttl * 3 / 2
+        if self.is_real() { self.ttl / 2 } else { self.ttl * 3 / 2 }
     }
 
     pub(crate) fn slowest_round_trip(&self) -> Duration {
@@ -233,7 +405,8 @@ impl Scenario {
     pub(crate) fn recovery_time(&self) -> Duration {
         let longest_backoff = match self.store {
             StoreKind::Cas { .. } => Duration::from_secs(10),
-            _ => Duration::from_secs(6),
+            StoreKind::Real => self.call_timeout(),
+            _ => Duration::from_secs(6) + 2 * self.call_timeout(),
         };
         self.max_delay() + 2 * self.ttl + longest_backoff
     }
@@ -257,7 +430,7 @@ fn place_hosts(store: StoreKind, count: u64, random: &mut Random) -> Vec<HostPla
             Some(distant) if distant == host => &latencies[5..],
             Some(_) => &latencies[..4],
         };
-        hosts.push(HostPlan { latency: Duration::from_millis(random.one_of(choices)), fault_percent: 0 });
+        hosts.push(HostPlan { latency: Duration::from_millis(random.one_of(choices)), ..HostPlan::RELIABLE });
     }
     hosts
 }
@@ -269,6 +442,10 @@ impl fmt::Display for Scenario {
         if let Some(second_store) = self.second_store {
             write!(f, " and {second_store:?}")?;
         }
+        if let Some(fault) = self.single_fault {
+            write!(f, ", {fault:?}")?;
+        }
+        write!(f, ", {:?}", self.settings)?;
         write!(f, ", TTL {:?}, latencies {latencies:?}, settled at {:?}", self.ttl, self.settled_at())
     }
 }

@@ -1,29 +1,23 @@
-//! [`simulate`]: one run from its seed, and the rules for its end.
+//! [`Plan`]: one run, from its seed to its [`Outcome`].
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
 
 use lock_conformance::Random;
-use lock_core::kit::locked;
-use lock_core::{HeldBy, Share, Space};
-use tokio::runtime::{Builder, Handle};
+use lock_core::Guarantees;
+use tokio::runtime::Runtime;
 use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
-use crate::app::{App, Patience};
-use crate::failure::{self, Failure};
+use crate::failure::{self, Failure, miss_bound};
 use crate::hosts::Hosts;
-use crate::incidents;
-use crate::rules::{FenceAnomalies, Key};
-use crate::scenario::{HostPlan, Scenario, StoreKind, permit_of};
-use crate::stores::Deployment;
+use crate::rules::FenceAnomalies;
+use crate::scenario::Scenario;
+use crate::stores::RealStore;
 use crate::timeline::{Event, RarePath, Timeline};
 use crate::workloads::{self, Workload};
 use crate::world::World;
-
-/// The time limit of a run, in TTLs. Most take less than twenty.
-const MAX_TTLS: u32 = 500;
+use crate::{ending, incidents, votes};
 
 pub(crate) struct Outcome {
     pub(crate) seed: u64,
@@ -36,56 +30,75 @@ pub(crate) struct Outcome {
     pub(crate) fence_anomalies: FenceAnomalies,
 }
 
-fn choose(random: &mut Random) -> (Scenario, Vec<&'static Workload>) {
-    let mut scenario = Scenario::choose(random);
-    let workloads = workloads::choose(&scenario, random);
-    for workload in &workloads {
-        (workload.prepare)(&mut scenario, random);
+impl Outcome {
+    /// The scenario and all events, one per line.
+    pub(crate) fn trace(&self) -> String {
+        let events: Vec<_> = self.events.iter().map(Event::to_string).collect();
+        format!("{}; workloads: {}\n{}\n", self.scenario, self.workloads.join(", "), events.join("\n"))
     }
-    (scenario, workloads)
 }
 
-/// Returns true if the seed chooses this workload.
-pub(crate) fn has_workload(seed: u64, wanted: &Workload) -> bool {
-    let (_, workloads) = choose(&mut Random::new(seed));
-    workloads.iter().any(|workload| workload.name == wanted.name)
+/// What a seed has chosen before its run begins.
+pub(crate) struct Plan {
+    seed: u64,
+    scenario: Arc<Scenario>,
+    workloads: Vec<&'static Workload>,
+    random: Random,
 }
 
-/// Runs and checks one scenario. Everything random comes from `seed`.
-pub(crate) fn simulate(seed: u64) -> Outcome {
-    let mut random = Random::new(seed);
-    let (scenario, workloads) = choose(&mut random);
-    let scenario = Arc::new(scenario);
-    let runtime = Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
-    let timeline = runtime.block_on(async {
-        // Far ahead of the real clock, so that a deadline that is taken from that one by mistake has always passed.
-        sleep(Duration::from_secs(86_400)).await;
-        Arc::new(Timeline::starting_now())
-    });
-
-    let mut fence_anomalies = FenceAnomalies::default();
-    let simulation = async {
-        let world = Arc::new(World::new(scenario.clone(), timeline.clone(), &mut random));
-        tokio::select! {
-            biased;
-            ended = timeout(MAX_TTLS * scenario.ttl, run(&world, &workloads, &mut random)) => {
-                assert!(ended.is_ok(), "the run did not end within {MAX_TTLS} TTLs");
-            }
-            () = world.clocks.drift(scenario.ttl), if scenario.has_drift => {}
+impl Plan {
+    /// `real` has the guarantees of a real store. Without one, the seed chooses a simulated store.
+    pub(crate) fn choose(seed: u64, real: Option<Guarantees>) -> Plan {
+        let mut random = Random::new(seed);
+        let mut scenario = Scenario::choose(real, &mut random);
+        let workloads = workloads::choose(&scenario, &mut random);
+        if workloads.iter().all(|workload| workloads::is_portable(workload)) {
+            scenario.vary(&mut random);
         }
-        fence_anomalies = world.safety().conclude(world.max_drift());
-        check_that_no_task_is_left(&scenario).await;
-    };
-    let failure = failure::capture(|| Random::new(!seed).supply(|| runtime.block_on(simulation)));
+        for workload in &workloads {
+            (workload.prepare)(&mut scenario, &mut random);
+        }
+        Plan { seed, scenario: Arc::new(scenario), workloads, random }
+    }
 
-    Outcome {
-        seed,
-        scenario,
-        workloads: workloads.iter().map(|workload| workload.name).collect(),
-        events: timeline.take_events(failure.as_ref().map(|failure| failure.at)),
-        failure,
-        paths: timeline.paths(),
-        fence_anomalies,
+    pub(crate) fn has(&self, wanted: &Workload) -> bool {
+        self.workloads.iter().any(|workload| workload.name == wanted.name)
+    }
+
+    /// Runs and checks the scenario on a runtime that has one thread.
+    pub(crate) fn run(self, runtime: &Runtime, real: Option<RealStore>, traces_calls: bool) -> Outcome {
+        let Plan { seed, scenario, workloads, mut random } = self;
+        let timeline = runtime.block_on(async { Arc::new(Timeline::starting_now(traces_calls)) });
+        let mut fence_anomalies = FenceAnomalies::default();
+        let simulation = async {
+            let world = Arc::new(World::new(scenario.clone(), timeline.clone(), real, &mut random));
+            let limit = scenario.time_limit();
+            tokio::select! {
+                biased;
+                () = run(&world, &workloads, &mut random) => {}
+                () = sleep(limit) => {
+                    let waits = world.progress().describe_waits();
+                    miss_bound(format!("the run did not end within {limit:?}; open waits: {waits:?}"));
+                }
+                () = votes::audit(&world), if scenario.store.is_quorum() => {}
+                () = world.clocks.drift(scenario.ttl), if scenario.has_drift => {}
+            }
+            fence_anomalies = world.safety().conclude(world.max_drift());
+            if !scenario.is_real() {
+                ending::check_that_no_task_is_left(&scenario).await;
+            }
+        };
+        let failure = failure::capture(runtime, simulation);
+
+        Outcome {
+            seed,
+            scenario,
+            workloads: workloads.iter().map(|workload| workload.name).collect(),
+            events: timeline.take_events(failure.as_ref().map(|failure| failure.at)),
+            failure,
+            paths: timeline.paths(),
+            fence_anomalies,
+        }
     }
 }
 
@@ -104,79 +117,5 @@ async fn run(world: &Arc<World>, workloads: &[&'static Workload], random: &mut R
         tasks.spawn((workload.run)(hosts.clone(), Random::new(random.next_u64())));
     }
     tasks.join_all().await;
-    world.timeline.sleep_until(world.scenario.settled_at()).await;
-    let last_drop = *locked(&world.last_drop_after_close);
-    if let Some(dropped) = last_drop {
-        // In a move, each store may need a read and a write.
-        world.timeline.sleep_until(dropped + 4 * world.scenario.slowest_round_trip()).await;
-    }
-
-    // They connect first, so that no time passes between the closing and the inspection.
-    let mut inspectors = Vec::new();
-    for &side in world.sides() {
-        let inspector = hosts.connect(Deployment::Only(side), HostPlan::RELIABLE, random).await;
-        inspectors.push((inspector, world.servers(side).kind));
-    }
-    let mut closing = JoinSet::new();
-    let mut healthy = Vec::new();
-    for app in (0..hosts.count()).filter_map(|host| hosts.take(host)) {
-        if world.is_healthy_since(&app.process, Duration::ZERO) {
-            healthy.push(app.process.name());
-        }
-        closing.spawn(async move { app.close().await });
-    }
-    closing.join_all().await;
-    let names = world.progress().names();
-    for (inspector, store) in &inspectors {
-        for key in &names {
-            check_that_name_is_free(inspector, *store, key, &healthy).await;
-        }
-    }
-}
-
-/// Checks that nothing is held or queued after all processes have closed.
-async fn check_that_name_is_free(inspector: &App, store: StoreKind, key: &Key, healthy: &[String]) {
-    let (space, name) = key;
-    let scenario = &inspector.world.scenario;
-    let left = owners(inspector, key).await;
-    // On `lock-cas`, what a fault has left is removed by the next waiter. Elsewhere it has expired.
-    let is_lazy = store.is_cas() && scenario.has_faults();
-    assert!(left.iter().all(|owner| is_lazy && !healthy.contains(owner)), "{left:?} left something on {name}");
-
-    let patience = if is_lazy { Patience::Unlimited } else { Patience::Limit(Duration::ZERO) };
-    if store.is_quorum() {
-        // A quorum answers before its slowest members have.
-        sleep(2 * scenario.slowest_round_trip()).await;
-    }
-    // A mark is not listed, and keeps out only shared claims.
-    let shares = match space {
-        Space::Permits => [permit_of(3), permit_of(1)],
-        _ => [Share::Read, Share::Lock],
-    };
-    let has_shares = scenario.shares.len() > 1;
-    for share in shares.into_iter().filter(|share| has_shares || share.is_exclusive()) {
-        let Some((held, tenure)) = inspector.acquire(name.as_str(), share, patience).await else {
-            panic!("something that was left on {name} keeps out {share:?}");
-        };
-        tenure.release(held.release()).await;
-    }
-    if !left.is_empty() {
-        let left = owners(inspector, key).await;
-        assert!(left.is_empty(), "{left:?} left something on {name} that the next holder did not remove");
-    }
-}
-
-/// The processes of the name's holders and waiters.
-async fn owners(inspector: &App, (space, name): &Key) -> Vec<String> {
-    let mut entries = inspector.locks.inspect_in(*space, name).await.unwrap();
-    entries.extend(inspector.locks.waiters_in(*space, name).await.unwrap());
-    let owner = |by: HeldBy| if by.vacant { "a break".to_owned() } else { by.info.unwrap_or_default().text };
-    entries.into_iter().map(owner).collect()
-}
-
-/// Checks that the background work ends once all handles have been dropped.
-async fn check_that_no_task_is_left(scenario: &Scenario) {
-    sleep(2 * scenario.ttl).await;
-    let alive = Handle::current().metrics().num_alive_tasks();
-    assert!(alive == 0, "{alive} tasks are still running after all handles were closed and dropped");
+    ending::close_and_inspect(&hosts, random).await;
 }

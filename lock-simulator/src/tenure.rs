@@ -6,21 +6,28 @@ use std::time::Duration;
 use lock_conformance::contention::Observation;
 use lock_conformance::history::ObservedLease;
 use lock_core::kit::locked;
-use lock_core::{ErrorKind, FencingToken, Result, Share, Validity};
+use lock_core::{Error, ErrorKind, FencingToken, Holder, LossReason, Result, Share, Validity};
 use tokio::time::timeout;
 
+use crate::audit::{Audit, Expectation};
+use crate::failure::assert_timely;
 use crate::process::{Phase, Process};
 use crate::scenario::IncidentKind;
+use crate::terms::Terms;
 use crate::timeline::RarePath;
 use crate::world::World;
 
-/// The record of a renewed lease. Drop it together with its guard, or call [`release`](Tenure::release).
+/// The record of a lease. Drop it together with its guard, or call [`release`](Tenure::release).
 pub(crate) struct Tenure {
     world: Arc<World>,
     process: Arc<Process>,
     guard: Validity,
     token: FencingToken,
     observation: Observation,
+    terms: Terms,
+    /// The end of its maximum hold time or fixed TTL.
+    ends_at: Option<Duration>,
+    pub(crate) audit: Arc<Audit>,
 }
 
 impl Tenure {
@@ -32,9 +39,25 @@ impl Tenure {
         token: &FencingToken,
         share: Share,
         invoked: Duration,
+        terms: Terms,
     ) -> Tenure {
-        process.note(format!("holds {} as {share:?} with token {}", guard.name(), token.number()));
-        world.safety().note_guard(guard, share);
+        let now = world.now();
+        let left = guard.remaining();
+        process.note(format!(
+            "holds {} as {share:?} with token {} until {:.3?}",
+            guard.name(),
+            token.number(),
+            now + left
+        ));
+        let length = if terms.is_fixed { Some(left.min(terms.at_most.unwrap_or(left))) } else { terms.at_most };
+        let ends_at = length.map(|length| now + length);
+        let expected = Expectation {
+            token: Some(token.number()),
+            lock_delay: terms.lock_delay,
+            is_renewed: !terms.is_fixed,
+            ends_at,
+        };
+        let audit = Audit::start(world, process, guard, share, expected);
         world.progress().begin_hold(guard.name(), share);
         let lease =
             ObservedLease { token: token.number(), share, invoked, returned: world.now(), ..Default::default() };
@@ -51,26 +74,51 @@ impl Tenure {
             guard: guard.validity(),
             token: token.clone(),
             observation,
+            terms,
+            ends_at,
+            audit,
         };
         tenure.observe();
-        if tenure.must_be_kept() {
-            let left = guard.remaining();
-            assert!(left >= guard.ttl() / 4, "a healthy process was granted {} with {left:?} left", guard.name());
+        if tenure.must_be_kept() && ends_at.is_none() {
+            assert_timely!(left >= guard.ttl() / 4, "p{} was granted {} with {left:?} left", process.id, guard.name());
         }
         tenure
     }
 
     /// True if nothing excuses the loss of this lease. What other clients do is no excuse.
     fn must_be_kept(&self) -> bool {
-        let is_broken = self.world.safety().is_broken(self.guard.holder());
-        !is_broken && self.world.is_healthy_since(&self.process, self.observation.lease.invoked)
+        let world = &self.world;
+        let is_broken = world.safety().is_broken(self.guard.holder());
+        let is_due = self.ends_at.is_some_and(|ends_at| world.now() + world.tolerance() >= ends_at);
+        !is_broken && !is_due && world.must_keep_leases(&self.process, self.observation.lease.invoked)
+    }
+
+    /// Describes what the holder must be told if it releases the lease now.
+    pub(crate) fn ending(&self) -> Ending {
+        let world = &self.world;
+        let invoked = self.observation.lease.invoked;
+        Ending {
+            world: world.clone(),
+            process: self.process.clone(),
+            audit: self.audit.clone(),
+            holder: self.guard.holder(),
+            invoked,
+            valid_until: world.now() + self.guard.remaining().saturating_sub(world.max_drift()),
+            loss: self.guard.check().err(),
+            must_be_kept: self.must_be_kept(),
+            // A late request of a faulty link could bring the lease back.
+            is_gone: self.audit.is_gone() && world.is_healthy_since(&self.process, invoked),
+            has_hold: self.terms.hold_at_least.is_some(),
+        }
     }
 
     /// Records lower bounds for the lease's validity and expiry.
     fn observe(&mut self) {
+        // Read first, so that the bounds hold in real time too.
+        let now = self.world.now();
         if self.guard.is_valid() {
             let lease = &mut self.observation.lease;
-            lease.believed_until = self.world.now();
+            lease.believed_until = now;
             lease.expires = lease.expires.max(lease.believed_until + self.guard.remaining());
         }
         self.world.safety().note_lease(&self.observation);
@@ -86,13 +134,10 @@ impl Tenure {
             let name = self.guard.name();
             self.process.note(format!("has lost {name}: {reason}"));
             timeline.reach(RarePath::LeaseLost);
-            assert!(!self.must_be_kept(), "p{} is healthy, but lost {name}: {reason}", self.process.id);
+            assert_timely!(!self.must_be_kept(), "no fault excuses the loss of {}: {reason}", self.audit);
             timeline.sleep_until(end).await;
         } else if time > self.guard.ttl() && self.world.progress().has_waiters(self.guard.name(), share) {
             timeline.reach(RarePath::RenewedBesideWaiters);
-        }
-        if timeline.now() > end + self.guard.ttl() {
-            timeline.reach(RarePath::PausedPastValidity);
         }
         self.observe();
         if !self.world.safety().finish(&self.guard, share, &self.token, seen) {
@@ -102,23 +147,78 @@ impl Tenure {
 
     /// Awaits the release of the guard, and checks its result.
     pub(crate) async fn release(mut self, release: impl Future<Output = Result<()>>) {
-        let world = self.world.clone();
-        let process = self.process.clone();
-        let name = self.guard.name().clone();
-        let holder = self.guard.holder();
-        let invoked = self.observation.lease.invoked;
-        let valid_until = world.now() + self.guard.remaining().saturating_sub(world.max_drift());
         self.observe();
+        let ending = self.ending();
         drop(self);
+        Ending::check(&[ending], release.await.as_ref().err());
+    }
+}
 
-        let Err(error) = release.await else { return };
-        process.note(format!("failed to release {name}: {error}"));
-        if world.safety().is_broken(holder) {
-            return;
+/// The state of a lease just before its release.
+pub(crate) struct Ending {
+    world: Arc<World>,
+    process: Arc<Process>,
+    pub(crate) audit: Arc<Audit>,
+    holder: Holder,
+    invoked: Duration,
+    valid_until: Duration,
+    pub(crate) loss: Option<LossReason>,
+    must_be_kept: bool,
+    /// The servers no longer have the lease, whether or not the guard knows that.
+    is_gone: bool,
+    has_hold: bool,
+}
+
+impl Ending {
+    /// Checks the result of the call that has released these leases together.
+    pub(crate) fn check(endings: &[Ending], error: Option<&Error>) {
+        let first = &endings[0];
+        if let Some(error) = error {
+            first.process.note(format!("failed to release: {error}"));
+            let is_explained = endings.iter().any(|ending| ending.explains(error));
+            assert_timely!(is_explained, "nothing explains that the release of {} failed: {error}", first.audit);
         }
-        assert!(!world.is_healthy_since(&process, invoked), "p{} is healthy, but its release failed", process.id);
-        let was_held = world.now() < valid_until && !world.scenario.has_incident(IncidentKind::DataLoss);
-        assert!(!was_held || error.kind() != ErrorKind::Lost, "the release of a valid lease reported: {error}");
+        for ending in endings {
+            ending.check_report(error);
+        }
+    }
+
+    /// Allows success although the lease is gone, for a call that does not report an unconfirmed release.
+    pub(crate) fn allow_unconfirmed(&mut self) {
+        // A slow real store may answer after the call has returned.
+        self.is_gone &= self.is_healthy() && !self.world.scenario.is_real();
+    }
+
+    fn is_healthy(&self) -> bool {
+        self.world.is_healthy_since(&self.process, self.invoked)
+    }
+
+    fn explains(&self, error: &Error) -> bool {
+        let world = &self.world;
+        if world.safety().is_broken(self.holder) || world.now() >= self.valid_until {
+            return true;
+        }
+        if error.kind() == ErrorKind::Lost {
+            world.scenario.has_incident(IncidentKind::DataLoss)
+        } else {
+            !self.is_healthy()
+        }
+    }
+
+    fn check_report(&self, error: Option<&Error>) {
+        let audit = &self.audit;
+        let reports_loss = error.is_some_and(|error| error.kind() == ErrorKind::Lost);
+        match self.loss {
+            // The store still has the lease.
+            Some(LossReason::ShutDown) => {}
+            Some(reason) => {
+                assert!(reports_loss, "{audit} was lost ({reason}), but its release returned {error:?}");
+                assert_timely!(!self.must_be_kept, "no fault excuses the loss of {audit}: {reason}");
+            }
+            // A retry cannot tell a break from the minimum hold that its first attempt may have written.
+            None if self.has_hold && !self.is_healthy() => {}
+            None => assert!(!self.is_gone || error.is_some(), "{audit} was broken, but its release succeeded"),
+        }
     }
 }
 
@@ -130,6 +230,9 @@ impl Drop for Tenure {
             // Nothing is released, so the next grant must wait for the expiry.
             self.world.timeline.reach(RarePath::CrashedWhileHolding);
             return;
+        }
+        if self.audit.lost_at().is_some_and(|lost_at| self.process.was_paused_since(lost_at)) {
+            self.world.timeline.reach(RarePath::PausedPastValidity);
         }
         if self.process.phase() == Phase::Closing {
             *locked(&self.world.last_drop_after_close) = Some(self.world.now());

@@ -8,6 +8,7 @@ use std::time::{Duration, SystemTime};
 
 use lock_core::Holder;
 use lock_core::kit::locked;
+use tokio::sync::Notify;
 use tokio::time::Instant;
 
 /// The time of day at the start of every run, since 1970. It is 2027-01-15 08:00:00 UTC.
@@ -37,13 +38,17 @@ rare_paths! {
     GrantedOnAgedSession,
     LeaseBroken,
     LeaseLost,
+    LeaseMissedByServers,
     MemberLostData,
+    MinorityFailed,
     PausedPastValidity,
     PriorityRequested,
+    ProcessIsolated,
     RenewedBesideWaiters,
     RollCall,
     ServedAfterFaults,
     ServedInOrder,
+    SingleFaultStruck,
     StaleAccessFenced,
     TicketCalled,
     WaiterEvicted,
@@ -60,21 +65,39 @@ pub(crate) struct Event {
     pub(crate) is_call: bool,
 }
 
-/// All times of a run are durations since its start, on tokio's paused clock.
+/// All times of a run are durations since its start, on tokio's clock.
 pub(crate) struct Timeline {
     start: Instant,
     events: Mutex<Vec<Event>>,
     paths: Mutex<BTreeSet<RarePath>>,
+    traces_calls: bool,
+    single_fault: Mutex<SingleFaultState>,
+    /// Notified when a simulated server has handled a message, or an operator has broken a lease.
+    pub(crate) server_changed: Notify,
     /// The holders whose late write of run records was applied, because a late request had granted them the lock again.
     pub(crate) revived_writers: Mutex<BTreeSet<Holder>>,
 }
 
+enum SingleFaultState {
+    Pending {
+        counted_calls: u64,
+    },
+    Struck {
+        repaired_at: Duration,
+    },
+    /// The workloads have ended before it.
+    Cancelled,
+}
+
 impl Timeline {
-    pub(crate) fn starting_now() -> Timeline {
+    pub(crate) fn starting_now(traces_calls: bool) -> Timeline {
         Timeline {
             start: Instant::now(),
             events: Mutex::default(),
             paths: Mutex::default(),
+            traces_calls,
+            single_fault: Mutex::new(SingleFaultState::Pending { counted_calls: 0 }),
+            server_changed: Notify::new(),
             revived_writers: Mutex::default(),
         }
     }
@@ -96,8 +119,51 @@ impl Timeline {
         locked(&self.events).push(Event { at: self.now(), process, text: text.into(), is_call: false });
     }
 
-    pub(crate) fn note_call(&self, process: usize, text: impl Into<Cow<'static, str>>) {
-        locked(&self.events).push(Event { at: self.now(), process: Some(process), text: text.into(), is_call: true });
+    /// Notes a message, if this run traces them.
+    pub(crate) fn note_call(&self, process: usize, text: fmt::Arguments<'_>) {
+        if self.traces_calls {
+            let text = text.to_string().into();
+            locked(&self.events).push(Event { at: self.now(), process: Some(process), text, is_call: true });
+        }
+    }
+
+    /// The time of the last event other than a call.
+    pub(crate) fn last_event(&self) -> Duration {
+        locked(&self.events).iter().rfind(|event| !event.is_call).map_or(Duration::ZERO, |event| event.at)
+    }
+
+    /// Counts a call, and returns true if the run's single fault strikes it.
+    pub(crate) fn strikes(&self, after_calls: u64, repair_time: Duration) -> bool {
+        let mut state = locked(&self.single_fault);
+        let SingleFaultState::Pending { counted_calls } = &mut *state else { return false };
+        if *counted_calls < after_calls {
+            *counted_calls += 1;
+            return false;
+        }
+        *state = SingleFaultState::Struck { repaired_at: self.now() + repair_time };
+        self.reach(RarePath::SingleFaultStruck);
+        true
+    }
+
+    pub(crate) fn delay_repair(&self, delay: Duration) {
+        if let SingleFaultState::Struck { repaired_at } = &mut *locked(&self.single_fault) {
+            *repaired_at += delay;
+        }
+    }
+
+    pub(crate) fn cancel_single_fault(&self) {
+        let mut state = locked(&self.single_fault);
+        if matches!(*state, SingleFaultState::Pending { .. }) {
+            *state = SingleFaultState::Cancelled;
+        }
+    }
+
+    /// When the single fault must have been repaired. It is zero unless there has been one.
+    pub(crate) fn repaired_at(&self) -> Duration {
+        match *locked(&self.single_fault) {
+            SingleFaultState::Struck { repaired_at } => repaired_at,
+            SingleFaultState::Pending { .. } | SingleFaultState::Cancelled => Duration::ZERO,
+        }
     }
 
     pub(crate) fn reach(&self, path: RarePath) {

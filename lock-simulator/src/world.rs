@@ -10,7 +10,7 @@ use lock_core::{Clock, Suspender};
 use crate::process::Process;
 use crate::rules::{Evictions, Progress, Safety};
 use crate::scenario::Scenario;
-use crate::stores::{Servers, Side};
+use crate::stores::{RealStore, Servers, Side};
 use crate::timeline::Timeline;
 
 pub(crate) struct World {
@@ -29,10 +29,18 @@ pub(crate) struct World {
 }
 
 impl World {
-    pub(crate) fn new(scenario: Arc<Scenario>, timeline: Arc<Timeline>, random: &mut Random) -> World {
-        let clocks = Clocks { has_drift: scenario.has_drift, fast: Mutex::default() };
+    pub(crate) fn new(
+        scenario: Arc<Scenario>,
+        timeline: Arc<Timeline>,
+        real: Option<RealStore>,
+        random: &mut Random,
+    ) -> World {
+        let clocks = Clocks { has_drift: scenario.has_drift, margin: scenario.settings.margin, fast: Mutex::default() };
         let mut servers_of = |kind| Servers::new(scenario.clone(), kind, || clocks.add(random).0);
-        let first_servers = servers_of(scenario.store);
+        let first_servers = match real {
+            Some(store) => Servers::real(scenario.clone(), store),
+            None => servers_of(scenario.store),
+        };
         let second_servers = scenario.second_store.map(servers_of);
         World {
             first_servers,
@@ -92,6 +100,30 @@ impl World {
         process.is_healthy_since(time) && locked(&self.troubled_until).is_none_or(|end| end < time)
     }
 
+    /// True if no fault since `time` excuses the loss of a lease. A single fault never does.
+    pub(crate) fn must_keep_leases(&self, process: &Process, time: Duration) -> bool {
+        self.scenario.single_fault.is_some() || self.is_healthy_since(process, time)
+    }
+
+    /// The time from which no fault so far has an effect, except on an isolated process.
+    pub(crate) fn settled_at(&self) -> Duration {
+        self.scenario.settled_at().max(self.timeline.repaired_at())
+    }
+
+    /// Cancels a single fault that has not struck yet, and waits until no fault has an effect.
+    pub(crate) async fn settle(&self) {
+        self.timeline.cancel_single_fault();
+        // A late call can delay the repair.
+        while self.now() < self.settled_at() {
+            self.timeline.sleep_until(self.settled_at()).await;
+        }
+    }
+
+    /// How far a timer of a few TTLs can be from the true time.
+    pub(crate) fn tolerance(&self) -> Duration {
+        3 * self.max_drift() + self.scenario.timer_slack()
+    }
+
     /// The most that a clock gains in one TTL. It is also the default margin.
     pub(crate) fn max_drift(&self) -> Duration {
         if self.scenario.has_drift { self.scenario.ttl / 100 } else { Duration::ZERO }
@@ -101,6 +133,7 @@ impl World {
 /// The clocks of the servers and the processes. With drift, half of them are fast.
 pub(crate) struct Clocks {
     has_drift: bool,
+    margin: Option<Duration>,
     fast: Mutex<Vec<Suspender>>,
 }
 
@@ -110,7 +143,10 @@ impl Clocks {
         if self.has_drift && random.one_in(2) {
             locked(&self.fast).push(suspender.clone());
         }
-        (clock, suspender)
+        match self.margin {
+            Some(margin) => (clock.with_margin(margin), suspender),
+            None => (clock, suspender),
+        }
     }
 
     /// Advances the fast clocks, forever. At most three steps fall into one TTL, and they add up to less than the

@@ -7,6 +7,8 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use tokio::sync::oneshot;
+
 /// A TCP proxy that can hold or delay traffic, cut connections and drop replies. Dropping it closes all connections.
 #[derive(Debug)]
 pub struct Proxy {
@@ -27,6 +29,7 @@ struct State {
     delay: Duration,
     /// The text of the request at which the proxy starts to hold.
     hold_at: Option<&'static str>,
+    countdown: Option<Countdown>,
     connections: Vec<Connection>,
     /// Ids of the processes whose connections are refused.
     blocked: HashSet<u32>,
@@ -34,6 +37,24 @@ struct State {
     /// New connections that get no answer.
     stalled: Vec<TcpStream>,
     closed: bool,
+}
+
+/// The number of messages that pass before the proxy starts to hold.
+#[derive(Debug)]
+struct Countdown {
+    left: u64,
+    reached: oneshot::Sender<()>,
+}
+
+impl State {
+    fn count_message(&mut self) {
+        let Some(Countdown { left, reached }) = self.countdown.take() else { return };
+        if left > 0 {
+            self.countdown = Some(Countdown { left: left - 1, reached });
+        } else if self.mode != Mode::Cut && reached.send(()).is_ok() {
+            self.mode = Mode::Hold;
+        }
+    }
 }
 
 /// Both ends of a forwarded connection.
@@ -77,6 +98,7 @@ impl Proxy {
             mode: Mode::Forward,
             delay: Duration::ZERO,
             hold_at: None,
+            countdown: None,
             connections: Vec::new(),
             blocked: HashSet::new(),
             admission: Admission::Accept,
@@ -116,6 +138,19 @@ impl Proxy {
     /// Starts to [hold](Proxy::hold) at the first request that contains this text, which must be sent in one write.
     pub fn hold_at(&self, text: &'static str) {
         self.shared.locked().hold_at = Some(text);
+    }
+
+    /// Forwards this many messages, starts to [hold](Proxy::hold) at the next, and then returns. A message is the data
+    /// of one read, in either direction.
+    ///
+    /// # Cancel safety
+    ///
+    /// Dropping the future stops the count, but the proxy may just have started to hold.
+    pub async fn hold_after(&self, messages: u64) {
+        let (reached, is_reached) = oneshot::channel();
+        self.shared.locked().countdown = Some(Countdown { left: messages, reached });
+        // It fails if the proxy was cut, or another call has replaced the count.
+        let _ = is_reached.await;
     }
 
     /// Returns true while traffic is held.
@@ -305,6 +340,7 @@ impl Shared {
         if !replies && state.hold_at.take_if(|text| String::from_utf8_lossy(piece).contains(*text)).is_some() {
             state.mode = Mode::Hold;
         }
+        state.count_message();
         while state.mode == Mode::Hold {
             state = self.changed.wait(state).unwrap_or_else(PoisonError::into_inner);
         }

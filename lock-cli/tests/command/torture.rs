@@ -108,7 +108,7 @@ macro_rules! on_current_releases {
             #[test]
             #[ignore = "full tier"]
             fn $test() {
-                keeps_its_locks(Release::$release, $store);
+                keeps_its_locks(Some(Release::$release), $store);
             }
         )+
     };
@@ -124,7 +124,43 @@ on_current_releases! {
     zk_3_9_keeps_its_locks: ZooKeeper39 as "zk",
 }
 
-fn keeps_its_locks(release: Release, store: &str) {
+#[test]
+#[ignore = "full tier"]
+fn azure_keeps_its_locks() {
+    keeps_its_locks(None, "azure");
+}
+
+#[test]
+#[ignore = "full tier"]
+fn consul_keeps_its_locks() {
+    keeps_its_locks(None, "consul");
+}
+
+#[test]
+#[ignore = "full tier"]
+fn kubernetes_keeps_its_locks() {
+    keeps_its_locks(None, "kubernetes");
+}
+
+#[test]
+#[ignore = "full tier"]
+fn redlock_keeps_its_locks() {
+    keeps_its_locks(None, "redlock");
+}
+
+#[test]
+#[ignore = "full tier"]
+fn s3_keeps_its_locks() {
+    keeps_its_locks(None, "s3");
+}
+
+#[test]
+#[ignore = "full tier"]
+fn sqlite_keeps_its_locks() {
+    keeps_its_locks(None, "sqlite");
+}
+
+fn keeps_its_locks(release: Option<Release>, store: &str) {
     let sandbox = Sandbox::new();
     // On a busy machine a restart can take most of a run, so an inconclusive one is repeated for twice as long.
     let mut seconds = 20;
@@ -132,7 +168,10 @@ fn keeps_its_locks(release: Release, store: &str) {
         let mut command =
             sandbox.leasehold(&["torture", "--serve", store, "--for", &format!("{seconds}s"), "--seed", "7"]);
         seconds *= 2;
-        verdict(command.env("LEASEHOLD_SERVER", release.name()))
+        if let Some(release) = &release {
+            command.env("LEASEHOLD_SERVER", release.name());
+        }
+        verdict(&mut command)
     });
     assert!(result.code == Some(0) && result.out.starts_with("no lock violations found\n"), "{result:?}");
 }

@@ -18,7 +18,7 @@ struct Evicted {
 impl Evictions {
     /// Notes that an operator is about to evict this waiter.
     pub(crate) fn begin(&mut self, name: &LockName, waiter: &HeldBy) {
-        let process = waiter.info.as_ref().unwrap().text.clone();
+        let process = waiter.info.clone().unwrap_or_default().text;
         let evicted = self.0.entry((waiter.share.space(), name.clone(), process)).or_default();
         evicted.holders.insert(waiter.holder.unwrap());
     }

@@ -1,7 +1,7 @@
 //! The rules that compare what different processes observe. A violation is a panic.
 //!
-//! The rules about a single wait or lease are in `app.rs` and `tenure.rs`, and those about the end of a run in
-//! `simulation.rs`.
+//! The rules about a single wait or lease are in `waiting.rs`, `tenure.rs` and `audit.rs`, and those about the end of a
+//! run in `ending.rs`.
 
 mod evictions;
 mod progress;

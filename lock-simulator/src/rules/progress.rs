@@ -3,12 +3,13 @@
 //! Together, the two rules bound a wait by the holds of the earlier waiters. Without a queue there is no order, and a
 //! wait is bounded only because every workload is finite.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use lock_core::{LockName, Share, Space};
 
+use crate::failure::assert_timely;
 use crate::scenario::{Scenario, StoreKind};
 use crate::timeline::{RarePath, Timeline};
 
@@ -29,6 +30,8 @@ pub(crate) struct Progress {
     scenario: Arc<Scenario>,
     timeline: Arc<Timeline>,
     names: BTreeMap<(Space, LockName), Name>,
+    /// The processes that can no longer reach the store. Their waits do not count.
+    isolated: BTreeSet<usize>,
 }
 
 #[derive(Default)]
@@ -44,11 +47,39 @@ struct Name {
     last_departure: Duration,
     /// An exclusive wait that began after the faults has been served, so no dead holder or waiter is left.
     has_recovered: bool,
+    /// See [`Progress::allow_delay`].
+    allowed_delay: Duration,
 }
 
 impl Progress {
     pub(crate) fn new(scenario: Arc<Scenario>, timeline: Arc<Timeline>) -> Progress {
-        Progress { scenario, timeline, names: BTreeMap::new() }
+        Progress { scenario, timeline, names: BTreeMap::new(), isolated: BTreeSet::new() }
+    }
+
+    pub(crate) fn isolate(&mut self, process: usize) {
+        self.isolated.insert(process);
+        for state in self.names.values_mut() {
+            state.waiting.retain(|wait| wait.process != process);
+        }
+    }
+
+    /// Allows a lock to be unavailable for this long without a guard, for example during a minimum hold.
+    pub(crate) fn allow_delay(&mut self, name: &str, delay: Duration) {
+        self.name(&LockName::new(name).unwrap(), Share::Lock).allowed_delay = delay;
+    }
+
+    pub(crate) fn describe_waits(&self) -> Vec<String> {
+        let mut waits = Vec::new();
+        for ((_, name), state) in &self.names {
+            for Wait { process, share, start, .. } in &state.waiting {
+                waits.push(format!("p{process} for {name} as {share:?} since {start:?}, {} holders", state.holders));
+            }
+        }
+        waits
+    }
+
+    fn settled_at(&self) -> Duration {
+        self.scenario.settled_at().max(self.timeline.repaired_at())
     }
 
     /// The names that have been used.
@@ -66,6 +97,9 @@ impl Progress {
 
     pub(crate) fn begin_wait(&mut self, name: &LockName, wait: &Wait) {
         self.check_idle_time(name, wait.share);
+        if self.isolated.contains(&wait.process) {
+            return self.name_is_used(name, wait.share);
+        }
         let limit = joining_limit(&self.scenario, wait);
         let state = self.name(name, wait.share);
         // It may have to let each earlier waiter of its process join first.
@@ -77,11 +111,15 @@ impl Progress {
     /// Checks both rules for a wait that has returned or is about to be dropped.
     pub(crate) fn check_end(&self, name: &LockName, wait: &Wait, is_served: bool) {
         self.check_idle_time(name, wait.share);
+        // A wait that was granted just before its process was isolated is no longer listed.
+        if self.isolated.contains(&wait.process) {
+            return;
+        }
         if is_served && !wait.is_for_set {
             self.check_order_in_process(name, wait);
         }
-        // Two stores have two queues.
-        let is_ordered = self.scenario.store.is_ordered() && self.scenario.second_store.is_none();
+        // In real time, only the workload `queue` knows when a waiter has got its place.
+        let is_ordered = self.scenario.is_ordered() && !self.scenario.is_real();
         if is_served && !wait.is_for_set && is_ordered {
             self.check_order(name, wait);
         }
@@ -131,17 +169,17 @@ impl Progress {
         if state.holders > 0 || state.waiting.iter().any(|wait| wait.is_for_set) {
             return;
         }
-        let since = state.last_departure.max(oldest.start).max(scenario.settled_at());
+        let since = state.last_departure.max(oldest.start).max(self.settled_at());
         let idle = self.timeline.now().saturating_sub(since);
-        let mut limit = handover_limit(scenario, scenario.store);
+        let mut limit = handover_limit(scenario, scenario.store) + state.allowed_delay;
         if let Some(second_store) = scenario.second_store {
             limit += handover_limit(scenario, second_store);
         }
-        if scenario.store.is_cas() && scenario.has_faults() && !state.has_recovered {
+        if scenario.store.expires_lazily() && scenario.has_faults() && !state.has_recovered {
             // This server expires nothing. The first waiter must itself outwait the dead holders and tickets.
             limit += scenario.recovery_time();
         }
-        assert!(
+        assert_timely!(
             idle <= limit,
             "{name} has been free for {idle:?} while p{} waits; the limit is {limit:?}",
             oldest.process
@@ -153,7 +191,7 @@ impl Progress {
         let state = &self.names[&(served.share.space(), name.clone())];
         for wait in state.waiting.iter().take_while(|wait| wait.id != served.id) {
             let conflicts = wait.share.is_exclusive() || served.share.is_exclusive();
-            let is_ordered = !wait.is_for_set && wait.start >= self.scenario.settled_at();
+            let is_ordered = !wait.is_for_set && wait.start >= self.settled_at();
             assert!(
                 wait.process != served.process || !conflicts || !is_ordered,
                 "p{} served {name} to its caller of {:?} before that of {:?}",
@@ -171,7 +209,7 @@ impl Progress {
         let claim_start = *state.inherited_starts.get(&served.id).unwrap_or(&served.start);
         for wait in &state.waiting {
             let conflicts = wait.share.is_exclusive() || served.share.is_exclusive();
-            if !conflicts || wait.is_for_set || wait.start < scenario.settled_at() {
+            if !conflicts || wait.is_for_set || wait.start < self.settled_at() {
                 continue;
             }
             if wait.start > served.start + joining_limit(scenario, served) {
@@ -197,7 +235,8 @@ fn handover_limit(scenario: &Scenario, store: StoreKind) -> Duration {
         // Waiters poll after each third of the TTL.
         StoreKind::Polled | StoreKind::PolledSessions | StoreKind::IdleSessions => calls + scenario.ttl / 2,
         // Votes can split several times in a row.
-        StoreKind::Quorum { .. } => calls + 2 * scenario.ttl,
+        StoreKind::Quorum { .. } => calls + Duration::from_secs(2),
+        StoreKind::Real => scenario.step_time(),
         // The first waiter polls at least once a second, and a call can take several round trips.
         StoreKind::Cas { .. } => 3 * calls + Duration::from_secs(2),
     }

@@ -1,6 +1,7 @@
 //! [`Safety`]: exclusion, rising tokens and fencing. These rules hold at all times.
 
 use std::collections::{BTreeMap, HashMap};
+use std::fmt;
 use std::time::Duration;
 
 use lock_conformance::contention::{Observation, Observations, Subject};
@@ -12,13 +13,20 @@ use super::resource::{Anomalies, FenceAnomalies, Resource, Seen};
 #[derive(Default)]
 pub(crate) struct Safety {
     /// The guards that were valid at the last check.
-    guards: BTreeMap<Holder, (Share, Validity)>,
-    /// The latest observation of each lease, by holder and number of conversions.
-    leases: BTreeMap<(Holder, u32), Observation>,
+    guards: BTreeMap<Holder, Guard>,
+    /// The latest observation of each lease, by holder, number of conversions and token.
+    leases: BTreeMap<(Holder, u32, u64), Observation>,
     breaks: BTreeMap<Holder, Break>,
     resources: BTreeMap<(Space, LockName), Resource>,
     /// The accesses that the real fence admitted.
     admitted: HashMap<Subject, Vec<Access>>,
+}
+
+struct Guard {
+    validity: Validity,
+    share: Share,
+    process: usize,
+    token: Option<u64>,
 }
 
 struct Break {
@@ -29,24 +37,29 @@ struct Break {
 impl Safety {
     /// Notes that a guard has at most `share` from now on, and checks that the valid guards of its name do not exceed
     /// their smallest limit.
-    pub(crate) fn note_guard(&mut self, guard: &Validity, share: Share) {
-        self.guards.insert(guard.holder(), (share, guard.validity()));
-        self.guards.retain(|_, (_, guard)| guard.is_valid());
-        let rivals = self.guards.values().filter(|(other_share, other)| {
-            other.name() == guard.name() && other_share.space() == share.space() && self.is_entitled(other)
-        });
-        let shares: Vec<Share> = rivals.map(|(share, _)| *share).collect();
-        let limit = shares.iter().map(|share| share.limit()).min().unwrap_or_default();
-        assert!(shares.len() <= limit as usize, "these guards of {} are valid at once: {shares:?}", guard.name());
+    pub(crate) fn note_guard(&mut self, process: usize, guard: &Validity, share: Share, token: Option<u64>) {
+        self.guards.insert(guard.holder(), Guard { validity: guard.validity(), share, process, token });
+        self.guards.retain(|_, guard| guard.validity.is_valid());
+        let is_rival = |other: &&Guard| {
+            other.validity.name() == guard.name()
+                && other.share.space() == share.space()
+                && self.is_entitled(&other.validity)
+        };
+        let rivals: Vec<&Guard> = self.guards.values().filter(is_rival).collect();
+        let limit = rivals.iter().map(|rival| rival.share.limit()).min().unwrap_or_default();
+        assert!(rivals.len() <= limit as usize, "these guards of {} are valid at once: {rivals:#?}", guard.name());
     }
 
     pub(crate) fn note_lease(&mut self, observation: &Observation) {
-        self.leases.insert((observation.holder, observation.conversions), observation.clone());
+        self.leases.insert((observation.holder, observation.conversions, observation.lease.token), observation.clone());
+        if let Some(guard) = self.guards.get_mut(&observation.holder) {
+            guard.token = Some(observation.lease.token);
+        }
     }
 
     /// Notes that the holder's guard was dropped, unless its release has been noted.
     pub(crate) fn note_drop(&mut self, holder: Holder, now: Duration) {
-        for (_, observation) in self.leases.range_mut((holder, 0)..=(holder, u32::MAX)) {
+        for (_, observation) in self.leases.range_mut((holder, 0, 0)..=(holder, u32::MAX, u64::MAX)) {
             observation.lease.released.get_or_insert(now);
         }
     }
@@ -98,7 +111,9 @@ impl Safety {
     pub(crate) fn conclude(&mut self, drift: Duration) -> FenceAnomalies {
         self.guards.clear();
         let mut observations = Observations::default();
-        for mut observation in std::mem::take(&mut self.leases).into_values() {
+        for (mut observation, number) in std::mem::take(&mut self.leases).into_values().zip(0..) {
+            // A caller-supplied holder has several leases, which must not replace each other.
+            observation.conversions = number;
             let lease = &mut observation.lease;
             lease.expires = lease.expires.saturating_sub(drift);
             if let Some(freed_at) = self.freed_at(observation.holder) {
@@ -111,7 +126,7 @@ impl Safety {
         for (subject, mut history) in observations.histories() {
             history.admitted = self.admitted.remove(&subject).unwrap_or_default();
             if let Err(violation) = history.check() {
-                panic!("in the history of {}, {violation}", subject.name);
+                panic!("in the history of {}, {violation}: {:?}", subject.name, history.leases);
             }
         }
         let mut anomalies = FenceAnomalies::default();
@@ -120,5 +135,17 @@ impl Safety {
         }
         assert_eq!(anomalies.two_marks, Anomalies::default(), "the real fence allowed an anomaly");
         anomalies
+    }
+}
+
+impl fmt::Debug for Guard {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Guard { validity, share, process, token } = self;
+        write!(
+            f,
+            "p{process} as {share:?}, holder {}, token {token:?}, {:?} left",
+            validity.holder(),
+            validity.remaining()
+        )
     }
 }

@@ -6,9 +6,12 @@ use std::time::{Duration, SystemTime};
 
 use lock_cas::{Backend, MAX_TOKENS_PER_WRITE, Read, Stamp, Stored, Update};
 use lock_core::kit::locked;
-use lock_core::{Clock, Moment, Result, async_trait};
+use lock_core::{Clock, Holder, LockName, Moment, Result, Space, async_trait};
+use serde::Deserialize;
 use tokio::sync::Notify;
+use tokio::time::Instant;
 
+use super::stored_lease::StoredLease;
 use crate::link::Link;
 use crate::timeline::{RarePath, START_DATE};
 
@@ -30,6 +33,43 @@ struct ServerClock {
 struct State {
     records: BTreeMap<String, Record>,
     revision: u64,
+    /// The entries of each name's record.
+    entries: BTreeMap<(Space, LockName), Vec<Entry>>,
+    /// When each beat was first stored. A client that sees it unchanged for its TTL may take the lock.
+    beats: BTreeMap<u64, Instant>,
+}
+
+/// The part of the stored format that decides who holds a name.
+#[derive(Deserialize)]
+struct Holders {
+    name: LockName,
+    space: Space,
+    entries: Vec<Entry>,
+}
+
+#[derive(Debug, Deserialize)]
+struct Entry {
+    kind: String,
+    holder: Holder,
+    token: Option<u64>,
+    beat: u64,
+    ttl_ms: u64,
+    /// Milliseconds since 1970 on the server's clock.
+    ends_at: Option<u64>,
+}
+
+impl State {
+    fn note_holders(&mut self, key: &str, body: &str) {
+        let is_hashed_name = key.starts_with("lh-l-") || key.starts_with("lh-p-");
+        if key.starts_with("lh-") && !is_hashed_name {
+            return;
+        }
+        let holders: Holders = serde_json::from_str(body).unwrap();
+        for entry in &holders.entries {
+            self.beats.entry(entry.beat).or_insert_with(Instant::now);
+        }
+        self.entries.insert((holders.space, holders.name), holders.entries);
+    }
 }
 
 #[derive(Debug)]
@@ -52,6 +92,21 @@ impl Bucket {
         Stamp { date, token_floor: locked(&self.state).revision * MAX_TOKENS_PER_WRITE }
     }
 
+    /// Reads a lease. It ends as soon as any client could prove that, by observation or by the server's clock.
+    pub(super) fn lease(&self, name: &LockName, space: Space, holder: Holder) -> Option<StoredLease> {
+        let state = locked(&self.state);
+        let entries = state.entries.get(&(space, name.clone()))?;
+        let entry = entries.iter().find(|entry| entry.holder == holder && entry.kind == "lease")?;
+        let mut remaining = Duration::from_millis(entry.ttl_ms).saturating_sub(state.beats[&entry.beat].elapsed());
+        if let Some(ServerClock { clock, start }) = &self.clock
+            && let Some(ends_at) = entry.ends_at
+        {
+            let date = START_DATE + clock.now().since(*start);
+            remaining = remaining.min(Duration::from_millis(ends_at).saturating_sub(date));
+        }
+        Some(StoredLease { token: entry.token, remaining: Some(remaining) })
+    }
+
     fn version(&self, key: &str) -> Option<u64> {
         locked(&self.state).records.get(key).map(|record| record.version)
     }
@@ -67,6 +122,7 @@ impl Bucket {
             return None;
         }
         let mut state = locked(&self.state);
+        state.note_holders(&key, &body);
         state.revision += 1;
         let version = state.revision;
         state.records.insert(key, Record { version, body });
@@ -133,10 +189,11 @@ impl Backend for RemoteBucket {
         let key = key.to_owned();
         let before = before.copied();
         let body = update.body.clone();
+        let process = &self.link.process;
+        process.timeline.note_call(process.id, format_args!("{key} after version {before:?}: {body}"));
         let written = self.call("write", move |bucket| bucket.write(key, before, body)).await?;
         if written.is_none() {
-            let process = &self.link.process;
-            process.timeline.note_call(process.id, "conflict");
+            process.timeline.note_call(process.id, format_args!("conflict"));
             process.timeline.reach(RarePath::WriteConflict);
         }
         Ok(written)

@@ -29,6 +29,17 @@ pub(crate) enum Deployment {
     },
 }
 
+impl Deployment {
+    /// The stores that must have each lease of the process.
+    pub(crate) fn sides(self) -> &'static [Side] {
+        match self {
+            Deployment::Only(Side::First) => &[Side::First],
+            Deployment::Only(Side::Second) => &[Side::Second],
+            Deployment::Moving { .. } => &[Side::First, Side::Second],
+        }
+    }
+}
+
 /// Begins to connect to two open stores, in the way that an application does during a move.
 pub(crate) fn connect_moving(old: Arc<dyn LockStore>, new: Arc<dyn LockStore>) -> Connect {
     Registry::new().with(OpenStores { old, new }).connect("simulated:new").move_from("simulated:old")

@@ -1,21 +1,24 @@
-//! [`Remote`]: a memory store at the other end of a link.
+//! [`Remote`]: a memory store or a real one, at the other end of a link.
 
+use std::any::Any;
+use std::sync::Arc;
 use std::time::Duration;
 
 use lock_core::kit::locked;
 use lock_core::{
-    Attempt, BreakMode, Claim, Contention, Converter, Eviction, Guarantees, HeldBy, Lease, LockName, LockStore,
-    MemoryStore, Publisher, RaiseOutcome, Realm, RecordStore, ReleaseOutcome, RenewalBatch, Result, RunStore, Share,
-    Space, StoredRecord, StoredRuns, TokenRaiser, async_trait,
+    Attempt, BreakMode, Claim, Contention, Converter, Eviction, Fact, Finding, Guarantees, HandOver, HeldBy, Lease,
+    Listing, LockName, LockStore, Publisher, RaiseOutcome, Realm, RecordStore, ReleaseOutcome, RenewalBatch, Result,
+    RunStore, Share, Space, StoreCall, StoredRecord, StoredRuns, TokenRaiser, async_trait,
 };
 
 use crate::link::Link;
+use crate::process::Process;
 use crate::scenario::StoreKind;
 use crate::timeline::RarePath;
 
 #[derive(Debug)]
 pub(super) struct Remote {
-    pub(super) store: MemoryStore,
+    pub(super) store: Arc<dyn LockStore>,
     pub(super) link: Link,
     pub(super) kind: StoreKind,
 }
@@ -34,6 +37,7 @@ macro_rules! call {
 }
 
 #[async_trait]
+#[deny(clippy::missing_trait_methods)]
 impl LockStore for Remote {
     fn guarantees(&self) -> Guarantees {
         self.store.guarantees()
@@ -45,8 +49,24 @@ impl LockStore for Remote {
 
     async fn request(&self, claim: &Claim) -> Result<Attempt> {
         let kind = self.kind;
-        let mut attempt = call!(self, "request", |store, claim| {
+        let process = &self.link.process;
+        let mut attempt = call!(self, "request", |store, claim, process| {
+            if kind.is_quorum() {
+                skew_tokens(&*store).await?;
+            }
             let attempt = store.request(&claim).await;
+            match &attempt {
+                Ok(Attempt::Granted(lease)) => {
+                    let token = lease.token.as_ref().map(|token| token.number());
+                    trace(&process, &claim, format_args!("granted with token {token:?}"));
+                    if claim.token().is_some() && token > claim.token() {
+                        // A late request was granted after its retry's lease had ended. A release never ends a later lease.
+                        process.timeline.delay_repair(claim.ttl());
+                    }
+                }
+                Ok(Attempt::Held(held)) => trace(&process, &claim, format_args!("refused, {:?} ahead", held.by.ahead)),
+                Err(error) => trace(&process, &claim, format_args!("{error}")),
+            }
             let is_evicted = attempt.as_ref().is_err_and(|error| !error.is_retryable());
             if is_evicted && kind == StoreKind::TwoStepQueue {
                 // The copy has the same holder, and no memory of the eviction.
@@ -69,9 +89,12 @@ impl LockStore for Remote {
     }
 
     async fn renew(&self, batch: &RenewalBatch) -> Result<()> {
+        if self.kind == StoreKind::Real {
+            return self.link.call_in_place("renew", self.store.renew(batch)).await;
+        }
         if batch.sessions().next().is_some() {
             // A session cannot be renewed without being confirmed, so that happens when the reply arrives.
-            self.link.call("heartbeat", &|| Box::pin(async { Ok(()) })).await?;
+            self.link.call("renew", &|| Box::pin(async { Ok(()) })).await?;
             return self.store.renew(batch).await;
         }
         let clock = batch.clock();
@@ -80,29 +103,39 @@ impl LockStore for Remote {
             let copy = RenewalBatch::new(&clock, claims);
             store.renew(&copy).await.map(|()| copy)
         })?;
-        for (renewal, copied) in batch.iter().zip(&copy) {
+        for ((renewal, claim), copied) in batch.leases().zip(&copy) {
+            trace(&self.link.process, claim, format_args!("renewal: {:?}", copied.outcome()));
             renewal.answer(copied.outcome().expect("the memory store answers every renewal"));
         }
         Ok(())
     }
 
     async fn release(&self, claim: &Claim, linger: Duration) -> Result<ReleaseOutcome> {
-        call!(self, "release", |store, claim| store.release(&claim, linger).await)
+        let process = &self.link.process;
+        call!(self, "release", |store, claim, process| {
+            let outcome = store.release(&claim, linger).await;
+            trace(&process, &claim, format_args!("release: {outcome:?}"));
+            outcome
+        })
     }
 
     fn token_raiser(&self) -> Option<&dyn TokenRaiser> {
+        self.store.token_raiser()?;
         Some(self)
     }
 
     fn converter(&self) -> Option<&dyn Converter> {
+        self.store.converter()?;
         Some(self)
     }
 
     fn publisher(&self) -> Option<&dyn Publisher> {
+        self.store.publisher()?;
         Some(self)
     }
 
     fn run_store(&self) -> Option<&dyn RunStore> {
+        self.store.run_store()?;
         Some(self)
     }
 
@@ -126,52 +159,112 @@ impl LockStore for Remote {
     async fn new_realm(&self) -> Result<Realm> {
         call!(self, "new realm", |store| store.new_realm().await)
     }
-}
 
-#[async_trait]
-impl Converter for Remote {
-    async fn convert(&self, claim: &Claim, token: u64, to: Share) -> Result<Option<Lease>> {
-        call!(self, "convert", |store, claim| store.convert(&claim, token, to).await)
+    async fn list_all(&self, timeout: Duration) -> Result<Listing> {
+        call!(self, "list all", |store| store.list_all(timeout).await)
+    }
+
+    async fn diagnose(&self) -> Result<Vec<Finding>> {
+        call!(self, "diagnose", |store| store.diagnose().await)
+    }
+
+    async fn close(&self) {
+        self.store.close().await;
+    }
+
+    fn request_owned(self: Arc<Self>, claim: Claim) -> StoreCall<Attempt> {
+        Box::pin(async move { self.request(&claim).await })
+    }
+
+    fn release_owned(self: Arc<Self>, claim: Claim, linger: Duration) -> StoreCall<ReleaseOutcome> {
+        Box::pin(async move { self.release(&claim, linger).await })
+    }
+
+    fn raises(&self) -> Option<&dyn TokenRaiser> {
+        self.token_raiser()
+    }
+
+    fn facts(&self) -> Vec<Fact> {
+        self.store.facts()
+    }
+
+    fn hand_over(&self) -> Option<&dyn HandOver> {
+        self.store.hand_over()
+    }
+
+    fn has_permits(&self) -> bool {
+        self.store.has_permits()
+    }
+
+    fn bounds_scans(&self) -> bool {
+        self.store.bounds_scans()
+    }
+
+    fn migrates_on_write(&self) -> bool {
+        self.store.migrates_on_write()
+    }
+
+    fn as_any(&self) -> Option<&dyn Any> {
+        self.store.as_any()
     }
 }
 
 #[async_trait]
+#[deny(clippy::missing_trait_methods)]
+impl Converter for Remote {
+    async fn convert(&self, claim: &Claim, token: u64, to: Share) -> Result<Option<Lease>> {
+        call!(self, "convert", |store, claim| store.converter().unwrap().convert(&claim, token, to).await)
+    }
+}
+
+#[async_trait]
+#[deny(clippy::missing_trait_methods)]
 impl Publisher for Remote {
     async fn publish(&self, claim: &Claim, value: &[u8]) -> Result<bool> {
-        call!(self, "publish", |store, claim, value| store.publish(&claim, &value).await)
+        call!(self, "publish", |store, claim, value| store.publisher().unwrap().publish(&claim, &value).await)
     }
 
     async fn changed(&self, name: &LockName, seen: &[HeldBy]) -> Result<()> {
-        self.link.watch(self.store.changed(name, seen)).await
+        self.link.watch(self.store.publisher().unwrap().changed(name, seen)).await
     }
 }
 
 #[async_trait]
+#[deny(clippy::missing_trait_methods)]
 impl TokenRaiser for Remote {
     async fn raise(&self, claim: &Claim, number: u64) -> Result<RaiseOutcome> {
-        call!(self, "raise", |store, claim| store.raise(&claim, number).await)
+        call!(self, "raise", |store, claim| store.token_raiser().unwrap().raise(&claim, number).await)
     }
 
     fn record_store(&self) -> Option<&dyn RecordStore> {
+        self.store.token_raiser()?.record_store()?;
         Some(self)
     }
 }
 
 #[async_trait]
+#[deny(clippy::missing_trait_methods)]
 impl RecordStore for Remote {
     async fn read_record(&self) -> Result<StoredRecord> {
-        call!(self, "read record", |store| store.read_record().await)
+        call!(self, "read record", |store| store.token_raiser().unwrap().record_store().unwrap().read_record().await)
     }
 
     async fn replace_record(&self, before: &StoredRecord, text: &str) -> Result<bool> {
-        call!(self, "replace record", |store, before, text| store.replace_record(&before, &text).await)
+        call!(self, "replace record", |store, before, text| store
+            .token_raiser()
+            .unwrap()
+            .record_store()
+            .unwrap()
+            .replace_record(&before, &text)
+            .await)
     }
 }
 
 #[async_trait]
+#[deny(clippy::missing_trait_methods)]
 impl RunStore for Remote {
     async fn read_runs(&self, name: &LockName) -> Result<Option<StoredRuns>> {
-        call!(self, "read runs", |store, name| store.read_runs(&name).await)
+        call!(self, "read runs", |store, name| store.run_store().unwrap().read_runs(&name).await)
     }
 
     async fn replace_runs(
@@ -184,12 +277,18 @@ impl RunStore for Remote {
         let holder = holder.cloned();
         let before = before.cloned();
         let text = text.map(str::to_owned);
+        let is_simulated = self.kind != StoreKind::Real;
         let timeline = &self.link.process.timeline;
         call!(self, "replace runs", |store, timeline, name, holder, before, text| {
-            let is_replaced = store.replace_runs(&name, holder.as_ref(), before.as_ref(), text.as_deref()).await?;
+            let is_replaced = store
+                .run_store()
+                .unwrap()
+                .replace_runs(&name, holder.as_ref(), before.as_ref(), text.as_deref())
+                .await?;
             if is_replaced
+                && is_simulated
                 && let Some(claim) = &holder
-                && has_later_lease(&store, claim).await?
+                && has_later_lease(&*store, claim).await?
             {
                 locked(&timeline.revived_writers).insert(claim.holder());
             }
@@ -199,14 +298,29 @@ impl RunStore for Remote {
 
     async fn list_runs(&self, after: Option<&LockName>, limit: usize) -> Result<Vec<LockName>> {
         let after = after.cloned();
-        call!(self, "list runs", |store, after| store.list_runs(after.as_ref(), limit).await)
+        call!(self, "list runs", |store, after| store.run_store().unwrap().list_runs(after.as_ref(), limit).await)
     }
 }
 
 /// True if the claim's holder has the lock under a later token than the claim was granted.
-async fn has_later_lease(store: &MemoryStore, claim: &Claim) -> Result<bool> {
+async fn has_later_lease(store: &dyn LockStore, claim: &Claim) -> Result<bool> {
     let Some(granted) = claim.token() else { return Ok(false) };
     let holders = store.inspect(claim.name(), Space::Locks).await?;
     let own = holders.into_iter().find(|by| by.holder == Some(claim.holder()));
     Ok(own.and_then(|by| by.token).is_some_and(|token| token.number() > granted))
+}
+
+/// Notes the server's answer for a claim.
+fn trace(process: &Process, claim: &Claim, answer: std::fmt::Arguments<'_>) {
+    process.timeline.note_call(process.id, format_args!("{} for {}: {answer}", claim.name(), claim.holder()));
+}
+
+/// Sometimes uses up a token, as another name would. Members that count in step would agree without any raise.
+async fn skew_tokens(member: &dyn LockStore) -> Result<()> {
+    if lock_core::random::bits128().is_multiple_of(3) {
+        let claim = Claim::new(LockName::new("other").unwrap(), Duration::from_secs(1));
+        member.request(&claim).await?;
+        member.release(&claim, Duration::ZERO).await?;
+    }
+    Ok(())
 }

@@ -15,7 +15,7 @@ use crate::tenure::Tenure;
 
 pub(super) const WORKLOAD: Workload = Workload {
     name: "callers",
-    weight: |scenario| if scenario.is_large { 5 } else { 4 },
+    weight: |scenario| if scenario.is_large { 5 } else { 6 },
     run: |hosts, random| Box::pin(run(hosts, random)),
     ..Workload::DEFAULT
 };
@@ -73,7 +73,8 @@ async fn take_turns_from(mut caller: Caller, counted_from: Duration) {
 
     sleep(caller.random.duration_below(pace)).await;
     // Some callers begin with a job that takes about a TTL.
-    if caller.random.one_in(6) && caller.next_round() {
+    let needs_long_hold = scenario.single_fault.is_some_and(|fault| fault.needs_long_hold());
+    if caller.random.one_in(if needs_long_hold && !scenario.is_real() { 2 } else { 6 }) && caller.next_round() {
         let hold = scenario.ttl * 3 / 4 + caller.random.duration_below(scenario.ttl);
         take_turn(&mut caller, Patience::Unlimited, hold).await;
     }

@@ -16,7 +16,7 @@ use crate::timeline::RarePath;
 
 pub(super) const WORKLOAD: Workload = Workload {
     name: "contenders",
-    weight: |scenario| if scenario.is_large { 1 } else { 4 },
+    weight: |scenario| if scenario.is_large { 1 } else { 5 },
     run: |hosts, mut random| {
         let rounds = if hosts.world.scenario.is_large { 24 } else { 6 };
         Box::pin(async move { run_once(&hosts, &mut random, rounds, contend).await })
@@ -81,8 +81,12 @@ impl Witness for Reporter {
     }
 
     fn note_share(&self, guard: &Validity, share: Share) {
-        *locked(&self.last_holder) = Some(guard.holder());
-        self.app.world.safety().note_guard(guard, share);
+        let is_conversion = locked(&self.last_holder).replace(guard.holder()) == Some(guard.holder());
+        if is_conversion {
+            self.app.world.safety().note_guard(self.app.process.id, guard, share, None);
+        } else {
+            self.app.audit(guard, share);
+        }
     }
 
     /// Checks the guard, reads, sometimes stalls for long, and writes or reads again.

@@ -2,17 +2,17 @@
 
 use std::time::Duration;
 
-use lock_core::{Election, HeldBy, Share};
+use lock_core::{Election, HeldBy, Offer, Result, Share};
 use tokio::time::sleep;
 
 use super::workload::{Caller, Workload, run_callers};
 use crate::app::{App, Patience};
+use crate::failure::assert_timely;
 use crate::timeline::RarePath;
 
 pub(super) const WORKLOAD: Workload = Workload {
     name: "elections",
-    // A quorum cannot publish values.
-    weight: |scenario| usize::from(!scenario.is_large && !scenario.store.is_quorum()),
+    weight: |scenario| usize::from(!scenario.is_large && scenario.offers(Offer::Publish)),
     run: |hosts, random| Box::pin(run_callers(hosts, random, 3, campaign)),
     rare_paths: &[OBSERVED],
     ..Workload::DEFAULT
@@ -36,14 +36,17 @@ async fn campaign(mut caller: Caller) {
         let Some(leader) = app.wait(&[NAME], Share::Lock, patience, election.campaign(value)).await else { continue };
         let mut tenure = app.tenure(&leader, invoked);
         let is_settled = invoked >= app.world.scenario.settled_at();
-        if is_settled {
-            let shown = election.leader().await.unwrap().and_then(|by| by.value);
+        if is_settled
+            && let Some(shown) = app.call(election.leader()).await
+            && leader.is_valid()
+        {
+            let shown = shown.and_then(|by| by.value);
             assert_eq!(shown.as_deref(), Some(&value[..]), "the leader is not shown with its own value");
         }
         if caller.random.one_in(2) {
             let value = caller.random.next_u64().to_be_bytes();
             if is_settled {
-                observe(&app, &value, async { leader.proclaim(value).await.unwrap() }).await;
+                observe(&app, &value, leader.proclaim(value)).await;
             } else {
                 // A fault may make it fail.
                 let _ = leader.proclaim(value).await;
@@ -55,11 +58,13 @@ async fn campaign(mut caller: Caller) {
 }
 
 /// Checks that an observer which starts before `proclaim` sees the new value.
-async fn observe(app: &App, value: &[u8], proclaim: impl Future<Output = ()>) {
-    let mut observer = app.locks.election(NAME).observe().await.unwrap();
-    proclaim.await;
+async fn observe(app: &App, value: &[u8], proclaim: impl Future<Output = Result<()>>) {
+    let started = app.world.now();
+    let Some(mut observer) = app.call(app.locks.election(NAME).observe()).await else { return };
+    let Some(()) = app.call(proclaim).await else { return };
     let has_value = |by: &Option<HeldBy>| by.as_ref().is_some_and(|by| by.value.as_deref() == Some(value));
     let seen = tokio::time::timeout(OBSERVATION_LIMIT, observer.wait_for(has_value)).await;
-    assert!(matches!(seen, Ok(Ok(_))), "an observer did not see the leader's value");
+    let had_fault = !app.world.is_healthy_since(&app.process, started);
+    assert_timely!(matches!(seen, Ok(Ok(_))) || had_fault, "p{} did not observe its own value", app.process.id);
     app.world.timeline.reach(OBSERVED);
 }

@@ -4,10 +4,15 @@ mod callers;
 mod contenders;
 mod elections;
 mod jobs;
+mod many_permits;
 mod moves;
+mod options;
 mod overload;
+mod queue;
+mod records;
 mod sets;
 mod shutdown;
+mod supervised;
 mod turns;
 mod two_stores;
 mod workload;
@@ -22,18 +27,32 @@ pub(crate) const ALL: &[&Workload] = &[
     &contenders::WORKLOAD,
     &elections::WORKLOAD,
     &jobs::WORKLOAD,
+    &many_permits::WORKLOAD,
     &moves::WORKLOAD,
+    &options::WORKLOAD,
     &overload::WORKLOAD,
+    &queue::WORKLOAD,
+    &records::WORKLOAD,
     &sets::WORKLOAD,
     &shutdown::WORKLOAD,
+    &supervised::WORKLOAD,
     &turns::WORKLOAD,
     &two_stores::WORKLOAD,
 ];
+
+/// True if the workload runs with any settings and kinds of fault, and in real time. The others compare exact times.
+pub(crate) fn is_portable(workload: &Workload) -> bool {
+    let exact = [jobs::WORKLOAD, moves::WORKLOAD, overload::WORKLOAD, shutdown::WORKLOAD, turns::WORKLOAD];
+    exact.iter().all(|other| other.name != workload.name)
+}
 
 /// Chooses a workload by weight, and sometimes a second one to run beside it.
 pub(crate) fn choose(scenario: &Scenario, random: &mut Random) -> Vec<&'static Workload> {
     let mut weighted = Vec::new();
     for workload in ALL {
+        if scenario.is_real() && !is_portable(workload) {
+            continue;
+        }
         weighted.extend(std::iter::repeat_n(*workload, (workload.weight)(scenario)));
     }
     let first = random.one_of(&weighted);

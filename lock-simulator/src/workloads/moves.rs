@@ -171,7 +171,7 @@ impl Fleet {
     async fn change_ledger(&self, app: &App, random: &mut Random) -> Result<()> {
         let guard = app.locks.lock("ledger").detect_abandonment().wait(patience(app)).acquire().await?;
         guard.check()?;
-        app.world.safety().note_guard(&guard, Share::Lock);
+        app.audit(&guard, Share::Lock);
         let reported = guard.abandoned_by().and_then(|by| by.holder);
         app.process.note(format!("has the ledger as {}, after the crash of {reported:?}", guard.holder()));
         let unfinished = locked(&self.history).unfinished.replace(guard.holder());
@@ -229,14 +229,14 @@ fn patience(app: &App) -> Duration {
 
 async fn take_permit(app: &App) -> Result<()> {
     let permit = app.locks.semaphore("pool", 2).wait(patience(app)).acquire().await?;
-    app.world.safety().note_guard(&permit, permit_of(2));
+    app.audit(&permit, permit_of(2));
     sleep(app.world.scenario.pace / 2).await;
     permit.release().await
 }
 
 async fn lead(app: &App) -> Result<()> {
     let leader = app.locks.election("scheduler").wait(patience(app)).campaign("address").await?;
-    app.world.safety().note_guard(&leader, Share::Lock);
+    app.audit(&leader, Share::Lock);
     sleep(app.world.scenario.pace / 2).await;
     leader.resign().await
 }

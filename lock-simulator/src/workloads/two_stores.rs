@@ -12,7 +12,7 @@ use crate::stores::{Deployment, Side};
 
 pub(super) const WORKLOAD: Workload = Workload {
     name: "two_stores",
-    weight: |scenario| usize::from(!scenario.is_large),
+    weight: |scenario| usize::from(!scenario.is_large && !scenario.is_real()),
     prepare: |scenario, random| scenario.add_second_store(random),
     run: |hosts, random| Box::pin(run(hosts, random)),
     runs_alone: true,

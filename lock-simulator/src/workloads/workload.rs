@@ -3,13 +3,15 @@
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use lock_conformance::Random;
 use tokio::task::JoinSet;
 
 use crate::app::App;
 use crate::hosts::Hosts;
-use crate::scenario::Scenario;
+use crate::scenario::{IncidentKind, Scenario};
+use crate::stores::{Deployment, Side};
 use crate::timeline::RarePath;
 
 type Task = Pin<Box<dyn Future<Output = ()> + Send>>;
@@ -59,21 +61,24 @@ impl Caller {
 /// Runs one or two callers on every host, until they have made `rounds` in all. A restarted process gets new callers.
 ///
 /// If there are faults, it runs again after them with half as many rounds, for the rules of progress.
-pub(super) async fn run_callers<F>(hosts: Arc<Hosts>, mut random: Random, rounds: u64, call: fn(Caller) -> F)
+pub(super) async fn run_callers<C, F>(hosts: Arc<Hosts>, mut random: Random, rounds: u64, call: C)
 where
+    C: Fn(Caller) -> F + Clone + Send + Sync + 'static,
     F: Future<Output = ()> + Send + 'static,
 {
     let world = &hosts.world;
-    run_once(&hosts, &mut random, rounds, call).await;
+    run_once(&hosts, &mut random, rounds, call.clone()).await;
     if world.scenario.has_faults() {
         world.timeline.sleep_until(world.scenario.settled_at()).await;
-        run_once(&hosts, &mut random, rounds / 2, call).await;
+        // The callers of an isolated process use up rounds too.
+        let rounds = if world.scenario.has_incident(IncidentKind::Isolation) { rounds + 1 } else { rounds / 2 };
+        run_once(&hosts, &mut random, rounds, call).await;
     }
 }
 
 pub(super) async fn run_once<C, F>(hosts: &Arc<Hosts>, random: &mut Random, rounds: u64, call: C)
 where
-    C: Fn(Caller) -> F + Copy + Send + Sync + 'static,
+    C: Fn(Caller) -> F + Clone + Send + Sync + 'static,
     F: Future<Output = ()> + Send + 'static,
 {
     let rounds = Arc::new(AtomicU64::new(rounds));
@@ -82,6 +87,7 @@ where
         for _ in 0..1 + random.below(2) {
             let hosts = hosts.clone();
             let rounds = rounds.clone();
+            let call = call.clone();
             let mut random = Random::new(random.next_u64());
             tasks.spawn(async move {
                 loop {
@@ -98,4 +104,23 @@ where
         }
     }
     tasks.join_all().await;
+}
+
+/// Puts some small scenarios in the middle of a move. The workload must run alone, and call [`begin_move`].
+pub(super) fn maybe_add_second_store(scenario: &mut Scenario, random: &mut Random) {
+    if !scenario.is_real() && random.one_in(3) {
+        scenario.add_second_store(random);
+        // One call may write a record in both stores, and then release both leases.
+        scenario.settings.call_timeout =
+            scenario.settings.call_timeout.map(|limit| limit.max(Duration::from_millis(500)));
+    }
+}
+
+/// Lets most hosts use both stores, if there are two.
+pub(super) async fn begin_move(hosts: &Hosts, random: &mut Random) {
+    if hosts.world.scenario.second_store.is_some() {
+        for host in random.below(2) as usize..hosts.count() {
+            hosts.deploy(host, Deployment::Moving { to: Side::Second }, random).await;
+        }
+    }
 }

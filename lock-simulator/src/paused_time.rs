@@ -1,0 +1,89 @@
+//! The test program for simulated stores, on which a seed repeats exactly.
+
+use std::process::ExitCode;
+use std::sync::mpsc::{self, RecvTimeoutError, Sender};
+use std::time::{Duration, Instant};
+use std::{io, iter, thread};
+
+use libtest_mimic::{Arguments, Failed, Trial};
+use lock_conformance::Random;
+use tokio::runtime::Runtime;
+
+use crate::batch::{Batch, MIN_SEEDS_FOR_COVERAGE};
+use crate::seeds;
+use crate::simulation::{Outcome, Plan};
+
+/// They must reach every rare path, and take less than a minute of one CPU in a debug build.
+const FIXED_SEEDS: u64 = MIN_SEEDS_FOR_COVERAGE;
+const FULL_TIER_TIME: Duration = Duration::from_secs(600);
+/// One seed in this many is also run twice.
+const REPLAY_INTERVAL: usize = 50;
+/// A seed that takes longer than this in real time is reported, because it may never end.
+const SLOW_SEED_TIME: Duration = Duration::from_secs(30);
+
+type NewRuntime = fn() -> io::Result<Runtime>;
+
+/// Runs the simulated stores. The caller supplies the paused runtime, because a dependency on tokio's `test-util`
+/// feature would reach the command in a build of the workspace.
+pub fn run_in_paused_time(runtime: NewRuntime) -> ExitCode {
+    let selected = || seeds::selected(FIXED_SEEDS, None).into_iter();
+    let fresh = || {
+        let started = Instant::now();
+        iter::repeat_with(seeds::fresh).take_while(move |_| started.elapsed() < FULL_TIER_TIME)
+    };
+    let trials = vec![
+        Trial::test("seeds_keep_the_rules", move || run_batch(selected(), runtime)),
+        Trial::test("seed_repeats_exactly", move || replay(selected().step_by(REPLAY_INTERVAL), runtime)),
+        Trial::test("fresh_seeds_for_ten_minutes", move || run_batch(fresh(), runtime)).with_ignored_flag(true),
+    ];
+    libtest_mimic::run(&Arguments::from_args(), trials).exit_code()
+}
+
+fn simulate(seed: u64, traces_calls: bool, runtime: NewRuntime) -> Outcome {
+    let runtime = runtime().unwrap();
+    // Far ahead of the real clock, so that a deadline that is taken from that one by mistake has always passed.
+    runtime.block_on(async { tokio::time::sleep(Duration::from_secs(86_400)).await });
+    Random::new(!seed).supply(|| Plan::choose(seed, None).run(&runtime, None, traces_calls))
+}
+
+fn run_batch(seeds: impl Iterator<Item = u64>, runtime: NewRuntime) -> Result<(), Failed> {
+    let watchdog = start_watchdog();
+    let mut batch = Batch::default();
+    for seed in seeds {
+        watchdog.send(seed)?;
+        batch.add(&simulate(seed, seeds::only_seed().is_some(), runtime));
+    }
+    batch.conclude()?;
+    batch.check_coverage();
+    Ok(())
+}
+
+/// Starts a thread that is sent each seed as it begins, and names one that hangs.
+fn start_watchdog() -> Sender<u64> {
+    let (sender, seeds) = mpsc::channel();
+    thread::spawn(move || {
+        let Ok(mut current) = seeds.recv() else { return };
+        loop {
+            match seeds.recv_timeout(SLOW_SEED_TIME) {
+                Ok(seed) => current = seed,
+                Err(RecvTimeoutError::Timeout) => println!("seed {current} is still running"),
+                Err(RecvTimeoutError::Disconnected) => return,
+            }
+        }
+    });
+    sender
+}
+
+fn replay(seeds: impl Iterator<Item = u64>, runtime: NewRuntime) -> Result<(), Failed> {
+    for seed in seeds {
+        let first = simulate(seed, true, runtime).events;
+        let second = simulate(seed, true, runtime).events;
+        if let Some((one, other)) = first.iter().zip(&second).find(|(one, other)| one != other) {
+            return Err(format!("two runs of seed {seed} differ:\n{one}\n{other}").into());
+        }
+        if first.is_empty() || first.len() != second.len() {
+            return Err(format!("two runs of seed {seed} have {} and {} events", first.len(), second.len()).into());
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,49 @@
+//! The seeds that the environment selects.
+
+use lock_conformance::Random;
+use lock_core::Guarantees;
+
+use crate::simulation::Plan;
+use crate::workloads::{self, Workload};
+
+fn variable(name: &str) -> Option<u64> {
+    let value = std::env::var(name).ok()?;
+    Some(value.parse().unwrap_or_else(|_| panic!("{name} is {value:?}; expected a number")))
+}
+
+/// The seed that `LEASEHOLD_SEED` names.
+pub(crate) fn only_seed() -> Option<u64> {
+    variable("LEASEHOLD_SEED")
+}
+
+/// The workload to which `LEASEHOLD_WORKLOAD` limits the seeds.
+pub(crate) fn only_workload() -> Option<&'static Workload> {
+    let name = std::env::var("LEASEHOLD_WORKLOAD").ok()?;
+    let Some(workload) = workloads::ALL.iter().find(|workload| workload.name == name) else {
+        let names: Vec<_> = workloads::ALL.iter().map(|workload| workload.name).collect();
+        panic!("LEASEHOLD_WORKLOAD is {name:?}; expected one of {names:?}");
+    };
+    Some(workload)
+}
+
+pub(crate) fn fresh() -> u64 {
+    lock_core::random::bits128() as u64
+}
+
+/// Returns `fixed` seeds, unless `LEASEHOLD_SEED` names one or `LEASEHOLD_SCHEDULES` asks for that many fresh ones.
+/// `real` has the guarantees of the real store, if there is one.
+pub(crate) fn selected(fixed: u64, real: Option<Guarantees>) -> Vec<u64> {
+    /// Ends the search for a workload that cannot run on this store.
+    const MAX_TRIES_PER_SEED: u64 = 1_000;
+    if let Some(seed) = only_seed() {
+        return vec![seed];
+    }
+    let only = only_workload();
+    let is_wanted = |seed: &u64| only.is_none_or(|workload| Plan::choose(*seed, real).has(workload));
+    if let Some(count) = variable("LEASEHOLD_SCHEDULES") {
+        let tries = count.saturating_mul(MAX_TRIES_PER_SEED);
+        return (0..tries).map(|_| fresh()).filter(is_wanted).take(count as usize).collect();
+    }
+    let mut random = Random::new(0);
+    (0..fixed).map(|_| random.next_u64()).filter(is_wanted).collect()
+}

@@ -1,0 +1,226 @@
+//! [`Waiting`]: one wait for a name or a set of names, and the rules for it.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use lock_conformance::Random;
+use lock_core::{Error, ErrorKind, LockName, LockStore, Share};
+
+use crate::failure::assert_timely;
+use crate::process::{Phase, Process};
+use crate::rules::Wait;
+use crate::scenario::{IncidentKind, Scenario, StoreKind};
+use crate::stores::Side;
+use crate::timeline::RarePath;
+use crate::world::World;
+
+/// When a caller gives up.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Patience {
+    Unlimited,
+    /// It passes this limit to `wait`.
+    Limit(Duration),
+    /// It drops the future after this time.
+    Timeout(Duration),
+}
+
+impl Patience {
+    /// Gives up after `time`, in either way.
+    pub(crate) fn finite(time: Duration, random: &mut Random) -> Patience {
+        random.one_of(&[Patience::Limit(time), Patience::Timeout(time)])
+    }
+
+    pub(crate) fn choose(scenario: &Scenario, random: &mut Random) -> Patience {
+        if random.below(100) >= scenario.impatient_percent {
+            return Patience::Unlimited;
+        }
+        let time = random.duration_below(2 * scenario.pace);
+        Patience::finite(time, random)
+    }
+
+    /// Calls `wait` on a lock of any type, if there is a limit.
+    pub(crate) fn apply<L>(self, lock: L, wait: fn(L, Duration) -> L) -> L {
+        match self {
+            Patience::Limit(limit) => wait(lock, limit),
+            Patience::Unlimited | Patience::Timeout(_) => lock,
+        }
+    }
+}
+
+/// Shows a wait to the rules of progress until it is dropped.
+pub(crate) struct Waiting {
+    world: Arc<World>,
+    process: Arc<Process>,
+    names: Vec<LockName>,
+    wait: Wait,
+    patience: Patience,
+    is_served: bool,
+    /// True if the call also writes a run record or a mark after the grant, which has its own retries and can fail.
+    pub(crate) writes_record: bool,
+}
+
+impl Waiting {
+    pub(crate) fn begin(
+        world: &Arc<World>,
+        process: &Arc<Process>,
+        round_trip: Duration,
+        names: &[&str],
+        share: Share,
+        patience: Patience,
+    ) -> Waiting {
+        static NEXT_ID: AtomicU64 = AtomicU64::new(0);
+        process.note(format!("waits for {} as {share:?}, {patience:?}", names.join(" and ")));
+        let wait = Wait {
+            id: NEXT_ID.fetch_add(1, Ordering::Relaxed),
+            process: process.id,
+            round_trip,
+            share,
+            start: world.now(),
+            is_for_set: names.len() > 1,
+        };
+        let names: Vec<_> = names.iter().map(|name| LockName::new(name).unwrap()).collect();
+        for name in &names {
+            process.open_waits.fetch_add(1, Ordering::Relaxed);
+            world.progress().begin_wait(name, &wait);
+        }
+        Waiting {
+            world: world.clone(),
+            process: process.clone(),
+            names,
+            wait,
+            patience,
+            is_served: false,
+            writes_record: false,
+        }
+    }
+
+    /// Awaits the call that acquires the names. Returns `None` after a failure that the rules allow.
+    pub(crate) async fn run<T>(self, acquire: impl Future<Output = lock_core::Result<T>>) -> Option<T> {
+        let acquire = Box::pin(acquire);
+        let result = match self.patience {
+            Patience::Timeout(time) => tokio::time::timeout(time, acquire).await.ok(),
+            Patience::Unlimited | Patience::Limit(_) => Some(acquire.await),
+        };
+        match result {
+            Some(Ok(guard)) => {
+                self.succeed();
+                return Some(guard);
+            }
+            Some(Err(error)) => self.fail(&error).await,
+            None => {
+                self.process.note(format!("stops waiting for {}", self.names[0]));
+                self.check_end();
+            }
+        }
+        None
+    }
+
+    pub(crate) fn succeed(mut self) {
+        self.is_served = true;
+        self.check_end();
+    }
+
+    pub(crate) async fn fail(self, error: &Error) {
+        let world = &self.world;
+        let id = self.process.id;
+        let patience = self.patience;
+        self.process.note(format!("failed to acquire {}: {error}", self.names[0]));
+        self.check_end();
+        let waited = world.now() - self.wait.start;
+        // A fast clock ends a wait early.
+        let has_waited = |time| waited + 3 * world.max_drift() >= time;
+        let is_due = matches!(patience, Patience::Limit(limit) if has_waited(limit));
+        match error.kind() {
+            ErrorKind::Closed if self.process.phase() != Phase::Running => {
+                world.timeline.reach(RarePath::ClosedWhileWaiting)
+            }
+            ErrorKind::Contended if !error.is_retryable() => self.check_eviction().await,
+            ErrorKind::Contended => assert!(is_due, "p{id} had {patience:?}, but gave up after {waited:?}: {error}"),
+            ErrorKind::Unavailable | ErrorKind::TimedOut if is_due && self.may_outlive_session(waited) => {}
+            ErrorKind::Unavailable if self.may_be_learning_seats() => {}
+            ErrorKind::Lost | ErrorKind::Unavailable | ErrorKind::TimedOut if self.writes_record => {
+                let is_excused = self.had_fault() || world.scenario.has_incident(IncidentKind::Break);
+                assert_timely!(is_excused, "p{id} failed to start without any fault: {error}");
+            }
+            ErrorKind::Unavailable | ErrorKind::TimedOut => {
+                assert_timely!(self.had_fault(), "p{id} failed to acquire without any fault: {error}");
+                // Without a limit, an outage is retried for one TTL. A set also fails if it loses a lock meanwhile.
+                let is_long_outage = !matches!(patience, Patience::Limit(_)) && has_waited(world.scenario.ttl);
+                let may_give_up = world.scenario.single_fault.is_none() && (is_long_outage || self.wait.is_for_set);
+                assert_timely!(is_due || may_give_up, "p{id} had {patience:?}, but gave up after {waited:?}: {error}");
+            }
+            _ => panic!("neither contention nor a fault explains the error of p{id}: {error:?}"),
+        }
+    }
+
+    fn had_fault(&self) -> bool {
+        !self.world.is_healthy_since(&self.process, self.wait.start)
+    }
+
+    /// Checks the rules of progress, and that the wait has ended near its limit.
+    fn check_end(&self) {
+        let world = &self.world;
+        let scenario = &world.scenario;
+        for name in &self.names {
+            world.progress().check_end(name, &self.wait, self.is_served);
+        }
+        let Patience::Limit(limit) = self.patience else { return };
+        if self.process.was_paused_since(self.wait.start) || self.writes_record {
+            return;
+        }
+        // The last request is awaited. A release may precede it, and a renewal may follow its grant.
+        let step = if self.had_fault() { scenario.call_timeout() } else { scenario.step_time() };
+        let excess = step * 3 * self.names.len() as u32 + scenario.timer_slack();
+        // The oldest waiter may stay longer if the next one cannot take over its place.
+        let excess = excess + limit.min(scenario.call_timeout());
+        let waited = world.now() - self.wait.start;
+        assert_timely!(
+            waited <= limit + excess,
+            "p{} waited {waited:?} for {}, with a limit of {limit:?}",
+            self.process.id,
+            self.names[0]
+        );
+    }
+
+    /// After a quorum has lost data, an idle handle learns the new seats only from a request that fails. Returns true
+    /// if the wait limit may leave no time to form the quorum and repeat that request.
+    fn may_be_learning_seats(&self) -> bool {
+        let is_short = matches!(self.patience, Patience::Limit(limit) if limit < 10 * self.wait.round_trip);
+        is_short && self.world.scenario.has_incident(IncidentKind::DataLoss)
+    }
+
+    /// An idle session may expire just as its waiter is granted. The waiter asks again, unless its wait limit has passed.
+    /// Returns true if a wait of this length can have outlasted its session, which had half of its TTL at the start.
+    fn may_outlive_session(&self, waited: Duration) -> bool {
+        let world = &self.world;
+        let is_idle = world.sides().iter().any(|&side| world.servers(side).kind == StoreKind::IdleSessions);
+        is_idle && waited >= world.scenario.ttl / 2
+    }
+
+    async fn check_eviction(&self) {
+        self.world.timeline.reach(RarePath::WaiterEvicted);
+        // Only a memory store can be read at this very instant, because its calls never wait.
+        let [store] = self.world.servers(Side::First).memory_stores() else { return };
+        let [name] = self.names.as_slice() else { return };
+        let has_one_store = self.world.scenario.second_store.is_none();
+        if has_one_store && self.world.is_healthy_since(&self.process, self.wait.start) {
+            let space = self.wait.share.space();
+            let mut entries = store.inspect(name, space).await.unwrap();
+            entries.extend(store.waiters(name, space).await.unwrap());
+            self.world.evictions().check_return(space, name, self.process.name(), &entries);
+        }
+    }
+}
+
+impl Drop for Waiting {
+    fn drop(&mut self) {
+        if self.process.phase() == Phase::Crashed {
+            self.world.timeline.reach(RarePath::CrashedWhileWaiting);
+        }
+        for name in &self.names {
+            self.process.open_waits.fetch_sub(1, Ordering::Relaxed);
+            self.world.progress().end_wait(name, &self.wait, self.is_served);
+        }
+    }
+}

@@ -1,0 +1,159 @@
+//! Callers take one lock with options that the seed draws, beside callers without any.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use lock_conformance::Random;
+use lock_core::kit::locked;
+use lock_core::{Expiry, Holder, Lock, LockGuard, Share, Space};
+use tokio::time::sleep;
+
+use super::workload::{Caller, Workload, begin_move, maybe_add_second_store, run_callers};
+use crate::app::{App, Patience};
+use crate::failure::assert_timely;
+use crate::hosts::Hosts;
+use crate::scenario::{HostPlan, IncidentKind};
+use crate::stores::{Deployment, Side};
+use crate::terms::Terms;
+use crate::timeline::RarePath;
+
+pub(super) const WORKLOAD: Workload = Workload {
+    name: "options",
+    weight: |scenario| if scenario.is_large { 0 } else { 3 },
+    prepare: maybe_add_second_store,
+    run: |hosts, random| Box::pin(run(hosts, random)),
+    rare_paths: &[HELD_BACK, REACHED_LIMIT, REUSED_HOLDER],
+    runs_alone: true,
+};
+
+const HELD_BACK: RarePath = RarePath::Named("a minimum hold delayed a waiter");
+const REACHED_LIMIT: RarePath = RarePath::Named("a lease reached its maximum hold time");
+const REUSED_HOLDER: RarePath = RarePath::Named("a caller supplied its holder");
+
+const NAME: &str = "report";
+
+struct Fleet {
+    terms: Terms,
+    supplies_holders: bool,
+    /// The end of the last minimum hold that a release has confirmed.
+    held_until: Mutex<Duration>,
+}
+
+async fn run(hosts: Arc<Hosts>, mut random: Random) {
+    let world = &hosts.world;
+    let scenario = &world.scenario;
+    let terms = Terms::choose(scenario, &mut random);
+    // After a lost reply, such a holder may have to wait for an expiry.
+    let supplies_holders = scenario.single_fault.is_none() && random.one_in(2);
+    world.timeline.note(None, format!("{terms:?}; callers supply their holders: {supplies_holders}"));
+    let hold = terms.hold_at_least.unwrap_or_default();
+    let mut delay = hold + terms.lock_delay;
+    if terms.detects_abandonment {
+        // The mark is removed before the release, and written after the grant.
+        delay += 2 * scenario.step_time();
+    }
+    world.progress().allow_delay(NAME, delay);
+
+    begin_move(&hosts, &mut random).await;
+    let fleet = Arc::new(Fleet { terms, supplies_holders, held_until: Mutex::default() });
+    run_callers(hosts.clone(), Random::new(random.next_u64()), 3, move |caller| fleet.clone().take_turns(caller)).await;
+
+    if !hold.is_zero() {
+        // A last caller outwaits the minimum hold, so that the name ends free.
+        world.settle().await;
+        let is_moving = scenario.second_store.is_some();
+        let deployment =
+            if is_moving { Deployment::Moving { to: Side::Second } } else { Deployment::Only(Side::First) };
+        let app = hosts.connect(deployment, HostPlan::RELIABLE, &mut random).await;
+        if let Some((held, tenure)) = app.acquire(NAME, Share::Lock, Patience::Unlimited).await {
+            tenure.release(held.release()).await;
+        }
+        app.close().await;
+    }
+}
+
+impl Fleet {
+    async fn take_turns(self: Arc<Self>, mut caller: Caller) {
+        let app = caller.app.clone();
+        let scenario = &app.world.scenario;
+        let terms = if caller.random.one_in(4) { Terms::default() } else { self.terms };
+        let mut lock = terms.apply(app.locks.lock(NAME), scenario.ttl_of(app.process.id));
+        if self.supplies_holders && matches!(app.locks.guarantees().expiry, Some(Expiry::Ttl(_))) {
+            app.world.timeline.reach(REUSED_HOLDER);
+            lock = lock.as_holder(Holder::fresh());
+        }
+        sleep(caller.random.duration_below(2 * scenario.pace)).await;
+        while caller.next_round() {
+            self.take_turn(&app, lock.clone(), terms, &mut caller.random).await;
+        }
+    }
+
+    async fn take_turn(&self, app: &App, lock: Lock, terms: Terms, random: &mut Random) {
+        let world = &app.world;
+        let scenario = &world.scenario;
+        let patience = Patience::choose(scenario, random);
+        let invoked = world.now();
+        let mut waiting = app.begin_wait(&[NAME], Share::Lock, patience);
+        waiting.writes_record = terms.detects_abandonment;
+        let Some(guard) = waiting.run(patience.apply(lock, Lock::wait).acquire()).await else { return };
+        let granted = world.now();
+        let mut tenure = app.tenure_with(&guard, invoked, terms);
+        let is_broken = || world.safety().is_broken(guard.holder());
+        if guard.is_valid() && !is_broken() {
+            self.check_minimum_hold(app, invoked);
+        }
+
+        match terms.at_most {
+            Some(limit) if terms.hold_at_least.is_none() && !terms.is_fixed && random.one_in(2) => {
+                tenure.work(limit).await;
+                check_release_at_limit(app, &guard, terms, invoked).await;
+            }
+            _ => {
+                let longest = random.one_of(&[scenario.pace / 4, scenario.pace / 4, scenario.ttl * 3 / 2]);
+                tenure.work(random.duration_below(longest)).await;
+            }
+        }
+        let holder = guard.holder();
+        let release = async {
+            guard.release().await?;
+            if let Some(hold) = terms.hold_at_least
+                && !world.safety().is_broken(holder)
+            {
+                let mut held_until = locked(&self.held_until);
+                *held_until = (granted + hold).max(*held_until);
+            }
+            Ok(())
+        };
+        tenure.release(release).await;
+    }
+
+    fn check_minimum_hold(&self, app: &App, invoked: Duration) {
+        let world = &app.world;
+        let held_until = *locked(&self.held_until);
+        if invoked < held_until && !world.scenario.has_incident(IncidentKind::DataLoss) {
+            world.timeline.reach(HELD_BACK);
+            let is_over = world.now() + world.tolerance() >= held_until;
+            assert_timely!(is_over, "p{} was granted {NAME} during a hold until {held_until:?}", app.process.id);
+        }
+    }
+}
+
+/// Checks that a lease which has just reached its maximum hold time stays for its lock delay, and is then released,
+/// although its guard still exists.
+async fn check_release_at_limit(app: &App, guard: &LockGuard, terms: Terms, invoked: Duration) {
+    let world = &app.world;
+    let id = app.process.id;
+    let is_excused = || world.safety().is_broken(guard.holder()) || !world.is_healthy_since(&app.process, invoked);
+    world.timeline.reach(REACHED_LIMIT);
+    if !terms.lock_delay.is_zero() {
+        sleep(terms.lock_delay / 2).await;
+        assert_timely!(is_stored(app, guard).await || is_excused(), "p{id} released {NAME} during its lock delay");
+    }
+    sleep(terms.lock_delay / 2 + world.scenario.step_time()).await;
+    assert_timely!(!is_stored(app, guard).await || is_excused(), "p{id} kept {NAME} beyond its maximum hold time");
+}
+
+async fn is_stored(app: &App, guard: &LockGuard) -> bool {
+    let leases = app.world.servers(Side::First).leases(guard.name(), Space::Locks, guard.holder()).await;
+    leases.is_ok_and(|leases| leases.iter().flatten().count() > leases.len() / 2)
+}
