@@ -6,6 +6,7 @@ use lock_core::{Error, ErrorKind, Holder, HolderInfo, LockName, Realm, Result, S
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use super::embedded::EmbeddedQueue;
 use super::queue::Queue;
 use super::term::Term;
 
@@ -35,10 +36,9 @@ pub(crate) struct Record {
     /// The tickets. Only a queue record has any.
     #[serde(default, skip_serializing_if = "Queue::is_empty")]
     pub(crate) waiting: Queue,
-    /// The tickets of versions that queue in the holders' record. Their waiters would write them again, so renewals
-    /// and releases keep them. The next grant drops them.
-    #[serde(rename = "queue", default, skip_serializing_if = "Option::is_none")]
-    pub(crate) embedded_queue: Option<serde_json::Value>,
+    /// The tickets of waiters that do not use the queue record, and copies for them to see.
+    #[serde(rename = "queue", default, skip_serializing_if = "EmbeddedQueue::is_empty")]
+    pub(crate) embedded_queue: EmbeddedQueue,
 }
 
 impl Record {
@@ -49,7 +49,7 @@ impl Record {
 
     /// The terms of everything in the record that can end.
     pub(crate) fn terms(&self) -> impl Iterator<Item = &Term> {
-        self.entries.iter().map(|entry| &entry.term).chain(self.waiting.terms())
+        self.entries.iter().map(|entry| &entry.term).chain(self.waiting.terms()).chain(self.embedded_queue.terms())
     }
 }
 

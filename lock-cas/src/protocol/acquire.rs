@@ -1,7 +1,7 @@
 //! Grants a claim, or queues it and reports the blocking holder or waiter.
 //!
-//! A request reads both records of the name. A grant then writes only the holders' record, and a refusal at most the
-//! queue record; see `refusal`.
+//! A request reads both records of the name. A grant then writes only the holders' record, and a refusal normally at
+//! most the queue record; see `refusal` and `embedded`.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -13,11 +13,11 @@ use lock_core::{Attempt, Claim, Contention, Error, ErrorKind, Lease, Result};
 
 use super::claim::{ClaimState, Plan, TicketState, Waiter};
 use super::draft::{Draft, encode_value};
-use super::queue;
 use super::records::Records;
 use super::refusal::{Refusal, Wait, obstacle, refuse, update_queue};
 use super::shedding::{Arrival, Shedding};
 use super::slot::Access;
+use super::{embedded, queue};
 use crate::backend::Backend;
 use crate::layout::record::Entry;
 
@@ -32,6 +32,8 @@ enum Outcome {
 }
 
 pub(crate) async fn request<B: Backend>(records: &Arc<Records<B>>, claim: &Claim) -> Result<Attempt> {
+    let state = ClaimState::<B::Version>::of(claim);
+    state.is_requested.store(true, Ordering::Relaxed);
     let round_trip = records.client.latency();
     let started = records.clock.now();
     let slot = records.slot(claim.name(), claim.share().space());
@@ -47,7 +49,6 @@ pub(crate) async fn request<B: Backend>(records: &Arc<Records<B>>, claim: &Claim
         Ok(outcome)
     };
     let committed = records.run_for(claim, Access::Request, step).await?;
-    let state = ClaimState::<B::Version>::of(claim);
     let Wait { mut held, plan } = match committed.value {
         Outcome::Granted { lease, spent_ticket } => {
             // The wait is over, but the release must still know about the ticket.
@@ -99,12 +100,13 @@ fn step<B: Backend>(
     let mut position = ticket.unwrap_or(draft.queue.live.tickets.len());
     if claim.queues() {
         // A waiter keeps the place of its first request, even while it has no ticket.
-        let since = match ticket {
-            Some(at) => draft.queue.live.tickets[at].since,
-            None => waiter.since.unwrap_or_else(|| draft.queue.next_since(&draft.times)),
+        let since = match (ticket, draft.record.embedded_queue.ticket_of(holder)) {
+            (Some(at), _) => draft.queue.live.tickets[at].since,
+            (None, Some(embedded)) => embedded.since,
+            (None, None) => waiter.since.unwrap_or_else(|| draft.queue.next_since(&draft.record, &draft.times)),
         };
         waiter.since = Some(since);
-        if draft.queue.live.is_evicted(holder, since) {
+        if draft.queue.live.is_evicted(holder, since) || draft.record.embedded_queue.is_evicted(holder, since) {
             return Err(evicted_waiter(claim.name()));
         }
         if waiter.arrival.is_none() {
@@ -123,7 +125,7 @@ fn step<B: Backend>(
         }
     }
 
-    if !draft.queue.admits(&draft.record, limit, position) {
+    if !embedded::admits(draft, limit, position, waiter.since) {
         let refusal = refuse(draft, claim, &mut waiter, position, round_trip);
         return Ok(Outcome::Refused(Box::new(refusal)));
     }
@@ -157,9 +159,8 @@ fn grant(draft: &mut Draft<'_>, claim: &Claim, ticket: Option<usize>) -> Result<
     );
     let spent_ticket = ticket.map(|at| draft.queue.live.tickets[at].id);
     draft.queue.spend(&mut draft.record, ticket);
-    // The tickets of older versions would otherwise stay for ever.
-    draft.record.embedded_queue = None;
     draft.record.entries.push(Entry { token, value, ..draft.new_lease(claim) });
+    embedded::note_grant(draft, claim.holder());
     if ticket == Some(0) {
         // The whole queue waits for this write.
         draft.is_urgent = true;

@@ -11,6 +11,8 @@ use super::shedding::Arrival;
 use crate::client::KeepAlive;
 
 pub(crate) struct ClaimState<V> {
+    /// This process has sent a request for the claim.
+    pub(crate) is_requested: AtomicBool,
     /// Set by the release of a claim in doubt, so that an unfinished request cannot grant it afterwards.
     pub(crate) is_withdrawn: AtomicBool,
     /// A grant has been drafted, so its write may be in flight.
@@ -29,6 +31,8 @@ pub(crate) struct Waiter<V> {
     /// Until this moment the waiter writes no ticket, and stays behind all that have one.
     pub(crate) joins_at: Option<Moment>,
     pub(crate) blocker: Option<Blocker>,
+    /// The front of the queue at its last refusal.
+    pub(crate) front: Option<Front>,
     pub(crate) poll: QueuePoll,
     /// How to wait after its last refused request.
     pub(crate) plan: Option<Plan<V>>,
@@ -42,6 +46,7 @@ impl<V> Waiter<V> {
             ticket,
             joins_at: None,
             blocker: None,
+            front: None,
             poll: QueuePoll::default(),
             plan: None,
         }
@@ -83,6 +88,13 @@ pub(crate) struct Blocker {
     pub(crate) next_call: Moment,
 }
 
+/// The first ticket of the queue, and the last token at that time.
+#[derive(Clone, Copy)]
+pub(crate) struct Front {
+    pub(crate) ticket: u64,
+    pub(crate) counter: u64,
+}
+
 /// How a refused claim waits.
 #[derive(Clone)]
 pub(crate) enum Plan<V> {
@@ -110,6 +122,7 @@ pub(crate) struct Seen<V> {
 impl<V: Send + 'static> ClaimState<V> {
     pub(crate) fn of(claim: &Claim) -> &ClaimState<V> {
         claim.store_state(|| ClaimState {
+            is_requested: AtomicBool::new(false),
             is_withdrawn: AtomicBool::new(false),
             may_be_granted: AtomicBool::new(false),
             waiter: Mutex::new(Waiter::new(TicketState::None)),

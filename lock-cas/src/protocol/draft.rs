@@ -96,7 +96,7 @@ impl Draft<'_> {
         Ok(next)
     }
 
-    fn entry_bytes(&self) -> usize {
+    pub(super) fn entry_bytes(&self) -> usize {
         let mut bytes = 0;
         for entry in &self.record.entries {
             bytes += bytes_with(&entry.info);

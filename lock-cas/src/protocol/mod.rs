@@ -5,6 +5,7 @@ mod backoff;
 pub(crate) mod claim;
 pub(crate) mod convert;
 pub(crate) mod draft;
+mod embedded;
 pub(crate) mod expiry;
 mod link;
 mod memory;

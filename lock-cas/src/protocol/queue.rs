@@ -4,7 +4,8 @@
 //!
 //! A ticket has no heartbeat. It ends in one of these ways:
 //!
-//! - **Spent.** The write that grants a claim lists its ticket in the holders' record.
+//! - **Spent.** The write that grants a claim lists its ticket in the holders' record. Version 0.1.1 drops that list, so
+//!   the release also removes the ticket.
 //! - **Withdrawn or evicted.** It is removed from the queue record.
 //! - **Lapsed.** A claim that it blocks has *called* it, and its waiter has not answered in time. Other waiters may be
 //!   dead too, so a *roll call* of all tickets follows.
@@ -62,6 +63,8 @@ pub(crate) fn fits(limit: u32, others: impl Iterator<Item = u32>) -> bool {
 
 #[derive(Default)]
 pub(crate) struct QueueView {
+    /// False if the queue record was not read. In a request, this means that access to it was refused.
+    pub(crate) is_available: bool,
     /// The tickets and eviction markers that have not ended.
     pub(crate) live: Queue,
     /// The IDs of the stored tickets that are spent or abandoned.
@@ -73,7 +76,7 @@ impl QueueView {
     /// `holders` has only the entries that have not ended. `last_event` is the time of its last write or expiry.
     pub(super) fn new(holders: &Record, last_event: Option<u64>, queue: &Record, times: &Times<'_>) -> QueueView {
         let has_ended = |term: &Term| times.until_proof(term).is_zero();
-        let mut view = QueueView::default();
+        let mut view = QueueView { is_available: true, ..QueueView::default() };
         view.live.evicted = queue.waiting.evicted.iter().filter(|evicted| !has_ended(&evicted.term)).cloned().collect();
         for ticket in &queue.waiting.tickets {
             // An older version drops the list of spent tickets when it writes.
@@ -128,13 +131,13 @@ impl QueueView {
         &tickets[..count]
     }
 
-    /// The sort key of a ticket at the end of the queue.
-    pub(crate) fn next_since(&self, times: &Times<'_>) -> u64 {
+    /// The sort key of a ticket at the end of both queues.
+    pub(crate) fn next_since(&self, holders: &Record, times: &Times<'_>) -> u64 {
         let after_last = match self.live.tickets.last() {
             Some(last) => last.since.saturating_add(1),
             None => 0,
         };
-        after_last.max(times.date.unwrap_or(0))
+        after_last.max(holders.embedded_queue.next_since()).max(times.date.unwrap_or(0))
     }
 
     /// Notes a grant in the holders' record: its ticket is spent, and so are those that it has passed.

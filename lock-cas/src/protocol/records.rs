@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
 use lock_core::internal::background_runtime;
-use lock_core::kit::locked;
+use lock_core::kit::{MISTAKE_TARGET, locked};
 use lock_core::{Claim, Clock, LockName, Moment, Realm, Result, Space};
 use tokio::sync::Semaphore;
 
@@ -113,7 +113,12 @@ impl<B: Backend> Records<B> {
         let has_warned = self.has_warned_of_queue.swap(true, Ordering::Relaxed);
         if !has_warned {
             let key = &slot.queue.key;
-            tracing::warn!(name = %claim.name(), %error, "waiters are served in no order without access to {key}");
+            tracing::warn!(
+                target: MISTAKE_TARGET,
+                name = %claim.name(),
+                %error,
+                "without access to the queue record {key}, waiters are not listed and a try can overtake them; allow reading and writing it"
+            );
         }
         false
     }

@@ -9,11 +9,11 @@ use std::time::Duration;
 use lock_core::kit::locked;
 use lock_core::{Claim, Contention, HeldBy};
 
-use super::claim::{Blocker, ClaimState, Plan, Seen, TicketState, Waiter};
+use super::claim::{Blocker, ClaimState, Front, Plan, Seen, TicketState, Waiter};
 use super::draft::Draft;
 use super::records::Records;
 use super::tickets::{self, Change, Changed};
-use super::{queue, wait};
+use super::{embedded, queue, wait};
 use crate::backend::Backend;
 use crate::layout::queue::Ticket;
 use crate::layout::record::{Entry, Kind, millis, random_id};
@@ -30,6 +30,9 @@ pub(super) struct Refusal {
     holder_count: usize,
     /// The number of tickets before the claim.
     position: usize,
+    /// The number of further waiters before it, which have only an embedded ticket.
+    embedded_ahead: usize,
+    front: Option<Front>,
     change: Change,
 }
 
@@ -48,9 +51,11 @@ pub(super) async fn update_queue<B: Backend>(
     refusal: Refusal,
     seen: Seen<B::Version>,
 ) -> Wait<B::Version> {
-    let Refusal { mut held, holder_count, mut position, change } = refusal;
+    let Refusal { mut held, holder_count, mut position, embedded_ahead, front, change } = refusal;
     let mut versions = seen.versions;
     let waiter = &ClaimState::<B::Version>::of(claim).waiter;
+    // Noted only now, so that every round of the transaction compares with the previous request.
+    locked(waiter).front = front;
     if change.is_needed() && records.may_use_queue(claim) {
         let writes_ticket = change.own.is_some();
         let affects_others = change.affects_others();
@@ -89,6 +94,7 @@ pub(super) async fn update_queue<B: Backend>(
             }
         }
     }
+    position += embedded_ahead;
     if claim.queues() {
         held.by.ahead = Some((holder_count + position) as u32);
     }
@@ -104,7 +110,24 @@ pub(super) fn refuse<V>(
     position: usize,
     round_trip: Duration,
 ) -> Refusal {
-    let by = obstacle(draft, claim.share().limit(), position);
+    let limit = claim.share().limit();
+    let mut by = obstacle(draft, limit, position);
+    let is_blocked_only_by_embedded = draft.queue.admits(&draft.record, limit, position);
+    if is_blocked_only_by_embedded && let Some(embedded) = embedded::obstacle(draft, waiter.since) {
+        by = embedded;
+    }
+    let front = draft.queue.live.tickets.first().map(|first| Front { ticket: first.id, counter: draft.record.counter });
+    let is_passed = is_front_passed(draft, waiter.front);
+    // These steps write the holders' record, so they wait while it is congested.
+    if let Some(since) = waiter.since
+        && draft.yield_for.is_none()
+    {
+        embedded::enter(draft, claim, since, is_passed);
+        if is_blocked_only_by_embedded {
+            embedded::call_first(draft);
+        }
+    }
+
     let until_join = waiter.until_join(draft.times.as_of);
     let own = match waiter.since {
         Some(since) if until_join.is_zero() => ticket_to_write(draft, claim, since, round_trip),
@@ -126,8 +149,25 @@ pub(super) fn refuse<V>(
     } else if !uncalled.is_empty() {
         retry_after = retry_after.min(until_call);
     }
+    // A dead first waiter would never be called if other processes always took its turn.
+    if is_passed
+        && let Some(first) = draft.queue.live.tickets[..position].first()
+        && first.call.is_none()
+    {
+        change.calls.push(first.id);
+    }
     let held = Contention::new(by, retry_after);
-    Refusal { held, holder_count: draft.holders().count(), position, change }
+    let embedded_ahead = embedded::ahead(draft, waiter.since).count();
+    Refusal { held, holder_count: draft.holders().count(), position, embedded_ahead, front, change }
+}
+
+/// Returns true if a grant since `before` has left no room for the first ticket. Its process cannot have seen that ticket.
+fn is_front_passed(draft: &Draft<'_>, before: Option<Front>) -> bool {
+    let Some(before) = before else { return false };
+    let Some(first) = draft.queue.live.tickets.first() else { return false };
+    let has_new_holder = draft.holders().any(|entry| entry.token > Some(before.counter));
+    let has_turn = draft.queue.admits(&draft.record, first.share.limit(), 0);
+    first.id == before.ticket && has_new_holder && !has_turn
 }
 
 /// Returns the claim's ticket if it has been called, or if it is missing and the queue has room.
@@ -145,6 +185,8 @@ fn ticket_to_write(draft: &mut Draft<'_>, claim: &Claim, since: u64, round_trip:
     };
     let is_needed = match queue.find(claim.holder()) {
         Some(at) => queue.tickets[at].call.is_some(),
+        // The claim's ticket is embedded, and must not be counted twice.
+        None if !draft.queue.is_available => true,
         None => {
             // Later steps of this transaction then queue behind it.
             tickets::insert(queue, ticket.clone());
@@ -204,7 +246,7 @@ pub(super) fn obstacle(draft: &Draft<'_>, limit: u32, position: usize) -> HeldBy
 
 /// The time until an obstacle may have ended without a write.
 fn retry_after(draft: &Draft<'_>, claim: &Claim, position: usize) -> Duration {
-    let mut earliest = MAX_RETRY_AFTER;
+    let mut earliest = MAX_RETRY_AFTER.min(embedded::retry_after(draft, claim.holder()));
     for entry in &draft.record.entries {
         if entry.holder != claim.holder() {
             earliest = earliest.min(draft.times.until_proof(&entry.term));

@@ -74,11 +74,24 @@ pub(crate) async fn release<B: Backend>(
 }
 
 async fn leave_queue<B: Backend>(records: &Arc<Records<B>>, claim: &Claim, ticket: TicketState) -> Result<()> {
-    let may_have_ticket = matches!(ticket, TicketState::Queued | TicketState::InDoubt);
+    // Another process may have waited for this lease, as with the commands `acquire` and `release`.
+    let is_adopted = !ClaimState::<B::Version>::of(claim).is_requested.load(Ordering::Relaxed);
+    let may_have_ticket = ticket != TicketState::None || is_adopted;
     if !may_have_ticket || !records.may_use_queue(claim) {
         return Ok(());
     }
-    tickets::leave(records, claim, ticket).await
+    let leave = tickets::leave(records, claim, ticket);
+    if matches!(ticket, TicketState::Queued | TicketState::InDoubt) {
+        return leave.await;
+    }
+    // A spent ticket matters only after version 0.1.1 has dropped the list of them, so it must not fail the release.
+    let time_limit = records.clock.now().after(records.config.response_timeout / 2);
+    tokio::select! {
+        biased;
+        _ = leave => {}
+        () = records.clock.sleep_until(time_limit) => {}
+    }
+    Ok(())
 }
 
 async fn end_lease<B: Backend>(records: &Arc<Records<B>>, claim: &Claim, release: Release) -> Result<Ended> {
@@ -90,6 +103,7 @@ async fn end_lease<B: Backend>(records: &Arc<Records<B>>, claim: &Claim, release
             // A new version makes a grant that is still in flight fail.
             draft.must_write = true;
         }
+        draft.record.embedded_queue.remove(claim.holder());
         let term = draft.times.term(release.linger);
         let Some(lease) = draft.own_lease(claim) else {
             if draft.may_be_applied && was_held.load(Ordering::Relaxed) {

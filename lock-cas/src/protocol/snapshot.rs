@@ -10,6 +10,7 @@ use super::expiry::Times;
 use super::queue::QueueView;
 use crate::backend::{Read, Rival, Stamp};
 use crate::config::CasConfig;
+use crate::layout::embedded::EmbeddedQueue;
 use crate::layout::queue::Queue;
 use crate::layout::record::{Entry, Kind, Record, decode, foreign, millis, unix_millis};
 use crate::layout::term::Term;
@@ -49,7 +50,7 @@ impl<V> Snapshot<V> {
                 spent_tickets: Vec::new(),
                 served_requests: Vec::new(),
                 waiting: Queue::default(),
-                embedded_queue: None,
+                embedded_queue: EmbeddedQueue::default(),
             },
         };
         if record.name != *name || record.space != space {
@@ -82,6 +83,7 @@ impl<V> Snapshot<V> {
         let last_expiry = record.terms().filter(|term| has_ended(term)).filter_map(|term| term.ends_at).max();
         record.entries.retain(|entry| !has_ended(&entry.term));
         record.waiting.evicted.retain(|evicted| !has_ended(&evicted.term));
+        record.embedded_queue.expire(has_ended);
         let queue = match queue {
             Some(queue) => QueueView::new(&record, last_expiry.max(record.written_at), &queue.record, &times),
             None => QueueView::default(),

@@ -42,6 +42,7 @@ pub(crate) struct Memory {
     round_trip: Duration,
     /// The server has a clock and notifies waiters.
     is_full_featured: bool,
+    is_restricted: bool,
 }
 
 #[derive(Debug, Default)]
@@ -107,12 +108,18 @@ impl Memory {
             origin: (SystemTime::now(), Instant::now()),
             round_trip: Duration::ZERO,
             is_full_featured,
+            is_restricted: false,
         }
     }
 
     /// Returns a handle to the same server with this round trip.
     pub(crate) fn at_distance(&self, round_trip: Duration) -> Memory {
         Memory { round_trip, ..self.clone() }
+    }
+
+    /// Returns a handle to the same server without access to queue records and priority records.
+    pub(crate) fn restricted(&self) -> Memory {
+        Memory { is_restricted: true, ..self.clone() }
     }
 
     pub(crate) fn state(&self) -> MutexGuard<'_, State> {
@@ -185,7 +192,7 @@ impl Memory {
         self.state().reads += 1;
         self.arrive().await?;
         let state = self.state();
-        check_access(key, state.denies_auxiliary_reads)?;
+        check_access(key, self.is_restricted || state.denies_auxiliary_reads)?;
         let stored = state.records.get(key).map(|(version, body)| {
             let mut stored = Stored::new(*version, Some(body.clone()));
             stored.rival = state.rival.clone().filter(|rival| rival.0 == key).map(|rival| rival.1);
@@ -197,7 +204,7 @@ impl Memory {
     async fn serve_write(&self, key: &str, before: Option<&u64>, update: &Update) -> Result<Option<(u64, Stamp)>> {
         self.state().writes += 1;
         self.arrive().await?;
-        check_access(key, self.state().denies_auxiliary_writes)?;
+        check_access(key, self.is_restricted || self.state().denies_auxiliary_writes)?;
         if self.state().has_slow_write {
             return Ok(None);
         }

@@ -2,6 +2,7 @@
 
 mod delays;
 mod distance;
+mod embedded;
 mod errors;
 mod expiry;
 mod overload;

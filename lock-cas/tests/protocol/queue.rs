@@ -5,7 +5,6 @@ use std::time::Duration;
 use lock_conformance::steps::{grant, grant_eventually, name};
 use lock_core::{Attempt, Claim, Contention, Holder, LockName, LockStore, Locks, Share, Space};
 use lock_testkit::{bounded, eventually};
-use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
 use crate::memory::Memory;
@@ -126,17 +125,17 @@ async fn writer_keeps_readers_out_while_it_answers_their_calls() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn handover_writes_only_the_holders_record() {
+async fn grant_writes_only_the_holders_record() {
     let (memory, job) = (Memory::new(true), name("job"));
     let store = memory.open().await.unwrap();
     let (holder, waiters) = fill(&store, &job, 2).await;
-    let version = memory.state().records["lh-queue.job"].0;
     store.release(&holder, Duration::ZERO).await.unwrap();
     for waiter in &waiters {
+        let version = memory.state().records["lh-queue.job"].0;
         grant(&store, waiter).await;
+        assert_eq!(memory.state().records["lh-queue.job"].0, version);
         store.release(waiter, Duration::ZERO).await.unwrap();
     }
-    assert_eq!(memory.state().records["lh-queue.job"].0, version);
     assert_eq!(queued(&store, &job).await, []);
 }
 
@@ -151,21 +150,6 @@ async fn waiter_notices_a_release_that_shared_a_write_with_its_request() {
     let hint = tokio::time::timeout(Duration::from_secs(1), store.wait(&waiter, &held)).await;
     hint.expect("the waiter is watching a free name").unwrap();
     grant(&store, &waiter).await;
-}
-
-#[tokio::test(start_paused = true)]
-async fn tickets_in_the_holders_record_are_kept_until_the_next_grant() {
-    let (memory, job) = (Memory::new(true), name("job"));
-    let (holder, _) = fill(&memory.open().await.unwrap(), &job, 0).await;
-    let record = || serde_json::from_str::<Value>(&memory.state().records["job"].1).unwrap();
-    let mut with_tickets = record();
-    with_tickets["queue"] = json!({ "tickets": [{ "holder": Holder::fresh(), "since": 1, "ttl_ms": 30_000 }] });
-    memory.state().records.get_mut("job").unwrap().1 = with_tickets.to_string();
-    let store = memory.open().await.unwrap();
-    store.release(&holder, Duration::ZERO).await.unwrap();
-    assert_eq!(record()["queue"], with_tickets["queue"]);
-    grant(&store, &claim()).await;
-    assert_eq!(record().get("queue"), None);
 }
 
 #[tokio::test(start_paused = true)]

@@ -26,6 +26,7 @@ use lock_core::{Error, ErrorKind, Moment, Result};
 
 use super::backoff::{Urgency, jittered};
 use super::claim::{Seen, Versions};
+use super::embedded;
 use super::link::Link;
 use super::memory::Memory;
 use super::priority::Deferral;
@@ -229,8 +230,13 @@ impl<'a, B: Backend> Transaction<'a, B> {
 
         let queue = self.known_queue();
         let draft = snapshot.draft(self.link.config, &self.memory.first_seen, queue.as_deref(), snapshot.sent, now);
-        let turns = draft.queue.turns(&draft.record);
-        slot.set_turns(turns.iter().map(|ticket| ticket.holder).collect());
+        let mut turns = Vec::new();
+        for (position, ticket) in draft.queue.turns(&draft.record).iter().enumerate() {
+            if embedded::admits(&draft, ticket.share.limit(), position, Some(ticket.since)) {
+                turns.push(ticket.holder);
+            }
+        }
+        slot.set_turns(turns);
         let queue_version = self.queue.as_ref().and_then(|queue| queue.version.clone());
         let versions = Versions { holders: version, queue: queue_version };
         self.memory.last = Some(snapshot);
