@@ -57,6 +57,16 @@ pub trait Backend: Debug + Send + Sync + 'static {
     /// Any failure.
     async fn keys(&self) -> Result<Vec<String>>;
 
+    /// Returns every key with its record, if the server's listing includes the bodies. That saves a read per name. The
+    /// default returns `None`, and [`keys`](Backend::keys) is then used.
+    ///
+    /// # Errors
+    ///
+    /// Any failure.
+    async fn read_all(&self) -> Result<Option<Vec<(String, Read<Self::Version>)>>> {
+        Ok(None)
+    }
+
     /// Deletes the record if it still has this version, and returns true if it did. Implement this only if the check
     /// is atomic and [`Stamp::token_floor`] keeps tokens rising. The default deletes nothing.
     ///

@@ -116,14 +116,18 @@ fn stamp(lease: Option<&Lease>, date: Option<SystemTime>) -> Result<Stamp> {
     Ok(Stamp { date, token_floor: lease.map_or(Ok(0), layout::token_floor)? })
 }
 
+fn decode(lease: Option<Lease>, date: Option<SystemTime>) -> Result<Read<LeaseVersion>> {
+    let stamp = stamp(lease.as_ref(), date)?;
+    Ok(Read { stored: lease.map(|lease| layout::decode(lease, |lease| LeaseVersion(lease.into()))), stamp })
+}
+
 #[async_trait]
 impl Backend for Leases {
     type Version = LeaseVersion;
 
     async fn read(&self, key: &str) -> Result<Read<LeaseVersion>> {
         let (lease, date) = self.0.get(key).await?;
-        let stamp = stamp(lease.as_ref(), date)?;
-        Ok(Read { stored: lease.map(|lease| layout::decode(lease, |lease| LeaseVersion(lease.into()))), stamp })
+        decode(lease, date)
     }
 
     async fn write(
@@ -139,7 +143,19 @@ impl Backend for Leases {
     }
 
     async fn keys(&self) -> Result<Vec<String>> {
-        self.0.list(layout::LABEL).await
+        let (leases, _) = self.0.list(layout::LABEL).await?;
+        Ok(leases.into_iter().filter_map(|lease| lease.metadata.name).collect())
+    }
+
+    async fn read_all(&self) -> Result<Option<Vec<(String, Read<LeaseVersion>)>>> {
+        let (leases, date) = self.0.list(layout::LABEL).await?;
+        let mut records = Vec::new();
+        for lease in leases {
+            if let Some(name) = lease.metadata.name.clone() {
+                records.push((name, decode(Some(lease), date)?));
+            }
+        }
+        Ok(Some(records))
     }
 
     async fn delete(&self, key: &str, version: &LeaseVersion) -> Result<bool> {

@@ -160,6 +160,11 @@ impl<B: Backend> Client<B> {
         self.call("listing", "the records", Effect::None, &Policy::SCAN, list).await
     }
 
+    pub(crate) async fn read_all(&self) -> Result<Option<Vec<(String, Read<B::Version>)>>> {
+        let list = |backend: Arc<B>, _| async move { backend.read_all().await };
+        self.call("listing", "the records", Effect::None, &Policy::SCAN, list).await
+    }
+
     pub(crate) async fn delete(&self, key: &str, version: B::Version, policy: &Policy) -> Result<bool> {
         let delete = move |backend: Arc<B>, key: String| {
             let version = version.clone();

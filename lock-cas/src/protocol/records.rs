@@ -15,8 +15,9 @@ use tokio::sync::Semaphore;
 use super::draft::Draft;
 use super::link::Link;
 use super::slot::{Access, Committed, Part, Slot};
+use super::snapshot::Snapshot;
 use super::transaction::Transaction;
-use crate::backend::Backend;
+use crate::backend::{Backend, Read};
 use crate::client::{Client, interrupted};
 use crate::config::CasConfig;
 
@@ -89,6 +90,27 @@ impl<B: Backend> Records<B> {
     ) -> Result<Committed<T, B::Version>> {
         let owned = claim.clone();
         self.run(claim.name(), claim.share().space(), access, move |draft| step(draft, &owned)).await
+    }
+
+    /// Applies `look` to a holders' record that a call has read, which was sent at `sent`. Returns `None` if that takes
+    /// a transaction, to reload the realm or to observe expiry without a server clock.
+    pub(crate) fn view<T>(
+        &self,
+        name: &LockName,
+        space: Space,
+        read: Read<B::Version>,
+        sent: Moment,
+        look: impl Fn(&Draft<'_>) -> T,
+    ) -> Result<Option<T>> {
+        let slot = self.slot(name, space);
+        let realm = locked(&self.realm).clone();
+        let snapshot = Snapshot::decode(&slot.holders.key, name, space, &realm, read, sent)?;
+        if snapshot.record.realm != realm || snapshot.stamp.date.is_none() {
+            return Ok(None);
+        }
+        let Ok(memory) = slot.holders.memory.try_lock() else { return Ok(None) };
+        let draft = snapshot.draft(&self.config, &memory.first_seen, None, sent, self.clock.now());
+        Ok(Some(look(&draft)))
     }
 
     pub(super) fn slot(&self, name: &LockName, space: Space) -> Arc<Slot<B::Version>> {

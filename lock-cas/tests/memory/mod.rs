@@ -54,6 +54,7 @@ pub(crate) struct State {
     /// Access to queue records and priority records is refused.
     pub(crate) denies_auxiliary_reads: bool,
     pub(crate) denies_auxiliary_writes: bool,
+    pub(crate) lists_bodies: bool,
     has_slow_write: bool,
     /// A write checks its condition, waits for this long, and then stores the body.
     pub(crate) write_gap: Option<Duration>,
@@ -193,12 +194,16 @@ impl Memory {
         self.arrive().await?;
         let state = self.state();
         check_access(key, self.is_restricted || state.denies_auxiliary_reads)?;
+        Ok(self.stored(&state, key))
+    }
+
+    fn stored(&self, state: &State, key: &str) -> Read<u64> {
         let stored = state.records.get(key).map(|(version, body)| {
             let mut stored = Stored::new(*version, Some(body.clone()));
             stored.rival = state.rival.clone().filter(|rival| rival.0 == key).map(|rival| rival.1);
             stored
         });
-        Ok(Read { stored, stamp: self.stamp(&state) })
+        Read { stored, stamp: self.stamp(state) }
     }
 
     async fn serve_write(&self, key: &str, before: Option<&u64>, update: &Update) -> Result<Option<(u64, Stamp)>> {
@@ -269,6 +274,14 @@ impl Backend for Memory {
 
     async fn keys(&self) -> Result<Vec<String>> {
         Ok(self.state().records.keys().cloned().collect())
+    }
+
+    async fn read_all(&self) -> Result<Option<Vec<(String, Read<u64>)>>> {
+        let state = self.state();
+        if !state.lists_bodies {
+            return Ok(None);
+        }
+        Ok(Some(state.records.keys().map(|key| (key.clone(), self.stored(&state, key))).collect()))
     }
 
     async fn delete(&self, key: &str, version: &u64) -> Result<bool> {

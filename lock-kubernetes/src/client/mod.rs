@@ -96,16 +96,21 @@ impl Client {
         }
     }
 
-    /// Returns the names of the Leases that have this label.
-    pub(crate) async fn list(&self, label: &str) -> Result<Vec<String>> {
-        let (mut names, mut next) = (Vec::new(), String::new());
+    /// Returns the Leases that have this label, and the server's time.
+    pub(crate) async fn list(&self, label: &str) -> Result<(Vec<Lease>, Option<SystemTime>)> {
+        let mut leases = Vec::new();
+        let mut date = None;
+        let mut next = String::new();
         loop {
             let path = format!("{}?labelSelector={label}&limit=500&continue={next}", self.leases);
-            let page: Page = self.parse(&self.call(Method::GET, &path, Value::Null).await?, "list")?;
-            names.extend(page.items.into_iter().flatten().filter_map(|lease| lease.metadata.name));
+            let reply = self.call(Method::GET, &path, Value::Null).await?;
+            let page: Page = self.parse(&reply, "list")?;
+            // All pages show the state at the time of the first.
+            date = date.or(reply.date);
+            leases.extend(page.items.into_iter().flatten());
             next = page.metadata["continue"].as_str().unwrap_or_default().to_owned();
             if next.is_empty() {
-                return Ok(names);
+                return Ok((leases, date));
             }
         }
     }
