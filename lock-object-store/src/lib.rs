@@ -22,6 +22,7 @@ mod client;
 mod config;
 mod driver;
 mod error;
+mod retention;
 mod store;
 
 pub use self::config::{S3Config, S3Credentials};

@@ -3,13 +3,14 @@
 use std::time::{Duration, SystemTime};
 
 use lock_cas::{Backend, CasConfig, CasStore, Read, Stamp, Stored, Update};
-use lock_core::{Clock, Fact, Fault, Faults, Result, async_trait};
+use lock_core::{Clock, Fact, Fault, Faults, Finding, Result, async_trait};
 
 use crate::client::Client;
 use crate::config::S3Config;
+use crate::retention;
 
 /// The codes of the store's findings, in order.
-pub const FINDING_CODES: &[&str] = &["durability", "conditional-writes", "clock", "realm"];
+pub const FINDING_CODES: &[&str] = &["durability", "conditional-writes", "clock", "realm", "lifecycle", "versioning"];
 
 pub(crate) const SURVIVES: Faults = Faults::of(&[Fault::Crash, Fault::PowerLoss, Fault::FailOver]);
 
@@ -95,5 +96,9 @@ impl Backend for Bucket {
 
     fn reset_connections(&self) {
         self.client.transport.reset();
+    }
+
+    async fn diagnose(&self) -> Vec<Finding> {
+        retention::diagnose(&self.client).await
     }
 }

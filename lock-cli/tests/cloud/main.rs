@@ -13,6 +13,7 @@ mod azure;
 mod host;
 mod kubernetes_credentials;
 mod manifests;
+mod privileges;
 #[path = "../command/repeating.rs"]
 mod repeating;
 

@@ -44,8 +44,8 @@ pub(crate) fn of_status(status: StatusCode, message: &str, verb: &str, namespace
     let (kind, effect, text) = match status.as_u16() {
         401 => (ErrorKind::Denied, Effect::None, "the credentials were rejected; renew them".to_owned()),
         403 => {
-            let remedy =
-                "check that the namespace exists, and allow get, create and update on leases.coordination.k8s.io";
+            let verbs = if matches!(verb, "list" | "watch" | "delete") { verb } else { "get, create and update" };
+            let remedy = format!("check that the namespace exists, and allow {verbs} on leases.coordination.k8s.io");
             (ErrorKind::Denied, Effect::None, format!("{message}; {remedy}"))
         }
         // The API server always gives a message.

@@ -13,11 +13,11 @@ use std::time::SystemTime;
 use http::{Extensions, StatusCode};
 use lock_cas::with_retry_after;
 use lock_core::{Effect, Error, Result};
-use object_store::list::{PaginatedListOptions, PaginatedListStore};
+use object_store::list::{PaginatedListOptions, PaginatedListResult, PaginatedListStore};
 use object_store::path::Path;
 use object_store::{GetOptions, ObjectStore, PutMode, PutOptions, UpdateVersion};
 
-use self::transport::{Reply, Trace, Transport};
+use self::transport::{Reply, Retention, Trace, Transport};
 use crate::error;
 
 pub(crate) trait Objects: ObjectStore + PaginatedListStore {}
@@ -40,6 +40,7 @@ pub(crate) struct Client {
 pub(crate) struct Object {
     pub(crate) e_tag: String,
     pub(crate) text: String,
+    retention: Retention,
 }
 
 impl Client {
@@ -49,7 +50,8 @@ impl Client {
             Ok(found) => {
                 let e_tag = self.e_tag(found.meta.e_tag.clone())?;
                 let body = found.bytes().await.map_err(|error| self.failure(&trace, &error, Effect::None))?;
-                Some(Object { e_tag, text: String::from_utf8_lossy(&body).into_owned() })
+                let retention = trace.reply.get().map(|reply| reply.retention).unwrap_or_default();
+                Some(Object { e_tag, text: String::from_utf8_lossy(&body).into_owned(), retention })
             }
             Err(_) if trace.reply.get().is_some_and(is_missing_object) => None,
             Err(error) => return Err(self.failure(&trace, &error, Effect::None)),
@@ -81,18 +83,37 @@ impl Client {
 
     /// Returns the names of the objects, without those in subdirectories.
     pub(crate) async fn list(&self) -> Result<Vec<String>> {
-        let (prefix, mut names, mut page_token) = (format!("{}/", self.directory), Vec::new(), None);
+        let mut names = Vec::new();
+        let mut page_token = None;
         loop {
-            let ((trace, extensions), delimiter) = (traced(), Some("/".into()));
-            let options = PaginatedListOptions { delimiter, page_token, extensions, ..PaginatedListOptions::default() };
-            let page = self.objects.list_paginated(Some(&prefix), options).await;
-            let page = page.map_err(|error| self.failure(&trace, &error, Effect::None))?;
+            let page = self.page(page_token).await?;
             names.extend(page.result.objects.iter().filter_map(|object| object.location.filename().map(str::to_owned)));
             page_token = page.page_token;
             if page_token.is_none() {
                 return Ok(names);
             }
         }
+    }
+
+    /// Returns the name of the most recently written object on the first page of the listing.
+    pub(crate) async fn recent_object(&self) -> Result<Option<String>> {
+        let page = self.page(None).await?;
+        let newest = page.result.objects.iter().max_by_key(|object| object.last_modified);
+        Ok(newest.and_then(|object| object.location.filename()).map(str::to_owned))
+    }
+
+    pub(crate) async fn retention(&self, name: &str) -> Result<Retention> {
+        let (object, _) = self.get(name).await?;
+        Ok(object.map(|object| object.retention).unwrap_or_default())
+    }
+
+    async fn page(&self, page_token: Option<String>) -> Result<PaginatedListResult> {
+        let prefix = format!("{}/", self.directory);
+        let (trace, extensions) = traced();
+        let delimiter = Some("/".into());
+        let options = PaginatedListOptions { delimiter, page_token, extensions, ..PaginatedListOptions::default() };
+        let page = self.objects.list_paginated(Some(&prefix), options).await;
+        page.map_err(|error| self.failure(&trace, &error, Effect::None))
     }
 
     fn e_tag(&self, e_tag: Option<String>) -> Result<String> {

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, SystemTime};
 
-use http::{Method, StatusCode, header};
+use http::{HeaderMap, Method, StatusCode, header};
 use http_body_util::{BodyExt as _, Limited};
 use hyper_rustls::HttpsConnectorBuilder;
 use hyper_util::client::legacy::{self, connect};
@@ -36,6 +36,26 @@ pub(super) struct Reply {
     /// The server's error code, or empty.
     pub(super) code: String,
     pub(super) retry_after: Option<String>,
+    pub(super) retention: Retention,
+}
+
+/// What a response says about how the server keeps an object.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Retention {
+    pub(crate) expires: bool,
+    pub(crate) is_versioned: bool,
+}
+
+impl Retention {
+    fn of(headers: &HeaderMap) -> Retention {
+        let text = |name: &str| headers.get(name)?.to_str().ok();
+        let version = text("x-amz-version-id").or_else(|| text("x-ms-version-id"));
+        Retention {
+            expires: text("x-amz-expiration").is_some_and(|rule| rule.contains("expiry-date")),
+            // An object that was written while versioning was off has the version "null".
+            is_versioned: version.is_some_and(|version| version != "null"),
+        }
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -132,7 +152,8 @@ impl<C: connect::Connect + Clone + fmt::Debug + Send + Sync + 'static> HttpServi
         let date = text(header::DATE).and_then(|date| httpdate::parse_http_date(date).ok());
         let retry_after = text(header::RETRY_AFTER).map(str::to_owned);
         let code = if head.status.is_success() { String::new() } else { error_code(&body) };
-        let _ = trace.reply.set(Reply { status: head.status, date, code, retry_after });
+        let retention = Retention::of(&head.headers);
+        let _ = trace.reply.set(Reply { status: head.status, date, code, retry_after, retention });
         Ok(HttpResponse::from_parts(head, body.into()))
     }
 }
