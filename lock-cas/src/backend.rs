@@ -148,8 +148,11 @@ pub struct Rival {
 /// What a reply says about the server.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Stamp {
-    /// The server's clock, read at some time before the reply and rounded down to
-    /// [`CasConfig::clock_resolution`](crate::CasConfig::clock_resolution). Never use the client's clock.
+    /// The server's clock, read after the call was sent and before its reply, and rounded down to
+    /// [`CasConfig::clock_resolution`](crate::CasConfig::clock_resolution).
+    ///
+    /// Never use the client's clock, or a stored time such as the record's modification time. A lease's end is counted
+    /// from this date, so an earlier one admits a second holder.
     ///
     /// Without it, a dead holder's lease ends only for a process that watches it for a whole TTL. Likewise, only a
     /// process that keeps polling gets past a dead waiter.

@@ -9,6 +9,7 @@ mod listing;
 mod overload;
 mod probe;
 mod queue;
+mod stored_date;
 
 use std::time::Duration;
 

@@ -1,5 +1,7 @@
 //! P1: the store keeps a lease for as long as it is valid, and frees it afterwards unless it is renewed.
 
+use std::time::Duration;
+
 use lock_core::{ErrorKind, Expiry, LossReason, Moment};
 
 use crate::case::cases;
@@ -11,6 +13,7 @@ cases! { "expiry";
     [Requirement::TimedExpiry] {
         a_lease_is_kept_while_it_may_be_believed_in_and_freed_afterwards,
         a_lease_that_ended_is_granted_to_the_next_on_another_handle,
+        lease_of_an_idle_name_lasts_its_full_ttl,
         asking_again_gives_a_full_ttl,
         a_fixed_lease_is_lost_at_its_end_and_freed,
         a_lease_ends_without_harm_to_those_of_other_names,
@@ -53,6 +56,21 @@ async fn a_lease_that_ended_is_granted_to_the_next_on_another_handle(cx: Context
     // The former holder has no special rights.
     cx.expect_held(&a, &earlier).await?;
     cx.release_held(&b, &next).await
+}
+
+/// Fails a store that counts the TTL from a stored time, such as that of the name's last write.
+async fn lease_of_an_idle_name_lasts_its_full_ttl(cx: Context) -> CaseResult {
+    /// More than a store may add to a lease for its clock's resolution and skew.
+    const CLOCK_ALLOWANCE: Duration = Duration::from_secs(3);
+    let (a, b, job) = (cx.open().await?, cx.open().await?, name("job"));
+    let earlier = cx.claim(&job);
+    cx.expect_granted(&a, &earlier).await?;
+    cx.release_held(&a, &earlier).await?;
+    tokio::time::sleep(cx.ttl + CLOCK_ALLOWANCE).await;
+    let claim = cx.short_claim(&job);
+    cx.expect_granted(&a, &claim).await?;
+    cx.while_valid(&claim, cx.expect_held(&b, &cx.claim(&job)).await)?;
+    Ok(())
 }
 
 async fn asking_again_gives_a_full_ttl(cx: Context) -> CaseResult {
