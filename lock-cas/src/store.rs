@@ -2,9 +2,10 @@
 
 use std::fmt;
 use std::panic::AssertUnwindSafe;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
+use lock_core::internal::background_runtime;
 use lock_core::kit::locked;
 use lock_core::{
     Attempt, BreakMode, Claim, Clock, Contention, Converter, Error, ErrorKind, Eviction, Evidence, Fact, Faults,
@@ -13,6 +14,7 @@ use lock_core::{
 };
 use tokio::sync::OnceCell;
 
+use crate::admin::conditional_writes::ConditionalWrites;
 use crate::admin::{break_lock, diagnose, guarantees, inspect, list, new_realm, prune};
 use crate::backend::Backend;
 use crate::client::{Client, Policy};
@@ -28,8 +30,7 @@ pub struct CasStore<B: Backend> {
     records: Arc<Records<B>>,
     /// The guarantees if conditional writes work.
     guarantees: Guarantees,
-    /// What the tests of conditional writes have found.
-    conditional_writes: Mutex<Option<Fact>>,
+    conditional_writes: ConditionalWrites,
     /// Set once the store may grant locks. A panic leaves it unset.
     prepared: AssertUnwindSafe<OnceCell<()>>,
 }
@@ -60,7 +61,12 @@ impl<B: Backend> CasStore<B> {
         let found = realm::load(&client, config.kind, &Policy::SETUP).await?;
         let has_clock = found.stamp.date.is_some();
         let records = Records::new(client, config, clock.clone(), found.realm);
-        Ok(CasStore::new(records, has_clock, Some(fact)))
+        let is_weakened = fact.evidence == Evidence::Unknown && !records.config.survived_faults().is_empty();
+        let store = CasStore::new(records, has_clock, Some(fact));
+        if is_weakened {
+            background_runtime()?.spawn(store.conditional_writes.clone().retest(Arc::downgrade(&store.records)));
+        }
+        Ok(store)
     }
 
     /// Opens the store without writing to it, for [`Driver::open_existing`](lock_core::Driver::open_existing).
@@ -90,24 +96,20 @@ impl<B: Backend> CasStore<B> {
             guarantees: guarantees::guarantees(&records.config, has_clock),
             records: Arc::new(records),
             prepared: AssertUnwindSafe(OnceCell::new_with(conditional_writes.is_some().then_some(()))),
-            conditional_writes: Mutex::new(conditional_writes),
+            conditional_writes: ConditionalWrites::new(conditional_writes),
         }
     }
 
     async fn prepare(&self) -> Result<()> {
-        let fact = self.note(guarantees::probe_at_connect(&self.records.client, &self.records.config).await?);
+        let fact = guarantees::probe_at_connect(&self.records.client, &self.records.config).await?;
+        let fact = self.conditional_writes.note(fact);
         // The caller may have checked the guarantees already.
         if self.guarantees.given([&fact]) != self.guarantees {
-            return Err(Error::refused(ErrorKind::TooWeak, fact.finding().text));
+            // The privilege for the test may be missing only for now.
+            let kind = if fact.evidence == Evidence::Unknown { ErrorKind::Denied } else { ErrorKind::TooWeak };
+            return Err(Error::refused(kind, fact.finding().text));
         }
         Ok(())
-    }
-
-    /// Stores the result of a probe, and returns the effective one. A failed probe is never overridden.
-    fn note(&self, fact: Fact) -> Fact {
-        let mut known = locked(&self.conditional_writes);
-        known.take_if(|known| known.evidence != Evidence::Refuted);
-        known.get_or_insert(fact).clone()
     }
 
     /// Returns the backend. Writing a lock's record through it breaks that lock.
@@ -133,11 +135,11 @@ impl<B: Backend> CasStore<B> {
 #[async_trait]
 impl<B: Backend> LockStore for CasStore<B> {
     fn guarantees(&self) -> Guarantees {
-        self.guarantees.given(locked(&self.conditional_writes).as_ref())
+        self.guarantees.given(self.conditional_writes.get().as_ref())
     }
 
     fn facts(&self) -> Vec<Fact> {
-        self.records.config.facts.iter().cloned().chain(locked(&self.conditional_writes).clone()).collect()
+        self.records.config.facts.iter().cloned().chain(self.conditional_writes.get()).collect()
     }
 
     fn realm(&self) -> Realm {
@@ -210,7 +212,7 @@ impl<B: Backend> LockStore for CasStore<B> {
         let records = &self.records;
         let may_create = self.prepared.initialized();
         let fact = guarantees::probe_in_diagnosis(&records.client, &records.config, may_create).await?;
-        diagnose::diagnose(records, &self.note(fact)).await
+        diagnose::diagnose(records, &self.conditional_writes.note(fact)).await
     }
 }
 

@@ -95,7 +95,7 @@ fn left_to_writers(_denial: &Error) -> Fact {
 }
 
 /// Runs the test. Only a missing privilege for the probe record makes the fact unknown, and any other failure is an
-/// error, because a store keeps its guarantees for as long as it is open.
+/// error, because a caller may check the guarantees only once.
 async fn conclude<B: Backend, F: Future<Output = Result<Fact>>>(
     client: &Client<B>,
     config: &CasConfig,

@@ -1,6 +1,7 @@
 //! Operations for operators, and the store's guarantees.
 
 pub(crate) mod break_lock;
+pub(crate) mod conditional_writes;
 pub(crate) mod diagnose;
 pub(crate) mod guarantees;
 pub(crate) mod inspect;

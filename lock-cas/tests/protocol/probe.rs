@@ -68,6 +68,38 @@ async fn briefly_refused_probe_leaves_the_guarantees_intact() {
     Locks::new(store).for_correctness().unwrap();
 }
 
+fn refuse_next_probe(memory: &Memory) {
+    memory.state().planned_faults.extend([WriteFault::Refused(ErrorKind::Denied); 3]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn refused_diagnosis_leaves_the_guarantees_intact() {
+    let memory = Memory::new(true);
+    let store = CasStore::open(memory.clone(), durable(&memory), &Clock::system()).await.unwrap();
+    refuse_next_probe(&memory);
+    assert!(codes(&warnings(&store).await).contains(&"conditional-writes"));
+    Locks::new(store).for_correctness().unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn probe_that_was_refused_at_connect_is_repeated() {
+    let memory = Memory::new(true);
+    refuse_next_probe(&memory);
+    let locks = Locks::new(CasStore::open(memory.clone(), durable(&memory), &Clock::system()).await.unwrap());
+    locks.for_correctness().unwrap_err();
+    tokio::time::sleep(Duration::from_secs(10)).await;
+    locks.for_correctness().unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn lazy_handle_reports_a_refused_probe_as_a_refusal_of_access() {
+    let memory = Memory::new(true);
+    let store = CasStore::open_lazy(memory.clone(), durable(&memory), &Clock::system()).await.unwrap();
+    refuse_next_probe(&memory);
+    assert_eq!(store.request(&claim()).await.unwrap_err().kind(), ErrorKind::Denied);
+    grant(&store, &claim()).await;
+}
+
 #[tokio::test(start_paused = true)]
 async fn server_that_refuses_every_replacement_is_refused() {
     let memory = Memory::new(true);
