@@ -19,8 +19,8 @@ pub struct CasConfig {
     /// Whether observers and the first two waiters use [`Backend::changed`](crate::Backend::changed) instead of
     /// polling. It is false by default.
     pub is_notified: bool,
-    /// How often observers poll. The default is from 250 ms to 5 s. The first waiter starts at a fifth of the lower
-    /// bound, and polls at least once a second to keep its turn.
+    /// How often observers poll. The default is from 250 ms to 5 s. The first waiter starts at its round trip or a
+    /// fifth of the lower bound, whichever is less, and polls at least once a second to keep its turn.
     pub poll_interval: PollInterval,
     /// The time limit of one call, including its retries. The default is 5 s.
     pub response_timeout: Duration,

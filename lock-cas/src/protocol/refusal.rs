@@ -80,7 +80,7 @@ pub(super) async fn update_queue<B: Backend>(
                 };
                 // Only a new read starts the observation of a call, or shows whether the claim's turn has come.
                 if affects_others || stored_position < position {
-                    held.retry_after = held.retry_after.min(wait::shortest_pause(&records.config));
+                    held.retry_after = held.retry_after.min(wait::short_pause(&records.config));
                 }
                 position = stored_position;
                 versions.queue = committed.seen.versions.queue;
@@ -98,7 +98,7 @@ pub(super) async fn update_queue<B: Backend>(
     if claim.queues() {
         held.by.ahead = Some((holder_count + position) as u32);
     }
-    let plan = wait::plan(&records.config, &mut locked(waiter).poll, position, versions);
+    let plan = wait::plan(records, &mut locked(waiter).poll, position, versions);
     Wait { held, plan }
 }
 

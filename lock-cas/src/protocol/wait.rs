@@ -17,18 +17,30 @@ use crate::config::CasConfig;
 /// Every write wakes every watcher, so only the first waiter watches, and the one that passes it if it is dead.
 const WATCHERS: usize = 2;
 
-/// The first pause of a waiter. The lock is idle until the first waiter polls, so waiters start faster than observers.
-pub(super) fn shortest_pause(config: &CasConfig) -> Duration {
+/// Bounds the rate of polls on a server that answers at once.
+const MIN_PAUSE: Duration = Duration::from_millis(5);
+
+/// The pause before an early read. The lock is idle until the first waiter polls, so it is shorter than an observer's.
+pub(super) fn short_pause(config: &CasConfig) -> Duration {
     config.poll_interval.after(Duration::ZERO) / 5
 }
 
 /// Decides how a waiter with `position` tickets before it waits for a change of these versions.
-pub(super) fn plan<V>(config: &CasConfig, poll: &mut QueuePoll, position: usize, versions: Versions<V>) -> Plan<V> {
-    let longest = config.poll_interval.after(Duration::MAX);
-    let interval = PollInterval::new(shortest_pause(config), longest);
+pub(super) fn plan<B: Backend>(
+    records: &Records<B>,
+    poll: &mut QueuePoll,
+    position: usize,
+    versions: Versions<B::Version>,
+) -> Plan<B::Version> {
+    let short_pause = short_pause(&records.config);
+    // A waiter sleeps at least this long per ticket ahead, so it must be less than a turn, which takes three round trips.
+    let shortest = records.client.latency().max(MIN_PAUSE).min(short_pause);
+    let interval = PollInterval::new(shortest, records.config.poll_interval.after(Duration::MAX));
     // A waiter that slept longer could miss a call of its ticket.
     let pause = poll.next_pause(position as u32, interval).min(queue::max_pause(position));
-    let watched = if position < WATCHERS { versions } else { Versions { holders: None, queue: None } };
+    // A watch needs a new connection, which costs more than the polls of a short wait.
+    let watches = position < WATCHERS && pause >= short_pause;
+    let watched = if watches { versions } else { Versions { holders: None, queue: None } };
     Plan::Await { watched, pause }
 }
 

@@ -72,6 +72,7 @@ pub(crate) struct State {
     pub(crate) late: VecDeque<(String, Option<u64>, String)>,
     pub(crate) reads: usize,
     pub(crate) writes: usize,
+    pub(crate) watches: usize,
     pub(crate) resets: usize,
     revision: u64,
 }
@@ -294,6 +295,7 @@ impl Backend for Memory {
     }
 
     async fn changed(&self, key: &str, version: &u64) -> Result<()> {
+        self.state().watches += 1;
         let watch = async {
             loop {
                 let changed = self.changes.notified();

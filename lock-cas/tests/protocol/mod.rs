@@ -5,6 +5,7 @@ mod distance;
 mod embedded;
 mod errors;
 mod expiry;
+mod handover;
 mod listing;
 mod overload;
 mod probe;
