@@ -48,6 +48,8 @@ pub(crate) struct Context {
     clock: Clock,
     /// These are repeatable: a late copy fails because it was withdrawn, or its dedicated session has ended.
     takes: Batches,
+    /// Reads of keys that have just been granted.
+    confirmations: Batches,
     releases: Batches,
     /// Sessions belong to [`NODE`], and outlive their agent.
     has_node: bool,
@@ -87,6 +89,7 @@ impl Context {
             followers: Semaphore::new(queue::MAX_FOLLOWERS),
             clock: clock.clone(),
             takes: Batches::new(client.clone(), CallKind::Request, ACQUIRING, true),
+            confirmations: Batches::new(client.clone(), CallKind::Request, "confirming a grant", true),
             releases: Batches::new(client.clone(), CallKind::Release, "releasing", false),
             has_node,
             shares_sessions,

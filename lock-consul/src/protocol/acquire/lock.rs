@@ -11,7 +11,7 @@ use crate::client::CallKind;
 use crate::error::not_a_lock;
 use crate::layout::kv::{KvOp, LOCK_FLAGS, Pair};
 use crate::layout::record::{encode_claim, holder_in};
-use crate::protocol::claim::{Carrier, carrier_of, state};
+use crate::protocol::claim::{Carrier, carrier_of, holding, state};
 use crate::protocol::wait::{delayed, held};
 use crate::protocol::{Context, Refusal, queue};
 
@@ -22,6 +22,11 @@ const RACE_RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Returns `None` if the claim's session has ended.
 pub(super) async fn request(cx: &Arc<Context>, claim: &Claim) -> Result<Option<Attempt>> {
+    if let Some((carrier, index)) = holding(claim)
+        && let Some(attempt) = Box::pin(confirm(cx, claim, &carrier, index)).await?
+    {
+        return Ok(Some(attempt));
+    }
     // A waiter's polls only read, and so does a request that would have to open a session for a held lock.
     let is_waiting = state(claim).may_have_ticket;
     let reads_first = is_waiting || (carrier::needs_dedicated(cx, claim) && carrier_of(claim).is_none());
@@ -35,6 +40,25 @@ pub(super) async fn request(cx: &Arc<Context>, claim: &Claim) -> Result<Option<A
         }
     }
     Box::pin(read_and_take(cx, claim, opened, refusal)).await
+}
+
+/// Returns the claim's grant on a shared session again, if its key still has this modify index.
+///
+/// A renewal makes every grant in flight repeat its request. There may be thousands, so these reads are batched.
+async fn confirm(cx: &Context, claim: &Claim, carrier: &Carrier, index: u64) -> Result<Option<Attempt>> {
+    // A repeated request must renew a dedicated session.
+    let Carrier::Shared(shared) = carrier else { return Ok(None) };
+    if !shared.session.is_valid() {
+        return Ok(None);
+    }
+    let mark = cx.mark();
+    let ops = [KvOp::get(&mark.key), KvOp::get(&cx.keys.lock_key(claim.name()))];
+    let Ok(pairs) = cx.confirmations.transact(&ops).await? else { return Ok(None) };
+    if !pairs.iter().any(|pair| mark.is_in(pair)) {
+        return Ok(None);
+    }
+    let own = pairs.iter().find(|pair| pair.modify_index == index && carrier.holds(claim, pair));
+    Ok(own.map(|pair| granted(cx, claim, carrier, pair)))
 }
 
 /// Continues after a `refusal`. `opened` is the session, if this request has opened or renewed it.
