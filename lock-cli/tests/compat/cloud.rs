@@ -15,7 +15,7 @@ mod kubernetes {
     use lock_testkit::Kubernetes;
     use serde_json::{Value, json};
 
-    use crate::compat::program::{FOURTH, THIRD};
+    use crate::compat::program::{FIFTH, FOURTH, THIRD};
     use crate::compat::stored::{Store, store_tests};
     use crate::compat::text::{GUID, replace};
 
@@ -30,7 +30,7 @@ mod kubernetes {
     impl Store for Kubernetes {
         const NAME: &str = "kubernetes";
         const QUEUE_SINCE: Option<&str> = Some(FOURTH);
-        const SHARES_QUEUE: bool = false;
+        const LISTS_WAITERS_SINCE: &str = FIFTH;
 
         fn start() -> Kubernetes {
             let cluster = Kubernetes::start();
@@ -74,14 +74,14 @@ mod kubernetes {
         }
     }
 
-    store_tests!(Kubernetes, &[THIRD, FOURTH], #[ignore = "full tier"]);
+    store_tests!(Kubernetes, &[THIRD, FOURTH, FIFTH], #[ignore = "full tier"]);
 }
 
 #[cfg(feature = "s3")]
 mod s3 {
     use lock_testkit::Minio;
 
-    use crate::compat::program::{FOURTH, THIRD};
+    use crate::compat::program::{FIFTH, FOURTH, THIRD};
     use crate::compat::stored::{Store, store_tests};
 
     fn call(server: &Minio, method: &str, path: &str, body: &str) -> String {
@@ -98,7 +98,7 @@ mod s3 {
     impl Store for Minio {
         const NAME: &str = "s3";
         const QUEUE_SINCE: Option<&str> = Some(FOURTH);
-        const SHARES_QUEUE: bool = false;
+        const LISTS_WAITERS_SINCE: &str = FIFTH;
 
         fn start() -> Minio {
             Minio::start()
@@ -127,7 +127,7 @@ mod s3 {
         }
     }
 
-    store_tests!(Minio, &[THIRD, FOURTH], #[ignore = "full tier"]);
+    store_tests!(Minio, &[THIRD, FOURTH, FIFTH], #[ignore = "full tier"]);
 }
 
 #[cfg(feature = "azure")]
@@ -136,7 +136,7 @@ mod azure {
 
     use lock_testkit::Azurite;
 
-    use crate::compat::program::{FOURTH, stdout};
+    use crate::compat::program::{FIFTH, FOURTH, stdout};
     use crate::compat::stored::{Store, store_tests};
 
     /// Sends a request for the container `locks`. `target` is the path and query below it, up to the signature.
@@ -154,7 +154,7 @@ mod azure {
     impl Store for Azurite {
         const NAME: &str = "azure";
         const QUEUE_SINCE: Option<&str> = Some(FOURTH);
-        const SHARES_QUEUE: bool = false;
+        const LISTS_WAITERS_SINCE: &str = FIFTH;
 
         fn start() -> Azurite {
             Azurite::start()
@@ -184,5 +184,5 @@ mod azure {
         }
     }
 
-    store_tests!(Azurite, &[FOURTH], #[ignore = "full tier"]);
+    store_tests!(Azurite, &[FOURTH, FIFTH], #[ignore = "full tier"]);
 }

@@ -5,7 +5,7 @@
 
 use serde_json::Value;
 
-use crate::compat::program::{FOURTH, Program, SECOND, THIRD, output};
+use crate::compat::program::{FIFTH, FOURTH, Program, SECOND, THIRD, output};
 use crate::compat::text::{fixture, replace, without_ids};
 
 fn masked(text: &str) -> String {
@@ -65,6 +65,7 @@ fn command_lines_give_the_same_results() {
     replay(SECOND, Program::today);
     replay(THIRD, Program::today);
     replay(FOURTH, Program::today);
+    replay(FIFTH, Program::today);
 }
 
 #[test]
@@ -79,7 +80,7 @@ fn the_options_of_torture_are_accepted() {
 #[test]
 #[ignore = "full tier"]
 fn the_transcripts_are_what_the_releases_print() {
-    for release in [FOURTH, THIRD, SECOND] {
+    for release in [FIFTH, FOURTH, THIRD, SECOND] {
         replay(release, |store| Program::released(release, store));
     }
 }

@@ -1,4 +1,4 @@
-//! Compatibility with the released commits, df70faf, 13a0f63, c64a118 and a936a44.
+//! Compatibility with the released commits, df70faf, 13a0f63, c64a118, a936a44 and d0b672a.
 //!
 //! The files in `fixtures` were written by those commits. Never edit one to make a test pass: a new
 //! format gets a new version and a new fixture.
@@ -16,6 +16,7 @@ mod consul;
 mod etcd;
 mod fence;
 mod fence_moves;
+mod fleets;
 mod job_lines;
 mod moves;
 mod mysql;

@@ -8,13 +8,17 @@ pub(crate) const FIRST: &str = "df70faf";
 pub(crate) const SECOND: &str = "13a0f63";
 pub(crate) const THIRD: &str = "c64a118";
 pub(crate) const FOURTH: &str = "a936a44";
+pub(crate) const FIFTH: &str = "d0b672a";
 
 /// All releases, oldest first.
+const ALL: [&str; 5] = [FIRST, SECOND, THIRD, FOURTH, FIFTH];
+
+/// The releases whose fences cannot follow a move.
 pub(crate) const RELEASES: [&str; 4] = [FIRST, SECOND, THIRD, FOURTH];
 
 /// Returns true if `release` is `oldest` or a later one.
 pub(crate) fn is_at_least(release: &str, oldest: &str) -> bool {
-    RELEASES.iter().skip_while(|other| **other != oldest).any(|other| *other == release)
+    ALL.iter().skip_while(|other| **other != oldest).any(|other| *other == release)
 }
 
 /// One version of the command, with the store that it uses.

@@ -1,4 +1,5 @@
-//! Run records and wait queues, which c64a118 added, and the schedules, abandonment marks and tickets of a936a44.
+//! Run records and wait queues, which c64a118 added; the schedules, abandonment marks and tickets of a936a44; and the
+//! pauses and queue records of d0b672a.
 //!
 //! Later versions may add fields to them. So the fixtures are only read, and the released command checks what today's
 //! version writes.
@@ -8,7 +9,7 @@ use std::fs;
 use lock_testkit::until;
 use serde_json::Value;
 
-use crate::compat::program::{FOURTH, Held, Program, THIRD, is_at_least};
+use crate::compat::program::{FIFTH, FOURTH, Held, Program, THIRD, is_at_least};
 use crate::compat::stored::Store;
 use crate::compat::text::{fixture, fixture_path, pinned};
 
@@ -52,6 +53,10 @@ fn record<S: Store>(store: &S, release: &str) -> String {
         program.expect(75, &format!("run {SCHEDULE} --try busy -- true"));
         abandon(&program, "crashed");
     }
+    if is_at_least(release, FIFTH) {
+        program.ok("run --once-for earlier paused -- true");
+        program.ok("jobs pause paused --for 70y");
+    }
     let waiter = S::has_queue(release).then(|| enqueue(&program, &program, "busy", "fixture", "true"));
     let dump = pinned(&(store.dump() + &store.dump_queue()));
     drop((held, waiter));
@@ -80,6 +85,10 @@ fn check_reader<S: Store>(store: &S, program: &Program, release: &str) {
         check_planned_run(program, "planned");
         assert_eq!(shown(program, "busy", "runs", "outcome"), ["missed"]);
         check_mark(program, "crashed");
+    }
+    if is_at_least(release, FIFTH) {
+        assert_eq!(program.ok(&format!("run {SCHEDULE} paused -- echo ran")), "");
+        program.ok("jobs resume paused");
     }
 }
 
@@ -111,7 +120,7 @@ pub(crate) fn fixtures_are_read<S: Store>(releases: &[&str]) {
     for release in with_records(releases) {
         let today = Program::today(&store.url());
         check_reader(&store, &today, release);
-        if S::SHARES_QUEUE {
+        if is_at_least(release, S::LISTS_WAITERS_SINCE) {
             check_waiter::<S>(&today, release);
         }
     }
@@ -177,7 +186,7 @@ pub(crate) fn waiters_keep_their_order(first: &Program, second: &Program, name: 
     assert_eq!(fs::read_to_string(log).unwrap(), "a\nb\nc\n");
 }
 
-/// Checks that neither version's queue blocks the other's. They keep no common order.
+/// Checks that neither version's queue blocks the other's.
 pub(crate) fn waiters_of_both_queues_are_served(first: &Program, second: &Program, name: &str) {
     let log = tempfile::NamedTempFile::new().unwrap();
     let held = second.hold(&format!("run {name}"));

@@ -1,10 +1,10 @@
-//! The paths and metrics of `serve`, which a936a44 added.
+//! The paths and metrics of `serve`, which a936a44 added and d0b672a extended.
 
 use std::process::Command;
 
 use lock_testkit::{Process, free_port, wait_until};
 
-use crate::compat::program::{FOURTH, Program, output};
+use crate::compat::program::{FIFTH, FOURTH, Program, output};
 
 const SERIES: &str = r#"
 leasehold_job_last_duration_seconds{name="job"}
@@ -21,6 +21,12 @@ leasehold_store_up
 leasehold_store_waiters
 "#;
 
+const SERIES_OF_FIFTH: &str = r#"
+leasehold_job_problems_since_success{name="job"}
+leasehold_store_abandoned_locks
+leasehold_store_jobs
+"#;
+
 /// Returns the body of a successful response, or curl's error.
 fn get(address: &str, path: &str) -> Result<String, String> {
     let mut curl = Command::new("curl");
@@ -29,7 +35,7 @@ fn get(address: &str, path: &str) -> Result<String, String> {
     if response.code == 0 { Ok(response.stdout) } else { Err(response.stderr) }
 }
 
-fn check(program: impl FnOnce(&str) -> Program) {
+fn check(series: &[&str], program: impl FnOnce(&str) -> Program) {
     let directory = tempfile::tempdir().unwrap();
     let program = program(&format!("sqlite:{}/locks.db", directory.path().display()));
     program.ok("run --once-for first job -- true");
@@ -52,17 +58,19 @@ fn check(program: impl FnOnce(&str) -> Program) {
     }
     let metrics = get(&address, "/metrics").unwrap();
     let exported: Vec<_> = metrics.lines().filter_map(|line| line.split(' ').next()).collect();
-    let missing: Vec<_> = SERIES.split_whitespace().filter(|series| !exported.contains(series)).collect();
+    let missing: Vec<_> =
+        series.iter().flat_map(|list| list.split_whitespace()).filter(|series| !exported.contains(series)).collect();
     assert!(missing.is_empty(), "{missing:#?} are missing from\n{metrics}");
 }
 
 #[test]
 fn paths_and_metrics_are_kept() {
-    check(Program::today);
+    check(&[SERIES, SERIES_OF_FIFTH], Program::today);
 }
 
 #[test]
 #[ignore = "full tier"]
 fn paths_and_metrics_are_those_of_the_release() {
-    check(|store| Program::released(FOURTH, store));
+    check(&[SERIES], |store| Program::released(FOURTH, store));
+    check(&[SERIES, SERIES_OF_FIFTH], |store| Program::released(FIFTH, store));
 }

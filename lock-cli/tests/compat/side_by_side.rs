@@ -54,7 +54,7 @@ fn with_release<S: Store>(release: &str) {
         if is_at_least(release, THIRD) && S::HAS_RUNS {
             records::jobs_run_once(holder, other, &format!("once-{name}"));
         }
-        if S::has_queue(release) && S::SHARES_QUEUE {
+        if S::has_queue(release) && is_at_least(release, S::LISTS_WAITERS_SINCE) {
             records::waiters_keep_their_order(holder, other, &format!("queue-{name}"));
         } else if S::has_queue(release) {
             records::waiters_of_both_queues_are_served(holder, other, &format!("queue-{name}"));

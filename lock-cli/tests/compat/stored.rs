@@ -15,8 +15,8 @@ pub(crate) trait Store {
     const HAS_RUNS: bool = true;
     /// The first release that orders the waiters for a lock across processes.
     const QUEUE_SINCE: Option<&str> = Some(THIRD);
-    /// False if today's version keeps its waiters in another place than the releases do.
-    const SHARES_QUEUE: bool = true;
+    /// The first release that keeps its waiters where today's version lists them.
+    const LISTS_WAITERS_SINCE: &str = THIRD;
     /// Options for the locks in a fixture.
     const TTL: &str = "--ttl 10m";
 
@@ -181,10 +181,13 @@ fn check_reader<S: Store>(store: &S, release: &str) {
     assert!(today.token("released") > last, "tokens of {release} do not rise");
 }
 
-/// The release whose fixture shows the leases that `release` writes. a936a44 stores them as c64a118 does, so it has a
-/// fixture only for a store that it added.
+/// The release whose fixture shows the leases that `release` writes. Later releases store them as c64a118 does, so they
+/// have a fixture only for a store that they added.
 fn recorded_by<'a>(release: &'a str, releases: &[&str]) -> &'a str {
-    if release == FOURTH && releases.contains(&THIRD) { THIRD } else { release }
+    if !is_at_least(release, FOURTH) {
+        return release;
+    }
+    if releases.contains(&THIRD) { THIRD } else { FOURTH }
 }
 
 /// The fixtures of these releases open, and today's version writes what they wrote, apart from the first.
@@ -257,6 +260,12 @@ macro_rules! store_tests {
         #[ignore = "full tier"]
         fn the_releases_and_this_version_exclude_each_other() {
             $crate::compat::side_by_side::with_releases::<$store>($releases);
+        }
+
+        #[test]
+        #[ignore = "full tier"]
+        fn mixed_fleets_share_a_busy_name() {
+            $crate::compat::fleets::versions_share::<$store>();
         }
     };
 }
