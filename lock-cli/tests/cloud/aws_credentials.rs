@@ -173,3 +173,15 @@ fn s3_takes_its_secret_from_a_password_file() {
     host.lock(&[("LEASEHOLD_STORE", ""), ("LEASEHOLD_CONFIG", &host.write("locks.toml", &profile))]).unwrap();
     assert_eq!(host.metadata.requests(), [""; 0]);
 }
+
+#[test]
+fn s3_keeps_its_key_while_the_next_is_rejected() {
+    let host = host("early");
+    let script = r#"cd; echo >>runs
+        if [ -e rotated ]; then secret=s3cret; else secret=testsecret; fi
+        printf '{"Version": 1, "AccessKeyId": "testuser", "SecretAccessKey": "%s", "Expiration": "%s"}' \
+            $secret "$(date -u -d '+4 seconds' +%FT%TZ)""#;
+    let helper = host.write("helper", script);
+    host.write(".aws/config", &format!("[default]\ncredential_process = sh {helper}\n"));
+    host.assert_release_survives_early_rotation();
+}

@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 use std::sync::{Arc, LazyLock, Mutex};
 use std::{env, fs, thread};
 
-use lock_testkit::{Kubernetes, Minio, Process};
+use lock_testkit::{Kubernetes, Minio, Process, wait_until};
 use tempfile::TempDir;
 
 pub(crate) const ROLE: &str = include_str!("../../../docs/deploy/kubernetes-role.yaml");
@@ -117,6 +117,19 @@ impl Host {
             errors.contains(expected) && !errors.contains("s3cret") && errors.lines().count() == 1,
             "{expected}: {errors}"
         );
+    }
+
+    /// The credential helper must issue a secret that the server does not know while `~/rotated` exists.
+    pub(crate) fn assert_release_survives_early_rotation(&self) {
+        let errors = self.hold(|| {
+            self.write("rotated", "");
+            // The second run begins after the result of the first is in use.
+            let runs = self.helper_runs();
+            wait_until("two more runs of the helper", || self.helper_runs() >= runs + 2);
+        });
+        fs::remove_file(self.path("rotated")).unwrap();
+        assert_eq!(self.lock(&[]), Ok(()), "{errors}");
+        assert!(!errors.contains("s3cret"), "{errors}");
     }
 
     /// Holds the lock while `meanwhile` runs, and returns the command's error output.

@@ -111,3 +111,11 @@ fn kubernetes_status_is_read_only_and_empty_realm_is_filled() {
     assert_eq!(status, 201, "{reply}");
     host.lock(&[]).unwrap();
 }
+
+#[test]
+fn kubernetes_keeps_its_token_while_the_next_is_rejected() {
+    let (host, token) = host("early");
+    let choose = format!("if [ -e rotated ]; then token=s3cret; else token={token}; fi");
+    write_plugin(&host, &format!(r#"{choose}; status='"token": "'$token'", '$(expiry 4)"#));
+    host.assert_release_survives_early_rotation();
+}

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use http::{Request, Response, StatusCode, header};
 use kube_client::client::{AuthError, Body};
 use lock_cas::on_background;
-use lock_core::internal::Login;
+use lock_core::internal::{LastAccepted, Login};
 use lock_core::kit::locked;
 use lock_core::{Effect, Error, ErrorKind, Result, Tls};
 
@@ -14,6 +14,9 @@ use super::login::{self, ConnectionSettings, Credentials};
 use super::{Client, Transport};
 use crate::config::KubernetesConfig;
 use crate::error::{BoxError, kube as error};
+
+/// One for the current credentials, and one for those that were accepted last.
+const MAX_POOLS: usize = 2;
 
 impl Client {
     pub(crate) async fn configured(config: &KubernetesConfig) -> Result<Client> {
@@ -30,10 +33,15 @@ impl Client {
             }
         };
         let login = Login::start(fetch).await?;
-        let session = Arc::new(Session { server: server.clone(), login, pool: Mutex::default() });
+        let session = Arc::new(Session {
+            server: server.clone(),
+            login,
+            accepted: LastAccepted::default(),
+            pools: Mutex::default(),
+        });
         let (first, resetting) = (session.clone(), session.clone());
         on_background(async move { first.pool(first.login.credentials().await?.connection).await }).await?;
-        let transport = Transport::new(session, Session::send).with_reset(move || *locked(&resetting.pool) = None);
+        let transport = Transport::new(session, Session::send).with_reset(move || locked(&resetting.pools).clear());
         Ok(Client::new(transport, server, config.namespace.clone()))
     }
 }
@@ -41,7 +49,9 @@ impl Client {
 struct Session {
     server: String,
     login: Login<Credentials>,
-    pool: Mutex<Option<Pool>>,
+    accepted: LastAccepted<Credentials>,
+    /// The most recently used is first.
+    pools: Mutex<Vec<Pool>>,
 }
 
 struct Pool {
@@ -50,8 +60,43 @@ struct Pool {
 }
 
 impl Session {
-    async fn send(self: Arc<Self>, mut request: Request<Body>) -> Result<Response<Body>, BoxError> {
-        let Credentials { authorization, connection, is_from_plugin } = self.login.credentials().await?;
+    /// Sends the request with the current credentials, and after a refusal of access with the last accepted ones. A
+    /// refused request has had no effect, so a write can be repeated.
+    async fn send(self: Arc<Self>, request: Request<Vec<u8>>) -> Result<Response<Body>, BoxError> {
+        let current = self.login.credentials().await?;
+        let reply = self.send_with(current.clone(), request.clone()).await;
+        if is_accepted(&reply) {
+            self.accepted.accept(&self.server, current);
+            return reply;
+        }
+        let Some(refusal) = self.refusal(&reply) else { return reply };
+        let Some(previous) = self.accepted.fallbacks(&self.server, &current).pop() else { return reply };
+        let second_reply = self.send_with(previous.clone(), request).await;
+        if is_accepted(&second_reply) {
+            self.accepted.accept_fallback(&self.server, previous, &refusal);
+        }
+        // A create that is forbidden to the previous credentials is repeated as an update, so that status must be kept.
+        let is_rejected = second_reply.as_ref().is_ok_and(|response| response.status() == StatusCode::UNAUTHORIZED);
+        if is_rejected { reply } else { second_reply }
+    }
+
+    /// Returns the error if the reply is a refusal of access.
+    fn refusal(&self, reply: &Result<Response<Body>, BoxError>) -> Option<Error> {
+        match reply.as_ref().map(Response::status) {
+            Ok(status @ (StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN)) => {
+                Some(Error::refused(ErrorKind::Denied, format!("{} answered {status}", self.server)))
+            }
+            Ok(_) => None,
+            Err(error) => {
+                let error = crate::error::of_client(&self.server, error, Effect::None);
+                if error.kind() == ErrorKind::Denied { Some(error) } else { None }
+            }
+        }
+    }
+
+    async fn send_with(&self, credentials: Credentials, request: Request<Vec<u8>>) -> Result<Response<Body>, BoxError> {
+        let Credentials { authorization, connection, is_from_plugin } = credentials;
+        let mut request = request.map(Body::from);
         if let Some(authorization) = authorization {
             request.headers_mut().insert(header::AUTHORIZATION, authorization);
         }
@@ -87,11 +132,8 @@ impl Session {
 
     /// Returns the connections for these settings. The tasks of a new pool run on the current runtime.
     async fn pool(&self, settings: Arc<ConnectionSettings>) -> Result<kube_client::Client> {
-        if let Some(pool) = &mut *locked(&self.pool)
-            && (Arc::ptr_eq(&pool.settings, &settings) || pool.settings.identity == settings.identity)
-        {
-            pool.settings = settings;
-            return Ok(pool.connections.clone());
+        if let Some(connections) = self.open_pool(&settings) {
+            return Ok(connections);
         }
         let cluster = settings.cluster.clone();
         // This reads files, and may run an `auth-provider`.
@@ -99,7 +141,24 @@ impl Session {
         let built =
             built.map_err(|_| Error::invalid_config("cannot build a Kubernetes client; check the kubeconfig"))?;
         let connections = built.map_err(|error| error::of_client(&self.server, &error, Effect::None))?;
-        *locked(&self.pool) = Some(Pool { connections: connections.clone(), settings });
+        let mut pools = locked(&self.pools);
+        pools.retain(|pool| !pool.settings.has_identity_of(&settings));
+        pools.insert(0, Pool { connections: connections.clone(), settings });
+        pools.truncate(MAX_POOLS);
         Ok(connections)
     }
+
+    fn open_pool(&self, settings: &Arc<ConnectionSettings>) -> Option<kube_client::Client> {
+        let mut pools = locked(&self.pools);
+        let position = pools.iter().position(|pool| pool.settings.has_identity_of(settings))?;
+        pools.swap(0, position);
+        // The next comparison is then one of addresses.
+        pools[0].settings = settings.clone();
+        Some(pools[0].connections.clone())
+    }
+}
+
+/// Only a success proves it, because a front end may send any other status without checking the credentials.
+fn is_accepted(reply: &Result<Response<Body>, BoxError>) -> bool {
+    reply.as_ref().is_ok_and(|response| response.status().is_success())
 }

@@ -24,11 +24,23 @@ pub(super) struct Credentials {
     pub(super) is_from_plugin: bool,
 }
 
+impl PartialEq for Credentials {
+    fn eq(&self, other: &Credentials) -> bool {
+        self.authorization == other.authorization && self.connection.has_identity_of(&other.connection)
+    }
+}
+
 /// The configuration of `kube`, which is fixed for the life of its connections.
 pub(super) struct ConnectionSettings {
     pub(super) cluster: Config,
     /// The parts that can be rotated, in a form that can be compared.
-    pub(super) identity: Value,
+    identity: Value,
+}
+
+impl ConnectionSettings {
+    pub(super) fn has_identity_of(&self, other: &ConnectionSettings) -> bool {
+        std::ptr::eq(self, other) || self.identity == other.identity
+    }
 }
 
 /// What a plugin has printed.

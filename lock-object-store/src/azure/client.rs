@@ -11,6 +11,7 @@ use super::account;
 use super::config::AzureConfig;
 use crate::client::Client;
 use crate::client::login::{Credentials, Service};
+use crate::client::rotation::Rotation;
 use crate::client::settings::{self, no_retries, service_retries, setup_error};
 use crate::client::signing::Hashes;
 use crate::client::transport::Transport;
@@ -61,7 +62,7 @@ pub(super) async fn build(config: &AzureConfig) -> Result<Client> {
         is_vendor: AZURE_HOSTS.iter().any(|host| endpoint.ends_with(host)) && !endpoint.contains("-secondary."),
         // A leased, archived or immutable blob is refused with the same statuses.
         is_conflict: |code| matches!(code, "BlobAlreadyExists" | "ConditionNotMet"),
-        refresh_login: Box::new(move || login.refresh()),
+        login: Rotation::new(login),
         transport,
     })
 }

@@ -9,6 +9,7 @@ use lock_core::{CredentialsProvider, Error, ErrorKind, Result, async_trait};
 use object_store::CredentialProvider;
 use tokio::runtime::Handle;
 
+use super::rotation::{Key, KeySource};
 use crate::error::summary;
 
 type BoxError = Box<dyn std::error::Error + Send + Sync>;
@@ -36,7 +37,21 @@ impl<C: Send + Sync + 'static> Credentials<C> {
         Ok(Credentials::Renewed(Login::start(fetch).await?))
     }
 
-    pub(crate) fn refresh(&self) {
+    async fn latest(&self) -> Result<Arc<C>> {
+        match self {
+            Credentials::Fixed(credentials) => Ok(credentials.clone()),
+            Credentials::Renewed(login) => login.credentials().await,
+        }
+    }
+}
+
+#[async_trait]
+impl<C: PartialEq + Send + Sync + 'static> KeySource for Credentials<C> {
+    async fn current(&self) -> Result<Key> {
+        self.latest().await.map(Key::new)
+    }
+
+    fn refresh(&self) {
         if let Credentials::Renewed(login) = self {
             login.refresh();
         }
@@ -48,13 +63,10 @@ impl<C: Send + Sync + 'static> CredentialProvider for Credentials<C> {
     type Credential = C;
 
     async fn get_credential(&self) -> object_store::Result<Arc<C>> {
-        match self {
-            Credentials::Fixed(credentials) => Ok(credentials.clone()),
-            Credentials::Renewed(login) => login
-                .credentials()
-                .await
-                .map_err(|error| object_store::Error::Generic { store: "login", source: error.into() }),
+        if let Some(chosen) = Key::chosen() {
+            return Ok(chosen);
         }
+        self.latest().await.map_err(|error| object_store::Error::Generic { store: "login", source: error.into() })
     }
 }
 

@@ -2,6 +2,7 @@
 
 mod aws;
 pub(crate) mod login;
+pub(crate) mod rotation;
 pub(crate) mod settings;
 pub(crate) mod signing;
 pub(crate) mod transport;
@@ -17,6 +18,7 @@ use object_store::list::{PaginatedListOptions, PaginatedListResult, PaginatedLis
 use object_store::path::Path;
 use object_store::{GetOptions, ObjectStore, PutMode, PutOptions, UpdateVersion};
 
+use self::rotation::Rotation;
 use self::transport::{Reply, Retention, Trace, Transport};
 use crate::error;
 
@@ -33,7 +35,7 @@ pub(crate) struct Client {
     pub(crate) is_vendor: bool,
     /// Whether a write that was refused with 409 or 412 and this error code has lost to another write.
     pub(crate) is_conflict: fn(&str) -> bool,
-    pub(crate) refresh_login: Box<dyn Fn() + Send + Sync>,
+    pub(crate) login: Rotation,
     pub(crate) transport: Transport,
 }
 
@@ -45,6 +47,10 @@ pub(crate) struct Object {
 
 impl Client {
     pub(crate) async fn get(&self, name: &str) -> Result<(Option<Object>, SystemTime)> {
+        self.login.call(|| self.send_get(name)).await
+    }
+
+    async fn send_get(&self, name: &str) -> Result<(Option<Object>, SystemTime)> {
         let (path, (trace, extensions)) = (self.directory.clone().join(name), traced());
         let object = match self.objects.get_opts(&path, GetOptions { extensions, ..GetOptions::default() }).await {
             Ok(found) => {
@@ -66,6 +72,10 @@ impl Client {
         e_tag: Option<String>,
         text: String,
     ) -> Result<Option<(String, SystemTime)>> {
+        self.login.call(|| self.send_put(name, e_tag.clone(), text.clone())).await
+    }
+
+    async fn send_put(&self, name: &str, e_tag: Option<String>, text: String) -> Result<Option<(String, SystemTime)>> {
         let is_refused = |reply: &Reply| match reply.status.as_u16() {
             304 | 409 | 412 => (self.is_conflict)(&reply.code),
             _ => is_missing_object(reply),
@@ -108,6 +118,10 @@ impl Client {
     }
 
     async fn page(&self, page_token: Option<String>) -> Result<PaginatedListResult> {
+        self.login.call(|| self.send_list(page_token.clone())).await
+    }
+
+    async fn send_list(&self, page_token: Option<String>) -> Result<PaginatedListResult> {
         let prefix = format!("{}/", self.directory);
         let (trace, extensions) = traced();
         let delimiter = Some("/".into());
@@ -138,7 +152,7 @@ impl Client {
             (_, Some(reply)) => {
                 // A revoked session is reported as a missing privilege.
                 if reply.status == StatusCode::FORBIDDEN || error::rejects_credentials(reply.status, &reply.code) {
-                    (self.refresh_login)();
+                    self.login.refresh();
                 }
                 let error = error::of_status(&self.target, reply.status, &reply.code, effect);
                 with_retry_after(error, reply.retry_after.as_deref())

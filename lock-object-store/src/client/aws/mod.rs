@@ -12,6 +12,7 @@ use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey as Key, S3Conditional
 use self::credentials::Source;
 use self::profile::Profile;
 use super::Client;
+use super::rotation::Rotation;
 use super::settings::{check_endpoint, directory, no_retries, setup_error};
 use super::signing::Hashes;
 use super::transport::Transport;
@@ -64,7 +65,7 @@ impl Client {
             target: format!("the bucket {:?} at {}", config.bucket, endpoint.as_deref().unwrap_or("Amazon S3")),
             is_vendor: endpoint.is_none(),
             is_conflict: |_| true,
-            refresh_login: Box::new(move || login.refresh()),
+            login: Rotation::new(login),
             transport,
         })
     }
