@@ -216,12 +216,14 @@ fn until_call<V>(draft: &Draft<'_>, waiter: &mut Waiter<V>, first: Option<&Ticke
         Some(known) if known.ticket == ticket.id && known.has_turn == has_turn => known,
         _ => Blocker { ticket: ticket.id, has_turn, since: now, next_call: now.after(MIN_CALL_DELAY) },
     };
-    if ticket.call.is_some() {
+    let is_due = ticket.call.is_none() && now >= blocker.next_call;
+    // A call that is due counts as made, because its answer may come before the next read.
+    if ticket.call.is_some() || is_due {
         let blocked_for = now.since(blocker.since);
         blocker.next_call = now.after(blocked_for.clamp(MIN_CALL_DELAY, MAX_CALL_DELAY));
     }
     waiter.blocker = Some(blocker);
-    blocker.next_call.since(now)
+    if is_due { Duration::ZERO } else { blocker.next_call.since(now) }
 }
 
 /// Describes a holder if the holders alone keep the claim out, and otherwise a waiter.

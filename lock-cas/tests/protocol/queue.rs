@@ -125,6 +125,23 @@ async fn writer_keeps_readers_out_while_it_answers_their_calls() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn writer_that_answers_at_once_is_called_rarely() {
+    let (memory, job) = (Memory::new(true), name("job"));
+    let store = memory.open().await.unwrap();
+    grant(&store, &claim().with_share(Share::Read)).await;
+    let writer = Claim::queueing(job.clone(), LONG);
+    let reader = Claim::queueing(job, LONG).with_share(Share::Read);
+    memory.state().writes = 0;
+    for _ in 0..100 {
+        refusal(&store, &writer).await;
+        refusal(&store, &reader).await;
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+    let writes = memory.state().writes;
+    assert!(writes <= 16, "{writes} writes in 10 s");
+}
+
+#[tokio::test(start_paused = true)]
 async fn grant_writes_only_the_holders_record() {
     let (memory, job) = (Memory::new(true), name("job"));
     let store = memory.open().await.unwrap();
