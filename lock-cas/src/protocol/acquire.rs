@@ -15,7 +15,6 @@ use super::claim::{ClaimState, Plan, TicketState, Waiter};
 use super::draft::{Draft, encode_value};
 use super::records::Records;
 use super::refusal::{Refusal, Wait, obstacle, refuse, update_queue};
-use super::shedding::{Arrival, Shedding};
 use super::slot::Access;
 use super::{embedded, queue};
 use crate::backend::Backend;
@@ -36,10 +35,8 @@ pub(crate) async fn request<B: Backend>(records: &Arc<Records<B>>, claim: &Claim
     state.is_requested.store(true, Ordering::Relaxed);
     let round_trip = records.client.latency();
     let started = records.clock.now();
-    let slot = records.slot(claim.name(), claim.share().space());
-    let shedding = *locked(&slot.shedding);
     let step = move |draft: &mut Draft<'_>, claim: &Claim| {
-        let outcome = step::<B>(draft, claim, round_trip, &shedding)?;
+        let outcome = step::<B>(draft, claim, round_trip)?;
         if matches!(outcome, Outcome::Granted { .. }) {
             // The caller counts the validity from the start of the request.
             let validity = claim.ttl().saturating_sub(claim.lock_delay());
@@ -70,12 +67,7 @@ pub(crate) async fn request<B: Backend>(records: &Arc<Records<B>>, claim: &Claim
 }
 
 /// Decides the request. It runs again in each round of its transaction, and only the last outcome counts.
-fn step<B: Backend>(
-    draft: &mut Draft<'_>,
-    claim: &Claim,
-    round_trip: Duration,
-    shedding: &Shedding,
-) -> Result<Outcome> {
+fn step<B: Backend>(draft: &mut Draft<'_>, claim: &Claim, round_trip: Duration) -> Result<Outcome> {
     let state = ClaimState::<B::Version>::of(claim);
     if state.is_withdrawn.load(Ordering::Acquire) {
         claim.retire();
@@ -108,11 +100,6 @@ fn step<B: Backend>(
         waiter.since = Some(since);
         if draft.queue.live.is_evicted(holder, since) || draft.record.embedded_queue.is_evicted(holder, since) {
             return Err(evicted_waiter(claim.name()));
-        }
-        if waiter.arrival.is_none() {
-            let arrival = Arrival { at: draft.times.as_of, ahead: position };
-            waiter.arrival = Some(arrival);
-            waiter.joins_at = shedding.joins_at(arrival);
         }
         if ticket.is_some() {
             // An earlier claim of the same holder, or a write whose reply was lost, may have added it.

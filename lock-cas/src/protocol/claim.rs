@@ -7,7 +7,6 @@ use std::time::Duration;
 use lock_core::internal::QueuePoll;
 use lock_core::{Claim, Moment};
 
-use super::shedding::Arrival;
 use crate::client::KeepAlive;
 
 pub(crate) struct ClaimState<V> {
@@ -24,11 +23,10 @@ pub(crate) struct ClaimState<V> {
 
 /// The progress of a claim through the queue.
 pub(crate) struct Waiter<V> {
-    pub(crate) arrival: Option<Arrival>,
     /// Its ticket's sort key, which restores its position if the ticket is lost.
     pub(crate) since: Option<u64>,
     pub(crate) ticket: TicketState,
-    /// Until this moment the waiter writes no ticket, and stays behind all that have one.
+    /// The end of its backoff from a congested queue record. Until then it stays behind all waiters with a ticket.
     pub(crate) joins_at: Option<Moment>,
     pub(crate) blocker: Option<Blocker>,
     /// The front of the queue at its last refusal.
@@ -41,7 +39,6 @@ pub(crate) struct Waiter<V> {
 impl<V> Waiter<V> {
     pub(crate) fn new(ticket: TicketState) -> Waiter<V> {
         Waiter {
-            arrival: None,
             since: None,
             ticket,
             joins_at: None,

@@ -19,7 +19,6 @@ mod refusal;
 pub(crate) mod release;
 pub(crate) mod renew;
 pub(crate) mod runs;
-mod shedding;
 pub(crate) mod slot;
 mod snapshot;
 pub(crate) mod tickets;

@@ -10,7 +10,6 @@ use lock_core::{Claim, ReleaseOutcome, Result};
 
 use super::claim::{ClaimState, TicketState, Waiter};
 use super::draft::{Draft, vacate};
-use super::queue;
 use super::records::Records;
 use super::slot::Access;
 use super::tickets;
@@ -27,13 +26,6 @@ struct Release {
     ticket: TicketState,
 }
 
-/// What a release has found in the holders' record.
-struct Ended {
-    outcome: ReleaseOutcome,
-    /// The claim had no lease, although the holders left room for it.
-    had_room: bool,
-}
-
 pub(crate) async fn release<B: Backend>(
     records: &Arc<Records<B>>,
     claim: &Claim,
@@ -47,23 +39,12 @@ pub(crate) async fn release<B: Backend>(
     }
     *locked(&state.keep_alive) = None;
     let ticket = locked(&state.waiter).ticket;
-    let arrival = locked(&state.waiter).arrival;
-    let started = records.clock.now();
     let release = Release { linger, is_in_doubt, ticket };
     let (ended, left) = join(end_lease(records, claim, release), leave_queue(records, claim, ticket)).await;
-    let Ended { outcome, had_room } = ended?;
+    let outcome = ended?;
     // A retry would report that the lease was lost. A ticket that stays behind lapses when it is called.
     if outcome != ReleaseOutcome::Held {
         left?;
-    }
-    // A claim in doubt may be withdrawn because of a fault, while its caller keeps waiting.
-    let has_given_up = ticket == TicketState::Queued && !is_in_doubt;
-    if let Some(arrival) = arrival
-        && has_given_up
-        && had_room
-    {
-        let slot = records.slot(claim.name(), claim.share().space());
-        locked(&slot.shedding).note_departure(arrival, started);
     }
     *locked(&state.waiter) = Waiter::new(TicketState::None);
     if is_in_doubt {
@@ -94,7 +75,7 @@ async fn leave_queue<B: Backend>(records: &Arc<Records<B>>, claim: &Claim, ticke
     Ok(())
 }
 
-async fn end_lease<B: Backend>(records: &Arc<Records<B>>, claim: &Claim, release: Release) -> Result<Ended> {
+async fn end_lease<B: Backend>(records: &Arc<Records<B>>, claim: &Claim, release: Release) -> Result<ReleaseOutcome> {
     // Shared by the rounds of the step: an earlier round may have ended the lease that a later one does not find.
     let was_held = AtomicBool::new(false);
     let step = move |draft: &mut Draft<'_>, claim: &Claim| {
@@ -107,10 +88,9 @@ async fn end_lease<B: Backend>(records: &Arc<Records<B>>, claim: &Claim, release
         let term = draft.times.term(release.linger);
         let Some(lease) = draft.own_lease(claim) else {
             if draft.may_be_applied && was_held.load(Ordering::Relaxed) {
-                return Ok(Ended { outcome: ReleaseOutcome::Held, had_room: false });
+                return Ok(ReleaseOutcome::Held);
             }
-            let had_room = queue::fits(claim.share().limit(), draft.holders().map(|entry| entry.share.limit()));
-            return Ok(Ended { outcome: ReleaseOutcome::NotHeld, had_room });
+            return Ok(ReleaseOutcome::NotHeld);
         };
         was_held.store(true, Ordering::Relaxed);
         if release.linger.is_zero() {
@@ -125,7 +105,7 @@ async fn end_lease<B: Backend>(records: &Arc<Records<B>>, claim: &Claim, release
         {
             draft.record.spent_tickets.push(id);
         }
-        Ok(Ended { outcome: ReleaseOutcome::Held, had_room: false })
+        Ok(ReleaseOutcome::Held)
     };
     let committed = records.run_for(claim, Access::Holder, step).await?;
     Ok(committed.value)

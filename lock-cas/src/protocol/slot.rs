@@ -11,7 +11,6 @@ use tokio::sync::{Notify, oneshot};
 use super::claim::Seen;
 use super::draft::Draft;
 use super::memory::Memory;
-use super::shedding::Shedding;
 use super::snapshot::Snapshot;
 use crate::client::interrupted;
 use crate::layout::keys::{self, PRIORITY_PREFIX, QUEUE_PREFIX};
@@ -70,7 +69,6 @@ pub(super) struct Slot<V> {
     pub(super) space: Space,
     pub(super) holders: Lane<V>,
     pub(super) queue: Lane<V>,
-    pub(super) shedding: Mutex<Shedding>,
     /// The queue record, as this handle last read or wrote it.
     latest_queue: Mutex<Option<Arc<Snapshot<V>>>>,
     /// The last refusal of access to the queue record.
@@ -95,7 +93,6 @@ impl<V: Clone + Send + 'static> Slot<V> {
             queue: Lane::new(format!("{QUEUE_PREFIX}{stem}"), format!("{PRIORITY_PREFIX}{QUEUE_PREFIX}{stem}"), now),
             name,
             space,
-            shedding: Mutex::default(),
             latest_queue: Mutex::default(),
             queue_denial: Mutex::default(),
             turns: Mutex::default(),
