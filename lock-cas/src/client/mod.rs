@@ -85,11 +85,6 @@ impl<B: Backend> Client<B> {
         Some(started)
     }
 
-    /// How long the server has been refusing this handle's reads or writes.
-    pub(crate) fn denied_for(&self) -> Duration {
-        locked(&self.health).denied_for()
-    }
-
     /// The usual duration of a call.
     pub(crate) fn latency(&self) -> Duration {
         locked(&self.health).latency

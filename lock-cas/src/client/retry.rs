@@ -1,4 +1,7 @@
-//! The error policy: when a call to the backend is sent again.
+//! Sends one call to the backend until it is answered.
+//!
+//! [`Retry`] decides about each failure. The retries end within the call's own time limit, so they never lengthen a
+//! caller's loop. They cannot be left to that loop: a try has none, and only this level can resend the same write.
 //!
 //! Repeating a write is safe, because at most one copy can meet its condition. If an earlier copy did, a later one
 //! reports a conflict, and the transaction then finds its write ID in the record.
@@ -8,7 +11,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
-use lock_core::internal::{Backoff, with_unknown_effect};
+use lock_core::internal::{Retry, with_unknown_effect};
 use lock_core::kit::locked;
 use lock_core::{Effect, Error, ErrorKind, Result};
 use tokio::sync::Notify;
@@ -21,8 +24,6 @@ const MAX_RETRY_TIME: Duration = Duration::from_millis(3500);
 /// How long a handle repeats calls that are refused access. Later calls fail at once, so that calls that wait for each
 /// other report the refusal and not a timeout.
 const MAX_DENIAL_RETRY_TIME: Duration = Duration::from_secs(3);
-/// Refusals that are further apart are unrelated.
-const MAX_DENIAL_GAP: Duration = Duration::from_secs(15);
 const MAX_RETRY_AFTER: Duration = Duration::from_secs(60);
 /// How long an attempt has before a holder's step can cause another one. Each costs a new connection, so a shorter
 /// interval would add load to a server that is only slow.
@@ -106,8 +107,9 @@ pub(super) struct Health {
     pub(super) latency: Duration,
     /// The end of the last `Retry-After`, unless a later attempt has succeeded.
     throttled: Option<Throttle>,
-    denied_reads: Option<Denials>,
-    denied_writes: Option<Denials>,
+    /// The retries of refused reads and of refused writes, which all calls share until one succeeds.
+    denied_reads: Option<Retry>,
+    denied_writes: Option<Retry>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -116,20 +118,8 @@ struct Throttle {
     until: Instant,
 }
 
-/// A run of refusals of access without a success in between.
-#[derive(Clone, Copy, Debug)]
-struct Denials {
-    first: Instant,
-    last: Instant,
-}
-
 impl Health {
-    pub(super) fn denied_for(&self) -> Duration {
-        let runs = [self.denied_reads, self.denied_writes].into_iter().flatten();
-        runs.map(|run| run.last - run.first).max().unwrap_or_default()
-    }
-
-    fn denials(&mut self, effect: Effect) -> &mut Option<Denials> {
+    fn denials(&mut self, effect: Effect) -> &mut Option<Retry> {
         if effect == Effect::None { &mut self.denied_reads } else { &mut self.denied_writes }
     }
 
@@ -140,15 +130,9 @@ impl Health {
         *self.denials(effect) = None;
     }
 
-    /// Returns when the current run of refusals began.
-    fn note_denial(&mut self, effect: Effect, now: Instant) -> Instant {
-        let denials = self.denials(effect);
-        let first = match *denials {
-            Some(run) if now - run.last < MAX_DENIAL_GAP => run.first,
-            _ => now,
-        };
-        *denials = Some(Denials { first, last: now });
-        first
+    fn delay_after_denial(&mut self, effect: Effect, error: &Error) -> Result<Duration> {
+        let start = || Retry::new(Some(MAX_DENIAL_RETRY_TIME)).had_access(true);
+        self.denials(effect).get_or_insert_with(start).next_delay(error)
     }
 }
 
@@ -182,8 +166,7 @@ impl<B: Backend> Call<B> {
         let resend_after = (self.timeout / 5).max(latency * 4).min(self.timeout / 2);
         let mut attempts = FuturesUnordered::new();
         let mut last_sent = started;
-        let mut backoff = Backoff::new(Duration::from_millis(50), Duration::from_millis(400));
-        let mut first_failure = None;
+        let mut retry = None;
         let mut denial = None;
         let mut is_in_doubt = false;
         loop {
@@ -226,20 +209,31 @@ impl<B: Backend> Call<B> {
                 return Err(self.with_doubt(error, is_in_doubt || !attempts.is_empty()));
             };
             let now = Instant::now();
-            let mut limit = last_start;
-            match retry_after {
-                Some(pause) => locked(&self.health).throttled = Some(Throttle { since: now, until: now + pause }),
-                None => limit = limit.min(*first_failure.get_or_insert(now) + MAX_RETRY_TIME),
-            }
             if error.kind() == ErrorKind::Denied {
-                limit = limit.min(locked(&self.health).note_denial(self.effect, now) + MAX_DENIAL_RETRY_TIME);
                 // The next attempt may wait for a new login, and the caller's own timeout would hide the reason.
                 deadline = started + self.timeout * 9 / 10;
                 denial = Some(error.clone());
             }
-            next = now + backoff.next_jittered().max(retry_after.unwrap_or_default().min(max_pause));
-            if next + (now - sent) <= limit {
-                continue;
+            // An attempt that takes as long as this one must end in time.
+            let time_left = last_start.saturating_duration_since(now + (now - sent));
+            let mut delay = if error.kind() == ErrorKind::Denied {
+                locked(&self.health).delay_after_denial(self.effect, &error)
+            } else {
+                let limit = if retry_after.is_some() { time_left } else { time_left.min(MAX_RETRY_TIME) };
+                retry.get_or_insert_with(|| Retry::new(Some(limit))).next_delay(&error)
+            };
+            if let Some(pause) = retry_after {
+                locked(&self.health).throttled = Some(Throttle { since: now, until: now + pause });
+                delay = delay.map(|delay| delay.max(pause.min(max_pause)));
+            }
+            if let Ok(delay) = delay
+                && !time_left.is_zero()
+            {
+                // The last attempt is made at the limit, unless the server has asked for a longer pause.
+                if delay <= time_left || retry_after.is_none() {
+                    next = now + delay.min(time_left);
+                    continue;
+                }
             }
             if attempts.is_empty() || error.kind() == ErrorKind::Denied {
                 return Err(self.with_doubt(error, is_in_doubt || !attempts.is_empty()));

@@ -39,8 +39,6 @@ use crate::layout::record::Record;
 const MAX_CONFLICTS: u32 = 32;
 /// Each step issues one token at most.
 const MAX_STEPS: usize = MAX_TOKENS_PER_WRITE as usize;
-/// A refusal of access that has lasted longer is reported as such to every step.
-const MAX_BRIEF_DENIAL: Duration = Duration::from_secs(30);
 
 pub(super) struct Transaction<'a, B: Backend> {
     link: Link<'a, B>,
@@ -248,7 +246,7 @@ impl<'a, B: Backend> Transaction<'a, B> {
         if error.kind() == ErrorKind::Denied {
             let is_writable = self.link.lane().is_writable.load(Ordering::Relaxed);
             let only_releases = self.steps.iter().all(|step| matches!(step.access(), Access::Holder | Access::Dequeue));
-            if is_writable && only_releases && self.link.client.denied_for() < MAX_BRIEF_DENIAL {
+            if is_writable && only_releases {
                 // A server that is starting refuses everybody, and the core would give up a release in the background.
                 error = as_outage(&error);
             } else if !is_writable && self.link.part == Part::Queue {
