@@ -42,7 +42,6 @@ async fn busy_queue_moves_at_the_pace_of_a_nearby_server() {
         let state = memory.state();
         let [reads, writes, watches] = [state.reads, state.writes, state.watches].map(|calls| calls / GRANTS);
         let cost = format!("a turn takes {turn:?}, {reads} reads, {writes} writes and {watches} watches");
-        println!("{cost}");
         // The release, the read and the grant take three round trips.
         assert!(turn <= hold + 6 * round_trip && reads <= 30 && writes <= 5 && watches <= 1, "{cost}");
     }

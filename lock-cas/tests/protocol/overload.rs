@@ -52,11 +52,11 @@ async fn rate_kept(processes: u64, limit: Duration, is_notified: bool) -> u32 {
 }
 
 #[tokio::test(start_paused = true)]
-async fn measure() {
-    for (processes, seconds) in [(1, 3), (2, 3), (4, 3), (10, 3), (4, 10), (10, 10), (10, 25)] {
+async fn name_keeps_half_of_its_rate_if_the_limit_outlasts_the_queue() {
+    for (processes, limit) in [(1, 3), (4, 10)] {
         for is_notified in [false, true] {
-            let rate = rate_kept(processes, Duration::from_secs(seconds), is_notified).await;
-            println!("RATE {processes} {seconds} {is_notified} {rate}");
+            let rate = rate_kept(processes, Duration::from_secs(limit), is_notified).await;
+            assert!(rate >= 50, "{processes} processes keep {rate} % of the rate; notified: {is_notified}");
         }
     }
 }
