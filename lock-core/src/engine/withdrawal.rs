@@ -8,7 +8,7 @@ use super::call::answer_within;
 use super::shared::Engine;
 use super::withdrawal_state::{Calls, WithdrawalState};
 use crate::contract::{Attempt, Claim, ReleaseOutcome, StoreCall};
-use crate::internal::{Backoff, RELEASE_RETRY_TIME, Retry, freed_unverified};
+use crate::internal::{Backoff, RELEASE_RETRY_TIME, Retry, final_error, freed_unverified};
 use crate::observe::{self, Verb};
 use crate::types::{Error, ErrorKind, FencingToken, Moment, Result};
 
@@ -100,7 +100,7 @@ impl Withdrawal {
             if is_out_of_time || retry.back_off(failure.clone()).await.is_err() {
                 // Unless it is done, dropping the withdrawal continues it in the background.
                 self.done = is_final(&failure) && !may_be_applied;
-                return Err(failure);
+                return Err(final_error(failure));
             }
             if failure.may_have_taken_effect() {
                 may_be_applied = true;

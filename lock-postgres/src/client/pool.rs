@@ -187,8 +187,9 @@ mod tests {
     async fn idle_connections_close_after_a_burst() {
         let server = PostgresServer::start(&[]);
         let config = Arc::new(PostgresConfig::from_url(&server.url().parse().unwrap()).unwrap());
+        let logins = Arc::new(Logins::new(&config).unwrap());
         let connector =
-            PrimaryConnector { config, kind: ConnectionKind::Direct, primary: Arc::default(), lender: None };
+            PrimaryConnector { config, kind: ConnectionKind::Direct, primary: Arc::default(), logins, lender: None };
         let pool = Pool::new(connector, 4, Duration::from_millis(300));
         let mut acquired = Vec::new();
         for _ in 0..4 {
