@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use lock_core::{LockName, Share, Space};
 
-use crate::failure::assert_timely;
+use crate::failure::{assert_timely, miss_bound};
 use crate::scenario::{Scenario, StoreKind};
 use crate::timeline::{RarePath, Timeline};
 
@@ -49,6 +49,7 @@ struct Name {
     has_recovered: bool,
     /// See [`Progress::allow_delay`].
     allowed_delay: Duration,
+    has_mixed_options: bool,
 }
 
 impl Progress {
@@ -66,6 +67,11 @@ impl Progress {
     /// Allows a lock to be unavailable for this long without a guard, for example during a minimum hold.
     pub(crate) fn allow_delay(&mut self, name: &str, delay: Duration) {
         self.name(&LockName::new(name).unwrap(), Share::Lock).allowed_delay = delay;
+    }
+
+    /// Notes that the callers of a lock have different options, so that they cannot exchange their claims.
+    pub(crate) fn note_mixed_options(&mut self, name: &str) {
+        self.name(&LockName::new(name).unwrap(), Share::Lock).has_mixed_options = true;
     }
 
     pub(crate) fn describe_waits(&self) -> Vec<String> {
@@ -192,13 +198,20 @@ impl Progress {
         for wait in state.waiting.iter().take_while(|wait| wait.id != served.id) {
             let conflicts = wait.share.is_exclusive() || served.share.is_exclusive();
             let is_ordered = !wait.is_for_set && wait.start >= self.settled_at();
-            assert!(
-                wait.process != served.process || !conflicts || !is_ordered,
-                "p{} served {name} to its caller of {:?} before that of {:?}",
-                served.process,
-                served.start,
-                wait.start
+            if wait.process != served.process || !conflicts || !is_ordered {
+                continue;
+            }
+            let message = format!(
+                "p{} served {name} to its {:?} of {:?} before its {:?} of {:?}",
+                served.process, served.share, served.start, wait.share, wait.start
             );
+            assert!(wait.share != served.share || state.has_mixed_options, "{message}");
+            // Different callers have the order of the store's queue, which holds only while their entries are renewed.
+            let may_lapse = self.scenario.store == StoreKind::IdleSessions
+                && self.timeline.now() >= wait.start + self.scenario.ttl / 2;
+            if !may_lapse {
+                miss_bound(message);
+            }
         }
     }
 

@@ -155,7 +155,11 @@ impl Servers {
         clock: &Clock,
         random: &mut Random,
     ) -> Result<Arc<dyn LockStore>> {
+        // One member of a quorum may be so near that it answers before a call has reached the others.
+        let near_member = random.below(4) as usize;
         let mut link_to = |server: usize| {
+            let is_near = self.kind.is_quorum() && server == near_member;
+            let plan = if is_near { HostPlan { latency: HostPlan::RELIABLE.latency, ..plan } } else { plan };
             let server = self.availability[server].clone();
             Link::new(process.clone(), server, self.scenario.clone(), plan, random.next_u64())
         };

@@ -12,6 +12,7 @@ mod queue;
 mod records;
 mod sets;
 mod shutdown;
+mod stale_writers;
 mod supervised;
 mod turns;
 mod two_stores;
@@ -35,6 +36,7 @@ pub(crate) const ALL: &[&Workload] = &[
     &records::WORKLOAD,
     &sets::WORKLOAD,
     &shutdown::WORKLOAD,
+    &stale_writers::WORKLOAD,
     &supervised::WORKLOAD,
     &turns::WORKLOAD,
     &two_stores::WORKLOAD,

@@ -53,6 +53,7 @@ async fn run(hosts: Arc<Hosts>, mut random: Random) {
         delay += 2 * scenario.step_time();
     }
     world.progress().allow_delay(NAME, delay);
+    world.progress().note_mixed_options(NAME);
 
     begin_move(&hosts, &mut random).await;
     let fleet = Arc::new(Fleet { terms, supplies_holders, held_until: Mutex::default() });

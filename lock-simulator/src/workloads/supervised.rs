@@ -126,7 +126,9 @@ async fn take_turns(mut caller: Caller, operators: Vec<App>) {
             delay: random.duration_below(work_time / 2),
         };
         app.process.note(format!("calls {form:?} with work for {work_time:?}"));
-        let mut waiting = app.begin_wait(names, Share::Lock, Patience::Unlimited);
+        // A job reads its records first. As for a set, it is unknown when it begins to wait for the lock.
+        let steps = if form == Form::Job { &[NAMES[0]; 2][..] } else { names };
+        let mut waiting = app.begin_wait(steps, Share::Lock, Patience::Unlimited);
         waiting.writes_record = form == Form::Job;
         let turn = Arc::new(Turn {
             app: app.clone(),
