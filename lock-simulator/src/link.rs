@@ -246,6 +246,10 @@ impl Link {
             return None;
         }
         let mut timeout = scenario.call_timeout();
+        if verb == "release" {
+            // The engine extends the timeout of a release once if other releases were answered meanwhile.
+            timeout += timeout / 4;
+        }
         if timeout >= scenario.ttl && verb == "release" {
             // A release is not repeated after a whole TTL. Its session may have been renewed meanwhile, and must expire.
             timeout += 2 * scenario.ttl;

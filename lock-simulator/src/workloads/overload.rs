@@ -75,6 +75,8 @@ async fn overload(hosts: Arc<Hosts>, mut random: Random) {
     let served = Arc::new(AtomicU32::new(0));
     let mut callers = Vec::new();
     let mut arrival = world.now();
+    // `lock-cas` can lose most of its rate, as its page states. The other rules still apply to it.
+    let must_keep_rate = !world.scenario.store.is_cas();
     let mut shortfall = None;
     for measurement in 1..=MAX_MEASUREMENTS {
         let end = start + measurement * SECTIONS * cycle;
@@ -93,7 +95,7 @@ async fn overload(hosts: Arc<Hosts>, mut random: Random) {
         let count = served.load(Ordering::Relaxed);
         let possible = (f64::from(measurement * SECTIONS) * load.min(1.0)) as u32;
         shortfall = (2 * count < possible).then_some(count);
-        if shortfall.is_none() {
+        if shortfall.is_none() || !must_keep_rate {
             break;
         }
     }
@@ -101,7 +103,7 @@ async fn overload(hosts: Arc<Hosts>, mut random: Random) {
     for caller in callers {
         caller.await.unwrap();
     }
-    if let Some(count) = shortfall {
+    if must_keep_rate && let Some(count) = shortfall {
         // The first estimate may have been a lucky burst, so the patient callers are measured for as long.
         let sections = MAX_MEASUREMENTS * SECTIONS;
         let patient_cycle = measure_cycle(&apps, section, sections).await;
