@@ -47,7 +47,7 @@ impl Fleet {
                 }
             }
         }
-        self.order.send_replace(Order::End);
+        self.give_order(Order::End);
         app.close().await;
     }
 
@@ -73,7 +73,7 @@ impl Fleet {
     }
 
     async fn stop_and_catch_up(&self, app: &App, periods: &[Duration]) {
-        self.order.send_replace(Order::Stop);
+        self.give_order(Order::Stop);
         app.process.note("stops all hosts");
         sleep(2 * periods[0]).await;
         // These pauses lie between two planned times and meet no start, so the ledger lets them excuse nothing.
@@ -86,7 +86,7 @@ impl Fleet {
         }
 
         sleep_until(app, latest_planned_time(app.world.date(), periods[0]) + periods[0] * 11 / 10).await;
-        self.order.send_replace(Order::CatchUp);
+        self.give_order(Order::CatchUp);
         let returned_at = app.world.date();
         let time_to_start = periods[0] * 4 / 5;
         sleep(time_to_start).await;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use lock_conformance::Random;
 use lock_core::kit::locked;
 use lock_core::{ErrorKind, Job, Run, Schedule};
-use tokio::sync::watch;
+use tokio::sync::Notify;
 use tokio::time::sleep;
 
 use super::ledger::{self, Ledger, Pause, Replacement, Settings};
@@ -38,7 +38,9 @@ pub(super) struct Fleet {
     /// Every planned time from this one on must run.
     pub(super) calm_from: Duration,
     pub(super) ending: Ending,
-    pub(super) order: watch::Sender<Order>,
+    pub(super) order: Mutex<Order>,
+    /// Not a `watch` channel, which wakes its receivers in an order that the seed does not decide.
+    pub(super) order_changed: Notify,
     pub(super) ledger: Mutex<Ledger>,
     /// Decides how long each run takes, and whether it fails.
     pub(super) random: Mutex<Random>,
@@ -90,17 +92,22 @@ impl Fleet {
         }
     }
 
+    pub(super) fn give_order(&self, order: Order) {
+        *locked(&self.order) = order;
+        self.order_changed.notify_waiters();
+    }
+
     async fn run_process(self: Arc<Self>, app: App) {
-        let mut orders = self.order.subscribe();
         while app.is_running() {
-            let order = *orders.borrow_and_update();
+            let changed = self.order_changed.notified();
+            let order = *locked(&self.order);
             if order == Order::End {
                 return;
             }
             let catches_up = self.settings.catches_up || order == Order::CatchUp;
             tokio::select! {
                 biased;
-                _ = orders.changed() => {}
+                () = changed => {}
                 () = self.repeat_all(&app, catches_up), if order != Order::Stop => {}
             }
         }
@@ -249,7 +256,7 @@ impl Fleet {
         let world = &app.world;
         let interval = self.settings.period / 4;
         let mut next = random.duration_below(interval);
-        while *self.order.borrow() != Order::End {
+        while *locked(&self.order) != Order::End {
             world.timeline.sleep_until(next).await;
             // A long ending would otherwise take most of the simulator's time.
             next += if next > self.calm_from + 10 * self.settings.period { 21 * interval } else { interval };

@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use lock_conformance::Random;
-use tokio::sync::watch;
+use tokio::sync::Notify;
 use tokio::task::JoinSet;
 
 use self::fleet::{EVENTFUL_PERIODS, Ending, Fleet, Order};
@@ -55,7 +55,8 @@ async fn run(hosts: Arc<Hosts>, mut random: Random) {
         edit_at: random.one_in(3).then(|| period + random.duration_below(3 * period)),
         calm_from,
         ending: Ending::choose(&mut random),
-        order: watch::Sender::new(Order::Repeat),
+        order: Mutex::new(Order::Repeat),
+        order_changed: Notify::new(),
         ledger: Mutex::new(Ledger::new(world.clone(), settings)),
         random: Mutex::new(Random::new(random.next_u64())),
     });
