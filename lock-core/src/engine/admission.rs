@@ -18,6 +18,7 @@ use futures_util::FutureExt as _;
 use tokio::sync::Notify;
 
 use super::handover::{Handover, Terms};
+use super::wait_mode::MAX_ENTRIES;
 use crate::types::Share;
 
 /// The notifications of one waiter.
@@ -66,7 +67,7 @@ pub(super) struct Admission {
     parked: BTreeMap<u64, Waiter>,
     arrivals: u64,
     max_heads: usize,
-    /// The number of heads that gave up and have not been replaced.
+    /// How far the limit is below `max_heads`, because heads gave up and have not been replaced.
     vacancies: usize,
     /// The heads that have no place in the store's queue yet.
     entering: BTreeSet<u64>,
@@ -90,6 +91,7 @@ impl Admission {
     /// Limits the number of heads, and parks the excess. Each of those withdraws its claim after its next answer.
     pub(super) fn limit_heads(&mut self, max_heads: usize) {
         self.max_heads = max_heads;
+        self.vacancies = 0;
         while self.heads.len() > max_heads
             && let Some((number, waiter)) = self.heads.pop_last()
         {
@@ -191,6 +193,10 @@ impl Admission {
     pub(super) fn remove(&mut self, number: u64, departure: Departure, claims: Vec<Handover>) -> Vec<Handover> {
         let was_oldest = self.heads.keys().next() == Some(&number);
         match departure {
+            Departure::GaveUp if was_oldest && self.heads.len() > MAX_ENTRIES => {
+                // This store has no limit of heads, so their present number becomes the limit.
+                self.vacancies = self.max_heads - (self.heads.len() - 1);
+            }
             Departure::GaveUp if self.is_head(number) && !self.has_room() => {
                 self.vacancies = (self.vacancies + 1).min(self.max_heads - 1);
             }
@@ -285,7 +291,7 @@ impl Admission {
             self.promote(number);
             self.get(number).wakeups.turn.notify_one();
         }
-        if self.parked.is_empty() {
+        if self.parked.is_empty() && self.heads.len() <= MAX_ENTRIES {
             self.vacancies = 0;
         }
         self.check_invariants();

@@ -3,6 +3,9 @@
 use crate::contract::Contention;
 use crate::types::WaitStyle;
 
+/// The most entries per name that a process keeps in the store's queue if they cost it calls, to extend or withdraw them.
+pub(super) const MAX_ENTRIES: usize = 64;
+
 /// Where the waiters for a name wait, as determined by the first refusal.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum WaitMode {
@@ -30,7 +33,7 @@ impl WaitMode {
     pub(super) fn max_heads(self) -> usize {
         match self {
             WaitMode::Store => usize::MAX,
-            WaitMode::LeasedEntry => 64,
+            WaitMode::LeasedEntry => MAX_ENTRIES,
             WaitMode::Local => 1,
         }
     }
