@@ -1,11 +1,31 @@
 //! Requests: taking a lock, or learning who holds it.
+//!
+//! One script decides each request atomically. Its [`Outcome`] gives the state of the claim:
+//!
+//! | state | outcome | what the server stores for the claim |
+//! |---|---|---|
+//! | holding | `Granted` | a lease with a token |
+//! | blocked | `Held`, `Marked`, `Reserved` | possibly a queue entry, and a mark that keeps new sharers out |
+//! | evicted | `Evicted` | the fact that an operator removed it from the queue |
+//! | withdrawn | `Withdrawn` | a tombstone, written by a release |
+//!
+//! A claim is *plain* while it can have neither a share nor a mark. Plain claims use a smaller script, and can be
+//! batched. An exclusive claim stops being plain when it meets sharers.
+//!
+//! Invariants:
+//!
+//! 1. A request can be repeated. If the holder already has the lease, the script extends it and returns the same token.
+//! 2. While the claim's tombstone exists, a late request cannot take the lock, enter the queue or extend a lease.
+//! 3. A missing token counter is created only after the realm has been checked.
+//! 4. If `wait` is configured, a grant is returned only after that many replicas have acknowledged it.
+//! 5. Queue entries and marks expire unless the waiter retries, so a dead waiter blocks others only briefly.
 
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use lock_core::internal::evicted_waiter;
 use lock_core::kit::{Submission, unix_seconds};
-use lock_core::{Attempt, Claim, Contention, Effect, Error, ErrorKind, HeldBy, Lease, Result};
+use lock_core::{Attempt, Claim, Contention, Effect, Error, ErrorKind, HeldBy, Lease, LockName, Result};
 
 use super::Context;
 use super::batch::{Batchers, Op};
@@ -34,16 +54,23 @@ fn mark_interval(claim: &Claim) -> Duration {
     (claim.ttl() / 3).min(Duration::from_secs(1))
 }
 
+/// Requests the claim's name. Rare steps are boxed, to keep the future for a free lock small.
 pub(crate) async fn request(cx: &Context, claim: &Claim) -> Result<Attempt> {
-    let (name, key, slot) = (claim.name(), cx.keys.of_claim(claim), cx.keys.lock_slot(claim.name()));
+    let name = claim.name();
+    let key = cx.keys.of_claim(claim);
+    let slot = cx.keys.lock_slot(name);
     let batchers = cx.batchers.get()?;
     // Read before the request, so that a release after it is noticed.
     let version = current_version();
-    let (sent, is_plain) = (Instant::now(), is_plain(claim));
-    let (reply, realm_id) = match is_plain && claim.value().is_none() {
-        true => send_plain(cx, &batchers, slot, &key, claim).await?,
-        false => Box::pin(send_general(cx, slot, &key, claim)).await?,
+    let sent = Instant::now();
+    let is_plain = is_plain(claim);
+    let can_batch = is_plain && claim.value().is_none();
+    let (reply, realm_id) = if can_batch {
+        send_plain(cx, &batchers, slot, &key, claim).await?
+    } else {
+        Box::pin(send_general(cx, slot, &key, claim)).await?
     };
+
     let (outcome, position) = QueuePosition::split(&reply.value);
     let held = |by, retry_after| Attempt::Held(contention(cx, claim, by, retry_after, position).with_version(version));
     match Outcome::parse(outcome) {
@@ -53,51 +80,54 @@ pub(crate) async fn request(cx: &Context, claim: &Claim) -> Result<Attempt> {
                 Box::pin(acknowledge_grant(cx, claim, &reply)).await?;
             }
             let token = cx.tokens.record(&realm_id, slot, token);
-            Ok(Attempt::Granted(Lease::new(claim.ttl(), Some(token), reply.connection.retention_at(sent))))
+            let lease = Lease::new(claim.ttl(), Some(token), reply.connection.retention_at(sent));
+            Ok(Attempt::Granted(lease))
         }
         Some(Outcome::Held { by, share_limit, remaining, counter }) => {
             let is_plausible = cx.tokens.observe(&realm_id, slot, by.token, counter);
-            if !is_plausible && !cx.has_warned_of_token.swap(true, Ordering::Relaxed) {
-                tracing::warn!(
-                    target: "leasehold",
-                    store = "redis",
-                    %name,
-                    token = by.token,
-                    counter,
-                    "the lock's token is above its counter: another client wrote it, or the counter was lost; the \
-                     counter is not raised"
-                );
+            if !is_plausible {
+                warn_of_implausible_token(cx, name, by.token, counter);
             }
-            let is_behind = position.and_then(|position| position.rank).is_some_and(|rank| rank > 0);
+            let rank = position.and_then(|position| position.rank);
+            let is_behind = rank.is_some_and(|rank| rank > 0);
+            // Another program publishes no release, so its lock is polled, unless a waiter ahead does that.
             let mut retry_after = match remaining {
                 Some(remaining) if by.is_ours() || is_behind => remaining,
                 Some(remaining) => remaining.min(FOREIGN_POLL_INTERVAL),
                 None if is_behind => Contention::ENTRY_TTL,
                 None => FOREIGN_POLL_INTERVAL,
             };
-            if !is_plain && !is_behind && claim.share().is_exclusive() {
+            let may_have_mark = !is_plain && !is_behind && claim.share().is_exclusive();
+            if may_have_mark {
                 retry_after = retry_after.min(mark_interval(claim));
             }
             if is_plain && !by.is_text {
-                // Sharers may hold the name. A user who may not read them waits as for another program's lock.
+                // The key has no text value, so sharers may hold the name. Only the general script reads them.
                 state(claim).has_met_sharers = true;
                 match Box::pin(request(cx, claim)).await {
+                    // Without the privileges to read sharers, treat the key as another program's lock.
                     Err(error) if error.kind() == ErrorKind::Denied => state(claim).has_met_sharers = false,
                     attempt => return attempt,
                 }
             }
             let share = share_with_limit(claim.share().space(), share_limit);
-            Ok(held(by.into_held_by(&cx.tokens.realm(), share, remaining), retry_after))
+            let holder = by.into_held_by(&cx.tokens.realm(), share, remaining);
+            Ok(held(holder, retry_after))
         }
         Some(Outcome::Marked { waiting, remaining }) => {
             let mut by = waiting.map(HeldBy::holder).unwrap_or_default();
-            (by.remaining, by.waiting) = (remaining, true);
+            by.remaining = remaining;
+            by.waiting = true;
             Ok(held(by, remaining.unwrap_or(FOREIGN_POLL_INTERVAL)))
         }
         Some(Outcome::Reserved { entry }) => Ok(held(waiter(claim.share().space(), &entry), Contention::ENTRY_TTL)),
         Some(Outcome::Evicted) => Err(evicted_waiter(name)),
-        Some(Outcome::Withdrawn) if avoid_tombstone(claim) => Box::pin(request(cx, claim)).await,
         Some(Outcome::Withdrawn) => {
+            // An earlier claim of the same holder may have left the tombstone, which must not reject this one.
+            let has_new_tombstone_id = avoid_tombstone(claim);
+            if has_new_tombstone_id {
+                return Box::pin(request(cx, claim)).await;
+            }
             let text = format!("\"{name}\": the request was withdrawn before the server processed it");
             Err(Error::refused(ErrorKind::Closed, text))
         }
@@ -105,23 +135,48 @@ pub(crate) async fn request(cx: &Context, claim: &Claim) -> Result<Attempt> {
     }
 }
 
-/// Describes a refusal, after which the holder's lease needs no attention for `retry_after`.
+/// Warns that a lock's token is above its counter, at most once per store.
+fn warn_of_implausible_token(cx: &Context, name: &LockName, token: u64, counter: u64) {
+    let has_warned = cx.has_warned_of_token.swap(true, Ordering::Relaxed);
+    if !has_warned {
+        tracing::warn!(
+            target: "leasehold",
+            store = "redis",
+            %name,
+            token,
+            counter,
+            "the lock's token is above its counter: another client wrote it, or the counter was lost; the \
+             counter is not raised"
+        );
+    }
+}
+
+/// Describes a refusal. `retry_after` is adjusted for the claim's queue position, and for a store that must poll.
 fn contention(
     cx: &Context,
     claim: &Claim,
     by: HeldBy,
-    retry_after: Duration,
+    mut retry_after: Duration,
     position: Option<QueuePosition>,
 ) -> Contention {
-    let mut retry_after = position.map_or(retry_after, |position| retry_after.min(position.next_lapse));
+    if let Some(position) = position {
+        // The expiry of an entry ahead sends no notification.
+        retry_after = retry_after.min(position.next_lapse);
+    }
     let rank = position.and_then(|position| position.rank);
     if !cx.is_notified() {
-        retry_after = retry_after.min(rank.map_or(POLL_INTERVAL, |rank| poll_interval(claim, rank)));
+        let interval = match rank {
+            Some(rank) => poll_interval(claim, rank),
+            None => POLL_INTERVAL,
+        };
+        retry_after = retry_after.min(interval);
     }
     let Some(rank) = rank else { return Contention::new(by, retry_after) };
     state(claim).is_first = rank == 0;
     let mut held = Contention::new(by, retry_after).with_leased_entry();
-    if cx.is_notified() && rank > 1 {
+    // For a notified waiter, this rank means that the script has given its entry a longer lifetime.
+    let is_far_back = cx.is_notified() && rank > 1;
+    if is_far_back {
         held.retry_after = FAR_RETRY_INTERVAL;
     }
     held
@@ -137,36 +192,44 @@ async fn send_plain(cx: &Context, batchers: &Batchers, slot: u16, key: &str, cla
         let arguments = (holder, millis(claim.ttl()), &*suffix, counter.known, counter.may_be_new, place);
         Call::new(&script::REQUEST, slot, &keys, arguments)
     };
-    let new_in = match batchers.submit(slot, Op::Request, claim).await? {
+    let realm_without_counter = match batchers.submit(slot, Op::Request, claim).await? {
         Submission::Batched(Some(reply)) => return Ok(reply),
         Submission::Batched(None) => None,
         Submission::Alone(_permit) => {
             let counter = cx.tokens.counter(&cx.keys, slot);
             match batchers.client.run_limited(call(&counter), None).await? {
-                Some(reply) if status(&reply.value) != Some("new") => return Ok((reply, counter.realm_id)),
-                reply => reply.map(|_| counter.realm_id),
+                // The script found no token counter, so the realm must be checked.
+                Some(reply) if status(&reply.value) == Some("new") => Some(counter.realm_id),
+                Some(reply) => return Ok((reply, counter.realm_id)),
+                // The slot is migrating, and the script has not run.
+                None => None,
             }
         }
     };
-    // Without the permit, because waiting for a slot migration or a new realm must not block the batches.
-    Box::pin(run_with_realm(cx, slot, &call, new_in)).await
+    // The permit has been dropped, because waiting for a slot migration or a new realm must not block the batches.
+    Box::pin(run_with_realm(cx, slot, &call, realm_without_counter)).await
 }
 
 /// Sends a request that cannot be batched: for a share, beside sharers, or with a published value.
 async fn send_general(cx: &Context, slot: u16, key: &str, claim: &Claim) -> Result<TokenReply> {
-    let (share, name, value) = (claim.share(), claim.name(), claim.value());
-    let (shares, mark) = (cx.keys.shares(share.space(), name), cx.keys.mark(share.space(), name));
+    let share = claim.share();
+    let name = claim.name();
+    let value = claim.value();
+    let shares = cx.keys.shares(share.space(), name);
+    let mark = cx.keys.mark(share.space(), name);
     let tombstone = cx.keys.tombstone(slot, tombstone_id(claim));
     let holder = String::from(claim.holder());
     let information = with_since(information(claim.info(), value.as_deref()), unix_seconds());
-    let (queue, entry) = (cx.keys.queue_of(claim), cx.queue.entry(claim));
+    let queue = cx.keys.queue_of(claim);
+    let entry = cx.queue.entry(claim);
     let mark_ms = if claim.leaves_mark() { millis(2 * mark_interval(claim)) } else { 0 };
     let call = |counter: &Counter| {
         let keys = [key, &counter.key, &tombstone, &shares, &mark, &queue];
         let common = (&holder, millis(claim.ttl()), &information, counter.known, counter.may_be_new, &entry);
-        match share.is_exclusive() {
-            true => Call::new(&script::REQUEST_ALL, slot, &keys, (common, mark_ms, value.is_some())),
-            false => Call::new(&script::SHARE, slot, &keys, (common, share.limit())),
+        if share.is_exclusive() {
+            Call::new(&script::REQUEST_ALL, slot, &keys, (common, mark_ms, value.is_some()))
+        } else {
+            Call::new(&script::SHARE, slot, &keys, (common, share.limit()))
         }
     };
     run_with_realm(cx, slot, &call, None).await
@@ -181,10 +244,13 @@ pub(super) async fn acknowledge_grant(cx: &Context, claim: &Claim, reply: &Reply
         Err(error) => format!("waiting for replicas failed: {error}"),
     };
     let text = format!("\"{}\" was granted, but {problem}", claim.name());
-    // Without a tombstone, because the same holder may request again.
-    Err(match release(cx, claim, Duration::ZERO, false).await {
-        Ok(_) => Error::refused(ErrorKind::Unavailable, format!("{text}; it was released")),
-        Err(error) => Error::new(ErrorKind::Unavailable, Effect::Unknown, format!("{text}; releasing it failed"))
-            .with_source(error),
-    })
+    // Leave no tombstone, because the same holder may request again.
+    let may_arrive_late = false;
+    match release(cx, claim, Duration::ZERO, may_arrive_late).await {
+        Ok(_) => Err(Error::refused(ErrorKind::Unavailable, format!("{text}; it was released"))),
+        Err(cause) => {
+            let error = Error::new(ErrorKind::Unavailable, Effect::Unknown, format!("{text}; releasing it failed"));
+            Err(error.with_source(cause))
+        }
+    }
 }

@@ -1,4 +1,19 @@
-//! Releases.
+//! Releasing a lease, or withdrawing a waiter.
+//!
+//! After a lost reply the client does not know the claim's state, so the script handles each of them:
+//!
+//! | state | what the script does |
+//! |---|---|
+//! | holding | deletes the lease, or replaces it with a vacancy that lasts for `linger` |
+//! | waiting | deletes the claim's queue entry and mark |
+//! | in doubt: a request may still arrive | also writes a tombstone, which rejects that request |
+//!
+//! Invariants:
+//!
+//! 1. The script ends a lease only if the claim owns it, so a late or repeated release cannot affect another holder.
+//! 2. A claim is recorded as withdrawn before its tombstone is sent. Otherwise a concurrent request would attribute the
+//!    tombstone to an earlier claim, and bypass it.
+//! 3. A claim's doubt is cleared only after the server has confirmed the tombstone.
 
 use std::time::Duration;
 
@@ -12,6 +27,15 @@ use super::claim::{is_plain, state, tombstone_id};
 use crate::layout::record::{millis, owner, tombstone_ttl_ms};
 use crate::layout::script::{self, Call};
 
+/// The last key that [`general_call`] passes to its script. Each value is the number of keys up to that one.
+#[derive(Clone, Copy)]
+enum LastKey {
+    Lock = 1,
+    Shares = 2,
+    Queue = 4,
+    Tombstone = 5,
+}
+
 /// Releases a lease or a queue entry, and keeps the name blocked for `linger`. If a request of the claim may still
 /// arrive, this leaves a tombstone that rejects it.
 pub(crate) async fn release(
@@ -23,42 +47,59 @@ pub(crate) async fn release(
     if may_arrive_late {
         state(claim).is_withdrawn = true;
     }
-    let (slot, batchers) = (cx.keys.lock_slot(claim.name()), cx.batchers.get()?);
-    let reply = if linger.is_zero() && is_plain(claim) {
-        let call = || {
-            let (key, queue, entry) =
-                (cx.keys.of_claim(claim), cx.keys.queue_of(claim), cx.queue.entry_to_delete(claim));
-            if !may_arrive_late {
-                return Call::new(&script::RELEASE, slot, &[key, queue], (owner(claim), entry));
-            }
-            let keys = [key, queue, cx.keys.tombstone(slot, tombstone_id(claim))];
-            Call::new(&script::RELEASE, slot, &keys, (owner(claim), entry, tombstone_ttl_ms(claim)))
-        };
-        match batchers.submit(slot, if may_arrive_late { Op::Withdraw } else { Op::Release }, claim).await? {
+    let slot = cx.keys.lock_slot(claim.name());
+    let batchers = cx.batchers.get()?;
+    let can_batch = linger.is_zero() && is_plain(claim);
+    // There is no reply if a slot migration kept the script from running.
+    let reply = if can_batch {
+        let call = || plain_call(cx, claim, slot, may_arrive_late);
+        let op = if may_arrive_late { Op::Withdraw } else { Op::Release };
+        match batchers.submit(slot, op, claim).await? {
             Submission::Alone(_permit) => batchers.client.run_limited(call(), None).await?,
             Submission::Batched(Some((reply, _))) => Some(reply),
             Submission::Batched(None) => Box::pin(batchers.client.run_splittable(call())).await?,
         }
     } else {
-        let call = general_call(cx, claim, linger, if may_arrive_late { 5 } else { 4 });
+        let last_key = if may_arrive_late { LastKey::Tombstone } else { LastKey::Queue };
+        let call = general_call(cx, claim, linger, last_key);
         Box::pin(batchers.client.run_splittable(call)).await?
     };
     let was_held = match &reply {
         Some(reply) => reply.flag()?,
         None => Box::pin(release_in_migration(cx, claim, linger)).await?,
     };
-    if may_arrive_late && reply.is_some() {
+    let has_tombstone = may_arrive_late && reply.is_some();
+    if has_tombstone {
         claim.clear_doubt();
     }
     Ok(if was_held { ReleaseOutcome::Held } else { ReleaseOutcome::NotHeld })
 }
 
-/// The call that releases a lease of any share, with the first `key_count` of its five keys.
-fn general_call(cx: &Context, claim: &Claim, linger: Duration, key_count: usize) -> Call {
-    let (slot, space, name) = (cx.keys.lock_slot(claim.name()), claim.share().space(), claim.name());
-    let (shares, mark) = (cx.keys.shares(space, name), cx.keys.mark(space, name));
-    let keys =
-        [cx.keys.of_claim(claim), shares, mark, cx.keys.queue_of(claim), cx.keys.tombstone(slot, tombstone_id(claim))];
+/// The call that releases a claim that has neither a share nor a mark.
+fn plain_call(cx: &Context, claim: &Claim, slot: u16, may_arrive_late: bool) -> Call {
+    let key = cx.keys.of_claim(claim);
+    let queue = cx.keys.queue_of(claim);
+    let entry = cx.queue.entry_to_delete(claim);
+    if !may_arrive_late {
+        return Call::new(&script::RELEASE, slot, &[key, queue], (owner(claim), entry));
+    }
+    let keys = [key, queue, cx.keys.tombstone(slot, tombstone_id(claim))];
+    Call::new(&script::RELEASE, slot, &keys, (owner(claim), entry, tombstone_ttl_ms(claim)))
+}
+
+/// The call that releases a lease of any share. The keys after `last_key` are omitted.
+fn general_call(cx: &Context, claim: &Claim, linger: Duration, last_key: LastKey) -> Call {
+    let slot = cx.keys.lock_slot(claim.name());
+    let space = claim.share().space();
+    let name = claim.name();
+    let shares = cx.keys.shares(space, name);
+    let mark = cx.keys.mark(space, name);
+    let lock = cx.keys.of_claim(claim);
+    let queue = cx.keys.queue_of(claim);
+    let tombstone = cx.keys.tombstone(slot, tombstone_id(claim));
+    let keys = [lock, shares, mark, queue, tombstone];
+    let key_count = last_key as usize;
+    // A vacancy gets a random holder, so that no claim can renew or release it.
     let vacant = if linger.is_zero() { String::new() } else { Holder::fresh().into() };
     let arguments = (owner(claim), vacant, millis(linger), tombstone_ttl_ms(claim), cx.queue.entry_to_delete(claim));
     Call::new(&script::RELEASE_SHARE, slot, &keys[..key_count], arguments)
@@ -69,10 +110,10 @@ fn general_call(cx: &Context, claim: &Claim, linger: Duration, key_count: usize)
 async fn release_in_migration(cx: &Context, claim: &Claim, linger: Duration) -> Result<bool> {
     const NEEDS_SHARES: i64 = -1;
     let client = cx.client()?;
-    let reply = client.run(general_call(cx, claim, linger, 1)).await?;
+    let reply = client.run(general_call(cx, claim, linger, LastKey::Lock)).await?;
     match reply.value {
         Value::Int(NEEDS_SHARES) if claim.may_be_shared() => {
-            client.run(general_call(cx, claim, linger, 2)).await?.flag()
+            client.run(general_call(cx, claim, linger, LastKey::Shares)).await?.flag()
         }
         Value::Int(NEEDS_SHARES) => Ok(false),
         _ => reply.flag(),
