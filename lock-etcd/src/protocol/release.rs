@@ -1,4 +1,20 @@
 //! Releases, and the withdrawal of waiters.
+//!
+//! | state of the entry | what a release does |
+//! |---|---|
+//! | no known key | deletes the key if it has the claim's lease and value |
+//! | waiting | deletes the key |
+//! | moving to its final lease | deletes the key from the short lease first, then from the final one |
+//! | granted | deletes the key, or replaces it with a vacancy that lasts for `linger` |
+//! | upgraded, possibly without a reply | tries the key in the other directory if the known one is gone |
+//!
+//! Invariants:
+//!
+//! 1. A key is deleted or replaced only if the claim still owns it. So a late or repeated release affects neither a
+//!    later claim that reuses the key, nor a key that `break` has moved to another lease.
+//! 2. If a request may still arrive, the same transaction writes a tombstone that rejects it. A dedicated lease is
+//!    revoked instead.
+//! 3. A key is not reused while a late request could still create it.
 
 use std::time::Duration;
 
@@ -19,8 +35,12 @@ pub(crate) async fn release(cx: &Context, claim: &Claim, linger: Duration) -> Re
     state.set_released(true);
     let Some(entry) = state.entry() else { return Ok(ReleaseOutcome::NotHeld) };
     let tombstone = tombstone(cx, claim, &entry);
-    if !linger.is_zero() && entry.token.is_some() && vacate(cx, &entry, linger, tombstone.as_ref()).await? {
-        return Ok(ReleaseOutcome::Held);
+    let must_linger = !linger.is_zero() && entry.token.is_some();
+    if must_linger {
+        let was_replaced = vacate(cx, &entry, linger, tombstone.as_ref()).await?;
+        if was_replaced {
+            return Ok(ReleaseOutcome::Held);
+        }
     }
     withdraw(cx, claim, &entry, tombstone.as_ref()).await
 }
@@ -29,10 +49,11 @@ pub(crate) async fn release(cx: &Context, claim: &Claim, linger: Duration) -> Re
 pub(super) async fn discard(cx: &Context, claim: &Claim) -> Result<()> {
     let state = ClaimState::of(claim);
     let Some(entry) = state.entry() else { return Ok(()) };
-    if entry.create_revision != 0 || is_in_doubt(claim) {
+    let may_have_key = entry.create_revision != 0 || is_in_doubt(claim);
+    if may_have_key {
         withdraw(cx, claim, &entry, tombstone(cx, claim, &entry).as_ref()).await?;
     } else {
-        // A key that was broken stays on another lease.
+        // If the claim was ever granted, `break` may have moved its key to another lease, where it still exists.
         entry.pooled_key.set_reusable(claim.token().is_none());
         revoke_if_dedicated(cx, &entry).await;
     }
@@ -46,11 +67,15 @@ fn is_in_doubt(claim: &Claim) -> bool {
     claim.is_in_doubt() || ClaimState::of(claim).is_in_doubt()
 }
 
-/// Writes the key that keeps a late request from creating the entry again, if one may still arrive. A dedicated lease
-/// is revoked instead.
+/// Returns the write that keeps a late request from creating the entry again, if one may still arrive. A dedicated
+/// lease needs none, because it is revoked.
 fn tombstone(cx: &Context, claim: &Claim, entry: &Entry) -> Option<TxnOp> {
-    let write = || put(&cx.keys.tombstone(entry.lease.id, claim.holder()), b"", entry.lease.id);
-    (is_in_doubt(claim) && entry.lease.shared.is_some()).then(write)
+    let is_needed = is_in_doubt(claim) && entry.lease.shared.is_some();
+    if !is_needed {
+        return None;
+    }
+    let key = cx.keys.tombstone(entry.lease.id, claim.holder());
+    Some(put(&key, b"", entry.lease.id))
 }
 
 async fn revoke_if_dedicated(cx: &Context, entry: &Entry) {
@@ -64,6 +89,7 @@ async fn revoke_if_dedicated(cx: &Context, entry: &Entry) {
 async fn vacate(cx: &Context, entry: &Entry, linger: Duration, tombstone: Option<&TxnOp>) -> Result<bool> {
     let (lease_id, _) = grant(&cx.client, linger).await?;
     let with_tombstone = |op| Vec::from_iter(std::iter::once(op).chain(tombstone.cloned()));
+    // After an upgrade, the key may be in either directory.
     for entry in std::iter::once(entry.clone()).chain(entry.moved()) {
         let Some(unchanged) = entry.is_unchanged() else { continue };
         let record = encode_vacant(&entry.key_with(entry.value(), entry.create_revision));
@@ -87,7 +113,8 @@ async fn vacate(cx: &Context, entry: &Entry, linger: Duration, tombstone: Option
 /// Deletes the key of an entry that is leaving the short lease, if it is still there. A late move then changes nothing.
 pub(super) async fn abandon_promotion(cx: &Context, entry: &Entry) -> Result<(), Failure> {
     let Some(not_moved) = entry.is_not_moved() else { return Ok(()) };
-    Box::pin(cx.send_release(entry, txn(not_moved, [delete(&entry.key)], []))).await.map(drop)
+    Box::pin(cx.send_release(entry, txn(not_moved, [delete(&entry.key)], []))).await?;
+    Ok(())
 }
 
 /// Deletes the entry's key, and writes the `tombstone`.
@@ -100,7 +127,8 @@ pub(super) async fn withdraw(
     cx.watches.remove_entry(entry);
     abandon_promotion(cx, entry).await?;
     let deletion = cx.watches.start_deletion(entry);
-    let reply = match cx.send_release(entry, delete_own(entry, tombstone, deletion.is_some())).await {
+    let hands_over = deletion.is_some();
+    let reply = match cx.send_release(entry, delete_own(entry, tombstone, hands_over)).await {
         // The lease has ended with all its keys, and no request can create another on it.
         Err(failed) if failed.lease_is_gone => {
             entry.pooled_key.set_reusable(true);
@@ -109,19 +137,25 @@ pub(super) async fn withdraw(
         reply => reply?.flatten(),
     };
     let deleted_at = reply.ops.iter().position(|op| matches!(op, TxnOpResponse::Delete(_)));
-    if let (Some(deletion), Some(index)) = (deletion, deleted_at) {
-        deletion.finish(reply.revision, reply.key(index + 1));
+    // Bind `deletion` first: even if nothing was deleted, it must be dropped here, which wakes the local waiters.
+    if let Some(deletion) = deletion
+        && let Some(index) = deleted_at
+    {
+        let new_head = reply.key(index + 1);
+        deletion.finish(reply.revision, new_head);
     }
     revoke_if_dedicated(cx, entry).await;
     if !reply.succeeded
         && !reply.in_doubt
         && let Some(moved) = entry.moved()
     {
+        // An upgrade may have moved the claim to the other directory.
         return Box::pin(withdraw(cx, claim, &moved, tombstone)).await;
     }
     // A known key that was not found may be on another lease, where an operator has put it.
     let is_known = entry.create_revision != 0 || entry.rewrite.is_some();
-    entry.pooled_key.set_reusable((reply.succeeded || !is_known) && !is_in_doubt(claim));
+    let is_gone = reply.succeeded || !is_known;
+    entry.pooled_key.set_reusable(is_gone && !is_in_doubt(claim));
     if !reply.succeeded && reply.in_doubt && entry.token.is_some() {
         // An earlier attempt, whose reply was lost, may have deleted it.
         let text = format!("\"{}\" is released; whether it was held until now is unknown", claim.name());
@@ -134,17 +168,27 @@ pub(super) async fn withdraw(
 /// Deletes the key if it is still the claim's. If it `hands_over`, it then reads the new head of the queue.
 fn delete_own(entry: &Entry, tombstone: Option<&TxnOp>, hands_over: bool) -> Txn {
     // An entry that was far back is not the head, and neither is the one behind it.
-    let head_if = |is_needed: bool| (is_needed && !entry.is_far_back()).then(|| get_prefix(&entry.range, oldest(1)));
+    let is_near_head = !entry.is_far_back();
+    let read_head = || get_prefix(&entry.range, oldest(1));
     let delete_if = |is_own: Vec<Compare>, otherwise: Option<TxnOp>| {
+        let mut ops = Vec::new();
         // Without a token, only a read tells whether the entry held the lock.
-        let (before, after) = (head_if(entry.token.is_none()), head_if(hands_over));
-        let ops = [before, Some(delete(&entry.key)), after, tombstone.cloned(), leader::delete_record(entry)];
-        txn(is_own, Vec::from_iter(ops.into_iter().flatten()), Vec::from_iter(otherwise))
+        if entry.token.is_none() && is_near_head {
+            ops.push(read_head());
+        }
+        ops.push(delete(&entry.key));
+        if hands_over && is_near_head {
+            ops.push(read_head());
+        }
+        ops.extend(tombstone.cloned());
+        ops.extend(leader::delete_record(entry));
+        txn(is_own, ops, Vec::from_iter(otherwise))
     };
     if let Some(unchanged) = entry.is_unchanged() {
         return delete_if(unchanged, tombstone.cloned());
     }
     // A reply was lost, so the key is recognised by its value.
     let has = |value| vec![on_lease(&entry.key, entry.lease.id), has_value(&entry.key, value)];
-    delete_if(has(&entry.value_if_free), Some(TxnOp::txn(delete_if(has(&entry.value_if_queued), tombstone.cloned()))))
+    let delete_if_queued = delete_if(has(&entry.value_if_queued), tombstone.cloned());
+    delete_if(has(&entry.value_if_free), Some(TxnOp::txn(delete_if_queued)))
 }

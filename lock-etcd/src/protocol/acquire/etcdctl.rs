@@ -22,7 +22,8 @@ pub(super) fn is_etcdctl_check_due(cx: &Context, claim: &Claim) -> bool {
     if claim.share().space() != Space::Locks || !claim.name().as_str().contains(['/', '%']) {
         return false;
     }
-    let (now, mut last) = (cx.clock.now(), locked(&cx.last_etcdctl_check));
+    let now = cx.clock.now();
+    let mut last = locked(&cx.last_etcdctl_check);
     let is_due = last.is_none_or(|last| now.since(last) >= INTERVAL);
     if is_due {
         *last = Some(now);
@@ -41,7 +42,10 @@ async fn etcdctl_warning(cx: &Context, name: &LockName) -> Option<String> {
     let theirs = format!("{}{}", cx.keys.prefix(), name.as_str());
     let options = GetOptions::new().with_prefix().with_limit(MAX_KEYS);
     let found = cx.client.get("inspecting", format!("{theirs}/").as_bytes(), Some(options)).await.ok()?;
-    found.kvs().iter().map(LockKey::of).find(|key| key.lease_id != 0 && is_of_recipe(key))?;
+    let is_in_use = found.kvs().iter().map(LockKey::of).any(|key| key.lease_id != 0 && is_of_recipe(&key));
+    if !is_in_use {
+        return None;
+    }
     let remedy = match theirs.rsplit_once('/') {
         Some((path, last)) if !last.is_empty() && !last.contains('%') => {
             format!("use the name {last:?} with the URL path \"/{path}\"")
@@ -68,7 +72,8 @@ mod tests {
         let mut config = EtcdConfig::new(etcd.endpoints()).prefix("app/");
         config.response_timeout = WAIT_TIMEOUT;
         let store = EtcdStore::connect(config, &Clock::system()).await.unwrap();
-        let (cx, name) = (&store.cx, LockName::new("jobs/nightly").unwrap());
+        let cx = &store.cx;
+        let name = LockName::new("jobs/nightly").unwrap();
         let claim = |name: &LockName| Claim::new(name.clone(), WAIT_TIMEOUT);
         store.request(&claim(&LockName::new("plain").unwrap())).await.unwrap();
         assert!(locked(&cx.last_etcdctl_check).is_none(), "a plain name was checked");

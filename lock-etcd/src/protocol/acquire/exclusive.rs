@@ -26,7 +26,7 @@ pub(super) async fn enter(
     if !queues {
         return acquire(cx, claim, entry, vec![get(&entry.key), get_prefix(&entry.range, oldest(1))]).await;
     }
-    // The shortcuts would not find an entry that a request with a lost reply has created.
+    // A claim in doubt skips the next two shortcuts, which would not find a key that an unanswered request created.
     let state = ClaimState::of(claim);
     if !state.is_in_doubt()
         && let Some(view) = Box::pin(enqueue_behind(cx, permit, claim, entry)).await?
@@ -55,23 +55,29 @@ async fn acquire(cx: &Context, claim: &Claim, entry: &Entry, if_held: Vec<TxnOp>
     let mut take = vec![put(&entry.key, &entry.value_if_free, entry.lease.id)];
     take.extend(leader::write_record(entry));
     let reply = cx.send_request(claim, entry, txn(is_free, take, if_held)).await?.flatten();
-    let (revision, own) = (reply.revision, reply.key(0));
+    let revision = reply.revision;
+    let own = reply.key(0);
     Ok(match &reply.ops[..] {
+        // The lock was not acquired, and `if_held` was empty.
         [] => View::new(revision, None),
+        // The lock was free. A candidate has also written the leader's record.
         [Put(_)] | [Put(_), Put(_)] => View::of_head(revision, entry.key_with(&entry.value_if_free, revision)),
+        // The key was created at the end of the queue.
         [Put(_), Get(head), Get(last)] => View {
             head: LockKey::first(head),
             predecessor: last.kvs().iter().find(|kv| kv.key() != entry.key).map(LockKey::of),
             ahead: u32::try_from(last.count() - 1).ok(),
             ..View::new(revision, Some(entry.key_with(&entry.value_if_queued, revision)))
         },
+        // Nothing was written: the claim does not queue, already has a key, or was withdrawn.
         [Get(_), Get(queue)] => {
             let is_older = |kv: &&KeyValue| own.as_ref().is_none_or(|own| kv.create_revision() < own.create_revision);
             let older = queue.kvs().iter().filter(is_older);
+            let is_position_known = own.is_some() && !queue.more();
             View {
                 head: LockKey::first(queue).or_else(|| own.clone()),
                 predecessor: older.clone().next_back().map(LockKey::of),
-                ahead: u32::try_from(older.count()).ok().filter(|_| own.is_some() && !queue.more()),
+                ahead: if is_position_known { u32::try_from(older.count()).ok() } else { None },
                 ..View::new(revision, own)
             }
         }
@@ -94,9 +100,11 @@ async fn enqueue_behind(
     let enqueue = [put(&entry.key, &entry.value_if_queued, entry.lease.id), get(&last), count];
     let reply = cx.send_request(claim, entry, txn(may_enter, enqueue, [])).await?;
     let [Put(_), Get(_), Get(queue)] = &reply.ops[..] else { return Ok(None) };
-    (entry.create_revision, entry.known_holder) = (reply.revision, known_holder);
+    entry.create_revision = reply.revision;
+    entry.known_holder = known_holder;
     ClaimState::of(claim).update(&entry.key, |stored| stored.create_revision = reply.revision);
     let Some(predecessor) = reply.key(1).filter(|key| key.create_revision == created) else {
+        // The expected predecessor has left the queue.
         return read_position(cx, permit, entry).await.map(Some);
     };
     let view = View::new(reply.revision, Some(entry.key_with(&entry.value_if_queued, reply.revision)));
@@ -134,11 +142,13 @@ pub(super) async fn read_position(cx: &Context, permit: &Permit, entry: &mut Ent
         view.head = view.own.clone();
     } else if view.own.is_some() && !entry.is_far_back() {
         // The holder and the number of keys ahead are only for display.
-        let ahead = || older(oldest(MAX_COUNTED_AHEAD).with_keys_only());
-        let read = || txn([], [get_prefix(&entry.range, oldest(1)), ahead()], []);
+        let read_ahead = || older(oldest(MAX_COUNTED_AHEAD).with_keys_only());
+        let read = || txn([], [get_prefix(&entry.range, oldest(1)), read_ahead()], []);
         let reply = cx.client.transact(permit, "inspecting a lock", read).await?;
-        if let (Some(head), [_, Get(ahead)]) = (reply.key(0), &reply.ops[..])
-            && let Some(ahead @ 1..) = count(ahead)
+        if let Some(head) = reply.key(0)
+            && let [_, Get(keys_ahead)] = &reply.ops[..]
+            && let Some(ahead) = count(keys_ahead)
+            && ahead > 0
         {
             entry.known_holder = held_by(&head, &cx.realm());
             entry.known_holder.ahead = Some(ahead);
@@ -158,5 +168,6 @@ async fn read_pair(
     let [Get(_), Get(_)] = &reply.ops[..] else { return Err(unexpected_results().into()) };
     // A later claim may have reused the older key.
     let predecessor = reply.key(1).filter(|key| key.create_revision < entry.create_revision);
-    Ok(View { predecessor, ..View::new(reply.revision, reply.key(0).filter(|own| entry.is_current(own))) })
+    let own = reply.key(0).filter(|own| entry.is_current(own));
+    Ok(View { predecessor, ..View::new(reply.revision, own) })
 }

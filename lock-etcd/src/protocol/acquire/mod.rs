@@ -1,4 +1,25 @@
 //! Requests for locks, shares and permits.
+//!
+//! The queue of a name is the keys in its range, ordered by create revision. The oldest key is the *head*. An exclusive
+//! claim is *admitted* when its key is the head; [`shared`] has the rule for sharers. A claim's [`Entry`] is in one of
+//! these states:
+//!
+//! | state | recorded as | the next request |
+//! |---|---|---|
+//! | no known key | `create_revision` is 0 | creates the key, or finds it after a lost reply |
+//! | waiting | a create revision, but no token | reads the key's position |
+//! | moving to its final lease | [`Placement::Leaving`] | repeats the move; see [`promotion`] |
+//! | granted | a token | checks that the claim still owns the key |
+//!
+//! Invariants:
+//!
+//! 1. A claim runs one request at a time, and records its entry before it writes the key. So a release can find the key
+//!    even if the reply was lost.
+//! 2. No key can get ahead of an existing one, so an admitted key stays admitted while the claim owns it.
+//! 3. The token is the revision of the transaction that completed the grant. A repeated request returns the same token.
+//! 4. No key is created once the claim's tombstone exists, or its lease has ended.
+//! 5. A key on the short queue lease is never granted. It moves to a lease of the claim's TTL first.
+//! 6. A new grant is read again if a renewal may have extended its session without checking its key.
 
 mod etcdctl;
 mod exclusive;
@@ -26,7 +47,7 @@ use crate::error::Failure;
 use crate::layout::queue::check_entries;
 use crate::layout::record::held_by;
 
-/// Poll interval of a waiter without a notification: the member of its watch may hang.
+/// How often a waiter retries without a notification, in case the member that serves its watch hangs.
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Maximum number of entries that one request tries: one on a long lease, one on the short one, and one more if a
@@ -36,7 +57,9 @@ const MAX_ENTRIES: usize = 3;
 /// Requests the claim's name. Rare steps are boxed here and below, to keep the future for a free lock small.
 pub(crate) async fn request(cx: &Context, claim: &Claim) -> Result<Attempt> {
     if etcdctl::is_etcdctl_check_due(cx, claim) {
-        return Box::pin(join(request_and_verify(cx, claim), etcdctl::warn_of_etcdctl(cx, claim.name()))).await.0;
+        let (attempt, ()) =
+            Box::pin(join(request_and_verify(cx, claim), etcdctl::warn_of_etcdctl(cx, claim.name()))).await;
+        return attempt;
     }
     request_and_verify(cx, claim).await
 }
@@ -56,13 +79,15 @@ async fn request_and_verify(cx: &Context, claim: &Claim) -> Result<Attempt> {
             Err(error) => return Err(Failure::from(error).in_doubt_if(has_written).error),
         };
         let is_new_grant = matches!(attempt, Attempt::Granted(_)) && state.token() != known_token;
-        if !is_new_grant || !state.is_grant_older_than_renewal() {
+        let must_verify = is_new_grant && state.is_grant_older_than_renewal();
+        if !must_verify {
             return Ok(attempt);
         }
         has_written = true;
     }
 }
 
+/// Requests the name with the claim's entry, and replaces the entry if it cannot be used.
 async fn try_entries(cx: &Context, claim: &Claim) -> Result<Attempt> {
     let state = ClaimState::of(claim);
     let mut must_queue = false;
@@ -100,8 +125,11 @@ async fn try_entries(cx: &Context, claim: &Claim) -> Result<Attempt> {
 async fn resume_entry(cx: &Context, claim: &Claim, mut entry: Entry) -> Result<Option<Entry>> {
     match &entry.lease.shared {
         Some(lease) if lease.session.is_valid() => lease.session.carry(claim),
-        // The session has ended here, but its key may still exist.
-        Some(_) => return Box::pin(withdraw(cx, claim, &entry, None)).await.map(|_| None),
+        // The session has ended locally, but its key may still exist on the server.
+        Some(_) => {
+            Box::pin(withdraw(cx, claim, &entry, None)).await?;
+            return Ok(None);
+        }
         None => match cx.renewer.heartbeat.send(&cx.clock, entry.lease.id, &Mutex::default()).await? {
             // A waiter must not be granted less than it asked for, so it starts again with a new lease.
             Some((_, ttl)) if claim.queues() && ttl < claim.ttl().min(entry.lease.ttl) => {
@@ -109,19 +137,27 @@ async fn resume_entry(cx: &Context, claim: &Claim, mut entry: Entry) -> Result<O
                 return Err(Error::refused(ErrorKind::Unavailable, "etcd confirmed a waiter's renewal too late"));
             }
             Some((_, ttl)) => entry.lease.ttl = entry.lease.ttl.min(ttl),
-            None => return Ok(abandon_promotion(cx, &entry).await.map(|()| None)?),
+            // The dedicated lease has expired.
+            None => {
+                abandon_promotion(cx, &entry).await?;
+                return Ok(None);
+            }
         },
     }
     Ok(Some(entry))
 }
 
+/// Chooses a lease, and records a new entry on it. The key is not written yet.
 async fn new_entry(cx: &Context, claim: &Claim, must_queue: bool) -> Result<Entry> {
     // A lock without waiters is likely to be free, and is then acquired on the final lease in one step.
     let is_watched = || cx.watches.is_watched(&cx.keys.range(claim.share().space(), claim.name()));
-    let (lease, placement) = match queues_on_short_lease(claim) && (must_queue || is_watched()) {
-        true => (Box::pin(cx.lease_for(&Claim::new(claim.name().clone(), QUEUE_TTL))).await?, Placement::Queue),
-        false => (cx.lease_for(claim).await?, Placement::Final),
+    let needs_short_lease = queues_on_short_lease(claim) && (must_queue || is_watched());
+    let lease = if needs_short_lease {
+        Box::pin(cx.lease_for(&Claim::new(claim.name().clone(), QUEUE_TTL))).await?
+    } else {
+        cx.lease_for(claim).await?
     };
+    let placement = if needs_short_lease { Placement::Queue } else { Placement::Final };
     let entry = Entry::new(&cx.keys, &cx.key_pool, claim, lease, placement);
     ClaimState::of(claim).set_entry(claim, &entry);
     Ok(entry)
@@ -132,19 +168,24 @@ async fn advance(cx: &Context, claim: &Claim, entry: &mut Entry) -> Result<Optio
     let view = if let Placement::Leaving(_) = entry.placement {
         Box::pin(promotion::finish(cx, claim, entry)).await?
     } else {
-        let is_too_long = entry.placement == Placement::Final && queues_on_short_lease(claim);
-        let view = enter_or_read(cx, claim, entry, claim.queues() && !is_too_long).await?;
+        // A long lease may take a free lock, but must not queue: a dead waiter would block the name for its whole TTL.
+        let is_on_long_lease = entry.placement == Placement::Final && queues_on_short_lease(claim);
+        let queues = claim.queues() && !is_on_long_lease;
+        let view = enter_or_read(cx, claim, entry, queues).await?;
         match view.admitted(entry) {
             Some(own) if entry.placement == Placement::Queue => {
                 // A failure is in doubt, so that the core withdraws the key.
                 Box::pin(promotion::promote(cx, claim, entry, own)).await.map_err(|failed| failed.in_doubt_if(true))?
             }
-            _ => Some(view).filter(|view| !is_too_long || view.owned(entry).is_some()),
+            _ if is_on_long_lease && view.owned(entry).is_none() => None,
+            _ => Some(view),
         }
     };
     let Some(mut view) = view else { return Ok(None) };
     // A candidate that had to wait has not written the leader's record yet.
-    if let Some(own) = view.admitted(entry).filter(|_| entry.leader_key.is_some() && entry.token.is_none())
+    let is_unelected_candidate = entry.leader_key.is_some() && entry.token.is_none();
+    if let Some(own) = view.admitted(entry)
+        && is_unelected_candidate
         && own.create_revision != view.revision
     {
         view.revision = Box::pin(leader::record(cx, entry, own)).await?;
@@ -155,6 +196,7 @@ async fn advance(cx: &Context, claim: &Claim, entry: &mut Entry) -> Result<Optio
 /// Reads the entry's position in the queue, or tries to create the entry if it has none.
 async fn enter_or_read(cx: &Context, claim: &Claim, entry: &mut Entry, queues: bool) -> Result<View, Failure> {
     let state = ClaimState::of(claim);
+    // A release in this process has already found the key at the head, so no read is needed.
     if let Some(revision) = entry.handed_over_at.take() {
         state.update(&entry.key, |stored| stored.handed_over_at = None);
         return Ok(View::of_head(revision, entry.key_with(&entry.value_if_queued, entry.create_revision)));
@@ -169,22 +211,26 @@ async fn enter_or_read(cx: &Context, claim: &Claim, entry: &mut Entry, queues: b
         }
     }
     if entry.create_revision != 0 {
-        let view = match entry.is_sharer() {
-            true => Box::pin(shared::read_position(cx, &permit, entry)).await?,
-            false => Box::pin(exclusive::read_position(cx, &permit, entry)).await?,
+        let view = if entry.is_sharer() {
+            Box::pin(shared::read_position(cx, &permit, entry)).await?
+        } else {
+            Box::pin(exclusive::read_position(cx, &permit, entry)).await?
         };
-        if view.own.as_ref().is_some_and(|own| own.create_revision == entry.create_revision) {
+        let key_exists = view.own.as_ref().is_some_and(|own| own.create_revision == entry.create_revision);
+        if key_exists {
             return Ok(view);
         }
+        // The claim has lost its key. It starts again at the back of the queue, unless it was evicted.
         if entry.token.is_none() {
             Box::pin(check_not_evicted(cx, &permit, claim)).await?;
         }
         entry.reset();
         state.update(&entry.key, Entry::reset);
     }
-    match entry.is_sharer() {
-        true => Box::pin(shared::enter(cx, &permit, claim, entry, queues)).await,
-        false => exclusive::enter(cx, &permit, claim, entry, queues).await,
+    if entry.is_sharer() {
+        Box::pin(shared::enter(cx, &permit, claim, entry, queues)).await
+    } else {
+        exclusive::enter(cx, &permit, claim, entry, queues).await
     }
 }
 
@@ -193,9 +239,10 @@ async fn check_not_evicted(cx: &Context, permit: &Permit, claim: &Claim) -> Resu
     let marker = cx.keys.eviction_marker(claim.holder());
     match cx.read_queue(permit, || vec![get(&marker)]).await {
         Ok(reply) if reply.key(0).is_some() => Err(evicted_waiter(claim.name()).into()),
-        // A user whose role covers only single names queues again.
-        Err(failed) if failed.error.kind() != ErrorKind::Denied => Err(failed),
-        _ => Ok(()),
+        Ok(_) => Ok(()),
+        // A role that covers only single names cannot read the marker. Such a waiter queues again.
+        Err(failed) if failed.error.kind() == ErrorKind::Denied => Ok(()),
+        Err(failed) => Err(failed),
     }
 }
 
@@ -210,48 +257,82 @@ async fn answer(cx: &Context, claim: &Claim, entry: &Entry, mut view: View) -> R
         let waiter = queue.blocking_waiter(&entry.range, claim.share().limit());
         view.blocking_waiter = waiter.filter(|waiter| waiter.key != entry.key).cloned();
     }
-    let checked = check_entries(&entry.range, view.head.iter().chain(&view.predecessor).filter(|_| !is_granted));
+    let checked =
+        if is_granted { Ok(()) } else { check_entries(&entry.range, view.head.iter().chain(&view.predecessor)) };
     let attempt = to_attempt(cx, claim, entry, &view);
-    // The core withdraws neither of these, and a dedicated lease would stay for its whole TTL.
-    if checked.is_err() || (!is_granted && !claim.queues() && entry.lease.shared.is_none()) {
+    // The core withdraws neither a rejected request nor a failed try. A dedicated lease would stay for its whole TTL.
+    let has_unused_lease = !is_granted && !claim.queues() && entry.lease.shared.is_none();
+    if checked.is_err() || has_unused_lease {
         Box::pin(discard(cx, claim)).await?;
     }
-    checked.map(|()| attempt)
+    checked?;
+    Ok(attempt)
 }
 
 /// Turns the view into the claim's lease, or into the contention that it waits on.
 fn to_attempt(cx: &Context, claim: &Claim, entry: &Entry, view: &View) -> Attempt {
-    let (state, own) = (ClaimState::of(claim), view.owned(entry));
+    let token = record_view(claim, entry, view);
+    // A writer that has become a reader is exclusive again only by an upgrade.
+    let is_downgraded = !entry.share().is_exclusive() && claim.share().is_exclusive();
+    if let Some(token) = token
+        && !is_downgraded
+    {
+        return Attempt::Granted(entry.granted(cx.realm(), token));
+    }
+    Attempt::Held(record_contention(cx, claim, entry, view))
+}
+
+/// Updates the claim's stored entry from the view. Returns the token if the entry is granted.
+fn record_view(claim: &Claim, entry: &Entry, view: &View) -> Option<u64> {
+    let state = ClaimState::of(claim);
+    let own = view.owned(entry);
     // An admitted claim stays admitted, whatever the queue looks like now.
     let was_granted = entry.token.is_some() && own.is_some_and(|own| own.create_revision == entry.create_revision);
     let is_granted = was_granted || view.admitted(entry).is_some();
-    let blocking = view.predecessor.as_ref().filter(|_| own.is_some()).or(view.head.as_ref());
+    let blocking = if is_granted {
+        None
+    } else if own.is_some() {
+        view.predecessor.as_ref().or(view.head.as_ref())
+    } else {
+        view.head.as_ref()
+    };
     let mut token = None;
     state.update(&entry.key, |stored| {
         stored.create_revision = own.map_or(0, |own| own.create_revision);
-        stored.predecessor = blocking.filter(|_| !is_granted).map(|key| (key.key.clone(), key.create_revision));
+        stored.predecessor = blocking.map(|key| (key.key.clone(), key.create_revision));
         stored.awaited_changes = view.awaited_changes;
-        stored.token = stored.token.filter(|_| own.is_some());
+        if own.is_none() {
+            stored.token = None;
+        }
         if is_granted {
-            token = Some(*stored.token.get_or_insert(view.revision.unsigned_abs()));
+            // A repeated request keeps the token of the first grant.
+            if stored.token.is_none() {
+                stored.token = Some(view.revision.unsigned_abs());
+            }
+            token = stored.token;
         }
     });
-    // A writer that has become a reader is exclusive again only by an upgrade.
-    if let Some(token) = token.filter(|_| entry.share().is_exclusive() || !claim.share().is_exclusive()) {
-        return Attempt::Granted(entry.granted(cx.realm(), token));
-    }
+    token
+}
+
+/// Describes what blocks the claim, and stores that holder for later reads that do not include it.
+fn record_contention(cx: &Context, claim: &Claim, entry: &Entry, view: &View) -> Contention {
+    let state = ClaimState::of(claim);
     let session = entry.lease.shared.as_ref().map(|lease| lease.session.clone());
-    // A read of the neighbours does not contain the head.
     let obstacle = view.blocking_waiter.as_ref().or(view.head.as_ref());
-    let mut by = obstacle.map_or_else(|| entry.known_holder.clone(), |key| held_by(key, &cx.realm()));
+    let mut by = match obstacle {
+        Some(key) => held_by(key, &cx.realm()),
+        // Only the claim's key and its predecessor were read.
+        None => entry.known_holder.clone(),
+    };
     by.waiting = view.blocking_waiter.is_some();
     by.ahead = view.ahead.or(entry.known_holder.ahead);
     state.update(&entry.key, |stored| stored.known_holder = by.clone());
     // An entry without a session is renewed by the next request.
     let poll_interval = if session.is_some() { POLL_INTERVAL.min(entry.lease.ttl) } else { entry.lease.ttl / 3 };
     let contention = Contention::new(by, poll_interval).with_version(view.revision.unsigned_abs());
-    Attempt::Held(match session {
+    match session {
         Some(session) if claim.queues() => contention.on_session(session),
         _ => contention,
-    })
+    }
 }

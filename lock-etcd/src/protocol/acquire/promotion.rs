@@ -25,11 +25,21 @@ pub(super) fn queues_on_short_lease(claim: &Claim) -> bool {
 }
 
 /// Keeps a key that is leaving this lease from being deleted as an orphan, until it is dropped.
-struct Departure<'a>(&'a SharedLease, &'a [u8]);
+struct Departure<'a> {
+    lease: &'a SharedLease,
+    key: &'a [u8],
+}
+
+impl<'a> Departure<'a> {
+    fn begin(lease: &'a SharedLease, key: &'a [u8]) -> Departure<'a> {
+        locked(&lease.departing).insert(key.to_vec());
+        Departure { lease, key }
+    }
+}
 
 impl Drop for Departure<'_> {
     fn drop(&mut self) {
-        locked(&self.0.departing).remove(self.1);
+        locked(&self.lease.departing).remove(self.key);
     }
 }
 
@@ -42,17 +52,17 @@ pub(super) async fn promote(
     entry: &mut Entry,
     own: &LockKey,
 ) -> Result<Option<View>, Failure> {
-    let short = std::mem::replace(&mut entry.lease, cx.lease_for(claim).await?);
+    let final_lease = cx.lease_for(claim).await?;
+    let short = std::mem::replace(&mut entry.lease, final_lease);
     // The claim leaves the short lease's session before its key does.
-    let _departure = short.shared.as_deref().map(|short| {
-        locked(&short.departing).insert(own.key.clone());
-        Departure(short, &own.key)
-    });
-    (entry.placement, entry.create_revision) = (Placement::Leaving(short.id), own.create_revision);
-    let (value, share) = (entry.value_if_queued.clone(), entry.share());
+    let _departure = short.shared.as_deref().map(|lease| Departure::begin(lease, &own.key));
+    entry.placement = Placement::Leaving(short.id);
+    entry.create_revision = own.create_revision;
+    let value = entry.value_if_queued.clone();
+    let share = entry.share();
     entry.rewrite = Some(Box::new(Rewrite { value, mod_revision: own.mod_revision, share, other_key: None }));
     if entry.lease.shared.is_none() {
-        // A claim leaves a session only for another one. Nothing renews or watches this one.
+        // A claim can leave the short session only by joining another, so it joins one that is never renewed.
         Session::start(&cx.clock).established(entry.lease.id.unsigned_abs(), entry.lease.ttl).carry(claim);
     }
     entry.lease.count_key(&entry.key);
@@ -65,19 +75,23 @@ pub(super) async fn finish(cx: &Context, claim: &Claim, entry: &mut Entry) -> Re
     let Some(not_moved) = entry.is_not_moved() else { return Ok(None) };
     let moves = txn(not_moved, [put(&entry.key, &entry.value_if_queued, entry.lease.id)], [get(&entry.key)]);
     let reply = cx.send_request(claim, entry, moves).await?;
-    let mod_revision = match reply.key(0).filter(|key| entry.is_current(key)) {
-        _ if reply.succeeded => reply.revision,
-        // An earlier attempt has moved it.
-        Some(moved) => moved.mod_revision,
-        None => return Ok(None),
+    let mod_revision = if reply.succeeded {
+        reply.revision
+    } else if let Some(key) = reply.key(0)
+        && entry.is_current(&key)
+    {
+        // An earlier attempt has moved the key.
+        key.mod_revision
+    } else {
+        return Ok(None);
     };
-    let note = |entry: &mut Entry| {
+    let record_move = |entry: &mut Entry| {
         entry.placement = Placement::Final;
         if let Some(rewrite) = &mut entry.rewrite {
             rewrite.mod_revision = mod_revision;
         }
     };
-    note(entry);
-    ClaimState::of(claim).update(&entry.key, note);
+    record_move(entry);
+    ClaimState::of(claim).update(&entry.key, record_move);
     Ok(Some(View::of_head(reply.revision, entry.key_with(&entry.value_if_queued, entry.create_revision))))
 }

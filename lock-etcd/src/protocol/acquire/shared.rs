@@ -4,7 +4,7 @@
 //! can only leave, so an admitted entry stays admitted.
 
 use etcd_client::TxnOpResponse::{Get, Put};
-use etcd_client::{Compare, CompareOp, GetOptions, TxnOp};
+use etcd_client::{Compare, CompareOp, GetOptions, GetResponse, TxnOp};
 use lock_core::{Claim, Result, Share};
 
 use super::view::{MAX_COUNTED_AHEAD, View, count};
@@ -40,7 +40,8 @@ pub(super) async fn enter(
     queues: bool,
 ) -> Result<View, Failure> {
     let may_enter = vec![absent(&entry.key), absent(&cx.keys.tombstone(entry.lease.id, claim.holder()))];
-    let (mut seen, mut tries) = (0, 0);
+    let mut seen = 0;
+    let mut tries = 0;
     loop {
         tries += 1;
         // An empty range counts as a key of revision 0.
@@ -56,22 +57,28 @@ pub(super) async fn enter(
         let request = txn(Vec::from_iter(admitted), [create(&entry.value_if_free)], otherwise);
         let reply = cx.send_request(claim, entry, request).await?.flatten();
         let view = parse(entry, &reply)?;
-        match view.owned(entry) {
-            Some(_) if matches!(reply.ops[..], [Put(_), ..]) => return Ok(view),
-            // An earlier request, whose reply was lost, has created it. Its position decides whether it is admitted.
-            Some(own) => {
-                entry.create_revision = own.create_revision;
-                return read_position(cx, permit, entry).await;
+        if let Some(own) = view.owned(entry) {
+            let is_new = matches!(reply.ops[..], [Put(_), ..]);
+            if is_new {
+                return Ok(view);
             }
-            None if view.is_admitted == Some(true) && !claim.queues() && tries < MAX_TRIES => seen = view.revision,
-            None => return Ok(view),
+            // An earlier request, whose reply was lost, created the key. Its position decides whether it is admitted.
+            entry.create_revision = own.create_revision;
+            return read_position(cx, permit, entry).await;
         }
+        let has_room = view.is_admitted == Some(true);
+        let should_retry = has_room && !claim.queues() && tries < MAX_TRIES;
+        if !should_retry {
+            return Ok(view);
+        }
+        seen = view.revision;
     }
 }
 
 /// Reads the queue position of an existing entry.
 pub(super) async fn read_position(cx: &Context, permit: &Permit, entry: &Entry) -> Result<View, Failure> {
-    Ok(parse(entry, &cx.read_queue(permit, || and_read_queue(get(&entry.key), entry)).await?)?)
+    let reply = cx.read_queue(permit, || and_read_queue(get(&entry.key), entry)).await?;
+    Ok(parse(entry, &reply)?)
 }
 
 /// The key ranges that can block a sharer: the writers' for a reader, and all for a permit.
@@ -87,7 +94,7 @@ fn blocking_ranges(entry: &Entry) -> Vec<(Vec<u8>, Vec<u8>)> {
 fn and_read_queue(own: TxnOp, entry: &Entry) -> Vec<TxnOp> {
     let mut ops = vec![own, get_prefix(&entry.range, oldest(1))];
     let is_placed = entry.create_revision != 0;
-    // Zero is no limit.
+    // etcd ignores a maximum create revision of 0, so an entry without a key reads keys of any age.
     let older = |limit| oldest(limit).with_max_create_revision((entry.create_revision - 1).max(0));
     let ahead = |limit| get_prefix(&entry.range, older(limit).with_keys_only());
     match entry.dir {
@@ -99,16 +106,20 @@ fn and_read_queue(own: TxnOp, entry: &Entry) -> Vec<TxnOp> {
         _ => {
             let writers = |(from, end)| TxnOp::get(from, Some(older(MAX_COUNTED_BLOCKERS).with_range(end)));
             ops.extend(blocking_ranges(entry).into_iter().map(writers));
-            ops.extend(is_placed.then(|| ahead(MAX_COUNTED_AHEAD)));
+            if is_placed {
+                ops.push(ahead(MAX_COUNTED_AHEAD));
+            }
         }
     }
     ops
 }
 
+/// Builds the view from the reply to a transaction of [`enter`] or [`read_position`].
 fn parse(entry: &Entry, reply: &TxnReply) -> Result<View> {
     let written = |value| entry.key_with(value, reply.revision);
     let mut view = View { is_admitted: Some(false), awaited_changes: 1, ..View::new(reply.revision, reply.key(0)) };
     let (own, head, blocking) = match &reply.ops[..] {
+        // The entry was admitted immediately.
         [Put(_)] => return Ok(View::of_head(reply.revision, written(&entry.value_if_free))),
         // The key exists already, or the claim was withdrawn.
         [Get(_)] => return Ok(view),
@@ -124,27 +135,43 @@ fn parse(entry: &Entry, reply: &TxnReply) -> Result<View> {
         Some(Get(ahead)) if entry.create_revision != 0 => count(ahead),
         _ => u32::try_from(head.count() - i64::from(is_new)).ok(),
     };
-    let (is_admitted, awaited_changes) = match (entry.dir, blocking) {
-        (Share::Permit(permits), [Get(keys)]) => {
-            // A key of an unknown kind is treated as exclusive.
-            let limits = head.kvs().iter().chain(keys.kvs()).map(|kv| limit_of_dir(&entry.range, kv.key()));
-            let limit = limits.map(|limit| limit.unwrap_or(1)).fold(permits.get(), u32::min);
-            let of_head = view.head.as_ref().and_then(|head| limit_of_dir(&entry.range, &head.key));
-            view.has_smaller_limit = limit < permits.get().min(of_head.unwrap_or(1));
-            let blocking = u32::try_from(keys.kvs().len()).unwrap_or(u32::MAX).max(view.ahead.unwrap_or(0));
-            (view.ahead.is_some_and(|ahead| ahead < limit), blocking.saturating_sub(permits.get() - 1))
-        }
-        (_, [Get(before), Get(after), ..]) => {
-            // A writer that has become a reader keeps its key.
-            let keys = before.kvs().iter().chain(after.kvs()).map(LockKey::of);
-            let writers: Vec<_> = keys.filter(|key| !is_reader(key)).collect();
-            let count = u32::try_from(writers.len()).unwrap_or(u32::MAX);
-            // Only a writer at the head holds the name.
-            let first = writers.into_iter().min_by_key(|key| key.create_revision);
-            view.blocking_waiter = first.filter(|first| view.head.as_ref().is_some_and(|head| head.key != first.key));
-            (count == 0, count)
-        }
+    match (entry.dir, blocking) {
+        (Share::Permit(permits), [Get(keys)]) => decide_permit(&mut view, entry, permits.get(), head, keys),
+        (_, [Get(before), Get(after), ..]) => decide_reader(&mut view, before, after),
         _ => return Err(unexpected_results()),
-    };
-    Ok(View { is_admitted: Some(is_admitted), awaited_changes: awaited_changes.max(1), ..view })
+    }
+    Ok(view)
+}
+
+/// Completes the view of a permit, which is admitted if fewer keys are ahead than the smallest limit.
+fn decide_permit(view: &mut View, entry: &Entry, own_limit: u32, head: &GetResponse, keys: &GetResponse) {
+    // A key of an unknown kind is treated as exclusive.
+    let limit_of = |key: &[u8]| limit_of_dir(&entry.range, key).unwrap_or(1);
+    let mut smallest_limit = own_limit;
+    for kv in head.kvs().iter().chain(keys.kvs()) {
+        smallest_limit = smallest_limit.min(limit_of(kv.key()));
+    }
+    let head_limit = view.head.as_ref().map_or(1, |head| limit_of(&head.key));
+    view.has_smaller_limit = smallest_limit < own_limit.min(head_limit);
+    view.is_admitted = Some(view.ahead.is_some_and(|ahead| ahead < smallest_limit));
+
+    // If the read was cut off, the number of keys that it returned is a lower bound.
+    let keys_read = u32::try_from(keys.kvs().len()).unwrap_or(u32::MAX);
+    let known_ahead = keys_read.max(view.ahead.unwrap_or(0));
+    let allowed_ahead = own_limit - 1;
+    view.awaited_changes = known_ahead.saturating_sub(allowed_ahead).max(1);
+}
+
+/// Completes the view of a reader, which is admitted if no writer is ahead. Writers' keys sort `before` and `after` the
+/// readers' directory.
+fn decide_reader(view: &mut View, before: &GetResponse, after: &GetResponse) {
+    // A writer that has become a reader keeps its key.
+    let keys = before.kvs().iter().chain(after.kvs()).map(LockKey::of);
+    let writers: Vec<_> = keys.filter(|key| !is_reader(key)).collect();
+    let writer_count = u32::try_from(writers.len()).unwrap_or(u32::MAX);
+    // Only a writer at the head holds the name.
+    let first = writers.into_iter().min_by_key(|key| key.create_revision);
+    view.blocking_waiter = first.filter(|first| view.head.as_ref().is_some_and(|head| head.key != first.key));
+    view.is_admitted = Some(writer_count == 0);
+    view.awaited_changes = writer_count.max(1);
 }

@@ -48,11 +48,12 @@ impl View {
     /// The claim's key, if it has the lock or its share of it.
     pub(super) fn admitted(&self, entry: &Entry) -> Option<&LockKey> {
         let is_head = self.head.as_ref().is_some_and(|head| head.key == entry.key);
-        self.owned(entry).filter(|_| self.is_admitted.unwrap_or(is_head))
+        let is_admitted = self.is_admitted.unwrap_or(is_head);
+        if is_admitted { self.owned(entry) } else { None }
     }
 }
 
 /// The number of keys in a read; `None` if it was cut off at its limit.
 pub(super) fn count(keys: &GetResponse) -> Option<u32> {
-    u32::try_from(keys.kvs().len()).ok().filter(|_| !keys.more())
+    if keys.more() { None } else { u32::try_from(keys.kvs().len()).ok() }
 }
