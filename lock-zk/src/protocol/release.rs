@@ -1,4 +1,19 @@
 //! Releasing a lease, or withdrawing a waiter.
+//!
+//! | state of the entry | what a release does |
+//! |---|---|
+//! | one known node | deletes it, possibly in a batch |
+//! | in doubt, or no known node | syncs with the leader, and deletes every node with the claim's holder |
+//! | session ended | does the same on another session |
+//! | granted, with `linger` | finds the nodes in the same way, and replaces each with a [`Vacancy`] |
+//!
+//! Invariants:
+//!
+//! 1. A node's name contains its holder, so a late or repeated release cannot affect another holder.
+//! 2. A session's requests are served in order, so an earlier creation cannot follow the deletion on that session.
+//! 3. A release waits for any conversion or publication that is changing the node.
+//! 4. A handover lets the session's next waiter skip reading the queue. So it is announced only if this release deleted
+//!    the only node of an exclusive holder, and left no vacancy.
 
 use std::time::Duration;
 
@@ -18,47 +33,59 @@ use crate::layout::keys::QueueDir;
 pub(crate) async fn release(cx: &Context, claim: &Claim, linger: Duration) -> Result<ReleaseOutcome> {
     let _unchanged = ClaimState::of(claim).keep_unchanged().await;
     let Some(entry) = QueueEntry::of(claim) else { return Ok(ReleaseOutcome::NotHeld) };
-    let vacancy = (!linger.is_zero() && entry.granted).then(|| Vacancy::after(cx, claim, linger));
+    let must_linger = !linger.is_zero() && entry.granted;
+    let vacancy = if must_linger { Some(Vacancy::after(cx, claim, linger)) } else { None };
     entry.end.begin();
-    let was_held = withdraw(cx, claim, &entry, vacancy).await.inspect_err(|failed| {
-        if failed.session_is_gone {
-            entry.session.end();
-        }
-    })?;
+    let withdrawn = withdraw(cx, claim, &entry, vacancy).await;
+    if let Err(failed) = &withdrawn
+        && failed.session_is_gone
+    {
+        entry.session.end();
+    }
+    let was_held = withdrawn?;
     // The entry is kept, because an abandoned request may still be in flight.
     entry.update(claim, QueueEntry::deleted);
     // With several nodes, it is unknown which one held the lock.
     let was_exclusive = entry.granted && claim.share().is_exclusive() && has_one_node(claim, &entry);
-    entry.announce_end(was_held && was_exclusive && linger.is_zero());
+    let hands_over = was_held && was_exclusive && linger.is_zero();
+    entry.announce_end(hands_over);
     Ok(if was_held { ReleaseOutcome::Held } else { ReleaseOutcome::NotHeld })
 }
 
 /// Deletes the nodes that the claim may have, or replaces them with `vacancy`. Returns `true` if one held the name.
-///
-/// No node can appear afterwards on the claim's session, because its requests are served in order.
 pub(super) async fn withdraw(
     cx: &Context,
     claim: &Claim,
     entry: &QueueEntry,
     vacancy: Option<Vacancy>,
 ) -> CallResult<bool> {
-    let (session, path) = (&entry.session, entry.node_path());
+    let session = &entry.session;
+    let path = entry.node_path();
     let is_alive = session.client.may_be_alive();
-    let was_held = if let Some(path) = path.filter(|_| is_alive && has_one_node(claim, entry) && vacancy.is_none()) {
-        let found = session.writes.send(Write::Delete(path)).await?.or_missing().writing("releasing")?.is_some();
-        if let Some(sole) = entry.sole.filter(|_| found) {
+    let was_held = if let Some(path) = path
+        && is_alive
+        && has_one_node(claim, entry)
+        && vacancy.is_none()
+    {
+        let reply = session.writes.send(Write::Delete(path)).await?;
+        let found = reply.or_missing().writing("releasing")?.is_some();
+        if found && let Some(sole) = entry.sole {
             session.uncontended.deleted(&entry.dir.path, sole);
         }
         found && entry.granted
     } else {
-        let (dir, holder, granted) = (entry.dir.clone(), claim.holder(), entry.granted);
+        let dir = entry.dir.clone();
+        let holder = claim.holder();
+        let granted = entry.granted;
         let delete = move |client| delete_all(client, dir, holder, granted, vacancy);
-        match is_alive {
-            true => Box::pin(session.client.call(delete)).await?,
+        if is_alive {
+            Box::pin(session.client.call(delete)).await?
+        } else {
             // Any other session may delete the nodes of one that has ended locally.
-            false => Box::pin(cx.client.read(delete)).await?,
+            Box::pin(cx.client.read(delete)).await?
         }
     };
+    // A fixed lease has a dedicated session, which is no longer needed.
     if session.shared.is_none() {
         session.end();
     }
@@ -70,6 +97,7 @@ fn has_one_node(claim: &Claim, entry: &QueueEntry) -> bool {
     !entry.in_doubt && !claim.is_in_doubt()
 }
 
+/// Deletes every node of `holder`, or replaces it with `vacancy`. Returns `true` if one held the name.
 async fn delete_all(
     client: ZkClient,
     dir: QueueDir,
@@ -85,7 +113,9 @@ async fn delete_all(
             Some(vacancy) => vacancy.replace(&client, &dir, name).await?,
             None => delete_node(client.clone(), dir.node_path(&name.node), "releasing").await?,
         };
-        was_held |= found && (granted || queue.is_admitted(position));
+        if found && (granted || queue.is_admitted(position)) {
+            was_held = true;
+        }
     }
     Ok(was_held)
 }

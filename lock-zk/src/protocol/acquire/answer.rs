@@ -26,12 +26,17 @@ pub(super) async fn answer(
     queue: &Queue,
     position: usize,
 ) -> CallResult<Attempt> {
+    // A writer that has become a reader is exclusive again only by an upgrade.
     let is_downgraded = claim.share().is_exclusive() && queue.entries[position].share == Share::Read;
-    if let Some(node) = entry.node.as_ref().filter(|_| !is_downgraded && (entry.granted || queue.is_admitted(position)))
+    if let Some(node) = &entry.node
+        && !is_downgraded
+        && (entry.granted || queue.is_admitted(position))
     {
         return admit(cx, claim, entry, node).await;
     }
-    let (session, dir, predecessor) = (&entry.session, &entry.dir, queue.predecessor(position));
+    let session = &entry.session;
+    let dir = &entry.dir;
+    let predecessor = queue.predecessor(position);
     let awaited = predecessor.map(|name| Predecessor { path: dir.entry_path(name), end: None, is_adjacent: false });
     entry.update(claim, |entry| entry.predecessor = awaited);
     let (obstacle, is_waiter) = queue.obstacle(claim.share()).expect("BUG: the queue has this entry");
@@ -39,7 +44,7 @@ pub(super) async fn answer(
     if !is_waiter {
         session.last_entries.set_holder(&dir.path, by.clone());
     }
-    by.ahead = claim.queues().then(|| u32::try_from(position).unwrap_or(u32::MAX));
+    by.ahead = if claim.queues() { Some(u32::try_from(position).unwrap_or(u32::MAX)) } else { None };
     let mut held = contention(claim, session, by).with_version(queue.entries_before(position) as u64);
     if predecessor.is_some_and(|name| name.form == Form::Vacancy) {
         // An expired vacancy may remain until a client reads it.
@@ -52,7 +57,7 @@ pub(super) fn contention(claim: &Claim, session: &ZkSession, by: HeldBy) -> Cont
     // Only retries keep the session of a fixed lease alive.
     let retry_after = if session.shared.is_some() { RETRY_INTERVAL.min(session.ttl) } else { session.ttl / 3 };
     let mut held = Contention::new(by, retry_after);
-    held.session = session.shared.clone().filter(|_| claim.queues());
+    held.session = if claim.queues() { session.shared.clone() } else { None };
     held
 }
 
@@ -70,17 +75,22 @@ pub(super) async fn admit(
     Ok(grant(cx, claim, &entry, &node))
 }
 
+/// Records the grant for the claim and for the session's waiters, and builds the lease.
 fn grant(cx: &Context, claim: &Claim, entry: &QueueEntry, node: &EntryNode) -> Attempt {
     entry.update(claim, |entry| {
-        if !std::mem::replace(&mut entry.granted, true) {
+        if !entry.granted {
+            entry.granted = true;
+            entry.since = unix_seconds();
             // A claim that queues wrote its record before it knew this time.
-            (entry.since, entry.lacks_since) = (unix_seconds(), claim.queues());
+            entry.lacks_since = claim.queues();
         }
     });
     cx.latest_zxid.fetch_max(node.token, Ordering::AcqRel);
     let mut by = HeldBy::holder(claim.holder());
-    (by.info, by.token) = (Some(claim.info().clone()), Some(cx.token(node.token)));
-    (by.share, by.value) = (claim.share(), claim.value().map(|value| value.to_vec()));
+    by.info = Some(claim.info().clone());
+    by.token = Some(cx.token(node.token));
+    by.share = claim.share();
+    by.value = claim.value().map(|value| value.to_vec());
     entry.session.last_entries.set_holder(&entry.dir.path, by);
     Attempt::Granted(cx.lease(&entry.session, node.token))
 }

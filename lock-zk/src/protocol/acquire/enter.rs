@@ -21,32 +21,38 @@ use crate::protocol::queue::read_queue;
 use crate::protocol::uncontended::Plan;
 use crate::protocol::{Context, vacancy};
 
-/// With this many others entering or reading a queue, they share one read after their creations.
+/// If this many other claims are entering or reading a queue, new nodes share one read instead of listing it each.
 const SHARED_READ_THRESHOLD: usize = 3;
 
 /// The queue after a creation, if it was read in the same round trip.
 type Listing = Option<CallResult<Arc<Queue>>>;
 
-/// Enters the queue at its end. With `lacks_dir`, the directory is created too.
+/// Enters the queue at its end. With `create_dir`, and on every retry, the directory is created too.
 pub(super) async fn enter(
     cx: &Arc<Context>,
     claim: &Claim,
     entry: &QueueEntry,
-    mut lacks_dir: bool,
+    mut create_dir: bool,
 ) -> CallResult<Attempt> {
-    let (session, dir) = (&entry.session, &entry.dir);
-    // A claim that does not queue has just read the queue, and needs no guess.
+    let session = &entry.session;
+    let dir = &entry.dir;
+    // A claim that does not queue has just read the queue, so it knows whether the directory exists.
     let may_be_new = claim.queues() && dir.space == Space::Locks;
-    lacks_dir |= may_be_new && session.uncontended.is_probably_new(&dir.path);
+    if may_be_new && session.uncontended.is_probably_new(&dir.path) {
+        create_dir = true;
+    }
     for _ in 0..MAX_CREATE_ATTEMPTS {
         entry.update(claim, QueueEntry::creating);
         let (_interest, others) = session.queue_reader.register(dir, false);
         let plan = plan(claim, entry, others);
-        let (created, listing) = create(entry, node_spec(cx, claim, entry, lacks_dir), plan).await?;
-        let created = record_creation(claim, entry, created)?;
-        let lacked_dir = created.as_ref().is_none_or(|(new, _)| new.has_new_dir);
-        if may_be_new && (lacked_dir || lacks_dir) {
-            session.uncontended.set_last_was_new(lacked_dir);
+        let (reply, listing) = create(entry, node_spec(cx, claim, entry, create_dir), plan).await?;
+        let created = record_creation(claim, entry, reply)?;
+        let dir_was_missing = match &created {
+            Some((new, _)) => new.has_new_dir,
+            None => true,
+        };
+        if may_be_new && (dir_was_missing || create_dir) {
+            session.uncontended.set_last_was_new(dir_was_missing);
         }
         match created {
             Some((new, node)) if overflow::is_overflowed(new.number) => {
@@ -59,14 +65,15 @@ pub(super) async fn enter(
                 None => return settle(cx, claim, entry, &new, &node, listing).await,
             },
             // The directory's ancestors are missing too.
-            None if lacks_dir => {
-                let (path, acls) = (dir.path.clone(), cx.acls);
+            None if create_dir => {
+                let path = dir.path.clone();
+                let acls = cx.acls;
                 let make = move |client| async move { make_container(&client, &path, acls).await };
                 Box::pin(session.client.call(make)).await?;
             }
             None => {}
         }
-        lacks_dir = true;
+        create_dir = true;
     }
     let text = format!("the node of \"{}\" was deleted repeatedly", claim.name());
     Err(Error::refused(ErrorKind::Unavailable, text).into())
@@ -74,9 +81,10 @@ pub(super) async fn enter(
 
 /// Chooses the requests that accompany the creation.
 fn plan(claim: &Claim, entry: &QueueEntry, others: usize) -> Plan {
-    let (session, path) = (&entry.session, &entry.dir.path);
+    let session = &entry.session;
+    let path = &entry.dir.path;
     let plan = match entry.dir.space {
-        // It is probably directly behind that entry.
+        // The new node will probably be directly behind the session's last entry.
         Space::Locks if may_follow(claim, entry) && session.last_entries.contains(path) => Plan::NoRead,
         Space::Locks => session.uncontended.plan(path),
         // The sequence numbers of permits say nothing about their vacancies, which are in another directory.
@@ -86,27 +94,35 @@ fn plan(claim: &Claim, entry: &QueueEntry, others: usize) -> Plan {
 }
 
 fn node_spec(cx: &Context, claim: &Claim, entry: &QueueEntry, lacks_dir: bool) -> NodeSpec {
+    let ttl = entry.session.ttl;
     // Only a claim that does not queue knows the time of its grant.
-    let (ttl, since) = (entry.session.ttl, unix_seconds().filter(|_| !claim.queues()));
-    let (form, data) = match claim.value().filter(|_| claim.share() == Share::Lock) {
+    let since = if claim.queues() { None } else { unix_seconds() };
+    let (form, data) = match claim.value() {
         // Curator's `LeaderSelector` expects the bare value.
-        Some(value) => (Form::Value(ttl), value.to_vec()),
-        None => (Form::Record, claim_record(claim, ttl, since, None).encode()),
+        Some(value) if claim.share() == Share::Lock => (Form::Value(ttl), value.to_vec()),
+        _ => (Form::Record, claim_record(claim, ttl, since, None).encode()),
     };
     let path = entry.dir.node_path(&entry_prefix(claim.holder(), claim.share(), form));
     NodeSpec { dir: entry.dir.path.clone(), path, data, acls: cx.acls, lacks_dir }
 }
 
+/// Sends the creation: in a batch if the node is probably alone, and otherwise with the requests of the `plan`.
 async fn create(entry: &QueueEntry, node: NodeSpec, plan: Plan) -> CallResult<(Result<NewNode, ZkError>, Listing)> {
-    let (session, dir) = (&entry.session, entry.dir.clone());
-    let is_first = plan == Plan::Sole || node.lacks_dir;
-    if is_first && dir.space == Space::Locks && node.data.len() <= MAX_BATCHED_BYTES {
-        return Ok((session.writes.create(node).await?, None));
+    let session = &entry.session;
+    let dir = entry.dir.clone();
+    let is_probably_alone = plan == Plan::Sole || node.lacks_dir;
+    let can_batch = is_probably_alone && dir.space == Space::Locks && node.data.len() <= MAX_BATCHED_BYTES;
+    if can_batch {
+        let reply = session.writes.create(node).await?;
+        return Ok((reply, None));
     }
     // A session's requests are served in order: the watch precedes the creation, and the listing follows it.
     let send = move |client: ZkClient| async move {
-        let watch = (plan == Plan::ListAndWatch).then(|| client.check_and_watch_stat(&dir.path));
-        let list = matches!(plan, Plan::List | Plan::ListAndWatch).then(|| read_queue(&client, &dir, false));
+        let should_watch = plan == Plan::ListAndWatch;
+        let should_list = matches!(plan, Plan::List | Plan::ListAndWatch);
+        let watch = if should_watch { Some(client.check_and_watch_stat(&dir.path)) } else { None };
+        // `read_queue` sends nothing until `join` polls it.
+        let list = if should_list { Some(read_queue(&client, &dir, false)) } else { None };
         let replies = join(node.create(&client), OptionFuture::from(list)).await;
         Ok((replies, OptionFuture::from(watch).await))
     };
@@ -125,7 +141,11 @@ fn record_creation(
     created: Result<NewNode, ZkError>,
 ) -> CallResult<Option<(NewNode, EntryNode)>> {
     let created = created.or_missing().writing("acquiring a lock");
-    if created.as_ref().map_or_else(|failed| !failed.error.may_have_taken_effect(), Option::is_none) {
+    let may_have_node = match &created {
+        Ok(new) => new.is_some(),
+        Err(failed) => failed.error.may_have_taken_effect(),
+    };
+    if !may_have_node {
         entry.update(claim, QueueEntry::lost);
     }
     let Some(new) = created? else { return Ok(None) };
@@ -139,13 +159,22 @@ fn record_creation(
 
 /// Registers the session's last entry in this queue. Answers without a read if the previous one is directly ahead.
 fn follow_last_entry(claim: &Claim, new: &NewNode) -> Option<Attempt> {
-    let entry = QueueEntry::of(claim).filter(|entry| entry.dir.space == Space::Locks)?;
-    let (path, end) = (entry.dir.node_path(&new.name), entry.end.clone());
+    let entry = QueueEntry::of(claim)?;
+    if entry.dir.space != Space::Locks {
+        return None;
+    }
+    let path = entry.dir.node_path(&new.name);
+    let end = entry.end.clone();
     let added = LastEntry { number: new.number, path, end, holder: None };
-    let last = entry.session.last_entries.add(&entry.dir.path, added).filter(|_| may_follow(claim, &entry))?;
+    // Register the node even if this claim cannot follow another, because the next claim may follow it.
+    let last = entry.session.last_entries.add(&entry.dir.path, added)?;
+    if !may_follow(claim, &entry) {
+        return None;
+    }
     let predecessor = Predecessor { path: last.path, is_adjacent: !last.end.is_leaving(), end: Some(last.end) };
     entry.update(claim, |entry| entry.predecessor = Some(predecessor));
-    Some(Attempt::Held(contention(claim, &entry.session, last.holder.as_deref().cloned().unwrap_or_default())))
+    let holder = last.holder.as_deref().cloned().unwrap_or_default();
+    Some(Attempt::Held(contention(claim, &entry.session, holder)))
 }
 
 /// Returns `true` if the claim can wait for whichever entry is ahead. A fixed lease is kept by retrying instead.
@@ -162,14 +191,17 @@ async fn settle(
     node: &EntryNode,
     listing: Listing,
 ) -> CallResult<Attempt> {
-    let (session, dir) = (&entry.session, &entry.dir);
+    let session = &entry.session;
+    let dir = &entry.dir;
     let queue = match listing {
         Some(queue) => queue,
+        // The node is known to be alone, so no read is needed.
         None if new.has_new_dir || session.uncontended.is_sole(&dir.path, new.number) => {
             Ok(Arc::new(Queue::of(vec![new.name.clone()], dir.space)))
         }
         None => Box::pin(session.queue_reader.read(&session.client, dir, false)).await,
     };
+    // The node exists, so a failed read is reported with an unknown effect, and the core withdraws the claim.
     let queue = queue.map_err(with_unknown_effect)?;
     let queue = vacancy::without_ended(cx, dir, queue).await.map_err(with_unknown_effect)?;
     let Some(position) = queue.position_of(&new.name) else {

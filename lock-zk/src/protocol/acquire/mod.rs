@@ -1,5 +1,26 @@
 //! Requesting a lock, with the claim's existing queue entry or a new one.
 //!
+//! The queue of a name is a directory of ephemeral nodes, ordered by sequence number. [`Queue`] decides which of them
+//! are *admitted*, and so hold the name. A claim's [`QueueEntry`] is in one of these states:
+//!
+//! | state | the next request |
+//! |---|---|
+//! | no node | creates one; a claim that does not queue first checks that there is room |
+//! | in doubt: a write is unanswered | syncs with the leader, and looks for a node with the claim's holder |
+//! | waiting | reads the node's position, or after a local handover only checks that the node exists |
+//! | granted | checks that the node exists, and returns the same token |
+//! | abandoned | deletes the node, and enters again with a [`placeholder`] |
+//! | session ended | deletes the claim's nodes, and starts again on a new session |
+//!
+//! Invariants:
+//!
+//! 1. A claim runs one request at a time, and is recorded as in doubt before a creation is sent. So a retry finds the
+//!    node instead of creating a second one.
+//! 2. Only a node of the entry's own session is granted, because the lease lasts as long as that session.
+//! 3. A placeholder, an abandoned node and a node whose sequence number has overflowed are never granted.
+//! 4. The token is the `czxid` of the node that entered the queue. It is kept when a placeholder is replaced.
+//! 5. A new grant is read again if a renewal may have extended its session without checking its node.
+//!
 //! Rare steps are boxed throughout, to keep the future of an uncontended request small.
 
 mod answer;
@@ -50,6 +71,7 @@ pub(crate) async fn request(cx: &Arc<Context>, claim: &Claim) -> Result<Attempt>
     }
 }
 
+/// Requests the lock, then verifies a grant, or moves a waiter with a long TTL to a placeholder.
 async fn try_request(cx: &Arc<Context>, claim: &Claim) -> CallResult<Attempt> {
     let state = ClaimState::of(claim);
     let sent = cx.clock.now();
@@ -61,7 +83,7 @@ async fn try_request(cx: &Arc<Context>, claim: &Claim) -> CallResult<Attempt> {
         let token = state.granted_token();
         read_at = cx.clock.now();
         attempt = Box::pin(resume_or_enter(cx, claim, sent)).await.map_err(with_unknown_effect)?;
-        // Another token is a new grant, for which the same applies.
+        // The same token confirms the grant. A different one is a new grant, which needs the same check.
         if state.granted_token() == token {
             break;
         }
@@ -74,9 +96,11 @@ async fn try_request(cx: &Arc<Context>, claim: &Claim) -> CallResult<Attempt> {
     Ok(attempt)
 }
 
+/// Continues with the claim's node if it has a usable one, and otherwise enters the queue.
 async fn resume_or_enter(cx: &Arc<Context>, claim: &Claim, sent: Moment) -> CallResult<Attempt> {
     if let Some(entry) = QueueEntry::of(claim) {
-        if !(entry.session.is_valid() && entry.session.client.may_be_alive()) {
+        let is_session_usable = entry.session.is_valid() && entry.session.client.may_be_alive();
+        if !is_session_usable {
             // The node can outlast the session's local validity.
             Box::pin(withdraw(cx, claim, &entry, None)).await?;
             ClaimState::of(claim).forget_entry();
@@ -89,21 +113,30 @@ async fn resume_or_enter(cx: &Arc<Context>, claim: &Claim, sent: Moment) -> Call
             }
         }
     }
-    // A claim that queues assumes that the directory exists, because most locks are used repeatedly.
-    let lacks_dir = !claim.queues()
-        && match Box::pin(read_availability(cx, claim)).await? {
+    let lacks_dir = if claim.queues() {
+        // Assume that the directory exists, because most locks are used repeatedly.
+        false
+    } else {
+        match Box::pin(read_availability(cx, claim)).await? {
             Availability::Held(held) => return Ok(Attempt::Held(*held)),
             Availability::Free { lacks_dir } => lacks_dir,
-        };
+        }
+    };
     let entry = match QueueEntry::of(claim) {
         Some(entry) => entry,
-        None => cx.new_entry(claim).await.inspect(|entry| entry.attach(claim))?,
+        None => {
+            let entry = cx.new_entry(claim).await?;
+            entry.attach(claim);
+            entry
+        }
     };
     enter(cx, claim, &entry, lacks_dir).await
 }
 
 async fn enter_with_placeholder(cx: &Arc<Context>, claim: &Claim, entry: &QueueEntry) -> CallResult<Attempt> {
-    enter(cx, claim, &placeholder::substitute(cx, claim, entry).await?, false).await
+    let substitute = placeholder::substitute(cx, claim, entry).await?;
+    let lacks_dir = false;
+    enter(cx, claim, &substitute, lacks_dir).await
 }
 
 /// Keeps the claim on its session. A fixed lease gets a full TTL from `sent` or later, as a retry requires.
@@ -121,25 +154,32 @@ async fn keep_session(cx: &Context, claim: &Claim, session: &ZkSession, sent: Mo
 
 /// Reads the queue for a claim that enters it only if it would be admitted immediately.
 async fn read_availability(cx: &Context, claim: &Claim) -> CallResult<Availability> {
-    let (dir, share) = (cx.layout.dir(claim.name(), claim.share().space()), claim.share());
-    let own = dir.clone();
+    let dir = cx.layout.dir(claim.name(), claim.share().space());
+    let share = claim.share();
+    let dir_to_read = dir.clone();
     let read = move |client: ZkClient| async move {
-        let Some(queue) = read_existing_queue(&client, &own, true).await? else { return Ok(None) };
-        let first = match queue.obstacle(share).filter(|_| !queue.has_room(share)) {
-            Some((first, _)) => read_entry(&client, &own, first).await?,
-            None => None,
+        let Some(queue) = read_existing_queue(&client, &dir_to_read, true).await? else { return Ok(None) };
+        let blocker = match queue.obstacle(share) {
+            Some((name, _)) if !queue.has_room(share) => read_entry(&client, &dir_to_read, name).await?,
+            _ => None,
         };
-        Ok(Some((queue, first)))
+        Ok(Some((queue, blocker)))
     };
-    let Some((queue, first)) = cx.client.read(read).await? else {
+    let Some((queue, blocker)) = cx.client.read(read).await? else {
         return Ok(Availability::Free { lacks_dir: true });
     };
     let queue = vacancy::without_ended(cx, &dir, queue).await?;
     if queue.has_room(share) {
         return Ok(Availability::Free { lacks_dir: false });
     }
-    let (obstacle, is_waiter) = queue.obstacle(share).unzip();
-    let by = cx.obstacle(first.filter(|first| obstacle == Some(&first.entry_name)), is_waiter == Some(true))?;
+    let by = match queue.obstacle(share) {
+        Some((name, is_waiter)) => {
+            // Removing the expired vacancies may have changed which entry blocks the claim.
+            let blocker = blocker.filter(|blocker| blocker.entry_name == *name);
+            cx.obstacle(blocker, is_waiter)?
+        }
+        None => cx.obstacle(None, false)?,
+    };
     Ok(Availability::Held(Box::new(Contention::new(by, RETRY_INTERVAL.min(claim.ttl())))))
 }
 
@@ -147,43 +187,58 @@ async fn read_availability(cx: &Context, claim: &Claim) -> CallResult<Availabili
 ///
 /// A known node needs no `sync`: a quorum created it on this session, its name is never reused, and any server
 /// of the session knows all earlier nodes. A lagging server may miss that an operator has deleted it. That is
-/// the same as a deletion after the grant, which the next renewal detects. Only the leader knows whether an
-/// unanswered creation took effect.
+/// the same as a deletion after the grant, which the next renewal detects.
 async fn resume(cx: &Arc<Context>, claim: &Claim, mut entry: QueueEntry) -> CallResult<Option<Attempt>> {
-    let (session, known) = (&entry.session, entry.node.as_ref().filter(|_| !entry.in_doubt));
-    let found = if let Some(node) = known.filter(|_| is_handed_over(&entry)) {
-        // An operator may have deleted it.
+    let session = &entry.session;
+    // After an unanswered request, only the leader knows whether the node exists.
+    let known = if entry.in_doubt { None } else { entry.node.as_ref() };
+    let was_waiting = known.is_some() && !entry.granted;
+
+    if let Some(node) = known
+        && is_handed_over(&entry)
+    {
+        // The node is now the head, unless an operator has deleted it.
         let path = entry.dir.node_path(&node.name);
         if session.client.call(|client| node_exists(client, path, "inspecting a lock")).await? {
             return admit(cx, claim, &entry, node).await.map(Some);
         }
-        None
-    } else {
-        let queue = session.queue_reader.read(&session.client, &entry.dir, known.is_none()).await?;
-        let queue = vacancy::without_ended(cx, &entry.dir, queue).await?;
-        let found = match known {
-            Some(node) => queue.position_of(&node.name).map(|position| (position, node.clone())),
-            None => recover_node(claim, &entry, &queue).await?,
-        };
-        found.map(|(position, node)| (queue, position, node))
+        record_missing_node(cx, claim, &entry, was_waiting).await?;
+        return Ok(None);
+    }
+
+    let needs_sync = known.is_none();
+    let queue = session.queue_reader.read(&session.client, &entry.dir, needs_sync).await?;
+    let queue = vacancy::without_ended(cx, &entry.dir, queue).await?;
+    let found = match known {
+        Some(node) => queue.position_of(&node.name).map(|position| (position, node.clone())),
+        None => recover_node(claim, &entry, &queue).await?,
     };
-    let Some((queue, position, node)) = found else {
-        // The marker was created with the deletion, so this session's server has it.
-        let marker = cx.layout.eviction_marker(claim.holder());
-        let is_evicted = |client| node_exists(client, marker, "inspecting a lock");
-        if known.is_some() && !entry.granted && session.client.call(is_evicted).await? {
-            return Err(evicted_waiter(claim.name()).into());
-        }
-        // A session's requests are served in order, so an earlier one can no longer create a node.
-        entry.update(claim, QueueEntry::lost);
+    let Some((position, node)) = found else {
+        drop(queue);
+        record_missing_node(cx, claim, &entry, was_waiting).await?;
         return Ok(None);
     };
+
     entry.update(claim, |entry| entry.created(&node));
     if !entry.granted && overflow::is_overflowed(queue.entries[position].sequence.into()) {
         return Box::pin(overflow::leave(cx, claim, &entry, &node)).await;
     }
+    // `update` changed the stored entry, but not this snapshot.
     entry.created(&node);
     answer(cx, claim, &entry, &queue, position).await.map(Some)
+}
+
+/// Records that the claim has no node. Fails instead if it was waiting, and an operator has evicted it.
+async fn record_missing_node(cx: &Context, claim: &Claim, entry: &QueueEntry, was_waiting: bool) -> CallResult<()> {
+    // The marker was created with the deletion, so this session's server has it.
+    let marker = cx.layout.eviction_marker(claim.holder());
+    let is_evicted = |client| node_exists(client, marker, "inspecting a lock");
+    if was_waiting && entry.session.client.call(is_evicted).await? {
+        return Err(evicted_waiter(claim.name()).into());
+    }
+    // A session's requests are served in order, so an earlier one can no longer create a node.
+    entry.update(claim, QueueEntry::lost);
+    Ok(())
 }
 
 /// Returns `true` if the sole holder was directly ahead of this entry and has released, which makes this entry the
@@ -191,8 +246,10 @@ async fn resume(cx: &Arc<Context>, claim: &Claim, mut entry: QueueEntry) -> Call
 ///
 /// Lower numbers are not reused while the directory exists, and it was never empty between the two entries.
 fn is_handed_over(entry: &QueueEntry) -> bool {
-    let adjacent = entry.predecessor.as_ref().filter(|predecessor| predecessor.is_adjacent);
-    !entry.granted && adjacent.and_then(|predecessor| predecessor.end.as_ref()).is_some_and(|end| end.handed_over())
+    let Some(predecessor) = &entry.predecessor else { return false };
+    // Only a predecessor on the same session reports its release.
+    let Some(end) = &predecessor.end else { return false };
+    !entry.granted && predecessor.is_adjacent && end.handed_over()
 }
 
 /// Finds the claim's node and its position by the holder in its name.
@@ -200,7 +257,7 @@ async fn recover_node(claim: &Claim, entry: &QueueEntry, queue: &Queue) -> CallR
     let Some(position) = queue.position(claim.holder()) else { return Ok(None) };
     let Some(found) = entry.read_node(&queue.entries[position]).await? else { return Ok(None) };
     if found.stat.ephemeral_owner != entry.session.id {
-        // It ends with an older session of this claim, so it must not become a lease.
+        // The node would expire with an older session of this claim, so it must not become a lease.
         entry.delete_node(&found.entry_name.node).await?;
         return Ok(None);
     }

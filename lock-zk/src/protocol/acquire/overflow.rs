@@ -32,14 +32,20 @@ pub(super) async fn leave(
 ) -> CallResult<Option<Attempt>> {
     entry.delete_node(&node.name).await.map_err(with_unknown_effect)?;
     entry.update(claim, QueueEntry::lost);
-    let (client, dir, path) = (&entry.session.client, entry.dir.clone(), entry.dir.path.clone());
+    let client = &entry.session.client;
+    let dir = entry.dir.clone();
+    let path = entry.dir.path.clone();
     let queue = client.call(|client| async move { read_queue(&client, &dir, false).await }).await?;
-    match vacancy::without_ended(cx, &entry.dir, queue).await?.entries.first() {
+    let queue = vacancy::without_ended(cx, &entry.dir, queue).await?;
+    match queue.entries.first() {
         Some(first) => {
             let by = cx.obstacle(entry.read_node(first).await?, false)?;
             Ok(Some(Attempt::Held(Contention::new(by, DRAIN_INTERVAL))))
         }
-        None => client.call(|client| delete_unused(client, path)).await.map(|()| None),
+        None => {
+            client.call(|client| delete_unused(client, path)).await?;
+            Ok(None)
+        }
     }
 }
 

@@ -23,10 +23,12 @@ const MAX_WAITING_TTL: Duration = Duration::from_secs(120);
 /// The TTL of the session that carries placeholders.
 const PLACEHOLDER_TTL: Duration = Duration::from_secs(10);
 
-/// Returns the claim's entry if it waits on a session that is too long for that.
+/// Returns the claim's entry if it is waiting on a long session, and so needs a placeholder.
 pub(super) fn entry_needing_one(cx: &Context, claim: &Claim) -> Option<QueueEntry> {
-    let is_long = |entry: &QueueEntry| entry.session.ttl > MAX_WAITING_TTL.max(cx.min_ttl()) && !entry.is_placeholder;
-    QueueEntry::of(claim).filter(|entry| claim.queues() && !entry.granted && is_long(entry))
+    let entry = QueueEntry::of(claim)?;
+    let is_waiting = claim.queues() && !entry.granted;
+    let is_session_long = entry.session.ttl > MAX_WAITING_TTL.max(cx.min_ttl());
+    if is_waiting && is_session_long && !entry.is_placeholder { Some(entry) } else { None }
 }
 
 /// Deletes the entry's node, and gives the claim a placeholder entry with which to enter the queue again.
@@ -56,9 +58,10 @@ pub(super) async fn replace(
     placeholder: &QueueEntry,
     node: &EntryNode,
 ) -> CallResult<(QueueEntry, EntryNode)> {
-    let (dir, token) = (&placeholder.dir, node.token);
-    let old = EntryName::parse(node.name.clone(), dir.space);
-    let old = old.ok_or_else(|| Error::unexpected_reply("invalid node name"))?;
+    let dir = &placeholder.dir;
+    let token = node.token;
+    let old_name = EntryName::parse(node.name.clone(), dir.space);
+    let old_name = old_name.ok_or_else(|| Error::unexpected_reply("invalid node name"))?;
     let mut entry = cx.new_entry(claim).await?;
 
     let _move_guard = placeholder.session.moves.read().await;
@@ -71,10 +74,13 @@ pub(super) async fn replace(
     placeholder.end.begin();
     placeholder.announce_end(false);
 
-    let name = old.converted(claim.holder(), claim.share(), Form::Held);
-    let (old, new, mode) = (dir.entry_path(&old), dir.node_path(&name), CreateMode::Ephemeral.with_acls(cx.acls));
+    let name = old_name.converted(claim.holder(), claim.share(), Form::Held);
+    let old_path = dir.entry_path(&old_name);
+    let new_path = dir.node_path(&name);
+    let mode = CreateMode::Ephemeral.with_acls(cx.acls);
     let data = claim_record(claim, entry.session.ttl, unix_seconds(), Some(token)).encode();
-    let replace = |zk| async move { replace_node(&zk, &old, &new, &data, &mode).await.writing("acquiring a lock") };
+    let replace =
+        |zk| async move { replace_node(&zk, &old_path, &new_path, &data, &mode).await.writing("acquiring a lock") };
     let was_there = entry.session.client.call(replace).await?;
     placeholder.reservation.set_may_have_node(false);
     if !was_there {
