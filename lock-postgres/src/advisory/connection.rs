@@ -67,7 +67,8 @@ impl LockConnection {
 
     /// Releases the lock of this claim; returns whether it had one.
     pub(super) async fn release(&self, claim: &Claim, key: AdvisoryKey) -> Option<Result<bool>> {
-        let (lock, token) = (LockId::of(claim, key), token_limit(claim));
+        let lock = LockId::of(claim, key);
+        let token = token_limit(claim);
         self.call(|reply| Command::Release(PendingRelease { lock, token, reply })).await
     }
 

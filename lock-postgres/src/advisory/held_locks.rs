@@ -1,4 +1,21 @@
-//! [`HeldLocks`]: the advisory locks of one connection, and the statements that change them.
+//! [`HeldLocks`]: the advisory locks of one connection, and the statements that acquire and release them.
+//!
+//! The advisory lock excludes other clients, and the name's row stores the holder and token. On one connection, a key
+//! is in one of these states:
+//!
+//! | state | meaning | next state |
+//! |---|---|---|
+//! | Absent | The connection does not have the lock. | Requested |
+//! | Requested | The server may have granted the lock. | Held once the row is written, or else absent |
+//! | Held | The connection has the lock, and has written the row. | Absent after a release, or evicted |
+//! | Evicted | A heartbeat found that the lock was broken. | Absent once it need not block others |
+//!
+//! Invariants:
+//!
+//! 1. A key is recorded before it is requested, so `held` includes every lock that the connection may have.
+//! 2. A recorded key is not locked again, because the server would grant it to a second holder on this connection.
+//! 3. A lock is granted only after its row is written. If the row is locked, the advisory lock is released again.
+//! 4. After a statement with an unknown outcome, the task closes the connection, which frees all of its locks.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -66,8 +83,8 @@ impl HeldLocks {
                 return Err(failed);
             }
         };
-        for (request, acquired) in requests.iter().zip(&acquired) {
-            if matches!(acquired, Acquisition::Held) {
+        for (request, acquisition) in requests.iter().zip(&acquired) {
+            if matches!(acquisition, Acquisition::Held) {
                 self.held.remove(&request.key);
             }
         }
@@ -77,13 +94,17 @@ impl HeldLocks {
     /// Takes the locks that are free, and writes their holders into the rows.
     async fn lock_and_write(&mut self, requests: &[PendingAcquire]) -> Result<Vec<Acquisition>, StepError> {
         let statements = self.statements.clone();
-        let (mut acquired, mut unwritten) = (vec![Acquisition::Held; requests.len()], Vec::new());
+        let mut acquired = vec![Acquisition::Held; requests.len()];
+        // The requests that got their advisory lock, but have not written their row.
+        let mut unwritten = Vec::new();
         let reply = self.run(&statements.acquire, &acquire_values(requests.iter())).await?;
         for row in &reply.rows {
             let index = reply.entry(row, requests.len())?;
-            match reply.get(row, "written")? {
-                true => acquired[index] = granted(&reply, row)?,
-                false => unwritten.push(index),
+            let is_written: bool = reply.get(row, "written")?;
+            if is_written {
+                acquired[index] = granted(&reply, row)?;
+            } else {
+                unwritten.push(index);
             }
         }
         if unwritten.is_empty() {
@@ -147,13 +168,14 @@ impl HeldLocks {
         let reply = self.run(statement, &values).await?;
         for row in &reply.rows {
             let index = held[reply.entry(row, held.len())?];
-            released[index] = match reply.get(row, "locked")? {
-                true => Err(error::row_locked(&self.connection.server, statement.action)),
-                false => {
-                    self.held.remove(&locks[index].0.key);
-                    Ok(true)
-                }
-            };
+            let is_row_locked: bool = reply.get(row, "locked")?;
+            if is_row_locked {
+                released[index] = Err(error::row_locked(&self.connection.server, statement.action));
+            } else {
+                let (lock, _) = locks[index];
+                self.held.remove(&lock.key);
+                released[index] = Ok(true);
+            }
         }
         Ok(released)
     }
@@ -167,7 +189,9 @@ impl HeldLocks {
             Value::Numbers(keys.iter().map(|key| key.number()).collect()),
         ];
         self.run(&self.statements.clone().unlock, &values).await?;
-        keys.iter().for_each(|key| drop(self.held.remove(key)));
+        for key in &keys {
+            self.held.remove(key);
+        }
         Ok(())
     }
 
@@ -175,7 +199,9 @@ impl HeldLocks {
     /// those that `is_wanted` rejects.
     pub(super) async fn heartbeat(&mut self, is_wanted: impl Fn(&Holder) -> bool) -> Result<Vec<Holder>> {
         let evicted = self.read_evicted().await?;
-        let (mut holders, mut unwanted, mut broken) = (Vec::new(), Vec::new(), Vec::new());
+        let mut holders = Vec::new();
+        let mut unwanted = Vec::new();
+        let mut broken = Vec::new();
         for (key, lock) in &mut self.held {
             match evicted.get(key) {
                 None => {
@@ -227,9 +253,10 @@ impl HeldLocks {
         let deadline = Instant::now() + self.limit;
         let connection = &mut self.connection;
         let running = async {
-            match connection.is_primary().await? {
-                true => connection.run(ConnectionKind::Direct, statement, values).await.map(Some),
-                false => Ok(None),
+            if connection.is_primary().await? {
+                connection.run(ConnectionKind::Direct, statement, values).await.map(Some)
+            } else {
+                Ok(None)
             }
         };
         match timeout_at(deadline, running).await {

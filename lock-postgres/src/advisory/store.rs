@@ -74,15 +74,14 @@ impl LockStore for AdvisoryStore {
         let state = ClaimState::of(claim);
         let connection = state.connection();
         state.set_granted(false);
-        match connection {
+        let Some(connection) = connection else { return Ok(ReleaseOutcome::NotHeld) };
+        let key = self.form.key(claim.name())?;
+        match connection.release(claim, key).await {
+            Some(Ok(was_held)) => Ok(if was_held { ReleaseOutcome::Held } else { ReleaseOutcome::NotHeld }),
+            // In both cases the connection has ended, which frees its locks.
             None => Ok(ReleaseOutcome::NotHeld),
-            Some(connection) => match connection.release(claim, self.form.key(claim.name())?).await {
-                Some(Ok(true)) => Ok(ReleaseOutcome::Held),
-                Some(Ok(false)) | None => Ok(ReleaseOutcome::NotHeld),
-                // The server ended the connection, and freed its locks.
-                Some(Err(error)) if is_connection_lost(&error) => Ok(ReleaseOutcome::NotHeld),
-                Some(Err(error)) => Err(error),
-            },
+            Some(Err(error)) if is_connection_lost(&error) => Ok(ReleaseOutcome::NotHeld),
+            Some(Err(error)) => Err(error),
         }
     }
 
@@ -226,14 +225,17 @@ impl AdvisoryStore {
         lease
     }
 
+    /// Returns the connection of the claim's last request if it is still open, or else assigns another.
     async fn connection_for(&self, claim: &Claim) -> Result<LockConnection> {
         let state = ClaimState::of(claim);
         if let Some(connection) = state.connection().filter(LockConnection::is_open) {
             return Ok(connection);
         }
-        let connection = match claim.is_fixed() {
-            true => self.connections.open_single(claim.ttl()).await?,
-            false => (*self.sessions.for_claim(&self.connections, claim).await?).clone(),
+        let connection = if claim.is_fixed() {
+            self.connections.open_single(claim.ttl()).await?
+        } else {
+            let shared = self.sessions.for_claim(&self.connections, claim).await?;
+            (*shared).clone()
         };
         if !claim.is_fixed() {
             // Register the claim before requesting its lock, or a heartbeat would release the lock as unwanted.

@@ -36,7 +36,8 @@ impl Task {
     /// Executes commands until the connection must be closed.
     pub(super) async fn run(mut self, mut inbox: mpsc::UnboundedReceiver<Command>) {
         let mut next = Instant::now() + HEARTBEAT_INTERVAL;
-        let (session, mut commands) = (self.session.clone(), Vec::new());
+        let session = self.session.clone();
+        let mut commands = Vec::new();
         loop {
             let executed = tokio::select! {
                 count = inbox.recv_many(&mut commands, MAX_BATCH_COMMANDS) => match count {
@@ -56,8 +57,10 @@ impl Task {
     }
 
     async fn execute(&mut self, commands: Vec<Command>) -> Result<(), Closed> {
-        let (mut requests, mut reads) = (Vec::new(), Vec::new());
-        let (mut releases, mut heartbeats) = (Vec::new(), Vec::new());
+        let mut requests = Vec::new();
+        let mut reads = Vec::new();
+        let mut releases = Vec::new();
+        let mut heartbeats = Vec::new();
         for command in commands {
             match command {
                 Command::Acquire(request) => requests.push(request),
@@ -85,10 +88,19 @@ impl Task {
     /// Requests locks. The next heartbeat releases the lock of a cancelled caller, whose claim is on no session.
     async fn acquire(&mut self, requests: Vec<PendingAcquire>) -> Result<(), Closed> {
         let mut keys = HashSet::new();
-        let (first, others): (Vec<_>, Vec<_>) =
-            requests.into_iter().partition(|request| !self.locks.has_key(request.key) && keys.insert(request.key));
+        let mut first = Vec::new();
+        let mut repeated = Vec::new();
+        for request in requests {
+            // The server would grant a key twice to one connection, so only the first request for it is sent.
+            let is_first = !self.locks.has_key(request.key) && keys.insert(request.key);
+            if is_first {
+                first.push(request);
+            } else {
+                repeated.push(request);
+            }
+        }
         self.execute_steps(first).await?;
-        for PendingAcquire { claim, key, reply } in others {
+        for PendingAcquire { claim, key, reply } in repeated {
             send(reply, self.locks.acquire_again(&claim, key).await)?;
         }
         Ok(())
@@ -100,13 +112,14 @@ impl Task {
         while let Some(part) = parts.pop().filter(|part| !part.is_empty()) {
             match S::execute(&part, &mut self.locks).await {
                 Ok(outcomes) => {
-                    part.into_iter().zip(outcomes).try_for_each(|(step, outcome)| send(step.into_reply(), outcome))?;
+                    for (step, outcome) in part.into_iter().zip(outcomes) {
+                        send(step.into_reply(), outcome)?;
+                    }
                 }
                 Err(failed) => {
-                    failed
-                        .bisect(part, &mut parts)
-                        .into_iter()
-                        .try_for_each(|step| send(step.into_reply(), Err(failed.error.clone())))?;
+                    for step in failed.bisect(part, &mut parts) {
+                        send(step.into_reply(), Err(failed.error.clone()))?;
+                    }
                 }
             }
         }

@@ -33,15 +33,17 @@ pub(crate) struct ObservedRow {
 impl RowDecoder {
     /// Decodes a row of the reply to a request.
     pub(crate) fn decode(&self, reply: &Reply, row: &PgRow) -> Result<ObservedRow> {
-        let granted: Option<bool> = reply.get(row, "granted")?;
-        let (granted, is_reserved) = (granted == Some(true), granted.is_none());
+        let verdict: Option<bool> = reply.get(row, "granted")?;
+        let granted = verdict == Some(true);
+        let is_reserved = verdict.is_none();
         let row = Row::read(row).ok_or_else(|| reply.unexpected())?;
         Ok(ObservedRow { granted, is_reserved, token: self.realm.token(reply, &row.realm, row.token), row })
     }
 
     /// The outcome for this claim.
     pub(crate) fn answer(&self, claim: &Claim, seen: &ObservedRow) -> Answer {
-        let (row, is_own) = (&seen.row, seen.row.holder == Some(claim.holder()));
+        let row = &seen.row;
+        let is_own = row.holder == Some(claim.holder());
         if seen.granted && is_own {
             return Answer::Granted(self.lease(claim, seen));
         }
@@ -62,14 +64,13 @@ impl RowDecoder {
 
     /// Returns a refusal that names the blocking holder.
     pub(crate) fn held(&self, seen: &ObservedRow, obstacle: Obstacle) -> Answer {
-        let retry_after = match obstacle != Obstacle::Unannounced && !seen.row.is_shared() {
-            true => seen.row.remaining,
-            false => seen.row.remaining.min(self.poll_interval),
-        };
+        let is_end_announced = obstacle != Obstacle::Unannounced && !seen.row.is_shared();
+        let retry_after =
+            if is_end_announced { seen.row.remaining } else { seen.row.remaining.min(self.poll_interval) };
         // A mark belongs to a waiter, which holds nothing.
         let is_mark = obstacle == Obstacle::Unannounced || seen.row.token == 0;
         let mut by = if is_mark { unknown_waiter() } else { seen.row.held_by() };
-        by.token = Some(seen.token.clone()).filter(|_| by.holder.is_some());
+        by.token = if by.holder.is_some() { Some(seen.token.clone()) } else { None };
         Answer::Held(obstacle, Contention::new(by, retry_after))
     }
 }

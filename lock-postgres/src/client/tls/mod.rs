@@ -37,7 +37,10 @@ impl Endpoint {
         F: Future<Output = sqlx::Result<T>>,
     {
         let mode = self.options.get_ssl_mode();
-        let Some(files) = self.tls.as_ref().filter(|_| !matches!(mode, PgSslMode::Disable | PgSslMode::Allow)) else {
+        if matches!(mode, PgSslMode::Disable | PgSslMode::Allow) {
+            return connect(self.addressed_options()).await;
+        }
+        let Some(files) = self.tls.as_ref() else {
             return connect(self.addressed_options()).await;
         };
         // sqlx reads these variables itself, and cannot be told to forget them.

@@ -1,4 +1,7 @@
 //! Batches of lock requests.
+//!
+//! A batch first requests the existing rows, and then inserts the missing ones. A statement cannot write a row twice,
+//! so requests are grouped by name, and only the first of each group is sent.
 
 use std::collections::HashMap;
 use std::hash::Hash;
@@ -18,36 +21,49 @@ use crate::protocol::prune::maybe_prune;
 
 pub(super) type Request = PendingOp<(Claim, Turn), Answer>;
 
+pub(super) fn claim_of(request: &Request) -> &Claim {
+    let (claim, _) = &request.op;
+    claim
+}
+
+fn is_newcomer(request: &Request) -> bool {
+    let (_, turn) = &request.op;
+    *turn == Turn::Newcomer
+}
+
 /// A request with a longer value is sent alone, after the others, so that it cannot make them time out.
 const MAX_BATCHED_VALUE_BYTES: usize = 64 * 1024;
 
 /// Requests these locks, and inserts the missing rows.
 pub(crate) async fn execute(cx: Arc<Context>, batch: Vec<Request>) {
     let Some((mut connection, requests)) = cx.client.pool.acquire_for(batch).await else { return };
-    let (newcomers, others): (Vec<_>, Vec<_>) =
-        requests.into_iter().partition(|pending| pending.op.1 == Turn::Newcomer);
+    let (newcomers, others): (Vec<_>, Vec<_>) = requests.into_iter().partition(is_newcomer);
     let mut missing = Vec::new();
     for (turn, requests) in [(Turn::Newcomer, newcomers), (Turn::Unqueued, others)] {
         let by_name = group_by(requests, |(claim, _)| claim.name().clone());
         missing.extend(request(&cx, &mut connection, cx.statements.request.get(turn), by_name).await);
     }
     let wanted = missing.into_iter().flatten().filter(|pending| pending.reply.is_wanted());
-    let missing = group_by(wanted.collect(), |(claim, _)| claim.name().clone());
-    if missing.is_empty() {
+    // Grouped again, because both statements may have missed the same name.
+    let to_insert = group_by(wanted.collect(), |(claim, _)| claim.name().clone());
+    if to_insert.is_empty() {
         return;
     }
-    let count = missing.len();
-    let lost = request(&cx, &mut connection, &cx.statements.insert, missing).await;
-    let added = count - lost.len();
+    let attempted = to_insert.len();
+    let not_inserted = request(&cx, &mut connection, &cx.statements.insert, to_insert).await;
+    let added = attempted - not_inserted.len();
     // Another transaction inserted these rows first.
-    lost.into_iter().flatten().for_each(|pending| pending.reply.send(Ok(Answer::Busy)));
-    // The next batch does not wait for this.
+    for pending in not_inserted.into_iter().flatten() {
+        pending.reply.send(Ok(Answer::Busy));
+    }
+    // Pruning runs in a task, so that it does not delay the next batch.
     tokio::spawn(async move { maybe_prune(&cx, &mut connection, added).await });
 }
 
 /// Groups requests by `key`, in the order of their arrival.
 pub(super) fn group_by<Key: Eq + Hash>(batch: Vec<Request>, key: impl Fn(&(Claim, Turn)) -> Key) -> Vec<Vec<Request>> {
-    let (mut positions, mut groups) = (HashMap::new(), Vec::<Vec<Request>>::new());
+    let mut positions = HashMap::new();
+    let mut groups: Vec<Vec<Request>> = Vec::new();
     for pending in batch {
         let position = *positions.entry(key(&pending.op)).or_insert(groups.len());
         match groups.get_mut(position) {
@@ -67,12 +83,10 @@ async fn request(
     statement: &SingleOrBatch,
     groups: Vec<Vec<Request>>,
 ) -> Vec<Vec<Request>> {
-    let is_large = |claim: &Claim| claim.value().is_some_and(|value| value.len() > MAX_BATCHED_VALUE_BYTES);
-    let (large, small): (Vec<_>, Vec<_>) = groups.into_iter().partition(|same_name| is_large(&same_name[0].op.0));
-    let parts = large.into_iter().map(|same_name| vec![same_name]).chain([small]);
-    let (mut parts, mut missing): (Vec<_>, _) = (parts.filter(|part| !part.is_empty()).collect(), Vec::new());
+    let mut parts = split_by_size(groups);
+    let mut missing = Vec::new();
     while let Some(part) = parts.pop() {
-        let claims: Vec<_> = part.iter().map(|same_name| same_name[0].op.0.clone()).collect();
+        let claims: Vec<_> = part.iter().map(|same_name| claim_of(&same_name[0]).clone()).collect();
         match run(cx, connection, statement, &claims).await {
             Ok(rows) => {
                 for (same_name, row) in part.into_iter().zip(rows) {
@@ -81,14 +95,36 @@ async fn request(
                         continue;
                     };
                     for PendingOp { op, reply, .. } in same_name {
-                        reply.send(Ok(cx.decoder.answer(&op.0, &row)));
+                        let (claim, _) = &op;
+                        reply.send(Ok(cx.decoder.answer(claim, &row)));
                     }
                 }
             }
-            Err(failed) => PendingOp::reject_all(failed.bisect(part, &mut parts).into_iter().flatten(), &failed.error),
+            Err(failed) => {
+                let rejected = failed.bisect(part, &mut parts);
+                PendingOp::reject_all(rejected.into_iter().flatten(), &failed.error);
+            }
         }
     }
     missing
+}
+
+/// Returns a stack with one part per statement: all small requests on top, and each large one alone below them.
+fn split_by_size(groups: Vec<Vec<Request>>) -> Vec<Vec<Vec<Request>>> {
+    let mut parts = Vec::new();
+    let mut small = Vec::new();
+    for same_name in groups {
+        let is_large = claim_of(&same_name[0]).value().is_some_and(|value| value.len() > MAX_BATCHED_VALUE_BYTES);
+        if is_large {
+            parts.push(vec![same_name]);
+        } else {
+            small.push(same_name);
+        }
+    }
+    if !small.is_empty() {
+        parts.push(small);
+    }
+    parts
 }
 
 /// Returns the row of each claim's name after the request. The names must differ.

@@ -14,18 +14,23 @@ use crate::client::reply::Reply;
 use crate::layout::record::{READERS, batch_values, claim_values};
 use crate::layout::statement::Value;
 use crate::protocol::Context;
-use crate::protocol::acquire::lock::{Request, group_by};
+use crate::protocol::acquire::lock::{Request, claim_of, group_by};
 use crate::protocol::outcome::{ObservedRow, RowDecoder};
 use crate::protocol::prune::maybe_prune;
 
 /// The retry interval while the row of an expired share is locked, by a transaction that it fences or that removes it.
 const ENDED_SHARE_RETRY_INTERVAL: Duration = Duration::from_millis(25);
 
+// The `entry` column of a reply says what a row describes. A positive value is the position of a granted claim.
+const NAME_ENTRY: i64 = 0;
+const BLOCKING_SHARE_ENTRY: i64 = -1;
+const WRITER_MARK_ENTRY: i64 = -2;
+
 /// Sends one statement for each group of equal shares of one name. None of them waits for a row.
 pub(crate) async fn execute(cx: Arc<Context>, batch: Vec<Request>) {
     let mut requests = JoinSet::new();
     for equal in group_by(batch, |(claim, turn)| (row_name_of(claim), claim.share().limit(), *turn)) {
-        // A statement cannot write a row twice, so a repeated request gets another one.
+        // A statement cannot write a row twice, so a repeated request gets a separate statement.
         for distinct in PendingOp::split_by_key(equal, |(claim, _)| Some(claim.holder())) {
             requests.spawn(request(cx.clone(), distinct));
         }
@@ -40,23 +45,25 @@ async fn request(cx: Arc<Context>, requests: Vec<Request>) {
     match grant(&cx, &mut connection, &requests).await {
         Ok(observed) => {
             for (position, PendingOp { op, reply, .. }) in requests.into_iter().enumerate() {
-                reply.send(Ok(observed.answer(&cx.decoder, position, &op.0)));
+                let (claim, _) = &op;
+                reply.send(Ok(observed.answer(&cx.decoder, position, claim)));
             }
         }
         Err(error) => PendingOp::reject_all(requests, &error),
     }
 }
 
+/// Requests equal shares of one name. If the name has no row, it inserts one and requests them again.
 async fn grant(cx: &Context, connection: &mut PooledConnection, requests: &[Request]) -> Result<ObservedShares> {
     let (first, turn) = &requests[0].op;
-    let (name, share) = (row_name_of(first), first.share());
-    let mut values = batch_values(requests.iter().map(|pending| &pending.op.0), Description::of);
+    let name = row_name_of(first);
+    let share = first.share();
+    let mut values = batch_values(requests.iter().map(claim_of), Description::of);
+    // The statement takes one name instead of an array.
     values[0] = name.into();
-    // A semaphore's row has no holder, because no lock has its name.
-    values.extend([
-        Value::Number(share.limit().into()),
-        Value::text(if share.space() == Space::Locks { READERS } else { "" }),
-    ]);
+    // A semaphore's row needs no placeholder holder, because no lock has its name.
+    let placeholder = if share.space() == Space::Locks { READERS } else { "" };
+    values.extend([Value::Number(share.limit().into()), Value::text(placeholder)]);
     let statement = cx.statements.grant.get(*turn);
     let read = |reply| ObservedShares::read(&cx.decoder, &reply, requests.len());
     let mut observed = read(connection.run(statement, &values).await?)?;
@@ -84,7 +91,9 @@ pub(super) async fn take_over(cx: &Context, claim: &Claim, turn: Turn) -> Result
 struct ObservedShares {
     /// The row of each claim that was granted.
     granted: Vec<Option<ObservedRow>>,
+    /// The name's row, unless it is missing.
     name: Option<ObservedRow>,
+    /// The share or writer's mark that blocks the other claims.
     blocker: Option<(Obstacle, ObservedRow)>,
 }
 
@@ -94,10 +103,9 @@ impl ObservedShares {
         for row in &reply.rows {
             let observed = decoder.decode(reply, row)?;
             match reply.get::<i64>(row, "entry")? {
-                0 => all.name = Some(observed),
-                -1 => all.blocker = Some((Obstacle::Shares, observed)),
-                // The mark of a waiting claim.
-                -2 => all.blocker = Some((Obstacle::Unannounced, observed)),
+                NAME_ENTRY => all.name = Some(observed),
+                BLOCKING_SHARE_ENTRY => all.blocker = Some((Obstacle::Shares, observed)),
+                WRITER_MARK_ENTRY => all.blocker = Some((Obstacle::Unannounced, observed)),
                 _ => all.granted[reply.entry(row, claims)?] = Some(observed),
             }
         }
@@ -110,7 +118,8 @@ impl ObservedShares {
             return Answer::Granted(decoder.lease(claim, row));
         }
         let Some(name) = &self.name else { return Answer::Busy };
-        if !name.row.is_shared() && name.row.holder.is_some() && !name.row.remaining.is_zero() {
+        let is_held_exclusively = !name.row.is_shared() && name.row.holder.is_some() && !name.row.remaining.is_zero();
+        if is_held_exclusively {
             return decoder.answer(claim, name);
         }
         if name.is_reserved {
@@ -124,10 +133,11 @@ impl ObservedShares {
                 Answer::Held(Obstacle::Unannounced, Contention::new(by, ENDED_SHARE_RETRY_INTERVAL))
             }
             Some((obstacle, row)) => decoder.held(row, *obstacle),
-            // The last share went to another claim of the same statement.
-            None => {
-                self.granted.iter().flatten().next().map_or(Answer::Busy, |row| decoder.held(row, Obstacle::Shares))
-            }
+            None => match self.granted.iter().flatten().next() {
+                // The last share went to another claim of the same statement.
+                Some(row) => decoder.held(row, Obstacle::Shares),
+                None => Answer::Busy,
+            },
         }
     }
 }
