@@ -1,4 +1,18 @@
 //! Releasing leases.
+//!
+//! | state of the lease | effect of its release |
+//! |---|---|
+//! | Held in the name's row | The row is freed, and keeps its token. |
+//! | A share | Its row is deleted. |
+//! | A share with a minimum hold | Its row becomes vacant, and counts until the hold ends. |
+//! | A share that fences an open transaction | Its row becomes vacant, and counts until the transaction ends. |
+//! | Not held | The caller gets `false`. |
+//!
+//! Invariants:
+//!
+//! 1. A release names its holder and highest token, so a late copy cannot end a newer lease.
+//! 2. A batched release is sent again alone only if the batch changed nothing. Otherwise the second statement would
+//!    report a released lease as lost.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,9 +32,11 @@ pub(super) async fn release_name(cx: &Context, claim: &Claim) -> Result<bool> {
     let _permit = match Batcher::submit(&cx.releases, || claim.clone()).await? {
         Submission::Alone(permit) => Some(permit),
         Submission::Batched(Some(was_held)) => return Ok(was_held),
+        // The batch changed nothing, so this release is sent alone.
         Submission::Batched(None) => None,
     };
-    Ok(cx.client.run(cx.statements.release.with(&lease_values(claim))).await?.changed())
+    let reply = cx.client.run(cx.statements.release.with(&lease_values(claim))).await?;
+    Ok(reply.changed())
 }
 
 /// Sends a batch of releases.
@@ -30,8 +46,9 @@ pub(super) async fn execute(cx: Arc<Context>, batch: Vec<PendingOp<Claim, Option
     match run_batch(&cx.client, &mut connection, &step).await {
         Ok(Some(reply)) => {
             let held = reply.leases();
-            for PendingOp { op, reply, .. } in batch {
-                reply.send(Ok(Some(held.contains(&lease_of(&op)))));
+            for PendingOp { op: claim, reply: caller, .. } in batch {
+                let was_held = held.contains(&lease_of(&claim));
+                caller.send(Ok(Some(was_held)));
             }
         }
         Ok(None) => send_alone(batch),
@@ -44,11 +61,15 @@ pub(super) async fn release_share(cx: &Context, claim: &Claim, linger: Duration)
     let mut values = lease_values(claim).to_vec();
     if !linger.is_zero() {
         values.extend([to_micros(linger).into(), Holder::fresh().into()]);
-        return Ok(cx.client.run(cx.statements.release_lingering_share.with(&values)).await?.changed());
+        let reply = cx.client.run(cx.statements.release_lingering_share.with(&values)).await?;
+        return Ok(reply.changed());
     }
     match cx.client.try_run(cx.statements.release_share.with(&values)).await? {
         Outcome::Done(reply) if reply.changed() => Ok(true),
-        // It may fence a transaction, which keeps its row.
-        _ => Ok(cx.client.run(cx.statements.release_fenced_share.with(&values)).await?.changed()),
+        // The share may fence a transaction, in which case its row cannot be deleted.
+        Outcome::Done(_) | Outcome::RowLocked(_) => {
+            let reply = cx.client.run(cx.statements.release_fenced_share.with(&values)).await?;
+            Ok(reply.changed())
+        }
     }
 }

@@ -1,4 +1,7 @@
 //! Batches of lock requests. They do not wait for a locked row.
+//!
+//! A batch answers a request only if the lock was granted or has another holder. Otherwise the reply is `None`, and the
+//! caller sends the request alone.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -9,6 +12,7 @@ use lock_core::kit::sql::row_name_of;
 use lock_sql::{Answer, Turn};
 
 use crate::client::pool::PooledConnection;
+use crate::layout::record::Row;
 use crate::layout::statement::{Statement, Value};
 use crate::layout::statements::batches::request_batch;
 use crate::layout::statements::insert_free;
@@ -18,6 +22,16 @@ use crate::protocol::prune::maybe_prune;
 
 type Request = PendingOp<(Claim, Turn), Option<Answer>>;
 
+fn claim_of(request: &Request) -> &Claim {
+    let (claim, _) = &request.op;
+    claim
+}
+
+fn is_newcomer(request: &Request) -> bool {
+    let (_, turn) = &request.op;
+    *turn == Turn::Newcomer
+}
+
 /// Requests these locks, and inserts the missing rows.
 pub(crate) async fn execute(cx: Arc<Context>, batch: Vec<Request>) {
     let Some((mut connection, batch)) = crate::protocol::batch::connect(&cx.client, batch).await else { return };
@@ -25,17 +39,18 @@ pub(crate) async fn execute(cx: Arc<Context>, batch: Vec<Request>) {
     if missing.is_empty() {
         return;
     }
-    // Sorted, so that two processes do not wait for each other.
-    let names: BTreeSet<_> = missing.iter().map(|pending| row_name_of(&pending.op.0)).collect();
+    // The names are sorted, so that the inserts of two processes cannot deadlock.
+    let names: BTreeSet<_> = missing.iter().map(|pending| row_name_of(claim_of(pending))).collect();
     let values: Vec<_> = names.into_iter().map(Value::from).collect();
     let insert = Statement::new("acquiring locks", insert_free(values.len(), cx.statements.marks)).with(&values);
-    // If it inserts nothing, the next request finds no rows, and the callers send their own.
+    // If nothing is inserted, the rows are still missing below, and each request is then sent alone.
     if let Err(error) = run_batch(&cx.client, &mut connection, &insert).await {
         return PendingOp::reject_all(missing, &error);
     }
     let added = missing.len();
-    send_alone(request(&cx, &mut connection, missing).await);
-    // The next batch does not wait for this.
+    let still_missing = request(&cx, &mut connection, missing).await;
+    send_alone(still_missing);
+    // Pruning runs in a task, so that it does not delay the next batch.
     tokio::spawn(async move { maybe_prune(&cx, added).await });
 }
 
@@ -45,27 +60,45 @@ async fn request(cx: &Context, connection: &mut PooledConnection, mut batch: Vec
     if batch.is_empty() {
         return batch;
     }
-    // A claim that is refused a free name sends its own statement, so one that ignores the queue loses nothing.
-    let has_newcomer = batch.iter().any(|pending| pending.op.1 == Turn::Newcomer);
+    // One newcomer makes the whole batch respect the queue. An unqueued claim that this refuses is then sent alone.
+    let has_newcomer = batch.iter().any(is_newcomer);
     let turn = if has_newcomer { Turn::Newcomer } else { Turn::Unqueued };
-    let step = request_batch(batch.iter().map(|pending| &pending.op.0), turn);
-    let reply = run_batch(&cx.client, connection, &step).await;
-    let mut missing = Vec::new();
-    match reply.and_then(|reply| reply.map(|reply| cx.decoder.rows(&reply)).transpose()) {
-        Ok(Some(rows)) => {
-            let rows: HashMap<_, _> = rows.iter().map(|row| (&row.name, row)).collect();
-            for pending in batch {
-                match rows.get(pending.op.0.name()) {
-                    Some(row) if row.is_held_by(pending.op.0.holder()) => {
-                        pending.reply.send(Ok(Some(Answer::Granted(cx.decoder.lease(&pending.op.0, row.token)))));
-                    }
-                    Some(row) => pending.reply.send(Ok(row.is_taken().then(|| cx.decoder.held(row)))),
-                    None => missing.push(pending),
-                }
-            }
+    let step = request_batch(batch.iter().map(claim_of), turn);
+    let decoded = match run_batch(&cx.client, connection, &step).await {
+        Ok(Some(reply)) => cx.decoder.rows(&reply),
+        Ok(None) => {
+            send_alone(batch);
+            return Vec::new();
         }
-        Ok(None) => send_alone(batch),
-        Err(error) => PendingOp::reject_all(batch, &error),
+        Err(error) => Err(error),
+    };
+    match decoded {
+        Ok(rows) => answer_from_rows(cx, batch, &rows),
+        Err(error) => {
+            PendingOp::reject_all(batch, &error);
+            Vec::new()
+        }
+    }
+}
+
+/// Answers each request whose name is among `rows`, and returns the others.
+fn answer_from_rows(cx: &Context, batch: Vec<Request>, rows: &[Row]) -> Vec<Request> {
+    let by_name: HashMap<_, _> = rows.iter().map(|row| (&row.name, row)).collect();
+    let mut missing = Vec::new();
+    for pending in batch {
+        let claim = claim_of(&pending);
+        let Some(row) = by_name.get(claim.name()) else {
+            missing.push(pending);
+            continue;
+        };
+        let answer = if row.is_held_by(claim.holder()) {
+            Some(Answer::Granted(cx.decoder.lease(claim, row.token)))
+        } else if row.is_taken() {
+            Some(cx.decoder.held(row))
+        } else {
+            None
+        };
+        pending.reply.send(Ok(answer));
     }
     missing
 }

@@ -1,4 +1,7 @@
 //! Requests for shares, and for locks whose name has shares.
+//!
+//! One transaction locks the name's row, counts the shares, grants the lease if it can, and returns [`NameRows`]. The
+//! client only interprets those rows: it looks for the claim's own lease first, and then for the reason for a refusal.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -49,27 +52,38 @@ impl NameRows {
     }
 }
 
-/// The answer to a request that waited too long for a lock in the server. The name counts as held only
-/// if the server works otherwise: a commit that hangs, or a locked table, says nothing about holders.
+/// Answers a request that timed out on a lock in the server. The name counts as held only if a probe can still commit,
+/// because a stalled commit or a locked table says nothing about holders.
 pub(crate) async fn blocked(cx: &Context, error: Error) -> Result<Answer> {
-    cx.client.run(cx.statements.commit_probe.with(&[])).await.map(|_| row_locked()).map_err(|_| error)
+    match cx.client.run(cx.statements.commit_probe.with(&[])).await {
+        Ok(_) => Ok(row_locked()),
+        Err(_) => Err(error),
+    }
 }
 
-/// Requests a share, or a lock whose name has or had shares. It is busy if the name had no row, shares
-/// that have ended, or a locked fence row. In the last request, a locked fence row counts as a holder.
+/// Answers a refused request whose rows show no holder. It is repeated, unless this was the last attempt.
+fn refused_without_holder(request: Request<'_>) -> Answer {
+    if request.is_last { row_locked() } else { Answer::Busy }
+}
+
+/// Requests a share, or a lock whose name has or had shares.
+///
+/// The answer is [`Answer::Busy`] if the name had no row, had expired shares, or has a locked fence row. In the last
+/// attempt, a locked fence row counts as a holder.
 pub(crate) async fn request_share(cx: &Context, request: Request<'_>) -> Result<Answer> {
-    let Request { claim, turn, is_last, .. } = request;
-    let unexplained = || if is_last { row_locked() } else { Answer::Busy };
+    let Request { claim, turn, .. } = request;
     let is_whole = Home::of(claim)[0] == Home::Name;
-    let marks = is_whole && request.leaves_mark;
-    if marks {
+    let leaves_mark = is_whole && request.leaves_mark;
+    if leaves_mark {
         request.has_mark.store(true, Ordering::Relaxed);
     }
-    let (statement, last) = match is_whole {
-        true => (&cx.statements.take_over, if marks { to_micros(2 * MARK_INTERVAL) } else { 0 }),
-        false => (&cx.statements.grant, u64::from(claim.share().limit())),
+    let (statement, values) = if is_whole {
+        let mark_micros = if leaves_mark { to_micros(2 * MARK_INTERVAL) } else { 0 };
+        (&cx.statements.take_over, grant_values(claim, mark_micros.into()))
+    } else {
+        let limit = u64::from(claim.share().limit());
+        (&cx.statements.grant, grant_values(claim, limit.into()))
     };
-    let values = grant_values(claim, last.into());
     let reply = match cx.client.try_run(statement.get(turn).with(&values)).await? {
         Outcome::Done(reply) => reply,
         // The row is busy with other grants, which may leave room for this share.
@@ -77,10 +91,13 @@ pub(crate) async fn request_share(cx: &Context, request: Request<'_>) -> Result<
         Outcome::RowLocked(error) => return blocked(cx, error).await,
     };
     let rows = read_name_rows(cx, &reply)?;
-    // A lease that others can share must not be granted as an exclusive one.
-    let is_weaker = |own: &&Row| is_whole || claim.share().is_exclusive() && !own.share().is_exclusive();
-    if let Some(own) = rows.own.as_ref().filter(is_weaker) {
-        return Ok(cx.decoder.held(own));
+
+    if let Some(own) = &rows.own {
+        // A lease that others can share must not be granted as an exclusive one.
+        let is_too_weak = is_whole || (claim.share().is_exclusive() && !own.share().is_exclusive());
+        if is_too_weak {
+            return Ok(cx.decoder.held(own));
+        }
     }
     if let Some(token) = rows.whole_token(claim).or(rows.share_token()) {
         if rows.has_ended_share() {
@@ -88,6 +105,8 @@ pub(crate) async fn request_share(cx: &Context, request: Request<'_>) -> Result<
         }
         return Ok(Answer::Granted(cx.decoder.lease(claim, token)));
     }
+
+    // The request was refused. The first reason that applies decides the answer.
     let Some(name) = &rows.name else {
         cx.client.run(cx.statements.insert_free.with(&values[..1])).await?;
         maybe_prune(cx, 1).await;
@@ -103,20 +122,23 @@ pub(crate) async fn request_share(cx: &Context, request: Request<'_>) -> Result<
         return Ok(Answer::Busy);
     }
     if rows.has_ended_share() {
-        return remove_ended_shares(cx, claim).await.map(|removed| if removed { Answer::Busy } else { row_locked() });
+        // An expired share counts until its row is removed.
+        let may_have_room = remove_ended_shares(cx, claim).await?;
+        return Ok(if may_have_room { Answer::Busy } else { row_locked() });
     }
     if rows.is_fenced {
-        return Ok(unexplained());
+        return Ok(refused_without_holder(request));
     }
     let (obstacle, by, remaining) = match &rows.other {
         // Only shares block an exclusive claim, not marks.
         Some(row) if is_whole || rows.marked.is_zero() => (Obstacle::Shares, cx.decoder.held_by(row), row.remaining),
         // The blocking shares were released meanwhile, which does not lock the name's row.
-        None if rows.marked.is_zero() => return Ok(unexplained()),
+        None if rows.marked.is_zero() => return Ok(refused_without_holder(request)),
         // The mark of another claim, which holds nothing.
         _ => (Obstacle::Unannounced, unknown_waiter(), rows.marked),
     };
-    let retry_after = if marks { remaining.min(MARK_INTERVAL) } else { remaining };
+    // The next request must extend the claim's mark before it expires.
+    let retry_after = if leaves_mark { remaining.min(MARK_INTERVAL) } else { remaining };
     Ok(Answer::Held(obstacle, Contention::new(by, retry_after)))
 }
 
@@ -139,14 +161,18 @@ pub(crate) fn read_name_rows(cx: &Context, reply: &Reply) -> Result<NameRows> {
     Ok(rows)
 }
 
-/// Removes the shares of a name that have ended; returns false if fenced transactions keep all of them.
+/// Removes a name's expired shares. Returns false if fenced transactions keep all of them.
 pub(crate) async fn remove_ended_shares(cx: &Context, claim: &Claim) -> Result<bool> {
     let step = cx.statements.remove_ended.with(&[row_name_of(claim).into()]);
     match cx.client.try_run(step).await? {
         Outcome::Done(reply) => {
             let has_removed = reply.results.first().is_some_and(|deleted| deleted.affected > 0);
-            Ok(has_removed || reply.rows().next().is_none())
+            let is_none_left = reply.rows().next().is_none();
+            Ok(has_removed || is_none_left)
         }
-        Outcome::RowLocked(error) => blocked(cx, error).await.map(|_| false),
+        Outcome::RowLocked(error) => {
+            blocked(cx, error).await?;
+            Ok(false)
+        }
     }
 }
