@@ -61,6 +61,12 @@ pub(crate) struct Context {
     realm_error: OnceLock<Error>,
 }
 
+/// Consul's answer to a conditional transaction.
+enum Outcome<T> {
+    Applied(T),
+    Refused(Refusal),
+}
+
 /// Why a conditional transaction was not applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Refusal {
@@ -120,15 +126,15 @@ impl Context {
     }
 
     /// Runs a transaction that takes a key, if the realm is unchanged.
-    async fn take(&self, mut ops: Vec<KvOp>) -> Result<Result<Vec<Pair>, Refusal>> {
+    async fn take(&self, mut ops: Vec<KvOp>) -> Result<Outcome<Vec<Pair>>> {
         if let Some(error) = self.realm_error.get() {
             return Err(error.clone());
         }
         let mark = self.mark();
         ops.insert(0, mark.is_unchanged());
         match self.takes.transact(&ops).await? {
-            Ok(pairs) => Ok(Ok(pairs)),
-            Err(errors) => self.explain(&mark, ACQUIRING, &errors).map(Err),
+            Ok(pairs) => Ok(Outcome::Applied(pairs)),
+            Err(errors) => self.explain(&mark, ACQUIRING, &errors).map(Outcome::Refused),
         }
     }
 

@@ -1,4 +1,20 @@
 //! Releases of locks and permits.
+//!
+//! A release undoes each state that a [request](super::acquire) may have left, in this order:
+//!
+//! | state | step |
+//! |---|---|
+//! | Waiting | Remove the claim's ticket. |
+//! | In flight | Withdraw its unanswered transactions. |
+//! | Granted or possibly written | Delete its key. For a minimum hold, replace the holder with a [`Blocker`] instead. |
+//! | On a dedicated session | End the session. |
+//!
+//! Invariants:
+//!
+//! 1. `is_released` is set first, so a concurrent renewal does not report the missing key as a loss.
+//! 2. Transactions are withdrawn before the key is deleted, so that a delayed one cannot take it again.
+//! 3. Every delete checks the key's index or session, so a late copy cannot release another holder's lease.
+//! 4. The key is deleted before its session ends, because ending a session that has a key starts a lock-delay.
 
 use std::time::Duration;
 
@@ -14,7 +30,7 @@ use crate::client::CallKind;
 use crate::layout::kv::KvOp;
 use crate::layout::record::Blocker;
 
-/// The most attempts to release a lock whose value is being changed.
+/// The maximum number of attempts to release a lock whose value is being changed.
 const MAX_LOCK_ATTEMPTS: usize = 3;
 /// After this many lost races, a release without a hold leaves the semaphore's document to the next holder.
 const MAX_PERMIT_ATTEMPTS: usize = 8;
@@ -32,22 +48,25 @@ pub(crate) async fn release(cx: &Context, claim: &Claim, linger: Duration) -> Re
     let ends_at = cx.clock.now().after(linger);
     let has_hold = !linger.is_zero() && state(claim).held.is_some();
     let blocker = if has_hold { Some(Box::pin(open_hold(cx, linger)).await?) } else { None };
-    // After the hold's end the blocker may have expired, and a plain release will do.
-    let needed = || blocker.as_ref().filter(|_| cx.clock.now() < ends_at);
+    // Checked at each attempt: once the hold is over, the blocker may have expired, and a plain release is enough.
+    let active_blocker = || match &blocker {
+        Some(blocker) if cx.clock.now() < ends_at => Some(blocker),
+        _ => None,
+    };
     let released = match claim.share().space() {
-        Space::Permits => Box::pin(release_permit(cx, claim, &carrier, needed)).await,
-        Space::Locks => release_lock(cx, claim, &carrier, needed).await,
+        Space::Permits => Box::pin(release_permit(cx, claim, &carrier, active_blocker)).await,
+        Space::Locks => release_lock(cx, claim, &carrier, active_blocker).await,
     };
     if let Some(blocker) = blocker {
         match &released {
+            // The claim held nothing, so the blocker was not used.
             Ok(false) => cx.client.destroy_session(&blocker.id).await,
-            // After a lost reply it may block the name, as it should.
-            _ => end_later(cx, claim, blocker, cx.clock.until(ends_at)),
+            // After a lost reply the blocker may have the key, so it must last for the whole hold.
+            Ok(true) | Err(_) => end_later(cx, claim, blocker, cx.clock.until(ends_at)),
         }
     }
     let was_held = released?;
     state(claim).forget_key();
-    // The key goes first, because ending a session that has one starts a lock-delay.
     if let Carrier::Dedicated(id) = &carrier {
         cx.client.destroy_session(id).await;
     }
@@ -63,21 +82,35 @@ async fn release_lock<'a>(
     cx: &Context,
     claim: &Claim,
     carrier: &Carrier,
-    blocker: impl Fn() -> Option<&'a Blocker>,
+    active_blocker: impl Fn() -> Option<&'a Blocker>,
 ) -> Result<bool> {
-    let (key, held) = (cx.keys.lock_key(claim.name()), state(claim).held);
-    match held {
-        None if !state(claim).may_be_written && !claim.is_in_doubt() => return Ok(false),
-        Some(index) if blocker().is_none() && delete_lock(cx, claim, &key, index).await? => return Ok(true),
-        _ => {}
+    let key = cx.keys.lock_key(claim.name());
+    let held_index = state(claim).held;
+    if let Some(index) = held_index {
+        // The usual release needs no read.
+        if active_blocker().is_none() {
+            let is_deleted = delete_lock(cx, claim, &key, index).await?;
+            if is_deleted {
+                return Ok(true);
+            }
+        }
+    } else {
+        let may_be_written = state(claim).may_be_written;
+        if !may_be_written && !claim.is_in_doubt() {
+            return Ok(false);
+        }
     }
-    // The index is unknown, or a value was published since.
+    // The key must be read: its index is unknown or has changed, or a blocker must replace the holder.
     for _ in 0..MAX_LOCK_ATTEMPTS {
         let holders = Holders::read(cx, CallKind::Release, claim.name(), Space::Locks).await?;
-        let is_released = match blocker() {
-            _ if !carrier.holds(claim, &holders.main) => return Ok(false),
-            None => delete_lock(cx, claim, &key, holders.main.modify_index).await?,
-            blocker => holders.replace(&holders.main, blocker).await?.is_some(),
+        let blocker = active_blocker();
+        if !carrier.holds(claim, &holders.main) {
+            return Ok(false);
+        }
+        let is_released = if blocker.is_some() {
+            holders.replace(&holders.main, blocker).await?.is_some()
+        } else {
+            delete_lock(cx, claim, &key, holders.main.modify_index).await?
         };
         if is_released {
             return Ok(true);
@@ -102,24 +135,26 @@ async fn release_permit<'a>(
     cx: &Context,
     claim: &Claim,
     carrier: &Carrier,
-    blocker: impl Fn() -> Option<&'a Blocker>,
+    active_blocker: impl Fn() -> Option<&'a Blocker>,
 ) -> Result<bool> {
-    let (mut races, mut attempts) = (Races::new(), 0);
-    // A blocker counts only if the document lists it.
-    while attempts < MAX_PERMIT_ATTEMPTS || blocker().is_some() {
+    let mut races = Races::new();
+    let mut attempts = 0;
+    // A blocker counts only if the document lists it, so a release with a hold cannot use the fallback below.
+    while attempts < MAX_PERMIT_ATTEMPTS || active_blocker().is_some() {
         attempts += 1;
         let (holders, waiters) = queue::read(cx, CallKind::Release, claim).await?;
         state(claim).has_waiters = waiters.waiting().next().is_some();
         let Some(own) = holders.keys().into_iter().find(|pair| carrier.holds(claim, pair)) else { return Ok(false) };
-        if holders.replace(own, blocker()).await?.is_some() {
+        if holders.replace(own, active_blocker()).await?.is_some() {
             return Ok(true);
         }
-        if blocker().is_some() {
+        if active_blocker().is_some() {
             races.lost(claim.name()).await?;
         }
     }
     // A session without its key is not a holder, and the next holder corrects the document.
     let key = cx.keys.permit_key(claim.name(), carrier.id());
     let ops = [KvOp::check_session(&key, carrier.id()), KvOp::delete(&key)];
-    Ok(cx.client.transact(CallKind::Release, "releasing a permit", &ops, false).await?.is_ok())
+    let deleted = cx.client.transact(CallKind::Release, "releasing a permit", &ops, false).await?;
+    Ok(deleted.is_ok())
 }

@@ -10,7 +10,8 @@ use crate::layout::record::encode_claim;
 use crate::protocol::claim::{Carrier, carrier_of, state};
 use crate::protocol::{Context, queue};
 
-/// A published value leaves no room in the key for the record that tells claims apart.
+/// Returns true if the claim cannot share a session. A published value, for example, replaces the record that
+/// distinguishes the claims of one session.
 pub(super) fn needs_dedicated(cx: &Context, claim: &Claim) -> bool {
     claim.is_fixed() || claim.value().is_some() || claim.share().space() == Space::Permits || !cx.shares_sessions
 }
@@ -20,13 +21,18 @@ pub(super) fn needs_dedicated(cx: &Context, claim: &Claim) -> bool {
 pub(super) async fn open(cx: &Arc<Context>, claim: &Claim) -> Result<Option<Carrier>> {
     let carrier = match carrier_of(claim) {
         Some(Carrier::Shared(shared)) if shared.session.is_valid() => Carrier::Shared(shared),
-        Some(Carrier::Dedicated(id)) => match Box::pin(cx.client.renew_session(&id)).await? {
-            true => Carrier::Dedicated(id),
-            false => return Ok(None),
-        },
+        Some(Carrier::Dedicated(id)) => {
+            let is_alive = Box::pin(cx.client.renew_session(&id)).await?;
+            if !is_alive {
+                return Ok(None);
+            }
+            Carrier::Dedicated(id)
+        }
         _ if needs_dedicated(cx, claim) => {
             let name = String::from_utf8_lossy(&encode_claim(claim, "")).into_owned();
-            Carrier::Dedicated(Box::pin(cx.open_lease_session(name, cx.ttl_range.fit(claim.ttl()))).await?)
+            let ttl = cx.ttl_range.fit(claim.ttl());
+            let id = Box::pin(cx.open_lease_session(name, ttl)).await?;
+            Carrier::Dedicated(id)
         }
         _ => Carrier::Shared(cx.sessions.for_claim(cx, claim).await?),
     };
@@ -56,13 +62,15 @@ pub(super) fn withdrawal_key(cx: &Context, claim: &Claim, session: &str) -> Stri
 /// session. A dedicated session needs no such key, since it ends with its claim.
 pub(in crate::protocol) async fn withdraw(cx: &Context, claim: &Claim, carrier: &Carrier) -> Result<()> {
     if let Carrier::Shared(shared) = carrier {
-        // This is refused only if the session has ended, which makes them fail too.
-        _ = cx.releases.transact(&[KvOp::lock(&withdrawal_key(cx, claim, &shared.id), &shared.id, b"", 0)]).await?;
+        let key = withdrawal_key(cx, claim, &shared.id);
+        // Consul refuses this only if the session has ended, and then the unanswered transactions fail too.
+        _ = cx.releases.transact(&[KvOp::lock(&key, &shared.id, b"", 0)]).await?;
         shared.count_withdrawal();
     }
     let mut state = state(claim);
     // Later transactions check another key.
-    (state.withdrawal, state.is_in_flight) = (None, false);
+    state.withdrawal = None;
+    state.is_in_flight = false;
     Ok(())
 }
 
@@ -76,12 +84,14 @@ pub(super) fn created<'a>(pairs: &'a [Pair], key: &str) -> Result<&'a Pair> {
 
 /// Records that the claim holds this key, and returns its lease.
 pub(super) fn granted(cx: &Context, claim: &Claim, carrier: &Carrier, pair: &Pair) -> Attempt {
-    let kept_alive = (!claim.is_fixed()).then(|| cx.client.keep_alive());
+    let kept_alive = if claim.is_fixed() { None } else { Some(cx.client.keep_alive()) };
     queue::note_grant(claim);
     let mut state = state(claim);
-    (state.held, state.kept_alive) = (Some(pair.modify_index), kept_alive);
+    state.held = Some(pair.modify_index);
+    state.kept_alive = kept_alive;
+    let token = cx.token(pair.create_index);
     // Consul answers once a majority has the write on disk.
-    let (token, retention) = (cx.token(pair.create_index), Retention::Complete);
+    let retention = Retention::Complete;
     Attempt::Granted(match carrier {
         Carrier::Shared(shared) => Lease::on_session(shared.session.clone(), token, retention),
         Carrier::Dedicated(_) => Lease::new(cx.ttl_range.fit(claim.ttl()), token, retention),

@@ -1,4 +1,7 @@
 //! Requests for permits.
+//!
+//! A permit needs both a key on the claim's dedicated session and an entry in the semaphore's document. One transaction
+//! writes both, if the document is unchanged since it was read. After a lost race, the request pauses and reads again.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,56 +16,69 @@ use crate::layout::record::encode_claim;
 use crate::layout::semaphore::Addition;
 use crate::protocol::claim::carrier_of;
 use crate::protocol::wait::{delayed, held};
-use crate::protocol::{Context, Refusal, queue};
+use crate::protocol::{Context, Outcome, Refusal, queue};
 
-/// Returns `None` if the claim's session has ended.
+/// Requests a permit. Returns `None` if the claim's session has ended.
 pub(super) async fn request(cx: &Arc<Context>, claim: &Claim, permits: u32) -> Result<Option<Attempt>> {
-    let mut own = carrier_of(claim);
-    if own.is_some() && carrier::open(cx, claim).await?.is_none() {
-        return Ok(None);
+    let mut opened = carrier_of(claim);
+    if opened.is_some() {
+        // A repeated request must renew its session.
+        let is_alive = carrier::open(cx, claim).await?.is_some();
+        if !is_alive {
+            return Ok(None);
+        }
     }
     let mut races = Races::new();
     loop {
         let (holders, waiters) = queue::read(cx, CallKind::Request, claim).await?;
         let holders = holders.without_ended_holds().await?;
-        if let Some(own) = &own
+        if let Some(own) = &opened
             && let Some(pair) = holders.keys().into_iter().find(|pair| own.holds(claim, pair))
         {
             return Ok(Some(granted(cx, claim, own, pair)));
         }
         if !queue::admits(claim, &holders, &waiters)? {
             carrier::discard(cx, claim).await;
-            own = None;
-            if let Some(held) = queue::refuse(cx, claim, &holders, &waiters, held(&holders).await?).await? {
+            opened = None;
+            let contention = held(&holders).await?;
+            if let Some(held) = queue::refuse(cx, claim, &holders, &waiters, contention).await? {
                 return Ok(Some(Attempt::Held(held)));
             }
             races.lost(claim.name()).await?;
             continue;
         }
-        if own.is_none() {
-            own = carrier::open(cx, claim).await?;
+        if opened.is_none() {
+            opened = carrier::open(cx, claim).await?;
         }
-        let Some(own) = &own else { return Ok(None) };
+        let Some(own) = &opened else { return Ok(None) };
         let key = cx.keys.permit_key(claim.name(), own.id());
         let Addition { mut ops, is_complete } = holders.semaphore.add(own.id(), permits);
         if is_complete {
             ops.push(KvOp::lock(&key, own.id(), &encode_claim(claim, own.id()), SEMAPHORE_FLAGS));
             ops.extend(waiters.removals(claim.holder()));
         }
-        let refused = match cx.take(ops).await? {
-            Ok(pairs) if is_complete => return Ok(Some(granted(cx, claim, own, created(&pairs, &key)?))),
-            Err(Refusal::SessionGone) => return Ok(None),
-            Err(Refusal::Delayed) => {
-                let held = queue::refuse(cx, claim, &holders, &waiters, delayed()).await;
-                held.map(|held| Some(Attempt::Held(held.unwrap_or_else(delayed))))
+        match cx.take(ops).await? {
+            Outcome::Applied(pairs) if is_complete => {
+                let pair = created(&pairs, &key)?;
+                return Ok(Some(granted(cx, claim, own, pair)));
             }
-            Ok(_) | Err(Refusal::Changed) => match races.lost(claim.name()).await {
-                Ok(()) => continue,
-                Err(error) => Err(error),
-            },
-        };
-        carrier::discard(cx, claim).await;
-        return refused;
+            Outcome::Refused(Refusal::SessionGone) => return Ok(None),
+            Outcome::Refused(Refusal::Delayed) => {
+                let queued = queue::refuse(cx, claim, &holders, &waiters, delayed()).await;
+                // The session is discarded even if queueing failed.
+                carrier::discard(cx, claim).await;
+                let contention = queued?.unwrap_or_else(delayed);
+                return Ok(Some(Attempt::Held(contention)));
+            }
+            // The transaction only cleaned up after earlier holders, or another client changed the semaphore first.
+            Outcome::Applied(_) | Outcome::Refused(Refusal::Changed) => {
+                let paused = races.lost(claim.name()).await;
+                if let Err(error) = paused {
+                    carrier::discard(cx, claim).await;
+                    return Err(error);
+                }
+            }
+        }
     }
 }
 
@@ -91,7 +107,8 @@ impl Races {
             return Err(Error::refused(ErrorKind::Unavailable, text));
         }
         let longest = (self.attempt_started.elapsed() * self.lost).min(MAX_PAUSE);
-        tokio::time::sleep(longest * u32::from(random::bits128() as u8) / 256).await;
+        let random_byte = u32::from(random::bits128() as u8);
+        tokio::time::sleep(longest * random_byte / 256).await;
         self.attempt_started = Instant::now();
         Ok(())
     }
