@@ -130,7 +130,7 @@ impl Ledger {
             // Its work is about to begin.
             None if has_record && mark == Some(JobState::Running) => return,
             None => {
-                if let Some(pause) = self.pause.filter(|_| !has_record) {
+                if !has_record && let Some(pause) = self.pause {
                     if pause.covers(planned) && pause.confirmed_at.is_some_and(|time| time < asked_at) {
                         assert!(mark == Some(JobState::Skipped), "although it was paused, {context}");
                         timeline.reach(SAW_PAUSE);
