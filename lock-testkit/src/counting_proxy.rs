@@ -1,11 +1,10 @@
 //! [`CountingProxy`]: counts a client's round trips and connections.
 
-use std::io::{self, Read as _, Write as _};
-use std::net::{Shutdown, TcpListener, TcpStream};
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc};
-use std::thread;
+use std::collections::HashSet;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
+
+use crate::proxy::{Observer, Proxy};
 
 /// A TCP proxy that counts a round trip whenever a client sends first, or after a reply.
 ///
@@ -13,7 +12,7 @@ use std::time::{Duration, Instant};
 /// keepalives and split round trips, so use the lowest of several counts.
 #[derive(Debug)]
 pub struct CountingProxy {
-    port: u16,
+    proxy: Proxy,
     state: Arc<Mutex<State>>,
 }
 
@@ -32,7 +31,8 @@ pub struct Traffic {
 struct State {
     traffic: Traffic,
     last_request: Instant,
-    is_closed: bool,
+    /// The client ports of the connections that have had no reply since their last request.
+    unanswered: HashSet<u16>,
 }
 
 impl CountingProxy {
@@ -42,26 +42,18 @@ impl CountingProxy {
     ///
     /// If no port is free.
     pub fn to(target: u16, reply_delay: Duration) -> CountingProxy {
-        let listener = TcpListener::bind(("127.0.0.1", 0)).expect("a listener on 127.0.0.1");
-        let port = listener.local_addr().expect("a listener has an address").port();
-        let state = State { traffic: Traffic::default(), last_request: Instant::now(), is_closed: false };
+        let state = State { traffic: Traffic::default(), last_request: Instant::now(), unanswered: HashSet::new() };
         let state = Arc::new(Mutex::new(state));
-        let shared = state.clone();
-        thread::spawn(move || {
-            for client in listener.incoming().flatten() {
-                if locked(&shared).is_closed {
-                    return;
-                }
-                // After an error the connection closes, which its client reports.
-                drop(relay(client, target, reply_delay, shared.clone()));
-            }
-        });
-        CountingProxy { port, state }
+        let observer: Arc<dyn Observer> = state.clone();
+        let mut proxy = Proxy::start(target, Some(observer));
+        proxy.delay_replies(reply_delay);
+        proxy.keep_connections_on_drop();
+        CountingProxy { proxy, state }
     }
 
     /// The port of the proxy.
     pub fn port(&self) -> u16 {
-        self.port
+        self.proxy.port()
     }
 
     /// The counts so far.
@@ -75,55 +67,29 @@ impl CountingProxy {
     }
 }
 
-impl Drop for CountingProxy {
-    fn drop(&mut self) {
-        locked(&self.state).is_closed = true;
-        // Wakes the accepting thread.
-        drop(TcpStream::connect(("127.0.0.1", self.port)));
-    }
-}
-
 fn locked(state: &Mutex<State>) -> MutexGuard<'_, State> {
     state.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-fn relay(mut client: TcpStream, target: u16, reply_delay: Duration, state: Arc<Mutex<State>>) -> io::Result<()> {
-    let mut server = TcpStream::connect(("127.0.0.1", target))?;
-    client.set_nodelay(true)?;
-    server.set_nodelay(true)?;
-    let mut to_client = client.try_clone()?;
-    let mut from_server = server.try_clone()?;
-    locked(&state).traffic.connections += 1;
+impl Observer for Mutex<State> {
+    fn on_connect(&self, client_port: u16) {
+        let mut state = locked(self);
+        state.traffic.connections += 1;
+        // An earlier connection may have used the same port.
+        state.unanswered.remove(&client_port);
+    }
 
-    let was_answered = Arc::new(AtomicBool::new(true));
-    let set_answered = was_answered.clone();
-    thread::spawn(move || {
-        let mut bytes = [0; 16 << 10];
-        while let Ok(size @ 1..) = client.read(&mut bytes) {
-            let mut state = locked(&state);
-            state.traffic.round_trips += usize::from(was_answered.swap(false, Ordering::SeqCst));
-            state.traffic.bytes_sent += size;
-            state.last_request = Instant::now();
-            drop(state);
-            drop(server.write_all(&bytes[..size]));
+    fn on_request(&self, client_port: u16, bytes: usize) {
+        let mut state = locked(self);
+        let starts_round_trip = state.unanswered.insert(client_port);
+        if starts_round_trip {
+            state.traffic.round_trips += 1;
         }
-        drop(server.shutdown(Shutdown::Both));
-    });
+        state.traffic.bytes_sent += bytes;
+        state.last_request = Instant::now();
+    }
 
-    let (delayed, replies) = mpsc::channel();
-    thread::spawn(move || {
-        let mut bytes = [0; 16 << 10];
-        while let Ok(size @ 1..) = from_server.read(&mut bytes) {
-            drop(delayed.send((Instant::now() + reply_delay, bytes[..size].to_vec())));
-        }
-    });
-    thread::spawn(move || {
-        for (due, reply) in replies {
-            thread::sleep(due.saturating_duration_since(Instant::now()));
-            set_answered.store(true, Ordering::SeqCst);
-            drop(to_client.write_all(&reply));
-        }
-        drop(to_client.shutdown(Shutdown::Both));
-    });
-    Ok(())
+    fn on_reply(&self, client_port: u16) {
+        locked(self).unanswered.remove(&client_port);
+    }
 }

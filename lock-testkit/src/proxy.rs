@@ -1,8 +1,10 @@
 //! [`Proxy`]: a TCP proxy for fault injection.
 
 use std::collections::HashSet;
+use std::fmt::Debug;
 use std::io::{Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::panic::RefUnwindSafe;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -14,19 +16,34 @@ use tokio::sync::oneshot;
 pub struct Proxy {
     shared: Arc<Shared>,
     port: u16,
+    /// Open connections keep working after the proxy is dropped.
+    keeps_connections: bool,
+}
+
+/// Observes a proxy's traffic. A connection is identified by its client's port.
+pub(crate) trait Observer: Debug + Send + Sync + RefUnwindSafe {
+    fn on_connect(&self, client_port: u16);
+
+    /// Called before these bytes are forwarded to the server.
+    fn on_request(&self, client_port: u16, bytes: usize);
+
+    /// Called after any delay, just before a reply is forwarded to the client.
+    fn on_reply(&self, client_port: u16);
 }
 
 #[derive(Debug)]
 struct Shared {
     state: Mutex<State>,
     changed: Condvar,
+    observer: Option<Arc<dyn Observer>>,
 }
 
 #[derive(Debug)]
 struct State {
     target: SocketAddr,
     mode: Mode,
-    delay: Duration,
+    request_delay: Duration,
+    reply_delay: Duration,
     /// The text of the request at which the proxy starts to hold.
     hold_at: Option<&'static str>,
     countdown: Option<Countdown>,
@@ -72,6 +89,7 @@ struct Connection {
 enum Mode {
     Forward,
     Hold,
+    HoldReplies,
     LoseReplies,
     Cut,
 }
@@ -91,12 +109,17 @@ impl Proxy {
     ///
     /// If no port is free.
     pub fn to(port: u16) -> Proxy {
+        Proxy::start(port, None)
+    }
+
+    pub(crate) fn start(port: u16, observer: Option<Arc<dyn Observer>>) -> Proxy {
         let listener = TcpListener::bind(("127.0.0.1", 0)).expect("a listener on 127.0.0.1");
         let own = listener.local_addr().expect("a listener has an address").port();
         let state = State {
             target: SocketAddr::from(([127, 0, 0, 1], port)),
             mode: Mode::Forward,
-            delay: Duration::ZERO,
+            request_delay: Duration::ZERO,
+            reply_delay: Duration::ZERO,
             hold_at: None,
             countdown: None,
             connections: Vec::new(),
@@ -105,7 +128,7 @@ impl Proxy {
             stalled: Vec::new(),
             closed: false,
         };
-        let shared = Arc::new(Shared { state: Mutex::new(state), changed: Condvar::new() });
+        let shared = Arc::new(Shared { state: Mutex::new(state), changed: Condvar::new(), observer });
         let accepting = shared.clone();
         thread::spawn(move || {
             for client in listener.incoming() {
@@ -117,7 +140,11 @@ impl Proxy {
                 }
             }
         });
-        Proxy { shared, port: own }
+        Proxy { shared, port: own, keeps_connections: false }
+    }
+
+    pub(crate) fn keep_connections_on_drop(&mut self) {
+        self.keeps_connections = true;
     }
 
     /// The port of the proxy.
@@ -133,6 +160,11 @@ impl Proxy {
     /// Holds traffic in both directions. Connections stay open, but nothing arrives.
     pub fn hold(&self) {
         self.set(Mode::Hold);
+    }
+
+    /// Forwards requests, and holds their replies until [`forward`](Proxy::forward) is called.
+    pub fn hold_replies(&self) {
+        self.set(Mode::HoldReplies);
     }
 
     /// Starts to [hold](Proxy::hold) at the first request that contains this text, which must be sent in one write.
@@ -153,7 +185,7 @@ impl Proxy {
         let _ = is_reached.await;
     }
 
-    /// Returns true while traffic is held.
+    /// Returns true while traffic is held in both directions.
     pub fn is_holding(&self) -> bool {
         self.shared.locked().mode == Mode::Hold
     }
@@ -162,8 +194,13 @@ impl Proxy {
     /// there.
     pub fn retarget(&self, port: u16) {
         self.cut();
-        self.shared.locked().target = SocketAddr::from(([127, 0, 0, 1], port));
+        self.retarget_new(port);
         self.forward();
+    }
+
+    /// Sends new connections to another port of 127.0.0.1. The open ones are unaffected, as after a DNS change.
+    pub fn retarget_new(&self, port: u16) {
+        self.shared.locked().target = SocketAddr::from(([127, 0, 0, 1], port));
     }
 
     /// Forwards requests and loses replies: "applied, but the reply is lost".
@@ -223,7 +260,13 @@ impl Proxy {
 
     /// Adds this latency in each direction. The delayed pieces are in flight at the same time.
     pub fn delay(&self, delay: Duration) {
-        self.shared.locked().delay = delay;
+        let mut state = self.shared.locked();
+        state.request_delay = delay;
+        state.reply_delay = delay;
+    }
+
+    pub(crate) fn delay_replies(&self, delay: Duration) {
+        self.shared.locked().reply_delay = delay;
     }
 
     fn set(&self, mode: Mode) {
@@ -244,7 +287,9 @@ impl Proxy {
 impl Drop for Proxy {
     fn drop(&mut self) {
         self.shared.locked().closed = true;
-        self.cut();
+        if !self.keeps_connections {
+            self.cut();
+        }
         // Wakes the accepting thread.
         drop(TcpStream::connect(("127.0.0.1", self.port)));
     }
@@ -280,6 +325,9 @@ impl Shared {
         drop((client.set_nodelay(true), server.set_nodelay(true)));
         state.connections.push(Connection { client, server, lost_reply: false, is_dropped: false });
         drop(state);
+        if let Some(observer) = &self.observer {
+            observer.on_connect(from);
+        }
         let (up, down) = (self.clone(), self.clone());
         thread::spawn(move || up.pump(client_in, server_out, from, false));
         thread::spawn(move || down.pump(server_in, client_out, from, true));
@@ -291,7 +339,7 @@ impl Shared {
         let mut line = None;
         while let Ok(size @ 1..) = from.read(&mut bytes) {
             let piece = &bytes[..size];
-            let delay = self.locked().delay;
+            let delay = if replies { self.locked().reply_delay } else { self.locked().request_delay };
             if !delay.is_zero() && line.is_none() {
                 line = self.delay_line(&to, port, replies);
             }
@@ -341,7 +389,7 @@ impl Shared {
             state.mode = Mode::Hold;
         }
         state.count_message();
-        while state.mode == Mode::Hold {
+        while state.mode == Mode::Hold || (replies && state.mode == Mode::HoldReplies) {
             state = self.changed.wait(state).unwrap_or_else(PoisonError::into_inner);
         }
         let loses = replies && state.mode == Mode::LoseReplies;
@@ -352,7 +400,17 @@ impl Shared {
             connection.is_dropped
         });
         drop(state);
-        loses || is_dropped || to.write_all(piece).is_ok()
+        if loses || is_dropped {
+            return true;
+        }
+        if let Some(observer) = &self.observer {
+            if replies {
+                observer.on_reply(port);
+            } else {
+                observer.on_request(port, piece.len());
+            }
+        }
+        to.write_all(piece).is_ok()
     }
 }
 
@@ -421,6 +479,33 @@ mod tests {
         proxy.forward();
         stream.set_read_timeout(Some(crate::WAIT_TIMEOUT)).unwrap();
         assert!(stream.read_exact(&mut [0]).is_ok(), "what was held arrives");
+    }
+
+    #[test]
+    fn held_reply_arrives_after_forward() {
+        let (port, count) = echo();
+        let proxy = Proxy::to(port);
+        let mut stream = TcpStream::connect(("127.0.0.1", proxy.port())).unwrap();
+        proxy.hold_replies();
+        assert!(is_silent(&mut stream));
+        crate::until("the request at the server", || (*count.lock().unwrap() == 1).then_some(()));
+        proxy.forward();
+        stream.set_read_timeout(Some(crate::WAIT_TIMEOUT)).unwrap();
+        stream.read_exact(&mut [0]).unwrap();
+    }
+
+    #[test]
+    fn retarget_new_keeps_open_connections() {
+        let (old_port, old_count) = echo();
+        let (new_port, new_count) = echo();
+        let proxy = Proxy::to(old_port);
+        let mut stream = TcpStream::connect(("127.0.0.1", proxy.port())).unwrap();
+        assert!(answers(&mut stream));
+        proxy.retarget_new(new_port);
+        assert!(answers(&mut stream));
+        assert!(answers(&mut TcpStream::connect(("127.0.0.1", proxy.port())).unwrap()));
+        assert_eq!(*old_count.lock().unwrap(), 2);
+        assert_eq!(*new_count.lock().unwrap(), 1);
     }
 
     #[test]

@@ -1,10 +1,6 @@
 //! Servers, stores and claims that the tests share.
 
-use std::io::{Read as _, Write as _};
-use std::net::{Shutdown, TcpListener, TcpStream};
-use std::sync::atomic::{AtomicU16, AtomicUsize, Ordering};
-use std::sync::{Arc, Condvar, Mutex};
-use std::thread;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use lock_conformance::steps;
@@ -16,7 +12,7 @@ use lock_core::{
 use lock_redis::{RedisConfig, RedisDriver, RedisStore};
 pub(crate) use lock_testkit::fixture::LONG_TTL;
 use lock_testkit::fixture::retry;
-use lock_testkit::{RedisServer, WAIT_TIMEOUT};
+use lock_testkit::{Proxy, RedisServer, WAIT_TIMEOUT};
 
 const LONG_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -102,88 +98,6 @@ pub(crate) fn calls(server: &RedisServer, command: &str) -> u64 {
     line.map_or(0, |line| line.split(['=', ',']).nth(1).unwrap().parse().unwrap())
 }
 
-/// A proxy that counts script calls, and can hold back all replies.
-pub(crate) struct CountingProxy {
-    port: u16,
-    state: Arc<ProxyState>,
-}
-
-#[derive(Default)]
-struct ProxyState {
-    target: AtomicU16,
-    scripts: AtomicUsize,
-    holds: Mutex<bool>,
-    changed: Condvar,
-}
-
-impl CountingProxy {
-    pub(crate) fn to(server: &RedisServer) -> CountingProxy {
-        let (listener, state) = (TcpListener::bind(("127.0.0.1", 0)).unwrap(), Arc::<ProxyState>::default());
-        let (port, counting) = (listener.local_addr().unwrap().port(), state.clone());
-        state.target.store(server.port(), Ordering::SeqCst);
-        thread::spawn(move || {
-            for client in listener.incoming().flatten() {
-                let target = counting.target.load(Ordering::SeqCst);
-                let Ok(server) = TcpStream::connect(("127.0.0.1", target)) else { continue };
-                drop((client.set_nodelay(true), server.set_nodelay(true)));
-                let (asks, answers) = (counting.clone(), counting.clone());
-                let (from, to) = (client.try_clone().unwrap(), server.try_clone().unwrap());
-                thread::spawn(move || copy(from, to, |bytes, before| asks.count(bytes, before)));
-                thread::spawn(move || copy(server, client, |_, _| answers.wait()));
-            }
-        });
-        CountingProxy { port, state }
-    }
-
-    pub(crate) fn url(&self) -> String {
-        format!("redis://127.0.0.1:{}", self.port)
-    }
-
-    /// Sends new connections to this server and leaves the open ones alone, as a changed DNS name does.
-    pub(crate) fn point_to(&self, server: &RedisServer) {
-        self.state.target.store(server.port(), Ordering::SeqCst);
-    }
-
-    /// Number of scripts called since the last call of this function.
-    pub(crate) fn scripts(&self) -> usize {
-        self.state.scripts.swap(0, Ordering::SeqCst)
-    }
-
-    pub(crate) fn hold_replies(&self, holds: bool) {
-        *self.state.holds.lock().unwrap() = holds;
-        self.state.changed.notify_all();
-    }
-}
-
-impl ProxyState {
-    /// Counts the scripts in `bytes`, of which the first `before` were counted already.
-    fn count(&self, bytes: &[u8], before: usize) {
-        const COMMAND: &[u8] = b"EVALSHA";
-        let is_new = |at: &usize| at + COMMAND.len() > before;
-        let ends = bytes.windows(COMMAND.len()).enumerate().filter(|(_, word)| *word == COMMAND).map(|(at, _)| at);
-        self.scripts.fetch_add(ends.filter(is_new).count(), Ordering::SeqCst);
-    }
-
-    fn wait(&self) {
-        let mut holds = self.holds.lock().unwrap();
-        while *holds {
-            holds = self.changed.wait(holds).unwrap();
-        }
-    }
-}
-
-/// Copies between two streams. `inspect` first sees each chunk, preceded by the last few bytes of the previous one.
-fn copy(mut from: TcpStream, mut to: TcpStream, inspect: impl Fn(&[u8], usize)) {
-    const BEFORE: usize = 6;
-    let (mut bytes, mut before) = ([0; BEFORE + (16 << 10)], 0);
-    while let Ok(size @ 1..) = from.read(&mut bytes[before..]) {
-        inspect(&bytes[..before + size], before);
-        if to.write_all(&bytes[before..before + size]).is_err() {
-            break;
-        }
-        let (end, kept) = (before + size, BEFORE.min(before + size));
-        bytes.copy_within(end - kept..end, 0);
-        before = kept;
-    }
-    drop((from.shutdown(Shutdown::Both), to.shutdown(Shutdown::Both)));
+pub(crate) fn proxy_url(proxy: &Proxy) -> String {
+    format!("redis://127.0.0.1:{}", proxy.port())
 }

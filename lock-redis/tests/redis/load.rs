@@ -2,39 +2,32 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use futures_util::future::join_all;
 use lock_core::{Attempt, Claim, Clock, LockStore, Locks, RenewalBatch, RenewalOutcome, Result, Space};
 use lock_testkit::{Proxy, RedisCluster, RedisServer, WAIT_TIMEOUT, until};
 
-use crate::fixture::{CountingProxy, LONG_TTL, calls, grant, locks, name, open, server};
+use crate::fixture::{LONG_TTL, calls, grant, locks, name, open, proxy_url, server};
 
 fn claims(count: usize) -> Vec<Claim> {
     (0..count).map(|number| Claim::new(name(&format!("job {number}")), LONG_TTL)).collect()
 }
 
-/// Largest number of scripts in flight while replies are held.
-fn max_in_flight(proxy: &CountingProxy) -> usize {
-    let mut in_flight = 0;
-    until("a call in flight", || {
-        in_flight += proxy.scripts();
-        (in_flight > 0).then_some(())
-    });
-    let started = Instant::now();
-    while started.elapsed() < Duration::from_secs(1) {
-        std::thread::sleep(Duration::from_millis(10));
-        in_flight += proxy.scripts();
-    }
-    in_flight
+/// The number of scripts that reach the server while replies are held. It had run `before` scripts until then.
+fn max_in_flight(server: &RedisServer, before: u64) -> u64 {
+    until("a call in flight", || (calls(server, "evalsha") > before).then_some(()));
+    // Gives the store time to exceed its limit.
+    std::thread::sleep(Duration::from_secs(1));
+    calls(server, "evalsha") - before
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "full tier"]
 async fn calls_in_flight_are_bounded() {
     let server = server();
-    let proxy = CountingProxy::to(&server);
-    let store = open(&format!("{}?response_timeout=60s", proxy.url())).await;
+    let proxy = Proxy::to(server.port());
+    let store = open(&format!("{}?response_timeout=60s", proxy_url(&proxy))).await;
     let held = Claim::new(name("held"), LONG_TTL);
     grant(&store, &held).await;
     let renew = || async {
@@ -45,28 +38,28 @@ async fn calls_in_flight_are_bounded() {
     };
     // This connects the background runtime.
     renew().await;
-    proxy.scripts();
-    proxy.hold_replies(true);
+    let before = calls(&server, "evalsha");
+    proxy.hold_replies();
     let all = claims(3_000);
     let requests = tokio::spawn({
         let (store, all) = (store.clone(), all.clone());
         async move { join_all(all.iter().map(|claim| store.request(claim))).await }
     });
-    let most = max_in_flight(&proxy);
+    let most = max_in_flight(&server, before);
     assert!(most <= 8, "{most} calls are in flight");
-    proxy.hold_replies(false);
+    proxy.forward();
     let granted = |answer: &Result<Attempt>| matches!(answer, Ok(Attempt::Granted(_)));
     assert!(requests.await.unwrap().iter().all(granted));
     // The same for calls that are not batched.
-    proxy.scripts();
-    proxy.hold_replies(true);
+    let before = calls(&server, "evalsha");
+    proxy.hold_replies();
     let reads = tokio::spawn({
         let (store, all) = (store.clone(), all.clone());
         async move { join_all(all.iter().map(|claim| store.inspect(claim.name(), Space::Locks))).await }
     });
-    let most = max_in_flight(&proxy);
+    let most = max_in_flight(&server, before);
     assert!(most <= 256, "{most} calls are in flight");
-    proxy.hold_replies(false);
+    proxy.forward();
     assert!(reads.await.unwrap().iter().all(|found| found.as_ref().is_ok_and(|holders| holders.len() == 1)));
     renew().await;
 }

@@ -3,9 +3,9 @@
 use std::thread::sleep;
 use std::time::Duration;
 
-use lock_testkit::{Maintenance, RedisCluster, RedisSentinels, RedisServer, Release, redlock_url, until};
+use lock_testkit::{Maintenance, Proxy, RedisCluster, RedisSentinels, RedisServer, Release, redlock_url, until};
 
-use crate::fixture::{CountingProxy, SYNCED, open_any, server, swap_roles};
+use crate::fixture::{SYNCED, open_any, proxy_url, server, swap_roles};
 
 /// How long an operation stays in an intermediate state, so that clients act in it.
 const DWELL: Duration = Duration::from_secs(2);
@@ -32,12 +32,12 @@ async fn sentinel_failover() {
 async fn failover_behind_one_address() {
     let master = server();
     let replica = RedisServer::replica_of(&master, &SYNCED);
-    let address = CountingProxy::to(&master);
-    let url = address.url();
+    let address = Proxy::to(master.port());
+    let url = proxy_url(&address);
     let operation = || {
         swap_roles(&master, &replica);
         sleep(DWELL);
-        address.point_to(&replica);
+        address.retarget_new(replica.port());
     };
     Maintenance::new([master.port(), replica.port()]).run(|| open_any(&url), operation).await;
 }

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use lock_core::{Claim, ErrorKind, LockStore, ReleaseOutcome};
 use lock_testkit::{Proxy, RedisSentinels, RedisServer, WAIT_TIMEOUT, equal, wait_until};
 
-use crate::fixture::{CountingProxy, LONG_TTL, grant, name, open, reader, renews, server, swap_roles, try_open};
+use crate::fixture::{LONG_TTL, grant, name, open, proxy_url, reader, renews, server, swap_roles, try_open};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "full tier"]
@@ -43,13 +43,13 @@ async fn master_named_by_a_sentinel_minority_is_not_used() {
 async fn renewal_and_release_follow_a_switchover() {
     let master = server();
     let replica = RedisServer::replica_of(&master, &[]);
-    let address = CountingProxy::to(&master);
-    let (reading, locking) = (open(&address.url()).await, open(&address.url()).await);
+    let address = Proxy::to(master.port());
+    let (reading, locking) = (open(&proxy_url(&address)).await, open(&proxy_url(&address)).await);
     let (shared, plain) = (reader("shared"), Claim::new(name("plain"), LONG_TTL));
     grant(&reading, &shared).await;
     grant(&locking, &plain).await;
     swap_roles(&master, &replica);
-    address.point_to(&replica);
+    address.retarget_new(replica.port());
     assert!(renews(&reading, &shared).await);
     assert_eq!(locking.release(&plain, Duration::ZERO).await.unwrap(), ReleaseOutcome::Held);
 }
@@ -58,11 +58,11 @@ async fn renewal_and_release_follow_a_switchover() {
 async fn all_connections_follow_a_changed_server() {
     let old = server();
     let new = RedisServer::replica_of(&old, &[]);
-    let address = CountingProxy::to(&old);
-    let store = open(&address.url()).await;
+    let address = Proxy::to(old.port());
+    let store = open(&proxy_url(&address)).await;
     wait_until("the realm at the replica", || equal(new.cli(&["DBSIZE"]), "1"));
     new.cli(&["REPLICAOF", "NO", "ONE"]);
-    address.point_to(&new);
+    address.retarget_new(new.port());
     // A busy runtime makes a new connection.
     std::thread::scope(|scope| {
         scope.spawn(|| {
