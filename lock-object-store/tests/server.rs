@@ -5,7 +5,7 @@
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
 use std::sync::{Arc, LazyLock, Mutex};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use std::{io, thread};
 
 use lock_conformance::steps::{grant, name};
@@ -32,21 +32,21 @@ async fn assert_refused(url: &str, kind: ErrorKind, expected: &str) {
     assert!(!format!("{error:?}").contains(secret), "{error:?}");
 }
 
-/// Returns the URL of a store behind an HTTP proxy that drops this request header, and the methods that it has seen.
+/// Returns the URL of a store behind an HTTP proxy that drops this request header, and the proxy's request lines.
 ///
 /// The header is signed, so the proxy also drops the signature and uses a public bucket.
 fn proxied(bucket: &str, dropped: &'static str) -> (String, Arc<Mutex<Vec<String>>>) {
     let public = POLICY.replace("locks", bucket).replace("\"Effect\"", r#""Principal": "*", "Effect""#);
     assert_eq!(MINIO.request("PUT", &format!("/{bucket}"), "").unwrap().0, 200);
     assert_eq!(MINIO.request("PUT", &format!("/{bucket}?policy="), &public).unwrap().0, 204);
-    let (listener, methods) = (TcpListener::bind("127.0.0.1:0").unwrap(), Arc::new(Mutex::new(Vec::new())));
+    let (listener, requests) = (TcpListener::bind("127.0.0.1:0").unwrap(), Arc::new(Mutex::new(Vec::new())));
     let url = format!("s3://{}@{bucket}/app?endpoint=http://{}", Minio::LOGIN, listener.local_addr().unwrap());
-    let seen = methods.clone();
+    let seen = requests.clone();
     let forward = move |mut client: TcpStream| -> io::Result<u64> {
         let (mut reader, mut server) = (BufReader::new(&client), TcpStream::connect(("127.0.0.1", MINIO.ports()[0]))?);
         let mut head: Vec<_> =
             (&mut reader).lines().map_while(io::Result::ok).take_while(|it| !it.is_empty()).collect();
-        seen.lock().unwrap().extend(head.first().and_then(|line| line.split(' ').next()).map(str::to_owned));
+        seen.lock().unwrap().extend(head.first().cloned());
         head.retain(|line| ![dropped, "authorization", "x-amz-"].iter().any(|name| line.starts_with(name)));
         let length = head.iter().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok()).unwrap_or(0);
         server.write_all((head.join("\r\n") + "\r\nconnection: close\r\n\r\n").as_bytes())?;
@@ -54,7 +54,7 @@ fn proxied(bucket: &str, dropped: &'static str) -> (String, Arc<Mutex<Vec<String
         io::copy(&mut server, &mut client)
     };
     thread::spawn(move || listener.incoming().flatten().for_each(|client| drop(forward(client))));
-    (url, methods)
+    (url, requests)
 }
 
 #[tokio::test]
@@ -119,13 +119,22 @@ async fn tokens_rise_after_a_record_is_deleted() {
 
 #[tokio::test]
 async fn uncontended_cycle_costs_two_reads_and_two_writes() {
-    let (url, methods) = proxied("counted", "no-such-header");
+    const PRIORITY_CHECK_INTERVAL: Duration = Duration::from_millis(250);
+    let (url, requests) = proxied("counted", "no-such-header");
     let locks = Locks::builder(open(&url).await.unwrap()).ttl(LONG).build();
+    let started = Instant::now();
     locks.lock("job").run(async |_| ()).await.unwrap();
-    methods.lock().unwrap().clear();
+    requests.lock().unwrap().clear();
     locks.lock("job").run(async |_| ()).await.unwrap();
-    let methods = methods.lock().unwrap().clone();
-    let count = |method: &str| methods.iter().filter(|seen| *seen == method).count();
-    // On a slow machine, each write of a record that was written a moment ago can cost a read of its priority record.
-    assert!(count("PUT") == 2 && (2..=4).contains(&count("GET")), "{methods:?}");
+    let elapsed = started.elapsed();
+
+    let requests = requests.lock().unwrap().clone();
+    let count = |prefix: &str| requests.iter().filter(|line| line.starts_with(prefix)).count();
+    assert_eq!(count("GET /counted/app/job "), 1, "{requests:?}");
+    assert_eq!(count("GET /counted/app/lh-queue."), 1, "{requests:?}");
+    assert_eq!(count("PUT /counted/app/job "), 2, "{requests:?}");
+    // A grant also reads the priority record, but only if its last check is older than the interval.
+    let priority_reads = count("GET /counted/app/lh-priority.");
+    assert!(priority_reads <= usize::from(elapsed >= PRIORITY_CHECK_INTERVAL), "{requests:?} in {elapsed:?}");
+    assert_eq!(requests.len(), 4 + priority_reads, "{requests:?}");
 }

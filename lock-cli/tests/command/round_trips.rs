@@ -73,8 +73,11 @@ fn run_on_postgres_is_cheap() {
 /// The holder has been silent for over a second, and both commands use their statement for the first time.
 #[test]
 fn handover_on_postgres_takes_one_round_trip_on_each_side() {
+    // A stalled machine can move the waiter's refresh into a handover, so a majority is enough.
+    const HANDOVERS: usize = 8;
+    const MAJORITY: usize = HANDOVERS / 2 + 1;
     let url = initialized_postgres_url();
-    let measure = |run: u32| {
+    let measure = || {
         let (holder_url, holder_proxy) = counted(&url);
         let (waiter_url, waiter_proxy) = counted(&url);
         let (first, second) = (Sandbox::at(holder_url), Sandbox::at(waiter_url));
@@ -83,14 +86,16 @@ fn handover_on_postgres_takes_one_round_trip_on_each_side() {
         first.line("held");
         let log = std::fs::File::create(second.path("log")).unwrap();
         let waiter = second.run_with_stderr(&["--ttl", "1m", "job"], &script, log.into());
-        // The notice comes after a second. The waiter is ready once it has been quiet for a while.
+        // The waiter prints its notice after a second.
         second.line("log");
-        until("a quiet waiter", || (waiter_proxy.quiet_for() > 6 * REPLY_DELAY).then_some(()));
-        // Varies the time between the waiter's refresh and the release, so that they cannot coincide in every run.
-        std::thread::sleep(3 * REPLY_DELAY * run);
+        // It refreshes its entry every second. Releasing early in that interval keeps the refresh out of the count.
+        let at_notice = waiter_proxy.traffic().round_trips;
+        until("the waiter's refresh", || (waiter_proxy.traffic().round_trips > at_notice).then_some(()));
+        let between_refreshes = 5 * REPLY_DELAY..9 * REPLY_DELAY;
+        until("a quiet waiter", || between_refreshes.contains(&waiter_proxy.quiet_for()).then_some(()));
         let holder_before = holder_proxy.traffic().round_trips;
         first.go();
-        // The waiter refreshes its entry meanwhile, so its count begins with the release. Its notification is delayed.
+        // The waiter's count begins with the release. Its notification is delayed.
         let deadline = Instant::now() + WAIT_TIMEOUT;
         while holder_proxy.traffic().round_trips == holder_before {
             assert!(Instant::now() < deadline, "the holder sent no release");
@@ -105,8 +110,15 @@ fn handover_on_postgres_takes_one_round_trip_on_each_side() {
         [holder_proxy.traffic().round_trips - holder_before, waiter_count]
     };
     let mut counts = Vec::new();
-    let is_cheap = (0..8).map(measure).inspect(|count| counts.push(*count)).any(|count| count == [1, 1]);
-    assert!(is_cheap, "round trips of the holder and the waiter: {counts:?}");
+    let mut cheap = 0;
+    while cheap < MAJORITY && counts.len() < HANDOVERS {
+        let count = measure();
+        if count == [1, 1] {
+            cheap += 1;
+        }
+        counts.push(count);
+    }
+    assert_eq!(cheap, MAJORITY, "round trips of the holder and the waiter: {counts:?}");
 }
 
 #[test]

@@ -77,6 +77,9 @@ async fn postgres_behind_rds_proxy_is_used_as_pooled() {
     });
     let url = deployment.url().unwrap().replace(&format!(":{port}"), &format!(":{}", front.await));
     let locks = leasehold::connect(url).await.unwrap();
+    let findings = locks.diagnose().await.unwrap();
+    let pooler = findings.iter().find(|finding| finding.code == "pooler").unwrap();
+    assert!(pooler.text.contains("a pooler is in use"), "{pooler:?}");
     locks.lock("job").acquire().await.unwrap().release().await.unwrap();
 }
 
