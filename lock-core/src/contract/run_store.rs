@@ -41,7 +41,7 @@ pub trait RunStore: Send + Sync {
     ) -> Result<bool>;
 
     /// Returns up to `limit` names that have a text and sort after `after`, in byte order. A shorter page is the
-    /// last one. [`bounds_scans`](crate::LockStore::bounds_scans) applies to this call too.
+    /// last one.
     ///
     /// # Errors
     ///

@@ -20,29 +20,43 @@ use crate::types::{FencingToken, Guarantees, HeldBy, LockName, Offer, Realm, Res
 
 /// The trait that a store implements. Each method is a single operation.
 ///
-/// The core does the rest for every store: timestamps, call timeouts, waiting, retries, withdrawal,
-/// completing cancelled calls, and checking the waiter's session after each wait. A store needs no
-/// renewal, retry or wait loop, though it may poll within one call, and trusts only its server's clock.
+/// If your server can conditionally replace a record, implement the three methods of `Backend` in the crate `lock-cas`
+/// instead. The crate `lock-conformance` tests either kind of store.
 ///
-/// Every check-and-act must be **atomic on the server** (a script, transaction or conditional statement) and
-/// conditional on the holder. A store must not panic. If no response arrives, the error must report
-/// [`Effect::Unknown`](crate::Effect::Unknown).
+/// | Required to | Methods |
+/// |---|---|
+/// | Describe the store | [`guarantees`](Self::guarantees), [`realm`](Self::realm) |
+/// | Lock | [`request`](Self::request), [`wait`](Self::wait), [`renew`](Self::renew), [`release`](Self::release) |
+/// | Serve operators | [`inspect`](Self::inspect), [`list`](Self::list), [`break_lock`](Self::break_lock), [`new_realm`](Self::new_realm) |
+/// | Join a quorum | [`token_raiser`](Self::token_raiser), which may return `None` |
 ///
-/// A read is complete, or an error: what the user may not read must never be reported as free or empty.
+/// | Optional capability | Methods |
+/// |---|---|
+/// | Upgrades and downgrades | [`converter`](Self::converter) |
+/// | Elections | [`publisher`](Self::publisher) |
+/// | Jobs | [`run_store`](Self::run_store) |
+/// | Diagnostics | [`waiters`](Self::waiters), [`facts`](Self::facts), [`diagnose`](Self::diagnose) |
+/// | Listing in one pass | [`list_all`](Self::list_all) |
+/// | Cleanup at exit | [`close`](Self::close) |
 ///
-/// Methods for optional capabilities have defaults that report the capability as absent, so a store
-/// that wraps another one must forward those too. The conformance suite (the crate
-/// `lock-conformance`) tests an implementation.
+/// # Rules
+///
+/// - Every check-and-act must be **atomic on the server** (a script, transaction or conditional statement) and
+///   conditional on the holder.
+/// - If no response arrives, the error must report [`Effect::Unknown`](crate::Effect::Unknown).
+/// - A read is complete, or an error: what the user may not read must never be reported as free or empty.
+/// - A store trusts only its server's clock, and must not panic.
+///
+/// The core does the rest: timestamps, call timeouts, waiting, retries, withdrawal, completing cancelled calls, and
+/// checking the waiter's session after each wait. A store needs no renewal, retry or wait loop, though it may poll
+/// within one call.
+///
+/// A store that wraps another must also implement the methods that have defaults, including hidden ones.
+/// `#[deny(clippy::missing_trait_methods)]` lists them.
 #[async_trait]
 pub trait LockStore: Debug + Send + Sync + 'static {
     /// The guarantees of this store as configured. It must not claim more than the suite can prove.
     fn guarantees(&self) -> Guarantees;
-
-    /// The facts from which [`guarantees`](LockStore::guarantees) was derived, as probed when the store was
-    /// opened. A refusal for a missing guarantee quotes their reasons and remedies.
-    fn facts(&self) -> Vec<Fact> {
-        Vec::new()
-    }
 
     /// The realm of its tokens.
     fn realm(&self) -> Realm;
@@ -98,16 +112,50 @@ pub trait LockStore: Debug + Send + Sync + 'static {
     /// As for [`request`](LockStore::request).
     async fn release(&self, claim: &Claim, linger: Duration) -> Result<ReleaseOutcome>;
 
+    /// Returns the holders of this name, or an empty list if it is free.
+    ///
+    /// A name that is blocked without a holder has one [vacant](HeldBy::vacant) entry. Here and in
+    /// [`list`](LockStore::list), the core passes the permit space only if the store
+    /// can contain [permits](Offer::Permits).
+    ///
+    /// # Errors
+    ///
+    /// As for [`request`](LockStore::request).
+    async fn inspect(&self, name: &LockName, space: Space) -> Result<Vec<HeldBy>>;
+
+    /// Returns up to `limit` held names in this space that sort after `after`, in byte order, with their
+    /// holders.
+    ///
+    /// Callers take a page with fewer than `limit` names for the last one. If names are released while a page is
+    /// read, fill it with later ones. No name that is held throughout the call may be skipped.
+    ///
+    /// # Errors
+    ///
+    /// As for [`request`](LockStore::request).
+    async fn list(&self, space: Space, after: Option<&LockName>, limit: usize) -> Result<Vec<(LockName, Vec<HeldBy>)>>;
+
+    /// Ends the lease of the holder in `seen`, and no other. Returns `None` if that holder no longer has the
+    /// lock.
+    ///
+    /// If `seen` is [waiting](HeldBy::waiting), a store that can evict waiters removes its queue entry instead, and
+    /// fails that waiter's next request with [`Contended`](crate::ErrorKind::Contended). No token is consumed.
+    ///
+    /// # Errors
+    ///
+    /// As for [`request`](LockStore::request).
+    async fn break_lock(&self, name: &LockName, seen: &HeldBy, how: BreakMode) -> Result<Option<Eviction>>;
+
+    /// Starts a new realm, after the store's data was restored from a backup.
+    ///
+    /// # Errors
+    ///
+    /// Invalid configuration if the server determines the realm, in which case a restore changes it
+    /// automatically.
+    async fn new_realm(&self) -> Result<Realm>;
+
     /// Raises the token of a lease, so that the members of a [`Quorum`](crate::Quorum) can agree on
     /// one. `None` for a store whose server chooses the tokens itself, such as revisions.
     fn token_raiser(&self) -> Option<&dyn TokenRaiser>;
-
-    // `token_raiser` has no default: if each defaulted to the other, a store with neither would recurse forever.
-    #[doc(hidden)]
-    #[deprecated(note = "use `token_raiser`")]
-    fn raises(&self) -> Option<&dyn TokenRaiser> {
-        self.token_raiser()
-    }
 
     /// Converts a holder's share to another one. `None` for a store that offers neither
     /// [`Downgrade`](crate::Offer::Downgrade) nor [`Upgrade`](crate::Offer::Upgrade).
@@ -127,29 +175,6 @@ pub trait LockStore: Debug + Send + Sync + 'static {
         None
     }
 
-    /// **Deprecated.** The core never calls this, so a store need not implement it.
-    #[cfg_attr(not(semver_checks), doc(hidden))]
-    fn hand_over(&self) -> Option<&dyn HandOver> {
-        None
-    }
-
-    /// Returns true if the store can contain semaphores. Override it if the [offer](Offer::Permits) depends on the
-    /// user's privileges, so that a user who cannot take permits still sees those of others.
-    fn has_permits(&self) -> bool {
-        self.guarantees().offers.contains(Offer::Permits.into())
-    }
-
-    /// Returns the holders of this name, or an empty list if it is free.
-    ///
-    /// A name that is blocked without a holder has one [vacant](HeldBy::vacant) entry. Here and in
-    /// [`list`](LockStore::list), the core passes the permit space only if the store
-    /// [has permits](LockStore::has_permits).
-    ///
-    /// # Errors
-    ///
-    /// As for [`request`](LockStore::request).
-    async fn inspect(&self, name: &LockName, space: Space) -> Result<Vec<HeldBy>>;
-
     /// Returns the claims waiting for this name in queue order, each with the number of claims
     /// [ahead](HeldBy::ahead) of it. A store without a queue returns an empty list.
     ///
@@ -160,16 +185,28 @@ pub trait LockStore: Debug + Send + Sync + 'static {
         Ok(Vec::new())
     }
 
-    /// Returns up to `limit` held names in this space that sort after `after`, in byte order, with their
-    /// holders.
+    /// The facts from which [`guarantees`](LockStore::guarantees) was derived, as probed when the store was
+    /// opened. A refusal for a missing guarantee quotes their reasons and remedies.
+    fn facts(&self) -> Vec<Fact> {
+        Vec::new()
+    }
+
+    /// Checks the server's current state, settings and data, and returns a [`Finding`] for every check,
+    /// including those that pass. It does not change any lock.
     ///
-    /// Callers take a page with fewer than `limit` names for the last one. If names are released while a page is
-    /// read, fill it with later ones. No name that is held throughout the call may be skipped.
+    /// Report an unreachable component, such as one of several servers, as a finding. Query servers
+    /// concurrently, because the core applies one timeout to the whole call.
     ///
     /// # Errors
     ///
-    /// As for [`request`](LockStore::request).
-    async fn list(&self, space: Space, after: Option<&LockName>, limit: usize) -> Result<Vec<(LockName, Vec<HeldBy>)>>;
+    /// As for [`request`](LockStore::request), but only if no server responds.
+    ///
+    /// # Cancel safety
+    ///
+    /// Dropping the future leaves at most an empty session, which expires.
+    async fn diagnose(&self) -> Result<Vec<Finding>> {
+        Ok(Vec::new())
+    }
 
     /// Returns all held names of both spaces, and the names that have run records.
     ///
@@ -200,52 +237,48 @@ pub trait LockStore: Debug + Send + Sync + 'static {
         Ok(Listing { locks, permits, records })
     }
 
-    /// Returns true if [`list`](LockStore::list) and [`new_realm`](LockStore::new_realm) apply a timeout to
-    /// each of their requests. The core then does not limit the whole call, which may have to scan much
-    /// unrelated data.
+    /// Closes the store's open resources, for example so that a database file is self-contained.
+    ///
+    /// [`Locks::shutdown`](crate::Locks::shutdown) calls this last. It must not end leases or reject later calls:
+    /// the store may be shared, and a later call reopens what it needs.
+    async fn close(&self) {}
+
+    // The remaining methods serve the engine or earlier releases. `scripts/check-semver.sh` would take a newly hidden
+    // method for a removed one, so it sets `semver_checks`.
+
+    /// Returns true if the store can contain semaphores. Override it if the [offer](Offer::Permits) depends on the
+    /// user's privileges, so that a user who cannot take permits still sees those of others.
+    #[cfg_attr(not(semver_checks), doc(hidden))]
+    fn has_permits(&self) -> bool {
+        self.guarantees().offers.contains(Offer::Permits.into())
+    }
+
+    /// Returns true if [`list`](LockStore::list), [`list_runs`](RunStore::list_runs) and
+    /// [`new_realm`](LockStore::new_realm) apply a timeout to each of their requests. The core then does not limit the
+    /// whole call, which may have to scan much unrelated data.
+    #[cfg_attr(not(semver_checks), doc(hidden))]
     fn bounds_scans(&self) -> bool {
         false
     }
 
-    /// Ends the lease of the holder in `seen`, and no other. Returns `None` if that holder no longer has the
-    /// lock.
-    ///
-    /// If `seen` is [waiting](HeldBy::waiting), a store that can evict waiters removes its queue entry instead, and
-    /// fails that waiter's next request with [`Contended`](crate::ErrorKind::Contended). No token is consumed.
-    ///
-    /// # Errors
-    ///
-    /// As for [`request`](LockStore::request).
-    async fn break_lock(&self, name: &LockName, seen: &HeldBy, how: BreakMode) -> Result<Option<Eviction>>;
-
-    /// Starts a new realm, after the store's data was restored from a backup.
-    ///
-    /// # Errors
-    ///
-    /// Invalid configuration if the server determines the realm, in which case a restore changes it
-    /// automatically.
-    async fn new_realm(&self) -> Result<Realm>;
-
-    /// Checks the server's current state, settings and data, and returns a [`Finding`] for every check,
-    /// including those that pass. It does not change any lock.
-    ///
-    /// Report an unreachable component, such as one of several servers, as a finding. Query servers
-    /// concurrently, because the core applies one timeout to the whole call.
-    ///
-    /// # Errors
-    ///
-    /// As for [`request`](LockStore::request), but only if no server responds.
-    ///
-    /// # Cancel safety
-    ///
-    /// Dropping the future leaves at most an empty session, which expires.
-    async fn diagnose(&self) -> Result<Vec<Finding>> {
-        Ok(Vec::new())
-    }
-
     /// Returns true if the store had an older layout when it was opened, which acquiring a lock would migrate.
+    #[cfg_attr(not(semver_checks), doc(hidden))]
     fn migrates_on_write(&self) -> bool {
         false
+    }
+
+    /// Like [`request`](LockStore::request), but the future owns its data, so it can outlive a cancelled
+    /// caller. The core calls this version. An in-memory store can override it to save an allocation.
+    #[cfg_attr(not(semver_checks), doc(hidden))]
+    fn request_owned(self: Arc<Self>, claim: Claim) -> StoreCall<Attempt> {
+        Box::pin(async move { self.request(&claim).await })
+    }
+
+    /// Like [`release`](LockStore::release), but the future owns its data. See
+    /// [`request_owned`](LockStore::request_owned).
+    #[cfg_attr(not(semver_checks), doc(hidden))]
+    fn release_owned(self: Arc<Self>, claim: Claim, linger: Duration) -> StoreCall<ReleaseOutcome> {
+        Box::pin(async move { self.release(&claim, linger).await })
     }
 
     /// Lets the core recognize a store of its own.
@@ -254,27 +287,23 @@ pub trait LockStore: Debug + Send + Sync + 'static {
         None
     }
 
-    /// Closes the store's open resources, for example so that a database file is self-contained.
-    ///
-    /// [`Locks::close`](crate::Locks::close) calls this last. It must not end leases or reject later calls:
-    /// the store may be shared, and a later call reopens what it needs.
-    async fn close(&self) {}
-
-    /// Like [`request`](LockStore::request), but the future owns its data, so it can outlive a cancelled
-    /// caller. The core calls this version. An in-memory store can override it to save an allocation.
-    fn request_owned(self: Arc<Self>, claim: Claim) -> StoreCall<Attempt> {
-        Box::pin(async move { self.request(&claim).await })
+    // `token_raiser` has no default: if each defaulted to the other, a store with neither would recurse forever.
+    #[doc(hidden)]
+    #[deprecated(note = "use `token_raiser`")]
+    fn raises(&self) -> Option<&dyn TokenRaiser> {
+        self.token_raiser()
     }
 
-    /// Like [`release`](LockStore::release), but the future owns its data. See
-    /// [`request_owned`](LockStore::request_owned).
-    fn release_owned(self: Arc<Self>, claim: Claim, linger: Duration) -> StoreCall<ReleaseOutcome> {
-        Box::pin(async move { self.release(&claim, linger).await })
+    /// **Deprecated.** The core never calls this, so a store need not implement it.
+    #[cfg_attr(not(semver_checks), doc(hidden))]
+    fn hand_over(&self) -> Option<&dyn HandOver> {
+        None
     }
 }
 
 /// A call to a store that owns its data, so that its caller can be dropped and another task can
 /// finish it.
+#[cfg_attr(not(semver_checks), doc(hidden))]
 pub type StoreCall<T> = Pin<Box<dyn Future<Output = Result<T>> + Send>>;
 
 /// Converts a holder's share to another one, such as a writer's to a reader's.
