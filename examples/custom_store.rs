@@ -1,4 +1,5 @@
-//! A complete custom store, which keeps leases in a JSON file shared by the processes of one machine.
+//! A store that implements `LockStore` directly, with leases in a JSON file shared by the processes of one machine.
+//! Start from `custom_backend.rs` instead if your server has conditional writes.
 //!
 //! The store implements only single operations; the core handles waiting, retries and renewal scheduling. A
 //! real store should also run the `lock-conformance` suite; see `docs/guides/writing-a-store.md`.

@@ -25,6 +25,7 @@ examples! {
     axum_service: "../examples/axum_service/main.rs",
     compare_stores: "../examples/compare_stores.rs",
     cron: "../examples/cron.rs",
+    custom_backend: "../examples/custom_backend.rs",
     custom_store: "../examples/custom_store.rs",
     fenced_write: "../examples/fenced_write.rs",
     http_fence: "../examples/http_fence.rs",
