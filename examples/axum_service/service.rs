@@ -75,7 +75,7 @@ impl App {
         let led = leader.await;
         self.pool.close().await;
         match led? {
-            Err(error) if error.kind() != ErrorKind::Closed => Err(error.into()),
+            Err(error) if !error.is_shutdown() => Err(error.into()),
             _ => Ok(served?),
         }
     }

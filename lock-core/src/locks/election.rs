@@ -125,7 +125,7 @@ impl<G: Guard> Election<G> {
     ///     ended = &mut leader => panic!("no longer a candidate: {ended:?}"),
     ///     () = stop => locks.shutdown(std::time::Duration::from_secs(1)).await,
     /// }
-    /// assert_eq!(leader.await.unwrap().unwrap_err().kind(), leasehold::ErrorKind::Closed);
+    /// assert!(leader.await.unwrap().unwrap_err().is_shutdown());
     /// # }
     /// ```
     ///

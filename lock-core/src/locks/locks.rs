@@ -144,10 +144,12 @@ impl<G: Guard> Locks<G> {
     /// If it is called several times, the grace period that ends first applies. Work that awaits it under a lock waits
     /// for itself until the grace period ends, so spawn the call there.
     ///
+    /// A call that the shutdown ends returns `Ok`, or an error for which [`Error::is_shutdown`] is true:
+    ///
     /// ```
     /// # use lock_core as leasehold;
     /// # use std::time::Duration;
-    /// # #[tokio::main(flavor = "current_thread")] async fn main() {
+    /// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// # let locks = leasehold::Locks::new(leasehold::MemoryStore::new());
     /// async fn schedule(locks: leasehold::Locks) {
     ///     while !locks.is_shutting_down() {
@@ -156,11 +158,16 @@ impl<G: Guard> Locks<G> {
     /// }
     ///
     /// let shared = locks.clone();
-    /// let leader = tokio::spawn(locks.election("scheduler").lead_owned("10.0.0.7", move |_| schedule(shared.clone())));
+    /// let lead = locks.election("scheduler").lead_owned("10.0.0.7", move |_| schedule(shared.clone()));
+    /// let mut leader = tokio::spawn(lead);
     /// # let sigterm = async {};
     /// tokio::select! {
-    ///     ended = leader => panic!("no longer a candidate: {ended:?}"),
+    ///     ended = &mut leader => panic!("no longer a candidate: {ended:?}"),
     ///     () = sigterm => locks.shutdown(Duration::from_secs(10)).await,
+    /// }
+    /// match leader.await? {
+    ///     Err(error) if !error.is_shutdown() => Err(error.into()),
+    ///     _ => Ok(()),
     /// }
     /// # }
     /// ```

@@ -63,7 +63,7 @@ pub enum ErrorKind {
     TimedOut,
     /// The store rejected the user or certificate, or denied access to the keys.
     Denied,
-    /// The `Locks` handle was closed.
+    /// The `Locks` handle was shut down or closed. See [`Error::is_shutdown`].
     Closed,
     /// The wait was cancelled from another thread, or the runtime of spawned work shut down.
     Cancelled,
@@ -107,6 +107,15 @@ impl Error {
     pub fn is_retryable(&self) -> bool {
         matches!(self.kind(), ErrorKind::Unavailable | ErrorKind::TimedOut | ErrorKind::Contended)
             && !self.0.is_eviction
+    }
+
+    /// Returns true if [`Locks::shutdown`](crate::Locks::shutdown) refused or ended the call, so that a service can
+    /// tell its own shutdown from a failure with one check.
+    ///
+    /// It covers [`Closed`](ErrorKind::Closed), which waiters and leaders get, and the loss
+    /// [`ShutDown`](LossReason::ShutDown) of other work that outlasted the grace period. The work may be unfinished.
+    pub fn is_shutdown(&self) -> bool {
+        self.kind() == ErrorKind::Closed || self.loss() == Some(LossReason::ShutDown)
     }
 
     /// Returns true if the operation may have taken effect despite the error, or may still do so. For

@@ -4,6 +4,7 @@ mod backlog;
 #[cfg(feature = "blocking")]
 mod blocking;
 mod bounds;
+mod errors;
 mod jobs;
 mod leaders;
 mod runtimes;
