@@ -24,7 +24,7 @@ async fn export_excludes_others(url: &str, call: Call, fault: Disturbance) -> Re
 
     faults.late_calls_end().await;
     rival.acquire().await?.release().await?;
-    ours.close().await;
+    ours.shutdown(Duration::from_secs(5)).await;
     Ok(())
 }
 

@@ -115,13 +115,13 @@ impl<G: Guard> Locks<G> {
         })
     }
 
-    /// Returns true once [`shutdown`](Locks::shutdown) or [`close`](Locks::close) has begun. Check it between the
+    /// Returns true once [`shutdown`](Locks::shutdown) has begun. Check it between the
     /// steps of long work.
     pub fn is_shutting_down(&self) -> bool {
         self.0.is_shutting_down()
     }
 
-    /// Blocks until [`shutdown`](Locks::shutdown) or [`close`](Locks::close) has begun, for at most `limit`, and
+    /// Blocks until [`shutdown`](Locks::shutdown) has begun, for at most `limit`, and
     /// returns true if it has. Use it to pause between the steps of long work.
     ///
     /// # Errors
@@ -133,7 +133,7 @@ impl<G: Guard> Locks<G> {
 
     /// Rejects new acquisitions, ends waits on other threads with [`Closed`](crate::ErrorKind::Closed), and
     /// waits until all dropped guards are released, like [`crate::Locks::close`]. It neither interrupts nor waits
-    /// for work on other threads; [`shutdown`](Locks::shutdown) does.
+    /// for work on other threads, so prefer [`shutdown`](Locks::shutdown).
     ///
     /// # Errors
     ///
@@ -159,7 +159,7 @@ impl<G: Guard> Locks<G> {
     }
 
     /// Returns up to `limit` held locks and their holders, in byte order of their names, starting after
-    /// `after`. A page with fewer than `limit` locks is the last one.
+    /// `after`. A page with fewer than `limit` locks is the last one. Prefer [`list_all`](Locks::list_all).
     ///
     /// # Errors
     ///
@@ -195,7 +195,7 @@ impl<G: Guard> Locks<G> {
         wait_for(self.0.inspect_in(space, name))
     }
 
-    /// Like [`list`](Locks::list), in the given namespace.
+    /// Like [`list`](Locks::list), in the given namespace. Prefer [`list_all`](Locks::list_all).
     ///
     /// # Errors
     ///
@@ -331,6 +331,7 @@ impl<G: Guard> Locks<G> {
     /// # Errors
     ///
     /// As [`crate::Locks::job_status`].
+    #[cfg_attr(not(semver_checks), doc(hidden))]
     pub fn job_status(&self, name: impl AsRef<str>, grace: Duration) -> Result<Vec<crate::JobStatus>> {
         wait_for(self.0.job_status(name, grace))
     }

@@ -45,9 +45,11 @@ impl<G: Guard> Locks<G> {
 
     /// Returns the names of all jobs that are declared or have run, and are not retired, in byte order.
     ///
+    /// It reads the records of each name. For an overview of the store, use [`list_all`](Locks::list_all).
+    ///
     /// # Errors
     ///
-    /// As [`list`](Locks::list); [`TooWeak`](ErrorKind::TooWeak) if the store keeps no run records.
+    /// As [`inspect`](Locks::inspect); [`TooWeak`](ErrorKind::TooWeak) if the store keeps no run records.
     ///
     /// # Cancel safety
     ///
@@ -120,6 +122,7 @@ impl<G: Guard> Locks<G> {
     /// # Cancel safety
     ///
     /// This method is read-only and cancel safe.
+    #[cfg_attr(not(semver_checks), doc(hidden))]
     pub async fn job_status(&self, name: impl AsRef<str>, grace: Duration) -> Result<Vec<JobStatus>> {
         self.job_health(name, Some(grace)).await
     }

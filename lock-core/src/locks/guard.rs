@@ -101,7 +101,7 @@ guard! {
     /// renewed in the background every third of its TTL.
     ///
     /// Dropping the guard releases the lock in the background. It never blocks or panics, with or without a
-    /// runtime. Use [`Locks::close`](crate::Locks::close) to wait for such releases, or
+    /// runtime. Use [`Locks::shutdown`](crate::Locks::shutdown) to wait for such releases at exit, or
     /// [`release`](LockGuard::release) to release now and get the result.
     LockGuard
 }

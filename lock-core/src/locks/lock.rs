@@ -130,6 +130,9 @@ impl<G: Guard> Lock<G> {
     /// caller must ensure that two processes never use one holder ID at the same time, since both would hold
     /// the lock.
     ///
+    /// Unless the later process needs a guard, prefer [`detach`](crate::LockGuard::detach), followed by
+    /// [`extend_holder`](crate::Locks::extend_holder) and [`release_holder`](crate::Locks::release_holder).
+    ///
     /// Within one [`Locks`](crate::Locks), the acquire first waits for any release of this holder that is
     /// under way, and an earlier guard from `as_holder` is lost.
     ///

@@ -55,9 +55,9 @@ impl<G: Guard> Lock<G> {
     /// calls to other services. The work must await whatever it starts. It is not cancelled if the lease is
     /// lost, so it should [check](crate::Validity::check) the guard between steps, and fence its writes.
     ///
-    /// The future does not borrow `self`. [`Locks::close`](crate::Locks::close) waits for the task, and
-    /// [`Locks::shutdown`](crate::Locks::shutdown) does for its grace period. If the runtime shuts down first, blocking
-    /// work may still be running, so the lock is renewed until the handle is closed or the process exits.
+    /// The future does not borrow `self`. [`Locks::shutdown`](crate::Locks::shutdown) waits for the task during its
+    /// grace period. If the runtime shuts down first, blocking work may still be running, so the lock is renewed until
+    /// the handle is closed or the process exits.
     ///
     /// ```
     /// # use lock_core as leasehold;

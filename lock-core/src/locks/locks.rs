@@ -179,13 +179,13 @@ impl<G: Guard> Locks<G> {
         shutdown::shut_down(&self.owner, grace).await;
     }
 
-    /// Returns true once [`shutdown`](Locks::shutdown) or [`close`](Locks::close) has begun. Check it between the
+    /// Returns true once [`shutdown`](Locks::shutdown) has begun. Check it between the
     /// steps of long work.
     pub fn is_shutting_down(&self) -> bool {
         self.engine().lifecycle.has_reached(Phase::Draining)
     }
 
-    /// Waits until [`shutdown`](Locks::shutdown) or [`close`](Locks::close) has begun. The future owns its data and
+    /// Waits until [`shutdown`](Locks::shutdown) has begun. The future owns its data and
     /// can be spawned.
     ///
     /// # Cancel safety
@@ -196,13 +196,17 @@ impl<G: Guard> Locks<G> {
         async move { lifecycle.reached(Phase::Draining).await }
     }
 
-    /// Closes this handle without a grace period. To let running work finish, use [`shutdown`](Locks::shutdown).
+    /// Closes this handle without a grace period. Prefer [`shutdown`](Locks::shutdown), which treats all work alike
+    /// and returns in bounded time.
     ///
     /// It rejects new acquisitions, ends pending ones with [`Closed`](ErrorKind::Closed), and makes
     /// [`Election::lead`] cancel its work and resign. A leader whose future is not polled for half a second is resigned
     /// before its work is dropped, and that work never continues. It then waits until queue entries and dropped guards
     /// are released, which takes at most one TTL if the store is unreachable. Other guards stay held and are still
     /// renewed.
+    ///
+    /// It counts as a shutdown for [`is_shutting_down`](Locks::is_shutting_down),
+    /// [`shutting_down`](Locks::shutting_down) and [`Error::is_shutdown`].
     ///
     /// It also waits for the work of [`Lock::run_to_completion`] and [`Job::repeat`](crate::Job::repeat), so that work
     /// must not call it. If the runtime of such work has shut down, its lock expires within one TTL.
@@ -235,7 +239,7 @@ impl<G: Guard> Locks<G> {
     /// Returns up to `limit` held locks and their holders, in byte order of their names, starting after
     /// `after`. A page with fewer than `limit` locks is the last one.
     ///
-    /// Most stores read all their names for each page, so use [`list_all`](Locks::list_all) to get every lock.
+    /// Prefer [`list_all`](Locks::list_all), because most stores read all their names for each page.
     ///
     /// # Errors
     ///
@@ -327,7 +331,7 @@ impl<G: Guard> Locks<G> {
         Ok(holders.into_iter().map(HeldBy::with_token_of_share).collect())
     }
 
-    /// Like [`list`](Locks::list), in the given namespace.
+    /// Like [`list`](Locks::list), in the given namespace. Prefer [`list_all`](Locks::list_all).
     ///
     /// # Errors
     ///

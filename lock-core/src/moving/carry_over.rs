@@ -120,7 +120,7 @@ impl<G: Guard> Locks<G> {
     ///
     /// # Errors
     ///
-    /// As [`list`](Locks::list); [`InvalidConfig`](ErrorKind::InvalidConfig) if this handle has only one store.
+    /// As [`inspect`](Locks::inspect); [`InvalidConfig`](ErrorKind::InvalidConfig) if this handle has only one store.
     ///
     /// # Cancel safety
     ///

@@ -71,6 +71,9 @@ impl Faulty {
     /// Ends every lease on this name and notifies each holder immediately, rather than at its next renewal.
     /// Returns the number of leases.
     ///
+    /// Prefer [`TestStore::lose`](crate::testing::TestStore::lose), which takes a string and is not async. On another
+    /// store, write `faults.lose(&"export".parse()?, why).await?`.
+    ///
     /// # Errors
     ///
     /// Any error from the wrapped store.
