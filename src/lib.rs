@@ -52,11 +52,11 @@
 //! | `sqlx-pool`, `redis-connection`, `etcd-client` | a store on your own pool or client |
 //! | `blocking`, `test-util`, `http`, `object-store`, `metrics` | a synchronous API, a test store, two fences, and metrics |
 //!
-//! `docs/reference/features.md` describes each, and lists the versions of the client crates.
+//! `docs/reference/features.md` in [the manual](#further-reading) describes each, and lists the versions of the client crates.
 //!
 //! # Further reading
 //!
-//! These paths are relative to the repository root.
+//! The manual and the examples are part of this crate's package. These paths are relative to its source directory.
 //!
 //! - `docs/guides/fencing.md`: fencing files, services, databases, Redis, S3 and queues
 //! - `docs/guides/recipes.md`: leaders, worker pools, queues and multiple locks
@@ -240,7 +240,7 @@ pub mod object_store {
 }
 
 /// A test store that issues fencing tokens, and can lose locks, delay calls or fail on demand. See
-/// `docs/guides/testing.md`.
+/// `docs/guides/testing.md` in [the manual](crate#further-reading).
 #[cfg(feature = "test-util")]
 pub mod testing {
     pub use lock_core::testing::*;

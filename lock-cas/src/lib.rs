@@ -1,7 +1,8 @@
 //! The leasehold lock protocol over any backend that can read, create and conditionally replace a record.
 //!
 //! Implement [`Backend`] and pass it to [`CasStore::open`]. The store provides fencing tokens, readers,
-//! permits, conversions, elections, minimum holds and run records.
+//! permits, conversions, elections, minimum holds and run records. `examples/custom_backend.rs` in the `leasehold`
+//! package is a complete backend.
 //!
 //! One record per name lists its holders. A step reads it, drops the entries that have ended, applies its change and
 //! writes it back if the version is unchanged. Waiters take a ticket in a second record, and are served in order. An

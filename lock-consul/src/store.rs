@@ -26,7 +26,9 @@ pub struct ConsulStore {
 }
 
 impl ConsulStore {
-    /// The finding codes that every diagnosis includes. The store's page in the manual explains them.
+    /// The finding codes that every diagnosis includes.
+    ///
+    /// The manual, in `docs/` of the `leasehold` package, explains them.
     pub const FINDING_CODES: &'static [&'static str] = diagnose::FINDING_CODES;
 
     /// Connects and probes the servers, the TTL range and the realm. `clock` timestamps the sessions, and must

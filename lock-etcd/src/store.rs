@@ -36,7 +36,9 @@ pub struct EtcdStore {
 }
 
 impl EtcdStore {
-    /// The finding codes that every diagnosis includes. The store's page in the manual explains them.
+    /// The finding codes that every diagnosis includes.
+    ///
+    /// The manual, in `docs/` of the `leasehold` package, explains them.
     pub const FINDING_CODES: &'static [&'static str] = diagnose::FINDING_CODES;
 
     /// Connects and lists the members. `clock` timestamps the sessions, and must be the clock that the locks

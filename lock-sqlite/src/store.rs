@@ -33,7 +33,9 @@ pub struct SqliteStore {
 }
 
 impl SqliteStore {
-    /// The finding codes that every diagnosis includes. The store's page in the manual explains them.
+    /// The finding codes that every diagnosis includes.
+    ///
+    /// The manual, in `docs/` of the `leasehold` package, explains them.
     pub const FINDING_CODES: &'static [&'static str] = &[
         "file",
         "log",

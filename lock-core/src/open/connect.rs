@@ -109,7 +109,7 @@ impl<G: Guard> Connect<G> {
     /// The old store is acquired first. A lease is valid while it is valid in both, and the guarantees are those that
     /// both have. Tokens are the old store's, and [carry the new store's](crate::FencingToken::in_new_store).
     /// A process merges the run records of the names that it uses. Call [`carry_over`](Locks::carry_over) for the rest
-    /// before the last deployment. The manual's guide to changing stores has the whole procedure.
+    /// before the last deployment. `docs/guides/changing-stores.md` in the `leasehold` package has the whole procedure.
     ///
     /// Connecting fails with [`InvalidConfig`](crate::ErrorKind::InvalidConfig) if both stores have the same realm,
     /// or if a quorum on one side has a member that the other side also uses. An old store that has never been used is

@@ -1,6 +1,6 @@
 //! [`RedisUser`]: a user with exactly the documented privileges.
 
-/// A user with the privileges of `docs/stores/redis.md` for locks, readers, permits and guarantees.
+/// A user with the documented privileges for locks, readers, permits and guarantees.
 #[derive(Clone, Copy, Debug)]
 pub struct RedisUser;
 
