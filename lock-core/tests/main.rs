@@ -12,6 +12,8 @@ mod cost;
 mod denied_access;
 mod engine;
 mod events;
+mod fixture;
+mod jobs;
 #[cfg(all(feature = "metrics", feature = "test-util"))]
 mod metrics;
 mod moving;

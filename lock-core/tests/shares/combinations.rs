@@ -6,7 +6,7 @@ use lock_conformance::faults::{Call, Disturbance, Faulty};
 use lock_core::*;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::shares::{SECOND, pairs};
+use crate::fixture::{SECOND, pairs};
 
 /// A client behind injected faults and a direct one, on a store without a queue.
 fn faulty_pair() -> (Arc<Faulty>, Locks, Locks) {

@@ -6,7 +6,7 @@ use lock_core::testing::{Call, Disturbance, TestStore};
 use lock_core::*;
 use tokio::time::sleep;
 
-use crate::shares::{SECOND, pairs};
+use crate::fixture::{SECOND, pairs};
 
 async fn detach(locks: &Locks) -> Holder {
     locks.lock("a").ttl(10 * SECOND).fixed().acquire().await.unwrap().detach().unwrap()

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use lock_core::*;
 use tokio::time::{sleep, timeout};
 
-use crate::shares::{SECOND, pairs};
+use crate::fixture::{SECOND, pairs};
 
 fn shown(by: Option<&HeldBy>) -> Option<String> {
     by.and_then(|by| by.value.clone()).map(|value| String::from_utf8(value).unwrap())

@@ -6,7 +6,7 @@ use lock_conformance::faults::{Call, Disturbance, Faulty};
 use lock_core::*;
 use tokio::time::{Instant, sleep};
 
-use crate::shares::{SECOND, pairs};
+use crate::fixture::{SECOND, pairs};
 
 #[tokio::test(start_paused = true)]
 async fn free_set_costs_two_round_trips() {

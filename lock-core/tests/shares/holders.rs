@@ -6,7 +6,7 @@ use lock_conformance::faults::{Call, Disturbance, Faulty};
 use lock_core::*;
 use tokio::time::{sleep, timeout};
 
-use crate::shares::{SECOND, pairs};
+use crate::fixture::{SECOND, pairs};
 
 /// A lock with a fixed holder behind injected faults, and another process's lock on the same name.
 fn contenders() -> impl Iterator<Item = (Arc<Faulty>, Lock, Lock)> {

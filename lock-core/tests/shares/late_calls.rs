@@ -4,7 +4,7 @@ use lock_core::testing::{Call, Disturbance, TestStore};
 use lock_core::*;
 use tokio::time::{Instant, sleep};
 
-use crate::shares::{SECOND, pairs};
+use crate::fixture::{SECOND, pairs};
 
 #[tokio::test(start_paused = true)]
 async fn expired_fixed_lease_keeps_its_minimum_hold() {

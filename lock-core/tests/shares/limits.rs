@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use lock_core::*;
 
-use crate::shares::SECOND;
+use crate::fixture::SECOND;
 
 const LONGEST_TTL: Duration = Duration::from_secs(40);
 
@@ -167,7 +167,7 @@ async fn minimum_hold_above_the_limit_is_refused() {
 
 #[tokio::test(start_paused = true)]
 async fn lock_delay_follows_a_lease_that_reached_its_limit() {
-    for (here, there) in crate::shares::pairs() {
+    for (here, there) in crate::fixture::pairs() {
         let lock = here.lock("a").ttl(10 * SECOND).lock_delay(15 * SECOND);
         for lock in [lock.clone().at_most(2 * SECOND), lock.fixed()] {
             let overrun = lock.acquire().await.unwrap();

@@ -3,7 +3,7 @@
 use lock_core::*;
 use tokio::time::{sleep, timeout};
 
-use crate::shares::{SECOND, pairs};
+use crate::fixture::{SECOND, pairs};
 
 #[tokio::test(start_paused = true)]
 async fn all_names_are_held_or_none() {

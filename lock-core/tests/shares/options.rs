@@ -6,7 +6,7 @@ use lock_conformance::faults::{Call, Disturbance, Faulty};
 use lock_core::*;
 use tokio::time::{Instant, sleep};
 
-use crate::shares::{SECOND, pairs};
+use crate::fixture::{SECOND, pairs};
 
 #[tokio::test(start_paused = true)]
 async fn minimum_hold_blocks_other_hosts_after_release() {

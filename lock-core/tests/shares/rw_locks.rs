@@ -3,7 +3,7 @@
 use lock_core::*;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::shares::{SECOND, pairs};
+use crate::fixture::{SECOND, pairs};
 
 #[tokio::test(start_paused = true)]
 async fn readers_share_and_exclude_writers() {

@@ -5,7 +5,7 @@ use lock_core::testing::TestStore;
 use lock_core::*;
 use tokio::time::sleep;
 
-use crate::shares::{SECOND, pairs};
+use crate::fixture::{SECOND, pairs};
 
 #[tokio::test(start_paused = true)]
 async fn run_has_released_the_lock_when_it_returns_or_panics() {

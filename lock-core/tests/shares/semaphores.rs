@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use lock_core::*;
 use tokio::time::{Instant, sleep};
 
-use crate::shares::{SECOND, pairs};
+use crate::fixture::{SECOND, pairs};
 
 #[tokio::test(start_paused = true)]
 async fn holders_are_limited_to_the_permit_count() {

@@ -3,8 +3,8 @@
 use lock_core::testing::{Call, Disturbance, TestStore};
 use lock_core::{FencedGuard, Holder, Job, RunOutcome, Start};
 
-use crate::shares::job_health::{start, store, succeed};
-use crate::shares::schedules::schedule;
+use crate::jobs::health::{start, store, succeed};
+use crate::jobs::schedules::schedule;
 
 fn hourly(store: &TestStore) -> Job<FencedGuard> {
     store.locks().lock("job").as_holder(Holder::from_u128(7)).on_schedule(schedule("0 * * * *", "UTC"))

@@ -11,8 +11,8 @@ use lock_core::testing::TestStore;
 use lock_core::{FencedGuard, Run, Start};
 use tokio::time::{Instant, sleep, sleep_until};
 
-use crate::shares::SECOND;
-use crate::shares::schedules::{HOUR, MINUTE, fail_all_calls, schedule};
+use crate::fixture::SECOND;
+use crate::jobs::schedules::{HOUR, MINUTE, fail_all_calls, schedule};
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Night {

@@ -6,8 +6,8 @@ use lock_core::testing::TestStore;
 use lock_core::{FencedGuard, Job, JobState, JobStatus, Run, Start};
 use tokio::time::sleep;
 
-use crate::shares::SECOND;
-use crate::shares::schedules::{HOUR, MINUTE, schedule, time};
+use crate::fixture::SECOND;
+use crate::jobs::schedules::{HOUR, MINUTE, schedule, time};
 
 /// A store whose clock is at the planned time of [`hourly`].
 pub(crate) fn store() -> TestStore {

@@ -12,7 +12,7 @@ use lock_core::{
 };
 use tokio::time::{Instant, sleep};
 
-use crate::shares::{SECOND, pairs};
+use crate::fixture::{SECOND, pairs};
 
 async fn started<G: Guard>(job: &Job<G>) -> Run<G> {
     match job.start().await.unwrap() {

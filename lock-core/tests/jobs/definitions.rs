@@ -6,9 +6,9 @@ use lock_core::testing::TestStore;
 use lock_core::{ErrorKind, JobState, LockName, LockStore as _, RunOutcome};
 use tokio::time::sleep;
 
-use crate::shares::job_health::{health, hourly, job, marks, start, store, succeed};
-use crate::shares::job_steering::{repeat_for, skip, store_with_a_run};
-use crate::shares::schedules::{HOUR, MINUTE, fail_all_calls, schedule, time};
+use crate::jobs::health::{health, hourly, job, marks, start, store, succeed};
+use crate::jobs::schedules::{HOUR, MINUTE, fail_all_calls, schedule, time};
+use crate::jobs::steering::{repeat_for, skip, store_with_a_run};
 
 /// Rewrites the text as version 0.1.2 does.
 async fn drop_definitions(store: &TestStore) {

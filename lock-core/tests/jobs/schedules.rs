@@ -11,7 +11,7 @@ use lock_core::{
 };
 use tokio::time::{Instant, sleep};
 
-use crate::shares::SECOND;
+use crate::fixture::SECOND;
 
 pub(crate) const MINUTE: Duration = Duration::from_secs(60);
 pub(crate) const HOUR: Duration = Duration::from_secs(3600);

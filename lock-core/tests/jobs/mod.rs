@@ -1,0 +1,21 @@
+//! Jobs and their records, in paused time on in-memory stores.
+
+#[cfg(feature = "test-util")]
+mod definitions;
+#[cfg(feature = "test-util")]
+mod health;
+#[cfg(feature = "test-util")]
+mod holders;
+#[cfg(feature = "test-util")]
+mod moves;
+#[cfg(feature = "test-util")]
+mod outages;
+mod periods;
+#[cfg(feature = "test-util")]
+mod repeating;
+#[cfg(feature = "test-util")]
+mod schedules;
+#[cfg(feature = "test-util")]
+mod simulated_year;
+#[cfg(feature = "test-util")]
+mod steering;
