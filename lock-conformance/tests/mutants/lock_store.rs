@@ -1,16 +1,20 @@
 //! The `LockStore` implementation of a [`Mutant`].
 
+use std::any::Any;
+use std::sync::Arc;
 use std::time::Duration;
 
 use lock_conformance::async_trait;
 use lock_core::{
-    Attempt, BreakMode, Claim, Contention, Converter, Eviction, Finding, Guarantees, HeldBy, LockName, LockStore,
-    Publisher, Realm, ReleaseOutcome, RenewalBatch, RenewalOutcome, Result, Severity, Space, TokenRaiser, WaitStyle,
+    Attempt, BreakMode, Claim, Contention, Converter, Eviction, Fact, Finding, Guarantees, HandOver, HeldBy, Listing,
+    LockName, LockStore, Publisher, Realm, ReleaseOutcome, RenewalBatch, RenewalOutcome, Result, RunStore, Severity,
+    Space, StoreCall, TokenRaiser, WaitStyle,
 };
 
 use super::flaw::Flaw;
 use super::mutant::{Mutant, locked};
 
+#[deny(clippy::missing_trait_methods)]
 #[async_trait]
 impl LockStore for Mutant {
     fn guarantees(&self) -> Guarantees {
@@ -178,6 +182,54 @@ impl LockStore for Mutant {
             _ = self.break_vacant().await;
         }
         self.inner.close().await;
+    }
+
+    fn facts(&self) -> Vec<Fact> {
+        self.inner.facts()
+    }
+
+    fn has_permits(&self) -> bool {
+        self.inner.has_permits()
+    }
+
+    fn bounds_scans(&self) -> bool {
+        self.inner.bounds_scans()
+    }
+
+    fn migrates_on_write(&self) -> bool {
+        self.inner.migrates_on_write()
+    }
+
+    fn as_any(&self) -> Option<&dyn Any> {
+        self.inner.as_any()
+    }
+
+    // Forwarding the remaining methods would bypass the flaw, or give the inner store a claim instead of its shadow.
+
+    fn run_store(&self) -> Option<&dyn RunStore> {
+        None
+    }
+
+    fn hand_over(&self) -> Option<&dyn HandOver> {
+        None
+    }
+
+    fn raises(&self) -> Option<&dyn TokenRaiser> {
+        self.token_raiser()
+    }
+
+    async fn list_all(&self, _timeout: Duration) -> Result<Listing> {
+        let locks = self.list(Space::Locks, None, usize::MAX).await?;
+        let permits = self.list(Space::Permits, None, usize::MAX).await?;
+        Ok(Listing::new(locks, permits, Ok(Vec::new())))
+    }
+
+    fn request_owned(self: Arc<Self>, claim: Claim) -> StoreCall<Attempt> {
+        Box::pin(async move { self.request(&claim).await })
+    }
+
+    fn release_owned(self: Arc<Self>, claim: Claim, linger: Duration) -> StoreCall<ReleaseOutcome> {
+        Box::pin(async move { self.release(&claim, linger).await })
     }
 }
 
