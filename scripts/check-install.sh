@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# Installs the command from the packaged crates and from a git URL, outside the checkout, and runs a lock with each.
+# Rehearses a release outside the checkout: publishes the crates as a dry run, builds the release archive from their
+# packages, and installs the command from a git URL. Both commands must run a lock.
 # The packages are of the working tree, and the git URL is of HEAD. LEASEHOLD_INSTALL_TARGET_DIR sets the build directory.
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -10,34 +11,56 @@ export CARGO_TARGET_DIR CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=false
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 
-# install_and_run NAME [ARGUMENT OF CARGO INSTALL...]
-install_and_run() {
+fail() { echo "$*" >&2; exit 1; }
+
+# run_lock NAME: uses the command that is installed under $work/NAME.
+run_lock() {
   local root=$work/$1 status=0
-  cargo install --quiet --locked --debug --root "$root" "${@:2}"
   local leasehold=(/usr/bin/env -i HOME="$root" "$root/bin/leasehold")
   "${leasehold[@]}" run demo -- "${leasehold[@]}" run --try demo -- /bin/true 2>"$root/log" || status=$?
-  [ $status = 75 ] || { echo "a held lock gave exit code $status, not 75: $(cat "$root/log")" >&2; exit 1; }
-  "${leasehold[@]}" run --try demo -- /bin/echo "the command installed from $1 runs a lock"
+  [ $status = 75 ] || fail "a held lock gave exit code $status, not 75: $(cat "$root/log")"
+  "${leasehold[@]}" run --try demo -- /bin/echo "$1: the installed command runs a lock"
 }
 
-crates=(leasehold lock-*)
+# Cargo would verify each package with a separate build. One build below verifies them all.
 rm -rf "$CARGO_TARGET_DIR/package"
-cargo package --quiet --locked --allow-dirty --no-verify "${crates[@]/#/--package=}"
+cargo publish --dry-run --workspace --quiet --locked --allow-dirty --no-verify
 
 # The crates are not published, so a workspace patches them in, with the dependency versions of the checkout.
+crates=(leasehold lock-*)
 mkdir "$work/crates"
 cd "$work/crates"
 cp "$repository/Cargo.lock" .
 printf '[workspace]\nresolver = "3"\nmembers = ["leasehold", "lock-*"]\n\n[patch.crates-io]\n' >Cargo.toml
 for crate in "${crates[@]}"; do
+  # The subdirectory depends on Cargo's version.
+  package=$(find "$CARGO_TARGET_DIR/package" -name "$crate-[0-9]*.crate" -print -quit)
+  [ -n "$package" ] || fail "cargo publish left no package of $crate in $CARGO_TARGET_DIR/package"
   mkdir "$crate"
-  tar -x -m --strip-components=1 -C "$crate" -f "$CARGO_TARGET_DIR/package/$crate"-[0-9]*.crate
+  tar -x -m --strip-components=1 -C "$crate" -f "$package"
   echo "$crate = { path = \"$crate\" }" >>Cargo.toml
 done
 cargo update --quiet --workspace
+"$repository/scripts/check-links.py" "${crates[@]}"
 
-install_and_run packages --path lock-cli
-cargo check --quiet --locked --workspace --all-features
-echo "${#crates[@]} packaged crates type-check with all features"
+# The script builds the workspace that contains it.
+mkdir scripts
+cp "$repository/scripts/build-archive.py" scripts
+archive=$(scripts/build-archive.py --output "$work" --profile dev --workspace --quiet)
+echo "${#crates[@]} packaged crates build with all features"
 
-install_and_run git --git "file://$repository" --rev "$(git -C "$repository" rev-parse HEAD)" lock-cli
+mkdir "$work/archive"
+cd "$work/archive"
+tar -x --strip-components=1 -f "$archive"
+run_lock archive
+for file in man/man1/leasehold{,-run,-serve,-torture}.1 bash-completion/completions/leasehold.bash \
+  zsh/site-functions/_leasehold fish/vendor_completions.d/leasehold.fish doc/leasehold/LICENSE-{APACHE,MIT}; do
+  [ -s "share/$file" ] || fail "the archive lacks share/$file"
+done
+for text in '^tokio ' '^etcd-client ' 'Copyright .* Tokio Contributors' 'developed at'; do
+  grep -q "$text" share/doc/leasehold/THIRD-PARTY-NOTICES || fail "the third-party notices lack \"$text\""
+done
+
+commit=$(git -C "$repository" rev-parse HEAD)
+cargo install --quiet --locked --debug --root "$work/git" --git "file://$repository" --rev "$commit" lock-cli
+run_lock git

@@ -4,6 +4,11 @@
 - Relative links and #anchors in tracked Markdown files resolve.
 - Each docs/ page that another tracked file mentions exists, with its anchor.
 - src/manual.rs names the README and each page under docs/ that has a Rust snippet.
+- A crate's README links to no file outside its package.
+
+usage: check-links.py [UNPACKED_PACKAGE...]
+
+With arguments, it checks only the READMEs of those directories.
 """
 
 import re
@@ -40,6 +45,22 @@ def resolves(link: str, base: Path, source: Path) -> bool:
     return target.exists() and (not anchor or target.suffix != ".md" or anchor in anchors(target))
 
 
+def relative_links(text: str) -> Iterator[str]:
+    prose = re.sub(r"`[^`\n]*`", "", CODE_BLOCK.sub("", text))
+    for inline, reference in LINK.findall(prose):
+        link = inline or reference
+        if not re.match(r"[a-z]+:", link):
+            yield link
+
+
+def package_problems(package: Path) -> Iterator[str]:
+    readme = package / "README.md"
+    for link in relative_links(read(readme)):
+        is_inside = (package / link).resolve().is_relative_to(package.resolve())
+        if not is_inside or not resolves(link, package, readme):
+            yield f"{package.name}/README.md: {link} is not in the package"
+
+
 def problems(name: str, manual: str) -> Iterator[str]:
     file = ROOT / name
     text = read(file)
@@ -48,22 +69,30 @@ def problems(name: str, manual: str) -> Iterator[str]:
             yield f"{mention} does not exist"
     if file.suffix != ".md":
         return
-    prose = re.sub(r"`[^`\n]*`", "", CODE_BLOCK.sub("", text))
-    for inline, reference in LINK.findall(prose):
-        link = inline or reference
-        if not re.match(r"[a-z]+:", link) and not resolves(link, file.parent, file):
+    for link in relative_links(text):
+        if not resolves(link, file.parent, file):
             yield f"broken link {link}"
     is_manual = name == "README.md" or name.startswith("docs/")
     if is_manual and "```rust" in text and f'"../{name}"' not in manual:
         yield "has Rust snippets; add it to src/manual.rs"
 
 
-def main() -> int:
+def repository_problems() -> Iterator[str]:
     tracked = subprocess.check_output(["git", "ls-files", "-z"], cwd=ROOT, text=True).split("\0")
     manual = read(ROOT / "src/manual.rs")
-    files = (name for name in tracked if (ROOT / name).is_file())
-    found = sorted({f"{name}: {problem}" for name in files for problem in problems(name, manual)})
-    for line in found:
+    for name in tracked:
+        if (ROOT / name).is_file():
+            yield from (f"{name}: {problem}" for problem in problems(name, manual))
+    for readme in ROOT.glob("lock-*/README.md"):
+        yield from package_problems(readme.parent)
+
+
+def main() -> int:
+    if packages := sys.argv[1:]:
+        found = {problem for package in packages for problem in package_problems(Path(package))}
+    else:
+        found = set(repository_problems())
+    for line in sorted(found):
         print(line, file=sys.stderr)
     return 1 if found else 0
 

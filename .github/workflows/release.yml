@@ -24,19 +24,17 @@ jobs:
           persist-credentials: false
       - run: sudo apt-get update && sudo apt-get install --yes musl-tools protobuf-compiler libprotobuf-dev
       - run: rustup update stable && rustup default stable && rustup target add "$TARGET"
-      - run: cargo build --locked --release --package lock-cli --features all-stores --target "$TARGET"
+      - run: scripts/build-archive.py --output . --target "$TARGET"
         env:
           TARGET_CC: musl-gcc
-      - name: Check and pack the command
+      - name: Check the archive
         run: |
-          program=target/$TARGET/release/leasehold
+          name=leasehold-$GITHUB_REF_NAME-$TARGET
+          tar --extract --file "$name.tar.gz"
+          program=$name/bin/leasehold
           file "$program" | grep -E 'static(ally|-pie) linked'
           "$program" --version | grep -Fx "leasehold ${GITHUB_REF_NAME#v}"
           "$program" run --store sqlite:smoke.db smoke -- true
-          name=leasehold-$GITHUB_REF_NAME-$TARGET
-          mkdir "$name"
-          cp "$program" LICENSE-APACHE LICENSE-MIT "$name"
-          tar --create --gzip --file "$name.tar.gz" "$name"
       - uses: actions/upload-artifact@v4
         with:
           name: ${{ matrix.target }}
