@@ -1,4 +1,4 @@
-//! Starts each store's server and reads its call counter.
+//! Starts each store's server and reads its version and call counter.
 
 use std::any::Any;
 use std::io::{Read as _, Write as _};
@@ -37,6 +37,8 @@ pub(crate) struct Deployment {
     /// The server's port on 127.0.0.1, if a proxy can go in front of it.
     pub(crate) port: Option<u16>,
     pub(crate) counter: Option<Counter>,
+    /// The server's name and the version that it reports, such as `Redis 7.0.15`.
+    pub(crate) version: Option<String>,
     /// Short, so that a fleet's turn includes renewals and a takeover is quick to measure.
     pub(crate) ttl: Duration,
     _server: Box<dyn Any>,
@@ -60,7 +62,19 @@ pub(crate) struct Counter {
 impl Deployment {
     fn new(url: String, address: String, port: Option<u16>, server: impl Any) -> Deployment {
         let (endpoint, ttl) = (Endpoint { url, address }, Duration::from_secs(5));
-        Deployment { endpoint, port, counter: None, ttl, _server: Box::new(server) }
+        Deployment { endpoint, port, counter: None, version: None, ttl, _server: Box::new(server) }
+    }
+
+    fn with_version(self, name: &str, version: Option<String>) -> Deployment {
+        let version = version.as_deref().unwrap_or("(unknown version)");
+        Deployment { version: Some(format!("{name} {version}")), ..self }
+    }
+
+    /// Takes the version that follows `label` in the reply to `request`.
+    fn asking_version(self, name: &str, request: &str, label: &str) -> Deployment {
+        let reply = ask(&self.endpoint.address, request).unwrap_or_default();
+        let version = reply.split_once(label).and_then(|(_, rest)| first_version(rest));
+        self.with_version(name, version)
     }
 
     fn counting(self, source: &'static str, read: impl Fn() -> Option<f64> + 'static) -> Deployment {
@@ -71,17 +85,36 @@ impl Deployment {
     fn counting_lines(self, source: &'static str, request: &'static str, prefix: &'static str) -> Deployment {
         let address = self.endpoint.address.clone();
         self.counting(source, move || {
-            let mut stream = TcpStream::connect(&address).ok()?;
-            stream.set_read_timeout(Some(Duration::from_secs(2))).ok()?;
-            stream.write_all(request.as_bytes()).ok()?;
-            let mut reply = String::new();
-            stream.read_to_string(&mut reply).ok()?;
+            let reply = ask(&address, request)?;
             let lines = reply.lines().filter(|line| line.starts_with(prefix));
             lines
                 .filter_map(|line| line.rsplit([' ', ':']).next()?.parse::<f64>().ok())
                 .reduce(|sum, count| sum + count)
         })
     }
+}
+
+/// Sends `request`, and reads until the server closes the connection.
+fn ask(address: &str, request: &str) -> Option<String> {
+    let mut stream = TcpStream::connect(address).ok()?;
+    stream.set_read_timeout(Some(Duration::from_secs(2))).ok()?;
+    stream.write_all(request.as_bytes()).ok()?;
+    let mut reply = String::new();
+    stream.read_to_string(&mut reply).ok()?;
+    Some(reply)
+}
+
+/// The first run of digits and dots in `text`.
+fn first_version(text: &str) -> Option<String> {
+    let mut runs = text.split(|character: char| !character.is_ascii_digit() && character != '.');
+    runs.find(|run| !run.is_empty()).map(str::to_owned)
+}
+
+/// The string at `pointer` in the JSON body of an HTTP response.
+fn json_string(response: Option<(u16, String)>, pointer: &str) -> Option<String> {
+    let (_, body) = response?;
+    let body: serde_json::Value = serde_json::from_str(&body).ok()?;
+    body.pointer(pointer)?.as_str().map(str::to_owned)
 }
 
 fn create_tables(url: &str) {
@@ -105,50 +138,53 @@ pub(crate) fn sqlite() -> Deployment {
     let directory = tempfile::tempdir().expect("a directory");
     let path = |name| directory.path().join(name).display().to_string();
     Deployment::new(format!("sqlite:{}", path("locks.db")), path("bare.db"), None, directory)
+        .with_version("SQLite", Some(rusqlite::version().to_owned()))
 }
 
 pub(crate) fn kubernetes() -> Deployment {
     let cluster = Kubernetes::start();
     let (url, _) = cluster.deploy("locks", include_str!("../../docs/deploy/kubernetes-role.yaml"));
+    let version = json_string(cluster.request("GET", "/version", ""), "/gitVersion");
     Deployment { ttl: LONG_TTL, ..Deployment::new(url.clone(), url, cluster.ports().pop(), cluster) }
+        .with_version("Kubernetes", version)
 }
 
 pub(crate) fn s3() -> Deployment {
     let server = Minio::start();
     let url = server.url("bench");
+    let version = json_string(server.request("GET", "/minio/admin/v3/info", ""), "/servers/0/version");
     Deployment { ttl: LONG_TTL, ..Deployment::new(url.clone(), url, server.ports().pop(), server) }
+        .with_version("MinIO", version)
 }
 
 pub(crate) fn redis() -> Deployment {
     let server = RedisServer::start(&["--appendonly", "yes", "--appendfsync", "always"]);
     // The command counters would include every command that a script runs.
-    Deployment::new(server.url(), format!("127.0.0.1:{}", server.port()), Some(server.port()), server).counting_lines(
-        "`total_reads_processed`, so a script or a pipeline counts once",
-        "INFO stats\r\nQUIT\r\n",
-        "total_reads_processed:",
-    )
+    Deployment::new(server.url(), format!("127.0.0.1:{}", server.port()), Some(server.port()), server)
+        .counting_lines(
+            "`total_reads_processed`, so a script or a pipeline counts once",
+            "INFO stats\r\nQUIT\r\n",
+            "total_reads_processed:",
+        )
+        .asking_version("Redis", "INFO server\r\nQUIT\r\n", "redis_version:")
 }
 
 pub(crate) fn etcd() -> Deployment {
     const METRIC: &str = "grpc_server_msg_received_total";
     let server = Etcd::start(1);
     let address = server.endpoints()[0].clone();
-    Deployment::new(format!("etcd://{address}/bench/"), address.clone(), port_of(&address), server).counting_lines(
-        "gRPC messages received",
-        "GET /metrics HTTP/1.0\r\n\r\n",
-        METRIC,
-    )
+    Deployment::new(format!("etcd://{address}/bench/"), address.clone(), port_of(&address), server)
+        .counting_lines("gRPC messages received", "GET /metrics HTTP/1.0\r\n\r\n", METRIC)
+        .asking_version("etcd", "GET /version HTTP/1.0\r\n\r\n", "etcdserver")
 }
 
 pub(crate) fn zk() -> Deployment {
     let server = ZooKeeper::start(1);
     let address = server.endpoints()[0].clone();
     let url = format!("zk://{address}/bench?tick={}ms", ZooKeeper::TICK.as_millis());
-    Deployment::new(url, address.clone(), port_of(&address), server).counting_lines(
-        "packets received",
-        "srvr",
-        "Received:",
-    )
+    Deployment::new(url, address.clone(), port_of(&address), server)
+        .counting_lines("packets received", "srvr", "Received:")
+        .asking_version("ZooKeeper", "srvr", "version:")
 }
 
 pub(crate) fn postgres() -> Deployment {
@@ -174,10 +210,13 @@ fn postgres_with(parameters: &str, table: &str) -> Deployment {
     create_tables(&url);
     server.psql("create extension pg_stat_statements");
     server.psql(&POSTGRES_ROWS.replace("{table}", table));
+    let version = first_version(&server.psql("show server_version"));
     let pool = runtime.block_on(PgPool::connect(&address)).expect("a connection");
-    Deployment::new(url, address, Some(server.port()), server).counting("calls in `pg_stat_statements`", move || {
-        runtime.block_on(sqlx::query_scalar(COUNT).fetch_one(&pool)).ok()
-    })
+    Deployment::new(url, address, Some(server.port()), server)
+        .with_version("PostgreSQL", version)
+        .counting("calls in `pg_stat_statements`", move || {
+            runtime.block_on(sqlx::query_scalar(COUNT).fetch_one(&pool)).ok()
+        })
 }
 
 pub(crate) fn mysql() -> Deployment {
@@ -195,11 +234,15 @@ fn mysql_with(parameters: &str) -> Deployment {
     let url = format!("{address}{parameters}");
     create_tables(&url);
     server.sql(MYSQL_ROWS);
+    let version = first_version(&server.sql("select version()"));
     let pool = runtime.block_on(MySqlPool::connect(&address)).expect("a connection");
-    Deployment::new(url, address, Some(server.port()), server).counting("`Questions`", move || {
-        let (_, count): (String, String) = runtime.block_on(sqlx::query_as(COUNT).fetch_one(&pool)).ok()?;
-        count.parse().ok()
-    })
+    Deployment::new(url, address, Some(server.port()), server).with_version("MariaDB", version).counting(
+        "`Questions`",
+        move || {
+            let (_, count): (String, String) = runtime.block_on(sqlx::query_as(COUNT).fetch_one(&pool)).ok()?;
+            count.parse().ok()
+        },
+    )
 }
 
 pub(crate) fn consul() -> Deployment {
@@ -209,9 +252,11 @@ pub(crate) fn consul() -> Deployment {
     let server = Consul::start_with(1, SETTINGS);
     let address = server.endpoints()[0].clone();
     let deployment = Deployment::new(format!("consul://{address}/bench"), address.clone(), port_of(&address), server);
-    Deployment { ttl: LONG_TTL, ..deployment }.counting_lines(
-        "HTTP requests",
-        "GET /v1/agent/metrics?format=prometheus HTTP/1.0\r\n\r\n",
-        "consul_api_http_count",
-    )
+    Deployment { ttl: LONG_TTL, ..deployment }
+        .counting_lines(
+            "HTTP requests",
+            "GET /v1/agent/metrics?format=prometheus HTTP/1.0\r\n\r\n",
+            "consul_api_http_count",
+        )
+        .asking_version("Consul", "GET /v1/agent/self HTTP/1.0\r\n\r\n", "\"Version\"")
 }

@@ -61,6 +61,7 @@ impl Results {
                 "client": client.name,
                 "client_title": client.title,
                 "version": field.versions.get(client.name),
+                "server": field.deployment.version,
                 "round_trip_ms": round_trip_ms,
             });
             if processes.is_some() {

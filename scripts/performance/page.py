@@ -33,6 +33,25 @@ from figures import (
 FORMAT = 2
 CYCLES = {"1 task": "serial", "64 tasks on 64 names": "names"}
 NOT_MEASURED = "This run did not measure it."
+# The library whose version a client reports, if that is not the client's title. `None` if it reports no library's.
+LIBRARIES = {
+    "bare-consul": None,
+    "bare-etcd": "etcd-client",
+    "bare-kubernetes": "kube-client",
+    "bare-mysql": "sqlx",
+    "bare-postgres": "sqlx",
+    "bare-redis": "redis-rs",
+    "bare-s3": "object_store",
+    "bare-sqlite": None,
+    "bare-zk": "zookeeper-client",
+    "etcd-concurrency": "etcd's Go client",
+    "get-lock": "sqlx",
+    "lock-rpc": "etcd-client",
+    "pg-advisory-lock": "sqlx",
+    "redisson": "Redisson",
+    "redisson-fair": "Redisson",
+    "zookeeper-client": "zookeeper-client",
+}
 
 
 def table(header: list[str], lines: Iterable[list[str]]) -> str:
@@ -156,12 +175,23 @@ def span(found: list[float], show: Callable[[float], str], unit: str) -> str:
     return f"{least} {unit}" if least == most else f"{least} to {most} {unit}"
 
 
+def server_versions(rows: list[Row]) -> str:
+    servers = {row["server"] for row in rows if row.get("server")}
+    return ", ".join(sorted(servers, key=str.lower)) or "This run did not record them"
+
+
+def library_versions(rows: list[Row]) -> str:
+    libraries = set()
+    for row in rows:
+        if row.get("version") and (name := LIBRARIES.get(row["client"], row["client_title"])):
+            libraries.add(f"{name} {row['version'].removeprefix('v')}")
+    return ", ".join(sorted(libraries, key=str.lower))
+
+
 def render(run: dict[str, Any], rows: list[Row]) -> str:
     fleets = select(rows, part="fleet")
     cycles = [row for row in rows if row.get("part") in CYCLES.values()]
     counters = {row["counter"]: row["store_title"] for row in reversed(fleets) if row["counter"]}
-    peers = (row for row in rows if row.get("version") and not row["client"].startswith("bare-"))
-    versions = {row["client_title"]: row["version"] for row in peers}
     template = string.Template(Path(__file__).with_name("page.md.in").read_text(encoding="utf-8"))
     return template.substitute(
         warnings=warnings(run),
@@ -179,7 +209,8 @@ def render(run: dict[str, Any], rows: list[Row]) -> str:
         overload=overload_table(select(rows, part="overload")),
         costs=cost_table([row for row in rows if row.get("part") in ("held", "crash")]),
         counters="; ".join(f"{store}: {counter}" for counter, store in reversed(counters.items())) or MISSING,
-        versions=", ".join(f"{client} {version}" for client, version in versions.items()),
+        servers=server_versions(rows),
+        libraries=library_versions(rows),
         failures=failures(rows),
     )
 
