@@ -70,11 +70,12 @@ def third_party_notices() -> str:
         if package is None:
             continue
         texts = [licence["text"] for licence in library["licenses"] if licence["text"] != "NOT FOUND"]
+        # The tool picks one file per licence. Apache-2.0 also requires the NOTICE, and `ring` has files for borrowed code.
+        for file in sorted(Path(package["manifest_path"]).parent.iterdir()):
+            if file.is_file() and file.name.upper().startswith(("NOTICE", "LICENSE")):
+                texts.append(file.read_text(encoding="utf-8", errors="replace"))
         if not texts:
             texts.append("No licence file was found in these crates. The standard text of the named licence applies.")
-        # Apache-2.0 also requires passing on a NOTICE file, which the tool does not collect.
-        for notice in sorted(Path(package["manifest_path"]).parent.glob("NOTICE*")):
-            texts.append(notice.read_text(encoding="utf-8"))
         crate = f"{package['name']} {package['version']} ({library['license']}) {library['repository']}"
         for text in texts:
             crates_by_text[text.strip()].add(crate.strip())
