@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
 # Installs what the tests need (on Debian and Ubuntu) and runs them. CONTRIBUTING.md describes the tiers.
 #
-#   ./test.sh [STORE]             the standard tier, for one store or for all but Consul, Kubernetes and S3
-#   ./test.sh --all-stores        also Consul, the doctests, conformance on Kubernetes and S3, and the simulator on servers
+#   ./test.sh [STORE]             the standard tier, for one store or for all but Consul, NATS, Kubernetes and S3
+#   ./test.sh --all-stores        also Consul, NATS, the doctests, conformance on Kubernetes and S3, and the simulator on servers
 #   ./test.sh --full [STORE]      also load tests, more seeds, models, mutants and every deployment variant
 #   ./test.sh --install [--full]  only install
 #   ./test.sh -p CRATE [FILTER]   only the tests of this crate that have FILTER in their name
@@ -37,6 +37,11 @@ case " $* " in
     scripts/install-test-tools.sh
     scripts/install-test-tools.sh --consul
     scripts/install-test-tools.sh --cloud
+    scripts/install-test-tools.sh --nats
+    ;;
+  *" nats "* | *" lock-nats "*)
+    scripts/install-test-tools.sh
+    scripts/install-test-tools.sh --nats
     ;;
   *" consul "* | *" lock-consul "*)
     scripts/install-test-tools.sh

@@ -46,6 +46,7 @@ consul lock-consul rustls/ring
 etcd lock-etcd rustls/ring etcd-client/tls etcd-client/tls-roots
 kubernetes lock-kubernetes rustls/ring kube-client/rustls-tls kube-client/http-proxy
 mysql lock-mysql rustls/ring sqlx/tls-rustls-ring-native-roots sqlx/mysql-rsa
+nats lock-nats rustls/ring
 postgres lock-postgres rustls/ring sqlx/tls-rustls-ring-native-roots
 redis lock-redis rustls/ring redis/tokio-rustls-comp redis/tls-rustls-insecure
 s3 lock-object-store rustls/ring object_store/ring

@@ -47,6 +47,7 @@ if [ "$measures" = 1 ]; then
     ./test.sh --install
     scripts/install-test-tools.sh --consul
     scripts/install-test-tools.sh --cloud
+    scripts/install-test-tools.sh --nats
     { type -P mvn && type -P javac; } >/dev/null ||
       echo "the JVM peers will be missing; as root, run: apt-get install maven default-jdk-headless"
     [ -n "${LEASEHOLD_BENCH_PEERS:-}" ] || benches/peers/build

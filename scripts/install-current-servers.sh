@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Installs the current server releases that the full tier tests beside Debian's. `lock_testkit::Release` finds them.
-# With --cloud, installs only Kubernetes and MinIO.
+# With --cloud, installs only Kubernetes and MinIO, and with --nats only NATS.
 set -euo pipefail
 
 fail() { printf 'test.sh: %s\n' "$*" >&2; exit 1; }
@@ -39,6 +39,11 @@ GO
   CGO_ENABLED=0 GOGC=400 go build -mod=mod -buildvcs=false -gcflags='all=-N -l -dwarf=false' -ldflags='-s -w' -o ../bin/etcd .
 }
 
+# Debian's is too old, and conda-forge has none. The benchmarks use it too, so it is optimised.
+build_nats() {
+  GOBIN=$directory/bin CGO_ENABLED=0 GOGC=400 go install -ldflags='-s -w' "github.com/nats-io/nats-server/v2@v$1"
+}
+
 fetch_zookeeper() {
   local dependency group artifact version
   mkdir -p "$directory"
@@ -72,6 +77,8 @@ install() {
   touch "$directory/installed"
 }
 
+[ "${1:-}" = --cloud ] || install nats-2.15 build_nats 2.15.3
+[ "${1:-}" != --nats ] || exit 0
 install kubernetes-1.34 from_conda kubernetes-server=1.34
 install minio-2025 from_conda minio-server=2025
 [ "${1:-}" != --cloud ] || exit 0

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Installs the servers and tools that `./test.sh` needs. With --full, also those of the full tier. With --build, only
 # those that compile every crate. With --cloud, only those of the Kubernetes and S3 stores. With --consul, only Consul and Go.
+# With --nats, only those of NATS.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -78,8 +79,9 @@ case $* in
   --build) needed=("${needed_to_build[@]}") ;;
   --cloud) needed=("${needed_by_cloud[@]}") ;;
   --consul) needed=(go:golang-go) ;;
+  --nats) needed=(go:golang-go curl:curl) ;;
   --full) needed+=("${needed_by_full[@]}") ;;
-  *) fail "unknown argument \"$*\" for --install; give --full, --consul, --cloud or nothing" ;;
+  *) fail "unknown argument \"$*\" for --install; give --full, --consul, --nats, --cloud or nothing" ;;
 esac
 
 is_present() {
@@ -129,4 +131,4 @@ build_consul() {
 
 install_packages
 case $* in --consul | --full) build_consul ;; esac
-case $* in --full | --cloud) scripts/install-current-servers.sh "$1" ;; esac
+case $* in --full | --cloud | --nats) scripts/install-current-servers.sh "$1" ;; esac

@@ -25,12 +25,12 @@ from typing import Any
 
 ROOT = Path(__file__).resolve().parent.parent
 LOGS = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")).resolve() / "test-logs"
-STORES = ["consul", "etcd", "mysql", "postgres", "redis", "sqlite", "zk"]
+STORES = ["consul", "etcd", "mysql", "nats", "postgres", "redis", "sqlite", "zk"]
 # Only the full tier installs their servers.
 FULL_TIER_STORES = ["azure", "kubernetes", "s3"]
 # The plain tier compiles neither these features nor these packages. The tests of `lock-fence` embed an S3 server.
-ALL_STORES_FEATURES = {"all-stores", "azure", "consul", "kubernetes", "s3"}
-ALL_STORES_PACKAGES = {"lock-consul", "lock-fence", "lock-kubernetes", "lock-object-store", "store-benches"}
+ALL_STORES_FEATURES = {"all-stores", "azure", "consul", "kubernetes", "nats", "s3"}
+ALL_STORES_PACKAGES = {"lock-consul", "lock-fence", "lock-kubernetes", "lock-nats", "lock-object-store", "store-benches"}
 
 # Packages whose tests name the store that they use.
 CROSS_STORE = {"leasehold", "lock-cli", "lock-sql", "stores"}
@@ -266,7 +266,7 @@ def jobs_of_store(programs: dict[str, Job], store: str) -> Iterator[Job]:
 
 def plan(full: bool, all_stores: bool, store: str | None, package: str | None, word: str) -> list[Job]:
     """The jobs of this tier and selection, in the order in which they start."""
-    all_stores = all_stores or full or store == "consul" or package in ALL_STORES_PACKAGES
+    all_stores = all_stores or full or store in ALL_STORES_FEATURES or package in ALL_STORES_PACKAGES
     programs = build(all_stores, "--tests")
     # Programs with `test = false` must be named, and cargo ignores names beside `--tests`.
     if full:

@@ -46,6 +46,10 @@ pub fn registry() -> Registry {
     let registry = registry.with(lock_object_store::azure::AzureDriver);
     #[cfg(not(feature = "azure-base"))]
     let registry = registry.without(&["az"], "azure");
+    #[cfg(feature = "nats-base")]
+    let registry = registry.with(lock_nats::NatsDriver);
+    #[cfg(not(feature = "nats-base"))]
+    let registry = registry.without(&["nats"], "nats");
     registry
 }
 
@@ -77,6 +81,12 @@ pub mod kubernetes {
 #[cfg(feature = "mysql-base")]
 pub mod mysql {
     pub use lock_mysql::*;
+}
+
+/// The NATS store.
+#[cfg(feature = "nats-base")]
+pub mod nats {
+    pub use lock_nats::*;
 }
 
 /// The PostgreSQL store.

@@ -25,6 +25,8 @@ const PAGES: &[(&str, &str, &[&str])] = &[
     ("docs/stores/redlock.md", include_str!("../docs/stores/redlock.md"), Quorum::FINDING_CODES),
     #[cfg(feature = "kubernetes")]
     ("docs/stores/kubernetes.md", include_str!("../docs/stores/kubernetes.md"), leasehold::kubernetes::FINDING_CODES),
+    #[cfg(feature = "nats")]
+    ("docs/stores/nats.md", include_str!("../docs/stores/nats.md"), leasehold::nats::FINDING_CODES),
     #[cfg(feature = "s3")]
     ("docs/stores/s3.md", include_str!("../docs/stores/s3.md"), leasehold::s3::FINDING_CODES),
     #[cfg(feature = "azure")]

@@ -5,7 +5,9 @@ use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::time::Duration;
 
-use lock_testkit::{Consul, Etcd, Kubernetes, MariaDb, Minio, PostgresServer, RedisServer, Server as _, ZooKeeper};
+use lock_testkit::{
+    Consul, Etcd, Kubernetes, MariaDb, Minio, Nats, PostgresServer, RedisServer, Server as _, ZooKeeper,
+};
 use sqlx::{MySqlPool, PgPool};
 use tokio::runtime::Runtime;
 
@@ -147,6 +149,17 @@ pub(crate) fn kubernetes() -> Deployment {
     let version = json_string(cluster.request("GET", "/version", ""), "/gitVersion");
     Deployment { ttl: LONG_TTL, ..Deployment::new(url.clone(), url, cluster.ports().pop(), cluster) }
         .with_version("Kubernetes", version)
+}
+
+pub(crate) fn nats() -> Deployment {
+    let server = Nats::start(1);
+    let port = server.ports()[0];
+    let url = server.create_bucket("locks");
+    let address = format!("127.0.0.1:{port}");
+    let version = Runtime::new()
+        .expect("a runtime")
+        .block_on(async { async_nats::connect(&address).await.ok().map(|client| client.server_info().version) });
+    Deployment { ttl: LONG_TTL, ..Deployment::new(url, address, Some(port), server) }.with_version("NATS", version)
 }
 
 pub(crate) fn s3() -> Deployment {

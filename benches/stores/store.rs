@@ -175,6 +175,13 @@ pub(crate) const STORES: &[Store] = &[
         clients: &[LEASEHOLD, builtin("bare-consul", "bare acquire, delete")],
     },
     Store {
+        name: "nats",
+        title: "NATS",
+        start: deployment::nats,
+        parts: &[Part::Serial, Part::Fleet],
+        clients: &[LEASEHOLD, builtin("bare-nats", "bare create, delete")],
+    },
+    Store {
         name: "kubernetes",
         title: "Kubernetes",
         start: deployment::kubernetes,

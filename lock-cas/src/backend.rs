@@ -31,6 +31,10 @@ pub trait Backend: Debug + Send + Sync + 'static {
 
     /// Reads a record. The result must reflect every write that has completed.
     ///
+    /// A replicated server may fall short of that for a moment after a failover. Exclusion then still holds, because
+    /// grants and renewals are conditional writes. But an inspection can be outdated, a try can be refused, and a holder
+    /// can be told that it has lost its lease. Document that limit.
+    ///
     /// # Errors
     ///
     /// Any failure. A missing record is not an error, but a front end's "not found" is.

@@ -5,6 +5,8 @@ use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
+use rustix::process::Signal;
+
 use crate::kill_on_exit::KillOnExit;
 use crate::{Process, until};
 
@@ -58,8 +60,12 @@ impl Daemon {
 
     /// Asks it to shut down, and waits until it has.
     pub(crate) fn stop(&mut self) {
+        self.stop_with(Signal::TERM);
+    }
+
+    pub(crate) fn stop_with(&mut self, signal: Signal) {
         if let Some((process, _)) = &mut self.running {
-            process.terminate();
+            process.signal(signal);
             process.wait();
         }
         self.running = None;

@@ -31,9 +31,11 @@ pub enum Release {
     Minio2025,
     /// Azurite 3.35, which Debian does not have.
     Azurite335,
+    /// NATS 2.15. Debian's is too old.
+    Nats215,
 }
 
-const NAMES: [(Release, &str); 10] = [
+const NAMES: [(Release, &str); 11] = [
     (Release::Etcd37, "etcd-3.7"),
     (Release::MySql84, "mysql-8.4"),
     (Release::MySql9, "mysql-9"),
@@ -44,6 +46,7 @@ const NAMES: [(Release, &str); 10] = [
     (Release::Kubernetes134, "kubernetes-1.34"),
     (Release::Minio2025, "minio-2025"),
     (Release::Azurite335, "azurite-3.35"),
+    (Release::Nats215, "nats-2.15"),
 ];
 
 thread_local! {

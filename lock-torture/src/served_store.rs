@@ -5,8 +5,8 @@ use std::str::FromStr;
 
 use leasehold::{Error, Result};
 use lock_testkit::{
-    Azurite, Consul, Etcd, Kubernetes, MariaDb, Minio, PostgresServer, RedisServer, ReplicatedRedis, Server, ZooKeeper,
-    redlock_url,
+    Azurite, Consul, Etcd, Kubernetes, MariaDb, Minio, Nats, PostgresServer, RedisServer, ReplicatedRedis, Server,
+    ZooKeeper, redlock_url,
 };
 
 use crate::deployment::Deployment;
@@ -49,6 +49,7 @@ const KINDS: &[Kind] = &[
     Kind { name: "kubernetes", servers: &[1], start: |_| kubernetes(Kubernetes::start()) },
     Kind { name: "s3", servers: &[1], start: |_| s3(Minio::start()) },
     Kind { name: "azure", servers: &[1], start: |_| azure(Azurite::start()) },
+    Kind { name: "nats", servers: &[1, 3, 5], start: nats },
 ];
 
 /// Makes Redis sync each write before it replies.
@@ -121,6 +122,11 @@ fn etcd(servers: usize) -> Deployment {
 /// An administrator would skip RBAC, which refuses ordinary accounts while the server starts.
 fn kubernetes(cluster: Kubernetes) -> Deployment {
     single(cluster.deploy("locks", include_str!("kubernetes-role.yaml")).0, cluster)
+}
+
+fn nats(servers: usize) -> Deployment {
+    let cluster = Nats::start(servers);
+    Deployment::served(&[cluster.create_bucket("locks")], Servers::Cluster(Box::new(cluster)))
 }
 
 fn s3(server: Minio) -> Deployment {

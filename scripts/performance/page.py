@@ -39,6 +39,7 @@ LIBRARIES = {
     "bare-etcd": "etcd-client",
     "bare-kubernetes": "kube-client",
     "bare-mysql": "sqlx",
+    "bare-nats": "async-nats",
     "bare-postgres": "sqlx",
     "bare-redis": "redis-rs",
     "bare-s3": "object_store",

@@ -7,6 +7,7 @@ mod consul_http;
 mod etcd;
 mod leasehold;
 mod mysql;
+mod nats;
 mod pool;
 mod postgres;
 mod redis;
@@ -30,6 +31,7 @@ pub(crate) async fn work(arguments: &[String]) -> Result<()> {
         "bare-s3" => cas::work_s3(address).await,
         "bare-mysql" => mysql::work_bare(address).await,
         "get-lock" => mysql::work_named(address).await,
+        "bare-nats" => nats::work(address).await,
         "bare-postgres" => postgres::work_bare(address).await,
         "pg-advisory-lock" => postgres::work_advisory(address).await,
         "bare-redis" => redis::work(address, ttl).await,

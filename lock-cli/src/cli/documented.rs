@@ -72,7 +72,7 @@ fn is_built(words: &[String]) -> bool {
 #[test]
 fn deployment_files_use_valid_commands() {
     let has_no_commands = |file: &PathBuf| {
-        ["Dockerfile", "kubernetes-role.yaml", "kubernetes-named-role.yaml", "s3-policy.json"]
+        ["Dockerfile", "kubernetes-role.yaml", "kubernetes-named-role.yaml", "nats-users.conf", "s3-policy.json"]
             .iter()
             .any(|name| file.ends_with(name))
             || file.extension().is_some_and(|of| of == "timer")

@@ -4,7 +4,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use std::thread;
 
-use lock_testkit::{PostgresServer, RedisServer};
+use lock_testkit::{Nats, PostgresServer, RedisServer};
 
 use crate::command::sandbox::{CommandOutput, Sandbox, until, with_long_timeouts};
 
@@ -117,6 +117,18 @@ impl Fleet {
 #[test]
 #[ignore = "full tier"]
 fn guide_moves_fenced_writers_from_redis_to_postgres_and_back() {
+    move_from_redis_and_back(|database| with_long_timeouts(database.url()));
+}
+
+#[test]
+#[ignore = "full tier"]
+fn guide_moves_fenced_writers_from_redis_to_nats_and_back() {
+    let nats = Nats::start(1);
+    move_from_redis_and_back(|_| nats.url("locks") + "&connect_timeout=30s&response_timeout=30s");
+}
+
+/// `new_store` gets the database that the fence protects.
+fn move_from_redis_and_back(new_store: impl FnOnce(&PostgresServer) -> String) {
     let blocks: Vec<_> = GUIDE.split("```").filter_map(|block| block.strip_prefix("sh\n")).collect();
     let [prepare, copy, adopt, go_back] = blocks[..] else { panic!("the guide has other commands: {blocks:?}") };
     let redis = RedisServer::start(&[]);
@@ -126,7 +138,7 @@ fn guide_moves_fenced_writers_from_redis_to_postgres_and_back() {
     let fleet = &Fleet {
         sandbox: Sandbox::new(),
         old: with_long_timeouts(redis.url()),
-        new: with_long_timeouts(database.url()),
+        new: new_store(&database),
         database,
         wanted: [(); WRITERS].map(|()| Mutex::new(Some(Deployment::Old))),
         finished: Default::default(),

@@ -9,7 +9,7 @@ use crate::erased;
 pub(crate) const HIDDEN: &str = "***";
 
 /// Schemes of the stores and of their other clients, without suffixes such as `s` and `+unix`.
-const STORES: [&str; 18] = [
+const STORES: [&str; 19] = [
     "az",
     "consul",
     "etcd",
@@ -18,6 +18,7 @@ const STORES: [&str; 18] = [
     "mariadb",
     "mysql",
     "mysql2",
+    "nats",
     "postgis",
     "postgres",
     "postgresql",
@@ -31,7 +32,7 @@ const STORES: [&str; 18] = [
 ];
 
 /// Stores whose clients accept a password or token in place of the user.
-const SECRET_AS_USER: [&str; 4] = ["consul", "redis", "redlock", "valkey"];
+const SECRET_AS_USER: [&str; 5] = ["consul", "nats", "redis", "redlock", "valkey"];
 
 /// Words that stand for a secret in hints.
 const PLACEHOLDERS: [&str; 6] = ["", "PASSWORD", "SECRET", "TOKEN", "…", "..."];
@@ -103,6 +104,10 @@ pub(crate) fn is_go_dsn(text: &str) -> bool {
 
 /// True if this parameter holds a secret. `auth` is a password to some Redis clients, but a method to ZooKeeper.
 pub(crate) fn is_secret(key: &str, value: &str) -> bool {
+    // This parameter names a file, but a user may give the seed instead.
+    if key == "nkey" {
+        return value.starts_with("SU");
+    }
     is_secret_key(key) && !(key == "auth" && ["digest", "sasl"].contains(&value))
 }
 

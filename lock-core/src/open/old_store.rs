@@ -15,7 +15,7 @@ use crate::types::{Clock, Error, ErrorKind, Result};
 const UNUSED: &str = "has never been used";
 
 /// These stores open without writing only for tools, and then report the realm `KIND:unused`.
-const LAZY_SCHEMES: [&str; 3] = ["az", "kubernetes", "s3"];
+const LAZY_SCHEMES: [&str; 4] = ["az", "kubernetes", "nats", "s3"];
 
 impl Error {
     /// The error of a driver that finds no realm at a URL that [must exist](StoreUrl::must_exist).
@@ -38,6 +38,7 @@ pub(super) fn describe_unused(url: &StoreUrl) -> String {
     let parts = match url.scheme() {
         "sqlite" => "path",
         "kubernetes" => "namespace and prefix",
+        "nats" => "account and bucket",
         "quorum" => "members",
         "postgres" | "postgresql" | "mysql" | "mariadb" => "database and table",
         scheme if scheme.starts_with("red") => "prefix and database number",

@@ -10,7 +10,7 @@ use lock_testkit::fixture::{
     unique_postgres_url, unique_zookeeper_url,
 };
 use lock_testkit::{
-    Consul, Disk, Etcd, Kubernetes, MariaDb, Minio, PooledPostgres, PostgresServer, Proxy, RedisServer,
+    Consul, Disk, Etcd, Kubernetes, MariaDb, Minio, Nats, PooledPostgres, PostgresServer, Proxy, RedisServer,
     ReplicatedPostgres, ReplicatedRedis, Server, WallClock, ZooKeeper, new_folder, redlock_url,
 };
 use tempfile::TempDir;
@@ -56,6 +56,8 @@ pub const FIXTURES: &[Fixture] = &[
     variant("zk, 3 servers", |_| zk_ensemble(ZooKeeper::start(3))),
     variant("kubernetes", |_| kubernetes()),
     variant("s3", |_| s3()),
+    variant("nats", |_| nats(1)),
+    variant("nats, 3 servers", |_| nats(3)),
 ];
 
 const fn store(name: &'static str, make: fn(Needs) -> Deployment) -> Fixture {
@@ -95,6 +97,11 @@ fn kubernetes() -> Deployment {
     let cluster = Kubernetes::start();
     let (url, _) = cluster.deploy("locks", include_str!("../../../docs/deploy/kubernetes-role.yaml"));
     Deployment::served(url + "&response_timeout=30s", cluster)
+}
+
+fn nats(servers: usize) -> Deployment {
+    let cluster = Nats::start(servers);
+    Deployment::served(cluster.create_bucket("locks"), cluster)
 }
 
 fn s3() -> Deployment {

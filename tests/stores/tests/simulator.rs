@@ -9,7 +9,8 @@ use leasehold::store::LockStore;
 use leasehold::{Clock, registry};
 use lock_conformance::{Deployment, Factory, Failure, async_trait};
 use lock_testkit::{
-    Azurite, Consul, Etcd, Kubernetes, MariaDb, Minio, PostgresServer, RedisServer, ZooKeeper, new_folder, redlock_url,
+    Azurite, Consul, Etcd, Kubernetes, MariaDb, Minio, Nats, PostgresServer, RedisServer, ZooKeeper, new_folder,
+    redlock_url,
 };
 
 const LOCALHOST: &str = "127.0.0.1:";
@@ -95,6 +96,8 @@ fn main() -> ExitCode {
             ),
             ("kubernetes", servers(Kubernetes::start, |cluster, name| cluster.deploy(name, ROLE).0)),
             ("mysql", mysql()),
+            ("nats", servers(|| Nats::start(1), Nats::create_bucket)),
+            ("nats_cluster", servers(|| Nats::start(3), Nats::create_bucket)),
             ("redlock", redlock()),
             ("s3", servers(Minio::start, Minio::url)),
             ("sqlite", servers(new_folder, |folder, name| format!("sqlite:{}/{name}.db", folder.path().display()))),

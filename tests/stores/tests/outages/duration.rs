@@ -55,6 +55,7 @@ async fn deploy(store: &str) -> Deployment {
         }
         "consul_cluster" => Fixture::of("consul, 3").make(Needs::Nothing),
         "etcd_cluster" => Fixture::of("etcd, 3").make(Needs::Nothing),
+        "nats_cluster" => Fixture::of("nats, 3").make(Needs::Nothing),
         "postgres_pooler" => Fixture::of("postgres, pgbouncer").make(Needs::Nothing),
         _ => Fixture::of(store).make(Needs::Nothing),
     };
@@ -105,7 +106,7 @@ impl Client {
 per_store!(
     #[ignore = "full tier"]
     holders_and_releases_outlast_the_documented_outage: azure, consul, etcd, etcd_cluster, kubernetes, mysql, postgres,
-    postgres_pooler, redis, redlock, s3, zk, zk_cluster
+    nats, nats_cluster, postgres_pooler, redis, redlock, s3, zk, zk_cluster
 );
 
 async fn holders_and_releases_outlast_the_documented_outage(store: &str) {
@@ -121,7 +122,7 @@ async fn holders_and_releases_outlast_the_documented_outage(store: &str) {
     join(join_all(holders), join_all(releases)).await;
 }
 
-per_store!(#[ignore = "full tier"] unreachable_minority_fails_no_call: consul_cluster, etcd_cluster, redlock, zk_cluster);
+per_store!(#[ignore = "full tier"] unreachable_minority_fails_no_call: consul_cluster, etcd_cluster, nats_cluster, redlock, zk_cluster);
 
 async fn unreachable_minority_fails_no_call(store: &str) {
     // ZooKeeper's client picks a server at random.

@@ -1,0 +1,4 @@
+//! Creating a bucket, and judging its settings.
+
+pub(crate) mod guarantees;
+pub(crate) mod init;

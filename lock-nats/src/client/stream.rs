@@ -1,0 +1,278 @@
+//! [`Stream`]: the JetStream calls on the stream behind a bucket.
+//!
+//! The key-value API of `async-nats` is not used: it reads from any replica, and omits the server's clock.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use async_nats::header::NATS_EXPECTED_LAST_SUBJECT_SEQUENCE;
+use async_nats::{HeaderMap, Request, Subscriber};
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
+use jiff::Timestamp;
+use lock_core::{Effect, Error, ErrorKind, Result};
+use serde::Deserialize;
+use serde::de::IgnoredAny;
+use serde_json::{Value, json};
+use tokio::sync::Semaphore;
+
+use super::servers::Servers;
+use crate::config::Config;
+
+/// A server drops all its pending API requests, also those of other clients, when it has 10,000.
+const MAX_REQUESTS: usize = 512;
+
+const NO_MESSAGE: u32 = 10037;
+const NOT_ENABLED_FOR_ACCOUNT: u32 = 10039;
+const STREAM_EXISTS: u32 = 10058;
+const STREAM_NOT_FOUND: u32 = 10059;
+const WRONG_LAST_SEQUENCE: u32 = 10071;
+const NOT_CLUSTERED: u32 = 10074;
+const NOT_ENABLED: u32 = 10076;
+const WRITE_IN_PROGRESS: u32 = 10164;
+
+pub(crate) struct Stream {
+    pub(crate) bucket: String,
+    servers: Arc<Servers>,
+    requests: Semaphore,
+}
+
+pub(crate) struct StreamInfo {
+    pub(crate) config: StreamConfig,
+    pub(crate) created: Timestamp,
+    /// The server's clock.
+    pub(crate) now: SystemTime,
+}
+
+/// The settings that matter to locks, with the server's names. A limit of zero or less means none.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct StreamConfig {
+    pub(crate) mirror: Option<IgnoredAny>,
+    pub(crate) sources: Vec<IgnoredAny>,
+    pub(crate) subject_transform: Option<IgnoredAny>,
+    pub(crate) retention: String,
+    pub(crate) discard: String,
+    pub(crate) max_age: i64,
+    pub(crate) max_bytes: i64,
+    pub(crate) max_msgs: i64,
+    pub(crate) storage: String,
+    pub(crate) persist_mode: String,
+    pub(crate) num_replicas: u32,
+}
+
+/// The last message of a key.
+pub(crate) struct Entry {
+    pub(crate) sequence: u64,
+    /// `None` for the marker that deleting a key leaves.
+    pub(crate) body: Option<String>,
+}
+
+/// The fields of all the replies. Each call uses a few.
+#[derive(Deserialize)]
+struct Reply {
+    error: Option<ApiError>,
+    seq: Option<u64>,
+    message: Option<StoredMessage>,
+    config: Option<StreamConfig>,
+    created: Option<String>,
+    ts: Option<String>,
+    state: Option<State>,
+    total: Option<usize>,
+    purged: Option<u64>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct ApiError {
+    code: u16,
+    err_code: u32,
+    description: String,
+}
+
+#[derive(Deserialize)]
+struct StoredMessage {
+    seq: u64,
+    data: Option<String>,
+}
+
+#[derive(Deserialize)]
+struct State {
+    #[serde(default)]
+    subjects: BTreeMap<String, u64>,
+}
+
+impl Reply {
+    fn has_error(&self, code: u32) -> bool {
+        self.error.as_ref().is_some_and(|error| error.err_code == code)
+    }
+}
+
+impl Stream {
+    /// Prepares the calls. The first one connects.
+    pub(crate) fn new(config: &Config) -> Result<Stream> {
+        let servers = Arc::new(Servers::new(config)?);
+        Ok(Stream { bucket: config.bucket.clone(), servers, requests: Semaphore::new(MAX_REQUESTS) })
+    }
+
+    pub(crate) fn subject(&self, key: &str) -> String {
+        format!("$KV.{}.{key}", self.bucket)
+    }
+
+    pub(crate) fn reset_connection(&self) {
+        self.servers.reset();
+    }
+
+    /// Returns `None` if the bucket does not exist.
+    pub(crate) async fn info(&self) -> Result<Option<StreamInfo>> {
+        let reply = self.call("INFO", &json!({}), Effect::None).await?;
+        if reply.has_error(STREAM_NOT_FOUND) {
+            return Ok(None);
+        }
+        self.check(&reply, Effect::None)?;
+        Ok(Some(StreamInfo {
+            config: required(reply.config, "config")?,
+            created: required(reply.created.and_then(|text| text.parse().ok()), "created")?,
+            now: required(reply.ts.and_then(|text| system_time(&text)), "ts")?,
+        }))
+    }
+
+    /// Reads a key from the leader.
+    pub(crate) async fn get(&self, key: &str) -> Result<Option<Entry>> {
+        let reply = self.call("MSG.GET", &json!({ "last_by_subj": self.subject(key) }), Effect::None).await?;
+        if reply.has_error(NO_MESSAGE) {
+            return Ok(None);
+        }
+        self.check(&reply, Effect::None)?;
+        let message = required(reply.message, "message")?;
+        let body = match message.data {
+            Some(data) => {
+                Some(String::from_utf8_lossy(&required(BASE64_STANDARD.decode(data).ok(), "data")?).into_owned())
+            }
+            None => None,
+        };
+        Ok(Some(Entry { sequence: message.seq, body }))
+    }
+
+    /// Writes a key if its last message has this sequence number, which is zero if it has none. Returns the new number,
+    /// or `None` after a conflict.
+    pub(crate) async fn put(&self, key: &str, expected: u64, body: &str) -> Result<Option<u64>> {
+        let mut headers = HeaderMap::new();
+        headers.insert(NATS_EXPECTED_LAST_SUBJECT_SEQUENCE, expected.to_string());
+        let request = Request::new().headers(headers).payload(body.to_owned().into());
+        let reply = self.send(&self.subject(key), request, Effect::Unknown).await?;
+        if reply.has_error(WRONG_LAST_SEQUENCE) || reply.has_error(WRITE_IN_PROGRESS) {
+            return Ok(None);
+        }
+        self.check(&reply, Effect::Unknown)?;
+        required(reply.seq, "seq").map(Some)
+    }
+
+    /// Removes a key's messages up to this sequence number, and returns true if there were any. A later write stays.
+    pub(crate) async fn purge(&self, key: &str, sequence: u64) -> Result<bool> {
+        let request = json!({ "filter": self.subject(key), "seq": sequence.saturating_add(1) });
+        let reply = self.call("PURGE", &request, Effect::Unknown).await?;
+        self.check(&reply, Effect::Unknown)?;
+        Ok(required(reply.purged, "purged")? > 0)
+    }
+
+    pub(crate) async fn keys(&self) -> Result<Vec<String>> {
+        let prefix = self.subject("");
+        let mut subjects = BTreeMap::new();
+        let mut offset = 0;
+        loop {
+            let request = json!({ "subjects_filter": self.subject(">"), "offset": offset });
+            let reply = self.call("INFO", &request, Effect::None).await?;
+            self.check(&reply, Effect::None)?;
+            let mut page = required(reply.state, "state")?.subjects;
+            offset += page.len();
+            let is_last = page.is_empty() || offset >= reply.total.unwrap_or(0);
+            subjects.append(&mut page);
+            if is_last {
+                return Ok(subjects
+                    .keys()
+                    .filter_map(|subject| subject.strip_prefix(&prefix))
+                    .map(str::to_owned)
+                    .collect());
+            }
+        }
+    }
+
+    /// Creates the stream unless it exists, with three replicas in a cluster.
+    pub(crate) async fn create(&self, mut config: Value) -> Result<()> {
+        config["num_replicas"] = 3.into();
+        let mut reply = self.call("CREATE", &config, Effect::Unknown).await?;
+        if reply.has_error(NOT_CLUSTERED) {
+            config["num_replicas"] = 1.into();
+            reply = self.call("CREATE", &config, Effect::Unknown).await?;
+        }
+        if reply.has_error(STREAM_EXISTS) {
+            return Ok(());
+        }
+        self.check(&reply, Effect::Unknown)
+    }
+
+    /// Runs `listen` on a subscription to the writes that clients send for a key.
+    pub(crate) async fn with_subscription<F>(&self, key: &str, listen: impl FnOnce(Subscriber) -> F) -> Result<()>
+    where
+        F: Future<Output = Result<()>>,
+    {
+        self.servers.connection().await?.with_subscription(&self.subject(key), listen).await
+    }
+
+    pub(crate) fn missing(&self) -> Error {
+        Error::invalid_config(format!("the bucket {:?} does not exist; create it with `leasehold init`", self.bucket))
+    }
+
+    async fn call(&self, operation: &str, request: &Value, effect: Effect) -> Result<Reply> {
+        let subject = format!("$JS.API.STREAM.{operation}.KV_{}", self.bucket);
+        self.send(&subject, Request::new().payload(request.to_string().into()), effect).await
+    }
+
+    async fn send(&self, subject: &str, request: Request, effect: Effect) -> Result<Reply> {
+        let _permit = self.requests.acquire().await;
+        let connection = self.servers.connection().await?;
+        // Another server may reach the leader, and a new login may have more permissions.
+        let message = connection.request(subject, request, effect).await.inspect_err(|_| self.servers.reset())?;
+        serde_json::from_slice(&message.payload)
+            .map_err(|error| Error::unexpected_reply(format!("the reply to {subject} is not from JetStream: {error}")))
+    }
+
+    fn check(&self, reply: &Reply, effect: Effect) -> Result<()> {
+        let Some(error) = &reply.error else { return Ok(()) };
+        let text = format!("NATS refused a call on the bucket {:?}: {:?}", self.bucket, error.description);
+        match error.err_code {
+            STREAM_NOT_FOUND => Err(self.missing()),
+            NOT_ENABLED | NOT_ENABLED_FOR_ACCOUNT => {
+                Err(Error::invalid_config(format!("{text}; enable JetStream for the server and the account")))
+            }
+            // The codes are those of HTTP.
+            _ if error.code >= 500 || error.code == 429 => {
+                self.servers.reset();
+                Err(Error::new(ErrorKind::Unavailable, effect, text))
+            }
+            _ => Err(Error::new(
+                ErrorKind::InvalidConfig,
+                effect,
+                format!("{text}; check the limits of the bucket and the account"),
+            )),
+        }
+    }
+}
+
+fn system_time(text: &str) -> Option<SystemTime> {
+    let micros = u64::try_from(text.parse::<Timestamp>().ok()?.as_microsecond()).ok()?;
+    SystemTime::UNIX_EPOCH.checked_add(Duration::from_micros(micros))
+}
+
+fn required<T>(field: Option<T>, name: &str) -> Result<T> {
+    field.ok_or_else(|| Error::unexpected_reply(format!("a reply from JetStream has no valid {name:?}")))
+}
+
+impl fmt::Debug for Stream {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Stream").field("bucket", &self.bucket).finish_non_exhaustive()
+    }
+}

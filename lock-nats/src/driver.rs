@@ -1,0 +1,85 @@
+//! [`NatsDriver`]: opens `nats:`.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use lock_cas::{CasConfig, CasStore, on_background};
+use lock_core::{Clock, Driver, Effect, Error, LockStore, Registry, Result, StoreKind, StoreUrl, async_trait};
+
+use crate::admin::guarantees::{ALL_FAULTS, facts};
+use crate::admin::init::init;
+use crate::client::Stream;
+use crate::config::Config;
+use crate::store::Bucket;
+
+/// The codes of the store's findings, in order.
+pub const FINDING_CODES: &[&str] =
+    &["storage", "persistence", "durability", "conditional-writes", "clock", "realm", "replicas"];
+
+const DEFAULT_IDLE: Duration = Duration::from_secs(7 * 24 * 3600);
+/// A new bucket in a cluster must elect a leader.
+const INIT_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Opens a JetStream key-value bucket at `nats://HOST1,HOST2/BUCKET`.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct NatsDriver;
+
+#[async_trait]
+impl Driver for NatsDriver {
+    fn kind(&self) -> StoreKind {
+        StoreKind {
+            schemes: &["nats"],
+            example: "nats://10.0.0.1,10.0.0.2/locks",
+            at_best: CasStore::<Bucket>::at_best(ALL_FAULTS, true),
+            provided: "sync_interval always, and durable=true",
+        }
+    }
+
+    fn takes_credentials(&self) -> bool {
+        true
+    }
+
+    async fn open(&self, url: &StoreUrl, _all: &Registry, clock: &Clock) -> Result<Arc<dyn LockStore>> {
+        let (bucket, config) = probe(url, clock).await?;
+        Ok(Arc::new(CasStore::open(bucket, config, clock).await?))
+    }
+
+    async fn open_existing(&self, url: &StoreUrl, _all: &Registry, clock: &Clock) -> Result<Arc<dyn LockStore>> {
+        let (bucket, config) = probe(url, clock).await?;
+        Ok(Arc::new(CasStore::open_lazy(bucket, config, clock).await?))
+    }
+
+    fn init_script(&self, url: &StoreUrl) -> Result<Option<String>> {
+        Config::from_url(url)?;
+        Ok(Some(String::new()))
+    }
+
+    async fn init(&self, url: &StoreUrl) -> Result<()> {
+        let stream = Stream::new(&Config::from_url(url)?)?;
+        let late = Error::no_answer(url, INIT_TIMEOUT, Effect::Unknown);
+        on_background(async move { tokio::time::timeout(INIT_TIMEOUT, init(&stream)).await.unwrap_or(Err(late)) }).await
+    }
+
+    async fn prune(&self, url: &StoreUrl, idle: Option<Duration>) -> Result<Option<u64>> {
+        let clock = Clock::system();
+        let (bucket, config) = probe(url, &clock).await?;
+        let store = CasStore::open_lazy(bucket, config, &clock).await?;
+        store.prune(idle.unwrap_or(DEFAULT_IDLE)).await.map(Some)
+    }
+}
+
+/// Connects, and derives the guarantees from the bucket's settings.
+async fn probe(url: &StoreUrl, clock: &Clock) -> Result<(Bucket, CasConfig)> {
+    let config = Config::from_url(url)?;
+    let bucket = Bucket::new(Stream::new(&config)?);
+    let mut cas = CasConfig::new("nats");
+    cas.probes_writes = false;
+    cas.is_notified = true;
+    cas.response_timeout = config.response_timeout;
+    cas.clock_resolution = Duration::from_millis(1);
+    cas.clock_skew = config.clock_skew;
+    // A temporary store makes the first read, so that it has the same time limit and retries as any other.
+    CasStore::open_lazy(bucket.clone(), cas.clone(), clock).await?;
+    cas.facts = facts(bucket.first_config().expect("BUG: opening a store reads a record"), config.durable);
+    Ok((bucket, cas))
+}

@@ -1,0 +1,131 @@
+//! [`Bucket`]: the backend. Each record is the last message of a key, and its version is the sequence number.
+//!
+//! Every read and write also asks for the stream's description, for three reasons:
+//!
+//! - No other reply has the server's clock.
+//! - A recreated bucket can repeat sequence numbers, and only its creation time tells it from the old one.
+//! - An operator can change the settings while locks are held.
+
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use async_nats::Subscriber;
+use futures_util::StreamExt as _;
+use futures_util::future::try_join;
+use jiff::Timestamp;
+use lock_cas::{Backend, MAX_TOKENS_PER_WRITE, Read, Stamp, Stored, Update};
+use lock_core::{Error, Finding, Result, async_trait};
+
+use crate::admin::guarantees::{check_settings, is_persistent, replicas};
+use crate::client::{Stream, StreamConfig, StreamInfo};
+
+/// The pauses between the reads of a watch: after it has subscribed, after a notification, and at most.
+const FIRST_PAUSE: Duration = Duration::from_millis(50);
+const NOTIFIED_PAUSE: Duration = Duration::from_millis(1);
+const MAX_PAUSE: Duration = Duration::from_secs(5);
+
+#[derive(Clone, Debug)]
+pub(crate) struct Bucket {
+    stream: Arc<Stream>,
+    /// The settings at the first call. The store's guarantees rest on them.
+    first_config: Arc<OnceLock<StreamConfig>>,
+}
+
+#[derive(Clone)]
+pub(crate) struct Version {
+    bucket_created: Timestamp,
+    sequence: u64,
+}
+
+impl Bucket {
+    pub(crate) fn new(stream: Stream) -> Bucket {
+        Bucket { stream: Arc::new(stream), first_config: Arc::default() }
+    }
+
+    /// The bucket's settings, once a call has succeeded.
+    pub(crate) fn first_config(&self) -> Option<&StreamConfig> {
+        self.first_config.get()
+    }
+
+    async fn checked_info(&self) -> Result<StreamInfo> {
+        let bucket = &self.stream.bucket;
+        let info = self.stream.info().await?.ok_or_else(|| self.stream.missing())?;
+        check_settings(bucket, &info.config)?;
+        let first = self.first_config.get_or_init(|| info.config.clone());
+        if is_persistent(first) && !is_persistent(&info.config) {
+            return Err(Error::invalid_config(format!(
+                "the bucket {bucket:?} was replaced by one that loses writes in a crash; create it with `leasehold init`"
+            )));
+        }
+        Ok(info)
+    }
+
+    /// A subscription sees a write when it is sent, and the server stores or refuses it later. So the key is read, with
+    /// growing pauses, after each notification. That also finds a write that was sent just before the subscription.
+    async fn watch(&self, key: &str, sequence: u64, mut writes: Subscriber) -> Result<()> {
+        let mut pause = FIRST_PAUSE;
+        while self.stream.get(key).await?.is_some_and(|entry| entry.sequence == sequence) {
+            pause = tokio::select! {
+                Some(_) = writes.next() => NOTIFIED_PAUSE,
+                () = tokio::time::sleep(pause) => (pause * 4).min(MAX_PAUSE),
+            };
+        }
+        Ok(())
+    }
+}
+
+fn stamp(info: &StreamInfo, sequence: u64) -> Stamp {
+    // All keys share the sequence, so it keeps rising after a key is pruned.
+    Stamp { date: Some(info.now), token_floor: sequence.saturating_mul(MAX_TOKENS_PER_WRITE) }
+}
+
+#[async_trait]
+impl Backend for Bucket {
+    type Version = Version;
+
+    async fn read(&self, key: &str) -> Result<Read<Version>> {
+        let (info, entry) = try_join(self.checked_info(), self.stream.get(key)).await?;
+        let Some(entry) = entry else { return Ok(Read { stored: None, stamp: stamp(&info, 0) }) };
+        let mut stored = Stored::new(Version { bucket_created: info.created, sequence: entry.sequence }, entry.body);
+        stored.id = Some(format!("{:x}", info.created.as_microsecond()));
+        Ok(Read { stored: Some(stored), stamp: stamp(&info, entry.sequence) })
+    }
+
+    async fn write(&self, key: &str, before: Option<&Version>, update: &Update) -> Result<Option<(Version, Stamp)>> {
+        // This goes first, because the write could otherwise replace the record of a holder in a new bucket.
+        let info = self.checked_info().await?;
+        let expected = match before {
+            Some(before) if before.bucket_created != info.created => return Ok(None),
+            Some(before) => before.sequence,
+            None => 0,
+        };
+        let Some(sequence) = self.stream.put(key, expected, &update.body).await? else { return Ok(None) };
+        Ok(Some((Version { bucket_created: info.created, sequence }, stamp(&info, sequence))))
+    }
+
+    async fn keys(&self) -> Result<Vec<String>> {
+        self.stream.keys().await
+    }
+
+    async fn delete(&self, key: &str, version: &Version) -> Result<bool> {
+        if self.checked_info().await?.created != version.bucket_created {
+            return Ok(false);
+        }
+        self.stream.purge(key, version.sequence).await
+    }
+
+    async fn changed(&self, key: &str, version: &Version) -> Result<()> {
+        self.stream.with_subscription(key, |writes| self.watch(key, version.sequence, writes)).await
+    }
+
+    fn reset_connections(&self) {
+        self.stream.reset_connection();
+    }
+
+    async fn diagnose(&self) -> Vec<Finding> {
+        match self.checked_info().await {
+            Ok(info) => vec![replicas(&info.config)],
+            Err(error) => vec![Finding::warning("replicas", format!("cannot be checked: {error}"))],
+        }
+    }
+}

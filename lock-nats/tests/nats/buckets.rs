@@ -1,0 +1,190 @@
+//! A bucket's settings and life cycle.
+
+use std::time::Duration;
+
+use lock_core::{ErrorKind, Fault, Faults, Severity};
+use lock_testkit::fixture::{secs, start_waiting};
+use lock_testkit::{Nats, Proxy, Server as _, bounded, eventually};
+use serde_json::{Value, json};
+
+use crate::fixture::{connect, cycle, init, open, registry};
+
+const DELETE: &str = "$JS.API.STREAM.DELETE.KV_locks";
+
+fn configure(server: &Nats, operation: &str, mut config: Value) {
+    config["name"] = "KV_locks".into();
+    config["max_msgs_per_subject"] = 1.into();
+    if config["mirror"].is_null() {
+        config["subjects"] = json!(["$KV.locks.>"]);
+    }
+    server.request(&format!("$JS.API.STREAM.{operation}.KV_locks"), &config.to_string());
+}
+
+#[tokio::test]
+async fn init_creates_the_bucket_once() {
+    let mut server = Nats::start(1);
+    let url = server.url("locks");
+    let error = open(&url).await.unwrap_err();
+    assert_eq!(error.kind(), ErrorKind::InvalidConfig);
+    assert!(error.to_string().contains("leasehold init"), "{error}");
+
+    init(&url).await;
+    let first = cycle(&connect(&url).await, "job").await;
+    server.restart();
+    init(&url).await;
+    assert!(cycle(&connect(&url).await, "job").await > first);
+}
+
+#[tokio::test]
+async fn realm_outlives_restarts_and_edits() {
+    let mut server = Nats::start(1);
+    let url = server.create_bucket("locks");
+    let realm = open(&url).await.unwrap().realm();
+    server.restart();
+    configure(&server, "UPDATE", json!({ "description": "edited" }));
+    server.restart();
+    assert_eq!(open(&url).await.unwrap().realm(), realm);
+}
+
+#[tokio::test]
+async fn bucket_that_can_drop_a_held_lock_is_refused() {
+    let server = Nats::start(1);
+    server.create_bucket("origin");
+    let url = server.url("locks");
+    for (config, word) in [
+        (json!({ "mirror": { "name": "KV_origin" } }), "mirror"),
+        (json!({ "sources": [{ "name": "KV_origin" }] }), "sources"),
+        (json!({ "max_age": 3_600_000_000_000_u64 }), "max_age"),
+        (json!({ "retention": "interest" }), "retention"),
+        (json!({ "max_msgs": 100, "discard": "old" }), "discard"),
+        (json!({ "subject_transform": { "src": "$KV.locks.>", "dest": "other.>" } }), "transform"),
+    ] {
+        configure(&server, "CREATE", config);
+        for error in [open(&url).await.unwrap_err(), registry().init(&url.parse().unwrap()).await.unwrap_err()] {
+            assert_eq!(error.kind(), ErrorKind::InvalidConfig, "{error}");
+            assert!(error.to_string().contains(word), "{error}");
+        }
+        server.request(DELETE, "");
+    }
+}
+
+#[tokio::test]
+async fn open_store_stops_granting_when_its_bucket_is_weakened() {
+    let server = Nats::start(1);
+    let locks = connect(&server.create_bucket("locks")).await;
+    configure(&server, "UPDATE", json!({ "max_age": 3_600_000_000_000_u64 }));
+    let error = locks.lock("first").try_acquire().await.unwrap_err();
+    assert!(error.to_string().contains("max_age"), "{error}");
+
+    server.request(DELETE, "");
+    configure(&server, "CREATE", json!({ "storage": "memory" }));
+    let error = locks.lock("second").try_acquire().await.unwrap_err();
+    assert!(error.to_string().contains("was replaced"), "{error}");
+}
+
+#[tokio::test]
+async fn guarantees_follow_the_settings_and_the_declaration() {
+    let server = Nats::start(1);
+    let declared = server.url("locks");
+    let undeclared = declared.replace("?durable=true", "");
+    for (config, url, survived, warning) in [
+        (json!({}), &declared, Faults::of(&Fault::ALL), None),
+        (json!({}), &undeclared, Fault::Crash.into(), Some("durability")),
+        (json!({ "storage": "memory" }), &declared, Faults::NONE, Some("storage")),
+        (json!({ "persist_mode": "async" }), &declared, Faults::NONE, Some("persistence")),
+    ] {
+        configure(&server, "CREATE", config);
+        let store = open(url).await.unwrap();
+        assert_eq!(store.guarantees().records_survive, survived, "{warning:?}");
+        let findings = store.diagnose().await.unwrap();
+        let found = findings.iter().find(|finding| finding.severity != Severity::Info);
+        assert_eq!(found.map(|finding| finding.code), warning, "{findings:?}");
+        assert_eq!(connect(url).await.for_correctness().is_ok(), warning.is_none());
+        server.request(DELETE, "");
+    }
+}
+
+#[tokio::test]
+async fn holders_of_a_deleted_bucket_cannot_touch_its_successor() {
+    let server = Nats::start(1);
+    let url = server.create_bucket("locks");
+    let old = connect(&url).await;
+    let releasing = old.lock("released").acquire().await.unwrap();
+    let renewing = old.lock("renewed").ttl(secs(6)).acquire().await.unwrap();
+    server.request(DELETE, "");
+    server.create_bucket("locks");
+
+    // The same calls in the same order get the same sequence numbers.
+    let new = connect(&url).await;
+    let successors = [new.lock("released").acquire().await.unwrap(), new.lock("renewed").acquire().await.unwrap()];
+    assert_ne!(successors[0].token_if_any().unwrap().realm(), releasing.token_if_any().unwrap().realm());
+    assert_eq!(releasing.release().await.unwrap_err().kind(), ErrorKind::Lost);
+    bounded("the loss of the old lease", renewing.lost()).await;
+    for guard in successors {
+        guard.release().await.unwrap();
+    }
+    assert_eq!(cycle(&old, "later").await.realm(), cycle(&new, "later").await.realm());
+}
+
+#[tokio::test]
+async fn write_in_flight_does_not_apply_to_a_bucket_from_a_later_init() {
+    let server = Nats::start(1);
+    let url = server.url("locks");
+    init(&url).await;
+    let proxy = Proxy::to(server.ports()[0]);
+    let old = connect(&format!("nats://127.0.0.1:{}/locks?response_timeout=60s", proxy.port())).await;
+    let stale = old.lock("job").acquire().await.unwrap();
+    proxy.hold_at("HPUB");
+    let release = tokio::spawn(stale.release());
+    eventually("the release to be held up", async || proxy.is_holding()).await;
+
+    server.request(DELETE, "");
+    init(&url).await;
+    let guard = connect(&url).await.lock("job").acquire().await.unwrap();
+    proxy.forward();
+    let released = release.await.unwrap();
+    assert_eq!(connect(&url).await.inspect("job").await.unwrap().len(), 1, "after {released:?}");
+    guard.release().await.unwrap();
+}
+
+#[tokio::test]
+async fn prune_removes_only_free_names_and_tokens_keep_rising() {
+    let server = Nats::start(1);
+    let url = server.create_bucket("locks");
+    let locks = connect(&url).await;
+    let held = locks.lock("held").acquire().await.unwrap();
+    let before = cycle(&locks, "free").await;
+    assert_eq!(registry().prune(&url.parse().unwrap(), Some(secs(3600))).await.unwrap(), Some(0));
+    assert_eq!(registry().prune(&url.parse().unwrap(), Some(Duration::ZERO)).await.unwrap(), Some(1));
+
+    let keys = server.request("$JS.API.STREAM.INFO.KV_locks", r#"{"subjects_filter":">"}"#);
+    assert!(keys.contains("locks.held") && !keys.contains("locks.free"), "{keys}");
+    assert!(cycle(&locks, "free").await > before);
+    held.release().await.unwrap();
+}
+
+#[tokio::test]
+async fn deleted_key_can_be_locked_again() {
+    let server = Nats::start(1);
+    let url = server.create_bucket("locks");
+    let locks = connect(&url).await;
+    let before = cycle(&locks, "job").await;
+    let client = async_nats::connect(format!("127.0.0.1:{}", server.ports()[0])).await.unwrap();
+    let mut headers = async_nats::HeaderMap::new();
+    headers.insert("KV-Operation", "DEL");
+    client.request_with_headers("$KV.locks.job", headers, "".into()).await.unwrap();
+    assert!(cycle(&locks, "job").await > before);
+}
+
+#[tokio::test]
+async fn first_waiter_subscribes_to_the_name() {
+    let server = Nats::start(1);
+    let guard = connect(&server.create_bucket("locks")).await.lock("job").acquire().await.unwrap();
+    let proxy = Proxy::to(server.ports()[0]);
+    proxy.hold_at("SUB $KV.locks.job ");
+    let waiter = start_waiting(&connect(&format!("nats://127.0.0.1:{}/locks", proxy.port())).await, "job").await;
+    eventually("a subscription", async || proxy.is_holding()).await;
+    proxy.forward();
+    guard.release().await.unwrap();
+    bounded("the grant", waiter).await.unwrap().unwrap().release().await.unwrap();
+}

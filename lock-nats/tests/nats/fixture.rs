@@ -1,0 +1,31 @@
+//! Opening a store, as a new process would.
+
+use std::sync::Arc;
+
+use lock_core::{Clock, FencingToken, LockStore, Locks, Registry, Result};
+use lock_nats::NatsDriver;
+use lock_testkit::fixture::{retry, secs};
+
+pub(crate) fn registry() -> Registry {
+    Registry::new().with(NatsDriver)
+}
+
+pub(crate) async fn open(url: &str) -> Result<Arc<dyn LockStore>> {
+    registry().open(&url.parse()?, &Clock::system()).await
+}
+
+pub(crate) async fn connect(url: &str) -> Locks {
+    Locks::builder_of(retry(|| open(url)).await).ttl(secs(60)).build()
+}
+
+pub(crate) async fn init(url: &str) {
+    retry(|| async { registry().init(&url.parse()?).await }).await;
+}
+
+/// Acquires and releases a lock, and returns its token.
+pub(crate) async fn cycle(locks: &Locks, name: &str) -> FencingToken {
+    let guard = retry(|| locks.lock(name).acquire()).await;
+    let token = guard.token_if_any().unwrap().clone();
+    guard.release().await.unwrap();
+    token
+}
