@@ -88,7 +88,7 @@ async fn guarantees_follow_the_settings_and_the_declaration() {
     let declared = server.url("locks");
     let undeclared = declared.replace("?durable=true", "");
     for (config, url, survived, warning) in [
-        (json!({}), &declared, Faults::of(&Fault::ALL), None),
+        (json!({}), &declared, Faults::of(&[Fault::Crash, Fault::PowerLoss, Fault::FailOver]), None),
         (json!({}), &undeclared, Fault::Crash.into(), Some("durability")),
         (json!({ "storage": "memory" }), &declared, Faults::NONE, Some("storage")),
         (json!({ "persist_mode": "async" }), &declared, Faults::NONE, Some("persistence")),

@@ -21,6 +21,7 @@ fn await_successor(cluster: &Nats, leader: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "full tier"]
 async fn leases_survive_a_killed_leader() {
     survives(|cluster, leader| {
         cluster.kill(leader);
