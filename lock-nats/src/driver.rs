@@ -6,7 +6,7 @@ use std::time::Duration;
 use lock_cas::{CasConfig, CasStore, on_background};
 use lock_core::{Clock, Driver, Effect, Error, LockStore, Registry, Result, StoreKind, StoreUrl, async_trait};
 
-use crate::admin::guarantees::{ALL_FAULTS, facts};
+use crate::admin::guarantees::{SURVIVES, facts};
 use crate::admin::init::init;
 use crate::client::Stream;
 use crate::config::Config;
@@ -30,7 +30,7 @@ impl Driver for NatsDriver {
         StoreKind {
             schemes: &["nats"],
             example: "nats://10.0.0.1,10.0.0.2/locks",
-            at_best: CasStore::<Bucket>::at_best(ALL_FAULTS, true),
+            at_best: CasStore::<Bucket>::at_best(SURVIVES, true),
             provided: "sync_interval always, and durable=true",
         }
     }

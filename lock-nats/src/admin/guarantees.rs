@@ -4,7 +4,7 @@ use lock_core::{Error, Fact, Fault, Faults, Finding, Result};
 
 use crate::client::StreamConfig;
 
-pub(crate) const ALL_FAULTS: Faults = Faults::of(&[Fault::Crash, Fault::PowerLoss, Fault::FailOver]);
+pub(crate) const SURVIVES: Faults = Faults::of(&[Fault::Crash, Fault::PowerLoss, Fault::FailOver]);
 /// A replica that has lost unsynced writes can become the leader.
 const NEED_SYNC: Faults = Faults::of(&[Fault::PowerLoss, Fault::FailOver]);
 const NEW_BUCKET: &str = "create another bucket with `leasehold init`";
@@ -57,11 +57,7 @@ pub(crate) fn facts(config: &StreamConfig, durable: Option<bool>) -> Vec<Fact> {
         "a client cannot see whether the servers sync each write, and by default they do not",
         "set `sync_interval: always` on every server, and add durable=true to the URL",
     );
-    vec![
-        storage.protects(ALL_FAULTS),
-        persistence.protects(ALL_FAULTS),
-        sync.protects(NEED_SYNC).declared_durable(durable),
-    ]
+    vec![storage.protects(SURVIVES), persistence.protects(SURVIVES), sync.protects(NEED_SYNC).declared_durable(durable)]
 }
 
 pub(crate) fn replicas(config: &StreamConfig) -> Finding {
