@@ -2,9 +2,9 @@
 
 use std::future::{Future, poll_fn};
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::task::Poll;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use tokio::task::coop::unconstrained;
@@ -17,12 +17,12 @@ pub(crate) async fn answer_within<T>(
     doing: &str,
     call: impl Future<Output = Result<T>>,
 ) -> Option<Result<T>> {
-    let mut call = pin!(catch_panic(doing, call));
+    let mut call = pin!(call);
     // A store that answers at once needs no timer.
     let mut timer = pin!(None);
     poll_fn(|context| {
         // The call is polled first, so that an answer that has arrived is never reported as a timeout.
-        if let Poll::Ready(answer) = call.as_mut().poll(context) {
+        if let Poll::Ready(answer) = poll_call(doing, call.as_mut(), context) {
             return Poll::Ready(Some(answer));
         }
         if timer.is_none() {
@@ -43,14 +43,18 @@ pub(crate) async fn answer_within<T>(
 /// the call unwinds, never the store.
 pub(crate) async fn catch_panic<T>(doing: &str, call: impl Future<Output = Result<T>>) -> Result<T> {
     let mut call = pin!(call);
-    poll_fn(|context| {
-        let polled = catch_unwind(AssertUnwindSafe(|| call.as_mut().poll(context)));
-        match polled {
-            Ok(poll) => poll,
-            Err(_) => Poll::Ready(Err(panicked(doing))),
-        }
-    })
-    .await
+    poll_fn(|context| poll_call(doing, call.as_mut(), context)).await
+}
+
+fn poll_call<T>(
+    doing: &str,
+    call: Pin<&mut impl Future<Output = Result<T>>>,
+    context: &mut Context<'_>,
+) -> Poll<Result<T>> {
+    match catch_unwind(AssertUnwindSafe(|| call.poll(context))) {
+        Ok(poll) => poll,
+        Err(_) => Poll::Ready(Err(panicked(doing))),
+    }
 }
 
 fn panicked(doing: &str) -> Error {

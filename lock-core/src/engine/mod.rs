@@ -41,6 +41,7 @@ mod renewal_round;
 mod request;
 mod reused_holders;
 mod shared;
+mod small_map;
 mod task;
 mod timers;
 mod wait_mode;

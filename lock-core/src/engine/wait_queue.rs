@@ -1,7 +1,5 @@
 //! [`WaitQueues`]: the waiters of this process, one queue per name.
 
-use std::collections::BTreeMap;
-use std::collections::btree_map::Entry;
 use std::future::poll_fn;
 use std::sync::{Arc, Mutex};
 use std::task::{Poll, Waker};
@@ -11,6 +9,7 @@ use super::admission::{Admission, Departure, Wakeups};
 use super::handover::{Handover, Terms};
 use super::local_turn::LocalTurn;
 use super::request::AcquireRequest;
+use super::small_map::SmallMap;
 use super::wait_mode::WaitMode;
 use crate::contract::{Claim, Contention, PollInterval, Session};
 use crate::internal::Retry;
@@ -20,7 +19,7 @@ use crate::types::{Clock, Error, HeldBy, LockName, Moment, Result, Share, Space,
 /// The acquires of this process that are prepared to wait, from their arrival until they leave.
 #[derive(Default)]
 pub(crate) struct WaitQueues {
-    by_name: Mutex<BTreeMap<Key, Callers>>,
+    by_name: Mutex<SmallMap<Key, Callers>>,
 }
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -104,19 +103,20 @@ impl WaitQueues {
         let key = Key::of_request(wanted);
         let share = wanted.share;
         let terms = wanted.terms();
-        let number = match locked(&self.by_name).entry(key.clone()) {
-            Entry::Vacant(entry) => {
-                entry.insert(Callers::Alone { share, terms, waker: None });
+        let mut queues = locked(&self.by_name);
+        let number = match queues.get_mut(&key) {
+            Some(callers) => callers.queue().waiters.join(share, terms),
+            None => {
+                queues.add(key.clone(), Callers::Alone { share, terms, waker: None });
                 0
             }
-            Entry::Occupied(entry) => entry.into_mut().queue().waiters.join(share, terms),
         };
         Ticket { queues: self, key, share, number }
     }
 
     /// True if a caller of this process waits for this lock.
     pub(crate) fn has_waiters(&self, name: &LockName) -> bool {
-        locked(&self.by_name).contains_key(&Key::new(Space::Locks, name))
+        locked(&self.by_name).get_mut(&Key::new(Space::Locks, name)).is_some()
     }
 
     /// Notes that `claim` is about to be released, which may end this process's turn.
@@ -137,11 +137,11 @@ impl WaitQueues {
 
     /// Wakes the head of the queue after a local holder has released or downgraded its lease.
     pub(crate) fn wake_head(&self, name: &LockName, space: Space) {
-        let queues = locked(&self.by_name);
+        let mut queues = locked(&self.by_name);
         if queues.is_empty() {
             return;
         }
-        let Some(Callers::Queue(queue)) = queues.get(&Key::new(space, name)) else { return };
+        let Some(Callers::Queue(queue)) = queues.get_mut(&Key::new(space, name)) else { return };
         // Otherwise the store notifies the right waiter itself.
         if queue.takes_turns() {
             queue.waiters.wake_first_head();
@@ -353,7 +353,7 @@ impl Ticket<'_> {
     /// Leaves and returns true if the name has needed no queue.
     pub(super) fn leave_if_alone(&self) -> bool {
         let mut queues = locked(&self.queues.by_name);
-        let is_alone = matches!(queues.get(&self.key), Some(Callers::Alone { .. }));
+        let is_alone = matches!(queues.get_mut(&self.key), Some(Callers::Alone { .. }));
         if is_alone {
             queues.remove(&self.key);
         }

@@ -4,7 +4,6 @@ use std::future::Future;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use futures_util::TryFutureExt as _;
 use tracing::field::Empty;
 
 use super::guard::sealed::Held;
@@ -28,19 +27,21 @@ pub(super) struct Acquisition<'a> {
 impl Acquisition<'_> {
     /// Acquires the share, waiting up to the configured limit.
     pub(super) fn acquire<T: Held>(self) -> impl Future<Output = Result<T>> + Send + 'static + use<T> {
-        let granted = self.start(self.options.wait_limit());
-        granted.map_ok(|granted| granted.expect("BUG: an acquire that waits ends with a lease or an error"))
+        let expect_lease = |lease: Option<T>| lease.expect("BUG: an acquire that waits ends with a lease or an error");
+        self.start(self.options.wait_limit(), expect_lease)
     }
 
     /// Acquires the share without waiting.
     pub(super) fn try_acquire<T: Held>(self) -> impl Future<Output = Result<Option<T>>> + Send + 'static + use<T> {
-        self.start(WaitLimit::None)
+        self.start(WaitLimit::None, |lease| lease)
     }
 
-    fn start<T: Held>(
+    /// `finish` converts the result. Wrapping the future instead would copy it on every acquire.
+    fn start<T: Held, R: 'static>(
         &self,
         wait_limit: WaitLimit,
-    ) -> impl Future<Output = Result<Option<T>>> + Send + 'static + use<T> {
+        finish: fn(Option<T>) -> R,
+    ) -> impl Future<Output = Result<R>> + Send + 'static + use<T, R> {
         let wanted = self.request(wait_limit);
         let owner = self.owner.clone();
         let class = self.options.class;
@@ -64,7 +65,7 @@ impl Acquisition<'_> {
             );
             let grant = observe::in_span(&span, runtime::on_any_runtime(acquire(owner.engine(), &wanted))).await;
             observe::note_failure(&span, grant.as_ref().err().map(Error::kind));
-            let Some(grant) = grant? else { return Ok(None) };
+            let Some(grant) = grant? else { return Ok(finish(None)) };
             observe::note_grant(&span, grant.claim.holder(), grant.token.as_ref());
             let lease = HeldLease::granted(owner.engine(), grant);
             // A shutdown on another thread may have found no lease just before this one was counted.
@@ -76,7 +77,7 @@ impl Acquisition<'_> {
             if starts_times {
                 lease.start_times(hold_at_least, at_most);
             }
-            T::of(lease).map(Some)
+            Ok(finish(Some(T::of(lease)?)))
         }
     }
 

@@ -236,7 +236,7 @@ pub(crate) mod sealed {
     use super::{HeldLease, Result};
 
     /// A guard, which has a lease.
-    pub trait Held: Sized {
+    pub trait Held: Sized + 'static {
         /// Wraps a granted lease in this guard type.
         fn of(lease: HeldLease) -> Result<Self>;
 

@@ -1,6 +1,7 @@
 //! [`HeldLease`]: the lease of a guard, whatever share it has.
 
 use std::fmt;
+use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -154,7 +155,9 @@ impl HeldLease {
             error.type = Empty,
             otel.status_code = Empty,
         );
-        let released = observe::in_span(&span, runtime::on_any_runtime(withdrawal.try_until(valid_until, wait))).await;
+        // Pinned first, so that the wrappers do not copy it.
+        let release = pin!(withdrawal.try_until(valid_until, wait));
+        let released = observe::in_span(&span, runtime::on_any_runtime(release)).await;
         let released = match (lost, released) {
             (Some(reason), _) => Err(self.validity.loss_error(reason)),
             (None, Ok(ReleaseOutcome::Held)) => Ok(()),
