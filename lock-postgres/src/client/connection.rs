@@ -161,7 +161,8 @@ impl Connection {
     /// Returns true if [`run`](Connection::run) makes a check that is due, so that none has to precede it.
     pub(crate) fn checks_with(&self, statement: &Statement, values: &[Value]) -> bool {
         let Backend { check, checked, .. } = &self.backend;
-        let is_due = statement.form == Form::Handover && checked.elapsed() >= PRIMARY_CHECK_INTERVAL;
+        let is_handover = matches!(statement.form, Form::Handover | Form::Release);
+        let is_due = is_handover && checked.elapsed() >= PRIMARY_CHECK_INTERVAL;
         is_due && check.read_only.is_none() && values.iter().all(Value::is_small)
     }
 

@@ -16,7 +16,7 @@ use crate::client::reply::Reply;
 use crate::client::tls::Endpoint;
 use crate::config::PostgresConfig;
 use crate::error::{self, StepError};
-use crate::layout::statement::{Statement, Value};
+use crate::layout::statement::{Form, Statement, Value};
 
 /// Connections to the primary.
 pub(crate) type Pool = ConnectionPool<PrimaryConnector>;
@@ -93,6 +93,11 @@ impl RunStatement for PooledConnection {
             let PrimaryConnector { config, kind, .. } = self.connector();
             let (kind, limit) = (*kind, config.response_timeout);
             let deadline = Instant::now() + limit;
+            // A release skips the ping that would have revealed a crash, after which the server sends no notice.
+            let is_unchecked = statement.form == Form::Release && connection.checks_with(statement, values);
+            let has_ended = |failed: &sqlx::Error| {
+                error::is_termination_notice(failed) || (is_unchecked && matches!(failed, sqlx::Error::Io(_)))
+            };
             match timeout_at(deadline, connection.run(kind, statement, values)).await {
                 Ok(Ok(rows)) => {
                     confirm_commit(&mut connection, kind, statement, deadline).await?;
@@ -109,7 +114,7 @@ impl RunStatement for PooledConnection {
                     connection.backend.check.demote();
                     self.close_idle();
                 }
-                Ok(Err(failed)) if was_idle && error::is_termination_notice(&failed) => {
+                Ok(Err(failed)) if was_idle && has_ended(&failed) => {
                     termination = Some(StepError::classify(&connection.server, statement.action, failed));
                     self.close_idle();
                 }

@@ -26,6 +26,8 @@ pub(crate) enum Form {
     Single,
     /// A write for which the next holder waits. A check of the primary goes into its message instead of before it.
     Handover,
+    /// A handover that may also be sent twice, because a late copy cannot end another lease.
+    Release,
     /// Several statements in one message, which cannot be prepared.
     Several,
 }
@@ -61,6 +63,10 @@ impl Statement {
 
     pub(crate) fn for_handover(self) -> Statement {
         Statement { form: Form::Handover, ..self }
+    }
+
+    pub(crate) fn for_release(self) -> Statement {
+        Statement { form: Form::Release, ..self }
     }
 
     /// Returns the statement with literal values, for the simple query protocol. Strings are hex-encoded, so they are

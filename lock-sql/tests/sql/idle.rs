@@ -35,6 +35,8 @@ async fn crash_while_idle_fails_no_call<S: Server>() {
     let claim = Claim::new(name("job"), LONG_TTL);
     grant(&*store, &claim).await;
     let since = Instant::now();
+    // A process that is still running could announce the end of its connection.
+    server.pause();
     server.restart();
     // After a shorter time, a connection is used without a ping.
     eventually("the idle time that triggers a ping", async || since.elapsed() > Duration::from_millis(1_100)).await;

@@ -303,7 +303,7 @@ impl Statements {
             SingleOrBatch { single, batch }
         };
         let releases = |make: &dyn Fn(&str) -> Statement| SingleOrBatch {
-            single: make(RELEASE).for_handover(),
+            single: make(RELEASE).for_release(),
             batch: make(RELEASE_BATCH),
         };
         Statements {
@@ -329,7 +329,7 @@ impl Statements {
             register_share_waiter: make("waiting for a lock", shares::REGISTER_WAITER),
             renew: write("renewing", RENEW),
             renew_shares: write("renewing", shares::RENEW),
-            release_shares: write("releasing a shared lock", shares::RELEASE).for_handover(),
+            release_shares: write("releasing a shared lock", shares::RELEASE).for_release(),
             downgrade: write("converting a lease", grants::DOWNGRADE),
             upgrade: write("converting a lease", grants::UPGRADE),
             announce: make("publishing a value", ANNOUNCE),
