@@ -101,6 +101,10 @@ async fn open_handle_refuses_older_data() {
     copy_directory(&zookeeper.server(0).data(), &backup.path().join("version-2"));
     zookeeper.server_mut(0).start();
     let (store, locks, held) = used_store(&zookeeper).await;
+    // Every session is a transaction, so the handle's attempts to reconnect would let the backup catch up with a few grants.
+    for _ in 0..100 {
+        locks.lock("job").acquire().await.unwrap().release().await.unwrap();
+    }
     let token = held.token_if_any().unwrap().clone();
     zookeeper.server_mut(0).kill();
     std::fs::remove_dir_all(zookeeper.server(0).data()).unwrap();
