@@ -35,7 +35,12 @@ impl SharedSession {
         let keys = locked(&self.keys);
         self.session.carry(claim);
         drop(keys);
-        self.add_key(key);
+        if self.session.carries(claim) {
+            self.add_key(key);
+        } else {
+            // This late request has no claim that keeps its key listed until it is applied, so the key is never forgotten.
+            locked(&self.keys).by_name.insert(key.to_owned(), u64::MAX);
+        }
     }
 
     /// Ends the session in this process if it is valid and carries no claim.
