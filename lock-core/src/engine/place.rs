@@ -9,6 +9,7 @@ use super::pending::{Grant, Pending};
 use super::request::AcquireRequest;
 use super::shared::Engine;
 use super::wait_queue::Ticket;
+use crate::types::HeldBy;
 
 /// A waiter's place in the store's queue and in that of its process.
 ///
@@ -38,6 +39,12 @@ impl<'e> Place<'e> {
             Some(own) => *own,
             None => Pending::new(self.engine, self.wanted),
         };
+    }
+
+    /// True if the claim that was set aside is this obstacle. Requests can overtake each other, so the claim of an
+    /// older waiter may be behind it.
+    pub(super) fn blocks_itself(&self, obstacle: &HeldBy) -> bool {
+        self.set_aside.as_ref().is_some_and(|own| obstacle.holder == Some(own.claim.holder()))
     }
 
     /// Takes the claims that other waiters have given to this one.

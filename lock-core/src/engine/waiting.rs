@@ -274,6 +274,11 @@ impl<'e> WaitingAcquire<'e> {
         let claim = &place.pending.claim;
         // The queue learns of the refusal before the caller, so that a waiter that starts in response sees it too.
         place.ticket.note_refusal(claim, &held, self.engine.store.guarantees().waiting);
+        if place.blocks_itself(&held.by) {
+            place.discard_claim();
+            place.pending.end_wait();
+            return Ok(());
+        }
         observe::waiting(claim.observed(), &held.by);
         self.report_wait(held.by.holder, || held.by.clone());
 
