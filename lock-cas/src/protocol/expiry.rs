@@ -58,7 +58,13 @@ impl Times<'_> {
     pub(crate) fn until_proof(&self, term: &Term) -> Duration {
         let skew = millis(self.config.clock_skew);
         let ends_at = term.ends_at.map(|ends_at| ends_at.saturating_add(skew));
-        self.left(term, ends_at)
+        let by_observation = self.left(term, None);
+        let left = self.left(term, ends_at);
+        if left.is_zero() {
+            return left;
+        }
+        // The date stays the same until the clock's next tick, however close the end is.
+        left.max(self.config.clock_resolution / 10).min(by_observation)
     }
 
     /// Estimates the rest of the term, for display.
@@ -80,5 +86,26 @@ impl Times<'_> {
         let Some(date) = self.date else { return by_observation };
         let by_clock = Duration::from_millis(ends_at.saturating_sub(date));
         by_observation.min(by_clock)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use lock_core::Clock;
+
+    use super::*;
+
+    #[test]
+    fn waiter_does_not_spin_until_a_coarse_clock_ticks() {
+        let mut config = CasConfig::new("test");
+        config.clock_resolution = Duration::from_secs(1);
+        config.clock_skew = Duration::ZERO;
+        let term = Term { beat: 1, ttl_ms: 30_000, ends_at: Some(7_004) };
+        let first_seen = &BTreeMap::new();
+        let as_of = Clock::system().now();
+        let at = |date| Times { config: &config, first_seen, as_of, date: Some(date), date_age: Duration::ZERO };
+        assert_eq!(at(6_000).until_proof(&term), Duration::from_millis(1_004));
+        assert_eq!(at(7_000).until_proof(&term), Duration::from_millis(100));
+        assert_eq!(at(8_000).until_proof(&term), Duration::ZERO);
     }
 }
