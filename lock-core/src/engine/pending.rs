@@ -13,6 +13,7 @@ use super::call::{answer_within, catch_panic};
 use super::handover::{Handover, Step};
 use super::request::AcquireRequest;
 use super::shared::{Engine, closed};
+use super::withdrawal_state::SentRequest;
 use crate::contract::{Attempt, Claim, Contention, Lease, Session};
 use crate::observe::{self, Verb};
 use crate::sync::locked;
@@ -62,6 +63,8 @@ pub(super) struct Pending<'e> {
     is_ready: bool,
     /// True if no waiter may continue it.
     is_decided: bool,
+    /// True once a [`Grant`] owns its lease.
+    is_accepted: bool,
     is_inherited: bool,
     /// True if another waiter sent its last request.
     has_inherited_request: bool,
@@ -88,6 +91,7 @@ impl<'e> Pending<'e> {
             may_be_known: false,
             is_registered: false,
             is_decided: false,
+            is_accepted: false,
             is_inherited: false,
             has_inherited_request: false,
         }
@@ -379,7 +383,7 @@ impl<'e> Pending<'e> {
             return Err(closed());
         }
         debug_assert!(!self.claim.is_settled(), "a claim that was withdrawn must not become a lease");
-        // The grant owns the lease from here on.
+        self.is_accepted = true;
         self.may_be_known = false;
         self.engine.track(&session);
         let token = lease.token.map(|token| token.of_share(self.claim.share()));
@@ -390,11 +394,15 @@ impl<'e> Pending<'e> {
 impl Drop for Pending<'_> {
     fn drop(&mut self) {
         self.unregister_waiter();
+        // Only the guard may end an accepted lease, even if the store has retired its claim during the request.
+        if self.is_accepted {
+            return;
+        }
         // A caller-supplied holder cannot be replaced, so its next claim must wait for the withdrawal of this one.
         let must_delay_holder = self.claim.reuses_holder() && self.claim.is_retired();
         if self.has_place() || must_delay_holder {
             let request = match mem::take(&mut self.step) {
-                Step::Requesting { call, .. } => Some(call),
+                Step::Requesting { call, sent } => Some(SentRequest { call, sent }),
                 Step::Idle | Step::Refused { .. } | Step::Granted { .. } => None,
             };
             self.engine.withdraw(self.claim.clone(), request);

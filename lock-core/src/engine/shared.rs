@@ -18,8 +18,8 @@ use super::request::AcquireRequest;
 use super::reused_holders::ReusedHolders;
 use super::timers::Timers;
 use super::wait_queue::WaitQueues;
-use super::withdrawal_state::{Dropped, WithdrawalState};
-use crate::contract::{Attempt, Claim, LockStore, Session, StoreCall};
+use super::withdrawal_state::{Dropped, SentRequest, WithdrawalState};
+use crate::contract::{Claim, LockStore, Session};
 use crate::observe::{Meter, Outage, Verb, store_kind};
 use crate::runtime;
 use crate::sync::locked;
@@ -327,7 +327,7 @@ impl Engine {
     }
 
     /// Withdraws `claim` in the background, after finishing the `request` that is in flight.
-    pub(crate) fn withdraw(self: &Arc<Self>, claim: Claim, request: Option<StoreCall<Attempt>>) {
+    pub(crate) fn withdraw(self: &Arc<Self>, claim: Claim, request: Option<SentRequest>) {
         let mut state = self.begin_withdrawal(claim, request, self.clock.now());
         // After a call without an answer, waiting would only delay the next error.
         if !state.claim.is_in_doubt() {
@@ -342,12 +342,7 @@ impl Engine {
     }
 
     /// Starts a withdrawal. Closing waits for it from now on.
-    pub(super) fn begin_withdrawal(
-        &self,
-        claim: Claim,
-        request: Option<StoreCall<Attempt>>,
-        now: Moment,
-    ) -> WithdrawalState {
+    pub(super) fn begin_withdrawal(&self, claim: Claim, request: Option<SentRequest>, now: Moment) -> WithdrawalState {
         self.withdrawing.fetch_add(1, Ordering::AcqRel);
         let mut state = WithdrawalState::new(claim, request, now);
         state.delay_holder_if_retired(now);

@@ -180,7 +180,9 @@ impl Withdrawal {
     /// Awaits the request in flight, if there is one. The release that follows undoes a grant.
     async fn finish_request(&mut self) {
         let Some(request) = self.state.calls.request.as_mut() else { return };
-        let answer = answer_within(self.engine.call_timeout, "a request", request).await;
+        // The timeout counts from the send, because the name may be blocked until the release.
+        let timeout = self.engine.call_timeout.saturating_sub(self.engine.clock.now().since(request.sent));
+        let answer = answer_within(timeout, "a request", &mut request.call).await;
         self.state.calls.request = None;
         if self.state.claim.reuses_holder()
             && let Some(Ok(Attempt::Granted(lease))) = &answer

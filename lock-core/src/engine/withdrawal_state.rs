@@ -33,12 +33,18 @@ pub(crate) struct WithdrawalState {
 pub(super) struct Calls {
     /// The request that was in flight when its acquire was dropped. It is finished first, since a
     /// release that is sent at once could overtake it.
-    pub(super) request: Option<StoreCall<Attempt>>,
+    pub(super) request: Option<SentRequest>,
     pub(super) release: Option<StoreCall<ReleaseOutcome>>,
 }
 
+/// A request that has not been answered.
+pub(crate) struct SentRequest {
+    pub(super) call: StoreCall<Attempt>,
+    pub(super) sent: Moment,
+}
+
 impl WithdrawalState {
-    pub(super) fn new(claim: Claim, request: Option<StoreCall<Attempt>>, began: Moment) -> WithdrawalState {
+    pub(super) fn new(claim: Claim, request: Option<SentRequest>, began: Moment) -> WithdrawalState {
         let calls = Calls { request, ..Calls::default() };
         WithdrawalState {
             claim,

@@ -1,5 +1,7 @@
 //! P5 and P6: unknown outcomes are resolved, and a cancelled acquire leaves nothing behind.
 
+use std::sync::atomic::Ordering;
+
 use crate::engine::watched::{SECOND, Watched};
 use lock_conformance::faults::{Call, Disturbance};
 use lock_core::*;
@@ -239,4 +241,24 @@ async fn release_interrupted_by_a_panic_continues() {
     assert!(panics.await.unwrap_err().is_panic());
     locks.close().await;
     assert_eq!(store.memory.inspect(&name("a"), Space::Locks).await.unwrap(), []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn cancellation_does_not_restart_the_timeout_of_a_request() {
+    let store = Watched::new(MemoryStore::new());
+    let locks = store.locks();
+    store.script(Call::Request, [Disturbance::LoseReply]);
+    assert!(timeout(Locks::DEFAULT_CALL_TIMEOUT - SECOND, locks.lock("a").acquire()).await.is_err());
+    sleep(2 * SECOND).await;
+    assert_eq!(store.memory.inspect(&name("a"), Space::Locks).await.unwrap(), []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn claim_that_is_retired_during_its_grant_keeps_the_lease() {
+    let store = Watched::new(MemoryStore::new());
+    store.seen.retires_claims.store(true, Ordering::SeqCst);
+    let guard = store.locks().lock("a").as_holder(Holder::fresh()).acquire().await.unwrap();
+    sleep(SECOND).await;
+    assert!(store.locks().lock("a").try_acquire().await.unwrap().is_none(), "the lock has two holders");
+    guard.release().await.unwrap();
 }

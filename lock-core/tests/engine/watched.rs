@@ -37,6 +37,8 @@ pub(crate) struct Seen {
     pub(crate) denies_as_outage: AtomicBool,
     /// Refusals report a leased entry with this `retry_after`.
     pub(crate) leased_entries: Mutex<Option<Duration>>,
+    /// Requests retire their claim, as a slow member of a quorum can at any time.
+    pub(crate) retires_claims: AtomicBool,
     waits: AtomicUsize,
     releases: AtomicUsize,
     release_turn: tokio::sync::Mutex<()>,
@@ -147,6 +149,9 @@ impl LockStore for Watching {
         if let (Ok(Attempt::Held(held)), Some(retry_after)) = (&mut attempt, *self.seen.leased_entries.lock().unwrap())
         {
             (held.has_leased_entry, held.retry_after) = (true, retry_after);
+        }
+        if self.seen.retires_claims.load(Ordering::SeqCst) {
+            claim.retire();
         }
         self.panic_if_due("request");
         attempt
