@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::ops::Deref;
+use std::time::Duration;
 
 use super::log::RunLog;
 use super::record::{self, RunOutcome, RunRecord};
@@ -161,7 +162,12 @@ impl<G: Guard> Run<G> {
             }
         };
         let timeout = self.guard().lease().validity().ttl();
-        let Err(error) = self.log.update(None, timeout, change).await else { return Ok(()) };
+        let mut updated = self.log.update(None, timeout, change).await;
+        // One lost reply can use up a short TTL. If the lease is still valid, the store has answered since.
+        if updated.as_ref().is_err_and(|error| error.kind() == ErrorKind::TimedOut) && self.check().is_ok() {
+            updated = self.log.update(None, Duration::ZERO, change).await;
+        }
+        let Err(error) = updated else { return Ok(()) };
 
         let name = &self.log.name;
         let period = self.period();
