@@ -154,18 +154,18 @@ impl Ballot {
     }
 
     /// The result of a lost ballot. `in_doubt` means that a member may still hold the claim.
-    pub(super) fn refusal(self, in_doubt: bool) -> Result<Contention> {
+    pub(super) fn refusal(self, in_doubt: bool, attempt_time: Duration) -> Result<Contention> {
         let rules = self.rules;
         if self.failed.len() >= rules.too_many() || self.held.is_empty() {
             let effect = if in_doubt { Effect::Unknown } else { Effect::None };
             return Err(too_few(rules.members - self.failed.len(), rules.members, &self.failed, effect));
         }
-        let split = Duration::from_millis(4)..Duration::from_millis(40);
+        // The next attempts would overlap again unless the range is longer than an attempt.
+        let split =
+            Duration::from_millis(4)..(4 * attempt_time).clamp(Duration::from_millis(40), Duration::from_millis(400));
         let taken = Duration::from_millis(40)..Duration::from_millis(160);
         // A writer whose mark blocks new readers only waits for the current ones.
         let shared = Duration::from_millis(10)..Duration::from_millis(60);
-        // "Retry after a random delay, to desynchronise multiple clients that try at the same
-        // time."
         let first = |least| rules.shown(self.held.iter().cloned(), least).into_iter().next();
         let (by, delay) = match first(rules.majority) {
             Some(by) if !by.share.is_exclusive() => (by, shared),

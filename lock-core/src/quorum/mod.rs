@@ -380,6 +380,7 @@ impl LockStore for Quorum {
         }
         let votes = self.votes(claim);
         let limit = self.limit(claim.ttl());
+        let started = tokio::time::Instant::now();
         let mut ballot = self.open_ballot(&votes)?;
         // Set this first, because a member is not asked for an unwanted claim.
         votes.set_wanted(true);
@@ -402,7 +403,7 @@ impl LockStore for Quorum {
         self.withdraw(claim, &votes, &ballot.granted(), limit).await;
         // Read this after the withdrawal, which removes the doubt at the members that confirm it.
         let in_doubt = votes.each.iter().any(|vote| vote.may_hold());
-        match ballot.refusal(in_doubt) {
+        match ballot.refusal(in_doubt, started.elapsed()) {
             Ok(contention) => Ok(Attempt::Held(contention)),
             Err(error) => Err(self.explain_lost_ballot(error)),
         }
