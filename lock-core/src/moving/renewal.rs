@@ -11,7 +11,7 @@ use super::Moving;
 use super::parts::LeaseSpan;
 use super::sides::{Side, Sides};
 use crate::contract::{Claim, Renewal, RenewalBatch, RenewalOutcome, Session};
-use crate::types::Result;
+use crate::types::{LossReason, Result};
 
 /// One batch for each store. Dropping it answers the entries whose result is known, even if a store hangs.
 struct Round<'b> {
@@ -36,6 +36,8 @@ struct BatchedPart {
 pub(super) enum PartState {
     Renewed(LeaseSpan),
     Lost,
+    /// Its session was not renewed in time.
+    Expired,
     Unknown,
 }
 
@@ -110,6 +112,9 @@ impl Moving {
 impl BatchedPart {
     fn state(&self, batch: &RenewalBatch) -> PartState {
         let renewal = &batch.iter().as_slice()[self.position];
+        if !self.claim.deadline().is_over() && renewal.session().loss() == Some(LossReason::Expired) {
+            return PartState::Expired;
+        }
         if self.claim.deadline().is_over() || !renewal.session().is_valid() {
             return PartState::Lost;
         }
@@ -144,6 +149,7 @@ impl Drop for Round<'_> {
             let new = entry.parts.new.state(&self.batches.new);
             match (old, new) {
                 (PartState::Lost, _) | (_, PartState::Lost) => entry.answer_lost(),
+                (PartState::Expired, _) | (_, PartState::Expired) => entry.renewal.session().end(LossReason::Expired),
                 (PartState::Renewed(old), PartState::Renewed(new)) => {
                     let span = old.common(new);
                     entry.renewal.answer(RenewalOutcome::HeldSince(span.start(), span.ttl));

@@ -18,7 +18,7 @@ use futures_util::future::{Either, maybe_done, select};
 
 use super::Moving;
 use super::lease::Grant;
-use super::parts::{InFlight, LeaseSpan, Refusal};
+use super::parts::{InFlight, LeaseSpan, Part, Refusal};
 use super::renewal::PartState;
 use super::sides::Side;
 use crate::contract::{Attempt, Claim, Contention, RenewalBatch, Session};
@@ -133,7 +133,7 @@ impl Moving {
                 old.span = span;
                 old.is_renewed = true;
             }
-            Some(PartState::Lost) => return Err(retire_lost(claim)),
+            Some(PartState::Lost | PartState::Expired) => return Err(retire_lost(claim)),
             Some(PartState::Unknown) | None => {}
         }
         Ok(answer)
@@ -209,6 +209,13 @@ impl Moving {
     async fn refusal(&self, claim: &Claim, side: Side, held: Contention) -> Result<Attempt> {
         let parts = self.parts(claim);
         let mut shown = Contention { session: None, ..held.clone() };
+
+        let part = parts.get(side);
+        if !claim.queues() && !part.may_be_known {
+            // Nobody renews the session of a refused try, so a repeated one must not be granted on it.
+            part.claim.settle();
+            *parts.lock(side) = Part::new(claim, side);
+        }
 
         // Only a repeated request extends a waiter's old lease and its sessions, so it must come before they expire.
         let sessions = parts.store_sessions();
