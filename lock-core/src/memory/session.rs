@@ -71,7 +71,15 @@ impl SessionBackend for Memory {
         if !state.extend_session(handle.id, self.clock.now(), handle.session.ttl()) {
             return Ok(Heartbeat::Gone);
         }
-        let entries = Arc::new(state.entries(handle.id));
+        let mut entries = state.entries(handle.id);
+        for (claim, entry) in &granted {
+            // After a break, a late request can queue the same holder again. That entry is not its lease.
+            let lease = state.queues.get_mut(&key(claim)).and_then(|queue| queue.held_mut(claim));
+            if lease.is_none() {
+                entries.remove(entry);
+            }
+        }
+        let entries = Arc::new(entries);
         Ok(Heartbeat::Alive { since, ttl: handle.session.ttl(), granted: Arc::new(granted), entries })
     }
 

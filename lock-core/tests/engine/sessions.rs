@@ -284,3 +284,16 @@ async fn late_grant_to_a_parked_waiter_does_not_block_the_head() {
     timeout(60 * SECOND, head).await.expect("the head is never served").unwrap().unwrap();
     parked.await.unwrap().unwrap();
 }
+
+#[tokio::test(start_paused = true)]
+async fn queue_entry_of_a_late_request_does_not_hide_a_break() {
+    let (_, store) = sessions();
+    let locks = store.locks();
+    store.script(Call::Request, [Disturbance::ApplyTwice(SECOND)]);
+    let broken = locks.lock("a").acquire().await.unwrap();
+    let seen = locks.inspect_in(Space::Locks, "a").await.unwrap();
+    locks.break_lock("a", &seen[0], BreakMode::Now).await.unwrap().unwrap();
+    let _next = locks.lock("a").try_acquire().await.unwrap().unwrap();
+    store.late_calls_end().await;
+    assert_eq!(broken.renew().await.unwrap_err().loss(), Some(LossReason::NotHeld));
+}
