@@ -213,10 +213,14 @@ impl Link {
         } else {
             20.0
         };
-        let callers = OTHER_CALLERS + process.open_waits.load(Ordering::Relaxed);
+        let withdrawals = process.withdrawals_since(last_event.saturating_sub(scenario.ttl));
+        let callers = OTHER_CALLERS + process.open_waits.load(Ordering::Relaxed) + withdrawals;
+        // A request of `lock-cas` reads two records.
+        let has_cas = scenario.store.is_cas() || scenario.second_store.is_some_and(|store| store.is_cas());
+        let calls_per_request = if has_cas { 2 } else { 1 };
         let quiet = process.timeline.now() - last_event;
         let count = calls.while_quiet;
-        let limit = f64::from(callers) * (BURST + per_second * quiet.as_secs_f64());
+        let limit = f64::from(callers * calls_per_request) * (BURST + per_second * quiet.as_secs_f64());
         assert!(f64::from(count) <= limit, "p{} made {count} calls in {quiet:?}, the last to {verb}", process.id);
     }
 

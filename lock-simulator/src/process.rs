@@ -46,6 +46,8 @@ struct State {
     paused_until: Option<Duration>,
     partitioned_until: Duration,
     refused_until: Duration,
+    /// When each of its waits ended without a lease.
+    given_up: Vec<Duration>,
     /// When its last fault stops having an effect.
     troubled_until: Option<Duration>,
 }
@@ -164,6 +166,18 @@ impl Process {
 
     pub(crate) fn is_refused(&self) -> bool {
         self.timeline.now() < locked(&self.state).refused_until
+    }
+
+    pub(crate) fn note_giving_up(&self) {
+        locked(&self.state).given_up.push(self.timeline.now());
+    }
+
+    /// The number of waits that have ended without a lease since `time`, during a fault. Each repeats its withdrawal.
+    pub(crate) fn withdrawals_since(&self, time: Duration) -> u32 {
+        if self.is_healthy_since(time) {
+            return 0;
+        }
+        locked(&self.state).given_up.iter().rev().take_while(|ended| **ended >= time).count() as u32
     }
 
     pub(crate) fn trouble_until(&self, end: Duration) {

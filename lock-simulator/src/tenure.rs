@@ -51,8 +51,12 @@ impl Tenure {
         ));
         let length = if terms.is_fixed { Some(left.min(terms.at_most.unwrap_or(left))) } else { terms.at_most };
         let ends_at = length.map(|length| now + length);
+        // A set reports its first lease late. By then a renewal may rely on other members than those with its token.
+        let may_have_moved = world.scenario.store.is_quorum()
+            && now - invoked >= world.scenario.ttl / 4
+            && !world.is_healthy_since(process, invoked);
         let expected = Expectation {
-            token: Some(token.number()),
+            token: if may_have_moved { None } else { Some(token.number()) },
             lock_delay: terms.lock_delay,
             is_renewed: !terms.is_fixed,
             ends_at,

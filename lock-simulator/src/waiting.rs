@@ -220,6 +220,9 @@ impl Drop for Waiting {
         }
         for name in &self.names {
             self.process.open_waits.fetch_sub(1, Ordering::Relaxed);
+            if !self.is_served {
+                self.process.note_giving_up();
+            }
             self.world.progress().end_wait(name, &self.wait, self.is_served);
         }
     }

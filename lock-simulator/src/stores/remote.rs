@@ -61,7 +61,9 @@ impl LockStore for Remote {
                     trace(&process, &claim, format_args!("granted with token {token:?}"));
                     if claim.token().is_some() && token > claim.token() {
                         // A late request was granted after its retry's lease had ended. A release never ends a later lease.
-                        process.timeline.delay_repair(claim.ttl());
+                        // A session is renewed for one more TTL, while the release is repeated.
+                        let ttls = if lease.session.is_some() { 2 } else { 1 };
+                        process.timeline.delay_repair(ttls * claim.ttl());
                     }
                 }
                 Ok(Attempt::Held(held)) => trace(&process, &claim, format_args!("refused, {:?} ahead", held.by.ahead)),

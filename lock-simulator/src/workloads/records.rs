@@ -86,7 +86,10 @@ async fn take_turns(mut caller: Caller, readers: Vec<App>) {
 
 async fn check(readers: &[App], period: &str, is_expected: impl Fn(Option<RunOutcome>) -> bool) {
     for reader in readers {
-        let Some(runs) = reader.call(reader.locks.runs(NAME)).await else { continue };
+        // In a separate task, so that a pause of the caller's process does not stop the reader's.
+        let app = reader.clone();
+        let read = tokio::spawn(async move { app.call(app.locks.runs(NAME)).await });
+        let Some(runs) = read.await.unwrap() else { continue };
         let outcome = runs.iter().find(|run| run.period == period).map(|run| run.outcome);
         assert!(is_expected(outcome), "{:?} shows the run {period} as {outcome:?}", reader.deployment);
     }

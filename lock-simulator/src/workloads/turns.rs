@@ -23,8 +23,9 @@ pub(super) const WORKLOAD: Workload = Workload {
 
 const NAME: &str = "export";
 const WORKERS: u32 = 6;
-/// Enough that chance does not halve a worker's turns.
 const MEAN_TURNS: u32 = 24;
+/// Chance can halve a worker's turns in a short run, so an uneven one continues up to this mean.
+const MAX_MEAN_TURNS: u32 = 4 * MEAN_TURNS;
 
 type Turns = Arc<Mutex<[u32; WORKERS as usize + 1]>>;
 
@@ -48,15 +49,26 @@ async fn run(hosts: Arc<Hosts>, mut random: Random) {
         caller.await.unwrap();
     }
     let turns = *locked(&turns);
+    assert!(is_even(&turns), "the workers and the patient caller got {turns:?} turns");
+}
+
+fn is_even(turns: &[u32]) -> bool {
     let mean = turns[..WORKERS as usize].iter().sum::<u32>() / WORKERS;
-    assert!(turns.iter().all(|count| 2 * count >= mean), "the workers and the patient caller got {turns:?} turns");
+    turns.iter().all(|count| 2 * count >= mean)
+}
+
+fn is_over(turns: &[u32]) -> bool {
+    let mean = turns.iter().sum::<u32>() / (WORKERS + 1);
+    mean >= MAX_MEAN_TURNS || (mean >= MEAN_TURNS && is_even(turns))
 }
 
 async fn take_turns(app: App, patience: Patience, work: Duration, turns: Turns, number: u32, mut random: Random) {
     sleep(random.duration_below(work * WORKERS)).await;
-    while locked(&turns).iter().sum::<u32>() < (WORKERS + 1) * MEAN_TURNS {
+    while !is_over(&*locked(&turns)) {
         let Some((held, mut tenure)) = app.acquire(NAME, Share::Lock, patience).await else { continue };
-        locked(&turns)[number as usize] += 1;
+        if !is_over(&*locked(&turns)) {
+            locked(&turns)[number as usize] += 1;
+        }
         let time = random.duration_below(2 * work);
         if random.one_in(5) {
             // The holder is cancelled, and drops its guard.
