@@ -470,10 +470,10 @@ async fn move_with_injected_faults_can_be_carried_over() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn lease_whose_session_expires_during_a_renewal_is_not_reported_as_broken() {
+async fn lease_whose_session_ends_during_a_renewal_is_not_reported_as_broken() {
     let (clock, suspender) = Clock::for_tests();
     let both = moving(&MemoryStore::new(), &MemoryStore::with_sessions(clock));
     let guard = both.lock("job").acquire().await.unwrap();
     suspender.suspend(TTL);
-    assert_eq!(guard.renew().await.unwrap_err().loss(), Some(LossReason::Expired));
+    assert_eq!(guard.renew().await.unwrap_err().loss(), Some(LossReason::SessionEnded));
 }

@@ -36,8 +36,8 @@ struct BatchedPart {
 pub(super) enum PartState {
     Renewed(LeaseSpan),
     Lost,
-    /// Its session was not renewed in time.
-    Expired,
+    /// Its session has expired or ended.
+    SessionOver(LossReason),
     Unknown,
 }
 
@@ -112,8 +112,10 @@ impl Moving {
 impl BatchedPart {
     fn state(&self, batch: &RenewalBatch) -> PartState {
         let renewal = &batch.iter().as_slice()[self.position];
-        if !self.claim.deadline().is_over() && renewal.session().loss() == Some(LossReason::Expired) {
-            return PartState::Expired;
+        if !self.claim.deadline().is_over()
+            && let Some(reason @ (LossReason::Expired | LossReason::SessionEnded)) = renewal.session().loss()
+        {
+            return PartState::SessionOver(reason);
         }
         if self.claim.deadline().is_over() || !renewal.session().is_valid() {
             return PartState::Lost;
@@ -149,7 +151,9 @@ impl Drop for Round<'_> {
             let new = entry.parts.new.state(&self.batches.new);
             match (old, new) {
                 (PartState::Lost, _) | (_, PartState::Lost) => entry.answer_lost(),
-                (PartState::Expired, _) | (_, PartState::Expired) => entry.renewal.session().end(LossReason::Expired),
+                (PartState::SessionOver(reason), _) | (_, PartState::SessionOver(reason)) => {
+                    entry.renewal.session().end(reason);
+                }
                 (PartState::Renewed(old), PartState::Renewed(new)) => {
                     let span = old.common(new);
                     entry.renewal.answer(RenewalOutcome::HeldSince(span.start(), span.ttl));

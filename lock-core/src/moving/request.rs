@@ -133,7 +133,7 @@ impl Moving {
                 old.span = span;
                 old.is_renewed = true;
             }
-            Some(PartState::Lost | PartState::Expired) => return Err(retire_lost(claim)),
+            Some(PartState::Lost | PartState::SessionOver(_)) => return Err(retire_lost(claim)),
             Some(PartState::Unknown) | None => {}
         }
         Ok(answer)
