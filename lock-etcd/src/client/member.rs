@@ -1,5 +1,6 @@
 //! [`Member`]: which connection a call to a member uses.
 
+use std::hash::{DefaultHasher, Hasher as _};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -9,6 +10,13 @@ use lock_core::internal::{ExtraConnection, SharedConnection as _};
 use lock_core::kit::{ConcurrencyLimit, locked};
 
 use super::connect::{CallKind, Connection, Dialer, MAX_IN_FLIGHT};
+
+/// The maximum number of requests in flight for the waiters of one queue. Each may make etcd read the whole queue, and
+/// etcd finishes a read that has timed out. With too many at once, all time out, and their retries keep it overloaded.
+pub(crate) const MAX_IN_FLIGHT_PER_QUEUE: usize = 16;
+
+/// Queues share this many limits by their hash, so that a name needs no state.
+const QUEUE_LIMITS: usize = 64;
 
 /// The connections to one member that live on the background runtime, and so work for all runtimes.
 pub(super) struct Member {
@@ -24,6 +32,7 @@ pub(super) struct Member {
 pub(super) struct RuntimeState {
     extras: Vec<ExtraConnection<Connection>>,
     limits: [ConcurrencyLimit; 3],
+    queue_limits: [ConcurrencyLimit; QUEUE_LIMITS],
 }
 
 impl RuntimeState {
@@ -31,6 +40,7 @@ impl RuntimeState {
         RuntimeState {
             extras: (0..members).map(|_| ExtraConnection::for_busy_runtime()).collect(),
             limits: std::array::from_fn(|_| ConcurrencyLimit::new(MAX_IN_FLIGHT)),
+            queue_limits: std::array::from_fn(|_| ConcurrencyLimit::new(MAX_IN_FLIGHT_PER_QUEUE)),
         }
     }
 
@@ -40,6 +50,12 @@ impl RuntimeState {
 
     pub(super) fn limit(&self, kind: CallKind) -> &ConcurrencyLimit {
         &self.limits[kind as usize]
+    }
+
+    pub(super) fn queue_limit(&self, range: &[u8]) -> &ConcurrencyLimit {
+        let mut hasher = DefaultHasher::new();
+        hasher.write(range);
+        &self.queue_limits[hasher.finish() as usize % QUEUE_LIMITS]
     }
 }
 

@@ -18,7 +18,7 @@ use std::time::Duration;
 use etcd_client::{Client as Etcd, GetOptions, GetResponse, MemberListResponse, Txn, TxnOp};
 use futures_util::future::{join_all, try_join_all};
 use lock_core::internal::{FirstConnection, KeepAlive, SharedConnection as _};
-use lock_core::kit::ConcurrencyPermit;
+use lock_core::kit::{ConcurrencyLimit, ConcurrencyPermit};
 use lock_core::runtime::PerRuntime;
 use lock_core::{Error, ErrorKind, Result};
 use tokio::time::{Instant, timeout};
@@ -26,6 +26,7 @@ use tokio::time::{Instant, timeout};
 use self::connect::{CallKind, Connection, Dialer, MAX_IN_FLIGHT};
 use self::failover::{Answer, AttemptFuture, Limits, RETRY_INTERVAL_DIVISOR, TIMEOUTS_PER_MEMBER, fail_over};
 use self::identity::{ClusterIdentity, RealmMark, Reply, Serializable};
+pub(crate) use self::member::MAX_IN_FLIGHT_PER_QUEUE;
 use self::member::{Member, RuntimeState};
 use self::txn::TxnReply;
 use crate::config::EtcdConfig;
@@ -71,6 +72,7 @@ pub(crate) struct Permit {
     /// When the caller began to wait.
     since: Instant,
     _slot: Option<ConcurrencyPermit>,
+    _queue_slot: Option<ConcurrencyPermit>,
 }
 
 /// A remote procedure call in flight.
@@ -231,26 +233,47 @@ impl Client {
     /// Waits for a permit, first come, first served.
     pub(crate) async fn permit(&self, kind: CallKind, action: &str) -> Result<Permit> {
         let permit = self.unlimited_permit(kind)?;
-        let (limit, wait_limit) = (permit.runtime.limit(kind), self.timeout * MIN_CALL_TIMEOUTS);
-        let slot = match limit.try_acquire() {
-            // A permit may be held for consecutive calls. Boxed, to keep the future small.
-            None => Box::pin(limit.acquire(wait_limit, self.call_timeout() * 2)).await,
-            slot => slot,
-        };
-        if slot.is_none() {
+        let slot = self.slot(permit.runtime.limit(kind), MAX_IN_FLIGHT, permit.since, action).await?;
+        Ok(Permit { _slot: Some(slot), ..permit })
+    }
+
+    /// Waits for a permit for a request of a waiter in the queue with this key range.
+    pub(crate) async fn waiter_permit(&self, range: &[u8], action: &str) -> Result<Permit> {
+        let permit = self.unlimited_permit(CallKind::Request)?;
+        let Permit { runtime, kind, since, .. } = &permit;
+        // The queue's limit comes first, so that its other waiters do not take the slots of other names.
+        let queue_slot = self.slot(runtime.queue_limit(range), MAX_IN_FLIGHT_PER_QUEUE, *since, action).await?;
+        let slot = self.slot(runtime.limit(*kind), MAX_IN_FLIGHT, *since, action).await?;
+        Ok(Permit { _slot: Some(slot), _queue_slot: Some(queue_slot), ..permit })
+    }
+
+    /// Waits for room in a limit of `size` calls, for a caller that has waited `since` then.
+    async fn slot(
+        &self,
+        limit: &ConcurrencyLimit,
+        size: usize,
+        since: Instant,
+        action: &str,
+    ) -> Result<ConcurrencyPermit> {
+        if let Some(slot) = limit.try_acquire() {
+            return Ok(slot);
+        }
+        let wait_limit = self.timeout * MIN_CALL_TIMEOUTS;
+        let time_left = wait_limit.saturating_sub(since.elapsed());
+        // A permit may be held for consecutive calls. Boxed, to keep the future small.
+        Box::pin(limit.acquire(time_left, self.call_timeout() * 2)).await.ok_or_else(|| {
             let text = format!(
-                "{action} was not sent to etcd within {wait_limit:?}: this process has {MAX_IN_FLIGHT} \
+                "{action} was not sent to etcd within {wait_limit:?}: this process has {size} \
                  calls in flight and others queued"
             );
-            return Err(Error::refused(ErrorKind::Unavailable, text));
-        }
-        Ok(Permit { _slot: slot, ..permit })
+            Error::refused(ErrorKind::Unavailable, text)
+        })
     }
 
     /// A permit for a caller that limits its calls itself.
     fn unlimited_permit(&self, kind: CallKind) -> Result<Permit> {
         self.identity.check_not_refused()?;
-        Ok(Permit { runtime: self.runtimes.get()?, kind, since: Instant::now(), _slot: None })
+        Ok(Permit { runtime: self.runtimes.get()?, kind, since: Instant::now(), _slot: None, _queue_slot: None })
     }
 
     fn preferred(&self) -> usize {
@@ -311,8 +334,13 @@ impl Client {
         call: impl Fn(Arc<Etcd>) -> F + Sync,
     ) -> Result<T, Failure> {
         // Not refused after a change of identity, so that a diagnosis still reaches every member.
-        let permit =
-            Permit { runtime: self.runtimes.get()?, kind: CallKind::Request, since: Instant::now(), _slot: None };
+        let permit = Permit {
+            runtime: self.runtimes.get()?,
+            kind: CallKind::Request,
+            since: Instant::now(),
+            _slot: None,
+            _queue_slot: None,
+        };
         let reply = timeout(self.timeout, self.attempt(&permit, index, action, &call)).await;
         reply.unwrap_or_else(|_| Err(no_answer(action, &self.endpoints[index], self.timeout)))
     }

@@ -4,12 +4,13 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use lock_core::kit::ask_plainly;
 use lock_core::{Attempt, Claim, Contention, LockName, LockStore, ReleaseOutcome};
 use lock_etcd::EtcdStore;
 use lock_testkit::{Etcd, bounded, equal, eventually};
 
-use crate::fixture::{keys, locks_on, non_retrying_store, secs, shared_server, unique_name};
+use crate::fixture::{keys, locks_on, non_retrying_store, secs, shared_server, store, unique_name};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn free_lock_costs_two_proposals_and_failed_try_at_most_one() {
@@ -183,5 +184,61 @@ async fn distant_waiters_wake_when_their_predecessors_change() {
     theirs.release(&holder, Duration::ZERO).await.unwrap();
     for waiter in waiters {
         assert_eq!(waiter.await.unwrap(), ReleaseOutcome::Held);
+    }
+}
+
+/// Returns the claim of a holder, and those of 150 waiters behind it.
+async fn long_queue(store: &EtcdStore, name: &LockName) -> (Claim, Vec<Claim>) {
+    let holder = Claim::queueing(name.clone(), secs(60));
+    assert!(matches!(store.request(&holder).await.unwrap(), Attempt::Granted(_)));
+    let waiters = join_all((0..150).map(async |_| enqueue(store, name).await.0)).await;
+    (holder, waiters)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn distant_waiter_polls_with_one_read_after_a_lost_reply() {
+    let (etcd, name) = (Etcd::start(1), LockName::new("job").unwrap());
+    let (ours, theirs) = (store(etcd.proxy_endpoints()).await, non_retrying_store(etcd.endpoints()).await);
+    let _queue = long_queue(&theirs, &name).await;
+    // Opens the session.
+    let _first = enqueue(&ours, &name).await;
+
+    let claim = Claim::queueing(name.clone(), secs(60));
+    let queued = keys(&etcd, "job").len();
+    etcd.member(0).proxy().lose_replies();
+    eventually("an unanswered request to create the key", async || {
+        ours.request(&claim).await.unwrap_err();
+        equal(keys(&etcd, "job").len(), queued + 1)
+    })
+    .await;
+    etcd.member(0).proxy().forward();
+    eventually("a request to find the key", async || equal(ours.request(&claim).await.is_ok(), true)).await;
+
+    let mut spent = Vec::new();
+    for _ in 0..9 {
+        let before = etcd.transactions();
+        assert!(matches!(ours.request(&claim).await.unwrap(), Attempt::Held(_)));
+        spent.push(etcd.transactions() - before);
+    }
+    // The median leaves out the reads of a renewal.
+    spent.sort_unstable();
+    assert_eq!(spent[4], 1, "transactions of each poll: {spent:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn waiters_for_one_name_leave_room_for_other_requests() {
+    let (etcd, name) = (Etcd::start(1), LockName::new("job").unwrap());
+    let store = non_retrying_store(etcd.proxy_endpoints()).await;
+    let (_holder, waiters) = long_queue(&store, &name).await;
+    let other = Claim::queueing(LockName::new("other").unwrap(), secs(60));
+
+    etcd.member(0).proxy().hold_replies();
+    let requests = join_all(waiters.iter().chain([&other]).map(|claim| store.request(claim)));
+    let (answers, ()) = tokio::join!(tokio::task::coop::unconstrained(requests), async {
+        eventually("the other name's request to arrive", async || equal(keys(&etcd, "other").len(), 1)).await;
+        etcd.member(0).proxy().forward();
+    });
+    for answer in answers {
+        answer.unwrap();
     }
 }

@@ -138,9 +138,11 @@ pub(super) async fn read_position(cx: &Context, permit: &Permit, entry: &mut Ent
     if view.predecessor.is_none() {
         view = read_pair(cx, permit, entry, || older(newest(1))).await?;
     }
+    // The position is unknown if the queue was too long to count.
+    let is_near_head = entry.known_holder.ahead.is_some() && !entry.is_far_back();
     if view.predecessor.is_none() {
         view.head = view.own.clone();
-    } else if view.own.is_some() && !entry.is_far_back() {
+    } else if view.own.is_some() && is_near_head {
         // The holder and the number of keys ahead are only for display.
         let read_ahead = || older(oldest(MAX_COUNTED_AHEAD).with_keys_only());
         let read = || txn([], [get_prefix(&entry.range, oldest(1)), read_ahead()], []);

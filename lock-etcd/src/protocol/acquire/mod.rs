@@ -40,9 +40,9 @@ use super::claim::{ClaimState, Entry, Placement};
 use super::holders::read_queue;
 use super::release::{abandon_promotion, discard, withdraw};
 use super::{Context, leader};
-use crate::client::Permit;
 use crate::client::connect::CallKind;
 use crate::client::txn::get;
+use crate::client::{MAX_IN_FLIGHT_PER_QUEUE, Permit};
 use crate::error::Failure;
 use crate::layout::queue::check_entries;
 use crate::layout::record::held_by;
@@ -202,7 +202,7 @@ async fn enter_or_read(cx: &Context, claim: &Claim, entry: &mut Entry, queues: b
         return Ok(View::of_head(revision, entry.key_with(&entry.value_if_queued, entry.create_revision)));
     }
     // The permit comes first, because the right transaction depends on the queue when it is sent.
-    let permit = cx.client.permit(CallKind::Request, "acquiring a lock").await?;
+    let permit = request_permit(cx, claim, entry).await?;
     if entry.expects_grant {
         entry.expects_grant = false;
         state.update(&entry.key, |stored| stored.expects_grant = false);
@@ -231,6 +231,16 @@ async fn enter_or_read(cx: &Context, claim: &Claim, entry: &mut Entry, queues: b
         Box::pin(shared::enter(cx, &permit, claim, entry, queues)).await
     } else {
         exclusive::enter(cx, &permit, claim, entry, queues).await
+    }
+}
+
+async fn request_permit(cx: &Context, claim: &Claim, entry: &Entry) -> Result<Permit> {
+    // Readers, and the permits of a large semaphore, are granted together. The queue's limit would lower their rate.
+    let has_few_holders = claim.share().limit() as usize <= MAX_IN_FLIGHT_PER_QUEUE;
+    if claim.queues() && has_few_holders {
+        cx.client.waiter_permit(&entry.range, "acquiring a lock").await
+    } else {
+        cx.client.permit(CallKind::Request, "acquiring a lock").await
     }
 }
 
