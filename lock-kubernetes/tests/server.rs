@@ -191,6 +191,7 @@ async fn tokens_rise_after_a_lease_is_deleted_or_pruned() {
 
 #[tokio::test]
 async fn uncontended_cycle_costs_two_reads_and_two_writes() {
+    const PRIORITY_CHECK_INTERVAL: Duration = Duration::from_millis(250);
     // On a dedicated server, only this store calls as a service account.
     let cluster = Kubernetes::start();
     let calls = || -> u32 {
@@ -199,12 +200,16 @@ async fn uncontended_cycle_costs_two_reads_and_two_writes() {
         metrics.lines().find(|line| line.starts_with(counter)).unwrap().rsplit(' ').next().unwrap().parse().unwrap()
     };
     let locks = Locks::builder(open(&cluster.deploy("calls", ROLE).0).await.unwrap()).ttl(LONG).build();
+    let started = Instant::now();
     locks.lock("job").run(async |_| ()).await.unwrap();
     let before = calls();
     locks.lock("job").run(async |_| ()).await.unwrap();
-    // On a slow machine, each write of a record that was written a moment ago can cost a read of its priority record.
+    let elapsed = started.elapsed();
+
+    // A grant also reads the priority record, but only if its last check is older than the interval.
+    let priority_reads = u32::from(elapsed >= PRIORITY_CHECK_INTERVAL);
     let cost = calls() - before;
-    assert!((4..=6).contains(&cost), "{cost} calls");
+    assert!((4..=4 + priority_reads).contains(&cost), "{cost} calls in {elapsed:?}");
 }
 
 /// The test runs itself again in a private mount namespace that has the files and variables of a pod.
