@@ -6,7 +6,7 @@ use std::process::{Command, ExitCode};
 
 use lock_core::{Locks, MemoryStore};
 
-/// The count of an optimised build, plus a tenth for other machines and compilers.
+/// The count of an optimised build of 0.1.2, plus a tenth.
 const MAX_INSTRUCTIONS: u64 = 8_700;
 const CYCLES: u64 = 10_000;
 

@@ -5,6 +5,7 @@ use std::ops::Deref;
 
 use super::held_lease::HeldLease;
 use super::validity::Validity;
+use crate::engine::ReleaseWait;
 use crate::types::{FencingToken, Guarantees, HeldBy, LossReason, Result, Share};
 
 /// Declares a guard type with the common methods.
@@ -58,7 +59,7 @@ macro_rules! guard {
             ///
             /// If the future is dropped, the lock is released in the background.
             pub async fn release(self) -> Result<()> {
-                self.0.release().await
+                self.0.release_in_place(ReleaseWait::Retries).await
             }
         }
 

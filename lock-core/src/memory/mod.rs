@@ -95,12 +95,12 @@ impl MemoryStore {
     fn shown(&self, space: Space, name: &LockName, show: impl FnOnce(&State, &Queue) -> Vec<HeldBy>) -> Vec<HeldBy> {
         let key = (space, name.clone());
         let mut state = locked(&self.0.state);
-        state.change(&key, self.0.clock.now(), |_, _| ());
+        state.change(key.clone(), self.0.clock.now(), |_, _| ());
         state.queues.get(&key).map(|queue| show(&state, queue)).unwrap_or_default()
     }
 
     /// Updates a name's queue and notifies its observers.
-    fn change<T>(&self, key: &Key, change: impl FnOnce(&mut Queue, &mut u64) -> T) -> T {
+    fn change<T>(&self, key: Key, change: impl FnOnce(&mut Queue, &mut u64) -> T) -> T {
         let changed = locked(&self.0.state).change(key, self.0.clock.now(), change);
         self.0.changes.notify_waiters();
         changed
@@ -215,7 +215,7 @@ impl LockStore for MemoryStore {
         let now = self.0.clock.now();
         let mut state = locked(&self.0.state);
         if seen.waiting {
-            let left = state.change(&key, now, |queue, _| queue.evict(holder));
+            let left = state.change(key.clone(), now, |queue, _| queue.evict(holder));
             return Ok(left.map(|left| Eviction::new(self.held_by(&state, &left), None, Duration::ZERO)));
         }
         let Some(until) = state.queues.get(&key).and_then(|queue| {
@@ -225,7 +225,7 @@ impl LockStore for MemoryStore {
             return Ok(None);
         };
         let lingers = (how == BreakMode::Revoke).then_some(until);
-        let (left, token) = state.change(&key, now, |queue, last_token| {
+        let (left, token) = state.change(key.clone(), now, |queue, last_token| {
             *last_token += 1;
             (queue.leave(holder, lingers), *last_token)
         });
@@ -254,7 +254,7 @@ impl TokenRaiser for MemoryStore {
         if number == u64::MAX {
             return Err(Error::refused(ErrorKind::Protocol, "the fencing token counter is exhausted"));
         }
-        Ok(self.change(&key(claim), |queue, last_token| {
+        Ok(self.change(key(claim), |queue, last_token| {
             // The lease's own token is compared, not the counter, which grants of other names raise
             // too.
             let Some(held) = queue.held_mut(claim).filter(|held| held.token <= Some(number)) else {
@@ -275,7 +275,7 @@ impl TokenRaiser for MemoryStore {
 impl Converter for MemoryStore {
     async fn convert(&self, claim: &Claim, token: u64, to: Share) -> Result<Option<Lease>> {
         let yields = to.is_exclusive() && self.guarantees().upgrade_yields;
-        let converted = self.change(&key(claim), |queue, last_token| {
+        let converted = self.change(key(claim), |queue, last_token| {
             let is_reader = queue.held_mut(claim).is_some_and(|entry| !entry.share.is_exclusive());
             if yields && is_reader && queue.waiters().next().is_some() {
                 return None;
@@ -290,7 +290,7 @@ impl Converter for MemoryStore {
 impl Publisher for MemoryStore {
     async fn publish(&self, claim: &Claim, value: &[u8]) -> Result<bool> {
         let publish = |entry: &mut Entry| entry.value = Some(value.into());
-        Ok(self.change(&key(claim), |queue, _| queue.held_mut(claim).map(publish).is_some()))
+        Ok(self.change(key(claim), |queue, _| queue.held_mut(claim).map(publish).is_some()))
     }
 
     async fn changed(&self, name: &LockName, seen: &[HeldBy]) -> Result<()> {

@@ -32,7 +32,7 @@ impl MemoryStore {
         let retention = state.retention(now);
         let request = Request { claim, now, until };
         let (granted, ahead) =
-            state.change(&key(claim), now, |queue, last_token| match queue.grant(&request, last_token) {
+            state.change(key(claim), now, |queue, last_token| match queue.grant(&request, last_token) {
                 Some(number) => (Some(number), None),
                 None if self.0.queues => {
                     (None, queue.enqueue(&request, &claim.store_state(ClaimState::default).wakeup))
@@ -66,7 +66,7 @@ impl MemoryStore {
     /// Removes this claim's lease or queue entry.
     pub(super) fn free(&self, claim: &Claim, linger: Duration) -> ReleaseOutcome {
         let lingers = (!linger.is_zero()).then(|| self.0.clock.now().after(linger));
-        let left = self.change(&key(claim), |queue, _| {
+        let left = self.change(key(claim), |queue, _| {
             if queue.has_newer_lease(claim) { None } else { queue.leave(claim.holder(), lingers) }
         });
         let held = left.is_some_and(|left| left.token.is_some());

@@ -25,7 +25,7 @@ impl RunStore for MemoryStore {
     ) -> Result<bool> {
         let (now, mut state) = (self.0.clock.now(), locked(&self.0.state));
         let holds =
-            holder.is_none_or(|claim| state.change(&key(claim), now, |queue, _| queue.held_mut(claim).is_some()));
+            holder.is_none_or(|claim| state.change(key(claim), now, |queue, _| queue.held_mut(claim).is_some()));
         if !holds || state.runs.get(name) != before.map(|before| &before.text) {
             return Ok(false);
         }

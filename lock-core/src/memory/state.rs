@@ -1,6 +1,6 @@
 //! [`Memory`] and [`State`]: the locks and sessions that the clones of a [`MemoryStore`](super::MemoryStore) share.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet, btree_map};
 use std::sync::Mutex;
 use std::time::Duration;
 
@@ -40,25 +40,34 @@ pub(super) fn key(claim: &Claim) -> Key {
     (claim.share().space(), claim.name().clone())
 }
 
+fn expiry(until: LeaseEnd, sessions: &HashMap<u64, Moment>) -> Moment {
+    match until {
+        LeaseEnd::Moment(moment) => moment,
+        LeaseEnd::Session(id) => sessions.get(&id).copied().unwrap_or(Moment::from_nanos(0)),
+    }
+}
+
 impl State {
     pub(super) fn until(&self, until: LeaseEnd) -> Moment {
-        match until {
-            LeaseEnd::Moment(moment) => moment,
-            LeaseEnd::Session(id) => self.sessions.get(&id).copied().unwrap_or(Moment::from_nanos(0)),
-        }
+        expiry(until, &self.sessions)
     }
 
     /// Drops a name's expired entries and applies `change` to its queue. Then wakes the waiters that can be
     /// granted, and removes the queue if it is empty.
-    pub(super) fn change<T>(&mut self, key: &Key, now: Moment, change: impl FnOnce(&mut Queue, &mut u64) -> T) -> T {
-        let mut queue = self.queues.remove(key).unwrap_or_else(|| std::mem::take(&mut self.spare));
-        queue.retain(|entry| self.until(entry.until) > now);
-        let changed = change(&mut queue, &mut self.last_token);
+    pub(super) fn change<T>(&mut self, key: Key, now: Moment, change: impl FnOnce(&mut Queue, &mut u64) -> T) -> T {
+        let mut slot = self.queues.entry(key);
+        let queue = match &mut slot {
+            btree_map::Entry::Occupied(slot) => slot.get_mut(),
+            btree_map::Entry::Vacant(_) => &mut self.spare,
+        };
+        queue.retain(|entry| expiry(entry.until, &self.sessions) > now);
+        let changed = change(queue, &mut self.last_token);
         queue.wake_admitted();
-        if queue.is_over(now) {
-            self.spare = queue;
-        } else {
-            self.queues.insert(key.clone(), queue);
+        let is_over = queue.is_over(now);
+        match slot {
+            btree_map::Entry::Occupied(slot) if is_over => self.spare = slot.remove(),
+            btree_map::Entry::Vacant(slot) if !is_over => _ = slot.insert(std::mem::take(&mut self.spare)),
+            btree_map::Entry::Occupied(_) | btree_map::Entry::Vacant(_) => {}
         }
         if self.queues.len() > self.sweep_at {
             self.sweep(now);
@@ -110,7 +119,7 @@ impl State {
     /// Deletes the entry of this holder, if the session has it.
     pub(super) fn delete_entry(&mut self, key: &Key, holder: Holder, id: u64, now: Moment) {
         let is_own = |entry: &Entry| entry.until.is_session(id) && entry.holder == holder;
-        self.change(key, now, |queue, _| queue.retain(|entry| !is_own(entry)));
+        self.change(key.clone(), now, |queue, _| queue.retain(|entry| !is_own(entry)));
     }
 }
 
@@ -135,7 +144,7 @@ impl Memory {
     /// Renews a lease with an individual TTL.
     pub(super) fn renew_lease(&self, claim: &Claim) -> RenewalOutcome {
         let now = self.clock.now();
-        locked(&self.state).change(&key(claim), now, |queue, _| match queue.held_mut(claim) {
+        locked(&self.state).change(key(claim), now, |queue, _| match queue.held_mut(claim) {
             Some(held) => {
                 held.until = LeaseEnd::Moment(now.after(claim.ttl()));
                 RenewalOutcome::HeldFor(claim.ttl())
