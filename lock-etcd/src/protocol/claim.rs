@@ -268,6 +268,11 @@ impl Entry {
         LockKey { key, create_revision: revision, mod_revision: revision, lease_id: self.lease.id, value }
     }
 
+    /// True if the claim's key says that it did not have to queue. A candidate's key has the same value in both cases.
+    pub(crate) fn was_created_admitted(&self, own: &LockKey) -> bool {
+        self.leader_key.is_none() && own.value == self.value_if_free
+    }
+
     /// True if the key shows the revision of the grant.
     pub(crate) fn is_granted_at_once(&self) -> bool {
         self.token == Some(self.create_revision.unsigned_abs())

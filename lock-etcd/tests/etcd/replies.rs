@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use lock_core::{Attempt, Claim, Clock, LockStore, ReleaseOutcome};
+use lock_core::{Attempt, Claim, Clock, LockStore, ReleaseOutcome, Space};
 use lock_etcd::{EtcdConfig, EtcdStore};
 use lock_testkit::{Etcd, bounded, equal, eventually};
 
-use crate::fixture::{keys, locks, locks_on, secs, store, unique_name};
+use crate::fixture::{ctl, keys, locks, locks_on, secs, store, unique_name};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn request_after_its_withdrawal_has_no_effect() {
@@ -64,4 +64,21 @@ async fn call_in_flight_at_a_slow_member_is_not_repeated() {
     etcd.member(0).proxy().delay(Duration::from_millis(600));
     assert!(matches!(store.request(&claim("slow")).await.unwrap(), Attempt::Granted(_)));
     assert_eq!(etcd.transactions() - before, 1, "the call was repeated while in flight");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn token_after_a_lost_reply_is_the_one_that_status_shows() {
+    let etcd = Etcd::start(1);
+    let (ours, theirs) = (locks(etcd.proxy_endpoints(), secs(30)).await, store(etcd.endpoints()).await);
+    ours.lock("first").acquire().await.unwrap().release().await.unwrap();
+    etcd.member(0).proxy().lose_replies();
+    let acquire = tokio::spawn(ours.lock("job").acquire());
+    eventually("the request to create the key", async || equal(keys(&etcd, "job").len(), 1)).await;
+    // The repeated request then sees a later revision.
+    ctl(&etcd, "put unrelated value");
+    etcd.member(0).proxy().forward();
+
+    let guard = bounded("the grant", acquire).await.unwrap().unwrap();
+    let holders = theirs.inspect(guard.name(), Space::Locks).await.unwrap();
+    assert_eq!(holders[0].token.as_ref(), guard.token_if_any());
 }

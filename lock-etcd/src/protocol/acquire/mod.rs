@@ -306,6 +306,11 @@ fn record_view(claim: &Claim, entry: &Entry, view: &View) -> Option<u64> {
     } else {
         view.head.as_ref()
     };
+    // After a lost reply, the token must still be the one that `status` reads from the key.
+    let granted_at = match own {
+        Some(own) if entry.was_created_admitted(own) => own.create_revision,
+        _ => view.revision,
+    };
     let mut token = None;
     state.update(&entry.key, |stored| {
         stored.create_revision = own.map_or(0, |own| own.create_revision);
@@ -317,7 +322,7 @@ fn record_view(claim: &Claim, entry: &Entry, view: &View) -> Option<u64> {
         if is_granted {
             // A repeated request keeps the token of the first grant.
             if stored.token.is_none() {
-                stored.token = Some(view.revision.unsigned_abs());
+                stored.token = Some(granted_at.unsigned_abs());
             }
             token = stored.token;
         }
