@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use lock_core::{BreakMode, Error, ErrorKind, Eviction, FencingToken, HeldBy, LockName, Result};
+use lock_core::{BreakMode, Effect, Error, ErrorKind, Eviction, FencingToken, HeldBy, LockName, Result};
 
 use super::inspect::lease_times;
 use crate::client::connect::CallKind;
@@ -38,18 +38,25 @@ pub(crate) async fn break_lock(
         let (lease_id, ttl) = grant(&cx.client, granted).await?;
         let execute = |txn| cx.client.execute(CallKind::Request, "breaking a lock", txn);
         let unchanged = [created_at(&held.key, held.create_revision), modified_at(&held.key, held.mod_revision)];
-        let moved = execute(txn(unchanged, [put(&held.key, &encode_vacant(&held), lease_id)], [])).await?;
-        if !moved.succeeded {
-            // An earlier attempt of this call may have changed the key before its reply was lost.
-            if moved.in_doubt {
-                let text = format!("the response to breaking \"{name}\" was lost; inspect the lock again");
-                return Err(Error::unexpected_reply(text));
-            }
+        let vacate = put(&held.key, &encode_vacant(&held), lease_id);
+        let reply = execute(txn(unchanged, [vacate], [get(&held.key)])).await?;
+        let moved_at = if reply.succeeded {
+            reply.revision
+        } else if let Some(key) = reply.key(0)
+            && key.lease_id == lease_id
+        {
+            // An earlier attempt, whose reply was lost, has moved the key.
+            key.mod_revision
+        } else if reply.in_doubt {
+            // That attempt may also have moved a key that has expired or been broken since.
+            let text = format!("the response to breaking \"{name}\" was lost; inspect the lock again");
+            return Err(Error::new(ErrorKind::TimedOut, Effect::Unknown, text));
+        } else {
             revoke(&cx.client, lease_id).await;
             // The holder may only have published a value.
             continue;
-        }
-        let token = Some(FencingToken::new(cx.realm(), moved.revision.unsigned_abs()));
+        };
+        let token = Some(FencingToken::new(cx.realm(), moved_at.unsigned_abs()));
         if mode == BreakMode::Revoke {
             return Ok(Some(Eviction::new(evicted, token, ttl)));
         }

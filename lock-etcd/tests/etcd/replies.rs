@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use lock_core::{Attempt, Claim, Clock, LockStore, ReleaseOutcome, Space};
+use lock_core::{Attempt, BreakMode, Claim, Clock, LockStore, ReleaseOutcome, Space};
 use lock_etcd::{EtcdConfig, EtcdStore};
 use lock_testkit::{Etcd, bounded, equal, eventually};
 
-use crate::fixture::{ctl, keys, locks, locks_on, secs, store, unique_name};
+use crate::fixture::{ctl, keys, lease_of, locks, locks_on, non_retrying_store, secs, store, unique_name};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn request_after_its_withdrawal_has_no_effect() {
@@ -81,4 +81,25 @@ async fn token_after_a_lost_reply_is_the_one_that_status_shows() {
     let guard = bounded("the grant", acquire).await.unwrap().unwrap();
     let holders = theirs.inspect(guard.name(), Space::Locks).await.unwrap();
     assert_eq!(holders[0].token.as_ref(), guard.token_if_any());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn break_with_a_lost_reply_completes() {
+    let etcd = Etcd::start(1);
+    let proxy = etcd.member(0).proxy();
+    let operator = non_retrying_store(etcd.proxy_endpoints()).await;
+    let holder = locks(etcd.endpoints(), secs(60)).await.lock("job").acquire().await.unwrap();
+    let seen = operator.inspect(holder.name(), Space::Locks).await.unwrap().remove(0);
+    let holders_lease = lease_of(&etcd, "job");
+
+    proxy.hold_at("revoked");
+    let (eviction, ()) = tokio::join!(operator.break_lock(holder.name(), &seen, BreakMode::Now), async {
+        eventually("the break to be sent", async || equal(proxy.is_holding(), true)).await;
+        proxy.hold_replies();
+        eventually("the key to move", async || equal(lease_of(&etcd, "job") == holders_lease, false)).await;
+        proxy.cut();
+        proxy.forward();
+    });
+    assert!(eviction.unwrap().unwrap().token.as_ref() > holder.token_if_any());
+    assert_eq!(keys(&etcd, "job"), [""; 0]);
 }
