@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use lock_conformance::Random;
 use lock_core::kit::locked;
-use lock_core::{HeldBy, Share, Space};
+use lock_core::{HeldBy, Offer, Share, Space};
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
@@ -74,6 +74,9 @@ async fn check_that_name_is_free(inspector: &App, store: StoreKind, key: &Key, h
     };
     let has_shares = scenario.shares.len() > 1;
     for share in shares.into_iter().filter(|share| has_shares || share.is_exclusive()) {
+        if share == Share::Read && !scenario.offers(Offer::Read) {
+            continue;
+        }
         let Some((held, tenure)) = inspector.acquire(name.as_str(), share, patience).await else {
             return miss_bound(format!("something that was left on {name} keeps out {share:?}"));
         };
