@@ -198,12 +198,16 @@ pub(super) fn note_grant(claim: &Claim) {
     (state.position, state.stall, state.follows, state.poll) = (None, None, None, QueuePoll::default());
 }
 
-/// Removes the claim's ticket. If that fails, the ticket is swept when its turn comes.
-pub(super) async fn leave(cx: &Context, claim: &Claim) {
+/// Removes the claim's ticket. Fails only if a retry may help; a ticket that stays is swept when its turn comes.
+pub(super) async fn leave(cx: &Context, claim: &Claim) -> Result<()> {
     let (prefix, stall) = (prefix(cx, claim), state(claim).stall.take());
     let transact = async |ops: &[KvOp]| cx.client.transact(CallKind::Release, "leaving a queue", ops, true).await;
     let ops = [KvOp::delete(&ticket_key(&prefix, claim.holder())), KvOp::get_tree(&prefix)];
-    let Ok(Ok(pairs)) = transact(&ops).await else { return };
+    let pairs = match transact(&ops).await {
+        Ok(Ok(pairs)) => pairs,
+        Err(error) if error.is_retryable() => return Err(error),
+        Ok(Err(_)) | Err(_) => return Ok(()),
+    };
     let queue = Queue::parse(prefix, pairs);
     let mut ops = queue.removals(claim.holder());
     // Otherwise, callers with short waits would never get past a dead waiter.
@@ -214,6 +218,7 @@ pub(super) async fn leave(cx: &Context, claim: &Claim) {
     }
     let mut state = state(claim);
     (state.may_have_ticket, state.position) = (false, None);
+    Ok(())
 }
 
 /// Calls the first waiter after a release, so that a later try can tell at once that it is dead.

@@ -39,7 +39,7 @@ pub(crate) async fn release(cx: &Context, claim: &Claim, linger: Duration) -> Re
     state(claim).is_released = true;
     let may_have_ticket = state(claim).may_have_ticket;
     if may_have_ticket {
-        Box::pin(queue::leave(cx, claim)).await;
+        Box::pin(queue::leave(cx, claim)).await?;
     }
     let Some(carrier) = carrier_of(claim) else { return Ok(ReleaseOutcome::NotHeld) };
     if state(claim).is_in_flight {

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use lock_consul::ConsulDriver;
 use lock_core::{Attempt, BreakMode, Claim, Contention, ErrorKind, LockStore as _, Registry, Result, Share, Space};
-use lock_testkit::eventually;
+use lock_testkit::{Proxy, eventually};
 
 use crate::fairness::{entries, is_granted};
-use crate::fixture::{keys, locks_at, open, secs, shared_acl_server, shared_server, store, unique_name};
+use crate::fixture::{keys, locks_at, open, port, secs, shared_acl_server, shared_server, store, unique_name};
 use crate::privileges;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -85,5 +85,21 @@ async fn prune_removes_only_the_keys_of_dead_waiters() -> Result<()> {
     let url = format!("consul://{place}?response_timeout=10s&connect_timeout=10s").parse()?;
     assert_eq!(Registry::new().with(ConsulDriver).prune(&url, None).await?, Some(4));
     assert_eq!(keys(server, &format!("{prefix}/")), before);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn withdrawal_fails_until_the_ticket_is_removed() -> Result<()> {
+    let proxy = Proxy::to(port(&shared_server().server(0).endpoint()));
+    let store = store(vec![format!("127.0.0.1:{}", proxy.port())]).await;
+    let name = unique_name(Contention::LONG_ENTRY_MARKER);
+    let [holder, waiter] = [(); 2].map(|()| Claim::queueing(name.clone(), secs(600)));
+    assert!(is_granted(&store, &holder).await && !is_granted(&store, &waiter).await);
+
+    proxy.cut();
+    assert!(store.release(&waiter, Duration::ZERO).await.unwrap_err().is_retryable());
+    proxy.forward();
+    store.release(&waiter, Duration::ZERO).await?;
+    assert_eq!(entries(&name), [""; 0]);
     Ok(())
 }
