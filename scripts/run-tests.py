@@ -35,7 +35,10 @@ ALL_STORES_PACKAGES = {"lock-consul", "lock-fence", "lock-kubernetes", "lock-nat
 # Packages whose tests name the store that they use.
 CROSS_STORE = {"leasehold", "lock-cli", "lock-sql", "stores"}
 # The slowest programs start first, so that none is left running alone at the end.
-SLOWEST_FIRST = ["lock-cli", "lock-zk", "stores", "lock-etcd", "lock-consul", "lock-sql", "lock-postgres", "doctests"]
+SLOWEST_FIRST = [
+    "lock-cli", "lock-zk", "stores", "lock-etcd", "lock-consul", "lock-sql", "lock-postgres", "doctests", "lock-simulator",
+    "lock-redis", "lock-mysql",
+]
 # These load the whole machine, and run alone.
 EXCLUSIVE = {
     "stores/load", "stores/simulator", "models/search", "models/places", "leasehold/hosts",
@@ -56,6 +59,9 @@ RELEASES = {
     "redis": ["redis-8", "valkey-9"],
     "zk": ["zk-3.9"],
 }
+
+# Huge pages make rustc faster. The tests do not get this variable, because Redis has the same allocator.
+COMPILER_VARIABLES = {"MALLOC_CONF": "thp:always,metadata_thp:always"}
 
 CPUS = len(os.sched_getaffinity(0))
 PROGRESS_SECONDS = 30
@@ -207,7 +213,8 @@ def cargo_test(all_stores: bool) -> list[str]:
 def build(all_stores: bool, *targets: str) -> dict[str, Job]:
     """Builds the tests, with cargo's progress on the terminal, and returns their jobs by name."""
     command = [*cargo_test(all_stores), "--no-run", "--message-format=json-render-diagnostics", *targets]
-    built = subprocess.run(command, cwd=ROOT, stdout=subprocess.PIPE, text=True, check=False)
+    variables = {**COMPILER_VARIABLES, **os.environ}
+    built = subprocess.run(command, cwd=ROOT, env=variables, stdout=subprocess.PIPE, text=True, check=False)
     if built.returncode != 0:
         sys.exit("test.sh: the tests do not compile")
     jobs: list[Job] = []
