@@ -5,7 +5,8 @@ use std::pin::pin;
 use std::time::Duration;
 
 use leasehold::internal::RELEASE_RETRY_TIME;
-use leasehold::{Error, Guarantees, HolderInfo, LockName, Locks, Profile, Start};
+use leasehold::{Error, Guarantees, LockName, Locks, Profile, Start};
+use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout, timeout_at};
 
 use super::outage;
@@ -121,7 +122,8 @@ impl Lifecycle {
     pub(super) async fn wait_for_start(
         &mut self,
         starting: impl Future<Output = Result<Option<Start>, Error>>,
-        (locks, name): (&Locks, &LockName),
+        mut recording: watch::Receiver<bool>,
+        name: &LockName,
         progress: &mut WaitProgress,
     ) -> Result<Option<Start>, Failure> {
         let mut starting = pin!(starting);
@@ -129,22 +131,17 @@ impl Lifecycle {
             Ok(start) => return Ok(start?),
             Err(interrupted) => interrupted,
         };
-        let own = HolderInfo::of_this_process("");
-        let is_own = |info: &HolderInfo| info.pid == own.pid && info.host == own.host;
-        let still_waiting = async {
-            let holders = locks.inspect(name).await.unwrap_or_default();
-            if holders.iter().any(|by| by.info.as_ref().is_some_and(is_own)) {
-                std::future::pending::<()>().await;
-            }
-        };
         let undo = async {
-            tokio::select! {
+            // The flag comes first, so that a start which is still waiting goes no further.
+            let start = tokio::select! {
                 biased;
-                start = starting => match start {
-                    Ok(Some(Start::Started(run))) => run.cancel().await.is_ok(),
-                    _ => true,
-                },
-                () = still_waiting => true,
+                _ = recording.wait_for(|is_recording| !is_recording) => return true,
+                start = starting => start,
+            };
+            match start {
+                Ok(Some(Start::Started(run))) => run.cancel().await.is_ok(),
+                Ok(_) => true,
+                Err(_) => !*recording.borrow(),
             }
         };
         if timeout(RELEASE_TIMEOUT.max(self.call_timeout), undo).await != Ok(true) {

@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 use std::time::{Duration, SystemTime};
 
-use leasehold::internal::{Retry, at_wall_time, is_denial};
+use leasehold::internal::{Retry, at_wall_time, is_denial, watch_recording};
 use leasehold::{Error, ErrorKind, Job, LockName, Locks, Profile, RunOutcome, RunRecord, Schedule, Share, Start};
 
 use super::acquire::with_run_options;
@@ -29,8 +29,7 @@ struct Runner<'a> {
     /// Whether `--repeat` must end, because the job is misconfigured, its access stays refused, or an operator evicted
     /// it from the queue.
     must_end: bool,
-    /// The refusals of consecutive starts, each of which may end at its own wait limit.
-    /// Adds up the refusals of access over successive starts.
+    /// Adds up the refusals of access over successive starts, each of which may end at its own wait limit.
     retry: Retry,
 }
 
@@ -257,6 +256,7 @@ impl Runner<'_> {
         let progress =
             WaitProgress::new(output::quote(self.names, "and")).reusing(&self.blocker).up_to(self.args.options.wait);
         let mut progress = if self.schedule.is_some() { progress.only_on_terminal() } else { progress };
+        let (job, recording) = watch_recording(job);
         let starting = async {
             let start = if is_try { job.try_start().await } else { job.start().await.map(Some) };
             if !start.as_ref().is_err_and(is_denial) {
@@ -273,7 +273,7 @@ impl Runner<'_> {
             self.must_end = is_evicted || matches!(error.kind(), ErrorKind::InvalidConfig | ErrorKind::TooWeak);
             Err(obstacle::identify(&self.locks, self.names, Share::Lock, error).await)
         };
-        self.lifecycle.wait_for_start(starting, (&self.locks, &self.names[0]), &mut progress).await
+        self.lifecycle.wait_for_start(starting, recording, &self.names[0], &mut progress).await
     }
 
     async fn execute(&mut self, run: leasehold::Run) -> Result<ExitCode, Failure> {

@@ -135,3 +135,18 @@ fn signal_while_recording_a_start_frees_the_period() {
     assert!(code == Some(143) && !log.contains("phase=Running"), "{code:?}: {log}");
     assert!(status["held"] == false && status["runs"][0].is_null(), "{status}: {log}");
 }
+
+#[test]
+fn signal_warns_of_a_start_that_cannot_be_undone() {
+    const ID: &str = "batch-of-today";
+    let redis = RedisServer::start(&[]);
+    let proxy = Proxy::to(redis.port());
+    let sandbox = Sandbox::at(with_long_timeouts(format!("redis://127.0.0.1:{}", proxy.port())));
+    proxy.hold_at(ID);
+    let running = sandbox.run(&["--ttl", "1h", "--once-for", ID, "job"], "true");
+    until("the write of the record", || proxy.is_holding().then_some(()));
+    proxy.cut();
+    running.signal(rustix::process::Signal::TERM);
+    let ended = running.end();
+    assert!(ended.code == Some(143) && ended.err.contains("may have an abandoned run"), "{ended:?}");
+}

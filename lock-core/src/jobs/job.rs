@@ -3,6 +3,7 @@
 use std::time::{Duration, SystemTime};
 
 use jiff::civil::DateTime;
+use tokio::sync::watch;
 
 use super::calendar::{Interval, Period, Schedule};
 use super::definition::Declaration;
@@ -60,6 +61,8 @@ pub struct Job<G: Guard = LockGuard> {
     pub(super) retries: bool,
     max_attempts: Option<u32>,
     retry_delay: Option<Duration>,
+    /// Set by [`watch_recording`].
+    recording: Option<watch::Sender<bool>>,
 }
 
 #[derive(Clone, Debug)]
@@ -80,6 +83,13 @@ enum NamedTime {
 /// Like [`Job::at`], for a time in the job's zone.
 pub fn at_wall_time<G: Guard>(job: Job<G>, time: DateTime) -> Job<G> {
     job.at_named(NamedTime::Wall(time))
+}
+
+/// Returns a copy of the job for one start, and a flag that is true while that start has the locks or may have written
+/// its record. While the flag is false, the start can be dropped without using up its period.
+pub fn watch_recording<G: Guard>(job: &Job<G>) -> (Job<G>, watch::Receiver<bool>) {
+    let (sender, receiver) = watch::channel(false);
+    (Job { recording: Some(sender), ..job.clone() }, receiver)
 }
 
 /// # Jobs
@@ -128,6 +138,7 @@ impl<G: Guard> Job<G> {
             retries: false,
             max_attempts: None,
             retry_delay: None,
+            recording: None,
         }
     }
 
@@ -277,7 +288,7 @@ impl<G: Guard> Job<G> {
             unconfirmed: Vec::new(),
             delayed_after: None,
         };
-        Ok(Starter::new(&self.lock, &self.also, log, rules))
+        Ok(Starter::new(&self.lock, &self.also, log, rules, self.recording.as_ref()))
     }
 
     async fn run_id(&self, log: &RunLog, now: SystemTime, wait: Option<Duration>) -> Result<RunId> {
@@ -369,6 +380,7 @@ impl<G: Guard> Clone for Job<G> {
             also: self.also.clone(),
             plan: self.plan.clone(),
             passed: self.passed.clone(),
+            recording: self.recording.clone(),
             ..*self
         }
     }

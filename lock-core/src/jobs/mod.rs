@@ -60,7 +60,7 @@ mod warnings;
 
 pub use self::abandonment::keep_previous_mark;
 pub use self::calendar::{Period, Schedule};
-pub use self::job::{Job, at_wall_time};
+pub use self::job::{Job, at_wall_time, watch_recording};
 pub use self::record::{RunOutcome, RunRecord};
 pub use self::run::{Run, Start};
 pub use self::status::{DueRun, JobState, JobStatus};

@@ -29,7 +29,21 @@ enum Decision {
 
 impl<G: Guard> Starter<'_, G> {
     /// Records a run under these guards, or releases them.
-    pub(super) async fn record(&mut self, mut guards: Vec<G>) -> Result<Attempt<G>> {
+    pub(super) async fn record(&mut self, guards: Vec<G>) -> Result<Attempt<G>> {
+        self.set_recording(true);
+        let attempt = self.record_or_release(guards).await;
+        // A write that failed may still have been applied.
+        self.set_recording(!self.rules.unconfirmed.is_empty());
+        attempt
+    }
+
+    fn set_recording(&self, is_recording: bool) {
+        if let Some(recording) = self.recording {
+            recording.send_replace(is_recording);
+        }
+    }
+
+    async fn record_or_release(&mut self, mut guards: Vec<G>) -> Result<Attempt<G>> {
         // The job's own lock comes first, because the write depends on its lease.
         guards.sort_by_key(|guard| *guard.lease().validity().name() != self.log.name);
         let guards = MultiGuard::join(guards);

@@ -16,6 +16,7 @@
 use std::pin::pin;
 use std::time::Duration;
 
+use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::format::Contents;
@@ -45,6 +46,8 @@ pub(super) struct Starter<'a, G: Guard> {
     wait_until: Option<Moment>,
     /// The attempt that this start's record replaces.
     pub(super) replaced: Option<RunRecord>,
+    /// Tells the command whether dropping this start could leave a record.
+    pub(super) recording: Option<&'a watch::Sender<bool>>,
 }
 
 /// The result of one try to start the period.
@@ -63,9 +66,15 @@ pub(super) enum Attempt<G: Guard> {
 }
 
 impl<'a, G: Guard> Starter<'a, G> {
-    pub(super) fn new(lock: &'a Lock<G>, also: &'a [Lock<G>], log: RunLog, rules: Rules) -> Starter<'a, G> {
+    pub(super) fn new(
+        lock: &'a Lock<G>,
+        also: &'a [Lock<G>],
+        log: RunLog,
+        rules: Rules,
+        recording: Option<&'a watch::Sender<bool>>,
+    ) -> Starter<'a, G> {
         let wait_until = lock.wait_limit().map(|limit| log.engine.clock.now().after(limit));
-        Starter { lock, also, log, rules, wait_until, replaced: None }
+        Starter { lock, also, log, rules, wait_until, replaced: None, recording }
     }
 
     pub(super) async fn start(mut self) -> Result<Start<G>> {
