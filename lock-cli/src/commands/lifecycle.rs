@@ -131,6 +131,7 @@ impl Lifecycle {
             Ok(start) => return Ok(start?),
             Err(interrupted) => interrupted,
         };
+        // Returns true if this start is known to leave no record.
         let undo = async {
             // The flag comes first, so that a start which is still waiting goes no further.
             let start = tokio::select! {
@@ -141,6 +142,7 @@ impl Lifecycle {
             match start {
                 Ok(Some(Start::Started(run))) => run.cancel().await.is_ok(),
                 Ok(_) => true,
+                // The flag stays set if the start sent its record before it failed.
                 Err(_) => !*recording.borrow(),
             }
         };
