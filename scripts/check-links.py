@@ -4,11 +4,12 @@
 - Relative links and #anchors in tracked Markdown files resolve.
 - Each docs/ page that another tracked file mentions exists, with its anchor.
 - src/manual.rs names the README and each page under docs/ that has a Rust snippet.
+- docs/SUMMARY.md lists each page under docs/.
 - A crate's README links to no file outside its package.
 
-usage: check-links.py [UNPACKED_PACKAGE...]
+usage: check-links.py [UNPACKED_PACKAGE... | --book DIRECTORY]
 
-With arguments, it checks only the READMEs of those directories.
+With arguments, it checks only the READMEs of those packages, or the links and images of the built book.
 """
 
 import re
@@ -21,11 +22,13 @@ from pathlib import Path
 from urllib.parse import unquote
 
 ROOT = Path(__file__).resolve().parent.parent
+SUMMARY = ROOT / "docs/SUMMARY.md"
 CODE_BLOCK = re.compile(r"^ *```.*?^ *```", re.MULTILINE | re.DOTALL)
 LINK = re.compile(r"\]\(([^)\s]+)|^\[[^\]]+\]: +(\S+)", re.MULTILINE)
 MENTION = re.compile(r"(?<![\w-])docs/[\w/-]+\.md(?:#[\w-]+)?")
 
 
+@cache
 def read(file: Path) -> str:
     return file.read_text(encoding="utf-8", errors="replace")
 
@@ -75,6 +78,9 @@ def problems(name: str, manual: str) -> Iterator[str]:
     is_manual = name == "README.md" or name.startswith("docs/")
     if is_manual and "```rust" in text and f'"../{name}"' not in manual:
         yield "has Rust snippets; add it to src/manual.rs"
+    is_chapter = name.startswith("docs/") and file != SUMMARY
+    if is_chapter and name.removeprefix("docs/") not in relative_links(read(SUMMARY)):
+        yield "is not in the book; add it to docs/SUMMARY.md"
 
 
 def repository_problems() -> Iterator[str]:
@@ -87,8 +93,22 @@ def repository_problems() -> Iterator[str]:
         yield from package_problems(readme.parent)
 
 
+def book_problems(book: Path) -> Iterator[str]:
+    """Checks the HTML, because mdBook has its own rules for paths and anchors."""
+    if not (book / "index.html").exists():
+        yield f"{book} has no index.html; run scripts/build-book.sh"
+    for page in book.rglob("*.html"):
+        for link in re.findall(r'<(?:a|img) [^>]*?(?:href|src)="(?![a-z]+:)([^"]+)"', read(page)):
+            path, _, anchor = unquote(link).partition("#")
+            target = page.parent / path if path else page
+            if not target.is_file() or (anchor and f'id="{anchor}"' not in read(target)):
+                yield f"{page}: broken link {link}"
+
+
 def main() -> int:
-    if packages := sys.argv[1:]:
+    if len(sys.argv) == 3 and sys.argv[1] == "--book":
+        found = set(book_problems(Path(sys.argv[2])))
+    elif packages := sys.argv[1:]:
         found = {problem for package in packages for problem in package_problems(Path(package))}
     else:
         found = set(repository_problems())

@@ -4,28 +4,136 @@
 //! Enable a store with a Cargo feature and select it with a URL. The API is the same for every store, though Consul
 //! lacks read-write locks, and Redlock lacks semaphores, elections and jobs.
 //!
+//! # Take a lock
+//!
 //! ```
-//! # #[tokio::main(flavor = "current_thread")] async fn main() -> std::io::Result<()> {
-//! let locks = leasehold::connect("memory:").await?; // change the URL to switch stores
-//! let lock = locks.lock("invoice/42");
-//!
-//! // Run some work under the lock. It is cancelled if the lock is lost.
-//! lock.run(async |_guard| send_invoice().await).await??;
-//!
-//! // Or hold a guard, as with a mutex.
-//! let guard = lock.acquire().await?;
-//! send_invoice().await?;
+//! # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! let locks = leasehold::connect("memory:").await?; // or "redis://10.0.0.1"
+//! let guard = locks.lock("report").acquire().await?;
+//! println!("I hold the lock");
 //! guard.release().await?; // fails if the lock was lost meanwhile
 //! # Ok(()) }
-//! # async fn send_invoice() -> std::io::Result<()> { Ok(()) }
 //! ```
 //!
-//! A held lock is renewed in the background. Cancelling a future does not stop a file write, a child process or a
-//! request in flight, so use [`Lock::run_to_completion`] for those. The other forms of [`Lock::run`] are variants of
-//! these two.
+//! The lock is renewed in the background until you release or drop the guard. If the process crashes, it expires after
+//! its [TTL](Lock::ttl), by default 30 seconds. Locks are not reentrant. Connect once, and clone [`Locks`] for each task.
 //!
-//! The same handle also gives a [`Job`] that runs once for each planned time, an [`Election`], a [`Semaphore`] and a
-//! [read-write lock](locking::RwLock). A service ends with [`Locks::shutdown`].
+//! # Try, or limit the wait
+//!
+//! [`Lock::acquire`] waits until the lock is free. [`Lock::try_acquire`] does not wait, and [`Lock::wait`] sets a limit.
+//!
+//! ```
+//! # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! # let locks = leasehold::connect("memory:").await?;
+//! use std::time::Duration;
+//!
+//! let _held = locks.lock("report").acquire().await?;
+//! assert!(locks.lock("report").try_acquire().await?.is_none());
+//!
+//! let waited = locks.lock("report").wait(Duration::from_millis(50)).acquire().await;
+//! assert_eq!(waited.unwrap_err().kind(), leasehold::ErrorKind::Contended);
+//! # Ok(()) }
+//! ```
+//!
+//! # Run work under a lock
+//!
+//! [`Lock::run`] acquires, cancels the work if the lock is lost, and releases. [`Lock::run_or_skip`] skips the work if
+//! the lock is held.
+//!
+//! ```
+//! # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! # let locks = leasehold::connect("memory:").await?;
+//! # async fn export() -> std::io::Result<u32> { Ok(1000) }
+//! // The first `?` is for the lock, and the second for the work.
+//! let rows = locks.lock("export").run(async |_guard| export().await).await??;
+//! # assert_eq!(rows, 1000);
+//! # Ok(()) }
+//! ```
+//!
+//! Cancelling a future does not stop a file write, a child process or a request in flight. Use
+//! [`Lock::run_to_completion`] for those.
+//!
+//! # Limit concurrency
+//!
+//! A [`Semaphore`] admits a number of holders across all processes.
+//!
+//! ```
+//! # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! # let locks = leasehold::connect("memory:").await?;
+//! let renderers = locks.semaphore("render", 2);
+//! let _first = renderers.acquire().await?;
+//! let _second = renderers.acquire().await?;
+//! assert!(renderers.try_acquire().await?.is_none());
+//! # Ok(()) }
+//! ```
+//!
+//! # Share a lock among readers
+//!
+//! A [read-write lock](locking::RwLock) admits many readers or one writer.
+//!
+//! ```
+//! # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! # let locks = leasehold::connect("memory:").await?;
+//! let dataset = locks.rw_lock("dataset");
+//! let _reader = dataset.read().await?;
+//! assert!(dataset.try_read().await?.is_some());
+//! assert!(dataset.try_write().await?.is_none());
+//! # Ok(()) }
+//! ```
+//!
+//! # Hold several locks
+//!
+//! [`Locks::all`] takes names in a fixed order, so its callers cannot deadlock. [`Locks::any_of`] takes one of them.
+//!
+//! ```
+//! # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! # let locks = leasehold::connect("memory:").await?;
+//! let accounts = locks.all(["account/1", "account/2"]);
+//! accounts.run(async |_both| println!("transferring")).await?;
+//! # Ok(()) }
+//! ```
+//!
+//! # Elect a leader
+//!
+//! The leader of an [`Election`] publishes a value, such as its address. [`Election::lead`] also runs your work, and
+//! campaigns again after a loss.
+//!
+//! ```
+//! # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! # let locks = leasehold::connect("memory:").await?;
+//! let election = locks.election("scheduler");
+//! let leader = election.campaign("10.0.0.7:8080").await?; // standbys wait here
+//!
+//! let seen = election.leader().await?.and_then(|leader| leader.value);
+//! assert_eq!(seen.as_deref(), Some("10.0.0.7:8080".as_bytes()));
+//! leader.resign().await?;
+//! # Ok(()) }
+//! ```
+//!
+//! # Run a scheduled job
+//!
+//! Start the same [`Job`] on every host, and one of them runs it at each planned time.
+//!
+//! ```no_run
+//! # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! # let locks = leasehold::connect("memory:").await?;
+//! # async fn build_report() -> std::io::Result<()> { Ok(()) }
+//! let job = locks.lock("nightly-report").on_schedule("0 3 * * *".parse()?);
+//! job.repeat(|_run| build_report()).await?; // returns after `shutdown`
+//! # Ok(()) }
+//! ```
+//!
+//! # Shut down
+//!
+//! Before the program exits, [`Locks::shutdown`] gives running work and pending releases time to finish.
+//!
+//! ```
+//! # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! # let locks = leasehold::connect("memory:").await?;
+//! locks.shutdown(std::time::Duration::from_secs(20)).await;
+//! assert!(locks.lock("report").acquire().await.unwrap_err().is_shutdown());
+//! # Ok(()) }
+//! ```
 //!
 //! # Efficiency or correctness
 //!
@@ -39,6 +147,26 @@
 //!
 //! For correctness, connecting fails unless the store keeps its tokens in order through a crash, a power
 //! loss and a failover. The error lists what is missing.
+//!
+//! ## Fence a write
+//!
+//! ```
+//! # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! # if cfg!(not(feature = "sqlite")) { return Ok(()); }
+//! # let temporary = tempfile::tempdir()?;
+//! # let directory = temporary.path();
+//! # let url = format!("sqlite:{}/locks.db?durable=true", directory.display());
+//! let locks = leasehold::connect(url).for_correctness().await?;
+//! let fence = leasehold::Fence::open(directory.join("ledger.fence"))?;
+//! let ledger = directory.join("ledger");
+//!
+//! let guard = locks.lock("ledger").acquire().await?;
+//! // If this process pauses and a later holder writes, the fence rejects this write.
+//! fence.write_blocking(guard.name(), guard.token(), || std::fs::write(ledger, "42")).await??;
+//! guard.release().await?;
+//! # assert_eq!(std::fs::read_to_string(directory.join("ledger"))?, "42");
+//! # Ok(()) }
+//! ```
 //!
 //! # Feature flags
 //!
@@ -56,17 +184,8 @@
 //!
 //! # Further reading
 //!
-//! The manual and the examples are part of this crate's package. These paths are relative to its source directory.
-//!
-//! - `docs/guides/fencing.md`: fencing files, services, databases, Redis, S3 and queues
-//! - `docs/guides/recipes.md`: leaders, worker pools, queues and multiple locks
-//! - `docs/guides/errors.md`: what each error means, and what to retry
-//! - `examples/`: short, complete programs
-//! - `docs/guides/shutting-down.md`, `docs/guides/runtimes.md`, `docs/guides/testing.md`,
-//!   `docs/guides/deploy.md` and `docs/guides/operators.md`
-//! - `docs/reference/semantics.md`: how each store behaves under failures
-//! - `docs/reference/metrics.md`: metrics and traces
-//! - `docs/reference/command.md`: the `leasehold` command
+//! The manual and the examples are part of this crate's package. In its source directory, `docs/SUMMARY.md` lists the
+//! guides and each store's page, and `examples/` has complete programs.
 
 #![cfg_attr(docsrs, feature(doc_cfg))]
 

@@ -1,12 +1,11 @@
-//! Compiles the Rust snippets of the manual as doctests.
+//! Compiles the Rust snippets of the manual as doctests, which rustdoc merges into one program.
 //!
-//! `scripts/check-links.py` fails if a page with snippets is not named here. The snippets of
-//! "../docs/guides/fencing.md" have no imports, so `tests/stores` compiles and runs them instead. Those of
-//! "../README.md" create files, so `tests/readme.rs` runs them in a temporary directory.
+//! `scripts/check-links.py` fails if a page with snippets is not named here. Three pages are tested elsewhere:
+//! `tests/stores` runs "../docs/guides/fencing.md" and "../docs/guides/other-fences.md" on servers, and
+//! `tests/readme.rs` runs "../README.md" in a temporary directory.
 
-#[cfg(feature = "test-util")]
-#[doc = include_str!("../docs/guides/comparing-backends.md")]
-mod comparing_backends {}
+#[doc = include_str!("../docs/guides/choosing-a-backend.md")]
+mod choosing_a_backend {}
 
 #[doc = include_str!("../docs/guides/configuration.md")]
 mod configuration {}
@@ -14,20 +13,26 @@ mod configuration {}
 #[doc = include_str!("../docs/guides/errors.md")]
 mod errors {}
 
+#[doc = include_str!("../docs/guides/leader-election.md")]
+mod leader_election {}
+
+#[cfg(feature = "blocking")]
+#[doc = include_str!("../docs/guides/locks-in-rust.md")]
+mod locks_in_rust {}
+
 #[cfg(all(feature = "postgres", feature = "sqlx-pool"))]
 #[doc = include_str!("../docs/guides/recipes.md")]
 mod recipes {}
 
-#[cfg(feature = "blocking")]
-#[doc = include_str!("../docs/guides/runtimes.md")]
-mod runtimes {}
-
 #[doc = include_str!("../docs/guides/scheduled-jobs.md")]
 mod scheduled_jobs {}
 
+#[doc = include_str!("../docs/guides/semaphores.md")]
+mod semaphores {}
+
 #[cfg(unix)]
-#[doc = include_str!("../docs/guides/shutting-down.md")]
-mod shutting_down {}
+#[doc = include_str!("../docs/guides/services.md")]
+mod services {}
 
 #[cfg(feature = "test-util")]
 #[doc = include_str!("../docs/guides/testing.md")]
@@ -38,3 +43,45 @@ mod conformance {}
 
 #[doc = include_str!("../docs/reference/metrics.md")]
 mod metrics {}
+
+#[doc = include_str!("../docs/stores/azure.md")]
+mod azure {}
+
+#[cfg(feature = "consul")]
+#[doc = include_str!("../docs/stores/consul.md")]
+mod consul {}
+
+#[cfg(all(feature = "etcd", feature = "etcd-client"))]
+#[doc = include_str!("../docs/stores/etcd.md")]
+mod etcd {}
+
+#[doc = include_str!("../docs/stores/kubernetes.md")]
+mod kubernetes {}
+
+#[doc = include_str!("../docs/stores/memory.md")]
+mod memory {}
+
+#[cfg(all(feature = "mysql", feature = "sqlx-pool"))]
+#[doc = include_str!("../docs/stores/mysql.md")]
+mod mysql {}
+
+#[cfg(all(feature = "postgres", feature = "sqlx-pool"))]
+#[doc = include_str!("../docs/stores/postgres.md")]
+mod postgres {}
+
+#[cfg(all(feature = "redis", feature = "redis-connection"))]
+#[doc = include_str!("../docs/stores/redis.md")]
+mod redis {}
+
+#[doc = include_str!("../docs/stores/redlock.md")]
+mod redlock {}
+
+#[doc = include_str!("../docs/stores/s3.md")]
+mod s3 {}
+
+#[doc = include_str!("../docs/stores/sqlite.md")]
+mod sqlite {}
+
+#[cfg(feature = "zk")]
+#[doc = include_str!("../docs/stores/zk.md")]
+mod zk {}

@@ -28,10 +28,20 @@ fn guides_quote_the_tested_code() {
     let (page, tests) = (include_str!("../docs/guides/testing.md"), include_str!("testing.rs"));
     let (_, tests) = tests.split_once("\n\n").expect("a first line, and the tests");
     assert!(page.contains(tests), "docs/guides/testing.md and tests/testing.rs differ");
-    let (page, service) = (include_str!("../docs/guides/shutting-down.md"), include_str!("../examples/service.rs"));
+    let (page, service) = (include_str!("../docs/guides/services.md"), include_str!("../examples/service.rs"));
     let (_, serve) = service.split_once("\nasync fn serve(").expect("the service");
     let (serve, _) = serve.split_once("\n\n").expect("its end");
-    assert!(page.contains(serve), "docs/guides/shutting-down.md and examples/service.rs differ");
+    assert!(page.contains(serve), "docs/guides/services.md and examples/service.rs differ");
+}
+
+/// This snippet cannot be a doctest, because only the host program depends on `kube`.
+#[test]
+fn kubernetes_page_quotes_the_host_program() {
+    let (_, rest) = include_str!("../docs/stores/kubernetes.md").split_once("```rust,ignore\n").expect("the snippet");
+    let (snippet, _) = rest.split_once("```").expect("its end");
+    for line in snippet.lines() {
+        assert!(include_str!("hosts/kube/main.rs").contains(line), "tests/hosts/kube/main.rs lacks {line}");
+    }
 }
 
 #[test]

@@ -13,7 +13,7 @@ use leasehold::zk::ZkStore;
 use leasehold::{MemoryStore, Quorum, Severity};
 
 const PAGES: &[(&str, &str, &[&str])] = &[
-    ("docs/guides/operators.md", include_str!("../docs/guides/operators.md"), MemoryStore::FINDING_CODES),
+    ("docs/stores/memory.md", include_str!("../docs/stores/memory.md"), MemoryStore::FINDING_CODES),
     ("docs/stores/sqlite.md", include_str!("../docs/stores/sqlite.md"), SqliteStore::FINDING_CODES),
     ("docs/stores/redis.md", include_str!("../docs/stores/redis.md"), RedisStore::FINDING_CODES),
     ("docs/stores/postgres.md", include_str!("../docs/stores/postgres.md"), PostgresStore::FINDING_CODES),
@@ -33,6 +33,10 @@ const PAGES: &[(&str, &str, &[&str])] = &[
     ("docs/stores/azure.md", include_str!("../docs/stores/azure.md"), leasehold::azure::FINDING_CODES),
 ];
 
+/// The codes that several stores report, and that their pages may leave out.
+const COMMON: (&str, &str, &[&str]) =
+    ("docs/guides/operators.md", include_str!("../docs/guides/operators.md"), &["realm", "guarantees", "clock"]);
+
 const HEADER: &str = "| code | severity | meaning | what to do |";
 
 /// The cells of each row of the table of codes.
@@ -42,11 +46,19 @@ fn rows(page: &str) -> Vec<Vec<&str>> {
     rows.map(|row| row.trim_matches('|').split('|').map(str::trim).collect()).collect()
 }
 
+fn listed_codes(page: &str) -> Vec<&str> {
+    rows(page).iter().map(|row| row[0].trim_matches('`')).collect()
+}
+
 #[test]
 fn each_store_page_lists_its_codes_in_order() {
+    let (guide, text, common) = COMMON;
+    assert_eq!(listed_codes(text), common, "{guide}");
     for &(page, text, codes) in PAGES {
-        let listed: Vec<_> = rows(text).iter().map(|row| row[0].trim_matches('`')).collect();
-        assert_eq!(listed, codes, "{page}");
+        let listed = listed_codes(text);
+        let mut expected = codes.to_vec();
+        expected.retain(|code| listed.contains(code) || !common.contains(code));
+        assert_eq!(listed, expected, "{page}");
     }
     assert_eq!(AdvisoryStore::FINDING_CODES, PostgresStore::FINDING_CODES, "both are on one page");
 }
@@ -54,7 +66,7 @@ fn each_store_page_lists_its_codes_in_order() {
 #[test]
 fn each_row_has_severities_a_meaning_and_a_remedy() {
     let known = [Severity::Info, Severity::Warning, Severity::Error].map(|severity| severity.to_string());
-    for (page, text, _) in PAGES {
+    for (page, text, _) in PAGES.iter().chain([&COMMON]) {
         for row in rows(text) {
             let [code, severities, meaning, remedy] = row[..] else {
                 panic!("{page}: {row:?} does not have four cells")

@@ -1,29 +1,25 @@
 //! Runs the code of the README.
 
+use std::env;
 use std::process::Command;
-use std::{env, fs};
 
 const README: &str = include_str!("../README.md");
 /// Set in the child process, which runs in a temporary directory because the README's paths are relative.
 const CHILD_VARIABLE: &str = "LEASEHOLD_TEST_README";
 
 #[tokio::main]
-async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let refused = leasehold::connect("memory:").for_correctness().await.unwrap_err();
-    println!("{refused}"); // its fencing tokens do not survive: crash, power loss, fail-over
-
-    let locks = leasehold::connect("sqlite:locks.db").for_correctness().await?;
-    let fence = leasehold::Fence::open("ledger.fence")?;
-    let guard = locks.lock("ledger").acquire().await?; // renewed in the background
-    // If this process pauses and a later holder writes, the fence rejects this write.
-    fence.write_blocking(guard.name(), guard.token(), || std::fs::write("ledger", "42")).await??;
-    Ok(guard.release().await?)
+async fn main() -> leasehold::Result<()> {
+    let locks = leasehold::connect("sqlite:locks.db").await?;
+    let guard = locks.lock("report").acquire().await?;
+    println!("I hold the lock");
+    guard.release().await
 }
 
 async fn swap() -> Result<(), Box<dyn std::error::Error>> {
     let config: leasehold::Config = toml::from_str("locks.reports.url = 'sqlite:app.db'")?; // or 'redis://10.0.0.1'
     let locks = config.connect(&leasehold::registry(), "reports")?.await?;
     locks.lock("nightly").run(async |_guard| println!("cancelled if the lease is lost")).await?;
+    locks.shutdown(std::time::Duration::from_secs(30)).await; // before the program exits
     Ok(())
 }
 
@@ -74,10 +70,8 @@ fn readme_code_runs() {
     let output = child.current_dir(&directory).output().unwrap();
     assert!(output.status.success(), "{output:?}");
 
-    let (_, refusal) = README.split_once("println!(\"{refused}\"); // ").unwrap();
-    let refusal = refusal.lines().next().unwrap();
-    assert!(String::from_utf8_lossy(&output.stdout).contains(refusal), "{output:?}");
-    assert_eq!(fs::read_to_string(directory.path().join("ledger")).unwrap(), "42");
+    assert!(String::from_utf8_lossy(&output.stdout).contains("I hold the lock"), "{output:?}");
+    assert!(directory.path().join("locks.db").exists());
     assert!(directory.path().join("swapped.db").exists());
     assert!(!directory.path().join("app.db").exists(), "the variable did not replace the profile's store");
 }

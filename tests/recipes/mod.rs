@@ -1,4 +1,6 @@
-//! Runs the code of `docs/guides/recipes.md`. Each module starts with the printed code, followed by its tests.
+//! Runs the code of `docs/guides/recipes.md` and `docs/guides/leader-election.md`.
+//!
+//! Each module starts with the printed code, followed by its tests.
 
 mod election;
 mod readiness;
@@ -9,17 +11,18 @@ mod transactions;
 
 #[test]
 fn guide_prints_the_tested_code() {
-    let guide = include_str!("../../docs/guides/recipes.md");
+    let recipes = include_str!("../../docs/guides/recipes.md");
+    let elections = include_str!("../../docs/guides/leader-election.md");
     let modules = [
-        include_str!("election.rs"),
-        include_str!("readiness.rs"),
-        include_str!("scheduler.rs"),
-        include_str!("shard.rs"),
-        include_str!("transactions.rs"),
+        (elections, include_str!("election.rs")),
+        (elections, include_str!("readiness.rs")),
+        (recipes, include_str!("scheduler.rs")),
+        (recipes, include_str!("shard.rs")),
+        (recipes, include_str!("transactions.rs")),
     ];
-    for module in modules {
+    for (guide, module) in modules {
         let (_title, code) = module.split_once("\n\n").unwrap();
         let (recipe, _tests) = code.split_once("\n// End of the recipe.\n").unwrap();
-        assert!(guide.contains(recipe), "docs/guides/recipes.md lacks:\n{recipe}");
+        assert!(guide.contains(recipe), "the guide lacks:\n{recipe}");
     }
 }

@@ -1,6 +1,7 @@
 //! The options of `run` beyond a plain lock: hold times, readers, slots, multiple locks and reentrancy.
 
 mod python;
+mod shell;
 
 use std::time::{Duration, Instant};
 
