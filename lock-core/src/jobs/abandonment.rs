@@ -7,9 +7,9 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use super::format::{Contents, Mark};
-use super::log::RunLog;
-use super::record;
+use super::records::format::{Contents, Mark};
+use super::records::log::RunLog;
+use super::records::record;
 use crate::contract::StoreCall;
 use crate::locks::options::HasOptions as _;
 use crate::locks::{Guard, HeldLease, Lock, Locks, Marked};

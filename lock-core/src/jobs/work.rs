@@ -12,8 +12,8 @@ use tokio::task::JoinHandle;
 use tracing::Instrument as _;
 
 use super::job::Job;
-use super::record::RunRecord;
-use super::run::{Run, Start};
+use super::records::record::RunRecord;
+use super::starting::run::{Run, Start};
 use crate::engine::ReleaseWait;
 use crate::locks::leases::{Ended, HasLeases as _, KeepHeld};
 use crate::locks::scoped::{SharedGuard, conclude};

@@ -16,7 +16,7 @@ use super::interval::{Interval, out_of_range};
 use super::period::{Length, Period};
 use super::zone::StoredZone;
 use super::{mistakes, zone};
-use crate::jobs::record::{self, RunRecord};
+use crate::jobs::records::record::{self, RunRecord};
 use crate::types::{Error, Result};
 
 /// How early a start may be and still belong to the coming planned time.

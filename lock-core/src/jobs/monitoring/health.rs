@@ -7,13 +7,13 @@
 use std::cmp::Reverse;
 use std::time::{Duration, SystemTime};
 
-use super::calendar::{Interval, Schedule};
-use super::definition::{Definition, Definitions};
-use super::identity::{self, RunId};
-use super::pause::Pauses;
-use super::record::{self, RunOutcome, RunRecord};
-use super::rules::Bar;
 use super::status::{self, DueRun, JobState, JobStatus};
+use crate::jobs::calendar::{Interval, Schedule};
+use crate::jobs::records::identity::{self, RunId};
+use crate::jobs::records::pause::Pauses;
+use crate::jobs::records::record::{self, RunOutcome, RunRecord};
+use crate::jobs::schedules::definition::{Definition, Definitions};
+use crate::jobs::starting::rules::Bar;
 use crate::types::{Error, Result};
 
 /// How long after the end of a run the one that it delayed may need to record its start.
@@ -21,22 +21,22 @@ const HANDOVER_TIME: Duration = Duration::from_secs(5);
 const MILLISECOND: Duration = Duration::from_millis(1);
 
 /// The records of one name, as seen at one time.
-pub(super) struct History<'a> {
+pub(in crate::jobs) struct History<'a> {
     /// The latest first.
-    pub(super) runs: &'a [RunRecord],
-    pub(super) definitions: &'a Definitions,
-    pub(super) pauses: &'a Pauses,
+    pub(in crate::jobs) runs: &'a [RunRecord],
+    pub(in crate::jobs) definitions: &'a Definitions,
+    pub(in crate::jobs) pauses: &'a Pauses,
     /// The time before the records were read, so that a slow store makes no run look late.
-    pub(super) now: SystemTime,
+    pub(in crate::jobs) now: SystemTime,
     /// The time after they were read, so that a slow store puts no run in the future.
-    pub(super) read_at: SystemTime,
+    pub(in crate::jobs) read_at: SystemTime,
     /// How long after its planned time a run may start, if its schedule does not say.
-    pub(super) grace: Option<Duration>,
+    pub(in crate::jobs) grace: Option<Duration>,
 }
 
 impl History<'_> {
     /// The status of each schedule.
-    pub(super) fn statuses(&self) -> Result<Vec<JobStatus>> {
+    pub(in crate::jobs) fn statuses(&self) -> Result<Vec<JobStatus>> {
         let mut left = self.runs.to_vec();
         let mut statuses = Vec::new();
         let mut replaced_at = None;

@@ -2,9 +2,9 @@
 
 use std::future::pending;
 
-use super::identity::RunId;
-use super::log::RunLog;
-use super::record::RunOutcome;
+use crate::jobs::records::identity::RunId;
+use crate::jobs::records::log::RunLog;
+use crate::jobs::records::record::RunOutcome;
 
 /// Completes once the period has a run that has not succeeded, and has used fewer than `attempts`.
 ///

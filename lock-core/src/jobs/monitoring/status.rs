@@ -3,8 +3,8 @@
 use std::fmt;
 use std::time::SystemTime;
 
-use super::calendar::Schedule;
-use super::record::{RunOutcome, RunRecord};
+use crate::jobs::calendar::Schedule;
+use crate::jobs::records::record::{RunOutcome, RunRecord};
 
 /// The health of one schedule of a job, from [`Locks::job_health`](crate::Locks::job_health).
 #[derive(Clone, Debug)]
@@ -122,13 +122,13 @@ impl DueRun {
     }
 
     /// True if earlier planned times cannot change whether the job is healthy.
-    pub(super) fn is_conclusive(&self) -> bool {
+    pub(in crate::jobs) fn is_conclusive(&self) -> bool {
         self.has_succeeded() || !self.state.is_healthy()
     }
 }
 
 /// The failures and misses that no success has followed, the latest first.
-pub(super) fn open_problems(due_runs: &[DueRun]) -> impl Iterator<Item = &DueRun> {
+pub(in crate::jobs) fn open_problems(due_runs: &[DueRun]) -> impl Iterator<Item = &DueRun> {
     let since_success = due_runs.iter().take_while(|due| !due.has_succeeded());
     since_success.filter(|due| !due.state.is_healthy())
 }

@@ -3,11 +3,11 @@
 //! Most definitions can be rebuilt from the run records. The others, such as that of a schedule which has never run,
 //! are also stored in a backup: a record of no period, which those versions keep.
 
-use super::calendar::Schedule;
-use super::definition::{Declaration, Definition, Definitions, Standing};
 use super::identity;
 use super::record::{self, RunOutcome, RunRecord};
 use super::span::Span;
+use crate::jobs::calendar::Schedule;
+use crate::jobs::schedules::definition::{Declaration, Definition, Definitions, Standing};
 
 /// Older versions show the backup's period and reason in their list of runs.
 const BACKUP_PERIOD: &str = "(schedules)";
@@ -18,7 +18,7 @@ const NEARLY_FULL: usize = RunRecord::KEPT * 3 / 4;
 const OUTLASTING_RECORDS: usize = 2;
 
 /// Adds a definition for each schedule that only has records.
-pub(super) fn define_recorded(definitions: &mut Definitions, runs: &[RunRecord]) {
+pub(in crate::jobs) fn define_recorded(definitions: &mut Definitions, runs: &[RunRecord]) {
     let mut seen = Vec::new();
     for run in runs {
         let Some(text) = &run.schedule else { continue };
@@ -81,7 +81,7 @@ fn possibly_dropped(own: &[RunRecord], others: &[RunRecord]) -> Option<Span> {
 }
 
 /// Returns the backup of the definitions that `runs` do not imply, if there are any.
-pub(super) fn backup(definitions: &Definitions, runs: &[&RunRecord]) -> Option<RunRecord> {
+pub(in crate::jobs) fn backup(definitions: &Definitions, runs: &[&RunRecord]) -> Option<RunRecord> {
     let mut saved = definitions.clone();
     saved.retain(|definition| needs_backup(definition, runs));
     let created_ms = saved.iter().map(|definition| definition.created_ms).max()?;
@@ -124,13 +124,13 @@ fn first_deadline_ms(definition: &Definition) -> Option<u64> {
 }
 
 /// Removes the backup from `runs`, and returns it.
-pub(super) fn take_backup(runs: &mut Vec<RunRecord>) -> Option<RunRecord> {
+pub(in crate::jobs) fn take_backup(runs: &mut Vec<RunRecord>) -> Option<RunRecord> {
     // An older version that merges the two stores of a move can keep two.
     runs.extract_if(.., |run| run.attempt == 0 && run.period == BACKUP_PERIOD).last()
 }
 
 /// Returns the definitions in `backup`, updated with the runs that an older version has recorded since.
-pub(super) fn restore(backup: &RunRecord, runs: &[RunRecord]) -> serde_json::Result<Definitions> {
+pub(in crate::jobs) fn restore(backup: &RunRecord, runs: &[RunRecord]) -> serde_json::Result<Definitions> {
     let mut definitions: Definitions = serde_json::from_str(backup.reason.trim_start_matches(BACKUP_PREFIX))?;
     for definition in definitions.iter_mut() {
         let Some(schedule) = definition.schedule() else { continue };

@@ -31,12 +31,12 @@ pub struct RunRecord {
     /// Why it failed, if a reason was given.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub reason: String,
-    pub(super) started_ms: u64,
-    pub(super) duration_ms: Option<u64>,
+    pub(in crate::jobs) started_ms: u64,
+    pub(in crate::jobs) duration_ms: Option<u64>,
     /// The end of a calendar period, before which the record is never pruned.
-    pub(super) period_end_ms: Option<u64>,
+    pub(in crate::jobs) period_end_ms: Option<u64>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) period_start_ms: Option<u64>,
+    pub(in crate::jobs) period_start_ms: Option<u64>,
     /// The job's cron expression or period. It is `None` for [`once_for`](crate::Lock::once_for), and in records
     /// that version 0.1.0 wrote last.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -46,16 +46,16 @@ pub struct RunRecord {
     pub time_zone: Option<String>,
     /// That zone's offset at the end of the period, in seconds east of UTC.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) utc_offset_s: Option<i32>,
+    pub(in crate::jobs) utc_offset_s: Option<i32>,
     /// True if `schedule` is a period whose run is due at its start, not at any time within it.
     #[serde(default, skip_serializing_if = "is_false")]
-    pub(super) planned: bool,
+    pub(in crate::jobs) planned: bool,
     /// True if an operator started the run.
     #[serde(default, skip_serializing_if = "is_false")]
-    pub(super) manual: bool,
+    pub(in crate::jobs) manual: bool,
     /// True if this attempt replaced one that had succeeded.
     #[serde(default, skip_serializing_if = "is_false")]
-    pub(super) repeats_success: bool,
+    pub(in crate::jobs) repeats_success: bool,
 }
 
 /// The state of a run.
@@ -105,7 +105,7 @@ impl RunRecord {
     }
 
     /// A record that names no period, attempt or process yet.
-    pub(super) fn without_host(outcome: RunOutcome, started_ms: u64) -> RunRecord {
+    pub(in crate::jobs) fn without_host(outcome: RunOutcome, started_ms: u64) -> RunRecord {
         RunRecord {
             period: String::new(),
             attempt: 0,
@@ -129,7 +129,7 @@ impl RunRecord {
     }
 
     /// The start of the period. Version 0.1.0 stored it only in the ID, which for whole days has no time zone.
-    pub(super) fn period_start_ms(&self) -> Option<u64> {
+    pub(in crate::jobs) fn period_start_ms(&self) -> Option<u64> {
         if self.period_start_ms.is_some() {
             return self.period_start_ms;
         }
@@ -138,7 +138,7 @@ impl RunRecord {
     }
 
     /// True if both describe one attempt, whatever its outcome.
-    pub(super) fn is(&self, other: &RunRecord) -> bool {
+    pub(in crate::jobs) fn is(&self, other: &RunRecord) -> bool {
         self.period == other.period
             && self.attempt == other.attempt
             && self.holder == other.holder
@@ -146,36 +146,36 @@ impl RunRecord {
     }
 
     /// False for a missed or skipped run.
-    pub(super) fn was_started(&self) -> bool {
+    pub(in crate::jobs) fn was_started(&self) -> bool {
         !matches!(self.outcome, RunOutcome::Missed | RunOutcome::Skipped)
     }
 
     /// True if this attempt succeeded, or repeats one that did.
-    pub(super) fn has_succeeded(&self) -> bool {
+    pub(in crate::jobs) fn has_succeeded(&self) -> bool {
         self.outcome == RunOutcome::Succeeded || self.repeats_success
     }
 
     /// True if a job with this limit makes no further attempt in the period.
-    pub(super) fn is_final(&self, max_attempts: u32) -> bool {
+    pub(in crate::jobs) fn is_final(&self, max_attempts: u32) -> bool {
         self.has_succeeded() || self.outcome == RunOutcome::Skipped || self.attempt >= max_attempts
     }
 
-    pub(super) fn is_from_future(&self, now: SystemTime) -> bool {
+    pub(in crate::jobs) fn is_from_future(&self, now: SystemTime) -> bool {
         self.started().duration_since(now).is_ok_and(|lead| lead > MAX_CLOCK_DIFFERENCE)
     }
 
     /// A clock that is corrected while a start waits leaves such a record, although its start time is right.
-    pub(super) fn is_planned_in_future(&self, now: SystemTime) -> bool {
+    pub(in crate::jobs) fn is_planned_in_future(&self, now: SystemTime) -> bool {
         self.scheduled_time().is_some_and(|planned| planned > now + MAX_CLOCK_DIFFERENCE)
     }
 
     /// The end of the run, or its start if it recorded none.
-    pub(super) fn ended_ms(&self) -> u64 {
+    pub(in crate::jobs) fn ended_ms(&self) -> u64 {
         self.started_ms.saturating_add(self.duration_ms.unwrap_or(0))
     }
 
     /// The end of the run or of its period, whichever is later.
-    pub(super) fn last_use_ms(&self) -> u64 {
+    pub(in crate::jobs) fn last_use_ms(&self) -> u64 {
         self.ended_ms().max(self.period_end_ms.unwrap_or(0))
     }
 }
@@ -198,7 +198,7 @@ fn is_false(flag: &bool) -> bool {
 }
 
 /// Cuts a reason to [`RunRecord::MAX_TEXT_BYTES`].
-pub(super) fn shorten(reason: &str) -> String {
+pub(in crate::jobs) fn shorten(reason: &str) -> String {
     let mut end = reason.len().min(RunRecord::MAX_TEXT_BYTES);
     while !reason.is_char_boundary(end) {
         end -= 1;
@@ -206,15 +206,15 @@ pub(super) fn shorten(reason: &str) -> String {
     reason[..end].to_owned()
 }
 
-pub(super) fn millis(time: Duration) -> u64 {
+pub(in crate::jobs) fn millis(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 
-pub(super) fn unix_millis(time: SystemTime) -> u64 {
+pub(in crate::jobs) fn unix_millis(time: SystemTime) -> u64 {
     millis(time.duration_since(UNIX_EPOCH).unwrap_or_default())
 }
 
-pub(super) fn from_unix_millis(millis: u64) -> SystemTime {
+pub(in crate::jobs) fn from_unix_millis(millis: u64) -> SystemTime {
     // A damaged record must not overflow, or leave the range that can be printed.
     UNIX_EPOCH + Duration::from_millis(millis.min(253_402_300_799_000))
 }

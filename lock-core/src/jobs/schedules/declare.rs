@@ -2,12 +2,13 @@
 
 use std::time::SystemTime;
 
-use super::calendar::Schedule;
 use super::definition::{Declaration, MAX_DEFINITIONS, Standing};
-use super::format::Contents;
-use super::job::Job;
-use super::log::RunLog;
-use super::{moved_runs, record};
+use super::moved_runs;
+use crate::jobs::calendar::Schedule;
+use crate::jobs::job::Job;
+use crate::jobs::records::format::Contents;
+use crate::jobs::records::log::RunLog;
+use crate::jobs::records::record;
 use crate::locks::{Guard, Locks};
 use crate::types::{Error, LockName, Result};
 
@@ -115,7 +116,7 @@ fn declare(
 }
 
 /// Stores the schedule of a loop that `began` then, and keeps trying until it has succeeded.
-pub(super) async fn declare_loop(log: RunLog, declaration: Declaration, began: SystemTime) {
+pub(in crate::jobs) async fn declare_loop(log: RunLog, declaration: Declaration, began: SystemTime) {
     let first_try = log.engine.clock.now();
     let change = |contents: &mut Contents| {
         // A host that restarts with the old line must not undo a replacement.

@@ -4,9 +4,9 @@ use std::fmt;
 use std::ops::Deref;
 use std::time::Duration;
 
-use super::log::RunLog;
-use super::record::{self, RunOutcome, RunRecord};
 use crate::engine::ReleaseWait;
+use crate::jobs::records::log::RunLog;
+use crate::jobs::records::record::{self, RunOutcome, RunRecord};
 use crate::locks::leases::{HasLeases, Leases};
 use crate::locks::{Guard, LockGuard, MultiGuard};
 use crate::types::{Effect, Error, ErrorKind, LossReason, Moment, Result};
@@ -30,12 +30,12 @@ pub enum Start<G: Guard = LockGuard> {
 #[must_use = "dropping a run abandons it; call `succeed`, `fail` or `cancel`"]
 pub struct Run<G: Guard = LockGuard> {
     /// The guard of the job's own lock comes first.
-    pub(super) guards: MultiGuard<G>,
-    pub(super) log: RunLog,
-    pub(super) record: RunRecord,
+    pub(in crate::jobs) guards: MultiGuard<G>,
+    pub(in crate::jobs) log: RunLog,
+    pub(in crate::jobs) record: RunRecord,
     /// The attempt that this one retries.
-    pub(super) replaced: Option<RunRecord>,
-    pub(super) began: Moment,
+    pub(in crate::jobs) replaced: Option<RunRecord>,
+    pub(in crate::jobs) began: Moment,
 }
 
 impl<G: Guard> Run<G> {
@@ -120,17 +120,17 @@ impl<G: Guard> Run<G> {
         self.end(self.replaced.clone(), ReleaseWait::Retries).await
     }
 
-    pub(super) fn succeeded(&self) -> RunRecord {
+    pub(in crate::jobs) fn succeeded(&self) -> RunRecord {
         let duration_ms = Some(record::millis(self.log.engine.clock.now().since(self.began)));
         RunRecord { outcome: RunOutcome::Succeeded, duration_ms, ..self.record.clone() }
     }
 
-    pub(super) fn failed(&self, reason: &str) -> RunRecord {
+    pub(in crate::jobs) fn failed(&self, reason: &str) -> RunRecord {
         RunRecord { outcome: RunOutcome::Failed, reason: record::shorten(reason), ..self.succeeded() }
     }
 
     /// Replaces the record of this run, or deletes it, and releases the locks.
-    pub(super) async fn end(&self, record: Option<RunRecord>, wait: ReleaseWait) -> Result<()> {
+    pub(in crate::jobs) async fn end(&self, record: Option<RunRecord>, wait: ReleaseWait) -> Result<()> {
         debug_assert!(
             self.record.outcome == RunOutcome::Running && self.record.attempt > 0,
             "a run ends that never started"

@@ -2,35 +2,35 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::calendar::Interval;
 use super::record;
+use crate::jobs::calendar::Interval;
 
 /// A range of Unix milliseconds that excludes its end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(super) struct Span {
-    pub(super) from_ms: u64,
-    pub(super) until_ms: u64,
+pub(in crate::jobs) struct Span {
+    pub(in crate::jobs) from_ms: u64,
+    pub(in crate::jobs) until_ms: u64,
 }
 
 impl Span {
     /// When the run of `interval` is due: at its planned time, or without one at any time of the period.
-    pub(super) fn due(interval: &Interval, has_planned_time: bool) -> Span {
+    pub(in crate::jobs) fn due(interval: &Interval, has_planned_time: bool) -> Span {
         let from_ms = record::unix_millis(interval.start);
         let until_ms = if has_planned_time { from_ms + 1 } else { record::unix_millis(interval.end) };
         Span { from_ms, until_ms }
     }
 
-    pub(super) fn contains(self, time_ms: u64) -> bool {
+    pub(in crate::jobs) fn contains(self, time_ms: u64) -> bool {
         (self.from_ms..self.until_ms).contains(&time_ms)
     }
 
     /// The smallest span that includes both.
-    pub(super) fn including(self, other: Span) -> Span {
+    pub(in crate::jobs) fn including(self, other: Span) -> Span {
         Span { from_ms: self.from_ms.min(other.from_ms), until_ms: self.until_ms.max(other.until_ms) }
     }
 
     /// If `spans` together cover all of this span, returns the one that covers its start.
-    pub(super) fn covered_by(self, spans: &[Span]) -> Option<Span> {
+    pub(in crate::jobs) fn covered_by(self, spans: &[Span]) -> Option<Span> {
         let span_at = |time_ms| spans.iter().copied().find(|span| span.contains(time_ms));
         let first = span_at(self.from_ms)?;
         let mut covered_ms = first.until_ms;

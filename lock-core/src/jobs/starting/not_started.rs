@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use super::format::Contents;
-use super::record::{self, RunRecord};
 use super::rules::{Bar, Trigger};
-use super::span::Span;
 use super::start::{RECORD_TIME, Starter};
 use super::warnings;
+use crate::jobs::records::format::Contents;
+use crate::jobs::records::record::{self, RunRecord};
+use crate::jobs::records::span::Span;
 use crate::locks::Guard;
 use crate::types::{Error, Result};
 

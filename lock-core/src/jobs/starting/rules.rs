@@ -2,23 +2,23 @@
 
 use std::time::{Duration, SystemTime};
 
-use super::definition::{Declaration, Definition, Definitions, Standing};
-use super::format::Contents;
-use super::identity::RunId;
-use super::moved_runs;
-use super::record::{self, RunOutcome, RunRecord};
-use super::span::Span;
+use crate::jobs::records::format::Contents;
+use crate::jobs::records::identity::RunId;
+use crate::jobs::records::record::{self, RunOutcome, RunRecord};
+use crate::jobs::records::span::Span;
+use crate::jobs::schedules::definition::{Declaration, Definition, Definitions, Standing};
+use crate::jobs::schedules::moved_runs;
 
 /// The limits on further attempts in one period.
 #[derive(Clone, Copy)]
-pub(super) struct Retries {
-    pub(super) attempts: u32,
-    pub(super) delay: Duration,
+pub(in crate::jobs) struct Retries {
+    pub(in crate::jobs) attempts: u32,
+    pub(in crate::jobs) delay: Duration,
 }
 
 /// What caused a start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Trigger {
+pub(in crate::jobs) enum Trigger {
     /// Its scheduler.
     Regular,
     /// A new loop, for a planned time that has already passed.
@@ -30,13 +30,13 @@ pub(super) enum Trigger {
 }
 
 impl Trigger {
-    pub(super) fn is_manual(self) -> bool {
+    pub(in crate::jobs) fn is_manual(self) -> bool {
         matches!(self, Trigger::Manual | Trigger::Again)
     }
 }
 
 /// What the records say about a period.
-pub(super) enum Verdict {
+pub(in crate::jobs) enum Verdict {
     Due,
     /// This attempt may be retried after a delay.
     Delayed {
@@ -51,7 +51,7 @@ pub(super) enum Verdict {
 
 /// Why a start must not run its period.
 #[derive(Clone, Copy)]
-pub(super) enum Bar {
+pub(in crate::jobs) enum Bar {
     Paused,
     /// A catch-up is later than its limit.
     TooLate,
@@ -66,7 +66,7 @@ pub(super) enum Bar {
 }
 
 impl Bar {
-    pub(super) fn reason(self) -> &'static str {
+    pub(in crate::jobs) fn reason(self) -> &'static str {
         match self {
             Bar::Paused => "the job was paused",
             Bar::TooLate => "it is too late to catch up",
@@ -79,26 +79,26 @@ impl Bar {
 }
 
 /// The settings of one start, and what it has done so far.
-pub(super) struct Rules {
-    pub(super) id: RunId,
+pub(in crate::jobs) struct Rules {
+    pub(in crate::jobs) id: RunId,
     /// `None` for an ID that the caller chose.
-    pub(super) declaration: Option<Declaration>,
-    pub(super) trigger: Trigger,
-    pub(super) retries: Retries,
+    pub(in crate::jobs) declaration: Option<Declaration>,
+    pub(in crate::jobs) trigger: Trigger,
+    pub(in crate::jobs) retries: Retries,
     /// The time by which the period was chosen.
-    pub(super) started_at: SystemTime,
+    pub(in crate::jobs) started_at: SystemTime,
     /// The next planned time, at which a start on a schedule gives up. A start by hand has none.
-    pub(super) ends_at: Option<SystemTime>,
+    pub(in crate::jobs) ends_at: Option<SystemTime>,
     /// The records that this start has tried to write. They may be stored, but their work never began.
-    pub(super) unconfirmed: Vec<RunRecord>,
+    pub(in crate::jobs) unconfirmed: Vec<RunRecord>,
     /// The attempt whose retry delay this start has waited out.
-    pub(super) delayed_after: Option<u32>,
+    pub(in crate::jobs) delayed_after: Option<u32>,
 }
 
 impl Rules {
     /// `Done` and `Barred` hold for any reader. The others hold only for the holder of the lock, to whom a running
     /// attempt is an abandoned one.
-    pub(super) fn verdict(&self, contents: &Contents, now: SystemTime) -> Verdict {
+    pub(in crate::jobs) fn verdict(&self, contents: &Contents, now: SystemTime) -> Verdict {
         if self.trigger == Trigger::Again {
             return Verdict::Due;
         }
@@ -127,7 +127,7 @@ impl Rules {
     }
 
     /// The record that decides whether the period needs another attempt. Version 0.1.0 may have written several.
-    pub(super) fn latest<'r>(&self, runs: &'r [RunRecord]) -> Option<&'r RunRecord> {
+    pub(in crate::jobs) fn latest<'r>(&self, runs: &'r [RunRecord]) -> Option<&'r RunRecord> {
         let counts = |run: &&RunRecord| match run.outcome {
             RunOutcome::Missed => false,
             RunOutcome::Skipped => !self.trigger.is_manual(),
@@ -138,7 +138,7 @@ impl Rules {
     }
 
     /// True for a record that this start wrote without getting a confirmation.
-    pub(super) fn is_unconfirmed(&self, run: &RunRecord) -> bool {
+    pub(in crate::jobs) fn is_unconfirmed(&self, run: &RunRecord) -> bool {
         // The holder alone is not enough, because `as_holder` gives earlier starts the same one.
         self.unconfirmed.iter().any(|own| own.is(run))
     }
@@ -160,7 +160,7 @@ impl Rules {
     }
 
     /// Why this start must not make the first attempt of its period.
-    pub(super) fn bar(&self, contents: &Contents, now: SystemTime) -> Option<Bar> {
+    pub(in crate::jobs) fn bar(&self, contents: &Contents, now: SystemTime) -> Option<Bar> {
         if self.is_paused(contents, now) {
             return Some(Bar::Paused);
         }
@@ -193,7 +193,11 @@ impl Rules {
     }
 
     /// Stores the schedule of this start. Returns its definition, if the start may change that.
-    pub(super) fn define<'d>(&self, definitions: &'d mut Definitions, now: SystemTime) -> Option<&'d mut Definition> {
+    pub(in crate::jobs) fn define<'d>(
+        &self,
+        definitions: &'d mut Definitions,
+        now: SystemTime,
+    ) -> Option<&'d mut Definition> {
         let declaration = self.declaration.as_ref()?;
         let interval = self.id.interval()?;
         // A start for a period that is long over does not make the periods since then due.

@@ -19,40 +19,40 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::format::Contents;
-use super::log::RunLog;
-use super::record::RunRecord;
 use super::rules::{Rules, Trigger, Verdict};
 use super::run::{Run, Start};
 use super::warnings;
 use crate::engine::Phase;
 use crate::internal::{Retry, final_error, is_denial};
+use crate::jobs::records::format::Contents;
+use crate::jobs::records::log::RunLog;
+use crate::jobs::records::record::RunRecord;
 use crate::locks::{AllOf, Guard, Lock, MultiGuard};
 use crate::runtime;
 use crate::types::{Error, ErrorKind, Moment, Result};
 
 /// The delay before the records are read again after an attempt that decided nothing.
-pub(super) const ERROR_DELAY: Duration = Duration::from_millis(250);
+pub(in crate::jobs) const ERROR_DELAY: Duration = Duration::from_millis(250);
 /// How long a host that has just acquired the lock may need to record its run.
-pub(super) const RECORD_TIME: Duration = Duration::from_secs(2);
+pub(in crate::jobs) const RECORD_TIME: Duration = Duration::from_secs(2);
 
 /// One start of a job.
-pub(super) struct Starter<'a, G: Guard> {
+pub(in crate::jobs) struct Starter<'a, G: Guard> {
     lock: &'a Lock<G>,
     also: &'a [Lock<G>],
-    pub(super) log: RunLog,
-    pub(super) rules: Rules,
+    pub(in crate::jobs) log: RunLog,
+    pub(in crate::jobs) rules: Rules,
     /// The end of the lock's wait limit.
     wait_until: Option<Moment>,
     /// The attempt that this start's record replaces.
-    pub(super) replaced: Option<RunRecord>,
+    pub(in crate::jobs) replaced: Option<RunRecord>,
     /// Tells the command whether dropping this start could leave a record.
-    pub(super) recording: Option<&'a watch::Sender<bool>>,
+    pub(in crate::jobs) recording: Option<&'a watch::Sender<bool>>,
 }
 
 /// The result of one try to start the period.
 #[allow(clippy::large_enum_variant, reason = "it is matched at once")]
-pub(super) enum Attempt<G: Guard> {
+pub(in crate::jobs) enum Attempt<G: Guard> {
     Started(Run<G>),
     /// The period needs no run from this start.
     Skipped(RunRecord),
@@ -66,7 +66,7 @@ pub(super) enum Attempt<G: Guard> {
 }
 
 impl<'a, G: Guard> Starter<'a, G> {
-    pub(super) fn new(
+    pub(in crate::jobs) fn new(
         lock: &'a Lock<G>,
         also: &'a [Lock<G>],
         log: RunLog,
@@ -77,7 +77,7 @@ impl<'a, G: Guard> Starter<'a, G> {
         Starter { lock, also, log, rules, wait_until, replaced: None, recording }
     }
 
-    pub(super) async fn start(mut self) -> Result<Start<G>> {
+    pub(in crate::jobs) async fn start(mut self) -> Result<Start<G>> {
         let mut retry = Retry::new(self.lock.wait_limit()).had_access(true);
         loop {
             let began = Instant::now();
@@ -125,7 +125,7 @@ impl<'a, G: Guard> Starter<'a, G> {
         }
     }
 
-    pub(super) async fn try_start(mut self) -> Result<Option<Start<G>>> {
+    pub(in crate::jobs) async fn try_start(mut self) -> Result<Option<Start<G>>> {
         if let Some(run) = self.find_skip().await? {
             return Ok(Some(Start::Skipped(run)));
         }
@@ -244,11 +244,11 @@ impl<'a, G: Guard> Starter<'a, G> {
     }
 
     /// True if this start waits through outages, and gives up at the next planned time.
-    pub(super) fn is_scheduled(&self) -> bool {
+    pub(in crate::jobs) fn is_scheduled(&self) -> bool {
         self.rules.ends_at.is_some()
     }
 
-    pub(super) fn time_to_next_run(&self) -> Option<Duration> {
+    pub(in crate::jobs) fn time_to_next_run(&self) -> Option<Duration> {
         let next_run = self.rules.ends_at?;
         let now = self.log.engine.clock.wall_time();
         Some(next_run.duration_since(now).unwrap_or_default())
@@ -265,12 +265,12 @@ impl<'a, G: Guard> Starter<'a, G> {
 
     /// The phase of the handle that ends this start. A shutdown ends schedules at once, but running work may still
     /// start a job for a period or an ID.
-    pub(super) fn final_phase(&self) -> Phase {
+    pub(in crate::jobs) fn final_phase(&self) -> Phase {
         if self.is_scheduled() { Phase::Draining } else { Phase::Closed }
     }
 
     /// Sleeps, but not past the [final phase](Starter::final_phase), which the next attempt reports.
-    pub(super) async fn sleep(&self, time: Duration) {
+    pub(in crate::jobs) async fn sleep(&self, time: Duration) {
         let engine = &self.log.engine;
         let sleep = pin!(engine.clock.sleep_until(engine.clock.now().after(time)));
         let ended = pin!(engine.lifecycle.reached(self.final_phase()));

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use super::format::Contents;
-use super::identity::{self, RunId};
-use super::older_versions;
-use super::record::{self, RunOutcome, RunRecord};
 use super::rules::{Bar, Trigger, Verdict};
 use super::run::Run;
 use super::start::{Attempt, Starter};
+use crate::jobs::records::format::Contents;
+use crate::jobs::records::identity::{self, RunId};
+use crate::jobs::records::older_versions;
+use crate::jobs::records::record::{self, RunOutcome, RunRecord};
 use crate::locks::{Guard, MultiGuard};
 use crate::types::{FencingToken, Holder, Moment, Result};
 

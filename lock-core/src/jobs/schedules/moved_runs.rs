@@ -5,11 +5,11 @@
 
 use std::time::SystemTime;
 
-use super::calendar::{Interval, Schedule};
 use super::definition::Definition;
-use super::format::Contents;
-use super::identity::RunId;
-use super::record;
+use crate::jobs::calendar::{Interval, Schedule};
+use crate::jobs::records::format::Contents;
+use crate::jobs::records::identity::RunId;
+use crate::jobs::records::record;
 use crate::types::Result;
 
 /// What another schedule has done about a planned time.
@@ -21,7 +21,7 @@ enum Counterpart {
 }
 
 /// The time from which `schedule` is due, if it replaces `old` now.
-pub(super) fn successor_since_ms(
+pub(in crate::jobs) fn successor_since_ms(
     schedule: &Schedule,
     old: &Definition,
     contents: &Contents,
@@ -40,7 +40,7 @@ pub(super) fn successor_since_ms(
 }
 
 /// True if a schedule that is not active yet may catch up `interval`: the job is new, or that run is outstanding.
-pub(super) fn may_begin_with(schedule: &Schedule, interval: &Interval, contents: &Contents) -> bool {
+pub(in crate::jobs) fn may_begin_with(schedule: &Schedule, interval: &Interval, contents: &Contents) -> bool {
     let own = contents.definitions.get(schedule.text());
     let others: Vec<_> = contents.definitions.iter().filter(|other| Some(*other) != own).collect();
     let counterparts: Vec<_> = others.iter().filter_map(|other| counterpart(interval, other, contents)).collect();

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use super::format::Contents;
-use super::record::{self, RunOutcome, RunRecord};
 use super::rules::Bar;
 use super::run::Start;
 use super::start::{ERROR_DELAY, RECORD_TIME, Starter};
+use crate::jobs::records::format::Contents;
+use crate::jobs::records::record::{self, RunOutcome, RunRecord};
 use crate::locks::Guard;
 use crate::types::{Effect, Error, ErrorKind, Holder, Result};
 

@@ -7,12 +7,12 @@
 use serde::{Deserialize, Serialize};
 
 use super::copies::Copies;
-use super::definition::{Definition, Definitions};
 use super::older_versions;
 use super::pause::Pauses;
 use super::record::{RunOutcome, RunRecord};
 use super::retention::Retained;
 use crate::contract::StoredRuns;
+use crate::jobs::schedules::definition::{Definition, Definitions};
 use crate::types::{Error, FencingToken, HeldBy, Holder, HolderInfo, LockName, Result};
 
 const FORMAT: u32 = 1;
@@ -55,7 +55,7 @@ impl Contents {
     }
 
     /// False for a retired job, and for a name that has only a mark, a pause or the counts of a move.
-    pub(super) fn is_job(&self) -> bool {
+    pub(in crate::jobs) fn is_job(&self) -> bool {
         self.definitions.iter().any(Definition::is_active) || self.runs.iter().any(|run| self.is_monitored(run))
     }
 
@@ -188,14 +188,14 @@ fn with_positions<'r>(runs: &[&'r RunRecord], outcome: RunOutcome) -> Vec<(usize
 /// Shows that a holder has begun its work and has not released the lock. It is stored with the lock's run records.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Mark {
-    pub(super) holder: Holder,
-    pub(super) info: HolderInfo,
-    pub(super) token: Option<FencingToken>,
+    pub(in crate::jobs) holder: Holder,
+    pub(in crate::jobs) info: HolderInfo,
+    pub(in crate::jobs) token: Option<FencingToken>,
     /// The time of writing, raised if necessary so that it exceeds that of the mark before.
-    pub(super) written_ms: u64,
+    pub(in crate::jobs) written_ms: u64,
     /// How often its holder has written it again after an unconfirmed write. It remains the same mark.
     #[serde(default, skip_serializing_if = "is_zero")]
-    pub(super) rewrites: u32,
+    pub(in crate::jobs) rewrites: u32,
 }
 
 fn is_zero(count: &u32) -> bool {
@@ -208,7 +208,7 @@ impl Mark {
         holders.iter().any(|by| by.holder == Some(self.holder) && !by.vacant)
     }
 
-    pub(super) fn held_by(self) -> HeldBy {
+    pub(in crate::jobs) fn held_by(self) -> HeldBy {
         HeldBy { info: Some(self.info), token: self.token, ..HeldBy::holder(self.holder) }
     }
 }
@@ -218,7 +218,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::jobs::retention::MISSED_KEPT;
+    use crate::jobs::records::retention::MISSED_KEPT;
 
     const TEXT: &str = r#"{"format":1,"runs":[{"period":"2026-03-29","attempt":2,"holder":"00000000000000000000000000000007","token":41,"host":"web-1","pid":9,"outcome":"failed","reason":"exit code 3","started_ms":1774749600000,"duration_ms":1500,"period_end_ms":1774828800000}]}"#;
 

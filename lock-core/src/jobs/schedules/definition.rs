@@ -14,20 +14,20 @@ use std::time::{Duration, SystemTime};
 
 use serde::{Deserialize, Serialize};
 
-use super::calendar::{Interval, Schedule, StoredZone};
-use super::pause::Pauses;
-use super::record;
-use super::span::Span;
+use crate::jobs::calendar::{Interval, Schedule, StoredZone};
+use crate::jobs::records::pause::Pauses;
+use crate::jobs::records::record;
+use crate::jobs::records::span::Span;
 
 /// These limits keep the definitions well below the size limit of the text.
-pub(super) const MAX_DEFINITIONS: usize = 24;
+pub(in crate::jobs) const MAX_DEFINITIONS: usize = 24;
 const EXCUSES_KEPT: usize = 16;
 /// How long after its planned time a run may start, unless half of its period is less.
 const DEFAULT_GRACE: Duration = Duration::from_secs(5 * 60);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub(super) enum Standing {
+pub(in crate::jobs) enum Standing {
     ByHand,
     Retired,
     Replaced,
@@ -36,42 +36,47 @@ pub(super) enum Standing {
 
 /// A schedule as one process has configured it.
 #[derive(Clone)]
-pub(super) struct Declaration {
-    pub(super) schedule: Schedule,
+pub(in crate::jobs) struct Declaration {
+    pub(in crate::jobs) schedule: Schedule,
     /// False for a job per period, which may start at any time in it.
-    pub(super) has_planned_times: bool,
-    pub(super) grace: Option<Duration>,
+    pub(in crate::jobs) has_planned_times: bool,
+    pub(in crate::jobs) grace: Option<Duration>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(super) struct Definition {
+pub(in crate::jobs) struct Definition {
     /// When a setting or the standing last changed. It always rises, and comes first so that it orders two versions.
-    pub(super) changed_ms: u64,
+    pub(in crate::jobs) changed_ms: u64,
     /// When it was created. With the text, this identifies it during a move.
-    pub(super) created_ms: u64,
-    pub(super) text: String,
-    pub(super) zone: StoredZone,
-    pub(super) standing: Standing,
-    pub(super) has_planned_times: bool,
+    pub(in crate::jobs) created_ms: u64,
+    pub(in crate::jobs) text: String,
+    pub(in crate::jobs) zone: StoredZone,
+    pub(in crate::jobs) standing: Standing,
+    pub(in crate::jobs) has_planned_times: bool,
     /// The planned times from this one on are due.
-    pub(super) since_ms: u64,
+    pub(in crate::jobs) since_ms: u64,
     /// True if the times before `since_ms` belong to the schedule that this one replaced.
-    pub(super) is_successor: bool,
+    pub(in crate::jobs) is_successor: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) grace_ms: Option<u64>,
+    pub(in crate::jobs) grace_ms: Option<u64>,
     /// Includes every planned time whose run has lost its record.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) dropped: Option<Span>,
+    pub(in crate::jobs) dropped: Option<Span>,
     /// Paused times that the job's pauses do not show: those of starts that were turned away, and forgotten pauses.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(super) excused: Vec<Span>,
+    pub(in crate::jobs) excused: Vec<Span>,
     /// A start is waiting for a lock. It extends this time while it waits, but never beyond its period.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) waiting_until_ms: Option<u64>,
+    pub(in crate::jobs) waiting_until_ms: Option<u64>,
 }
 
 impl Definition {
-    pub(super) fn new(declaration: &Declaration, standing: Standing, since_ms: u64, now: SystemTime) -> Definition {
+    pub(in crate::jobs) fn new(
+        declaration: &Declaration,
+        standing: Standing,
+        since_ms: u64,
+        now: SystemTime,
+    ) -> Definition {
         Definition {
             changed_ms: record::unix_millis(now),
             created_ms: record::unix_millis(now),
@@ -89,25 +94,25 @@ impl Definition {
     }
 
     /// Returns `None` if the text is damaged.
-    pub(super) fn schedule(&self) -> Option<Schedule> {
+    pub(in crate::jobs) fn schedule(&self) -> Option<Schedule> {
         let schedule: Schedule = self.text.parse().ok()?;
         Some(schedule.in_stored_zone(&self.zone))
     }
 
-    pub(super) fn is_active(&self) -> bool {
+    pub(in crate::jobs) fn is_active(&self) -> bool {
         self.standing == Standing::Active
     }
 
-    pub(super) fn is_monitored(&self) -> bool {
+    pub(in crate::jobs) fn is_monitored(&self) -> bool {
         matches!(self.standing, Standing::Active | Standing::ByHand)
     }
 
-    pub(super) fn is_due(&self, interval: &Interval) -> bool {
+    pub(in crate::jobs) fn is_due(&self, interval: &Interval) -> bool {
         self.is_active() && record::unix_millis(interval.start) >= self.since_ms
     }
 
     /// The time from which a run that has not started counts as missed.
-    pub(super) fn deadline(&self, interval: &Interval, monitor_grace: Option<Duration>) -> SystemTime {
+    pub(in crate::jobs) fn deadline(&self, interval: &Interval, monitor_grace: Option<Duration>) -> SystemTime {
         if !self.has_planned_times {
             return interval.end;
         }
@@ -120,18 +125,18 @@ impl Definition {
         interval.start + grace.min(interval.length())
     }
 
-    pub(super) fn may_have_dropped(&self, interval: &Interval) -> bool {
+    pub(in crate::jobs) fn may_have_dropped(&self, interval: &Interval) -> bool {
         self.dropped.is_some_and(|dropped| dropped.contains(record::unix_millis(interval.start)))
     }
 
     /// The paused time that prevented the run of `interval`.
-    pub(super) fn excuse_for(&self, interval: &Interval, pauses: &Pauses) -> Option<Span> {
+    pub(in crate::jobs) fn excuse_for(&self, interval: &Interval, pauses: &Pauses) -> Option<Span> {
         let mut paused = pauses.spans();
         paused.extend(&self.excused);
         Span::due(interval, self.has_planned_times).covered_by(&paused)
     }
 
-    pub(super) fn add_excuse(&mut self, paused: Span) {
+    pub(in crate::jobs) fn add_excuse(&mut self, paused: Span) {
         self.excused.push(paused);
         self.excused.sort();
         self.excused.dedup();
@@ -139,12 +144,12 @@ impl Definition {
         self.excused.drain(..excess);
     }
 
-    pub(super) fn add_dropped(&mut self, span: Span) {
+    pub(in crate::jobs) fn add_dropped(&mut self, span: Span) {
         self.dropped = Some(self.dropped.unwrap_or(span).including(span));
     }
 
     /// Changes settings or the standing. A change without effect leaves the text as it is, and so needs no write.
-    pub(super) fn edit(&mut self, now: SystemTime, change: impl FnOnce(&mut Definition)) {
+    pub(in crate::jobs) fn edit(&mut self, now: SystemTime, change: impl FnOnce(&mut Definition)) {
         let before = self.clone();
         change(self);
         if *self != before {
@@ -202,7 +207,7 @@ pub(crate) struct Definitions(Vec<Definition>);
 
 impl Definitions {
     /// Combines the definitions of the two stores of a move.
-    pub(super) fn merge(mut merged: Definitions, other: Definitions) -> Definitions {
+    pub(in crate::jobs) fn merge(mut merged: Definitions, other: Definitions) -> Definitions {
         for definition in other.0 {
             match merged.position(&definition.text) {
                 Some(at) => merged.0[at].merge(definition),
@@ -213,28 +218,28 @@ impl Definitions {
         merged
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    pub(in crate::jobs) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = &Definition> {
+    pub(in crate::jobs) fn iter(&self) -> impl Iterator<Item = &Definition> {
         self.0.iter()
     }
 
-    pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = &mut Definition> {
+    pub(in crate::jobs) fn iter_mut(&mut self) -> impl Iterator<Item = &mut Definition> {
         self.0.iter_mut()
     }
 
-    pub(super) fn retain(&mut self, keep: impl FnMut(&Definition) -> bool) {
+    pub(in crate::jobs) fn retain(&mut self, keep: impl FnMut(&Definition) -> bool) {
         self.0.retain(keep);
     }
 
     /// The definition of the schedule with this text, in any spelling.
-    pub(super) fn get(&self, text: &str) -> Option<&Definition> {
+    pub(in crate::jobs) fn get(&self, text: &str) -> Option<&Definition> {
         self.position(text).map(|at| &self.0[at])
     }
 
-    pub(super) fn get_mut(&mut self, text: &str) -> Option<&mut Definition> {
+    pub(in crate::jobs) fn get_mut(&mut self, text: &str) -> Option<&mut Definition> {
         self.position(text).map(|at| &mut self.0[at])
     }
 
@@ -248,7 +253,7 @@ impl Definitions {
     }
 
     /// Adds `definition`, unless its schedule has one.
-    pub(super) fn get_or_insert(&mut self, definition: Definition) -> &mut Definition {
+    pub(in crate::jobs) fn get_or_insert(&mut self, definition: Definition) -> &mut Definition {
         let at = self.position(&definition.text).unwrap_or(self.0.len());
         if at == self.0.len() {
             self.0.push(definition);
@@ -257,18 +262,23 @@ impl Definitions {
     }
 
     /// Stores the settings of a schedule, and makes it active from `since_ms` unless it already is.
-    pub(super) fn activate(&mut self, declaration: &Declaration, since_ms: u64, now: SystemTime) -> &mut Definition {
+    pub(in crate::jobs) fn activate(
+        &mut self,
+        declaration: &Declaration,
+        since_ms: u64,
+        now: SystemTime,
+    ) -> &mut Definition {
         let definition = self.get_or_insert(Definition::new(declaration, Standing::Active, since_ms, now));
         definition.edit(now, |definition| definition.activate(declaration, since_ms, now));
         definition
     }
 
-    pub(super) fn is_replaced(&self, schedule: &Schedule) -> bool {
+    pub(in crate::jobs) fn is_replaced(&self, schedule: &Schedule) -> bool {
         self.get(schedule.text()).is_some_and(|definition| definition.standing == Standing::Replaced)
     }
 
     /// Lets replaced schedules start again, because their successor may be gone.
-    pub(super) fn end_replacements(&mut self, now: SystemTime) {
+    pub(in crate::jobs) fn end_replacements(&mut self, now: SystemTime) {
         for definition in &mut self.0 {
             if definition.standing == Standing::Replaced {
                 definition.edit(now, |definition| definition.standing = Standing::Retired);
@@ -277,7 +287,7 @@ impl Definitions {
     }
 
     /// Keeps a pause that the job forgets, for each schedule that had a planned time in it.
-    pub(super) fn keep_excuse(&mut self, paused: Span) {
+    pub(in crate::jobs) fn keep_excuse(&mut self, paused: Span) {
         let before = record::from_unix_millis(paused.from_ms.saturating_sub(1));
         for definition in &mut self.0 {
             let Some(schedule) = definition.schedule() else { continue };
@@ -288,7 +298,7 @@ impl Definitions {
     }
 
     /// Applies the limit, and sorts the definitions so that both stores of a move have the same order.
-    pub(super) fn normalize(&mut self) {
+    pub(in crate::jobs) fn normalize(&mut self) {
         self.0.sort_by_key(|definition| (definition.is_active(), definition.changed_ms));
         let excess = self.0.len().saturating_sub(MAX_DEFINITIONS);
         self.0.drain(..excess);

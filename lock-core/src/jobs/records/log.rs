@@ -24,9 +24,9 @@ const MAX_POLL_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The run records of one job.
 #[derive(Clone)]
-pub(super) struct RunLog {
-    pub(super) engine: Arc<Engine>,
-    pub(super) name: LockName,
+pub(in crate::jobs) struct RunLog {
+    pub(in crate::jobs) engine: Arc<Engine>,
+    pub(in crate::jobs) name: LockName,
 }
 
 /// The result of one compare-and-swap.
@@ -48,7 +48,7 @@ impl RunLog {
         self.engine.bounded(Verb::Runs, read).await
     }
 
-    pub(super) async fn read_contents(&self) -> Result<Contents> {
+    pub(in crate::jobs) async fn read_contents(&self) -> Result<Contents> {
         let stored = self.read_stored().await?;
         self.decode(stored.as_ref())
     }
@@ -61,12 +61,12 @@ impl RunLog {
     }
 
     /// The runs as stored, oldest first.
-    pub(super) async fn read(&self) -> Result<Vec<RunRecord>> {
+    pub(in crate::jobs) async fn read(&self) -> Result<Vec<RunRecord>> {
         Ok(self.read_contents().await?.runs)
     }
 
     /// Sleeps until the next read of a poll that `began` then. The interval is a tenth of the time since.
-    pub(super) async fn sleep_before_poll(&self, began: Moment) {
+    pub(in crate::jobs) async fn sleep_before_poll(&self, began: Moment) {
         let clock = &self.engine.clock;
         let waited = clock.now().since(began);
         let interval = (waited / 10).clamp(MIN_POLL_INTERVAL, MAX_POLL_INTERVAL);
@@ -74,13 +74,13 @@ impl RunLog {
     }
 
     /// The holders of the job's lock.
-    pub(super) async fn holders(&self) -> Result<Vec<HeldBy>> {
+    pub(in crate::jobs) async fn holders(&self) -> Result<Vec<HeldBy>> {
         let inspect = self.engine.store.inspect(&self.name, Space::Locks);
         self.engine.bounded(Verb::Inspect, inspect).await
     }
 
     /// The contents, with the runs that lost their lock without an outcome shown as abandoned.
-    pub(super) async fn inspect(&self) -> Result<Contents> {
+    pub(in crate::jobs) async fn inspect(&self) -> Result<Contents> {
         let earlier = self.read_contents().await?;
         if earlier.runs.iter().all(|run| run.outcome != RunOutcome::Running) {
             return Ok(earlier);
@@ -102,7 +102,7 @@ impl RunLog {
     /// write requires that it still holds the lock.
     ///
     /// `change` must be idempotent, because after a lost reply it sees its own result.
-    pub(super) async fn update<T>(
+    pub(in crate::jobs) async fn update<T>(
         &self,
         lease: Option<&Validity>,
         timeout: Duration,
@@ -112,7 +112,7 @@ impl RunLog {
     }
 
     /// Like [`update`](RunLog::update), for the whole contents.
-    pub(super) async fn update_contents<T>(
+    pub(in crate::jobs) async fn update_contents<T>(
         &self,
         lease: Option<&Validity>,
         timeout: Duration,

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::calendar::{Interval, Schedule};
 use super::record::{self, RunOutcome, RunRecord};
+use crate::jobs::calendar::{Interval, Schedule};
 use crate::types::{Error, Result};
 
 const HOUR: Duration = Duration::from_secs(3600);
@@ -13,7 +13,7 @@ const WALL_TIME_BYTES: usize = 19;
 
 /// The identity of a run.
 #[derive(Clone, Debug)]
-pub(super) enum RunId {
+pub(in crate::jobs) enum RunId {
     /// An ID that the caller chose.
     Given(String),
     /// One interval of a schedule.
@@ -21,7 +21,7 @@ pub(super) enum RunId {
 }
 
 impl RunId {
-    pub(super) fn given(id: &str) -> Result<RunId> {
+    pub(in crate::jobs) fn given(id: &str) -> Result<RunId> {
         if id.trim().is_empty() {
             return Err(Error::invalid_config("the period ID is empty; check the variable that it comes from"));
         }
@@ -34,14 +34,14 @@ impl RunId {
         Ok(RunId::Given(id.to_owned()))
     }
 
-    pub(super) fn text(&self) -> &str {
+    pub(in crate::jobs) fn text(&self) -> &str {
         match self {
             RunId::Given(id) => id,
             RunId::Planned(_, interval) => &interval.id,
         }
     }
 
-    pub(super) fn interval(&self) -> Option<&Interval> {
+    pub(in crate::jobs) fn interval(&self) -> Option<&Interval> {
         match self {
             RunId::Given(_) => None,
             RunId::Planned(_, interval) => Some(interval),
@@ -49,7 +49,7 @@ impl RunId {
     }
 
     /// True if `run` is a record of this period.
-    pub(super) fn matches(&self, run: &RunRecord) -> bool {
+    pub(in crate::jobs) fn matches(&self, run: &RunRecord) -> bool {
         // An ID that a caller chose, on either side, is compared as text.
         let RunId::Planned(schedule, interval) = self else { return run.period == self.text() };
         let Some(end_ms) = run.period_end_ms else { return run.period == interval.id };
@@ -70,7 +70,7 @@ impl RunId {
     }
 
     /// Fills in the fields of a new record that identify its period.
-    pub(super) fn describe(&self, run: &mut RunRecord) {
+    pub(in crate::jobs) fn describe(&self, run: &mut RunRecord) {
         run.period = self.text().to_owned();
         if let RunId::Planned(schedule, interval) = self {
             run.period_start_ms = Some(record::unix_millis(interval.start));
@@ -80,7 +80,7 @@ impl RunId {
     }
 
     /// The latest run of this schedule, if its host planned other instants because of its time zone.
-    pub(super) fn find_other_zone<'r>(&self, runs: &'r [RunRecord]) -> Option<&'r RunRecord> {
+    pub(in crate::jobs) fn find_other_zone<'r>(&self, runs: &'r [RunRecord]) -> Option<&'r RunRecord> {
         let RunId::Planned(schedule, _) = self else { return None };
         let run = latest_run_of(schedule, runs)?;
         let is_same_zone = run.time_zone.is_some() && run.time_zone == schedule.time_zone();
@@ -89,7 +89,7 @@ impl RunId {
 }
 
 /// Names `schedule` in the records of its intervals that name none, which version 0.1.0 wrote last.
-pub(super) fn adopt(schedule: &Schedule, runs: &mut [RunRecord]) {
+pub(in crate::jobs) fn adopt(schedule: &Schedule, runs: &mut [RunRecord]) {
     for run in runs {
         if run.schedule.is_none() && is_interval_of(schedule, run) {
             schedule.describe(run);
@@ -98,7 +98,7 @@ pub(super) fn adopt(schedule: &Schedule, runs: &mut [RunRecord]) {
 }
 
 /// Removes the records of this schedule from `runs`, and returns them.
-pub(super) fn take_runs_of(schedule: &Schedule, runs: &mut Vec<RunRecord>) -> Vec<RunRecord> {
+pub(in crate::jobs) fn take_runs_of(schedule: &Schedule, runs: &mut Vec<RunRecord>) -> Vec<RunRecord> {
     adopt(schedule, runs);
     // Comparing two schedules is slow, so each spelling is compared once.
     let mut spellings = BTreeMap::new();

@@ -6,10 +6,10 @@
 //! Pauses need no counts, because a resumed pause stays in the text.
 
 use super::copies::{Copies, ItemId};
-use super::definition::Definition;
 use super::format::{Contents, Mark};
 use super::log::RunLog;
 use super::record::{self, RunRecord};
+use crate::jobs::schedules::definition::Definition;
 use crate::locks::Locks;
 use crate::types::{Clock, HeldBy, Holder, Result};
 
@@ -181,7 +181,7 @@ fn has_same_items(one: &Contents, other: &Contents) -> bool {
 }
 
 /// Deletes a text that has only the counts of a move, if they were `seen` to be no later than the cutoff.
-pub(super) async fn forget_old(log: &RunLog, seen: &Contents, cutoff_ms: u64) -> Result<()> {
+pub(in crate::jobs) async fn forget_old(log: &RunLog, seen: &Contents, cutoff_ms: u64) -> Result<()> {
     let is_old = |contents: &Contents| contents.copies.as_ref().is_some_and(|copies| copies.written_ms <= cutoff_ms);
     if !is_old(seen) {
         return Ok(());

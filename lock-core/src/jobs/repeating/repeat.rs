@@ -11,19 +11,19 @@ use std::time::{Duration, SystemTime};
 
 use futures_util::future::BoxFuture;
 
-use super::calendar::{Interval, Schedule};
-use super::declare::declare_loop;
-use super::definition::Declaration;
-use super::identity::RunId;
-use super::job::{Job, Plan};
 use super::passed::MAX_CLOCK_STEP;
-use super::rules::Trigger;
-use super::run::Run;
 use super::unfinished::wait_for_unfinished_run;
-use super::work::OnLoss;
 use crate::engine::{Engine, Phase};
 use crate::input::likely_mistake::MISTAKE_TARGET;
 use crate::internal::is_lasting_denial;
+use crate::jobs::calendar::{Interval, Schedule};
+use crate::jobs::job::{Job, Plan};
+use crate::jobs::records::identity::RunId;
+use crate::jobs::schedules::declare::declare_loop;
+use crate::jobs::schedules::definition::Declaration;
+use crate::jobs::starting::rules::Trigger;
+use crate::jobs::starting::run::Run;
+use crate::jobs::work::OnLoss;
 use crate::locks::{Guard, MaybeRan};
 use crate::runtime;
 use crate::types::{Error, ErrorKind, Result};

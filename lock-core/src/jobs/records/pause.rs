@@ -13,17 +13,17 @@ const KEPT: usize = 16;
 
 /// One pause. It is kept after its end, because it explains why planned times have no record.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Pause {
+pub(in crate::jobs) struct Pause {
     /// Lets a repeated write, and the other store of a move, recognize this pause.
     id: Holder,
     from_ms: u64,
-    pub(super) until_ms: u64,
+    pub(in crate::jobs) until_ms: u64,
     /// True if it was ended early, which also holds for hosts whose clocks have not reached `until_ms`.
     resumed: bool,
 }
 
 impl Pause {
-    pub(super) fn new(from_ms: u64, until_ms: u64) -> Pause {
+    pub(in crate::jobs) fn new(from_ms: u64, until_ms: u64) -> Pause {
         Pause { id: Holder::fresh(), from_ms, until_ms, resumed: false }
     }
 
@@ -66,7 +66,7 @@ impl Pauses {
     }
 
     /// Adds a pause in place of the active one, and returns those that are forgotten. Adding it again changes nothing.
-    pub(super) fn add(&mut self, pause: &Pause) -> Vec<Span> {
+    pub(in crate::jobs) fn add(&mut self, pause: &Pause) -> Vec<Span> {
         if self.0.iter().any(|known| known.id == pause.id) {
             return Vec::new();
         }
@@ -84,7 +84,7 @@ impl Pauses {
     }
 
     /// Ends the pauses that are active in `seen`. A retry after a lost reply thus spares one that has begun since.
-    pub(super) fn resume(&mut self, seen: &Pauses, now_ms: u64) {
+    pub(in crate::jobs) fn resume(&mut self, seen: &Pauses, now_ms: u64) {
         for pause in &mut self.0 {
             if seen.0.iter().any(|seen| seen.id == pause.id && seen.is_active(now_ms)) {
                 pause.end(now_ms);
@@ -93,15 +93,15 @@ impl Pauses {
     }
 
     /// The pause that applies now.
-    pub(super) fn active(&self, now_ms: u64) -> Option<&Pause> {
+    pub(in crate::jobs) fn active(&self, now_ms: u64) -> Option<&Pause> {
         self.0.iter().filter(|pause| pause.is_active(now_ms)).max_by_key(|pause| pause.until_ms)
     }
 
-    pub(super) fn spans(&self) -> Vec<Span> {
+    pub(in crate::jobs) fn spans(&self) -> Vec<Span> {
         self.0.iter().map(Pause::span).collect()
     }
 
-    pub(super) fn last_end_ms(&self) -> Option<u64> {
+    pub(in crate::jobs) fn last_end_ms(&self) -> Option<u64> {
         self.0.iter().map(|pause| pause.until_ms).max()
     }
 

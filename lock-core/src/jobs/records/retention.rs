@@ -3,9 +3,9 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use super::definition::Definitions;
 use super::record::RunRecord;
 use super::span::Span;
+use crate::jobs::schedules::definition::Definitions;
 
 /// The number of missed and skipped runs that are remembered for each job.
 pub(super) const MISSED_KEPT: usize = 16;

@@ -2,10 +2,10 @@
 
 use std::time::{Duration, SystemTime};
 
-use super::calendar::Schedule;
-use super::identity::RunId;
-use super::record::RunRecord;
 use crate::input::likely_mistake::MISTAKE_TARGET;
+use crate::jobs::calendar::Schedule;
+use crate::jobs::records::identity::RunId;
+use crate::jobs::records::record::RunRecord;
 use crate::types::LockName;
 
 /// The bounds of how long after a run another host of the same scheduler may start. Cron plans whole minutes, and
@@ -14,7 +14,7 @@ const MIN_START_SPREAD: Duration = Duration::from_secs(45);
 const MAX_START_SPREAD: Duration = Duration::from_secs(90 * 60);
 
 /// Warns of a start that `run` made unnecessary, if it came so much later that its scheduler must plan other times.
-pub(super) fn warn_of_unplanned_start(name: &LockName, id: &RunId, started_at: SystemTime, run: &RunRecord) {
+pub(in crate::jobs) fn warn_of_unplanned_start(name: &LockName, id: &RunId, started_at: SystemTime, run: &RunRecord) {
     let RunId::Planned(schedule, interval) = id else { return };
     // A scheduler that plans twice as many runs starts after half of the period.
     let spread = (interval.length() / 5 * 2).clamp(MIN_START_SPREAD, MAX_START_SPREAD);
@@ -33,7 +33,7 @@ pub(super) fn warn_of_unplanned_start(name: &LockName, id: &RunId, started_at: S
     );
 }
 
-pub(super) fn warn_of_other_zone(name: &LockName, id: &RunId, runs: &[RunRecord]) {
+pub(in crate::jobs) fn warn_of_other_zone(name: &LockName, id: &RunId, runs: &[RunRecord]) {
     let RunId::Planned(schedule, _) = id else { return };
     let Some(run) = id.find_other_zone(runs) else { return };
     let ours = schedule.time_zone().unwrap_or("(unnamed)".into());
@@ -46,7 +46,7 @@ pub(super) fn warn_of_other_zone(name: &LockName, id: &RunId, runs: &[RunRecord]
     );
 }
 
-pub(super) fn warn_of_future_run(name: &LockName, runs: &[RunRecord], now: SystemTime) {
+pub(in crate::jobs) fn warn_of_future_run(name: &LockName, runs: &[RunRecord], now: SystemTime) {
     let Some(run) = runs.iter().rfind(|run| run.is_from_future(now)) else { return };
     // The text has no times, so that the command prints it once however many such runs follow.
     tracing::warn!(
@@ -58,7 +58,7 @@ pub(super) fn warn_of_future_run(name: &LockName, runs: &[RunRecord], now: Syste
     );
 }
 
-pub(super) fn warn_of_replaced_schedule(name: &LockName, id: &RunId) {
+pub(in crate::jobs) fn warn_of_replaced_schedule(name: &LockName, id: &RunId) {
     let RunId::Planned(schedule, _) = id else { return };
     tracing::warn!(
         target: MISTAKE_TARGET,
@@ -68,7 +68,7 @@ pub(super) fn warn_of_replaced_schedule(name: &LockName, id: &RunId) {
     );
 }
 
-pub(super) fn warn_of_no_catch_up(name: &LockName, id: &RunId) {
+pub(in crate::jobs) fn warn_of_no_catch_up(name: &LockName, id: &RunId) {
     tracing::warn!(
         target: MISTAKE_TARGET,
         may_not_exclude = true,
@@ -77,7 +77,7 @@ pub(super) fn warn_of_no_catch_up(name: &LockName, id: &RunId) {
     );
 }
 
-pub(super) fn warn_of_unknown_schedule(name: &LockName, schedule: &Schedule) {
+pub(in crate::jobs) fn warn_of_unknown_schedule(name: &LockName, schedule: &Schedule) {
     tracing::warn!(
         target: MISTAKE_TARGET,
         may_not_exclude = true,

@@ -4,18 +4,18 @@ use std::ops::Range;
 use std::time::{Duration, SystemTime};
 
 /// A clock that is set back further than this was wrong, so its planned times count for nothing.
-pub(super) const MAX_CLOCK_STEP: Duration = Duration::from_secs(3 * 3600);
+pub(in crate::jobs) const MAX_CLOCK_STEP: Duration = Duration::from_secs(3 * 3600);
 
 /// The periods of the last [`MAX_CLOCK_STEP`] that a loop has started, or left to another host. A clock that is set
 /// back reaches them again, when the store may have dropped their records.
 #[derive(Clone, Debug, Default)]
-pub(super) struct PassedTimes {
+pub(in crate::jobs) struct PassedTimes {
     /// Each range consists of consecutive periods, so it ends at a planned time.
     ranges: Vec<Range<SystemTime>>,
 }
 
 impl PassedTimes {
-    pub(super) fn add(&mut self, period: Range<SystemTime>) {
+    pub(in crate::jobs) fn add(&mut self, period: Range<SystemTime>) {
         self.ranges.retain(|range| range.end + MAX_CLOCK_STEP > period.start);
         match self.ranges.last_mut() {
             Some(last) if last.end == period.start => last.end = period.end,
@@ -23,12 +23,12 @@ impl PassedTimes {
         }
     }
 
-    pub(super) fn clear(&mut self) {
+    pub(in crate::jobs) fn clear(&mut self) {
         self.ranges.clear();
     }
 
     /// Returns the first planned time that was not passed, beginning with `planned`.
-    pub(super) fn skip(&self, mut planned: SystemTime) -> SystemTime {
+    pub(in crate::jobs) fn skip(&self, mut planned: SystemTime) -> SystemTime {
         while let Some(range) = self.ranges.iter().find(|range| range.contains(&planned)) {
             planned = range.end;
         }

@@ -1,0 +1,12 @@
+//! The stored text of a job: what it contains, how it is changed, and how a move merges two copies of it.
+
+mod copies;
+pub(crate) mod format;
+pub(super) mod identity;
+pub(super) mod log;
+pub(crate) mod merged;
+pub(super) mod older_versions;
+pub(super) mod pause;
+pub(super) mod record;
+mod retention;
+pub(super) mod span;
