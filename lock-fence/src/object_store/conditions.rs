@@ -1,16 +1,20 @@
 //! [`ConditionCheck`]: detects a server that accepts conditional writes but ignores their conditions.
 //!
-//! The check writes the [`Sidecar`]'s own content back with a false condition. A correct server changes nothing, so
-//! there is nothing to delete afterwards, and no further privilege is needed.
+//! The check writes a [`Sidecar`]'s own content back with a false condition. A correct server changes nothing. Some
+//! releases of MinIO create a missing object instead, so the check prefers a name that readers of the data skip. That
+//! object is never deleted, because a concurrent check would take its recreation for an ignored condition.
 
 use std::sync::OnceLock;
 
 use ::object_store::path::Path;
 use ::object_store::{Error as StoreError, ObjectStore, PutMode, UpdateVersion};
-use lock_core::{Error, Result};
+use lock_core::{Effect, Error, Result};
 
 use super::error::is_conflict;
 use super::sidecar::Sidecar;
+
+/// The name whose sidecar is used for the check. Dataset readers skip names that begin with an underscore.
+const PROBE_NAME: &str = "_check";
 
 /// The verdict on one handle's server.
 #[derive(Default)]
@@ -22,7 +26,7 @@ impl ConditionCheck {
     /// Fails only if the server has accepted a false condition.
     pub(super) async fn verify(&self, store: &dyn ObjectStore, object: &Path, sidecar: &Sidecar) -> Result<()> {
         if self.is_ignored.get().is_none() {
-            match ignores_conditions(store, sidecar).await {
+            match check_server(store, object, sidecar).await {
                 Ok(is_ignored) => {
                     self.is_ignored.get_or_init(|| is_ignored);
                 }
@@ -43,6 +47,29 @@ impl ConditionCheck {
         }
         Ok(())
     }
+}
+
+/// Returns true if the server ignores a condition.
+async fn check_server(store: &dyn ObjectStore, object: &Path, sidecar: &Sidecar) -> Result<bool, StoreError> {
+    if sidecar.exists() {
+        return ignores_conditions(store, sidecar).await;
+    }
+    let probe = Sidecar::read(store, &probe_beside(object), Effect::None)
+        .await
+        .map_err(|error| StoreError::Generic { store: "fence", source: error.into() })?;
+    match ignores_conditions(store, &probe).await {
+        // A policy that lists single names allows only the object's own sidecar.
+        Err(StoreError::PermissionDenied { .. }) => ignores_conditions(store, sidecar).await,
+        verdict => verdict,
+    }
+}
+
+/// The probe is in the object's directory, so that privileges for that prefix cover it.
+fn probe_beside(object: &Path) -> Path {
+    let mut parts: Vec<_> = object.parts().collect();
+    parts.pop();
+    parts.push(PROBE_NAME.into());
+    Path::from_iter(parts)
 }
 
 async fn ignores_conditions(store: &dyn ObjectStore, sidecar: &Sidecar) -> Result<bool, StoreError> {

@@ -59,12 +59,14 @@ const HISTORY: Attribute = Attribute::Metadata(Cow::Borrowed("leaseholdhistory")
 /// - The store must support metadata and conditional writes. S3, most S3-compatible stores, Google Cloud
 ///   Storage, Azure and the in-memory store do. Local directories do not; use a [`Fence`](lock_core::Fence)
 ///   for those. A handle's first write checks the server, and refuses one that ignores a false condition, so keep
-///   the handle or clone it.
+///   the handle or clone it. On some releases of MinIO, the check leaves the empty object `_check.leasehold` in that
+///   directory.
 /// - **In S3, an `ETag` is a digest of the content**, and a write cannot be conditional on anything else. If a
 ///   later holder writes the bytes that a stale holder has seen, that holder's write in flight still succeeds.
 ///   Include the token in the content to prevent this. When content repeats within 32 writes, the token is
 ///   copied to the object `NAME.leasehold`, so that the stale holder's further writes are refused. The same
-///   happens when an earlier holder's write overtakes a new holder's. All writers need access to that name too.
+///   happens when an earlier holder's write overtakes a new holder's. All writers need access to that name too,
+///   and programs that read a whole directory must skip `*.leasehold`.
 /// - All writers must use this type. Overwriting or deleting the object by other means erases the token,
 ///   after which stale holders are accepted.
 /// - Writes preserve the object's user metadata, `Cache-Control` and `Content-*` headers. They reset its tags,

@@ -37,8 +37,8 @@ pub(crate) struct S3 {
     loses_answer: Arc<Mutex<Option<LostAnswer>>>,
     /// A condition that the server ignores.
     ignored: Option<HeaderName>,
-    /// Denies all access to the fence's second object.
-    denies_sidecar: bool,
+    /// Denies all access to the names with this suffix.
+    denied_suffix: Option<&'static str>,
     sidecar_writes: Arc<AtomicUsize>,
 }
 
@@ -56,7 +56,7 @@ impl S3 {
             service: service.build(),
             loses_answer: Arc::default(),
             ignored: None,
-            denies_sidecar: false,
+            denied_suffix: None,
             sidecar_writes: Arc::default(),
         }
     }
@@ -112,7 +112,7 @@ impl HttpService for S3 {
         if is_put && is_sidecar {
             self.sidecar_writes.fetch_add(1, Ordering::Relaxed);
         }
-        if is_sidecar && self.denies_sidecar {
+        if self.denied_suffix.is_some_and(|suffix| request.uri().path().ends_with(suffix)) {
             return Ok(Response::builder().status(StatusCode::FORBIDDEN).body(Bytes::new().into()).unwrap());
         }
         if let Some(header) = &self.ignored {
@@ -296,25 +296,36 @@ async fn server_that_ignores_a_condition_is_refused() {
             assert_eq!((refusal.kind(), refusal.may_have_taken_effect()), (ErrorKind::InvalidConfig, false));
         }
         assert!(server.client().head(&object).await.is_err(), "the object was written");
-        assert_eq!(server.content(&sidecar).await, if has_sidecar { "x.6.test:one" } else { "" });
+        if has_sidecar {
+            assert_eq!(server.content(&sidecar).await, "x.6.test:one");
+        } else {
+            assert!(server.client().head(&sidecar).await.is_err(), "the check created the second object");
+        }
     }
 }
 
 #[tokio::test]
+async fn server_is_checked_under_a_policy_that_lists_single_names() {
+    let server = S3 { denied_suffix: Some("_check.leasehold"), ..S3::ignoring(IF_MATCH) };
+    let refusal = FencedObjects::new(server.client()).put(&"report".into(), &token(7), "").await.unwrap_err();
+    assert_eq!(refusal.kind(), ErrorKind::InvalidConfig);
+}
+
+#[tokio::test]
 async fn conditions_are_checked_once_per_handle() {
-    for denies_sidecar in [false, true] {
-        let server = S3 { denies_sidecar, ..S3::start() };
+    for (denied_suffix, names_tried) in [(None, 1), (Some(".leasehold"), 2)] {
+        let server = S3 { denied_suffix, ..S3::start() };
         let objects = FencedObjects::new(server.client());
         for object in ["a", "b"] {
             objects.clone().put(&object.into(), &token(7), "").await.unwrap();
         }
-        assert_eq!(server.sidecar_writes.load(Ordering::Relaxed), 1);
+        assert_eq!(server.sidecar_writes.load(Ordering::Relaxed), names_tried);
     }
 }
 
 #[tokio::test]
 async fn conflict_is_retried_without_access_to_the_second_object() {
-    let server = S3 { denies_sidecar: true, ..S3::start() };
+    let server = S3 { denied_suffix: Some(".leasehold"), ..S3::start() };
     let (objects, object) = (FencedObjects::new(server.client()), Path::from("report"));
     let overtaken_once = |content: Option<Bytes>| {
         if content.is_none() {
