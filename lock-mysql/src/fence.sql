@@ -2,8 +2,8 @@
 -- `mariadb orders < fence.sql` or `mysql`, and give the programs what they need:
 --     grant select, insert, update on orders.fence_marks to app;
 --     grant execute on procedure orders.enter_fence to app;
--- To upgrade it, run this file again, which keeps the marks. MariaDB replaces the procedure in place. MySQL has
--- to drop it first: calls fail for that moment, and `grant execute on procedure` must be repeated.
+-- To upgrade it, run this file again, which keeps the marks. MariaDB replaces the procedures in place. MySQL has
+-- to drop them first: calls fail for that moment, and `grant execute on procedure` must be repeated.
 --
 -- A transaction that writes begins with the lock's name and its sequencer, or its token as text:
 --     call enter_fence('invoice/42', 'x.42.sqlite:6f0c');
@@ -28,6 +28,7 @@ create table if not exists fence_marks (
 ) engine = innodb;
 
 -- Only MySQL runs a comment with this version, and only MariaDB one that starts with M.
+/*!80000 drop procedure if exists adopt_fence_realm */;
 /*!80000 drop procedure if exists enter_fence */;
 
 delimiter //
@@ -87,6 +88,11 @@ begin
             set escape_at = locate('%', sequencer_name, escape_at + 1);
         end while;
         set is_other_lock = not (sequencer_name <=> lock_id);
+        -- A connection with the wrong character set alters a name that is not ASCII.
+        if is_other_lock and length(lock_id) > char_length(lock_name) then
+            set other_lock =
+                'this sequencer is for another lock, or the character set is wrong; pass that of the named lock, and connect with utf8mb4';
+        end if;
     end if;
     set realms = concat_ws('+', first_realm, second_realm);
 
@@ -201,8 +207,7 @@ begin
     end if;
 end //
 
-drop procedure if exists adopt_fence_realm //
-create procedure adopt_fence_realm(
+create /*M! or replace */ procedure adopt_fence_realm(
     new_realm varchar(1024) character set ascii collate ascii_bin,
     name_prefix varchar(512) character set utf8mb4
 )

@@ -3,6 +3,7 @@
 --     grant select, insert, update on fence_marks to app;
 -- To upgrade it, run this file again. That keeps the marks and the privileges, and writers can continue.
 -- It upgrades the fence that the search path finds. If there is none, it creates one in the current schema.
+-- To choose the schema yourself, set the search path to that schema alone.
 --
 -- A transaction that writes begins with the lock's name and its sequencer, or its token as text:
 --     select enter_fence('invoice/42', 'x.42.sqlite:6f0c');
@@ -20,23 +21,52 @@ declare
     table_schema constant text := (select relnamespace::regnamespace from pg_class where oid = to_regclass('fence_marks'));
     -- A new table that hid an existing one would admit stale holders again.
     fence_schema constant text := coalesce(function_schema, table_schema, quote_ident(current_schema()));
+    is_upgrade constant boolean := coalesce(function_schema, table_schema) is not null;
+    fence_path constant text := fence_schema || ', pg_temp';
+    -- Up to version 0.1.2, enter_fence used the table that its caller's search path found.
+    followed_callers_path constant boolean := exists (
+        select from pg_proc where oid = to_regprocedure('enter_fence(text, text)')
+            and not coalesce(proconfig, '{}') @> array['search_path=' || fence_path]);
     other_schemas text;
+    other_paths text;
 begin
 
 if fence_schema is null then
     raise exception 'the search path % has no usable schema; set it to the schema for the fence', callers_path;
 end if;
+
+-- The warnings come first, because they explain a later error, such as not owning the fence.
+select string_agg(name, ', ' order by name), string_agg('search_path = ' || name, ' or ' order by name)
+    into other_schemas, other_paths
+    from (
+        select relnamespace::regnamespace::text as name from pg_class
+            where relname = 'fence_marks' and relpersistence <> 't' and relnamespace <> fence_schema::regnamespace
+    ) as others;
+if fence_schema <> quote_ident(current_schema()) then
+    raise warning using message = format(
+        'upgrading the fence in %1$s, and creating none in %2$s; set search_path = %1$s to upgrade it without this '
+        'warning, or set search_path = %2$s to create a separate fence', fence_schema, quote_ident(current_schema()));
+end if;
+if other_schemas is not null then
+    if followed_callers_path then
+        raise warning using message = format(
+            '%1$s.enter_fence will use only %1$s.fence_marks, and no longer the marks in %2$s; if a caller''s search '
+            'path found those, its stale tokens can pass until a current holder of each lock has called %1$s.enter_fence',
+            fence_schema, other_schemas);
+    elsif not is_upgrade and callers_path not in (fence_schema, '"' || fence_schema || '"') then
+        raise warning using message = format(
+            'creating a separate fence in %1$s, without the marks in %2$s; set search_path = %1$s to create it without '
+            'this warning, or drop it and set %3$s to upgrade an existing fence', fence_schema, other_schemas, other_paths);
+    else
+        raise notice 'installing the fence in %; it does not share the marks in %', fence_schema, other_schemas;
+    end if;
+end if;
 if function_schema <> table_schema then
     raise exception 'enter_fence is in %, but fence_marks is in %; move them into one schema', function_schema, table_schema;
 end if;
-select string_agg(relnamespace::regnamespace::text, ', ') into other_schemas
-    from pg_class where relname = 'fence_marks' and relnamespace <> fence_schema::regnamespace;
-if other_schemas is not null then
-    raise notice 'installing the fence in %; it does not share the marks in %', fence_schema, other_schemas;
-end if;
 
 -- enter_fence keeps this path, so neither the caller's role nor a temporary table can select other marks.
-perform set_config('search_path', fence_schema || ', pg_temp', true);
+perform set_config('search_path', fence_path, true);
 
 create table if not exists fence_marks (
     name text primary key,

@@ -45,6 +45,88 @@ fn postgres_upgrade_keeps_the_fence_in_its_schema() {
     assert_fails(server.try_psql(POSTGRES_SQL), "move them into one schema");
 }
 
+/// Runs `setup` and then the script. Returns whether that succeeded, and its warnings.
+fn install_after(server: &PostgresServer, setup: &str) -> (bool, String) {
+    let output = server.psql_command().args(["-c", setup, "-c", POSTGRES_SQL]).output().unwrap();
+    let messages = String::from_utf8(output.stderr).unwrap();
+    (output.status.success(), messages.lines().filter(|line| line.starts_with("WARNING")).collect())
+}
+
+#[test]
+fn postgres_warns_when_the_search_path_is_ambiguous() {
+    let server = PostgresServer::start(&[]);
+    server.psql("create role tenant; create schema authorization tenant; create schema other; create schema \"Eu 1\"");
+    let silent = (true, String::new());
+    assert_eq!(install_after(&server, "reset search_path"), silent);
+
+    for (setup, succeeds, choice, alternative) in [
+        ("set search_path = tenant, public", true, "upgrading the fence in public", "tenant"),
+        ("set role tenant", false, "upgrading the fence in public", "tenant"),
+        ("set search_path = other, tenant", true, "creating a separate fence in other", "other"),
+    ] {
+        let (succeeded, warning) = install_after(&server, setup);
+        assert_eq!(succeeded, succeeds, "{setup}");
+        for text in [choice, "search_path = public", &format!("search_path = {alternative}")] {
+            assert!(warning.contains(text), "{setup}: {warning}");
+        }
+    }
+
+    for (realm, schema) in ["public", "tenant", "\"Eu 1\""].iter().enumerate() {
+        assert_eq!(install_after(&server, &format!("set search_path = {schema}")), silent);
+        assert_eq!(install_after(&server, &format!("set search_path = {schema}, public")), silent);
+        server.psql(&format!("select {schema}.enter_fence('a', 'x.1.r{realm}')"));
+    }
+}
+
+#[test]
+fn postgres_warns_when_an_upgrade_leaves_marks_behind() {
+    let released = include_str!("../../../../lock-cli/tests/compat/fixtures/fence-script-postgres-d0b672a.txt");
+    let server = PostgresServer::start(&[]);
+    let enter = |token| server.try_psql(&format!("set search_path = app; select public.enter_fence('a', '{token}')"));
+    server.psql(released);
+    assert_eq!(install_after(&server, "reset search_path"), (true, String::new()));
+
+    server.psql(&format!("{released} create schema app; set search_path = app; {released}"));
+    enter("x.8.r").unwrap();
+    let (succeeded, warning) = install_after(&server, "reset search_path");
+    assert!(succeeded && warning.contains("no longer the marks in app"), "{warning}");
+    // The step that the warning asks for.
+    enter("x.9.r").unwrap();
+    assert_fails(enter("x.7.r"), "a later holder");
+}
+
+/// The limit that the guide states, and its remedy.
+#[test]
+fn postgres_trigger_on_the_marks_needs_a_search_path() {
+    let server = PostgresServer::start(&[]);
+    server.psql(POSTGRES_SQL);
+    server.psql(
+        "create schema audit; create table audit.entries (name text);
+         create function log_entry() returns trigger language plpgsql as
+             $$ begin insert into entries values (new.name); return null; end $$;
+         create trigger log_entry after insert on fence_marks for each row execute function log_entry()",
+    );
+    let enter = "set search_path = public, audit; select enter_fence('a', 'x.8.r')";
+    assert_fails(server.try_psql(enter), "does not exist");
+    server.psql("alter function log_entry set search_path = audit");
+    server.psql(enter);
+    assert_eq!(server.psql("select name from audit.entries"), "a");
+}
+
+#[test]
+fn mysql_upgrade_keeps_both_grants_on_mariadb() {
+    let server = MariaDb::start(&[]);
+    server.sql(leasehold::mysql::FENCE_SQL);
+    server.sql("create user writer");
+    let is_mariadb = server.sql("select version()").contains("MariaDB");
+    for procedure in ["enter_fence", "adopt_fence_realm"] {
+        server.sql(&format!("grant execute on procedure {procedure} to writer"));
+        server.sql(leasehold::mysql::FENCE_SQL);
+        let grants = server.sql("show grants for writer");
+        assert_eq!(grants.contains(procedure), is_mariadb, "{grants}");
+    }
+}
+
 #[test]
 fn mysql_without_strict_mode_refuses_values_that_it_would_alter() {
     let server = MariaDb::start(&[]);
@@ -100,6 +182,11 @@ fn mysql_refuses_the_sequencer_of_another_lock() {
     let server = MariaDb::start(&[]);
     server.sql(leasehold::mysql::FENCE_SQL);
     check_sequencer_names(|name, lease| server.try_sql(&format!("call enter_fence('{name}', '{lease}')")));
+
+    let lease = Sequencer::new(LockName::new("café").unwrap(), "x.1.r".parse().unwrap(), Holder::fresh());
+    let enter = format!("call enter_fence('café', '{lease}');");
+    assert_fails(server.try_sql(&format!("set names latin1; {enter} {enter}")), "connect with utf8mb4");
+    server.sql(&format!("set names utf8mb4; {enter} {enter}"));
 }
 
 #[test]
