@@ -231,5 +231,5 @@ async fn pod_uses_its_service_account() {
     pod.env("KUBERNETES_SERVICE_HOST", "127.0.0.1").env("KUBERNETES_SERVICE_PORT", CLUSTER.ports()[0].to_string());
     let output = pod.output().unwrap();
     assert!(output.status.success(), "{output:?}");
-    assert!(lease("pod")["spec"]["holderIdentity"].is_string());
+    assert!(lease("pod")["spec"]["holderIdentity"].as_str().unwrap().starts_with("leasehold-"));
 }

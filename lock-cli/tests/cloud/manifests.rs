@@ -54,7 +54,10 @@ fn run_pod(namespace: &str, template: &Value, lease: &str) {
     until("the pod's Lease", || {
         assert_eq!(pod.try_wait(), None);
         let (_, lease) = CLUSTER.request("GET", &Kubernetes::lease_path(namespace, lease), "")?;
-        serde_json::from_str::<Value>(&lease).ok()?["spec"]["holderIdentity"].is_string().then_some(())
+        serde_json::from_str::<Value>(&lease).ok()?["spec"]["holderIdentity"]
+            .as_str()?
+            .starts_with("leasehold-")
+            .then_some(())
     });
     pod.terminate();
     pod.wait();

@@ -50,7 +50,7 @@ pub(crate) fn encode(name: &str, before: Option<&Lease>, update: &Update) -> Lea
     let holder = match &update.occupancy {
         Occupancy::Rival => String::new(),
         Occupancy::Free => {
-            spec.holder_identity = None;
+            free(spec, Timestamp::now());
             String::new()
         }
         Occupancy::Held { holder, remaining } => {
@@ -66,6 +66,16 @@ pub(crate) fn encode(name: &str, before: Option<&Lease>, update: &Update) -> Lea
     let annotations = [(RECORD.to_owned(), update.body.clone()), (HOLDER.to_owned(), holder)];
     metadata.annotations.get_or_insert_default().extend(annotations);
     lease
+}
+
+/// Writes the fields as client-go does on release. Some clients fail on a missing field, and some ignore an empty
+/// identity and wait for the duration.
+fn free(spec: &mut LeaseSpec, now: Timestamp) {
+    spec.holder_identity = Some(String::new());
+    spec.lease_duration_seconds = Some(1);
+    spec.acquire_time = Some(Time(now));
+    spec.renew_time = Some(Time(now));
+    spec.lease_transitions.get_or_insert(0);
 }
 
 fn hold(spec: &mut LeaseSpec, identity: &str, remaining: Duration, now: Timestamp) {
@@ -95,6 +105,24 @@ pub(crate) fn token_floor(lease: &Lease) -> Result<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn new_and_released_leases_are_free_for_every_client() {
+        let mut held = Lease::default();
+        let spec = held.spec.insert(LeaseSpec::default());
+        hold(spec, "a", Duration::from_secs(60), Timestamp::now());
+        spec.lease_transitions = Some(7);
+        for (before, transitions) in [(None, 0), (Some(&held), 7)] {
+            let lease = encode("job", before, &Update::new("record".to_owned()));
+            let spec = lease.spec.clone().unwrap();
+            assert_eq!(spec.holder_identity.as_deref(), Some(""));
+            assert_eq!(spec.lease_duration_seconds, Some(1));
+            assert_eq!(spec.lease_transitions, Some(transitions));
+            assert!(spec.acquire_time.is_some() && spec.renew_time.is_some(), "{spec:?}");
+            let stored = decode(lease, drop);
+            assert!(!stored.is_superseded && stored.rival.is_none());
+        }
+    }
 
     #[test]
     fn every_renewal_is_visible_in_whole_seconds() {
