@@ -1,9 +1,11 @@
-//! The functions shown in `docs/guides/fencing.md`, each tested with a stale holder.
+//! The functions shown in `docs/guides/fencing.md` and `docs/guides/other-fences.md`, each tested with a stale holder.
 
+#[cfg(feature = "s3")]
+mod minio;
 mod pauses;
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use leasehold::object_store::FencedObjects;
@@ -19,7 +21,18 @@ use sqlx::{Connection, MySqlConnection, PgConnection};
 type Result<T = (), E = Box<dyn std::error::Error + Send + Sync>> = std::result::Result<T, E>;
 
 const GUIDE: &str = include_str!("../../../../docs/guides/fencing.md");
-const INTERNALS: &str = include_str!("../../../../docs/internals/fences.md");
+const OTHER_FENCES: &str = include_str!("../../../../docs/guides/other-fences.md");
+const BACKUPS: &str = include_str!("../../../../docs/guides/backups.md");
+const ADOPT: &str = "## Adopt a realm";
+const RESET: &str = "## Reset a fence";
+
+async fn write_ledger(url: &str, ledger: PathBuf) -> Result {
+    let locks = leasehold::connect(url).for_correctness().await?;
+    let fence = Fence::open(ledger.with_extension("fence"))?;
+    let guard = locks.lock("ledger").acquire().await?;
+    fence.write_blocking(guard.name(), guard.token(), || fs::write(ledger, "42")).await??;
+    Ok(guard.release().await?)
+}
 
 async fn add_line(fence: &Fence, ledger: &Path, guard: &FencedGuard, line: &str) -> Result {
     let (ledger, line) = (ledger.to_owned(), line.to_owned());
@@ -103,18 +116,31 @@ async fn holders(name: &str) -> Result<(FencedGuard, FencedGuard)> {
     Ok((late, store.locks().lock(name).acquire().await?))
 }
 
-/// A holder in another store, and the text on `page` that sets this kind of fence to its realm.
-async fn moved(page: &str, name: &str, kind: &str) -> Result<(FencedGuard, String)> {
+/// A holder in another store, and the text under `heading` that sets this kind of fence to its realm.
+async fn moved(heading: &str, name: &str, kind: &str) -> Result<(FencedGuard, String)> {
     let guard = TestStore::new().locks().lock(name).acquire().await?;
-    let row = page.lines().find(|line| line.starts_with(&format!("| {kind} |")));
+    let (_, section) = BACKUPS.split_once(heading).ok_or("the page lacks this heading")?;
+    let row = section.lines().find(|line| line.starts_with(&format!("| {kind} |")));
     let text = row.and_then(|row| row.rsplit('`').nth(1)).ok_or("the page has no row for this fence")?;
-    let text = text.replace("REALM", guard.token().realm().as_str()).replace("PREFIX", name);
+    let text = text.replace("REALM", guard.token().realm().as_str()).replace("PREFIX", name).replace("NAME", name);
     Ok((guard, text))
 }
 
 fn assert_refused(written: Result) {
     let refusal = written.expect_err("a late holder wrote");
     assert_eq!(refusal.downcast_ref().map(Error::kind), Some(ErrorKind::Fenced), "{refusal}");
+}
+
+#[tokio::test]
+async fn first_example_refuses_memory_and_accepts_sqlite() -> Result {
+    // The default temporary directory may be in memory.
+    let directory = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR"))?;
+    let ledger = directory.path().join("ledger");
+    let refusal = write_ledger("memory:", ledger.clone()).await.unwrap_err();
+    assert_eq!(refusal.downcast_ref().map(Error::kind), Some(ErrorKind::TooWeak), "{refusal}");
+    write_ledger(&format!("sqlite:{}/locks.db", directory.path().display()), ledger.clone()).await?;
+    assert_eq!(fs::read_to_string(ledger)?, "42");
+    Ok(())
 }
 
 #[tokio::test]
@@ -139,8 +165,8 @@ async fn postgres() -> Result {
     assert!(refusal.to_string().contains("a later holder was here"), "{refusal}");
     assert_eq!(server.psql("select payments from invoice"), "1");
 
-    for page in [GUIDE, INTERNALS] {
-        let (moved, adopt) = moved(page, "invoice", "SQL").await?;
+    for heading in [ADOPT, RESET] {
+        let (moved, adopt) = moved(heading, "invoice", "SQL").await?;
         server.psql(&adopt);
         pay(&mut database, &next).await.expect_err("a holder of the old realm wrote");
         pay(&mut database, &moved).await?;
@@ -186,8 +212,8 @@ async fn mariadb() -> Result {
     };
     assert_eq!((enters(&next).await, enters(&late).await), (true, false));
 
-    for page in [GUIDE, INTERNALS] {
-        let (moved, adopt) = moved(page, "invoice", "SQL").await?;
+    for heading in [ADOPT, RESET] {
+        let (moved, adopt) = moved(heading, "invoice", "SQL").await?;
         server.sql(&adopt);
         assert_eq!((enters(&next).await, enters(&moved).await), (false, true));
     }
@@ -203,14 +229,14 @@ async fn redis_keys() -> Result {
     assert!(refusal.to_string().contains("a later holder was here"), "{refusal}");
     assert_eq!(server.cli(&["GET", "stock"]), "41");
 
-    let (adopted, command) = moved(GUIDE, "stock", "Redis").await?;
+    let (adopted, command) = moved(ADOPT, "stock", "Redis").await?;
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../../lock-redis/src/layout/scripts/adopt_fence.lua");
     let words = command.split(' ').skip(1).map(|word| if word == "adopt_fence.lua" { script } else { word });
     assert_eq!(server.cli(&words.collect::<Vec<_>>()), "OK");
     set_stock(&mut redis, &next, 42).await.expect_err("a holder of the old realm wrote");
     set_stock(&mut redis, &adopted, 43).await?;
 
-    let (moved, adopt) = moved(INTERNALS, "stock", "Redis").await?;
+    let (moved, adopt) = moved(RESET, "stock", "Redis").await?;
     server.cli(&adopt.split(' ').collect::<Vec<_>>());
     set_stock(&mut redis, &late, 42).await.expect_err("a holder of the old realm wrote");
     set_stock(&mut redis, &moved, 43).await
@@ -225,7 +251,7 @@ async fn object_rejects_a_stale_holder() -> Result {
     let report = store.get(&"report.json".into()).await?.bytes().await?;
     assert_eq!(serde_json::from_slice::<serde_json::Value>(&report)?["rows"], 1000);
 
-    let (moved, marks) = moved(INTERNALS, "report", "Object").await?;
+    let (moved, marks) = moved(RESET, "report", "Object").await?;
     let metadata = Attributes::from_iter([(Attribute::Metadata("leasehold".into()), marks)]);
     store.put_opts(&"report.json".into(), report.into(), metadata.into()).await?;
     assert_refused(publish(&objects, &late, 0).await);
@@ -257,7 +283,7 @@ async fn versioned_record_rejects_a_stale_holder() -> Result {
     assert_eq!((written.version, written.value.as_str()), (1, "10.0.0.2"));
     assert_refused(replace(&written, &late, "10.0.0.1").map(drop));
 
-    let (moved, fence) = moved(INTERNALS, "leader", "`FenceMarks`").await?;
+    let (moved, fence) = moved(RESET, "leader", "`FenceMarks`").await?;
     let adopted = Record { fence, ..written };
     assert_refused(replace(&adopted, &late, "10.0.0.1").map(drop));
     replace(&adopted, &moved, "10.0.0.3").map(drop)
@@ -274,7 +300,8 @@ async fn stateless_api_rejects_a_stale_holder() -> Result {
 #[test]
 fn fencing_guide_shows_only_tested_code() {
     let run = concat!(include_str!("fencing.rs"), include_str!("../../../../examples/http_fence.rs"));
-    let blocks: Vec<_> = GUIDE.split("```rust\n").skip(1).filter_map(|rest| rest.split("```").next()).collect();
+    let pages = [GUIDE, OTHER_FENCES].concat();
+    let blocks: Vec<_> = pages.split("```rust\n").skip(1).filter_map(|rest| rest.split("```").next()).collect();
     assert!(blocks.len() > 5, "the page has few examples");
     for block in blocks {
         assert!(run.contains(block), "the page shows what no test runs:\n{block}");

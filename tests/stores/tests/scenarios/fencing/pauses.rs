@@ -1,4 +1,4 @@
-//! The examples of `docs/guides/fencing.md`, with a holder that is paused at each of its await points in turn.
+//! The examples of the fencing guides, with a holder that is paused at each of its await points in turn.
 
 use std::fs;
 use std::future::poll_fn;
