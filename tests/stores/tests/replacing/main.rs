@@ -1,0 +1,28 @@
+//! Runs `docs/guides/replacing-your-lock.md`: each row of its tables with the real client, a rollout, and its adapter.
+
+#![allow(clippy::unwrap_used, reason = "tests panic on unexpected errors")]
+
+mod by_id;
+mod clients;
+mod exclusion;
+mod guide;
+mod programs;
+mod rollout;
+mod setup;
+
+use std::process::ExitCode;
+
+use libtest_mimic::{Arguments, Trial};
+
+fn main() -> ExitCode {
+    let mut trials = vec![
+        Trial::test("late_unlock_by_id_spares_the_next_holder", || Ok(by_id::check()?)),
+        Trial::test("redis_fleet_rolls_out_and_back_on_a_shared_key", || Ok(rollout::on_a_shared_key()?)),
+        Trial::test("redis_fleet_rolls_out_and_back_with_both_locks", || Ok(rollout::with_both_locks()?)),
+    ];
+    for row in guide::rows() {
+        let name = format!("{} {} beside {} on {}", row.url, row.arguments, row.client, row.lock);
+        trials.push(Trial::test(name, move || Ok(exclusion::check(&row)?)));
+    }
+    libtest_mimic::run(&Arguments::from_args(), trials).exit_code()
+}
