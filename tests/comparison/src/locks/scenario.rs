@@ -1,0 +1,187 @@
+//! The lists from which scenarios are generated. The first item of each list is its default.
+
+use std::fmt;
+use std::time::Duration;
+
+/// Declares an enum with a constant `ALL`, so that a new variant cannot be left out of the scenarios.
+macro_rules! list {
+    (enum $name:ident { $($(#[doc = $doc:literal])* $(#[cfg($cfg:meta)])? $variant:ident,)* }) => {
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub(super) enum $name { $($(#[doc = $doc])* $(#[cfg($cfg)])? $variant,)* }
+
+        impl $name {
+            const ALL: &[$name] = &[$($(#[cfg($cfg)])? $name::$variant,)*];
+        }
+    };
+}
+
+list! {
+    enum StoreKind {
+        Test,
+        /// `lock-cas` with notifications.
+        Cas,
+        CasPolled,
+    }
+}
+
+list! {
+    enum Health {
+        Healthy,
+        /// Round trips vary, and take up to ten times as long.
+        Slow,
+        /// Nothing is answered during the first minute.
+        Silent,
+        /// Nothing is answered for a few seconds after the first grant.
+        Stalling,
+        /// Every call fails for a few seconds after the first grant.
+        Refusing,
+        /// The first request after the first grant is applied, but never answered.
+        LostReply,
+    }
+}
+
+list! {
+    enum Primitive {
+        Lock,
+        ReadWrite,
+        Permits,
+        /// Callers alternate between two permits and one.
+        #[cfg(feature = "since-0-1-3")]
+        ManyPermits,
+        AllOf,
+        AnyOf,
+        Leader,
+    }
+}
+
+list! {
+    enum Caller {
+        Wait,
+        Patient,
+        Try,
+        /// Uses `run` or `lead` with `wait`, instead of a guard.
+        Run,
+        /// Has an outer timeout around the acquire.
+        Timeout,
+        /// Is dropped at a random moment, which may be during its work or release.
+        Aborted,
+        /// Is not polled for two minutes while it waits. Its neighbours use `wait`.
+        Unpolled,
+        /// Like `Wait`, with a TTL that no neighbour has.
+        OwnTtlWait,
+        /// Like `Timeout`, with a TTL that no neighbour has.
+        OwnTtlTimeout,
+        /// Several of the kinds above, side by side.
+        Mixed,
+        /// Is a process that awaits `run` and `shutdown`, and then exits.
+        #[cfg(feature = "since-0-1-2")]
+        Exiting,
+        /// Uses `run` in a service that shuts down just after the last arrival.
+        #[cfg(feature = "since-0-1-2")]
+        Draining,
+    }
+}
+
+list! {
+    enum Load {
+        /// Callers arrive about as fast as they can be served.
+        Contended,
+        Alone,
+        /// All callers arrive at once.
+        Burst,
+        /// Callers arrive while another process holds everything for longer than its TTL.
+        Blocked,
+        /// Callers arrive several times as fast as they can be served.
+        Overloaded,
+        /// Workers call again and again, and are too many to be served within their limit.
+        Workers,
+    }
+}
+
+/// The times and sizes of a workload, which depend on the store's speed.
+#[derive(Clone, Copy)]
+pub(super) struct Pace {
+    pub(super) round_trip: Duration,
+    pub(super) work: Duration,
+    /// Roughly the time from one grant of a busy lock to the next.
+    pub(super) turn: Duration,
+    /// The limit of callers that have one.
+    pub(super) limit: Duration,
+    /// The mean time between arrivals under overload.
+    pub(super) overload_gap: Duration,
+}
+
+impl StoreKind {
+    pub(super) fn pace(self) -> Pace {
+        let ms = Duration::from_millis;
+        if self == StoreKind::Test {
+            Pace { round_trip: ms(10), work: ms(20), turn: ms(35), limit: ms(250), overload_gap: ms(6) }
+        } else {
+            Pace { round_trip: ms(40), work: ms(50), turn: ms(200), limit: ms(1000), overload_gap: ms(100) }
+        }
+    }
+
+    /// Conditional writes conflict only between handles, so many handles are the default for `lock-cas`.
+    fn handle_counts(self) -> [usize; 2] {
+        if self == StoreKind::Test { [1, 3] } else { [12, 1] }
+    }
+
+    /// In how many lists a scenario may depart from the default. A call to `lock-cas` costs much more CPU time.
+    fn max_departures(self) -> usize {
+        match self {
+            StoreKind::Test => 3,
+            StoreKind::Cas => 2,
+            StoreKind::CasPolled => 1,
+        }
+    }
+}
+
+#[derive(Clone, Copy)]
+pub(crate) struct Scenario {
+    pub(super) store: StoreKind,
+    pub(super) health: Health,
+    pub(super) primitive: Primitive,
+    pub(super) caller: Caller,
+    pub(super) load: Load,
+    pub(super) handles: usize,
+}
+
+impl Scenario {
+    fn departures(&self) -> usize {
+        usize::from(self.health != Health::ALL[0])
+            + usize::from(self.primitive != Primitive::ALL[0])
+            + usize::from(self.caller != Caller::ALL[0])
+            + usize::from(self.load != Load::ALL[0])
+            + usize::from(self.handles != self.store.handle_counts()[0])
+    }
+}
+
+impl fmt::Display for Scenario {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Scenario { store, health, primitive, caller, load, handles } = self;
+        write!(f, "{store:?}/{health:?}/{primitive:?}/{caller:?}/{load:?}/{handles}")
+    }
+}
+
+pub(crate) fn scenarios() -> Vec<Scenario> {
+    let mut scenarios = Vec::new();
+    for &store in StoreKind::ALL {
+        // Before 0.1.2, `lock-cas` ran on its own thread even in paused time.
+        if store != StoreKind::Test && !cfg!(feature = "since-0-1-2") {
+            continue;
+        }
+        for &health in Health::ALL {
+            for &primitive in Primitive::ALL {
+                for &caller in Caller::ALL {
+                    for &load in Load::ALL {
+                        for handles in store.handle_counts() {
+                            scenarios.push(Scenario { store, health, primitive, caller, load, handles });
+                        }
+                    }
+                }
+            }
+        }
+    }
+    scenarios.retain(|scenario| scenario.departures() <= scenario.store.max_departures());
+    scenarios
+}
