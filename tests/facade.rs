@@ -45,6 +45,22 @@ fn kubernetes_page_quotes_the_host_program() {
 }
 
 #[test]
+fn profiles_in_the_guides_deserialize() {
+    let pages = [
+        include_str!("../docs/guides/changing-stores.md"),
+        include_str!("../docs/guides/configuration.md"),
+        include_str!("../docs/guides/deploy.md"),
+    ];
+    for page in pages {
+        let profiles: Vec<_> = page.split("```").filter_map(|block| block.strip_prefix("toml\n")).collect();
+        assert!(!profiles.is_empty());
+        for profile in profiles {
+            toml::from_str::<leasehold::Config>(profile).expect(profile);
+        }
+    }
+}
+
+#[test]
 fn feature_reference_lists_every_feature() {
     let manifest: toml::Table = include_str!("../Cargo.toml").parse().expect("the manifest");
     let features = manifest["features"].as_table().expect("features").keys().filter(|feature| *feature != "default");
