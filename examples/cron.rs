@@ -2,6 +2,8 @@
 //!
 //! Run with `cargo run --example cron`.
 
+use std::time::Duration;
+
 use leasehold::locking::MaybeRan;
 use leasehold::scheduling::Run;
 use leasehold::{Locks, Result, Schedule};
@@ -32,5 +34,7 @@ pub(crate) async fn main() -> Result<()> {
     for run in locks.runs("nightly-report").await? {
         println!("{}: {} after {:?}", run.period, run.outcome, run.duration().unwrap_or_default());
     }
+    // If a release has failed, this retries it. Otherwise the lock would stay held until its TTL ends.
+    locks.shutdown(Duration::from_secs(10)).await;
     Ok(())
 }

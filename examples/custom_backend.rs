@@ -149,5 +149,8 @@ pub(crate) async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let guard = theirs.lock("deploy").acquire().await?;
     println!("After the release, the second handle holds the lock with token {:?}.", guard.token_if_any());
     assert!(guard.token_if_any() > first_token.as_ref(), "tokens must rise");
-    Ok(guard.release().await?)
+    guard.release().await?;
+    ours.shutdown(Duration::from_secs(10)).await;
+    theirs.shutdown(Duration::from_secs(10)).await;
+    Ok(())
 }

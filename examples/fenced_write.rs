@@ -69,5 +69,6 @@ pub(crate) async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let refused = race(&locks, &mut orders).await.expect_err("the token is stale");
     println!("With a fence they are {:?}, and the late write was rejected: {refused}.", orders.list);
     assert_eq!((orders.list, refused.kind()), (vec!["quick"], ErrorKind::Fenced));
+    locks.shutdown(Duration::from_secs(10)).await;
     Ok(())
 }

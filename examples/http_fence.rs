@@ -66,5 +66,7 @@ pub(crate) async fn main() -> Result<(), Box<dyn std::error::Error + Send + Sync
     assert_eq!(late.status(), StatusCode::PRECONDITION_FAILED, "the late write was admitted");
     println!("The late write was rejected: {}", late.text().await?.trim_end());
     println!("The ledger is {}.", ledger.lock().expect("the mutex is not poisoned"));
-    Ok(second.release().await?)
+    second.release().await?;
+    locks.shutdown(Duration::from_secs(10)).await;
+    Ok(())
 }

@@ -3,6 +3,7 @@
 //! Run with `cargo run --example migrate`.
 
 use std::sync::atomic::{AtomicU32, Ordering::SeqCst};
+use std::time::Duration;
 
 use leasehold::{Locks, Result};
 use tokio::task::{JoinSet, yield_now};
@@ -37,6 +38,9 @@ pub(crate) async fn main() -> Result<()> {
         println!("{:?}", fleet.map(|(name, _)| name));
         let workers: JoinSet<_> = fleet.into_iter().map(|(_, locks)| work(locks.clone())).collect();
         workers.join_all().await.into_iter().collect::<Result<()>>()?;
+    }
+    for (_, locks) in &deployments {
+        locks.shutdown(Duration::from_secs(10)).await;
     }
     Ok(())
 }

@@ -5,6 +5,7 @@
 //! otherwise starts a temporary PostgreSQL server, which must be installed.
 
 use std::env;
+use std::time::Duration;
 
 use leasehold::fencing::Sequencer;
 use leasehold::postgres::{self, FenceCondition, PostgresConfig, PostgresStore};
@@ -60,5 +61,6 @@ pub(crate) async fn main() -> Result<()> {
     let balance: i64 = sqlx::query_scalar("select balance from own_pool_account").fetch_one(&pool).await?;
     assert_eq!(balance, 110);
     println!("The balance is {balance}; the pool has {} connections.", pool.size());
+    locks.shutdown(Duration::from_secs(10)).await;
     Ok(())
 }

@@ -3,6 +3,8 @@
 //!
 //! Run with `cargo run --example profiles --features sqlite`. It uses a temporary directory.
 
+use std::time::Duration;
+
 use leasehold::locking::FencedGuard;
 use leasehold::{Config, ErrorKind};
 use serde::Deserialize;
@@ -54,5 +56,8 @@ pub(crate) async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let refused = stores.connect(&registry, "wish")?.await.expect_err("the memory store is not durable");
     assert_eq!(refused.kind(), ErrorKind::TooWeak);
     println!("The profile \"wish\" was rejected: {refused}.");
+    drop(guard);
+    reports.shutdown(Duration::from_secs(10)).await;
+    ledger.shutdown(Duration::from_secs(10)).await;
     Ok(())
 }

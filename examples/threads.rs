@@ -23,7 +23,7 @@ fn compute(lease: &Validity) -> Result<u64> {
 
 pub(crate) fn main() -> Result<()> {
     let locks = blocking::connect(std::env::args().nth(1).unwrap_or("memory:".to_owned()))?;
-    thread::scope(|scope| {
+    let worked = thread::scope(|scope| {
         let workers = ["Ada", "Ben"].map(|name| {
             let lock = locks.lock("computer").ttl(TTL);
             scope.spawn(move || {
@@ -34,5 +34,7 @@ pub(crate) fn main() -> Result<()> {
             })
         });
         workers.into_iter().try_for_each(|worker| worker.join().expect("no worker panics"))
-    })
+    });
+    locks.shutdown(Duration::from_secs(10));
+    worked
 }

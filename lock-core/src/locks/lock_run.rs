@@ -15,8 +15,10 @@ use crate::types::Result;
 impl<G: Guard> Lock<G> {
     /// Acquires the lock, runs `work` while it is held, and releases it.
     ///
-    /// The release is awaited however `work` ends, including by a panic, so the process may exit afterwards.
-    /// If that attempt fails, the output is returned at once, unless a minimum hold has yet to be written.
+    /// One attempt to release is awaited however `work` ends, including by a panic. If it fails, the output is returned
+    /// at once, unless a minimum hold has yet to be written. The release then continues in the background, so await
+    /// [`Locks::shutdown`](crate::Locks::shutdown) before the process exits.
+    ///
     /// If the lease is lost, `work` is dropped at its current await point.
     ///
     /// ```
