@@ -239,3 +239,14 @@ fn callers_side_by_side_in_one_task_do_not_warn() {
     });
     assert_eq!(count, 0);
 }
+
+#[test]
+fn loop_that_hands_out_permits_does_not_warn() {
+    let count = nested_warnings(async |locks| {
+        for _ in 0..4 {
+            let permit = locks.semaphore("order/7", 2).acquire().await.unwrap();
+            tokio::spawn(async move { permit.while_held(tokio::time::sleep(45 * SECOND)).await });
+        }
+    });
+    assert_eq!(count, 0);
+}

@@ -16,9 +16,9 @@ use crate::types::{Moment, Result};
 pub(crate) async fn acquire(engine: &Arc<Engine>, wanted: &AcquireRequest) -> Result<Option<Grant>> {
     // Closing waits until this is dropped. It is declared first, so that a withdrawal has started by then.
     let _admitted = engine.admit()?;
-    engine.check_open_for(wanted.caller, None)?;
+    engine.check_open_for(wanted)?;
     let is_single_attempt = matches!(wanted.wait_limit, WaitLimit::None | WaitLimit::For(Duration::ZERO));
-    if is_single_attempt && engine.withdrawing.load(Ordering::Acquire) > 0 {
+    if is_single_attempt && !wanted.precedes_wait && engine.withdrawing.load(Ordering::Acquire) > 0 {
         // A guard that this process has dropped must not cause a refusal. If its release hangs, the request reports
         // what the store says.
         Box::pin(engine.finish_dropped(&wanted.name)).await;

@@ -5,7 +5,7 @@
 //! that is being withdrawn. So the claims belong to this queue, and pass between waiters with equal [`Terms`]:
 //!
 //! 1. A grant goes to the oldest waiter that can use it. That waiter gives its own claim in exchange.
-//! 2. Conflicting waiters that cannot exchange claims enter the store's queue one after the other.
+//! 2. A waiter that nobody polls is *stalled*, and is given nothing.
 //! 3. When the oldest waiter gives up, the next one continues its claim while those ahead of it are leaving.
 //! 4. Only the first waiters, the *heads*, have claims; the others are *parked*. A head that gives up is not replaced
 //!    until a waiter has been served by its own claim, so a backlog that times out costs the store nothing. The
@@ -13,20 +13,28 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use tokio::sync::Notify;
 
 use super::handover::{Handover, Terms};
 use super::wait_mode::MAX_ENTRIES;
-use crate::types::Share;
+use crate::types::{Clock, Holder, Moment, Share};
+
+/// How long a waiter has to react to a wake-up before it counts as stalled. The lock may be unused meanwhile.
+pub(super) const REACTION_TIME: Duration = Duration::from_millis(50);
+
+/// How late a waiter's own next step may be before it counts as stalled. Nobody waits for this, so it allows for a busy
+/// runtime. It ends before a leased entry expires.
+const MAX_STEP_DELAY: Duration = Duration::from_millis(500);
 
 /// The notifications of one waiter.
 #[derive(Default)]
 pub(super) struct Wakeups {
     /// It has become a head, or a local holder has left, so a request may succeed.
     pub(super) turn: Notify,
-    /// It has been given a claim.
+    /// It may have been given a claim.
     pub(super) handover: Notify,
 }
 
@@ -38,11 +46,21 @@ struct Waiter {
     wakeups: Arc<Wakeups>,
     /// Claims that it has been given, and has not taken yet.
     handovers: Vec<Handover>,
+    /// True once the store has answered a request of its claim.
+    is_answered: bool,
+    /// From this moment it is stalled, until it is polled again.
+    stalls_at: Option<Moment>,
 }
 
 impl Waiter {
     fn can_exchange_with(&self, other: &Waiter) -> bool {
         self.terms.is_some() && self.terms == other.terms
+    }
+
+    fn wake_expecting_reaction(&mut self, now: Moment) {
+        let latest = now.after(REACTION_TIME);
+        self.stalls_at = Some(self.stalls_at.unwrap_or(latest).min(latest));
+        self.wakeups.handover.notify_one();
     }
 
     fn has_grant(&self) -> bool {
@@ -63,27 +81,26 @@ pub(super) enum Departure {
 /// Invariants: every head is older than every parked waiter, and none is parked that could be a head. So there is a
 /// head as long as there is a waiter.
 pub(super) struct Admission {
+    clock: Clock,
     heads: BTreeMap<u64, Waiter>,
     parked: BTreeMap<u64, Waiter>,
     arrivals: u64,
     max_heads: usize,
     /// How far the limit is below `max_heads`, because heads gave up and have not been replaced.
     vacancies: usize,
-    /// The heads that have no place in the store's queue yet.
-    entering: BTreeSet<u64>,
     /// The waiters that have passed a grant on, and wait for a claim in exchange.
     owed: BTreeSet<u64>,
 }
 
 impl Admission {
-    pub(super) fn new() -> Admission {
+    pub(super) fn new(clock: Clock) -> Admission {
         Admission {
+            clock,
             heads: BTreeMap::new(),
             parked: BTreeMap::new(),
             arrivals: 0,
             max_heads: usize::MAX,
             vacancies: 0,
-            entering: BTreeSet::new(),
             owed: BTreeSet::new(),
         }
     }
@@ -95,7 +112,6 @@ impl Admission {
         while self.heads.len() > max_heads
             && let Some((number, waiter)) = self.heads.pop_last()
         {
-            self.entering.remove(&number);
             self.parked.insert(number, waiter);
         }
     }
@@ -108,13 +124,30 @@ impl Admission {
         self.heads.contains_key(&number)
     }
 
-    pub(super) fn is_entering(&self, number: u64) -> bool {
-        self.entering.contains(&number)
+    pub(super) fn is_answered(&self, number: u64) -> bool {
+        self.get(number).is_answered
+    }
+
+    /// The waiters that are not stalled, oldest first.
+    fn active(&self) -> impl Iterator<Item = (&u64, &Waiter)> {
+        let now = self.clock.now();
+        let waiters = self.heads.iter().chain(&self.parked);
+        waiters.filter(move |(_, waiter)| waiter.stalls_at.is_none_or(|stalls_at| now < stalls_at))
+    }
+
+    /// The waiters before this one that are not stalled, oldest first.
+    fn active_before(&self, number: u64) -> impl Iterator<Item = (&u64, &Waiter)> {
+        self.active().take_while(move |(other, _)| **other < number)
+    }
+
+    /// Notes that this waiter is being polled, and when a timer will wake it next.
+    pub(super) fn note_next_step(&mut self, number: u64, due: Option<Moment>) {
+        self.get_mut(number).stalls_at = due.map(|due| due.after(MAX_STEP_DELAY));
     }
 
     /// True if this is the oldest waiter, and the one behind it could not continue its claim.
     pub(super) fn lacks_heir(&self, number: u64) -> bool {
-        let mut waiters = self.heads.iter().chain(&self.parked);
+        let mut waiters = self.active();
         let Some((&oldest_number, oldest)) = waiters.next() else { return false };
         let Some((_, next)) = waiters.next() else { return false };
         oldest_number == number && !next.can_exchange_with(oldest)
@@ -139,7 +172,15 @@ impl Admission {
     pub(super) fn join(&mut self, share: Share, terms: Option<Terms>) -> u64 {
         let number = self.arrivals;
         self.arrivals += 1;
-        self.parked.insert(number, Waiter { share, terms, wakeups: Arc::default(), handovers: Vec::new() });
+        let waiter = Waiter {
+            share,
+            terms,
+            wakeups: Arc::default(),
+            handovers: Vec::new(),
+            is_answered: false,
+            stalls_at: None,
+        };
+        self.parked.insert(number, waiter);
         // It is not woken: the notification would stay, and cut its first wait short.
         if self.next_head() == Some(number) {
             self.promote(number);
@@ -150,7 +191,7 @@ impl Admission {
 
     /// Notes that the store has refused this waiter's claim, which therefore has its place.
     pub(super) fn note_refusal(&mut self, number: u64) {
-        self.entering.remove(&number);
+        self.get_mut(number).is_answered = true;
         self.owed.remove(&number);
         self.admit();
     }
@@ -166,32 +207,46 @@ impl Admission {
         if granted.share == Share::Read {
             return None;
         }
-        let mut older = self.heads.range(..number).chain(self.parked.range(..number));
+        let mut older = self.active_before(number);
         let (&claimant, _) = older.find(|(_, waiter)| waiter.can_exchange_with(granted) && !waiter.has_grant())?;
         Some(claimant)
     }
 
     /// Gives this waiter's grant to its [older claimant](Admission::older_claimant), or back to itself if that has
-    /// just left.
-    pub(super) fn pass_grant(&mut self, number: u64, grant: Handover) {
+    /// just left. Returns the receiver.
+    pub(super) fn offer_grant(&mut self, number: u64, grant: Handover) -> u64 {
         let claimant = self.older_claimant(number).unwrap_or(number);
         self.owed.insert(number);
         self.give(claimant, grant);
-        self.admit();
+        claimant
+    }
+
+    /// Takes back the grant of `holder`, if the `receiver` has not taken it. That waiter is then stalled.
+    pub(super) fn take_back(&mut self, number: u64, receiver: u64, holder: Holder) -> Option<Handover> {
+        let now = self.clock.now();
+        self.owed.remove(&number);
+        let receiver = self.heads.get_mut(&receiver).or_else(|| self.parked.get_mut(&receiver))?;
+        let index = receiver.handovers.iter().position(|handover| handover.claim.holder() == holder)?;
+        let grant = receiver.handovers.remove(index);
+        receiver.stalls_at = Some(now);
+        // The futures of a stream stall together. Waking all of them now saves a reaction time for each.
+        for (_, older) in self.heads.range_mut(..number).chain(self.parked.range_mut(..number)) {
+            older.wake_expecting_reaction(now);
+        }
+        Some(grant)
     }
 
     /// Gives a claim that this waiter no longer needs to one that is owed a claim. Returns it if there is none.
     pub(super) fn pass_spare(&mut self, number: u64, spare: Handover) -> Option<Handover> {
         let Some(creditor) = self.creditor_of(self.get(number)) else { return Some(spare) };
         self.give(creditor, spare);
-        self.admit();
         None
     }
 
     /// Removes a waiter, and offers its `claims` to the others, the foremost first. Returns those that nobody
     /// continues, to be withdrawn.
     pub(super) fn remove(&mut self, number: u64, departure: Departure, claims: Vec<Handover>) -> Vec<Handover> {
-        let was_oldest = self.heads.keys().next() == Some(&number);
+        let was_oldest = self.is_head(number) && self.active_before(number).next().is_none();
         match departure {
             Departure::GaveUp if was_oldest && self.heads.len() > MAX_ENTRIES => {
                 // This store has no limit of heads, so their present number becomes the limit.
@@ -205,7 +260,6 @@ impl Admission {
         }
         let leaving = self.heads.remove(&number).or_else(|| self.parked.remove(&number));
         let mut leaving = leaving.expect("BUG: a waiter must leave its queue only once");
-        self.entering.remove(&number);
         self.owed.remove(&number);
 
         let mut unused = Vec::new();
@@ -242,11 +296,11 @@ impl Admission {
             return Some(next);
         }
         let oldest = self.oldest_if_like(leaving)?;
-        if was_oldest && self.is_head(oldest) && !self.is_entering(oldest) { Some(oldest) } else { None }
+        if was_oldest && self.is_head(oldest) && self.is_answered(oldest) { Some(oldest) } else { None }
     }
 
     fn oldest_if_like(&self, other: &Waiter) -> Option<u64> {
-        let (&number, oldest) = self.heads.iter().chain(&self.parked).next()?;
+        let (&number, oldest) = self.active().next()?;
         if oldest.can_exchange_with(other) { Some(number) } else { None }
     }
 
@@ -256,14 +310,11 @@ impl Admission {
 
     fn give(&mut self, number: u64, handover: Handover) {
         self.owed.remove(&number);
-        if handover.refusal.is_some() || handover.is_granted() {
-            self.entering.remove(&number);
-        } else if self.is_head(number) {
-            self.entering.insert(number);
-        }
+        let now = self.clock.now();
         let waiter = self.get_mut(number);
+        waiter.is_answered = handover.refusal.is_some() || handover.is_granted();
         waiter.handovers.push(handover);
-        waiter.wakeups.handover.notify_one();
+        waiter.wake_expecting_reaction(now);
     }
 
     fn has_room(&self) -> bool {
@@ -274,15 +325,8 @@ impl Admission {
 
     /// The oldest parked waiter, if it may become a head.
     fn next_head(&self) -> Option<u64> {
-        let (&number, next) = self.parked.first_key_value()?;
-        if !self.has_room() {
-            return None;
-        }
-        // The entering heads passed this test among themselves, so one stands for all.
-        let Some(&entering) = self.entering.first() else { return Some(number) };
-        let entering = self.get(entering);
-        let conflicts = next.share.is_exclusive() || entering.share.is_exclusive();
-        if conflicts && !next.can_exchange_with(entering) { None } else { Some(number) }
+        let (&number, _) = self.parked.first_key_value()?;
+        if self.has_room() { Some(number) } else { None }
     }
 
     /// Promotes and wakes parked waiters while they may become heads.
@@ -298,9 +342,9 @@ impl Admission {
     }
 
     fn promote(&mut self, number: u64) {
-        let waiter = self.parked.remove(&number).expect("BUG: only a parked waiter can be promoted");
+        let mut waiter = self.parked.remove(&number).expect("BUG: only a parked waiter can be promoted");
+        waiter.is_answered = false;
         self.heads.insert(number, waiter);
-        self.entering.insert(number);
     }
 
     fn get(&self, number: u64) -> &Waiter {

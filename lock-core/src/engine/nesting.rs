@@ -7,7 +7,7 @@ use super::request::AcquireRequest;
 use super::shared::Engine;
 use crate::contract::Claim;
 use crate::observe;
-use crate::types::{Holder, Moment};
+use crate::types::{Holder, Moment, Space};
 
 /// The check of one waiter, which warns at most once.
 #[derive(Default)]
@@ -45,6 +45,10 @@ impl Nesting {
 }
 
 fn has_guard(engine: &Engine, wanted: &AcquireRequest) -> bool {
+    // Permits are commonly acquired by one task and handed to others.
+    if wanted.share.space() == Space::Permits {
+        return false;
+    }
     wanted.caller.is_some_and(|caller| engine.guards.any(caller, |claim| blocks(claim, wanted)))
 }
 

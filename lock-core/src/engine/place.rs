@@ -9,7 +9,7 @@ use super::pending::{Grant, Pending};
 use super::request::AcquireRequest;
 use super::shared::Engine;
 use super::wait_queue::Ticket;
-use crate::types::HeldBy;
+use crate::types::{HeldBy, Holder, Moment};
 
 /// A waiter's place in the store's queue and in that of its process.
 ///
@@ -23,14 +23,31 @@ pub(super) struct Place<'e> {
     pub(super) pending: Pending<'e>,
     /// Its own claim, while `pending` is that of an older waiter that gave up.
     pub(super) set_aside: Option<Box<Pending<'e>>>,
+    /// Its grants that older waiters may not have taken yet, oldest first.
+    offers: Vec<Offer>,
     has_left: bool,
+}
+
+/// A grant that was passed to an older waiter, and is taken back unless that waiter reacts in time.
+struct Offer {
+    receiver: u64,
+    holder: Holder,
+    until: Moment,
 }
 
 impl<'e> Place<'e> {
     /// Joins the end of the process's queue, with a claim that has not been requested.
     pub(super) fn join(engine: &'e Arc<Engine>, wanted: &'e AcquireRequest) -> Place<'e> {
         let pending = Pending::new(engine, wanted);
-        Place { engine, wanted, ticket: engine.queues.join(wanted), pending, set_aside: None, has_left: false }
+        Place {
+            engine,
+            wanted,
+            ticket: engine.queues.join(wanted),
+            pending,
+            set_aside: None,
+            offers: Vec::new(),
+            has_left: false,
+        }
     }
 
     /// Withdraws the current claim, and continues with the one that was set aside, or with a new one.
@@ -47,26 +64,33 @@ impl<'e> Place<'e> {
         self.set_aside.as_ref().is_some_and(|own| obstacle.holder == Some(own.claim.holder()))
     }
 
-    /// Takes the claims that other waiters have given to this one.
-    pub(super) fn take_handovers(&mut self) {
-        for handover in self.ticket.take_handovers() {
-            let inherited = Pending::resume(self.engine, handover);
-            if self.pending.is_granted() {
-                self.pass_spare(inherited);
-            } else if inherited.is_granted() {
-                if self.set_aside.is_some() {
-                    self.discard_claim();
-                }
-                let own = mem::replace(&mut self.pending, inherited);
-                self.pass_spare(own);
-            } else if !self.pending.has_place() {
-                self.pending = inherited;
-            } else if self.set_aside.is_none() && inherited.has_place() {
-                let own = mem::replace(&mut self.pending, inherited);
-                self.set_aside = Some(Box::new(own));
-            } else {
-                self.pass_spare(inherited);
+    /// Takes the claims that other waiters have given to this one. Returns false if there were none.
+    pub(super) fn take_handovers(&mut self) -> bool {
+        let handovers = self.ticket.take_handovers();
+        let has_any = !handovers.is_empty();
+        for handover in handovers {
+            self.inherit(handover);
+        }
+        has_any
+    }
+
+    fn inherit(&mut self, handover: Handover) {
+        let inherited = Pending::resume(self.engine, handover);
+        if self.pending.is_granted() {
+            self.pass_spare(inherited);
+        } else if inherited.is_granted() {
+            if self.set_aside.is_some() {
+                self.discard_claim();
             }
+            let own = mem::replace(&mut self.pending, inherited);
+            self.pass_spare(own);
+        } else if !self.pending.has_place() {
+            self.pending = inherited;
+        } else if self.set_aside.is_none() && inherited.has_place() {
+            let own = mem::replace(&mut self.pending, inherited);
+            self.set_aside = Some(Box::new(own));
+        } else {
+            self.pass_spare(inherited);
         }
     }
 
@@ -77,15 +101,30 @@ impl<'e> Place<'e> {
         }
     }
 
-    /// Gives the granted claim to an older waiter, if one can use it. Returns true if it did.
-    pub(super) fn pass_grant(&mut self) -> bool {
+    /// Offers the granted claim to an older waiter `until` then, if one can use it. Returns true if it did.
+    pub(super) fn offer_grant(&mut self, until: Moment) -> bool {
         if !self.ticket.has_older_claimant() {
             return false;
         }
         let Some(grant) = self.pending.hand_over() else { return false };
-        self.ticket.pass_grant(grant);
+        let holder = grant.claim.holder();
+        let receiver = self.ticket.offer_grant(grant);
+        self.offers.push(Offer { receiver, holder, until });
         self.discard_claim();
         true
+    }
+
+    /// When its oldest offer ends.
+    pub(super) fn offer_ends_at(&self) -> Option<Moment> {
+        self.offers.first().map(|offer| offer.until)
+    }
+
+    /// Ends its oldest offer, and continues with that grant if it was not taken.
+    pub(super) fn end_offer(&mut self) {
+        let offer = self.offers.remove(0);
+        if let Some(grant) = self.ticket.take_back(offer.receiver, offer.holder) {
+            self.inherit(grant);
+        }
     }
 
     /// Leaves the process's queue with a lease.
@@ -100,6 +139,12 @@ impl<'e> Place<'e> {
         self.has_left = true;
         if self.ticket.leave_if_alone() {
             return;
+        }
+        // Nobody could take these back later.
+        for offer in mem::take(&mut self.offers) {
+            if let Some(untaken) = self.ticket.take_back(offer.receiver, offer.holder) {
+                self.withdraw(untaken);
+            }
         }
         if let Some(grant) = grant {
             self.ticket.note_grant(&grant.claim, &grant.session);

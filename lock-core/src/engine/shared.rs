@@ -11,7 +11,7 @@ use tokio::sync::{Notify, Semaphore};
 use tracing::instrument::WithSubscriber as _;
 
 use super::call::Progress;
-use super::caller::{Caller, Guards, Scope};
+use super::caller::{Guards, Scope};
 use super::lifecycle::{Lifecycle, Phase};
 use super::limits::Limits;
 use super::request::AcquireRequest;
@@ -60,11 +60,15 @@ pub(crate) struct Engine {
     pub(super) withdrawals: Mutex<VecDeque<WithdrawalState>>,
     /// Number of withdrawals that closing waits for.
     pub(super) withdrawing: AtomicUsize,
+    /// Number of those withdrawals that release a guard's lease.
+    pub(super) releasing: AtomicUsize,
+    /// A lease's release has ended without the store's confirmation.
+    pub(super) has_failed_release: AtomicBool,
     /// Number of acquisitions that have neither a lease nor an error yet.
     acquiring: AtomicUsize,
     /// Claims of the acquisitions that wait. They are ordered, so that a seeded test repeats exactly.
     pub(super) waiters: Mutex<BTreeMap<Holder, Claim>>,
-    /// Notified when `withdrawing` or `acquiring` reaches zero.
+    /// Notified when `withdrawing`, `releasing` or `acquiring` reaches zero.
     pub(super) settled: Notify,
     /// Tracks the responses to releases.
     pub(super) releases: Progress,
@@ -106,12 +110,12 @@ impl Engine {
         let meter = Meter::new(store_kind(&store.realm()));
         Arc::new(Engine {
             store,
+            queues: WaitQueues::new(clock.clone()),
             clock,
             call_timeout,
             info: Arc::new(info),
             outage: Outage::new(meter.clone()),
             meter,
-            queues: WaitQueues::default(),
             guards: Guards::default(),
             holders: Arc::default(),
             dropped: Arc::default(),
@@ -122,6 +126,8 @@ impl Engine {
             limits: Mutex::default(),
             withdrawals: Mutex::default(),
             withdrawing: AtomicUsize::new(0),
+            releasing: AtomicUsize::new(0),
+            has_failed_release: AtomicBool::new(false),
             acquiring: AtomicUsize::new(0),
             waiters: Mutex::default(),
             settled: Notify::new(),
@@ -160,22 +166,21 @@ impl Engine {
 
     /// Fails if the engine is closed, or if it is shutting down and the caller is not running work.
     ///
-    /// A guard of the name that is `awaited` does not count. The caller would wait for itself if it still had that
-    /// guard, so it is a loop that hands guards to other tasks.
-    pub(crate) fn check_open_for(&self, caller: Option<Caller>, awaited: Option<&AcquireRequest>) -> Result<()> {
+    /// A guard of the wanted name does not count, or a loop that hands guards to other tasks would never end.
+    pub(crate) fn check_open_for(&self, wanted: &AcquireRequest) -> Result<()> {
         if !self.lifecycle.has_reached(Phase::Draining) {
             return Ok(());
         }
-        let counts = |claim: &Claim| awaited.is_none_or(|awaited| !awaited.is_for_name_of(claim));
-        let has_guard = caller.is_some_and(|caller| self.guards.any(caller, counts));
+        let counts = |claim: &Claim| !wanted.is_for_name_of(claim);
+        let has_guard = wanted.caller.is_some_and(|caller| self.guards.any(caller, counts));
         let is_running_work = has_guard || Scope::any(|lease| Arc::ptr_eq(&lease.lifecycle, &self.lifecycle));
         self.lifecycle.refuse_from(if is_running_work { Phase::Closed } else { Phase::Draining })
     }
 
     /// Completes when [`check_open_for`](Engine::check_open_for) fails, with its error.
-    pub(crate) async fn closed_for(&self, caller: Option<Caller>, awaited: Option<&AcquireRequest>) -> Error {
+    pub(crate) async fn closed_for(&self, wanted: &AcquireRequest) -> Error {
         self.lifecycle.reached(Phase::Draining).await;
-        if self.check_open_for(caller, awaited).is_ok() {
+        if self.check_open_for(wanted).is_ok() {
             self.closing().await;
         }
         self.lifecycle.refusal()
@@ -209,6 +214,17 @@ impl Engine {
         // A store that cannot close in time loses nothing.
         let limit = self.call_timeout.min(STORE_CLOSE_TIMEOUT);
         let _ = tokio::time::timeout(limit, self.store.close()).await;
+    }
+
+    /// Completes when no release of a lease is pending.
+    pub(crate) async fn releases_ended(self: &Arc<Self>) {
+        self.drained(&self.releasing).await;
+    }
+
+    /// True if the release of a lease is pending, or has been given up.
+    pub(crate) fn has_unconfirmed_release(&self) -> bool {
+        // The count is read first, because a release sets the flag before it stops counting.
+        self.releasing.load(Ordering::Acquire) > 0 || self.has_failed_release.load(Ordering::Acquire)
     }
 
     /// Completes when `count` is zero.
@@ -345,6 +361,9 @@ impl Engine {
     pub(super) fn begin_withdrawal(&self, claim: Claim, request: Option<SentRequest>, now: Moment) -> WithdrawalState {
         self.withdrawing.fetch_add(1, Ordering::AcqRel);
         let mut state = WithdrawalState::new(claim, request, now);
+        if state.is_lease {
+            self.releasing.fetch_add(1, Ordering::AcqRel);
+        }
         state.delay_holder_if_retired(now);
         state
     }

@@ -14,11 +14,11 @@ use super::wait_mode::WaitMode;
 use crate::contract::{Claim, Contention, PollInterval, Session};
 use crate::internal::Retry;
 use crate::sync::locked;
-use crate::types::{Clock, Error, HeldBy, LockName, Moment, Result, Share, Space, WaitStyle};
+use crate::types::{Clock, Error, HeldBy, Holder, LockName, Moment, Result, Share, Space, WaitStyle};
 
 /// The acquires of this process that are prepared to wait, from their arrival until they leave.
-#[derive(Default)]
 pub(crate) struct WaitQueues {
+    clock: Clock,
     by_name: Mutex<SmallMap<Key, Callers>>,
 }
 
@@ -98,6 +98,10 @@ impl Key {
 }
 
 impl WaitQueues {
+    pub(super) fn new(clock: Clock) -> WaitQueues {
+        WaitQueues { clock, by_name: Mutex::default() }
+    }
+
     /// A ticket at the end of the queue for the wanted name.
     pub(super) fn join(&self, wanted: &AcquireRequest) -> Ticket<'_> {
         let key = Key::of_request(wanted);
@@ -105,7 +109,7 @@ impl WaitQueues {
         let terms = wanted.terms();
         let mut queues = locked(&self.by_name);
         let number = match queues.get_mut(&key) {
-            Some(callers) => callers.queue().waiters.join(share, terms),
+            Some(callers) => callers.queue(&self.clock).waiters.join(share, terms),
             None => {
                 queues.add(key.clone(), Callers::Alone { share, terms, waker: None });
                 0
@@ -114,13 +118,13 @@ impl WaitQueues {
         Ticket { queues: self, key, share, number }
     }
 
-    /// True if a caller of this process waits for this lock.
-    pub(crate) fn has_waiters(&self, name: &LockName) -> bool {
-        locked(&self.by_name).get_mut(&Key::new(Space::Locks, name)).is_some()
+    /// True if a caller of this process waits for this name.
+    pub(crate) fn has_waiters(&self, name: &LockName, space: Space) -> bool {
+        locked(&self.by_name).get_mut(&Key::new(space, name)).is_some()
     }
 
     /// Notes that `claim` is about to be released, which may end this process's turn.
-    pub(super) fn note_release(&self, claim: &Claim, clock: &Clock) {
+    pub(super) fn note_release(&self, claim: &Claim) {
         let mut queues = locked(&self.by_name);
         if queues.is_empty() {
             return;
@@ -131,7 +135,7 @@ impl WaitQueues {
         }
         let Some(Callers::Queue(queue)) = queues.get_mut(&Key::of_claim(claim)) else { return };
         if let Some(turn) = &mut queue.turn {
-            turn.note_release(clock.now());
+            turn.note_release(self.clock.now());
         }
     }
 
@@ -151,11 +155,11 @@ impl WaitQueues {
 
 impl Callers {
     /// Returns the queue, which begins with the caller that was alone.
-    fn queue(&mut self) -> &mut WaitQueue {
+    fn queue(&mut self, clock: &Clock) -> &mut WaitQueue {
         match self {
             Callers::Queue(queue) => queue,
             Callers::Alone { share, terms, waker } => {
-                let mut waiters = Admission::new();
+                let mut waiters = Admission::new(clock.clone());
                 waiters.join(*share, terms.take());
                 if let Some(waker) = waker.take() {
                     waker.wake();
@@ -169,7 +173,7 @@ impl Callers {
                     outage: None,
                 };
                 *self = Callers::Queue(Box::new(queue));
-                self.queue()
+                self.queue(clock)
             }
         }
     }
@@ -223,7 +227,8 @@ impl Ticket<'_> {
     /// Runs `action` on this ticket's queue, and removes the queue if that leaves it empty.
     fn with_queue<T>(&self, action: impl FnOnce(&mut WaitQueue) -> T) -> T {
         let mut queues = locked(&self.queues.by_name);
-        let queue = queues.get_mut(&self.key).expect("BUG: a queue must exist while it has a ticket").queue();
+        let queue =
+            queues.get_mut(&self.key).expect("BUG: a queue must exist while it has a ticket").queue(&self.queues.clock);
         let result = action(queue);
         if queue.waiters.is_empty() {
             queues.remove(&self.key);
@@ -295,7 +300,7 @@ impl Ticket<'_> {
                 *retry = retry.clone().had_access(true);
             }
             // The failures count from when an earlier head first saw them, or each waiter would add its own.
-            let may_have_been_parked = queue.takes_turns() || queue.waiters.is_entering(self.number);
+            let may_have_been_parked = queue.takes_turns() || !queue.waiters.is_answered(self.number);
             if may_have_been_parked && let Some(outage) = &queue.outage {
                 retry.continue_from(&outage.retry);
             }
@@ -328,8 +333,16 @@ impl Ticket<'_> {
         self.with_queue(|queue| queue.waiters.older_claimant(self.number).is_some())
     }
 
-    pub(super) fn pass_grant(&self, grant: Handover) {
-        self.with_queue(|queue| queue.waiters.pass_grant(self.number, grant));
+    pub(super) fn offer_grant(&self, grant: Handover) -> u64 {
+        self.with_queue(|queue| queue.waiters.offer_grant(self.number, grant))
+    }
+
+    pub(super) fn take_back(&self, receiver: u64, holder: Holder) -> Option<Handover> {
+        self.with_queue(|queue| queue.waiters.take_back(self.number, receiver, holder))
+    }
+
+    pub(super) fn note_next_step(&self, due: Option<Moment>) {
+        self.with_queue(|queue| queue.waiters.note_next_step(self.number, due));
     }
 
     /// Offers a claim that this waiter does not need to the others. Returns it if it must be withdrawn.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::admission::Wakeups;
+use super::admission::{REACTION_TIME, Wakeups};
 use super::handover::Step;
 use super::nesting::Nesting;
 use super::pending::{Answer, Grant, Pending};
@@ -19,16 +19,15 @@ use crate::types::{Error, HeldBy, Holder, LossReason, Moment, Result};
 /// A store that always answers "retry at once" must not keep a CPU busy.
 const MIN_RETRY_AFTER: Duration = Duration::from_millis(1);
 
-/// How long a waiter that has passed its grant on waits for a claim in exchange, before it starts a new one. Only a
-/// future that is not being polled takes that long.
-const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a caller past its limit offers a grant to an older waiter: one tick of the timer, so that it can run.
+const MIN_OFFER_TIME: Duration = Duration::from_millis(1);
 
 /// An acquire that waits.
 ///
 /// It waits for the next [`Event`] of its claim's [`Step`], and handles it, until it is granted or fails. It can be
 /// dropped, or be given another claim, during any wait, because the step is kept in its [`Place`].
 ///
-/// The wait limit never ends the caller's own request in flight, which may already have been granted.
+/// The wait limit does not end the caller's own request in flight, which may already have been granted.
 pub(super) struct WaitingAcquire<'e> {
     engine: &'e Arc<Engine>,
     wanted: &'e AcquireRequest,
@@ -38,7 +37,7 @@ pub(super) struct WaitingAcquire<'e> {
     until: Option<Moment>,
     /// True once it continues its own claim past the limit.
     is_overdue: bool,
-    /// The pauses between the requests of a claim whose caller's time is over.
+    /// The pauses between the requests of an inherited claim that does not advance.
     advance_backoff: Backoff,
     retry: Retry,
     /// No request is sent before this moment.
@@ -66,8 +65,9 @@ enum Event {
     /// A refused claim should be requested again for another reason.
     RetryDue,
     LimitReached,
-    /// Another waiter has given it a claim.
-    Inherited,
+    /// Another waiter has given it a claim, or checks that it is being polled.
+    Woken,
+    OfferEnded,
     NestingDue,
 }
 
@@ -153,14 +153,8 @@ impl<'e> WaitingAcquire<'e> {
                 }
                 Event::RetryDue => place.pending.end_wait(),
                 Event::LimitReached => self.handle_limit(&mut place)?,
-                Event::Inherited => {
-                    self.paused_until = None;
-                    place.take_handovers();
-                    if place.set_aside.is_some() {
-                        // Only a request shows whether the inherited claim moves forward.
-                        place.pending.end_wait();
-                    }
-                }
+                Event::Woken => self.handle_handovers(&mut place),
+                Event::OfferEnded => place.end_offer(),
                 Event::NestingDue => self.nesting.recheck(self.engine, self.wanted),
             }
         }
@@ -173,16 +167,27 @@ impl<'e> WaitingAcquire<'e> {
         if must_withdraw || place.pending.is_spent() {
             place.discard_claim();
         }
-        let continues_another = place.set_aside.is_some() && !self.is_overdue;
-        let awaited = if self.has_waited { Some(self.wanted) } else { None };
+        place.ticket.note_next_step(self.next_step_due(&place.pending));
+        // The caller has had its own refusal, so it does not await these further requests beyond its deadline.
+        let is_extra = (place.set_aside.is_some() || self.is_overdue) && !place.pending.is_granted();
         tokio::select! {
             biased;
-            error = self.engine.closed_for(self.wanted.caller, awaited) => Err(error),
-            () = self.wakeups.handover.notified() => Ok(Event::Inherited),
+            error = self.engine.closed_for(self.wanted) => Err(error),
+            () = self.wakeups.handover.notified() => Ok(Event::Woken),
+            () = self.sleep_until(place.offer_ends_at()) => Ok(Event::OfferEnded),
             () = self.sleep_until(self.nesting.recheck_at) => Ok(Event::NestingDue),
-            () = self.wait_over(), if continues_another => Ok(Event::LimitReached),
+            () = self.wait_over(), if is_extra => Ok(Event::LimitReached),
             event = self.next_event_of(&mut place.pending, &place.ticket) => event,
             never = Pending::keep_polling(place.set_aside.as_deref_mut()) => match never {},
+        }
+    }
+
+    /// When a timer ends the claim's current step at the latest.
+    fn next_step_due(&self, pending: &Pending<'e>) -> Option<Moment> {
+        match pending.step {
+            Step::Requesting { sent, .. } => Some(sent.after(self.engine.call_timeout)),
+            Step::Refused { retry_at, .. } => Some(retry_at),
+            Step::Idle | Step::Granted { .. } => None,
         }
     }
 
@@ -250,11 +255,26 @@ impl<'e> WaitingAcquire<'e> {
         }
     }
 
+    fn handle_handovers(&mut self, place: &mut Place<'e>) {
+        if !place.take_handovers() {
+            return;
+        }
+        self.paused_until = None;
+        if place.set_aside.is_some() {
+            // Only a request shows whether the inherited claim moves forward.
+            place.pending.end_wait();
+        }
+    }
+
     /// Returns the grant, unless it belongs to an older waiter or came too late.
     async fn handle_grant(&mut self, place: &mut Place<'e>) -> Result<Option<Grant>> {
-        if place.pass_grant() {
+        let now = self.engine.clock.now();
+        let time_left = self.until.map_or(Duration::MAX, |until| until.since(now));
+        let offer_ends_at = now.after(time_left.clamp(MIN_OFFER_TIME, REACTION_TIME));
+        if place.offer_grant(offer_ends_at) {
             self.retry.note_answer();
-            self.paused_until = Some(self.engine.clock.now().after(EXCHANGE_TIMEOUT));
+            // It gets the older waiter's claim in exchange, so it does not start a new one yet.
+            self.paused_until = Some(offer_ends_at);
             return Ok(None);
         }
         match place.pending.accept().await {
@@ -290,7 +310,7 @@ impl<'e> WaitingAcquire<'e> {
         if self.is_overdue || place.set_aside.is_some() {
             if place.pending.refusal.as_ref().is_none_or(|earlier| has_advanced(&earlier.by, &held.by)) {
                 retry_after = Duration::ZERO;
-            } else if self.may_advance(&held.by) {
+            } else if !self.is_overdue && self.may_advance(&held.by) {
                 retry_after = retry_after.min(self.advance_backoff.next_delay());
             } else {
                 must_leave = true;
@@ -399,7 +419,7 @@ impl<'e> WaitingAcquire<'e> {
 
     fn contended(&self, claim: &Claim, by: HeldBy) -> Error {
         observe::contended(claim.observed());
-        let limit = self.limit();
+        let limit = self.wanted.waited.saturating_add(self.limit());
         let outcome =
             if limit.is_zero() { "no wait was requested".to_owned() } else { format!("was not free within {limit:?}") };
         let text = format!("\"{}\" {}, and {outcome}", claim.name(), by.obstacle());

@@ -50,8 +50,7 @@ pub(crate) enum ReleaseWait {
 impl Withdrawal {
     /// Starts to withdraw `claim` as part of the caller's own future.
     pub(crate) fn start(engine: &Arc<Engine>, claim: Claim, now: Moment) -> Withdrawal {
-        let mut state = engine.begin_withdrawal(claim, None, now);
-        state.had_access = true;
+        let state = engine.begin_withdrawal(claim, None, now);
         Withdrawal { engine: engine.clone(), state, in_background: false, done: false }
     }
 
@@ -141,6 +140,7 @@ impl Withdrawal {
         self.finish_request().await;
         let max_delay = (self.state.claim.ttl() / 4).max(MIN_RETRY_DELAY);
         let mut backoff = Backoff::new(MIN_RETRY_DELAY, max_delay);
+        let mut retry = Retry::for_holder(None).had_access(true);
         loop {
             let result = self.attempt_in_turn().await;
             // An acquire that does not wait may now send its request, whatever the result was.
@@ -160,12 +160,20 @@ impl Withdrawal {
                 }
                 break;
             }
-            let retry_at = self.engine.clock.now().after(backoff.next_delay());
+            let mut delay = backoff.next_delay();
+            // Others wait for a lease. The remaining cases are precautions, and keep the longer pauses.
+            if self.is_unreleased_lease()
+                && let Err(error) = &result
+                && let Ok(retry_delay) = retry.next_delay(error)
+            {
+                delay = retry_delay.min(max_delay);
+            }
+            let retry_at = self.engine.clock.now().after(delay);
             self.engine.clock.sleep_until(retry_at.min(until)).await;
         }
         if let Some(quiet_at) = self.state.quiet_at {
             // Settled before the sleep, which must delay only a new claim of this holder, and not closing.
-            self.settle();
+            self.stop_retrying();
             self.engine.clock.sleep_until(quiet_at).await;
         }
         self.done = true;
@@ -174,7 +182,7 @@ impl Withdrawal {
     /// True if this is a refusal of access that a caller's own release would still retry.
     fn may_regain_access(&self, error: &Error) -> bool {
         let is_recent = self.engine.clock.now() < self.state.began.after(RELEASE_RETRY_TIME);
-        error.kind() == ErrorKind::Denied && self.state.had_access && is_recent
+        error.kind() == ErrorKind::Denied && self.state.is_lease && is_recent
     }
 
     /// Awaits the request in flight, if there is one. The release that follows undoes a grant.
@@ -277,20 +285,34 @@ impl Withdrawal {
         answer
     }
 
+    fn is_unreleased_lease(&self) -> bool {
+        self.state.is_lease && !self.state.settled
+    }
+
+    /// Settles the withdrawal, whether or not the store has answered.
+    fn stop_retrying(&mut self) {
+        if self.is_unreleased_lease() {
+            self.engine.has_failed_release.store(true, Ordering::Release);
+        }
+        self.settle();
+    }
+
     /// Stops counting this withdrawal among those that closing waits for.
     fn settle(&mut self) {
         if self.state.settled {
             return;
         }
         self.state.settled = true;
+        // This count goes first, so that it is zero once closing has ended.
+        let was_last_lease = self.state.is_lease && self.engine.releasing.fetch_sub(1, Ordering::AcqRel) == 1;
         let unsettled = self.engine.withdrawing.fetch_sub(1, Ordering::AcqRel);
         debug_assert!(unsettled > 0, "each withdrawal is counted once, until it is settled");
-        if unsettled == 1 {
+        if unsettled == 1 || was_last_lease {
             self.engine.settled.notify_waiters();
-            // A guard may outlive the last handle. The task then waits only for its release, and has no timer left.
-            if self.engine.abandoned.load(Ordering::SeqCst) {
-                self.engine.work.notify_one();
-            }
+        }
+        // A guard may outlive the last handle. The task then waits only for its release, and has no timer left.
+        if unsettled == 1 && self.engine.abandoned.load(Ordering::SeqCst) {
+            self.engine.work.notify_one();
         }
     }
 }
@@ -300,7 +322,7 @@ fn start_release(engine: &Engine, claim: &Claim) -> StoreCall<ReleaseOutcome> {
     let linger = claim.linger(&engine.clock);
     if linger.is_zero() && !claim.is_in_doubt() {
         // Noted before the store is called, so that a waiter that the release wakes already sees the end of a turn.
-        engine.queues.note_release(claim, &engine.clock);
+        engine.queues.note_release(claim);
     }
     let store = engine.store.clone();
     let claim = claim.clone();
@@ -324,7 +346,7 @@ impl Drop for Withdrawal {
     fn drop(&mut self) {
         if self.done {
             self.state.claim.settle();
-            self.settle();
+            self.stop_retrying();
             return;
         }
         let mut calls = std::mem::take(&mut self.state.calls);
@@ -341,7 +363,7 @@ impl Drop for Withdrawal {
             calls,
             began: state.began,
             settled: state.settled,
-            had_access: state.had_access,
+            is_lease: state.is_lease,
             releasing: state.releasing.take(),
             quiet_at: state.quiet_at,
             first_attempt: state.first_attempt.take(),

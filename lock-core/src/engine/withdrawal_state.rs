@@ -18,8 +18,8 @@ pub(crate) struct WithdrawalState {
     pub(super) began: Moment,
     /// The store has responded and no caller is waiting. Further attempts only guard against late requests.
     pub(super) settled: bool,
-    /// A caller began this release of a lease, so a refusal of access may be temporary.
-    pub(super) had_access: bool,
+    /// True if it ends a guard's lease, rather than a request or a queue entry.
+    pub(super) is_lease: bool,
     /// Present while a new claim of the same holder must wait.
     pub(super) releasing: Option<Releasing>,
     /// Until then, a release that names no token may still be applied, and would end any lease of the holder.
@@ -46,12 +46,14 @@ pub(crate) struct SentRequest {
 impl WithdrawalState {
     pub(super) fn new(claim: Claim, request: Option<SentRequest>, began: Moment) -> WithdrawalState {
         let calls = Calls { request, ..Calls::default() };
+        // A guard ends its claim's deadline before the release.
+        let is_lease = claim.deadline().is_over();
         WithdrawalState {
             claim,
             calls,
             began,
             settled: false,
-            had_access: false,
+            is_lease,
             releasing: None,
             quiet_at: None,
             first_attempt: None,

@@ -9,9 +9,10 @@ use tracing::field::Empty;
 use super::guard::sealed::Held;
 use super::handle::EngineHandle;
 use super::held_lease::{HeldLease, check_value};
-use super::options::LockOptions;
+use super::options::{LockOptions, WriteMark};
+use crate::contract::StoreCall;
 use crate::engine::{AcquireRequest, WaitLimit, acquire};
-use crate::types::{Error, Expiry, Guarantees, LockName, Offer, Offers, Result, Share};
+use crate::types::{Error, Expiry, Guarantees, LockName, Moment, Offer, Offers, Result, Share};
 use crate::{observe, runtime};
 
 /// A request for a share of a name. Every kind of lock acquires through it.
@@ -46,11 +47,13 @@ impl Acquisition<'_> {
         let owner = self.owner.clone();
         let class = self.options.class;
         let LockOptions { starts_times, hold_at_least, at_most, write_mark, .. } = *self.options;
+        let call_limit = if self.options.precedes_wait { self.options.wait_limit() } else { wait_limit };
         async move {
             let mut wanted = wanted?;
             // Without this, a caller's loop over a store that answers at once would starve other tasks.
             tokio::task::coop::consume_budget().await;
             wanted.caller = Some(owner.engine().guards.caller());
+            let mark = write_mark.map(|write| (write, owner.engine().clock.now()));
             let span = tracing::debug_span!(
                 "acquire",
                 otel.kind = "client",
@@ -69,9 +72,9 @@ impl Acquisition<'_> {
             observe::note_grant(&span, grant.claim.holder(), grant.token.as_ref());
             let lease = HeldLease::granted(owner.engine(), grant);
             // A shutdown on another thread may have found no lease just before this one was counted.
-            owner.engine().check_open_for(wanted.caller, None)?;
-            let lease = match write_mark {
-                Some(write_mark) => runtime::on_any_runtime(write_mark(lease)).await?,
+            owner.engine().check_open_for(&wanted)?;
+            let lease = match mark {
+                Some((write, started)) => mark_within(write, lease, call_limit, started).await?,
                 None => lease,
             };
             if starts_times {
@@ -112,4 +115,23 @@ impl Acquisition<'_> {
         }
         Ok(request)
     }
+}
+
+/// Writes the abandonment mark of a call that `started` earlier. It gets the rest of the wait, and one call timeout.
+pub(super) fn mark_within(
+    write: WriteMark,
+    lease: HeldLease,
+    limit: WaitLimit,
+    started: Moment,
+) -> StoreCall<HeldLease> {
+    Box::pin(runtime::on_any_runtime(async move {
+        let WaitLimit::For(limit) = limit else { return write(lease).await };
+        let engine = lease.engine().clone();
+        let name = lease.claim().name().clone();
+        let timeout = engine.clock.until(started.after(limit)).saturating_add(engine.call_timeout);
+        match tokio::time::timeout(timeout, write(lease)).await {
+            Ok(marked) => marked,
+            Err(_) => Err(engine.no_answer(&format!("writing the abandonment mark of \"{name}\""))),
+        }
+    }))
 }

@@ -8,10 +8,14 @@ use tokio::time::Instant;
 
 use super::guard::{Guard, LockGuard};
 use super::handle::EngineHandle;
+use super::held_lease::HeldLease;
+use super::leases::HasLeases as _;
 use super::lock::Lock;
 use super::multi::{MultiGuard, non_empty};
 use super::scoped::run_methods;
+use crate::engine::ReleaseWait;
 use crate::erased;
+use crate::internal::Retry;
 use crate::types::{Error, ErrorKind, Result};
 
 /// The most locks that are tried at once, so that a large set does not flood a store that cannot batch.
@@ -28,7 +32,7 @@ const MAX_CONCURRENT_TRIES: usize = 128;
 /// on a store that batches. Those behind a busy lock are released again, and can briefly refuse another caller's try.
 ///
 /// [`hold_at_least`](Lock::hold_at_least) and [`at_most`](Lock::at_most) count from the moment at which all
-/// locks are held.
+/// locks are held. A [`fixed`](Lock::fixed) lease that has used over 5% of its TTL by then is renewed once.
 #[derive(Debug)]
 pub struct AllOf<G: Guard = LockGuard>(Vec<Lock<G>>);
 
@@ -68,18 +72,15 @@ impl<G: Guard> AllOf<G> {
             loop {
                 let mut guards: Vec<G> = Vec::with_capacity(all.0.len());
                 while let Some(lock) = all.0.get(guards.len()) {
-                    let lock = match lock.wait_limit() {
-                        Some(limit) => lock.untimed().wait(limit.saturating_sub(started.elapsed())),
-                        None => lock.untimed(),
-                    };
-                    guards.push(lock.acquire().await?);
+                    guards.push(lock.untimed().after_waiting(started.elapsed()).acquire().await?);
                     if may_try_rest {
                         may_try_rest = false;
                         Box::pin(all.try_rest(&mut guards, started)).await?;
                     }
                 }
+                all.restart_fixed(&guards, started).await?;
                 let guards = guards.into_iter().map(Some).collect();
-                if let Some(guard) = all.complete(guards).await? {
+                if let Some(guard) = all.complete(guards, ReleaseWait::FirstAttempt).await? {
                     return Ok(guard);
                 }
             }
@@ -94,7 +95,7 @@ impl<G: Guard> AllOf<G> {
             let mut kept = Vec::new();
             for (lock, answer) in batch.iter().zip(answers) {
                 match answer {
-                    Ok(Some(guard)) => kept.push(lock.keep(guard)),
+                    Ok(Some(guard)) => kept.push(lock.after_waiting(started.elapsed()).keep(guard)),
                     Err(error) if lock.wait_limit().is_some_and(|limit| started.elapsed() >= limit) => {
                         return Err(error);
                     }
@@ -107,6 +108,26 @@ impl<G: Guard> AllOf<G> {
             if !is_complete {
                 break;
             }
+        }
+        Ok(())
+    }
+
+    /// Gives the fixed leases that have aged during the wait their whole TTL again. Releasing and acquiring them
+    /// instead would hand them to the next waiter.
+    async fn restart_fixed(&self, guards: &[G], started: Instant) -> Result<()> {
+        let mut aged = Vec::new();
+        for (lock, guard) in self.0.iter().zip(guards) {
+            if is_aged_fixed_lease(guard.lease()) {
+                aged.push((guard.lease(), lock.wait_limit()));
+            }
+        }
+        for batch in aged.chunks(MAX_CONCURRENT_TRIES) {
+            let mut renewals = Vec::new();
+            for &(lease, limit) in batch {
+                let time_left = limit.map(|limit| limit.saturating_sub(started.elapsed()));
+                renewals.push(renew_unless_lost(lease, time_left));
+            }
+            erased::try_join_all(renewals).await?;
         }
         Ok(())
     }
@@ -127,24 +148,25 @@ impl<G: Guard> AllOf<G> {
             // One at a time, or two overlapping tries could both fail.
             let locks = non_empty(&all.0)?;
             let guards = locks.iter().map(|_| None).collect();
-            all.complete(guards).await
+            all.complete(guards, ReleaseWait::Retries).await
         }
     }
 
     /// Acquires the locks whose guard is missing or lost, and starts the hold times. It does not wait, which
     /// out of order could deadlock, but releases all and returns `None`.
-    async fn complete(&self, mut guards: Vec<Option<G>>) -> Result<Option<MultiGuard<G>>> {
+    async fn complete(&self, mut guards: Vec<Option<G>>, wait: ReleaseWait) -> Result<Option<MultiGuard<G>>> {
         for (at, lock) in self.0.iter().enumerate() {
             if let Some(lost) = guards[at].take_if(|guard| guard.check().is_err()) {
                 // The store may still have it.
-                let _ = lost.release().await;
+                let _ = lost.lease().release_in_place(wait).await;
             }
             if guards[at].is_none() {
                 guards[at] = lock.untimed().try_acquire().await?;
             }
             if guards[at].is_none() {
                 // If a store does not answer, this continues in the background.
-                let _ = MultiGuard::join(guards.into_iter().flatten()).release().await;
+                let partial = MultiGuard::join(guards.into_iter().flatten());
+                let _ = partial.leases().release(wait).await;
                 return Ok(None);
             }
         }
@@ -185,5 +207,25 @@ impl<G: Guard> AllOf<G> {
 impl<G: Guard> Clone for AllOf<G> {
     fn clone(&self) -> Self {
         AllOf(self.0.clone())
+    }
+}
+
+fn is_aged_fixed_lease(lease: &HeldLease) -> bool {
+    if !lease.claim().is_fixed() {
+        return false;
+    }
+    let validity = lease.validity();
+    let age = lease.engine().clock.now().since(validity.session().schedule().last_renewal());
+    age > validity.ttl() / 20
+}
+
+/// Retries a renewal for `time_left`. A loss is no error, because the set acquires that lock again.
+async fn renew_unless_lost(lease: &HeldLease, time_left: Option<Duration>) -> Result<()> {
+    let mut retry = Retry::for_holder(time_left).had_access(true);
+    loop {
+        match lease.renew().await {
+            Err(error) if lease.validity().is_valid() => retry.back_off(error).await?,
+            Ok(()) | Err(_) => return Ok(()),
+        }
     }
 }

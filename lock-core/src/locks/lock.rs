@@ -4,12 +4,12 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::acquisition::mark_within;
 use super::description::description;
 use super::guard::Guard;
 use super::handle::EngineHandle;
 use super::options::{LockOptions, option_methods};
 use super::settings;
-use crate::runtime;
 use crate::types::{Holder, LockName, Result, Share};
 
 description! {
@@ -38,18 +38,18 @@ impl<G: Guard> Lock<G> {
 
     /// Acquires the lock, waiting up to the limit set by [`wait`](Lock::wait).
     ///
-    /// The callers of one [`Locks`](crate::Locks) are served in order of arrival, under any load. Across processes,
-    /// the store's queue decides, and a try does not overtake it. If the store has none, a process backs off now and
-    /// then to give others a turn.
+    /// Callers of one [`Locks`](crate::Locks) with equal options are served in order of arrival. Otherwise the order
+    /// is that in which their requests reach the store's queue, and a try does not overtake it. If the store has no
+    /// queue, a process backs off now and then to give others a turn.
     ///
-    /// To shed load, set a wait limit. A timeout that also covers the work serves the oldest caller just before its
-    /// time is over, as with tokio's mutex.
+    /// Under an outer timeout, set a shorter [`wait`](Lock::wait). Otherwise overload can stop all work, because each
+    /// caller's turn comes just as its time is over.
     ///
-    /// Locks are not reentrant. A task that waits for a name that it holds logs a warning.
+    /// Locks are not reentrant. A task that waits for a name that it holds logs a warning: at once inside `run` or
+    /// `while_held`, and otherwise after waiting for one TTL, unless the guard is a permit.
     ///
     /// An unanswered request is retried with the same holder ID until the wait limit or, without a limit,
-    /// until the store has been unresponsive for one TTL. A request still in flight at the limit is awaited
-    /// for up to the call timeout.
+    /// until the store has been unresponsive for one TTL.
     ///
     /// The future owns its data and can be spawned.
     ///
@@ -187,11 +187,24 @@ impl<G: Guard> Lock<G> {
         lock
     }
 
+    /// This lock as a later step of a call, which has already used this much of the wait limit.
+    pub(super) fn after_waiting(&self, waited: Duration) -> Lock<G> {
+        let mut lock = self.clone();
+        lock.options.waited = waited.min(self.options.wait.unwrap_or_default());
+        lock
+    }
+
+    /// Tries this lock for a caller that waits for it after a refusal.
+    pub(super) fn try_before_waiting(mut self) -> impl Future<Output = Result<Option<G>>> + Send + 'static + use<G> {
+        self.options.precedes_wait = true;
+        self.try_acquire()
+    }
+
     /// Tries this lock out of turn, so that dropping the guard leaves no trace: it writes no abandonment mark and
     /// starts no hold time. Returns `None` if that is not possible.
     pub(super) async fn try_tentatively(&self) -> Result<Option<G>> {
         // A resumed lease must not be dropped, and a store without a queue would let a try overtake local waiters.
-        if self.options.holder.is_some() || self.owner.engine().queues.has_waiters(self.name()?) {
+        if self.options.holder.is_some() || self.owner.engine().queues.has_waiters(self.name()?, self.share.space()) {
             return Ok(None);
         }
         let mut lock = self.untimed();
@@ -200,9 +213,10 @@ impl<G: Guard> Lock<G> {
     }
 
     /// Keeps the guard of a [tentative try](Lock::try_tentatively), and writes its abandonment mark.
-    pub(super) async fn keep(&self, guard: G) -> Result<G> {
+    pub(super) async fn keep(self, guard: G) -> Result<G> {
         let Some(write_mark) = self.options.write_mark else { return Ok(guard) };
-        G::of(runtime::on_any_runtime(write_mark(guard.into_lease())).await?)
+        let now = self.owner.engine().clock.now();
+        G::of(mark_within(write_mark, guard.into_lease(), self.options.wait_limit(), now).await?)
     }
 
     pub(super) fn start_times(&self, guard: &G) {

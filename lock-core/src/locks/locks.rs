@@ -130,12 +130,12 @@ impl<G: Guard> Locks<G> {
     ///
     /// 1. Campaigns and schedules end, and [`shutting_down`](Locks::shutting_down) completes. New and queued callers
     ///    fail with [`Closed`](ErrorKind::Closed). Running work can still take locks: that is code inside `run`,
-    ///    `lead`, a job or `while_held`, and a task that has a guard which it acquired.
-    /// 2. It waits until no guard is left, and for the writes of
+    ///    `lead`, a job or `while_held`, and a task that has acquired a guard of another name.
+    /// 2. It waits until no guard is left and the store has confirmed their releases, and for the writes of
     ///    [`Fence::write_to_completion`](crate::Fence::write_to_completion).
     /// 3. After `grace`, the remaining guards report the loss [`ShutDown`](crate::LossReason::ShutDown). That cancels
     ///    the work of `run`, `lead`, `repeat` and `while_held`, and makes `check` fail.
-    /// 4. It waits for the releases, and closes the store.
+    /// 4. It waits up to one call timeout for the remaining releases, and closes the store.
     ///
     /// It returns within `grace` plus two call timeouts, even if the store is unreachable. It never takes a lock
     /// from its guard: [`Lock::run_to_completion`], a thread and a guard that is not dropped keep theirs until they
@@ -217,6 +217,11 @@ impl<G: Guard> Locks<G> {
     pub async fn close(&self) {
         runtime::on_any_runtime(self.owner.close()).await;
     }
+}
+
+/// Returns true if the release of one of this handle's leases is pending, or has been given up.
+pub fn has_unconfirmed_release(locks: &Locks) -> bool {
+    locks.engine().has_unconfirmed_release()
 }
 
 /// # Inspecting locks

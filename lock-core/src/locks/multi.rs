@@ -4,7 +4,9 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::select_all;
+use futures_util::FutureExt as _;
+use futures_util::future::{BoxFuture, select_all};
+use tokio::time::{Instant, timeout};
 
 use super::guard::sealed::Held;
 use super::guard::{Guard, LockGuard};
@@ -14,6 +16,7 @@ use super::lock::Lock;
 use super::scoped::run_methods;
 use super::validity::{Validity, run_while};
 use crate::engine::ReleaseWait;
+use crate::runtime;
 use crate::types::random::bits128;
 use crate::types::{Error, ErrorKind, LossReason, Result};
 
@@ -43,6 +46,9 @@ impl<G: Guard> AnyOf<G> {
     /// Acquires a free lock, starting the search at a random one, or else the first that becomes free. The
     /// future owns its data and can be spawned.
     ///
+    /// The search tries one name at a time. If it reaches the wait limit, all names get one more request together.
+    /// A limit of zero does not cut the search short.
+    ///
     /// # Errors
     ///
     /// As [`Lock::acquire`]; [`InvalidConfig`](crate::ErrorKind::InvalidConfig) if the set is empty.
@@ -51,16 +57,60 @@ impl<G: Guard> AnyOf<G> {
     ///
     /// As [`Lock::acquire`].
     pub fn acquire(&self) -> impl Future<Output = Result<G>> + Send + 'static + use<G> {
-        self.clone().first_free()
+        runtime::on_any_runtime(self.clone().first_free())
     }
 
     async fn first_free(self) -> Result<G> {
-        match self.try_acquire().await {
-            Ok(Some(guard)) => return Ok(guard),
-            Err(error) if !error.is_retryable() => return Err(error),
-            _ => {}
+        let started = Instant::now();
+        let mut waiting: Vec<BoxFuture<'_, Result<G>>> = Vec::new();
+        let mut others = self.search_order()?;
+        for index in 0..others.len() {
+            let lock = others[index];
+            let search_time = match lock.wait_limit() {
+                // Requesting all names together would make simultaneous callers refuse each other.
+                None | Some(Duration::ZERO) => Duration::MAX,
+                Some(limit) => limit.saturating_sub(started.elapsed()),
+            };
+            let mut attempt = lock.after_waiting(started.elapsed()).try_before_waiting().boxed();
+            match timeout(search_time, &mut attempt).await {
+                Ok(Ok(Some(guard))) => return Ok(guard),
+                Ok(Ok(None)) => {}
+                Ok(Err(error)) => {
+                    // Another request could take a second call timeout.
+                    let is_out_of_time =
+                        error.kind() == ErrorKind::TimedOut && lock.wait_limit() == Some(Duration::ZERO);
+                    if is_out_of_time || !error.is_retryable() {
+                        return Err(error);
+                    }
+                    break;
+                }
+                Err(_) => {
+                    // The try may have been granted, so it continues beside the requests for the other names.
+                    others.remove(index);
+                    waiting.push(Box::pin(async move {
+                        match attempt.await? {
+                            Some(guard) => Ok(guard),
+                            None => lock.after_waiting(started.elapsed()).acquire().await,
+                        }
+                    }));
+                    break;
+                }
+            }
         }
-        let mut waiting: Vec<_> = self.0.iter().map(|lock| Box::pin(lock.acquire())).collect();
+        for lock in others {
+            waiting.push(lock.after_waiting(started.elapsed()).acquire().boxed());
+        }
+        Self::first_granted(waiting).await
+    }
+
+    /// The locks from a random one on, so that callers rarely try the same one.
+    fn search_order(&self) -> Result<Vec<&Lock<G>>> {
+        let locks = non_empty(&self.0)?;
+        let (earlier, later) = locks.split_at(bits128() as usize % locks.len());
+        Ok(later.iter().chain(earlier).collect())
+    }
+
+    async fn first_granted(mut waiting: Vec<BoxFuture<'_, Result<G>>>) -> Result<G> {
         loop {
             // The others are released when their futures are dropped, also one that is granted at
             // the same time.
@@ -84,9 +134,7 @@ impl<G: Guard> AnyOf<G> {
     ///
     /// As [`Lock::acquire`].
     pub async fn try_acquire(&self) -> Result<Option<G>> {
-        let locks = non_empty(&self.0)?;
-        let (earlier, later) = locks.split_at(bits128() as usize % locks.len());
-        for lock in later.iter().chain(earlier) {
+        for lock in self.search_order()? {
             if let Some(guard) = lock.try_acquire().await? {
                 return Ok(Some(guard));
             }

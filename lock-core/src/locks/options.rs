@@ -16,6 +16,10 @@ use crate::types::{Error, Holder, LockName, Offer, Offers, Result, Share};
 pub struct LockOptions {
     pub(crate) ttl: Duration,
     pub(crate) wait: Option<Duration>,
+    /// The part of `wait` that earlier steps of the same call have used.
+    pub(super) waited: Duration,
+    /// True for a try that is followed by a wait if it is refused.
+    pub(super) precedes_wait: bool,
     /// True while `wait` is the handle's default, rather than set on this description.
     pub(crate) wait_is_default: bool,
     /// True if a wait without a limit outlasts any outage.
@@ -33,8 +37,11 @@ pub struct LockOptions {
     pub(crate) on_wait: Option<OnWait>,
     pub(crate) class: &'static str,
     /// Set by [`detect_abandonment`](crate::Lock::detect_abandonment), and called after the grant.
-    pub(crate) write_mark: Option<fn(HeldLease) -> StoreCall<HeldLease>>,
+    pub(crate) write_mark: Option<WriteMark>,
 }
+
+/// Writes a lease's abandonment mark. Dropping the call undoes that, and releases the lease.
+pub(crate) type WriteMark = fn(HeldLease) -> StoreCall<HeldLease>;
 
 impl LockOptions {
     /// The shortest TTL. With less, the margin and one round trip leave no validity.
@@ -45,6 +52,8 @@ impl LockOptions {
         LockOptions {
             ttl: defaults.ttl,
             wait: defaults.wait,
+            waited: Duration::ZERO,
+            precedes_wait: false,
             wait_is_default: true,
             is_standby: false,
             warns_of_nesting: true,
@@ -74,7 +83,7 @@ impl LockOptions {
     }
 
     pub(super) fn wait_limit(&self) -> WaitLimit {
-        self.wait.map_or(WaitLimit::Unlimited, WaitLimit::For)
+        self.wait.map_or(WaitLimit::Unlimited, |limit| WaitLimit::For(limit.saturating_sub(self.waited)))
     }
 
     /// The request for this share of a name; `margin` is the safety margin for the TTL.
@@ -95,6 +104,8 @@ impl LockOptions {
             lock_delay: self.lock_delay,
             fixed: self.fixed,
             wait_limit,
+            waited: self.waited,
+            precedes_wait: self.precedes_wait,
             is_standby: self.is_standby,
             warns_of_nesting: self.warns_of_nesting,
             caller: None,
@@ -171,8 +182,12 @@ macro_rules! option_methods {
             self
         }
 
-        /// Sets the maximum time that an acquire waits. Zero makes a single attempt. The default comes from
+        /// Sets the wait limit of a whole call. Zero makes a single attempt, like a try. The default comes from
         /// [`Locks`](crate::Locks), and is normally no limit. An [`Election`](crate::Election) ignores that default.
+        ///
+        /// After the limit, a call waits for no holder, but it still takes what is free. It returns within one call
+        /// timeout of the limit, or of the store's last answer if that is later. On a healthy store, the excess
+        /// is a few round trips.
         #[must_use]
         pub fn wait(mut self, limit: std::time::Duration) -> Self {
             let options = crate::locks::options::HasOptions::options_mut(&mut self);

@@ -1,7 +1,7 @@
 //! [`Permits`]: several permits of one semaphore, all or none.
 //!
 //! Each is an ordinary permit, so stores and earlier versions count them correctly. Two callers that each held some and
-//! waited for more would deadlock, so a caller collects them only while it holds the semaphore's [gate](super::gate).
+//! waited for more would deadlock, so a caller waits for them only while it holds the semaphore's [gate](super::gate).
 //! Callers that take one permit ignore the gate. They cannot starve the collector, which queues like them and keeps
 //! what it has.
 
@@ -21,11 +21,11 @@ use super::handle::EngineHandle;
 use super::leases::HasLeases as _;
 use super::multi::MultiGuard;
 use super::options::LockOptions;
-use crate::engine::ReleaseWait;
+use crate::engine::{Phase, ReleaseWait};
 use crate::erased;
-use crate::internal::Backoff;
+use crate::internal::{Backoff, final_error};
 use crate::observe::Verb;
-use crate::types::{Error, ErrorKind, HeldBy, LockName, Result, Share, Space};
+use crate::types::{Error, ErrorKind, HeldBy, LockName, Result, Share, Space, WaitStyle};
 
 const GATE: Share = Share::Permit(NonZeroU32::MIN);
 
@@ -62,6 +62,15 @@ impl Permits {
         let clock = &self.owner.engine().clock;
         let until = self.options.wait.map(|limit| clock.now().after(limit));
         let time_left = || until.map(|until| clock.until(until));
+        if self.count > 1 {
+            match self.try_without_gate().await {
+                Ok(Some(permits)) => return Ok(self.start_times(permits)),
+                Err(error) if !error.is_retryable() || time_left() == Some(Duration::ZERO) => {
+                    return Err(final_error(error));
+                }
+                Ok(None) | Err(_) => {}
+            }
+        }
         loop {
             let gate = if self.count > 1 { Some(self.acquire_gate(time_left()).await?) } else { None };
             let gate = MultiGuard::join(gate);
@@ -79,6 +88,43 @@ impl Permits {
                 _ => {}
             }
         }
+    }
+
+    /// Takes the permits if all are free. A partial result is released in the background, so that the caller reaches
+    /// the gate before later ones.
+    async fn try_without_gate<P: Held + Send + 'static>(&self) -> Result<Option<MultiGuard<P>>> {
+        if self.would_overtake().await? {
+            return Ok(None);
+        }
+        let options = LockOptions { precedes_wait: true, ..self.options.clone() };
+        let permits = self.try_each(&options).await?;
+        let is_complete = permits.guards().len() == self.count as usize && permits.is_valid();
+        Ok(if is_complete { Some(permits) } else { None })
+    }
+
+    /// True if a try could starve a waiter, because the store has no queue that would refuse it.
+    async fn would_overtake(&self) -> Result<bool> {
+        let engine = self.owner.engine();
+        if engine.store.guarantees().waiting == WaitStyle::Queued {
+            return Ok(false);
+        }
+        // The read below must not hide these errors.
+        self.owner.require_offers(self.share.needs())?;
+        engine.lifecycle.refuse_from(Phase::Closed)?;
+        if engine.queues.has_waiters(&self.name, Space::Permits) {
+            return Ok(true);
+        }
+        let gate = gate_of(&self.name)?;
+        let collectors = engine.bounded(Verb::Inspect, engine.store.inspect(&gate, Space::Permits)).await?;
+        Ok(!collectors.is_empty())
+    }
+
+    /// Tries all the permits together, and returns those that were granted.
+    async fn try_each<P: Held + Send + 'static>(&self, options: &LockOptions) -> Result<MultiGuard<P>> {
+        let name = Ok(self.name.clone());
+        let tries = (0..self.count).map(|_| self.acquisition(&name, self.share, options).try_acquire::<P>());
+        let granted = erased::try_join_all(tries).await?;
+        Ok(MultiGuard::join(granted.into_iter().flatten()))
     }
 
     /// Waits for the permits. Returns `None` and releases them if they keep out a waiter that is ahead of the rest.
@@ -125,10 +171,7 @@ impl Permits {
                 return Ok(None);
             }
         }
-        let name = Ok(self.name.clone());
-        let tries = (0..self.count).map(|_| self.acquisition(&name, self.share, &self.options).try_acquire::<P>());
-        let granted = erased::try_join_all(tries).await?;
-        let permits = MultiGuard::join(granted.into_iter().flatten());
+        let permits = self.try_each::<P>(&self.options).await?;
         let is_complete = permits.guards().len() == self.count as usize;
         if !is_complete {
             // Before the gate, so that the next caller finds them free.

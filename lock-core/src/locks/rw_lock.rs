@@ -13,9 +13,11 @@ use crate::types::{LockName, Result, Share};
 description! {
     /// A read-write lock, held by any number of readers or by one writer. Creating it acquires nothing.
     ///
-    /// It excludes a [`Lock`](crate::Lock) of the same name. Readers and writers are served in one
-    /// [order of arrival](crate::Lock::acquire), so later readers cannot starve a waiting writer. A store without a
-    /// queue admits no new readers while a writer waits.
+    /// It excludes a [`Lock`](crate::Lock) of the same name. Readers and writers are served in the order in which
+    /// their requests reach the store, so later readers cannot starve a waiting writer. A store without a queue admits
+    /// no new readers while a writer waits.
+    ///
+    /// Under an outer timeout, set a shorter [`wait`](RwLock::wait), or overload can stop all work.
     ///
     /// ```
     /// # use lock_core as leasehold;

@@ -94,10 +94,11 @@ impl<G: Guard> Semaphore<G> {
 
     /// Acquires `count` permits, all or none. The wait limit applies to the whole call.
     ///
-    /// Callers of this method take turns, so they cannot deadlock, and callers that take one permit cannot starve
-    /// them. Those can overtake a call until its turn begins. Each permit is a lease in the store, so keep `count`
-    /// in the tens rather than counting bytes. The turn is a permit of the semaphore `NAME.leasehold-gate`, which
-    /// listings and metrics leave out.
+    /// Free permits are taken at once. Callers that have to wait take turns, so they cannot deadlock. Others can
+    /// overtake a call until its turn begins, so it is served less often than callers of one permit, but is not starved.
+    /// The turn is a permit of the semaphore `NAME.leasehold-gate`, which listings and metrics leave out.
+    ///
+    /// Each permit is a lease in the store, so keep `count` in the tens rather than counting bytes.
     ///
     /// ```
     /// # use lock_core as leasehold;

@@ -34,17 +34,24 @@ async fn run(owner: Arc<EngineHandle>, grace: Duration) {
     }
 }
 
-/// Waits until all work has ended, or the grace period has.
-async fn wait_for_work(engine: &Engine, grace: Duration) {
+/// Waits until all work and its releases have ended, or the grace period has.
+async fn wait_for_work(engine: &Arc<Engine>, grace: Duration) {
+    let mut has_work = true;
+    let released = async {
+        work_ended(engine).await;
+        has_work = false;
+        engine.releases_ended().await;
+    };
     tokio::select! {
         biased;
-        () = work_ended(engine) => {}
+        () = released => return,
         // Another call had a shorter grace period.
-        () = engine.lifecycle.reached(Phase::Revoked) => {}
-        () = sleep(grace) => {
-            let leases = engine.lifecycle.leases();
-            tracing::warn!(leases, ?grace, "the grace period of the shutdown has ended; cancelling the remaining work");
-        }
+        () = engine.lifecycle.reached(Phase::Revoked) => return,
+        () = sleep(grace) => {}
+    }
+    if has_work {
+        let leases = engine.lifecycle.leases();
+        tracing::warn!(leases, ?grace, "the grace period of the shutdown has ended; cancelling the remaining work");
     }
 }
 

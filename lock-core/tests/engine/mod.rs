@@ -10,6 +10,8 @@ mod releases;
 mod runtimes;
 mod scale;
 mod sessions;
+mod unpolled;
 mod validity;
+mod wait_limits;
 mod waiting;
 mod watched;

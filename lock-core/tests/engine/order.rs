@@ -138,20 +138,20 @@ async fn grants_match_those_of_tokio() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn order_holds_when_requests_overtake_each_other_or_fail() {
-    for kinds in [&[Kind::Lock][..], &[Kind::Read, Kind::Write], &[Kind::Permit]] {
+async fn equal_callers_keep_their_order_when_requests_overtake_each_other_or_fail() {
+    for kind in [Kind::Lock, Kind::Write, Kind::Permit] {
         for store in queued_stores().into_iter().chain([Watched::polled(MemoryStore::new())]) {
             let delays = (1..10).rev().map(|millis| Disturbance::Delay(millis * MILLISECOND));
             store.script(Call::Request, [Disturbance::Fail].into_iter().chain(delays));
             let locks = store.locks();
             let served = Mutex::new(Vec::new());
             let call = async |number: usize| {
-                let _guard = acquire(locks.clone(), kinds[number % kinds.len()], 30 * SECOND, 60 * SECOND).await;
+                let _guard = acquire(locks.clone(), kind, 30 * SECOND, 60 * SECOND).await;
                 served.lock().unwrap().push(number);
                 sleep(SECOND).await;
             };
             futures_util::future::join_all((0..10).map(call)).await;
-            assert_eq!(*served.lock().unwrap(), Vec::from_iter(0..10), "{kinds:?}");
+            assert_eq!(*served.lock().unwrap(), Vec::from_iter(0..10), "{kind:?}");
         }
     }
 }

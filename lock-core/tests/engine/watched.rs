@@ -5,10 +5,12 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use lock_conformance::faults::Faulty;
+use lock_conformance::faults::{Call, Disturbance, Faulty};
 use lock_core::*;
 
 pub(crate) const SECOND: Duration = Duration::from_secs(1);
+/// The round trip of [`Watched::remote`].
+pub(crate) const ROUND_TRIP: Duration = Duration::from_millis(10);
 
 /// The store of a test. It derefs to [`Faulty`], which injects its faults.
 #[derive(Clone)]
@@ -49,6 +51,15 @@ impl Watched {
     pub(crate) fn new(memory: MemoryStore) -> Watched {
         let queued = memory.guarantees();
         Watched::promising(memory, queued)
+    }
+
+    /// A store with a queue, whose calls take a [`ROUND_TRIP`].
+    pub(crate) fn remote() -> Watched {
+        let store = Watched::new(MemoryStore::new());
+        for call in [Call::Request, Call::Release, Call::Renew] {
+            store.always(call, Disturbance::DelayBoth(ROUND_TRIP / 2));
+        }
+        store
     }
 
     /// A store without a queue.

@@ -147,3 +147,26 @@ async fn reader_is_not_a_leader_and_close_ends_observation() {
         timeout(SECOND, seen.changed()).await.unwrap().unwrap_err();
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn fixed_leases_of_a_set_start_with_nearly_all_of_their_ttl() {
+    for failed_renewals in [0, 2] {
+        let (faults, here, there) = faulty_pair();
+        faults.script(Call::Renew, vec![Disturbance::Fail; failed_renewals]);
+        let _b = there.lock("b").at_most(15 * SECOND).acquire().await.unwrap();
+        let guard = here.all(["a", "b"]).each(|lock| lock.fixed()).acquire().await.unwrap();
+        assert!(guard.remaining() > 29 * SECOND, "{:?}", guard.remaining());
+        sleep(30 * SECOND).await;
+        assert_eq!(there.list(None, 10).await.unwrap(), []);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn set_fails_at_its_limit_if_a_fixed_lease_cannot_be_restarted() {
+    let (faults, here, there) = faulty_pair();
+    faults.always(Call::Renew, Disturbance::Fail);
+    let _b = there.lock("b").at_most(15 * SECOND).acquire().await.unwrap();
+    let began = Instant::now();
+    let error = here.all(["a", "b"]).wait(25 * SECOND).each(|lock| lock.fixed()).acquire().await.unwrap_err();
+    assert_eq!((error.kind(), began.elapsed().as_secs()), (ErrorKind::Unavailable, 25));
+}

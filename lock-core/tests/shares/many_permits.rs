@@ -96,8 +96,11 @@ async fn gate_is_not_listed_and_its_loss_causes_no_deadlock() {
 #[tokio::test(start_paused = true)]
 async fn collector_yields_to_a_waiter_with_a_smaller_size() {
     let store = slow_store();
-    // The gate and the first permit are granted, and the second request arrives behind the other waiter.
-    store.script(Call::Request, [Disturbance::Pass, Disturbance::Pass, Disturbance::Delay(2 * SECOND)]);
+    // The try fails. The gate and one permit are granted, and the second request arrives behind the other waiter.
+    store.script(
+        Call::Request,
+        [Disturbance::Fail, Disturbance::Pass, Disturbance::Pass, Disturbance::Delay(2 * SECOND)],
+    );
     let collector = tokio::spawn(connect(&store).semaphore("a", 3).acquire_many(2));
     sleep(SECOND).await;
     connect(&store).semaphore("a", 1).wait(5 * SECOND).run(async |_| ()).await.unwrap();
@@ -110,4 +113,31 @@ fn blocking_caller_takes_several_permits() {
     let semaphore = Locks::new(MemoryStore::new()).blocking().semaphore("a", 3);
     assert!(semaphore.run_many(2, |_| semaphore.try_acquire_many(2).unwrap().is_none()).unwrap());
     assert_eq!(semaphore.acquire_many(3).unwrap().guards().len(), 3);
+}
+
+#[tokio::test(start_paused = true)]
+async fn free_permits_need_no_turn_at_the_gate() {
+    for memory in [MemoryStore::new(), MemoryStore::new().without_queue()] {
+        let store = Faulty::new(Arc::new(memory));
+        store.always(Call::Request, Disturbance::Delay(SECOND));
+        let semaphore = connect(&store).semaphore("a", 30).wait(std::time::Duration::ZERO);
+        let began = Instant::now();
+        let results = join_all((0..10).map(|_| semaphore.acquire_many(3))).await;
+        assert!(results.iter().all(Result::is_ok), "{results:?}");
+        assert_eq!(began.elapsed(), SECOND);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn busy_caller_does_not_starve_a_collector() {
+    for (here, there) in pairs() {
+        let busy = tokio::spawn(async move {
+            loop {
+                there.semaphore("a", 2).run_many(2, async |_| sleep(SECOND).await).await.unwrap();
+            }
+        });
+        sleep(SECOND / 2).await;
+        assert!(here.semaphore("a", 2).wait(30 * SECOND).acquire_many(2).await.unwrap().is_valid());
+        busy.abort();
+    }
 }

@@ -89,3 +89,19 @@ async fn loop_that_hands_out_permits_ends_and_its_tasks_finish() {
         worker.await.unwrap().unwrap().unwrap();
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn loop_that_hands_out_permits_ends_although_more_are_free() {
+    for count in [1, 2] {
+        let (here, _) = processes();
+        let semaphore = here.semaphore("render", 100);
+        tokio::spawn(async move {
+            while let Ok(permits) = semaphore.acquire_many(count).await {
+                tokio::spawn(sleep(5 * SECOND).map(|()| drop(permits)));
+                sleep(2 * SECOND).await;
+            }
+        });
+        sleep(3 * SECOND).await;
+        assert_eq!(seconds(here.shutdown(GRACE)).await, 4);
+    }
+}

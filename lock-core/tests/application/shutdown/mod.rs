@@ -7,6 +7,7 @@ mod bounds;
 mod errors;
 mod jobs;
 mod leaders;
+mod releases;
 mod runtimes;
 mod work;
 

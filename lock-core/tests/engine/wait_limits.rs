@@ -1,0 +1,120 @@
+//! A wait limit covers the whole call, and ends it with a true error.
+
+use std::time::Duration;
+
+use futures_util::future::{BoxFuture, join_all};
+use futures_util::{FutureExt as _, TryFutureExt as _};
+use lock_conformance::faults::{Call, Disturbance};
+use lock_core::*;
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::engine::watched::{ROUND_TRIP, SECOND, Watched};
+
+const CALL_TIMEOUT: Duration = Locks::DEFAULT_CALL_TIMEOUT;
+
+fn every_primitive(store: &Watched, limit: Duration) -> Vec<BoxFuture<'static, Result<()>>> {
+    let locks = store.builder().wait(limit).build();
+    vec![
+        locks.lock("a").acquire().map_ok(drop).boxed(),
+        locks.rw_lock("a").read().map_ok(drop).boxed(),
+        locks.rw_lock("a").write().map_ok(drop).boxed(),
+        locks.election("a").wait(limit).campaign("me").map_ok(drop).boxed(),
+        locks.semaphore("a", 3).acquire().map_ok(drop).boxed(),
+        locks.semaphore("a", 3).acquire_many(2).map_ok(drop).boxed(),
+        locks.all(["a", "b", "c"]).acquire().map_ok(drop).boxed(),
+        locks.any_of(["a", "b", "c"]).acquire().map_ok(drop).boxed(),
+    ]
+}
+
+#[tokio::test(start_paused = true)]
+async fn silent_store_is_reported_within_one_call_timeout_of_the_limit() {
+    for limit in [Duration::ZERO, SECOND / 4, 7 * SECOND] {
+        let store = Watched::remote();
+        store.always(Call::Request, Disturbance::Hang);
+        store.always(Call::Release, Disturbance::Hang);
+        let began = Instant::now();
+        for result in join_all(every_primitive(&store, limit)).await {
+            assert_eq!(result.unwrap_err().kind(), ErrorKind::TimedOut);
+        }
+        assert!(began.elapsed() <= limit + CALL_TIMEOUT, "{:?} with a limit of {limit:?}", began.elapsed());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn slow_store_grants_free_locks_after_the_limit() {
+    let store = Watched::remote();
+    store.always(Call::Request, Disturbance::DelayBoth(2 * SECOND));
+    for call in every_primitive(&store, SECOND) {
+        call.await.unwrap();
+        sleep(CALL_TIMEOUT).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn caller_leaves_at_its_limit_if_the_queue_does_not_advance() {
+    for goes_silent in [false, true] {
+        let store = Watched::remote();
+        let holder = store.locks().lock("a").acquire().await.unwrap();
+        let mut dead = Box::pin(store.locks().lock("a").acquire());
+        timeout(SECOND, &mut dead).await.unwrap_err();
+        holder.release().await.unwrap();
+
+        let rw_lock = store.locks().rw_lock("a");
+        let began = Instant::now();
+        let writer = tokio::spawn(rw_lock.clone().wait(SECOND).write());
+        tokio::spawn(rw_lock.read());
+        sleep(SECOND / 2).await;
+        if goes_silent {
+            store.always(Call::Request, Disturbance::Hang);
+        }
+        assert_eq!(writer.await.unwrap().unwrap_err().kind(), ErrorKind::Contended);
+        let excess = if goes_silent { SECOND } else { ROUND_TRIP };
+        assert!(began.elapsed() <= SECOND + excess, "{:?}", began.elapsed());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn search_for_a_free_name_counts_towards_the_limit() {
+    let store = Watched::remote();
+    let names: Vec<_> = (0..60).map(|number| number.to_string()).collect();
+    let mut guards = store.locks().all(&names).acquire().await.unwrap().into_guards();
+    for limit in [SECOND / 10, SECOND] {
+        let began = Instant::now();
+        let error = store.locks().any_of(&names).wait(limit).acquire().await.unwrap_err();
+        assert!(error.to_string().ends_with(&format!("was not free within {limit:?}")), "{error}");
+        assert!((limit..=limit + 2 * ROUND_TRIP).contains(&began.elapsed()), "{:?}", began.elapsed());
+    }
+    guards.pop().unwrap().release().await.unwrap();
+    assert!(store.locks().any_of(&names).wait(ROUND_TRIP).acquire().await.unwrap().is_valid());
+}
+
+#[tokio::test(start_paused = true)]
+async fn callers_that_do_not_wait_each_find_a_free_name() {
+    let store = Watched::remote();
+    let any = store.locks().any_of((0..10).map(|number| number.to_string())).wait(Duration::ZERO);
+    let results = join_all((0..10).map(|_| any.acquire())).await;
+    assert!(results.iter().all(Result::is_ok), "{results:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn limit_covers_the_abandonment_mark() {
+    let store = Watched::remote();
+    store.always(Call::ReplaceRuns, Disturbance::Hang);
+    let began = Instant::now();
+    let error = store.locks().lock("a").detect_abandonment().wait(SECOND).acquire().await.unwrap_err();
+    assert_eq!((error.kind(), began.elapsed()), (ErrorKind::TimedOut, SECOND + CALL_TIMEOUT));
+    sleep(SECOND).await;
+    assert_eq!(store.locks().inspect("a").await.unwrap(), []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn limit_for_several_permits_includes_the_turn_at_the_gate() {
+    let store = Watched::remote();
+    let semaphore = store.locks().semaphore("a", 2);
+    let _permit = semaphore.acquire().await.unwrap();
+    tokio::spawn(semaphore.clone().wait(3 * SECOND).acquire_many(2));
+    sleep(SECOND).await;
+    let began = Instant::now();
+    assert_eq!(semaphore.wait(4 * SECOND).acquire_many(2).await.unwrap_err().kind(), ErrorKind::Contended);
+    assert_eq!(began.elapsed(), 4 * SECOND);
+}
