@@ -24,6 +24,9 @@ mod locks_in_rust {}
 #[doc = include_str!("../docs/guides/recipes.md")]
 mod recipes {}
 
+#[doc = include_str!("../docs/guides/replacing-your-lock.md")]
+mod replacing_your_lock {}
+
 #[doc = include_str!("../docs/guides/scheduled-jobs.md")]
 mod scheduled_jobs {}
 
