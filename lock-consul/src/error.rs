@@ -5,11 +5,12 @@ use std::error::Error as StdError;
 
 use hyper::body::Bytes;
 use hyper::{Response, StatusCode};
-use lock_core::internal::{SERVER_FULL, UNKNOWN_ANSWER, with_unknown_effect};
+use lock_core::internal::{Cause, SERVER_FULL, UNKNOWN_ANSWER, with_unknown_effect};
 use lock_core::kit::certificate_refusal;
 use lock_core::{Effect, Error, ErrorKind};
 
 use crate::layout::kv::TxnError;
+use crate::layout::ttl::shortest_in;
 
 /// The failure of one call to one agent.
 #[derive(Debug)]
@@ -38,9 +39,11 @@ impl Borrow<Error> for Failure {
 }
 
 /// Consul's error text for a session whose node is not in the catalog.
-pub(crate) const MISSING_NODE: &str = "Missing node registration";
+const MISSING_NODE: &str = "Missing node registration";
 /// Consul's error text for a TTL outside its range.
-pub(crate) const INVALID_TTL: &str = "Invalid Session TTL";
+const INVALID_TTL: &str = "Invalid Session TTL";
+/// Consul's error text for a token that it does not know.
+pub(crate) const UNKNOWN_TOKEN: &str = "ACL not found";
 /// A client agent opens no session in another datacenter, but a server does.
 const NEEDS_SERVER: &str = "cross datacenter lock";
 /// The leader's rate limit, which applies through every agent.
@@ -49,7 +52,7 @@ const LEADER_RATE_LIMIT: &str = "rate limit exceeded for operation that can only
 /// Consul's errors, identified by a substring because nearly all have the status 500.
 const SERVER_ERRORS: [(&str, ErrorKind, Effect); 15] = [
     ("Permission denied", ErrorKind::Denied, Effect::None),
-    ("ACL not found", ErrorKind::Denied, Effect::None),
+    (UNKNOWN_TOKEN, ErrorKind::Denied, Effect::None),
     ("ACL support disabled", ErrorKind::Denied, Effect::None),
     (INVALID_TTL, ErrorKind::InvalidConfig, Effect::None),
     (NEEDS_SERVER, ErrorKind::InvalidConfig, Effect::None),
@@ -101,7 +104,15 @@ pub(crate) fn classify_reply(action: &str, agent: &str, reply: &Response<Bytes>)
     let is_unknown = known.is_none() && kind != ErrorKind::Denied && !is_passing;
     let message = if is_unknown { &format!("{UNKNOWN_ANSWER}: {message}") } else { message };
     let text = format!("{action} failed at Consul agent {agent}: {message} ({})", status.as_u16());
-    Some(Failure { error: Error::new(kind, effect, text), fail_over })
+    let cause = match known {
+        Some((UNKNOWN_TOKEN, ..)) => Some(Cause::UnknownToken),
+        Some((MISSING_NODE, ..)) => Some(Cause::MissingNode),
+        Some((INVALID_TTL, ..)) => Some(Cause::InvalidTtl { shortest: shortest_in(&body) }),
+        _ if is_full(reply) => Some(Cause::ServerFull),
+        _ if is_unknown => Some(Cause::UnknownAnswer),
+        _ => None,
+    };
+    Some(Failure { error: Error::new(kind, effect, text).with_cause(cause), fail_over })
 }
 
 /// Makes an unknown answer temporary, for a handle that has worked. It probably comes from a proxy.
@@ -117,7 +128,8 @@ pub(crate) fn after_success(failure: Failure, status: StatusCode, is_for_holder:
     if is_rejected || failure.error.kind() != ErrorKind::Protocol {
         return failure;
     }
-    Failure { error: Error::refused(ErrorKind::Unavailable, failure.error.to_string()), fail_over: true }
+    let error = Error::refused(ErrorKind::Unavailable, failure.error.to_string()).with_causes_of(&failure.error);
+    Failure { error, fail_over: true }
 }
 
 /// Removes the quoted part of an error. Consul quotes keys, which can contain any text.

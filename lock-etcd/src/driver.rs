@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
+use lock_core::internal::Cause;
 use lock_core::{Clock, Driver, ErrorKind, LockStore, Registry, Result, StoreKind, StoreUrl, async_trait};
 
 use crate::admin::guarantees;
 use crate::config::EtcdConfig;
 use crate::config::environment::{CERTIFICATE, USER, add_tls_files, explain, login, with_password};
-use crate::error::LOGIN_DISABLED;
 use crate::store::EtcdStore;
 
 /// Opens etcd at `etcd://host,host/prefix`, and with TLS at `etcds://`.
@@ -71,7 +71,7 @@ async fn connect(url: &StoreUrl, clock: &Clock) -> Result<EtcdStore> {
 async fn connect_with_variables(config: EtcdConfig, mut used: Vec<&str>, clock: &Clock) -> Result<EtcdStore> {
     let connected = match EtcdStore::connect(config.clone(), clock).await {
         // `etcdctl` also continues without its login.
-        Err(error) if used.contains(&USER) && error.to_string().contains(LOGIN_DISABLED) => {
+        Err(error) if used.contains(&USER) && error.has_cause(Cause::LoginDisabled) => {
             used.retain(|name| *name != USER);
             EtcdStore::connect(EtcdConfig { login: None, ..config }, clock).await
         }

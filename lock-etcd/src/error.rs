@@ -2,7 +2,7 @@
 
 use std::borrow::Borrow;
 
-use lock_core::internal::UNKNOWN_ANSWER;
+use lock_core::internal::{Cause, UNKNOWN_ANSWER};
 use lock_core::kit::certificate_refusal;
 use lock_core::{Effect, Error, ErrorKind};
 
@@ -26,7 +26,8 @@ impl Failure {
     /// Makes the effect unknown if an earlier attempt may have been applied, or may still be.
     pub(crate) fn in_doubt_if(mut self, in_doubt: bool) -> Failure {
         if in_doubt && !self.error.may_have_taken_effect() {
-            self.error = Error::new(self.error.kind(), Effect::Unknown, self.error.to_string());
+            self.error =
+                Error::new(self.error.kind(), Effect::Unknown, self.error.to_string()).with_causes_of(&self.error);
         }
         self
     }
@@ -71,10 +72,7 @@ enum ServerError {
 }
 
 /// Part of etcd's error for a login to a cluster without authentication.
-pub(crate) const LOGIN_DISABLED: &str = "authentication is not enabled";
-
-/// The end of the message for a missing login.
-pub(crate) const LOGIN_REQUIRED: &str = "; etcd requires a login, use etcd://USER:PASSWORD@HOST";
+const LOGIN_DISABLED: &str = "authentication is not enabled";
 
 /// etcd's errors, identified by a substring. The gRPC code is not enough: it is "unknown" for many errors, and a proxy
 /// discards it for the others.
@@ -172,10 +170,19 @@ fn classify_text(action: &str, member: &str, code: i32, causes: &[String]) -> Fa
         (None, _) => (ErrorKind::Unavailable, Effect::Unknown, true),
     };
     let reached = kind != ErrorKind::Denied && (from_server || !never_sent(&all));
+    let cause = if contains("user name is empty") {
+        Some(Cause::LoginRequired)
+    } else if contains(LOGIN_DISABLED) {
+        Some(Cause::LoginDisabled)
+    } else if is_unknown {
+        Some(Cause::UnknownAnswer)
+    } else {
+        None
+    };
     let hint = match server_error {
         Some(ServerError::NoSystemCas) => "; set ca to a CA file",
-        _ if contains("user name is empty") => LOGIN_REQUIRED,
-        _ if contains(LOGIN_DISABLED) => "; remove the login from the URL",
+        _ if cause == Some(Cause::LoginRequired) => "; etcd requires a login, use etcd://USER:PASSWORD@HOST",
+        _ if cause == Some(Cause::LoginDisabled) => "; remove the login from the URL",
         _ if contains("etcdserver: permission denied") => "; the user needs readwrite on the prefix",
         _ => "",
     };
@@ -185,7 +192,7 @@ fn classify_text(action: &str, member: &str, code: i32, causes: &[String]) -> Fa
     }
     let text = format!("{action} failed at etcd member {member}: {reason}{hint}");
     Failure {
-        error: Error::new(kind, effect, text),
+        error: Error::new(kind, effect, text).with_cause(cause),
         fail_over,
         reached,
         is_reply: contains("etcdserver: "),

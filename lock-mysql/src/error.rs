@@ -1,6 +1,6 @@
 //! Classification of sqlx errors.
 
-use lock_core::internal::{SERVER_FULL, UNKNOWN_ANSWER, is_interruption};
+use lock_core::internal::{Cause, SERVER_FULL, UNKNOWN_ANSWER, is_interruption};
 use lock_core::{Effect, Error, ErrorKind};
 use lock_sql::{connect_error, connection_broke, connection_closed, message, unlisted_kind};
 use sqlx::mysql::MySqlDatabaseError;
@@ -48,6 +48,9 @@ pub(crate) fn is_row_locked(error: &sqlx::Error) -> bool {
     number(error) == Some(1205)
 }
 
+/// Why a server that forbids writes is not used.
+pub(crate) const READ_ONLY_SERVER: &str = "the server is a replica or read-only";
+
 /// Why a member of a cluster is not used.
 pub(crate) const OUTSIDE_CLUSTER: &str = "the server is outside its cluster or group, or has no majority";
 
@@ -69,36 +72,43 @@ pub(crate) fn locked(server: &str, action: &str, table: &Table) -> Error {
 /// Classifies a step's error. An error from the server means that nothing was changed, unless it closes the connection.
 pub(crate) fn classify(server: &str, action: &str, error: &sqlx::Error) -> Error {
     let Some(number) = number(error) else { return connection_broke(server, action, error) };
-    let (kind, what) = match number {
+    let refuse = |kind, what: &str| {
+        Error::refused(kind, format!("{server}: {action}: {what} ({number})")).with_source(message(error))
+    };
+    match number {
         _ if is_denied(error) => {
-            (ErrorKind::Denied, "permission denied; grant select, insert, update and delete on the lock tables")
+            refuse(ErrorKind::Denied, "permission denied; grant select, insert, update and delete on the lock tables")
         }
-        1049 | 1054 | 1146 => (
+        1049 | 1054 | 1146 => refuse(
             ErrorKind::InvalidConfig,
             "the lock tables are missing or have a different schema; run `leasehold init URL`",
-        ),
-        1205 => (ErrorKind::Unavailable, "another transaction locked the row for too long; nothing was changed"),
-        1020 | 1213 => (ErrorKind::Unavailable, "rolled back after repeated conflicts with other transactions"),
-        1317 | 1969 | 3024 => (ErrorKind::Unavailable, "the statement was interrupted and rolled back"),
-        1231 | 1290 | 1792 | 1836 => (ErrorKind::Unavailable, "the server is a replica or read-only"),
-        1021 | 1026 | 1114 => (ErrorKind::Unavailable, "the server is out of space"),
-        1047 | 1123 => (ErrorKind::Unavailable, OUTSIDE_CLUSTER),
-        1406 => (ErrorKind::InvalidConfig, "the value exceeds the column's limit of 16 MiB"),
-        1461 => (ErrorKind::Unavailable, "the server's max_prepared_stmt_count is reached"),
-        3098 => (ErrorKind::InvalidConfig, "a multi-primary group rejects the tables; use single-primary mode"),
+        )
+        .with_cause(Cause::UnusedStore),
+        1205 => refuse(ErrorKind::Unavailable, "another transaction locked the row for too long; nothing was changed"),
+        1020 | 1213 => refuse(ErrorKind::Unavailable, "rolled back after repeated conflicts with other transactions"),
+        1317 | 1969 | 3024 => refuse(ErrorKind::Unavailable, "the statement was interrupted and rolled back"),
+        // A read-only session and a server whose transactions are read-only by default give the same error.
+        1792 => refuse(ErrorKind::Unavailable, READ_ONLY_SERVER)
+            .with_cause(Cause::ReadOnlyServer)
+            .with_cause(Cause::ReadOnlySession),
+        1231 | 1290 | 1836 => refuse(ErrorKind::Unavailable, READ_ONLY_SERVER).with_cause(Cause::ReadOnlyServer),
+        1021 | 1026 | 1114 => refuse(ErrorKind::Unavailable, "the server is out of space"),
+        1047 | 1123 => refuse(ErrorKind::Unavailable, OUTSIDE_CLUSTER).with_cause(Cause::OutsideCluster),
+        1406 => refuse(ErrorKind::InvalidConfig, "the value exceeds the column's limit of 16 MiB"),
+        1461 => refuse(ErrorKind::Unavailable, "the server's max_prepared_stmt_count is reached"),
+        3098 => refuse(ErrorKind::InvalidConfig, "a multi-primary group rejects the tables; use single-primary mode"),
         // A member that is expelled rolls back locally what the majority may have committed.
-        3100 | 3101 => return unconfirmed(server, action, error),
-        1153 => (ErrorKind::InvalidConfig, "the request exceeds the server's max_allowed_packet"),
-        1053 | 1077 | 1079 | 1180 | 1927 | 4031 => return connection_closed(server, action, number, error),
-        _ => (unlisted_kind(error), UNKNOWN_ANSWER),
-    };
-    Error::refused(kind, format!("{server}: {action}: {what} ({number})")).with_source(message(error))
+        3100 | 3101 => unconfirmed(server, action, error),
+        1153 => refuse(ErrorKind::InvalidConfig, "the request exceeds the server's max_allowed_packet"),
+        1053 | 1077 | 1079 | 1180 | 1927 | 4031 => connection_closed(server, action, number, error),
+        _ => refuse(unlisted_kind(error), UNKNOWN_ANSWER).with_cause(Cause::UnknownAnswer),
+    }
 }
 
 /// True if the server will not run the probe that failed with `error`, as opposed to having been interrupted.
 pub(crate) fn is_refusal(error: &Error) -> bool {
     // The session is read-only, on a server that is not.
-    !is_interruption(error) || error.to_string().ends_with("(1792)")
+    !is_interruption(error) || error.has_cause(Cause::ReadOnlySession)
 }
 
 /// True if the user lacks a privilege.
@@ -113,17 +123,17 @@ pub(crate) fn is_wrong_login(error: &sqlx::Error) -> bool {
 
 /// The error of an attempt to connect.
 pub(crate) fn classify_connect(server: &str, error: &sqlx::Error) -> Error {
-    let known = match number(error) {
+    let refuse = |kind, what| connect_error(server, error, Some((kind, what)));
+    match number(error) {
         Some(1044 | 1045 | 1130 | 1142 | 1227 | 1698 | 1820 | 1862 | 3118 | 3159 | 4151) => {
-            (ErrorKind::Denied, "the server rejected the user, password, host or certificate")
+            refuse(ErrorKind::Denied, "the server rejected the user, password, host or certificate")
         }
-        Some(1049) => (ErrorKind::InvalidConfig, "the database does not exist"),
-        Some(1040 | 1203 | 1226) => (ErrorKind::Unavailable, SERVER_FULL),
-        Some(1047) => (ErrorKind::Unavailable, OUTSIDE_CLUSTER),
-        Some(1053) => (ErrorKind::Unavailable, "the server is not ready"),
-        _ => return connect_error(server, error, None),
-    };
-    connect_error(server, error, Some(known))
+        Some(1049) => refuse(ErrorKind::InvalidConfig, "the database does not exist"),
+        Some(1040 | 1203 | 1226) => refuse(ErrorKind::Unavailable, SERVER_FULL).with_cause(Cause::ServerFull),
+        Some(1047) => refuse(ErrorKind::Unavailable, OUTSIDE_CLUSTER).with_cause(Cause::OutsideCluster),
+        Some(1053) => refuse(ErrorKind::Unavailable, "the server is not ready"),
+        _ => connect_error(server, error, None),
+    }
 }
 
 /// The error of a step whose runtime has ended.

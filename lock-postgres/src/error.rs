@@ -1,6 +1,6 @@
 //! Classification of sqlx errors.
 
-use lock_core::internal::{SERVER_FULL, UNKNOWN_ANSWER};
+use lock_core::internal::{Cause, SERVER_FULL, UNKNOWN_ANSWER};
 use lock_core::{Effect, Error, ErrorKind};
 use lock_sql::{connect_error, connection_broke, connection_closed, message, unlisted_kind};
 use sqlx::error::DatabaseError;
@@ -44,12 +44,12 @@ const READ_ONLY_SERVER: &str = "the server is a read-only standby, or default_tr
 
 /// The refusal of a server that is not the primary.
 pub(crate) fn read_only_server(server: &str) -> Error {
-    Error::refused(ErrorKind::Unavailable, format!("{server}: {READ_ONLY_SERVER}"))
+    Error::refused(ErrorKind::Unavailable, format!("{server}: {READ_ONLY_SERVER}")).with_cause(Cause::ReadOnlyServer)
 }
 
 /// Returns true for the error of [`read_only_server`].
 pub(crate) fn is_read_only_server(error: &Error) -> bool {
-    error.to_string().ends_with(READ_ONLY_SERVER)
+    error.has_cause(Cause::ReadOnlyServer)
 }
 
 /// The server's own message, if `error` has one.
@@ -114,49 +114,60 @@ pub(crate) fn is_serialization_conflict(error: &sqlx::Error) -> bool {
 /// shutting down.
 pub(crate) fn classify(server: &str, action: &str, error: sqlx::Error) -> Error {
     let Some(sqlstate) = sqlstate(&error) else { return connection_broke(server, action, &error) };
-    let (kind, what) = match sqlstate.as_str() {
-        "42501" => (ErrorKind::Denied, "permission denied; grant select, insert, update and delete on the lock tables"),
-        "42P01" | "3F000" | "42703" => (
+    let refuse = |kind, what: &str| {
+        Error::refused(kind, format!("{server}: {action}: {what} ({sqlstate})")).with_source(message(&error))
+    };
+    match sqlstate.as_str() {
+        "42501" => {
+            refuse(ErrorKind::Denied, "permission denied; grant select, insert, update and delete on the lock tables")
+        }
+        "42P01" | "3F000" | "42703" => refuse(
             ErrorKind::InvalidConfig,
             "the lock tables are missing or have a different schema; run `leasehold init URL`",
-        ),
-        "55P03" => (ErrorKind::Unavailable, "another transaction locked the row for too long"),
-        "57014" => (ErrorKind::Unavailable, "the statement timed out and was rolled back"),
-        "25006" => (ErrorKind::Unavailable, "the server or role is read-only; check default_transaction_read_only"),
-        "40001" | "40P01" => (ErrorKind::Unavailable, "rolled back after repeated conflicts with other transactions"),
-        "53100" => (ErrorKind::Unavailable, "the server's disk is full"),
-        "53200" => (
+        )
+        .with_cause(Cause::UnusedStore),
+        "55P03" => refuse(ErrorKind::Unavailable, "another transaction locked the row for too long"),
+        "57014" => refuse(ErrorKind::Unavailable, "the statement timed out and was rolled back"),
+        "25006" => {
+            refuse(ErrorKind::Unavailable, "the server or role is read-only; check default_transaction_read_only")
+        }
+        "40001" | "40P01" => {
+            refuse(ErrorKind::Unavailable, "rolled back after repeated conflicts with other transactions")
+        }
+        "53100" => refuse(ErrorKind::Unavailable, "the server's disk is full"),
+        "53200" => refuse(
             ErrorKind::Unavailable,
             "the server's lock table is full (see max_locks_per_transaction), or it is out of memory",
         ),
-        "26000" | "0A000" | "42P05" => (ErrorKind::Unavailable, "a prepared statement is no longer valid"),
+        "26000" | "0A000" | "42P05" => refuse(ErrorKind::Unavailable, "a prepared statement is no longer valid"),
         sqlstate if ["57P", "08", "XX", "58"].iter().any(|class| sqlstate.starts_with(class)) => {
-            return connection_closed(server, action, sqlstate, &error);
+            connection_closed(server, action, sqlstate, &error)
         }
-        sqlstate if sqlstate.starts_with("53") => (ErrorKind::Unavailable, "the server is out of resources"),
-        _ => (unlisted_kind(&error), UNKNOWN_ANSWER),
-    };
-    Error::refused(kind, format!("{server}: {action}: {what} ({sqlstate})")).with_source(message(&error))
+        sqlstate if sqlstate.starts_with("53") => refuse(ErrorKind::Unavailable, "the server is out of resources"),
+        _ => refuse(unlisted_kind(&error), UNKNOWN_ANSWER).with_cause(Cause::UnknownAnswer),
+    }
 }
 
 /// The error of an attempt to connect.
 pub(crate) fn classify_connect(server: &str, error: &sqlx::Error) -> Error {
     let text = message(error);
-    let known = match sqlstate(error).as_deref().map(|code| pooler_sqlstate(code, &text)) {
+    let refuse = |kind, what| connect_error(server, error, Some((kind, what)));
+    match sqlstate(error).as_deref().map(|code| pooler_sqlstate(code, &text)) {
         Some(sqlstate) if sqlstate.starts_with("28") => {
-            (ErrorKind::Denied, "the server rejected the user, password or certificate")
+            refuse(ErrorKind::Denied, "the server rejected the user, password or certificate")
         }
-        Some("3D000") => (ErrorKind::InvalidConfig, "the database does not exist"),
-        Some("42704" | "42601" | "22023") => (ErrorKind::InvalidConfig, "the server rejected options= or PGOPTIONS"),
-        Some("42501") => (ErrorKind::Denied, "this user may not connect to the database"),
-        Some("53300") => (ErrorKind::Unavailable, SERVER_FULL),
-        Some(sqlstate) if sqlstate.starts_with("57P") => (ErrorKind::Unavailable, "the server is not ready"),
+        Some("3D000") => refuse(ErrorKind::InvalidConfig, "the database does not exist"),
+        Some("42704" | "42601" | "22023") => {
+            refuse(ErrorKind::InvalidConfig, "the server rejected options= or PGOPTIONS")
+        }
+        Some("42501") => refuse(ErrorKind::Denied, "this user may not connect to the database"),
+        Some("53300") => refuse(ErrorKind::Unavailable, SERVER_FULL).with_cause(Cause::ServerFull),
+        Some(sqlstate) if sqlstate.starts_with("57P") => refuse(ErrorKind::Unavailable, "the server is not ready"),
         None if text.contains("unsupported authentication method") => {
-            (ErrorKind::Denied, "the server's login method is not supported; use a password or a certificate")
+            refuse(ErrorKind::Denied, "the server's login method is not supported; use a password or a certificate")
         }
-        _ => return connect_error(server, error, None),
-    };
-    connect_error(server, error, Some(known))
+        _ => connect_error(server, error, None),
+    }
 }
 
 /// PgBouncer reports every error as 08P01, and Supavisor as XX000, so the message has to give the real code.

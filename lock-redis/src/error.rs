@@ -4,7 +4,7 @@ use std::error::Error as _;
 use std::fmt::Display;
 use std::sync::Arc;
 
-use lock_core::internal::{UNKNOWN_ANSWER, is_interruption};
+use lock_core::internal::{Cause, SERVER_FULL, UNKNOWN_ANSWER, is_interruption};
 use lock_core::kit::certificate_refusal;
 use lock_core::{Effect, Error, ErrorKind};
 use redis::{RedisError, Value};
@@ -158,7 +158,9 @@ pub(crate) fn classify(server: &str, action: &str, error: RedisError) -> Error {
             None if is_permanent(&error) => (ErrorKind::Protocol, UNKNOWN_ANSWER),
             None => {
                 let text = format!("{server}: {action}: {UNKNOWN_ANSWER}; the outcome is unknown");
-                return Error::new(ErrorKind::Unavailable, Effect::Unknown, text).with_source(error);
+                return Error::new(ErrorKind::Unavailable, Effect::Unknown, text)
+                    .with_cause(Cause::UnknownAnswer)
+                    .with_source(error);
             }
         },
     };
@@ -204,7 +206,8 @@ pub(crate) fn classify_connect(server: &str, error: &RedisError) -> Error {
         "ERR" if mentions("unknown command") => (ErrorKind::InvalidConfig, TOO_OLD.to_owned()),
         "" if error.kind() == redis::ErrorKind::RESP3NotSupported => (ErrorKind::InvalidConfig, TOO_OLD.to_owned()),
         "ERR" if mentions("max number of clients") => {
-            (ErrorKind::Unavailable, lock_core::internal::SERVER_FULL.to_owned())
+            return Error::refused(ErrorKind::Unavailable, format!("{server}: {SERVER_FULL}"))
+                .with_cause(Cause::ServerFull);
         }
         _ if retryable_code(error).is_some() => (ErrorKind::Unavailable, "the server is not ready".to_owned()),
         "" => match tls_failure(error) {

@@ -2,7 +2,7 @@
 
 use std::borrow::Borrow;
 
-use lock_core::internal::UNKNOWN_ANSWER;
+use lock_core::internal::{Cause, UNKNOWN_ANSWER};
 use lock_core::{Effect, Error, ErrorKind};
 use zookeeper_client::Error as ZkError;
 
@@ -96,7 +96,7 @@ pub(crate) fn classify(action: &str, failure: ZkError, writes: bool) -> CallErro
         ZkError::ConnectionLoss | ZkError::Custom(_) => (ErrorKind::Unavailable, unknown, false),
         ZkError::UnexpectedErrorCode(_) => {
             let text = format!("{action} failed: {UNKNOWN_ANSWER}: {failure}");
-            return Error::new(ErrorKind::Unavailable, unknown, text).into();
+            return Error::new(ErrorKind::Unavailable, unknown, text).with_cause(Cause::UnknownAnswer).into();
         }
         _ => (ErrorKind::Protocol, unknown, false),
     };

@@ -62,25 +62,27 @@ mod tests {
     use std::cell::Cell;
 
     use leasehold::ErrorKind;
-    use leasehold::internal::SERVER_FULL;
+    use leasehold::internal::Cause;
 
     use super::*;
 
     #[tokio::test]
     async fn unlimited_wait_covers_only_a_full_server() {
-        for (limit, message, is_repeated) in
-            [(None, SERVER_FULL, true), (None, "connection refused", false), (Some(Duration::ZERO), SERVER_FULL, false)]
-        {
+        for (limit, cause, is_repeated) in [
+            (None, Some(Cause::ServerFull), true),
+            (None, None, false),
+            (Some(Duration::ZERO), Some(Cause::ServerFull), false),
+        ] {
             let (mut wait, has_failed) = (limit, Cell::new(false));
             let attempt = async || {
                 if has_failed.get() {
                     return Ok(());
                 }
                 has_failed.set(true);
-                Err(Error::refused(ErrorKind::Unavailable, message))
+                Err(Error::refused(ErrorKind::Unavailable, "cannot connect").with_cause(cause.clone()))
             };
             let result = retry(&mut wait, attempt).await;
-            assert_eq!((result.is_ok(), wait), (is_repeated, limit), "{message}");
+            assert_eq!((result.is_ok(), wait), (is_repeated, limit), "{cause:?}");
         }
     }
 }

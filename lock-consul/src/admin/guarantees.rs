@@ -5,7 +5,7 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 use futures_util::future::join;
-use lock_core::internal::is_interruption;
+use lock_core::internal::{Cause, is_interruption};
 use lock_core::kit::host_and_port;
 use lock_core::{Error, ErrorKind, Fact, Fault, Faults, Guarantees, LeaseLimits, Offer, Offers, Result, WaitStyle};
 use serde::Deserialize;
@@ -13,8 +13,7 @@ use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 
 use crate::client::{Call, CallKind, Client, NODE, NewSession, REMEDY};
-use crate::error::INVALID_TTL;
-use crate::layout::ttl::{LONGEST, TtlRange, shortest_in};
+use crate::layout::ttl::{LONGEST, TtlRange};
 
 /// The fewest voters that survive the loss of one.
 pub(crate) const REDUNDANT_VOTERS: usize = 3;
@@ -141,7 +140,7 @@ impl Probes<'_> {
     async fn retried<T, F: Future<Output = Result<T>>>(self, probe: impl Fn() -> F) -> Result<T> {
         self.limited(async {
             match probe().await {
-                Err(error) if error.is_retryable() || error.to_string().contains("ACL not found") => {}
+                Err(error) if error.is_retryable() || error.has_cause(Cause::UnknownToken) => {}
                 answer => return answer,
             }
             tokio::time::sleep(RETRY_PAUSE).await;
@@ -171,8 +170,10 @@ impl Probes<'_> {
                 self.client.destroy_session(&session).await;
                 Some(Duration::from_millis(1))
             }
-            Err(error) if error.to_string().contains(INVALID_TTL) => shortest_in(&error.to_string()),
-            Err(error) => return Err(error),
+            Err(error) => match error.causes().iter().find(|cause| matches!(cause, Cause::InvalidTtl { .. })) {
+                Some(Cause::InvalidTtl { shortest }) => *shortest,
+                _ => return Err(error),
+            },
         };
         Ok(shortest.map_or(TtlRange::DEFAULT, |shortest| TtlRange { shortest, longest: LONGEST }))
     }

@@ -30,7 +30,7 @@ pub(crate) async fn connect(config: &ConsulConfig, clock: &Clock) -> Result<(Con
     // The handle would keep the weaker guarantees for ever.
     let has_unknown_fact = facts.all().iter().any(|fact| fact.evidence == Evidence::Unknown);
     if has_unknown_fact && let Some(error) = interruption.get() {
-        return Err(Error::refused(error.kind(), error.to_string()));
+        return Err(Error::refused(error.kind(), error.to_string()).with_causes_of(error));
     }
     // The probes' connections would fill the agent when many processes of a host start within seconds.
     client.close_spare_connections();

@@ -1,11 +1,12 @@
 //! Transactions and reads of the key-value store.
 
 use hyper::StatusCode;
+use lock_core::internal::Cause;
 use lock_core::{Error, ErrorKind, Result};
 use serde::{Deserialize, Serialize};
 
 use super::{Call, CallKind, Client, encode, parse};
-use crate::error::{is_rejection, refused, unreadable, without_quoted};
+use crate::error::{UNKNOWN_TOKEN, is_rejection, refused, unreadable, without_quoted};
 use crate::layout::kv::{KvOp, Pair, TxnError, TxnOutcome};
 
 #[derive(Deserialize)]
@@ -45,10 +46,11 @@ impl Client {
         let Some(errors) = reply.errors.filter(|errors| !errors.is_empty()) else {
             return Ok(Ok(reply.results.into_iter().flatten().filter_map(|result| result.kv).collect()));
         };
-        let is_denial = |what| ["Permission denied", "ACL not found"].iter().any(|s| without_quoted(what).contains(s));
+        let is_denial = |what| ["Permission denied", UNKNOWN_TOKEN].iter().any(|s| without_quoted(what).contains(s));
         if let Some(TxnError { what, .. }) = errors.iter().find(|error| is_denial(&error.what)) {
             let text = format!("Consul denied {action}: {what}");
-            return Err(self.explain_denial(Error::refused(ErrorKind::Denied, text)));
+            let cause = without_quoted(what).contains(UNKNOWN_TOKEN).then_some(Cause::UnknownToken);
+            return Err(self.explain_denial(Error::refused(ErrorKind::Denied, text).with_cause(cause)));
         }
         Ok(Err(errors))
     }

@@ -288,7 +288,7 @@ impl Client {
         }
         let text =
             format!("{error}; no ACL token was given: set CONSUL_HTTP_TOKEN, or put it in the URL before the host");
-        Error::refused(ErrorKind::Denied, text)
+        Error::refused(ErrorKind::Denied, text).with_causes_of(&error)
     }
 
     fn request(&self, agent: &Agent, call: &Call) -> Request<Full<Bytes>> {

@@ -6,13 +6,13 @@
 use std::time::Duration;
 
 use hyper::StatusCode;
+use lock_core::internal::Cause;
 use lock_core::{Error, ErrorKind, Result};
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::{Call, CallKind, Client, parse};
-use crate::error::MISSING_NODE;
 
 /// The node that all clients share.
 pub(crate) const NODE: &str = "leasehold-sessions";
@@ -77,7 +77,7 @@ impl Client {
     /// Like [`create_session`](Client::create_session), but registers [`NODE`] again if it is missing.
     pub(crate) async fn open_session(&self, kind: CallKind, session: &NewSession) -> Result<String> {
         match self.create_session(kind, session).await {
-            Err(error) if error.to_string().contains(MISSING_NODE) => {
+            Err(error) if error.has_cause(Cause::MissingNode) => {
                 if session.node.is_none() {
                     let text = format!("{error}; if the agent is in another datacenter, {REMEDY}");
                     return Err(Error::refused(ErrorKind::Unavailable, text));

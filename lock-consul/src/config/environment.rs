@@ -119,7 +119,9 @@ impl<F: Fn(&str) -> Option<String>> Environment<F> {
     pub(crate) fn explain(&self, error: Error) -> Error {
         match self.used.is_empty() {
             true => error,
-            false => Error::refused(error.kind(), format!("{error} (using {})", self.used.join(", "))),
+            false => {
+                Error::refused(error.kind(), format!("{error} (using {})", self.used.join(", "))).with_causes_of(&error)
+            }
         }
     }
 

@@ -41,6 +41,7 @@ pub use crate::kit::sql::pools::shared_pools;
 pub use crate::locks::locks::has_unconfirmed_release;
 pub use crate::moving::{carry_over_finding, moving_store};
 pub use crate::open::login::{CredentialHelper, LastAccepted, Login, Reloading, Renewal};
+pub use crate::types::cause::Cause;
 use crate::types::{Error, LockName};
 
 /// The error that a store returns to a waiter whose queue entry an operator has evicted. It is not retryable.

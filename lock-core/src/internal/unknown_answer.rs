@@ -3,13 +3,14 @@
 //! A proxy or a new server version can invent one at any time. For a store that has worked it is temporary. While a
 //! store is being opened, it more likely means that the server is of the wrong kind.
 
+use crate::types::cause::Cause;
 use crate::types::{Effect, Error, ErrorKind};
 
 /// What a store's [`Unavailable`](ErrorKind::Unavailable) error says in that case.
 pub const UNKNOWN_ANSWER: &str = "unexpected response";
 
 fn is_unknown_answer(error: &Error) -> bool {
-    error.kind() == ErrorKind::Unavailable && error.to_string().contains(UNKNOWN_ANSWER)
+    error.kind() == ErrorKind::Unavailable && error.has_cause(Cause::UnknownAnswer)
 }
 
 /// Returns true if a probe that failed with `error` may succeed later. Otherwise the server has refused it.
@@ -38,10 +39,16 @@ mod tests {
 
     #[test]
     fn unknown_answer_is_final_only_while_opening() {
-        let unknown = Error::refused(ErrorKind::Unavailable, format!("asking: {UNKNOWN_ANSWER}"));
+        let unknown = Error::refused(ErrorKind::Unavailable, "asking failed").with_cause(Cause::UnknownAnswer);
         assert!(unknown.is_retryable() && !is_interruption(&unknown));
         assert_eq!(opening_error(unknown).kind(), ErrorKind::Protocol);
         let broken = Error::refused(ErrorKind::Unavailable, "the connection broke");
         assert!(is_interruption(&opening_error(broken)));
+    }
+
+    #[test]
+    fn quoted_text_does_not_make_an_outage_final() {
+        let broken = Error::refused(ErrorKind::Unavailable, format!("cannot read \"{UNKNOWN_ANSWER}\""));
+        assert!(opening_error(broken).is_retryable());
     }
 }

@@ -30,6 +30,7 @@ pub fn certificate_refusal(failure: &str) -> Option<String> {
 pub fn suggest_certificate(error: Error) -> Error {
     if error.is_retryable() {
         Error::refused(error.kind(), format!("{error}; if the server is up, check the client certificate"))
+            .with_causes_of(&error)
     } else {
         error
     }

@@ -37,7 +37,11 @@ impl ServerFailures {
         let is_in_doubt = outage.may_have_taken_effect() || refusal.may_have_taken_effect();
         let effect = if is_in_doubt { Effect::Unknown } else { Effect::None };
         // As a source, the refusal would limit the retries.
-        Some(Error::new(outage.kind(), effect, format!("{outage}; {refusal}")))
+        Some(
+            Error::new(outage.kind(), effect, format!("{outage}; {refusal}"))
+                .with_causes_of(outage)
+                .with_causes_of(refusal),
+        )
     }
 }
 

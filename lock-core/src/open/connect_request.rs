@@ -162,12 +162,12 @@ fn add_timeout_hint(error: Error, scheme: &str) -> Error {
     match error.kind() {
         ErrorKind::TimedOut if runtime::is_clock_of_test() => {
             let text = format!("{error}; tokio's clock is paused, which works only with in-memory stores");
-            Error::refused(ErrorKind::TimedOut, text)
+            Error::refused(ErrorKind::TimedOut, text).with_causes_of(&error)
         }
         // The URLs of these stores have no host and port.
         ErrorKind::TimedOut if !["az", "kubernetes", "quorum", "s3", "sqlite"].contains(&scheme) => {
             let text = format!("{error}; check that a {scheme}: server is listening at this host and port");
-            Error::refused(ErrorKind::TimedOut, text)
+            Error::refused(ErrorKind::TimedOut, text).with_causes_of(&error)
         }
         _ => error,
     }

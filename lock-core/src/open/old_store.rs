@@ -10,6 +10,7 @@ use futures_util::stream::FuturesUnordered;
 use super::registry::Registry;
 use super::url::StoreUrl;
 use crate::contract::LockStore;
+use crate::types::cause::Cause;
 use crate::types::{Clock, Error, ErrorKind, Result};
 
 const UNUSED: &str = "has never been used";
@@ -21,16 +22,13 @@ impl Error {
     /// The error of a driver that finds no realm at a URL that [must exist](StoreUrl::must_exist).
     #[doc(hidden)]
     pub fn unused_store() -> Error {
-        Error::invalid_config(format!("the store {UNUSED}"))
+        Error::invalid_config(format!("the store {UNUSED}")).with_cause(Cause::UnusedStore)
     }
 }
 
 /// True if opening failed because the store does not exist.
 pub(super) fn is_unused(error: &Error) -> bool {
-    let text = error.to_string();
-    // The SQL stores and SQLite advise creating their tables or file.
-    let needs_init = text.contains("`leasehold init") && (text.contains(" missing") || text.contains("does not exist"));
-    error.kind() == ErrorKind::InvalidConfig && (text.contains(UNUSED) || needs_init)
+    error.kind() == ErrorKind::InvalidConfig && error.has_cause(Cause::UnusedStore)
 }
 
 /// Describes an unused old store, and the parts of its URL that are likely to be mistyped.

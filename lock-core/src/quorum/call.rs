@@ -59,5 +59,6 @@ pub(super) fn undecided(text: String, failed: &[Error], effect: Effect) -> Error
     let is_same_kind = failed.iter().all(|error| error.kind() == first.kind());
     let kind = if is_same_kind { first.kind() } else { ErrorKind::Unavailable };
     let each: Vec<_> = failed.iter().map(ToString::to_string).collect();
-    Error::new(kind, effect, format!("{text}: {}", each.join("; "))).with_source(first.clone())
+    let error = Error::new(kind, effect, format!("{text}: {}", each.join("; "))).with_source(first.clone());
+    failed[1..].iter().fold(error, Error::with_causes_of)
 }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{fmt, io};
 
+use super::cause::Cause;
 use super::held_by::HeldBy;
 use super::holder::ParseHolderError;
 use super::token::ParseTokenError;
@@ -27,6 +28,8 @@ struct Inner {
     message: String,
     held_by: Option<HeldBy>,
     is_eviction: bool,
+    /// An error that stands for several servers has the causes of all of them.
+    causes: Vec<Cause>,
     loss: Option<LossReason>,
     work: WorkState,
     source: Option<Arc<dyn std::error::Error + Send + Sync>>,
@@ -106,7 +109,7 @@ impl Error {
     /// Returns true if a retry may succeed without any intervention.
     pub fn is_retryable(&self) -> bool {
         matches!(self.kind(), ErrorKind::Unavailable | ErrorKind::TimedOut | ErrorKind::Contended)
-            && !self.0.is_eviction
+            && !self.is_eviction()
     }
 
     /// Returns true if [`Locks::shutdown`](crate::Locks::shutdown) refused or ended the call, so that a service can
@@ -150,6 +153,7 @@ impl Error {
             message,
             held_by: None,
             is_eviction: false,
+            causes: Vec::new(),
             loss: None,
             work,
             source: None,
@@ -182,8 +186,36 @@ impl Error {
 
     /// Adds the cause. Its text must contain no secret, since `Debug` and error reporters show it.
     #[must_use]
-    pub fn with_source(self, source: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Error {
-        self.change(|inner| inner.source = Some(source.into().into()))
+    pub fn with_source(mut self, source: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Error {
+        let source = source.into();
+        if let Some(wrapped) = source.downcast_ref::<Error>() {
+            self = self.with_causes_of(wrapped);
+        }
+        self.change(|inner| inner.source = Some(source.into()))
+    }
+
+    /// Adds a typed cause, if there is one.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_cause(self, cause: impl Into<Option<Cause>>) -> Error {
+        self.change(|inner| inner.causes.extend(cause.into()))
+    }
+
+    /// Adds the typed causes of an error that this one restates.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_causes_of(self, other: &Error) -> Error {
+        self.change(|inner| inner.causes.extend_from_slice(other.causes()))
+    }
+
+    #[doc(hidden)]
+    pub fn causes(&self) -> &[Cause] {
+        &self.0.causes
+    }
+
+    #[doc(hidden)]
+    pub fn has_cause(&self, cause: Cause) -> bool {
+        self.causes().contains(&cause)
     }
 
     pub(crate) fn contended(message: String, held_by: Option<HeldBy>) -> Error {
@@ -329,6 +361,13 @@ mod tests {
         let error = Error::new(ErrorKind::TimedOut, Effect::Unknown, "no answer").with_source("reset by peer");
         assert!(error.is_retryable() && error.may_have_taken_effect());
         assert_eq!(std::error::Error::source(&error).unwrap().to_string(), "reset by peer");
+    }
+
+    #[test]
+    fn wrapped_error_keeps_its_cause() {
+        let full = Error::refused(ErrorKind::Unavailable, "full").with_cause(Cause::ServerFull);
+        let wrapped = Error::refused(ErrorKind::Unavailable, "cannot connect").with_source(full);
+        assert_eq!(wrapped.causes(), [Cause::ServerFull]);
     }
 
     #[test]

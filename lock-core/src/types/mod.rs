@@ -1,5 +1,6 @@
 //! Plain values: names, holders, tokens, guarantees, errors and the clock. They import no other layer.
 
+pub(crate) mod cause;
 pub(crate) mod clock;
 pub(crate) mod error;
 pub(crate) mod fault;

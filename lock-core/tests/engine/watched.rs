@@ -153,7 +153,9 @@ impl LockStore for Watching {
 
     async fn request(&self, claim: &Claim) -> Result<Attempt> {
         if self.seen.is_full.load(Ordering::SeqCst) {
-            return Err(Error::refused(ErrorKind::Unavailable, format!("db: {}", internal::SERVER_FULL)));
+            return Err(
+                Error::refused(ErrorKind::Unavailable, internal::SERVER_FULL).with_cause(internal::Cause::ServerFull)
+            );
         }
         self.check_access()?;
         let mut attempt = self.memory.request(claim).await;

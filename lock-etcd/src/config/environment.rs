@@ -2,10 +2,10 @@
 
 use std::path::PathBuf;
 
+use lock_core::internal::Cause;
 use lock_core::{Error, StoreUrl};
 
 use super::EtcdConfig;
-use crate::error::LOGIN_REQUIRED;
 
 pub(crate) const USER: &str = "ETCDCTL_USER";
 const PASSWORD: &str = "ETCDCTL_PASSWORD";
@@ -49,7 +49,7 @@ pub(crate) fn add_tls_files(config: &mut EtcdConfig, used: &mut Vec<&'static str
 /// Extends the error message with the variables that were used, or that would help.
 pub(crate) fn explain(error: Error, used: &[&str]) -> Error {
     let mut text = error.to_string();
-    if text.ends_with(LOGIN_REQUIRED) {
+    if error.has_cause(Cause::LoginRequired) {
         text += &match variable(USER) {
             Some(_) => format!(" or set {PASSWORD}, since {USER} has no password"),
             None => format!(" or set {USER} and {PASSWORD}"),
@@ -60,5 +60,5 @@ pub(crate) fn explain(error: Error, used: &[&str]) -> Error {
     if !used.is_empty() {
         text += &format!(" (using {})", used.join(", "));
     }
-    Error::refused(error.kind(), text)
+    Error::refused(error.kind(), text).with_causes_of(&error)
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use lock_core::internal::opening_error;
+use lock_core::internal::{Cause, opening_error};
 use lock_core::kit::Connector as _;
 use lock_core::{Effect, Error, ErrorKind, Realm, Result};
 use tokio::time::{sleep, timeout};
@@ -50,7 +50,8 @@ pub(crate) async fn read(client: &Arc<Client>) -> Result<Realm> {
             "some of the tables {table}, _shares, _fence, _shares_fence and _meta are missing, not InnoDB, or not \
              accessible to this user; run `leasehold init URL`, and grant the privileges select, insert, \
              update and delete on them"
-        )));
+        ))
+        .with_cause(Cause::UnusedStore));
     }
     Ok(Realm::new(text(row, "realm").flatten().ok_or_else(unexpected)?))
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use lock_core::internal::{LastAccepted, Reloading, ServerFailures};
+use lock_core::internal::{Cause, LastAccepted, Reloading, ServerFailures};
 use lock_core::kit::host_and_port;
 use lock_core::kit::sql::TlsMode;
 use lock_core::{Credentials, Effect, Error, ErrorKind, Result, TlsFiles, random};
@@ -101,7 +101,7 @@ impl Dialer {
         let limit = self.config.connect_timeout.min(MySqlConfig::DEFAULT_CONNECT_TIMEOUT);
         let probes = addresses(&self.config).into_iter().map(|address| async move {
             let refusal = timeout(limit, self.connect_to(address, credentials.as_ref())).await.ok()?.err()?;
-            refusal.to_string().contains(error::OUTSIDE_CLUSTER).then(|| address.to_string())
+            refusal.has_cause(Cause::OutsideCluster).then(|| address.to_string())
         });
         join_all(probes).await.into_iter().flatten().collect()
     }
@@ -214,7 +214,8 @@ async fn check_membership(client: &mut RawConnection, server: &str, variables: &
     match probed {
         Ok(true) => Ok(()),
         Err(failed) if !error::is_not_primary(&failed) => Err(error::classify_connect(server, &failed)),
-        _ => Err(Error::refused(ErrorKind::Unavailable, format!("{server}: {}", error::OUTSIDE_CLUSTER))),
+        _ => Err(Error::refused(ErrorKind::Unavailable, format!("{server}: {}", error::OUTSIDE_CLUSTER))
+            .with_cause(Cause::OutsideCluster)),
     }
 }
 

@@ -1,9 +1,11 @@
 //! [`PrimaryCheck`]: verifies that a connection still leads to the primary.
 
+use lock_core::internal::Cause;
 use lock_core::kit::sql::FailOver;
 use lock_core::{Error, ErrorKind, Result};
 
 use crate::client::variables::Variables;
+use crate::error::READ_ONLY_SERVER;
 
 /// Verifies that a connection still leads to the primary.
 ///
@@ -51,11 +53,9 @@ impl PrimaryCheck {
     }
 }
 
-const READ_ONLY_SERVER: &str = "the server is a replica or read-only";
-
 /// Returns true for the error of [`check_writable`].
 pub(crate) fn is_read_only_server(error: &Error) -> bool {
-    error.kind() == ErrorKind::Unavailable && error.to_string().contains(READ_ONLY_SERVER)
+    error.kind() == ErrorKind::Unavailable && error.has_cause(Cause::ReadOnlyServer)
 }
 
 /// Refuses a server on which an operator has forbidden writes.
@@ -63,7 +63,7 @@ pub(crate) fn check_writable(server: &str, variables: &Variables) -> Result<()> 
     let is_off = |value: &str| ["", "0"].contains(&value) || value.eq_ignore_ascii_case("off");
     let Some(name) = READ_ONLY.iter().find(|name| !is_off(variables.get(name))) else { return Ok(()) };
     let text = format!("{server}: {READ_ONLY_SERVER} ({name} is on)");
-    Err(Error::refused(ErrorKind::Unavailable, text))
+    Err(Error::refused(ErrorKind::Unavailable, text).with_cause(Cause::ReadOnlyServer))
 }
 
 /// Refuses a multi-primary group, unless the operator has accepted that it has no fence.

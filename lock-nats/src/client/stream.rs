@@ -12,6 +12,7 @@ use async_nats::{HeaderMap, Request, Subscriber};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use jiff::Timestamp;
+use lock_core::internal::Cause;
 use lock_core::{Effect, Error, ErrorKind, Result};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
@@ -224,6 +225,7 @@ impl Stream {
 
     pub(crate) fn missing(&self) -> Error {
         Error::invalid_config(format!("the bucket {:?} does not exist; create it with `leasehold init`", self.bucket))
+            .with_cause(Cause::UnusedStore)
     }
 
     async fn call(&self, operation: &str, request: &Value, effect: Effect) -> Result<Reply> {

@@ -1,5 +1,6 @@
 //! Checking and creating the tables, and starting a new realm.
 
+use lock_core::internal::Cause;
 use lock_core::{Error, ErrorKind, Realm, Result};
 use sqlx::Row as _;
 
@@ -162,7 +163,9 @@ pub(crate) async fn decode(client: &Client, reply: Reply) -> Result<TableInfo> {
     }
     let persistence: Option<String> = reply.get(row, "persistence")?;
     let Some(persistence) = persistence else {
-        return Err(refuse(format!("the table {table} is missing; run `leasehold init URL`")));
+        return Err(
+            refuse(format!("the table {table} is missing; run `leasehold init URL`")).with_cause(Cause::UnusedStore)
+        );
     };
     let origin = row.try_get::<i64, _>("origin").ok().and_then(|origin| u32::try_from(origin).ok());
     let (id, origin) = (text("realm")?, origin.ok_or_else(|| reply.unexpected())?);

@@ -194,7 +194,7 @@ impl Connector {
             (_, None) => likely_mistake(login).map(str::to_owned),
         };
         match hint {
-            Some(hint) => Error::refused(failure.kind(), format!("{failure}; {hint}")),
+            Some(hint) => Error::refused(failure.kind(), format!("{failure}; {hint}")).with_causes_of(&failure),
             None => failure,
         }
     }

@@ -145,6 +145,6 @@ async fn move_counters(cx: &Context, old: &str, new: &str) -> Result<()> {
             "the realm {} has started, but running processes may keep the old one until they restart: {error}",
             realm_from_id(new)
         );
-        Error::new(error.kind(), Effect::Unknown, text)
+        Error::new(error.kind(), Effect::Unknown, text).with_causes_of(&error)
     })
 }

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 use std::time::{Duration, SystemTime};
 
+use lock_core::internal::Cause;
 use lock_core::kit::locked;
 use lock_core::{Error, ErrorKind, Result};
 use rusqlite::config::DbConfig;
@@ -43,6 +44,7 @@ impl LockFile {
         let access_error = |failed: io::Error| match failed.kind() {
             io::ErrorKind::NotFound if config.existing => {
                 invalid_file(&path, "does not exist; check the path, or run `leasehold init` to create it")
+                    .with_cause(Cause::UnusedStore)
             }
             _ => error::classify_path(&path, &failed, "cannot access the lock file"),
         };
