@@ -6,7 +6,7 @@ use std::{fmt, io};
 use leasehold::internal::RETRY_TARGET;
 use leasehold::store::kit::MISTAKE_TARGET;
 use tracing::field::Field;
-use tracing::{Event, Subscriber};
+use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::layer::{Context, Layer, SubscriberExt as _};
 use tracing_subscriber::util::SubscriberInitExt as _;
@@ -31,6 +31,9 @@ pub(crate) fn init(verbose: u8) -> Result<(), Failure> {
             _ => own_targets(LevelFilter::TRACE),
         },
     };
+    if filter.would_enable(MISTAKE_TARGET, &Level::WARN) {
+        output::log_all_warnings();
+    }
     let lines = tracing_subscriber::fmt::layer().with_writer(|| LogLines).with_ansi(false);
     let filter = filter.with_target(MISTAKE_TARGET, LevelFilter::OFF).with_target(RETRY_TARGET, LevelFilter::OFF);
     let lines = lines.with_filter(filter);
@@ -59,11 +62,19 @@ struct Mistakes;
 
 impl<S: Subscriber> Layer<S> for Mistakes {
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
-        let may_not_exclude = event.fields().any(|field| field.name() == "may_not_exclude");
-        let mistake = if may_not_exclude { Mistake::MayNotExclude } else { Mistake::Harmless };
+        let has_field = |name| event.fields().any(|field| field.name() == name);
         event.record(&mut |field: &Field, value: &dyn fmt::Debug| {
-            if field.name() == "message" {
-                output::print_mistake(&mistake(format!("{value:?}")));
+            if field.name() != "message" {
+                return;
+            }
+            let message = format!("{value:?}");
+            if has_field("bad_credentials") {
+                // Unlike a mistake in the input, the same text can be about a later rotation.
+                output::print_warning(&format!("warning: {message}"));
+            } else if has_field("may_not_exclude") {
+                output::print_mistake(&Mistake::MayNotExclude(message));
+            } else {
+                output::print_mistake(&Mistake::Harmless(message));
             }
         });
     }

@@ -20,6 +20,14 @@ use crate::{layout, secrets};
 /// Whether `--quiet` was given.
 static QUIET: AtomicBool = AtomicBool::new(false);
 
+/// Whether the user has asked for a log that includes warnings.
+static LOGS_WARNINGS: AtomicBool = AtomicBool::new(false);
+
+/// Prints every [`Mistake`] from now on, also without a terminal.
+pub(crate) fn log_all_warnings() {
+    LOGS_WARNINGS.store(true, Ordering::Relaxed);
+}
+
 /// Suppresses notices from now on.
 pub(crate) fn set_quiet() {
     QUIET.store(true, Ordering::Relaxed);
@@ -122,7 +130,7 @@ pub(crate) fn print_log(line: &str) {
 /// Input that is valid, but probably not what was meant.
 #[derive(Debug)]
 pub(crate) enum Mistake {
-    /// Locks still exclude. It is printed as [advice](print_advice).
+    /// Locks still exclude. It is printed as [advice](print_advice), or in a log that the user asked for.
     Harmless(String),
     /// Locks may not exclude the holders that the user expects. It is always printed.
     MayNotExclude(String),
@@ -132,6 +140,7 @@ pub(crate) enum Mistake {
 pub(crate) fn print_mistake(mistake: &Mistake) {
     static PRINTED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
     let (print, message): (fn(&str), _) = match mistake {
+        Mistake::Harmless(message) if LOGS_WARNINGS.load(Ordering::Relaxed) => (print_warning, message),
         Mistake::Harmless(message) => (print_advice, message),
         Mistake::MayNotExclude(message) => (print_warning, message),
     };

@@ -2,7 +2,7 @@
 
 use lock_testkit::{RedisServer, until};
 
-use crate::command::sandbox::{Running, Sandbox, with_long_timeouts};
+use crate::command::sandbox::{Running, Sandbox, UNTIL_GO, with_long_timeouts};
 
 /// Starts `leasehold` with its standard error in the file `log`.
 fn start(sandbox: &Sandbox, log: &str, line: &str) -> Running {
@@ -12,6 +12,46 @@ fn start(sandbox: &Sandbox, log: &str, line: &str) -> Running {
 
 fn await_text(sandbox: &Sandbox, log: &str, text: &str) {
     until(&format!("{text:?} in {log}"), || sandbox.read(log).contains(text).then_some(()));
+}
+
+#[test]
+fn each_unusable_redis_password_is_reported_without_a_terminal() {
+    let redis = RedisServer::start(&["--user", "app", "on", ">secret", "~*", "&*", "+@all"]);
+    let sandbox = Sandbox::new();
+    let password = sandbox.path("password");
+    let deliver = |text: &str| {
+        let file = tempfile::NamedTempFile::new_in(sandbox.path("")).unwrap();
+        std::fs::write(&file, text).unwrap();
+        file.persist(&password).unwrap();
+    };
+    let reconnect_until = |text: &str, count: usize| {
+        redis.cli(&["client", "kill", "user", "app"]);
+        until(&format!("warning {count} with {text:?}"), || {
+            (sandbox.read("log").matches(text).count() == count).then_some(())
+        });
+    };
+    deliver("secret");
+    let url = with_long_timeouts(redis.url()).replace("redis://", "redis://app@");
+    std::fs::write(sandbox.path("locks.toml"), format!("[locks.app]\nurl = {url:?}\npassword-file = {password:?}\n"))
+        .unwrap();
+    let script = format!("echo yes > held; {UNTIL_GO}");
+    let mut command =
+        sandbox.leasehold(&["--config", "locks.toml", "run", "--ttl", "12s", "demo", "--", "sh", "-c", &script]);
+    let log = std::fs::File::create(sandbox.path("log")).unwrap();
+    let holder = Running::spawn_with_stderr(command.env_remove("LEASEHOLD_STORE"), log.into());
+    sandbox.line("held");
+
+    deliver("mistyped");
+    reconnect_until("the new credentials do not work", 1);
+    deliver("mistyped again");
+    reconnect_until("the new credentials do not work", 2);
+    std::fs::remove_file(&password).unwrap();
+    reconnect_until("cannot reload the credentials", 1);
+
+    sandbox.go();
+    let code = holder.end().code;
+    let log = sandbox.read("log");
+    assert!(code == Some(0) && log.lines().count() == 3 && !log.contains("mistyped"), "{code:?}: {log}");
 }
 
 #[test]

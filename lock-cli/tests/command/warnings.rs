@@ -27,6 +27,14 @@ fn warns(command: &mut Command, expected: &str) -> CommandOutput {
 }
 
 #[test]
+fn requested_log_includes_advice() {
+    let sandbox = Sandbox::new();
+    for (level, expected) in [("", ""), ("error", ""), ("warn", "means months")] {
+        warns(leasehold(&sandbox, "run --wait 5M a true").env("LEASEHOLD_LOG", level), expected);
+    }
+}
+
+#[test]
 fn suspicious_arguments_warn() {
     let sandbox = Sandbox::new();
     let absolute = format!("--store sqlite://{} a", sandbox.path("a.db").display());

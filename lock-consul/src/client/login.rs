@@ -29,7 +29,7 @@ impl Client {
             for previous in self.accepted_tokens.fallbacks(&agent.address, &token) {
                 let (connection, reply) = self.send_with_token(agent, call, previous.as_ref()).await?;
                 if self.proves_token(call, &reply) {
-                    self.accepted_tokens.accept_fallback(&agent.address, previous, &refusal.error);
+                    self.accepted_tokens.accept_fallback(&agent.address, previous, token.clone(), &refusal.error);
                 }
                 if !self.may_have_expired_token(&reply) {
                     return Ok((connection, reply));

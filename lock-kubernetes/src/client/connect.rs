@@ -73,7 +73,7 @@ impl Session {
         let Some(previous) = self.accepted.fallbacks(&self.server, &current).pop() else { return reply };
         let second_reply = self.send_with(previous.clone(), request).await;
         if is_accepted(&second_reply) {
-            self.accepted.accept_fallback(&self.server, previous, &refusal);
+            self.accepted.accept_fallback(&self.server, previous, current, &refusal);
         }
         // A create that is forbidden to the previous credentials is repeated as an update, so that status must be kept.
         let is_rejected = second_reply.as_ref().is_ok_and(|response| response.status() == StatusCode::UNAUTHORIZED);

@@ -74,7 +74,7 @@ impl Rotation {
         let Some(previous) = self.accepted.fallbacks(SERVER, &current).pop() else { return Err(refusal) };
         match CHOSEN.scope(previous.clone(), call()).await {
             Ok(reply) => {
-                self.accepted.accept_fallback(SERVER, previous, &refusal);
+                self.accepted.accept_fallback(SERVER, previous, current, &refusal);
                 Ok(reply)
             }
             Err(error) if error.kind() == ErrorKind::Denied => Err(refusal),

@@ -6,7 +6,7 @@ use std::sync::Mutex;
 
 use futures_util::future::BoxFuture;
 
-use crate::input::likely_mistake::MISTAKE_TARGET;
+use crate::input::likely_mistake::warn_of_credentials;
 use crate::internal::is_server_full;
 use crate::sync::locked;
 use crate::types::{Error, ErrorKind};
@@ -21,7 +21,8 @@ pub struct LastAccepted<T>(Mutex<Vec<Accepted<T>>>);
 struct Accepted<T> {
     server: String,
     credential: T,
-    is_fallback: bool,
+    /// The newer credential that the server refused, if this one is a fallback.
+    refused: Option<T>,
 }
 
 impl<T: Clone + PartialEq + Send> LastAccepted<T> {
@@ -58,7 +59,7 @@ impl<T: Clone + PartialEq + Send> LastAccepted<T> {
             for previous in self.fallbacks(server, &current) {
                 match attempt(previous.clone()).await {
                     Ok(connection) => {
-                        self.accept_fallback(server, previous, failure.borrow());
+                        self.accept_fallback(server, previous, current, failure.borrow());
                         return Ok(connection);
                     }
                     Err(other) if Error::is_retryable(other.borrow()) => outage = Some(other),
@@ -83,24 +84,29 @@ impl<T: Clone + PartialEq + Send> LastAccepted<T> {
 
     /// Notes that `server` has accepted this credential.
     pub fn accept(&self, server: &str, credential: T) {
-        self.record(server, credential, false);
+        self.record(server, credential, None);
     }
 
-    /// Notes that `server` has accepted a fallback after this `refusal`. Warns once for each credential.
-    pub fn accept_fallback(&self, server: &str, credential: T, refusal: &Error) {
-        let has_warned = self.record(server, credential, true);
-        if !has_warned {
-            tracing::warn!(target: MISTAKE_TARGET, "the new credentials do not work, so the previous ones stay in use: {refusal}");
+    /// Notes that `server` has accepted a fallback instead of `refused`. Warns once for each refused credential.
+    pub fn accept_fallback(&self, server: &str, credential: T, refused: T, refusal: &Error) {
+        let is_new_refusal = self.record(server, credential, Some(refused));
+        if is_new_refusal {
+            warn_of_credentials(format_args!(
+                "the new credentials do not work, so the previous ones stay in use: {refusal}"
+            ));
         }
     }
 
-    /// Returns true if the credential has been a fallback before.
-    fn record(&self, server: &str, credential: T, is_fallback: bool) -> bool {
+    /// Returns true if no server is known to refuse `refused` yet.
+    fn record(&self, server: &str, credential: T, refused: Option<T>) -> bool {
         let mut entries = locked(&self.0);
-        let was_fallback = entries.iter().any(|entry| entry.is_fallback && entry.credential == credential);
+        let is_new_refusal = refused.is_some() && entries.iter().all(|entry| entry.refused != refused);
+        // Connections that already use the fallback keep confirming it, which must not repeat the warning.
+        let unchanged = entries.iter().find(|entry| entry.server == server && entry.credential == credential);
+        let refused = refused.or_else(|| unchanged?.refused.clone());
         entries.retain(|entry| entry.server != server);
-        entries.push(Accepted { server: server.to_owned(), credential, is_fallback: is_fallback || was_fallback });
-        was_fallback
+        entries.push(Accepted { server: server.to_owned(), credential, refused });
+        is_new_refusal
     }
 }
 

@@ -15,6 +15,7 @@ pub use self::helper::CredentialHelper;
 pub use self::last_accepted::LastAccepted;
 pub use self::reloading::Reloading;
 pub(crate) use self::time_limit::timeout_except_login;
+use crate::input::likely_mistake::warn_of_credentials;
 use crate::runtime;
 use crate::types::{Error, ErrorKind, Result};
 
@@ -134,6 +135,11 @@ where
         let fetched = fetch(false).await;
         if let Err(error) = &fetched {
             tracing::debug!(%error, "cannot renew the credentials");
+            // A source that is only unreachable may recover before the credentials expire, and fails the calls if not.
+            let has_warned = state.borrow().failure.as_ref().is_some_and(|failure| !failure.is_retryable());
+            if !error.is_retryable() && !has_warned {
+                warn_of_credentials(format_args!("cannot renew the credentials: {error}"));
+            }
         }
         state.send_modify(|state| {
             state.is_fetch_requested = false;

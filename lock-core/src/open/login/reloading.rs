@@ -10,6 +10,7 @@ use std::time::SystemTime;
 use futures_util::future::BoxFuture;
 
 use super::last_accepted::LastAccepted;
+use crate::input::likely_mistake::warn_of_credentials;
 use crate::input::text_file;
 use crate::open::credentials::{Credentials, CredentialsProvider};
 use crate::sync::locked;
@@ -145,7 +146,9 @@ impl<T: Clone + Send + 'static> Reloading<T> {
             Err(error) => {
                 let failure = Some(error.to_string());
                 if state.failure != failure {
-                    tracing::warn!(%error, "cannot reload the credentials, so the previous ones stay in use");
+                    warn_of_credentials(format_args!(
+                        "cannot reload the credentials, so the previous ones stay in use: {error}"
+                    ));
                     state.failure = failure;
                 }
             }
