@@ -1,8 +1,9 @@
 #!/usr/bin/env bash
 # Installs what the tests need (on Debian and Ubuntu) and runs them. CONTRIBUTING.md describes the tiers.
 #
-#   ./test.sh [STORE]             the standard tier, for one store or for all but Consul, NATS, Kubernetes and S3
-#   ./test.sh --all-stores        also Consul, NATS, the doctests, conformance on Kubernetes and S3, and the simulator on servers
+#   ./test.sh                     the core, the command's main paths, and Redis, etcd, ZooKeeper, PostgreSQL and SQLite
+#   ./test.sh --all-stores        the standard tier, which CI runs: also the other stores, all regression tests and the manual
+#   ./test.sh STORE               the standard tier for one store
 #   ./test.sh --full [STORE]      also load tests, more seeds, models, mutants and every deployment variant
 #   ./test.sh --install [--full]  only install
 #   ./test.sh -p CRATE [FILTER]   only the tests of this crate that have FILTER in their name
@@ -12,7 +13,7 @@ cd "$(dirname "$0")"
 fail() { printf 'test.sh: %s\n' "$*" >&2; exit 1; }
 
 case ${1:-} in
-  -h | --help) sed -n '2,8s/^# \?//p' "$0" && exit ;;
+  -h | --help) sed -n '2,9s/^# \?//p' "$0" && exit ;;
   --install) exec scripts/install-test-tools.sh "${@:2}" ;;
 esac
 [ "$(uname -s)" = Linux ] || fail "the servers' tests need Linux; run \`cargo test\` for the others"
@@ -28,12 +29,13 @@ export LEASEHOLD_TEST_LONG_ENTRY_SECONDS=60
 export CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0}
 
 case " $* " in
+  "  ") scripts/install-test-tools.sh --first ;;
   *" --full "*)
     scripts/install-test-tools.sh --full
     LEASEHOLD_RELEASES=$(scripts/build-releases.sh)
     export LEASEHOLD_RELEASES
     ;;
-  *" --all-stores "* | *" lock-kubernetes "* | *" lock-object-store "*)
+  *" --all-stores "* | *" lock-kubernetes "* | *" lock-object-store "* | *" leasehold "* | *" lock-cli "* | *" store-tests "*)
     scripts/install-test-tools.sh
     scripts/install-test-tools.sh --consul
     scripts/install-test-tools.sh --cloud

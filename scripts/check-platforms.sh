@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
-# Type-checks each crate with its own rust-version, or with --targets the core for Windows and macOS. Installs missing
-# toolchains, and exits with 77 if one cannot be installed and no check failed. check-cross.sh covers the stores.
+# Type-checks each crate with its own rust-version; with --command, only the command with its default features; with
+# --targets, the core for Windows and macOS. Installs missing toolchains, and exits with 77 if one cannot be installed
+# and no check failed. check-cross.sh covers the stores.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 source scripts/toolchain.sh
@@ -39,7 +40,7 @@ with_rust() {
   shift
   use_rust "$version" || not_checked "Rust $version"
   cargo check --quiet --locked "$@"
-  echo "the crates that declare Rust $version type-check with it"
+  echo "the selected crates type-check with Rust $version"
 }
 
 core_for() {
@@ -67,6 +68,8 @@ scripts/install-test-tools.sh --build
 if [ "${1:-}" = --targets ]; then
   check core_for x86_64-pc-windows-gnu
   check core_for aarch64-apple-darwin
+elif [ "${1:-}" = --command ]; then
+  check with_rust "$(sed -n 's/^rust-version = "\(.*\)"/\1/p' lock-cli/Cargo.toml)" --package lock-cli
 else
   selected=$(selections)
   while read -ra selection; do

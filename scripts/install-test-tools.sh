@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# Installs the servers and tools that `./test.sh` needs. With --full, also those of the full tier. With --build, only
+# Installs the servers and tools of the standard tier. With --full, also those of the full tier. With --build, only
 # those that compile every crate. With --cloud, only those of the Kubernetes and S3 stores. With --consul, only Consul and Go.
-# With --nats, only those of NATS.
+# With --nats, only those of NATS. With --first, only those of plain `./test.sh`.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -15,31 +15,34 @@ needed_to_build=(
   protoc:protobuf-compiler
   /usr/include/google/protobuf/descriptor.proto:libprotobuf-dev
 )
-needed=(
+needed_by_first_tier=(
   "${needed_to_build[@]}"
-  faketime:faketime
   unshare:util-linux
   setpriv:util-linux
   mount:mount
   kill:procps
   timeout:coreutils
-  mkfs.ext4:e2fsprogs
-  openssl:openssl
   redis-server:redis-server
-  redis-sentinel:redis-sentinel
   redis-cli:redis-tools
   etcd:etcd-server
   etcdctl:etcd-client
   '/usr/lib/postgresql/*/bin/postgres:postgresql'
   psql:postgresql-client
-  pgbouncer:pgbouncer
-  mariadbd:mariadb-server-core
-  mariadb-install-db:mariadb-server-core
-  mariadb:mariadb-client-core
   java:default-jre-headless
   /usr/share/java/zookeeper.jar:libzookeeper-java
   /usr/share/java/netty-codec.jar:libnetty-java
   /usr/share/java/slf4j-nop.jar:libslf4j-java
+)
+needed=(
+  "${needed_by_first_tier[@]}"
+  faketime:faketime
+  mkfs.ext4:e2fsprogs
+  openssl:openssl
+  redis-sentinel:redis-sentinel
+  pgbouncer:pgbouncer
+  mariadbd:mariadb-server-core
+  mariadb-install-db:mariadb-server-core
+  mariadb:mariadb-client-core
 )
 needed_by_cloud=(
   curl:curl
@@ -77,11 +80,12 @@ needed_by_full=(
 case $* in
   "") ;;
   --build) needed=("${needed_to_build[@]}") ;;
+  --first) needed=("${needed_by_first_tier[@]}") ;;
   --cloud) needed=("${needed_by_cloud[@]}") ;;
   --consul) needed=(go:golang-go) ;;
   --nats) needed=(go:golang-go curl:curl) ;;
   --full) needed+=("${needed_by_full[@]}") ;;
-  *) fail "unknown argument \"$*\" for --install; give --full, --consul, --nats, --cloud or nothing" ;;
+  *) fail "unknown argument \"$*\" for --install; give --first, --full, --consul, --nats, --cloud or nothing" ;;
 esac
 
 is_present() {

@@ -28,9 +28,14 @@ LOGS = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")).resolve() / "te
 STORES = ["consul", "etcd", "mysql", "nats", "postgres", "redis", "sqlite", "zk"]
 # Only the full tier installs their servers.
 FULL_TIER_STORES = ["azure", "kubernetes", "s3"]
-# The plain tier compiles neither these features nor these packages. The tests of `lock-fence` embed an S3 server.
-ALL_STORES_FEATURES = {"all-stores", "azure", "consul", "kubernetes", "nats", "s3"}
-ALL_STORES_PACKAGES = {"lock-consul", "lock-fence", "lock-kubernetes", "lock-nats", "lock-object-store", "store-benches"}
+
+# The first tier runs a part of the same tests from a smaller build: these stores without TLS, and few programs.
+FIRST_TIER_STORES = ["etcd", "postgres", "redis", "sqlite", "zk"]
+FIRST_TIER_COMMAND_MODULES = {"election", "fence", "loss", "once", "operators", "run", "signals"}
+LEFT_OUT_OF_FIRST_TIER = """\
+Left out: Redlock, MySQL, Consul, NATS, Kubernetes and S3; TLS; each store's regression and fault tests; most simulator
+seeds and command tests; compatibility; the examples and the manual. To run these: ./test.sh --all-stores
+Load tests, clusters, Azure and other server releases: ./test.sh --full"""
 
 # Packages whose tests name the store that they use.
 CROSS_STORE = {"leasehold", "lock-cli", "lock-sql", "stores"}
@@ -41,15 +46,17 @@ SLOWEST_FIRST = [
 ]
 # These load the whole machine, and run alone.
 EXCLUSIVE = {
-    "stores/load", "stores/simulator", "models/search", "models/places", "leasehold/hosts",
+    "stores/load", "stores/replacing", "stores/simulator", "models/search", "models/places", "leasehold/hosts",
     "lock-kubernetes/cloud-conformance", "lock-object-store/cloud-conformance", "lock-object-store/azure-conformance",
     "lock-cli/crowd", "lock-cli/cloud_crowd",
-    "semver", "install", "macos", "windows", "features", "targets", "cost", "seeds",
+    "semver", "install", "macos", "windows", "features", "targets", "oldest-rust", "cost", "seeds",
 }
 # The real-time group: programs whose short leases race the machine. At most one per CPU runs at a time.
 REAL_TIME = re.compile(r".*/(azure-|cloud-)?conformance|lock-conformance/(memory|quorum|mutants)|stores/semantics")
 # Each of these cases starts a slow server twice. Without --full, only one other crash case runs on Kubernetes and S3.
 SLOW_CLOUD_CASES = ["survive_a_crash", "survives_a_crash", "writers_rise_across_a_crash"]
+# Without --full, Redlock runs these groups of the suite. A quorum in simulated time and a single Redis run all of it.
+REDLOCK_GROUPS = ("exclusion", "guarantees", "release", "renewal", "tokens", "unknown")
 
 # Current releases, by the store that runs on them; see `lock_testkit::Release`.
 RELEASES = {
@@ -60,6 +67,8 @@ RELEASES = {
     "zk": ["zk-3.9"],
 }
 
+# Every run but the first tier selects this, because other features would compile the dependencies again.
+WORKSPACE = ["--workspace", "--all-features"]
 # Huge pages make rustc faster. The tests do not get this variable, because Redis has the same allocator.
 COMPILER_VARIABLES = {"MALLOC_CONF": "thp:always,metadata_thp:always"}
 
@@ -195,24 +204,9 @@ def packages() -> dict[str, dict[str, Any]]:
     return {package["name"]: package for package in json.loads(metadata)["packages"]}
 
 
-def cargo_test(all_stores: bool) -> list[str]:
-    """The cargo command. There are only two selections of features, because each compiles the dependencies again."""
-    command = ["cargo", "test", "--workspace", "--locked"]
-    if all_stores:
-        return [*command, "--all-features"]
-    features = [
-        f"{name}/{feature}"
-        for name, package in packages().items()
-        for feature in package["features"]
-        if name not in ALL_STORES_PACKAGES and feature.removesuffix("-base") not in ALL_STORES_FEATURES
-    ]
-    excluded = [f"--exclude={name}" for name in sorted(ALL_STORES_PACKAGES)]
-    return [*command, *excluded, f"--features={','.join(features)}"]
-
-
-def build(all_stores: bool, *targets: str) -> dict[str, Job]:
+def build(*selection: str) -> dict[str, Job]:
     """Builds the tests, with cargo's progress on the terminal, and returns their jobs by name."""
-    command = [*cargo_test(all_stores), "--no-run", "--message-format=json-render-diagnostics", *targets]
+    command = ["cargo", "test", "--locked", "--no-run", "--message-format=json-render-diagnostics", *selection]
     variables = {**COMPILER_VARIABLES, **os.environ}
     built = subprocess.run(command, cwd=ROOT, env=variables, stdout=subprocess.PIPE, text=True, check=False)
     if built.returncode != 0:
@@ -229,11 +223,15 @@ def build(all_stores: bool, *targets: str) -> dict[str, Job]:
     return {job.name: job for job in jobs}
 
 
+def tests_of(program: Job) -> list[str]:
+    listing = subprocess.check_output([*program.command, "--list", "--format=terse"], text=True)
+    return re.findall(r"^(\S+): test$", listing, re.MULTILINE)
+
+
 def modules_of(program: Job) -> Iterator[Job]:
     """A job for each top-level module, so that the modules of a program are scheduled and measured separately."""
-    listing = subprocess.check_output([*program.command, "--list", "--format=terse"], text=True)
     modules: dict[str, list[str]] = {}
-    for test in re.findall(r"^(\S+): test$", listing, re.MULTILINE):
+    for test in tests_of(program):
         modules.setdefault(test.split("::")[0], []).append(test)
     for module, tests in modules.items():
         yield Job(f"{program.package}/{module}", list(program.command), program.directory, tests)
@@ -246,15 +244,15 @@ def on_releases(programs: dict[str, Job], store: str) -> Iterator[Job]:
         yield Job(suite.name, suite.command[:1], suite.directory, release=release)
 
 
-def checks(full: bool, all_stores: bool) -> Iterator[Job]:
+def checks(full: bool) -> Iterator[Job]:
     """The jobs of a tier that are not test programs."""
     yield Job("links", ["scripts/check-links.py"])
-    if all_stores:
-        yield Job("doctests", [*cargo_test(all_stores), "--doc"])
+    yield Job("doctests", ["cargo", "test", "--locked", *WORKSPACE, "--doc"])
     if full:
         yield Job("cost", ["cargo", "run", "--release", "--locked", "--package=cycle-cost"])
         yield Job("seeds", ["cargo", "test", "--profile=simulator", "--locked", "-p", "lock-simulator", "--", "--ignored"])
         yield Job("features", ["scripts/check-each-feature.sh"])
+        yield Job("oldest-rust", ["scripts/check-platforms.sh"])
         yield Job("targets", ["scripts/check-platforms.sh", "--targets"])
         yield Job("semver", ["scripts/check-semver.sh"])
         yield Job("install", ["scripts/check-install.sh"])
@@ -271,27 +269,44 @@ def jobs_of_store(programs: dict[str, Job], store: str) -> Iterator[Job]:
                 yield replace(job, word=word)
 
 
-def plan(full: bool, all_stores: bool, store: str | None, package: str | None, word: str) -> list[Job]:
-    """The jobs of this tier and selection, in the order in which they start."""
-    all_stores = all_stores or full or store in ALL_STORES_FEATURES or package in ALL_STORES_PACKAGES
-    programs = build(all_stores, "--tests")
+def plan_first_tier() -> list[Job]:
+    """The jobs of plain `./test.sh`."""
+    features = ["lock-cli/sqlite", *(f"lock-core/{feature}" for feature in ["blocking", "metrics", "test-util"])]
+    features += [f"leasehold/{store}-base" for store in FIRST_TIER_STORES]
+    core = ["--package=lock-core", "--package=lock-cli", "--no-default-features", f"--features={','.join(features)}"]
+    others = [f"--package=lock-{name}" for name in [*FIRST_TIER_STORES, "simulator"]]
+    programs = build(*core, *others, *(f"--test={name}" for name in ["conformance", "crashes", "integration", "simulator"]))
+    # Beside the other packages, `--lib` would build their unit tests too.
+    programs |= build(*core, "--lib")
+
+    programs["lock-redis/conformance"].skipped.append("redlock::")
+    programs["lock-simulator/simulator"].word = "first_seeds"
+    command = programs["lock-cli/command"]
+    command.tests = [test for test in command.tests or [] if test.split("::")[1] in FIRST_TIER_COMMAND_MODULES]
+    return list(programs.values())
+
+
+def plan(full: bool, store: str | None, package: str | None, word: str) -> list[Job]:
+    """The jobs of a later tier, for the whole workspace or for one store or package."""
+    programs = build(*WORKSPACE, "--tests")
     # Programs with `test = false` must be named, and cargo ignores names beside `--tests`.
     if full:
-        programs |= build(all_stores, "--test", "*")
-    elif all_stores and not store:
-        programs |= build(all_stores, "--test", "cloud-conformance", "--test", "simulator")
+        programs |= build(*WORKSPACE, "--test", "*")
+    elif not store:
+        programs |= build(*WORKSPACE, "--test", "cloud-conformance", "--test", "simulator")
     for job in programs.values():
         if full:
             job.command.append("--include-ignored")
         if job.name == "lock-simulator/simulator":
-            # The full tier runs these from an optimised build instead.
-            job.skipped.append("fresh_seeds")
+            # The fixed seeds include the first ones. The full tier runs fresh ones from an optimised build.
+            job.skipped.extend(["first_seeds", "fresh_seeds"])
         if job.name == "stores/simulator" and not full:
             job.command.append("--test-threads=2")
         if job.name.endswith("/cloud-conformance") and not full:
             job.skipped.extend(SLOW_CLOUD_CASES)
-        if job.package in CROSS_STORE and not job.name.endswith("/unit") and not all_stores:
-            job.skipped.append("consul")
+        if job.name == "lock-redis/conformance" and not full:
+            prefixes = ("single::", *(f"redlock::{group}::" for group in REDLOCK_GROUPS))
+            job.tests = [test for test in tests_of(job) if test.startswith(prefixes)]
 
     if package:
         directory = Path(packages()[package]["manifest_path"]).parent
@@ -299,11 +314,14 @@ def plan(full: bool, all_stores: bool, store: str | None, package: str | None, w
     elif store:
         jobs = list(jobs_of_store(programs, store))
     else:
-        jobs = [*programs.values(), *checks(full, all_stores)]
+        jobs = [*programs.values(), *checks(full)]
     for name in STORES:
         if full and not package and store in (None, name):
             jobs.extend(on_releases(programs, name))
-    jobs = [job for job in jobs if job.selection() is not None]
+    return [job for job in jobs if job.selection() is not None]
+
+
+def in_start_order(jobs: list[Job]) -> list[Job]:
     rank = {package: at for at, package in enumerate(SLOWEST_FIRST)}
     # The real-time group has the fewest places, so it starts first.
     return sorted(jobs, key=lambda job: (not job.is_real_time, rank.get(job.package, len(rank)), job.name))
@@ -363,13 +381,14 @@ def main() -> int:
     if store in FULL_TIER_STORES and not arguments.full:
         parser.error(f"{store} is tested only with --full")
     started = time.monotonic()
-    jobs = plan(arguments.full, arguments.all_stores, store, arguments.package, arguments.word)
+    is_first_tier = not (arguments.full or arguments.all_stores or arguments.word or arguments.package)
+    jobs = in_start_order(plan_first_tier() if is_first_tier else plan(arguments.full, store, arguments.package, arguments.word))
     built = time.monotonic()
     compilers = resource.getrusage(resource.RUSAGE_CHILDREN)
     LOGS.mkdir(parents=True, exist_ok=True)
     try:
         # The run is limited by CPU. A few more programs than CPUs use the time in which one waits for a TTL.
-        run([job for job in jobs if job.name not in EXCLUSIVE], CPUS + (1 if arguments.full or arguments.all_stores else 2))
+        run([job for job in jobs if job.name not in EXCLUSIVE], CPUS + 1)
         run([job for job in jobs if job.name in EXCLUSIVE], 1)
     finally:
         leftovers = kill_leftovers(jobs)
@@ -387,11 +406,11 @@ def main() -> int:
         print(job.summary())
     print(f"built in {built - started:.0f} s, with {compilers.ru_utime + compilers.ru_stime:.0f} s of CPU")
     print(f"tested in {time.monotonic() - built:.0f} s, with {sum(job.cpu_seconds for job in jobs):.0f} s of CPU")
-    if ignored := sum(job.ignored for job in jobs):
-        print(f"{ignored} more tests run with --full" + (", or as root" if os.geteuid() else ""))
-    if not (arguments.full or arguments.all_stores or arguments.word or arguments.package):
-        print("Consul is tested by ./test.sh consul, and every store by ./test.sh --all-stores")
     print(f"{sum(len(job.inconclusive) for job in jobs)} inconclusive attempts")
+    if is_first_tier:
+        print(LEFT_OUT_OF_FIRST_TIER)
+    elif ignored := sum(job.ignored for job in jobs):
+        print(f"{ignored} more tests run with --full" + (", or as root" if os.geteuid() else ""))
     print(f"{passed} passed, {failed} failed")
     return 1 if failed or not passed else 0
 

@@ -9,8 +9,8 @@ use lock_core::{HeldBy, LockGuard, LockName, Locks, Result};
 use tokio::task::JoinHandle;
 
 pub use crate::shared::{
-    shared_etcd, shared_mariadb, shared_postgres, shared_zookeeper, unique_etcd_url, unique_mariadb_url,
-    unique_postgres_url, unique_zookeeper_url,
+    shared_consul, shared_etcd, shared_mariadb, shared_postgres, shared_zookeeper, unique_consul_url, unique_etcd_url,
+    unique_mariadb_url, unique_postgres_url, unique_zookeeper_url,
 };
 use crate::until::{WAIT_TIMEOUT, bounded};
 

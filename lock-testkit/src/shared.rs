@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::thread;
 
+use crate::consul::Consul;
 use crate::etcd::Etcd;
 use crate::mariadb::MariaDb;
 use crate::postgres::PostgresServer;
@@ -38,6 +39,12 @@ pub fn shared_zookeeper() -> &'static ZooKeeper {
     get_or_start(&SERVER, || ZooKeeper::start(1))
 }
 
+/// Returns this program's shared Consul, which has one server.
+pub fn shared_consul() -> &'static Consul {
+    static SERVER: OnceLock<Consul> = OnceLock::new();
+    get_or_start(&SERVER, || Consul::start(1))
+}
+
 /// Creates a database on the shared PostgreSQL server, and returns its URL.
 pub fn unique_postgres_url() -> String {
     let server = shared_postgres();
@@ -62,6 +69,11 @@ pub fn unique_etcd_url() -> String {
 /// Returns the URL of an unused prefix on the shared ZooKeeper. Like the others, it has no parameters.
 pub fn unique_zookeeper_url() -> String {
     format!("zk://{}/{}", shared_zookeeper().endpoints()[0], unique_namespace())
+}
+
+/// Returns the URL of an unused prefix on the shared Consul.
+pub fn unique_consul_url() -> String {
+    format!("consul://{}/{}", shared_consul().endpoints()[0], unique_namespace())
 }
 
 /// Returns a name for a database or a prefix. All have the same length, so that none is a prefix of another.

@@ -1,5 +1,6 @@
 //! The command on Consul.
 
+use lock_testkit::fixture::unique_consul_url;
 use lock_testkit::{Consul, free_port};
 
 use crate::command::sandbox::Sandbox;
@@ -9,23 +10,21 @@ fn url(consul: &Consul) -> String {
     format!("consul://{}/app", consul.endpoints().join(","))
 }
 
-/// Raises the timeouts for a busy machine.
-fn with_long_timeouts(consul: &Consul) -> String {
-    format!("{}?response_timeout=30s&connect_timeout=30s", url(consul))
+/// A prefix on the shared server, with long timeouts for a busy machine.
+fn shared_url() -> String {
+    format!("{}?response_timeout=30s&connect_timeout=30s", unique_consul_url())
 }
 
 #[test]
 fn consul_excludes_processes_and_supports_correctness() {
-    let consul = Consul::start(1);
-    let sandbox = Sandbox::at(with_long_timeouts(&consul));
+    let sandbox = Sandbox::at(shared_url());
     servers::exclude(&sandbox);
     assert_eq!(servers::correctness_error(&sandbox), None);
 }
 
 #[test]
 fn locks_in_consul_are_shown_and_broken() {
-    let consul = Consul::start(1);
-    servers::show_and_break(&Sandbox::at(with_long_timeouts(&consul)));
+    servers::show_and_break(&Sandbox::at(shared_url()));
 }
 
 #[test]

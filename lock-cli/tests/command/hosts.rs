@@ -40,6 +40,7 @@ fn check(url: &str) {
 }
 
 #[test]
+#[ignore = "full tier"]
 fn hosts_share_jobs_and_leaders_in_a_file() {
     let directory = tempfile::tempdir().unwrap();
     check(&format!("sqlite:{}", directory.path().join("locks.db").display()));
@@ -52,12 +53,14 @@ fn hosts_share_jobs_and_leaders_in_redis() {
 }
 
 #[test]
+#[ignore = "full tier"]
 fn hosts_share_jobs_and_leaders_in_etcd() {
     check(&with_long_timeouts(unique_etcd_url()));
 }
 
 #[test]
 #[cfg(feature = "consul")]
+#[ignore = "full tier"]
 fn hosts_share_jobs_and_leaders_in_consul() {
     let consul = lock_testkit::Consul::start(1);
     check(&format!("consul://{}/app?connect_timeout=30s&response_timeout=30s", consul.endpoints().join(",")));
@@ -71,16 +74,19 @@ fn check_tables(url: &str) {
 }
 
 #[test]
+#[ignore = "full tier"]
 fn hosts_share_jobs_and_leaders_in_postgres() {
     check_tables(&with_long_timeouts(unique_postgres_url()));
 }
 
 #[test]
+#[ignore = "full tier"]
 fn hosts_share_jobs_and_leaders_in_mysql() {
     check_tables(&with_long_timeouts(unique_mariadb_url()));
 }
 
 #[test]
+#[ignore = "full tier"]
 fn hosts_share_jobs_and_leaders_in_zookeeper() {
     check(&format!("{}?tick=500ms", unique_zookeeper_url()));
 }

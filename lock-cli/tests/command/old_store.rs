@@ -58,8 +58,7 @@ fn unused_zk_is_refused() {
 #[test]
 #[cfg(feature = "consul")]
 fn unused_consul_is_refused() {
-    let server = lock_testkit::Consul::start(1);
-    check_refused_until_used(&with_long_timeouts(format!("consul://{}/app", server.endpoints()[0])));
+    check_refused_until_used(&with_long_timeouts(lock_testkit::fixture::unique_consul_url()));
 }
 
 #[test]

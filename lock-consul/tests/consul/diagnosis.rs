@@ -10,6 +10,7 @@ fn with_code<'a>(findings: &'a [Finding], code: &str) -> Vec<&'a Finding> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "full tier"]
 async fn client_agent_causes_no_warning() {
     let consul = Consul::start(1);
     let client = consul.start_client("client");

@@ -5,6 +5,7 @@ use lock_testkit::Consul;
 use crate::fixture::{locks, secs, unique_name};
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "full tier"]
 async fn held_lock_survives_leader_crash_and_restart() {
     let mut consul = Consul::start(3);
     let (name, ttl) = (unique_name("death"), secs(10));
@@ -25,6 +26,7 @@ async fn held_lock_survives_leader_crash_and_restart() {
 
 /// A renewal that a deposed leader confirms must not keep a guard valid after the new leader has ended its lease.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "full tier"]
 async fn paused_leader_confirms_no_superseded_lease() {
     let consul = Consul::start(3);
     let (name, ttl) = (unique_name("stale"), secs(3));

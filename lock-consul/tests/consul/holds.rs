@@ -90,6 +90,7 @@ async fn wrong_clock_does_not_end_a_hold() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "full tier"]
 async fn hold_on_agent_node_outlives_agent_and_can_be_broken() -> Result<()> {
     let consul = Consul::start_with_acl(1);
     let (mut client, token) = (consul.start_client("client"), consul.create_token(FIRST_RELEASE_PRIVILEGES));

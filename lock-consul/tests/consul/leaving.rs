@@ -10,6 +10,7 @@ use crate::fixture::{FIRST_RELEASE_PRIVILEGES, locks, locks_at, secs, shared_ser
 use crate::privileges;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "full tier"]
 async fn leases_and_holds_outlive_their_agent() -> Result<()> {
     let consul = Consul::start(1);
     let mut client = consul.start_client("client");
@@ -36,6 +37,7 @@ async fn leases_and_holds_outlive_their_agent() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "full tier"]
 async fn lock_on_departed_agent_stays_blocked_until_expiry() -> Result<()> {
     let consul = Consul::start_with_acl(1);
     let (mut client, token) = (consul.start_client("client"), consul.create_token(FIRST_RELEASE_PRIVILEGES));

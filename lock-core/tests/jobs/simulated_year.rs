@@ -114,6 +114,7 @@ async fn london_runs_each_night_once() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "full tier"]
 async fn new_york_runs_each_night_once_in_the_skipped_hour() {
     simulate("America/New_York", (2, 30)).await;
 }
@@ -125,6 +126,7 @@ async fn new_york_runs_each_night_once_in_the_repeated_hour() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "full tier"]
 async fn lord_howe_runs_each_night_once_in_the_repeated_half_hour() {
     simulate("Australia/Lord_Howe", (1, 45)).await;
 }

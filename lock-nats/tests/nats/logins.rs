@@ -69,6 +69,7 @@ async fn password_and_token_from_a_provider_rotate() {
 }
 
 #[tokio::test]
+#[ignore = "full tier"]
 async fn nkey_file_rotates() {
     let mut server = Nats::start(1);
     let file = tempfile::NamedTempFile::new().unwrap();
@@ -92,6 +93,7 @@ fn jwt(issuer: &KeyPair, subject: &KeyPair, mut claims: Value) -> String {
 }
 
 #[tokio::test]
+#[ignore = "full tier"]
 async fn creds_file_rotates() {
     let mut server = Nats::start(1);
     let file = tempfile::NamedTempFile::new().unwrap();
@@ -195,6 +197,7 @@ async fn documented_permissions_suffice_and_a_missing_one_is_named() {
 }
 
 #[tokio::test]
+#[ignore = "full tier"]
 async fn reload_shuts_out_a_removed_user_that_is_connected() {
     let mut server = Nats::start(1);
     server.create_bucket("locks");

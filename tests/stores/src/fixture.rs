@@ -6,8 +6,8 @@ use std::time::Duration;
 use leasehold::store::LockStore;
 use leasehold::{Clock, MemoryStore, StoreUrl, registry};
 use lock_testkit::fixture::{
-    shared_etcd, shared_mariadb, shared_postgres, shared_zookeeper, unique_etcd_url, unique_mariadb_url,
-    unique_postgres_url, unique_zookeeper_url,
+    shared_consul, shared_etcd, shared_mariadb, shared_postgres, shared_zookeeper, unique_consul_url, unique_etcd_url,
+    unique_mariadb_url, unique_postgres_url, unique_zookeeper_url,
 };
 use lock_testkit::{
     Consul, Disk, Etcd, Kubernetes, MariaDb, Minio, Nats, PooledPostgres, PostgresServer, Proxy, RedisServer,
@@ -39,7 +39,7 @@ pub enum Needs {
 
 pub const FIXTURES: &[Fixture] = &[
     store("memory", |_| Deployment::of(Store::Memory(MemoryStore::new()))),
-    store("consul", |_| consul(1)),
+    store("consul", single_consul),
     variant("consul, 3 servers", |_| consul(3)),
     store("etcd", single_etcd),
     variant("etcd, 3 members", |_| etcd(3)),
@@ -73,6 +73,13 @@ const LONG_TIMEOUTS: &str = "?connect_timeout=30s&response_timeout=30s";
 
 fn with_long_timeouts(url: String, server: impl Server + 'static) -> Deployment {
     Deployment::served(url + LONG_TIMEOUTS, server)
+}
+
+fn single_consul(needs: Needs) -> Deployment {
+    if needs == Needs::OnlyData {
+        return Deployment::shared(unique_consul_url() + "?response_timeout=10s", shared_consul());
+    }
+    consul(1)
 }
 
 fn consul(servers: usize) -> Deployment {

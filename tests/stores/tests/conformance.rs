@@ -91,8 +91,7 @@ fn main() -> ExitCode {
     let redis =
         || served(RedisServer::start(&[]), |redis, prefix| format!("{}?prefix={prefix}:&{TIMEOUTS}", redis.url()));
     // A TTL is at least that of each store's own suite. SQLite's must be long compared with a sync of a shared disk.
-    let mut pairs =
-        vec![("memory_to_sessions", [leases(), sessions()], 1000), ("redis_to_memory", [redis(), leases()], 1500)];
+    let mut pairs = vec![("memory_to_sessions", [leases(), sessions()], 1000)];
     if lock_testkit::is_full_tier() {
         let etcd = served(Etcd::start(1), |etcd, prefix| format!("etcd://{}/{prefix}?{TIMEOUTS}", etcd.endpoints()[0]));
         let zk = served(ZooKeeper::start(1), |zk, prefix| format!("zk://{}/{prefix}?tick=500ms", zk.endpoints()[0]));
@@ -103,6 +102,7 @@ fn main() -> ExitCode {
             ("memory_to_memory", [leases(), leases()], 1000),
             ("sessions_to_memory", [sessions(), leases()], 1000),
             ("memory_to_polled", [leases(), memory(|| MemoryStore::new().without_queue())], 1000),
+            ("redis_to_memory", [redis(), leases()], 1500),
             ("etcd_to_zk", [etcd, zk], 3000),
             ("sqlite_to_redis", [sqlite(), redis()], 3000),
             ("sqlite_to_consul", [sqlite(), consul], 3000),

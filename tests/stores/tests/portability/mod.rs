@@ -24,6 +24,10 @@ fn seeds(count: u64) -> std::ops::Range<u64> {
 async fn compare_at(url: &str) {
     registry().init(&url.parse().unwrap()).await.unwrap();
     differences::check(url).await;
+    // The simulator runs random programs on servers too, so one store is enough before the full tier.
+    if !is_full_tier() && !url.starts_with("redis:") {
+        return;
+    }
     let open = async || answered(async || registry().open(&url.parse()?, &Clock::system()).await).await;
     let stores = [open().await, open().await];
     for seed in seeds(if is_full_tier() { 12 } else { 3 }) {

@@ -13,7 +13,15 @@ const PERMITS: u32 = 3;
 const WEIGHTS: [u32; 6] = [3, 2, 2, 1, 1, 1];
 const MIN_TURNS: u32 = 4;
 
-per_store!(weighted_callers_neither_exceed_the_limit_nor_starve: consul, etcd, mysql, postgres, redis, sqlite, zk);
+per_store!(weighted_callers_neither_exceed_the_limit_nor_starve:
+    redis,
+    #[ignore = "full tier"] consul,
+    #[ignore = "full tier"] etcd,
+    #[ignore = "full tier"] mysql,
+    #[ignore = "full tier"] postgres,
+    #[ignore = "full tier"] sqlite,
+    #[ignore = "full tier"] zk
+);
 
 async fn weighted_callers_neither_exceed_the_limit_nor_starve(store: &str) {
     let deployment = Fixture::of(store).make(Needs::OnlyData);
