@@ -4,6 +4,7 @@
 mod documented;
 mod fence;
 mod generate;
+mod help;
 mod hold;
 mod likely_mistakes;
 mod moving;
@@ -26,6 +27,7 @@ use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 
 pub(crate) use self::fence::{FenceAdopt, FenceCommand, FenceRaise, FenceRun, FenceShow, TokenArg};
 pub(crate) use self::generate::{Completions, Generate};
+pub(crate) use self::help::group_options;
 pub(crate) use self::hold::{Elect, HoldOptions, OnAbandoned, OnFailure, Run};
 pub(crate) use self::moving::Move;
 pub(crate) use self::once::{Clear, Jobs, Once};
@@ -43,7 +45,8 @@ use crate::failure::Failure;
 /// Run commands under a distributed lock, and inspect or break locks.
 ///
 /// The store is the first of: --store, a profile in --config, LEASEHOLD_STORE, a profile in
-/// LEASEHOLD_CONFIG, or a local SQLite file in your state directory.
+/// LEASEHOLD_CONFIG, or a local SQLite file in your state directory. That default excludes no other
+/// host or user.
 #[derive(Debug, Parser)]
 #[command(name = "leasehold", version, arg_required_else_help = true, after_help = EXAMPLES)]
 pub(crate) struct Cli {
@@ -178,15 +181,27 @@ fn parse_from(mut words: Vec<OsString>) -> Result<Cli, Result<ExitCode, Failure>
     });
     parsed.map_err(|error| match error.kind() {
         ErrorKind::DisplayHelp | ErrorKind::DisplayVersion => {
-            let _ = error.print();
+            print_help(&words);
             Ok(ExitCode::SUCCESS)
         }
         ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => {
-            let _ = error.print();
+            print_help(&words);
             Err(Failure::new(crate::failure::status::USAGE, ""))
         }
         _ => Err(Failure::usage(parse_error::describe(&error, &command, &words))),
     })
+}
+
+/// Prints the help or the version that these words ask for. They are parsed again, so that only this pays for grouping.
+fn print_help(words: &[OsString]) {
+    let mut command = Cli::command();
+    // The summary has too few options to need headings.
+    if !words.iter().any(|word| word == "-h") {
+        command = group_options(command);
+    }
+    if let Err(help) = help::group_commands(command).try_get_matches_from(words) {
+        let _ = help.print();
+    }
 }
 
 /// Removes the second `--` from `run -- NAME -- COMMAND`, and likewise for `elect`. A single `--` without a name before

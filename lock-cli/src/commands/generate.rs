@@ -8,7 +8,7 @@ use clap_complete::{Generator as _, Shell};
 use clap_mangen::Man;
 use clap_mangen::roff::{Roff, roman};
 
-use crate::cli::{Cli, Completions, Generate};
+use crate::cli::{Cli, Completions, Generate, group_options};
 use crate::failure::Failure;
 use crate::output;
 
@@ -42,7 +42,7 @@ pub(crate) fn run(args: &Generate) -> Result<(), Failure> {
         for shell in [Shell::Bash, Shell::Zsh, Shell::Fish] {
             fs::write(args.folder.join(shell.file_name(NAME)), script(shell))?;
         }
-        let mut cli = Cli::command().disable_help_subcommand(true);
+        let mut cli = group_options(Cli::command()).disable_help_subcommand(true);
         cli.build();
         write_pages(&cli, &args.folder)
     };
