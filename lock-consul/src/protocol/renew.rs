@@ -19,7 +19,7 @@ use crate::layout::record::{holder_in, session_number};
 /// A key and its holder. Another claim on the same session may have the key later.
 type HeldLock = (String, Holder);
 
-/// Reads these keys if the realm is unchanged. Even without keys, it queries a leader that a majority has confirmed.
+/// Reads these keys if the realm is unchanged, from a leader that a majority has confirmed.
 /// Unreadable keys are omitted, so that a request for one such name does not cost the session its other locks.
 async fn read_in_realm(cx: &Context, keys: &[String]) -> Result<Vec<Pair>> {
     let mark = cx.mark();
@@ -27,9 +27,14 @@ async fn read_in_realm(cx: &Context, keys: &[String]) -> Result<Vec<Pair>> {
         let keys = [std::slice::from_ref(&mark.key), keys].concat();
         async move { cx.client.read_permitted(CallKind::Heartbeat, &keys).await }
     };
-    let chunks = keys.chunks(MAX_TXN_OPS - 1).chain(keys.is_empty().then_some(keys));
+    // Each transaction also reads the realm's key.
+    let mut chunks: Vec<_> = keys.chunks(MAX_TXN_OPS - 1).collect();
+    if chunks.is_empty() {
+        // Even without keys, one read must confirm the leader and the realm.
+        chunks.push(&[]);
+    }
     let mut found = Vec::with_capacity(keys.len());
-    for mut pairs in try_join_all(chunks.map(read)).await? {
+    for mut pairs in try_join_all(chunks.into_iter().map(read)).await? {
         if pairs.first().is_none_or(|pair| pair.key != mark.key) {
             return Err(unreadable());
         }
@@ -43,15 +48,26 @@ async fn read_in_realm(cx: &Context, keys: &[String]) -> Result<Vec<Pair>> {
 
 /// Returns the session's locks among these keys, with their modify indexes.
 async fn read_locks(cx: &Context, session: &str, keys: &[String]) -> Result<HashMap<HeldLock, u64>> {
-    let pairs = read_in_realm(cx, keys).await?.into_iter().filter(|pair| pair.session == session);
-    Ok(pairs.filter_map(|pair| holder_in(&pair).map(|holder| ((pair.key, holder), pair.modify_index))).collect())
+    let mut locks = HashMap::new();
+    for pair in read_in_realm(cx, keys).await? {
+        if pair.session == session
+            && let Some(holder) = holder_in(&pair)
+        {
+            locks.insert((pair.key, holder), pair.modify_index);
+        }
+    }
+    Ok(locks)
 }
 
 /// Destroys the shared sessions that have no claims and no locks. Consul would keep them for two TTLs.
 pub(crate) async fn close(cx: &Context) {
     let opened: Vec<_> = locked(&cx.opened).iter().filter_map(Weak::upgrade).collect();
     let destroy = |shared: Arc<SharedSession>| async move {
-        if shared.end_if_unused() && read_locks(cx, &shared.id, &shared.keys()).await.is_ok_and(|l| l.is_empty()) {
+        if !shared.end_if_unused() {
+            return;
+        }
+        let Ok(locks) = read_locks(cx, &shared.id, &shared.keys()).await else { return };
+        if locks.is_empty() {
             cx.client.destroy_session(&shared.id).await;
         }
     };
@@ -115,14 +131,18 @@ impl SessionBackend for Context {
 
     async fn renew_single(&self, clock: &Clock, claim: &Claim) -> Result<RenewalOutcome> {
         let Some((Carrier::Dedicated(id), _)) = holding(claim) else { return Ok(RenewalOutcome::NotHeld) };
-        let (key, since) = (self.keys.holder_key(claim.name(), claim.share().space(), &id), clock.now());
-        let is_held = self.client.renew_session(&id).await?
-            && read_in_realm(self, &[key]).await?.iter().any(|pair| pair.session == id);
-        Ok(if is_held {
-            RenewalOutcome::HeldSince(since, self.session_ttl(claim.ttl()))
-        } else {
-            RenewalOutcome::NotHeld
-        })
+        let key = self.keys.holder_key(claim.name(), claim.share().space(), &id);
+        // Validity starts before the renewal is sent, because the server's timer restarts at some later moment.
+        let since = clock.now();
+        if !self.client.renew_session(&id).await? {
+            return Ok(RenewalOutcome::NotHeld);
+        }
+        // The read follows the renewal for the same reason as in `heartbeat`.
+        let pairs = read_in_realm(self, &[key]).await?;
+        if !pairs.iter().any(|pair| pair.session == id) {
+            return Ok(RenewalOutcome::NotHeld);
+        }
+        Ok(RenewalOutcome::HeldSince(since, self.session_ttl(claim.ttl())))
     }
 
     async fn delete_orphans(&self, shared: &Arc<SharedSession>, locks: &HashSet<HeldLock>) -> Result<()> {

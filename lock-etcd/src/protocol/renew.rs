@@ -89,19 +89,35 @@ impl SessionBackend for Renewer {
 
     /// The list comes from a leader that may lag a little, so each missing key is read again.
     async fn confirm_lost(&self, _: &Arc<SharedLease>, missing: Vec<(Claim, &Vec<u8>)>) -> Result<Vec<Claim>> {
-        let missing = missing.into_iter().filter(|(claim, _)| !ClaimState::of(claim).is_released());
-        let (moved, missing): (Vec<_>, Vec<_>) = missing.partition(|(claim, key)| may_be_moved(claim, key));
-        let keys: Vec<_> = missing.iter().map(|(_, key)| &key[..]).collect();
+        let mut moved = Vec::new();
+        let mut in_place = Vec::new();
+        for (claim, key) in missing {
+            if ClaimState::of(&claim).is_released() {
+                continue;
+            }
+            if may_be_moved(&claim, key) {
+                moved.push(claim);
+            } else {
+                in_place.push((claim, key));
+            }
+        }
+
+        let mut lost = Vec::new();
+        let keys: Vec<_> = in_place.iter().map(|(_, key)| key.as_slice()).collect();
         let found = self.client.read_keys(CallKind::Heartbeat, &keys).await?;
-        let is_lost = |claim: &Claim, found: Option<LockKey>| {
-            let entry = ClaimState::of(claim).entry();
-            !found.is_some_and(|key| entry.is_some_and(|entry| entry.key == key.key && entry.owns(&key)))
-        };
-        let lost = missing.into_iter().zip(found).filter_map(|((claim, _), key)| is_lost(&claim, key).then_some(claim));
-        let mut lost: Vec<_> = lost.collect();
-        for (claim, _) in moved {
+        for ((claim, _), key) in in_place.into_iter().zip(found) {
+            if !still_owns(&claim, key) {
+                lost.push(claim);
+            }
+        }
+        // Each of these needs its own read, which sees both of its possible keys at one revision.
+        for claim in moved {
             let entry = ClaimState::of(&claim).entry();
-            if !matches!(&entry, Some(entry) if self.exists(entry).await?) {
+            let is_held = match entry {
+                Some(entry) => self.exists(&entry).await?,
+                None => false,
+            };
+            if !is_held {
                 lost.push(claim);
             }
         }
@@ -110,10 +126,14 @@ impl SessionBackend for Renewer {
 
     async fn renew_single(&self, clock: &Clock, claim: &Claim) -> Result<RenewalOutcome> {
         let Some(entry) = ClaimState::of(claim).entry() else { return Ok(RenewalOutcome::NotHeld) };
-        match self.heartbeat.send(clock, entry.lease.id, &Mutex::default()).await? {
-            Some((since, ttl)) if self.exists(&entry).await? => Ok(RenewalOutcome::HeldSince(since, ttl)),
-            _ => Ok(RenewalOutcome::NotHeld),
+        let Some((since, ttl)) = self.heartbeat.send(clock, entry.lease.id, &Mutex::default()).await? else {
+            return Ok(RenewalOutcome::NotHeld);
+        };
+        // The lease can outlive its key, as after a break.
+        if !self.exists(&entry).await? {
+            return Ok(RenewalOutcome::NotHeld);
         }
+        Ok(RenewalOutcome::HeldSince(since, ttl))
     }
 
     /// Keys are reused, so the claims are listed again after the keys are read. A key that is claimed by then is kept,
@@ -124,14 +144,24 @@ impl SessionBackend for Renewer {
         let orphans: Vec<_> = keys.iter().filter(is_orphan).map(|key| &key[..]).collect();
         let found = self.client.read_keys(CallKind::Release, &orphans).await?;
         let claimed = claimed_keys(lease);
-        let is_orphan = |key: &LockKey| key.lease_id == lease.id && !claimed.contains(&key.key);
-        let delete = |key: LockKey| {
-            let delete = txn([modified_at(&key.key, key.mod_revision)], [delete(&key.key)], []);
-            self.client.execute(CallKind::Release, "deleting an orphaned key", delete)
-        };
-        try_join_all(found.into_iter().flatten().filter(is_orphan).map(delete)).await?;
+        let mut deletions = Vec::new();
+        for key in found.into_iter().flatten() {
+            if key.lease_id != lease.id || claimed.contains(&key.key) {
+                continue;
+            }
+            let if_unchanged = txn([modified_at(&key.key, key.mod_revision)], [delete(&key.key)], []);
+            deletions.push(self.client.execute(CallKind::Release, "deleting an orphaned key", if_unchanged));
+        }
+        try_join_all(deletions).await?;
         Ok(())
     }
+}
+
+/// Returns `true` if the key that was read exists, and is the claim's.
+fn still_owns(claim: &Claim, found: Option<LockKey>) -> bool {
+    let Some(key) = found else { return false };
+    let Some(entry) = ClaimState::of(claim).entry() else { return false };
+    entry.key == key.key && entry.owns(&key)
 }
 
 /// The claim's entry, if it is on this lease.
@@ -141,7 +171,8 @@ fn entry_on(lease: &SharedLease, claim: &Claim) -> Option<Entry> {
 
 /// Returns `true` if an upgrade has, or may have, moved the claim from this key to another.
 fn may_be_moved(claim: &Claim, key: &[u8]) -> bool {
-    ClaimState::of(claim).entry().is_some_and(|entry| entry.keys().count() > 1 && entry.keys().any(|own| own == key))
+    let Some(entry) = ClaimState::of(claim).entry() else { return false };
+    entry.keys().count() > 1 && entry.keys().any(|own| own == key)
 }
 
 /// The keys that claims of this session own.

@@ -47,6 +47,22 @@ struct HeldLock {
     granted_at: Instant,
 }
 
+/// The state of a name whose row is taken.
+enum TakenRow<'r> {
+    HeldBy(&'r [u8]),
+    /// The name stays blocked without a holder, as after an operator revoked the lease.
+    Blocked,
+}
+
+/// The outcome of statements on the connection that has the locks.
+enum Outcome {
+    Done(Vec<StatementResult>),
+    /// The server refused them. The connection and its locks remain.
+    Refused(Error),
+    /// There is no connection any more.
+    Disconnected(Error),
+}
+
 const ACTION: &str = "holding named locks";
 
 /// How often the task checks the connection and looks for ended leases.
@@ -72,11 +88,13 @@ impl NamedLocks {
     /// Takes the claim's named lock if it is free or already the claim's, and returns whether it did. The call
     /// completes in the background if the caller is cancelled.
     pub(crate) async fn acquire(&self, claim: &Claim, token: u64) -> Result<bool> {
-        let (locks, name) = (self.clone(), claim.name().to_string());
+        let locks = self.clone();
+        let name = claim.name().to_string();
         let wanted = HeldLock { holder: claim.holder(), token, ttl: claim.ttl(), granted_at: Instant::now() };
         let acquired = background()?.spawn(async move {
             let mut state = locks.state.lock().await;
-            if !std::mem::replace(&mut state.has_keeper, true) {
+            if !state.has_keeper {
+                state.has_keeper = true;
                 drop(tokio::spawn(locks.clone().keep()));
             }
             let is_granted = match state.held.get(&name) {
@@ -96,7 +114,9 @@ impl NamedLocks {
 
     /// Releases the lock of this claim, unless it belongs to a newer lease.
     pub(crate) async fn release(&self, claim: &Claim) -> Result<()> {
-        let (locks, name, holder) = (self.clone(), claim.name().to_string(), claim.holder());
+        let locks = self.clone();
+        let name = claim.name().to_string();
+        let holder = claim.holder();
         let token = claim.token().unwrap_or(u64::MAX);
         let released = background()?.spawn(async move {
             let is_own = |one: &str, held: &HeldLock| one == name && held.holder == holder && held.token <= token;
@@ -115,10 +135,14 @@ impl NamedLocks {
                 return;
             }
             let followed = state.follow_primary(self.client.dialer()).await;
-            let (held, lost) = (state.held.clone(), state.lost.clone());
+            let held = state.held.clone();
+            let lost = state.lost.clone();
             // The tables are used on other connections and without the mutex, since they can be locked.
             drop(state);
-            if let Err(error) = followed.and(self.end_leases(lost).await).and(self.unlock_ended(held).await) {
+            // Each step runs even if an earlier one has failed.
+            let ended = self.end_leases(lost).await;
+            let unlocked = self.unlock_ended(held).await;
+            if let Err(error) = followed.and(ended).and(unlocked) {
                 tracing::debug!(target: "leasehold", store = "mysql", %error, "could not maintain the named locks");
             }
         }
@@ -126,7 +150,8 @@ impl NamedLocks {
 
     async fn end_leases(&self, lost: Vec<(String, HeldLock)>) -> Result<()> {
         for lease in lost {
-            let values = [Value::text(&lease.0), lease.1.holder.into(), Value::Number(lease.1.token)];
+            let (name, held) = &lease;
+            let values = [Value::text(name), held.holder.into(), Value::Number(held.token)];
             self.client.run(self.release_row.with(&values)).await?;
             self.state.lock().await.lost.retain(|other| *other != lease);
         }
@@ -140,14 +165,22 @@ impl NamedLocks {
         }
         let names = seen.keys().map(|name| literal(name)).collect::<Vec<_>>().join(",");
         let reply = self.client.run(Statement::new(ACTION, TAKEN.replace("{names}", &names)).with(&[])).await?;
-        let taken = reply.rows().filter_map(|row| Some((bytes(row, "name")??, bytes(row, "holder")?)));
-        let taken: HashMap<_, _> = taken.collect();
-        let has_ended = |name: &str, held: &HeldLock| match taken.get(name.as_bytes()) {
-            _ if seen.get(name) != Some(held) => false,
-            None => true,
-            // An operator revoked the lease, and the name stays blocked.
-            Some(None) => false,
-            Some(Some(holder)) => **holder != held.holder.as_u128().to_be_bytes(),
+        let mut taken = HashMap::new();
+        for row in reply.rows() {
+            let Some(name) = bytes(row, "name").flatten() else { continue };
+            let Some(holder) = bytes(row, "holder") else { continue };
+            taken.insert(name, holder.map_or(TakenRow::Blocked, TakenRow::HeldBy));
+        }
+        let has_ended = |name: &str, held: &HeldLock| {
+            // The rows say nothing about a lock that was granted after they were requested.
+            if seen.get(name) != Some(held) {
+                return false;
+            }
+            match taken.get(name.as_bytes()) {
+                None => true,
+                Some(TakenRow::Blocked) => false,
+                Some(TakenRow::HeldBy(holder)) => **holder != held.holder.as_u128().to_be_bytes(),
+            }
         };
         self.state.lock().await.unlock(self.client.dialer(), has_ended).await
     }
@@ -156,41 +189,52 @@ impl NamedLocks {
 impl State {
     /// Runs statements on the connection; if it was lost, on a new one that has the same locks.
     async fn run(&mut self, dialer: &Dialer, sql: &str) -> Result<Vec<StatementResult>> {
-        if let Ok(answer) = self.run_once(dialer, sql).await {
-            return answer;
+        let mut outcome = self.run_once(dialer, sql).await;
+        if matches!(outcome, Outcome::Disconnected(_)) {
+            let connection = dialer.connect().await.map_err(lock_sql::reconnect_error)?;
+            self.move_to(connection, dialer).await?;
+            outcome = self.run_once(dialer, sql).await;
         }
-        self.move_to(dialer.connect().await.map_err(lock_sql::reconnect_error)?, dialer).await?;
-        self.run_once(dialer, sql).await?
+        match outcome {
+            Outcome::Done(results) => Ok(results),
+            Outcome::Refused(error) | Outcome::Disconnected(error) => Err(error),
+        }
     }
 
-    /// Runs statements. The outer error means that there is no connection any more. A refusal by the server,
-    /// the inner error, keeps the connection and its locks.
-    async fn run_once(&mut self, dialer: &Dialer, sql: &str) -> Result<Result<Vec<StatementResult>>> {
+    async fn run_once(&mut self, dialer: &Dialer, sql: &str) -> Outcome {
         let Some(mut connection) = self.connection.take() else {
-            return Err(Error::refused(ErrorKind::Unavailable, format!("mysql: {ACTION}: not connected")));
+            return Outcome::Disconnected(Error::refused(
+                ErrorKind::Unavailable,
+                format!("mysql: {ACTION}: not connected"),
+            ));
         };
         // Closing the connection frees all its locks, so a stall well below the TTL is waited out.
         let shortest = self.held.values().map(|held| held.ttl).min().unwrap_or_default();
-        let (limit, mut results) = ((shortest / 2).min(MAX_STALL).max(dialer.config.response_timeout), Vec::new());
-        let (ended, server) = (timeout(limit, connection.run(sql.to_owned(), &mut results)).await, &connection.server);
-        let answer = match ended {
-            Ok(Ok(())) => Ok(results),
-            Ok(Err(failed)) if error::is_not_primary(&failed) || !error::ends_connection(&failed) => {
-                Err(error::classify(server, ACTION, &failed))
-            }
-            Ok(Err(failed)) => return Err(error::classify(server, ACTION, &failed)),
-            Err(_) => return Err(Error::no_answer(format_args!("{server}: {ACTION}"), limit, Effect::Unknown)),
+        let limit = (shortest / 2).min(MAX_STALL).max(dialer.config.response_timeout);
+        let mut results = Vec::new();
+        let Ok(reply) = timeout(limit, connection.run(sql.to_owned(), &mut results)).await else {
+            let error = Error::no_answer(format_args!("{}: {ACTION}", connection.server), limit, Effect::Unknown);
+            return Outcome::Disconnected(error);
         };
+        let Err(failure) = reply else {
+            self.connection = Some(connection);
+            return Outcome::Done(results);
+        };
+        let error = error::classify(&connection.server, ACTION, &failure);
+        // A former primary keeps the locks until there is a connection to its successor.
+        if error::ends_connection(&failure) && !error::is_not_primary(&failure) {
+            return Outcome::Disconnected(error);
+        }
         self.connection = Some(connection);
-        Ok(answer)
+        Outcome::Refused(error)
     }
 
     /// Keeps the connection busy, and replaces it if it is lost or another server has become the primary.
     async fn follow_primary(&mut self, dialer: &Dialer) -> Result<()> {
         let check = self.connection.as_ref().map(|connection| connection.primary_check.statement.clone());
         match self.run_once(dialer, &check.unwrap_or_default()).await {
-            Ok(Ok(_)) => Ok(()),
-            _ => self.move_to(dialer.connect().await?, dialer).await,
+            Outcome::Done(_) => Ok(()),
+            Outcome::Refused(_) | Outcome::Disconnected(_) => self.move_to(dialer.connect().await?, dialer).await,
         }
     }
 
@@ -201,11 +245,18 @@ impl State {
         // The server may not have noticed yet that the earlier connection has ended.
         let again = locks.iter().map(|(name, held)| format!("; {}", get_lock(name, held.holder, 1)));
         let sql: String = std::iter::once(self.idle_timeout_sql(Duration::ZERO)).chain(again).collect();
-        let results = self.run_once(dialer, &sql).await?.inspect_err(|_| self.connection = None)?;
-        for (lock, result) in locks.into_iter().zip(&results[1..]) {
+        let results = match self.run_once(dialer, &sql).await {
+            Outcome::Done(results) => results,
+            Outcome::Refused(error) | Outcome::Disconnected(error) => {
+                // The connection may have only some of the locks, so the next attempt starts again.
+                self.connection = None;
+                return Err(error);
+            }
+        };
+        for ((name, held), result) in locks.into_iter().zip(&results[1..]) {
             if !is_granted(Some(result)) {
-                self.held.remove(&lock.0);
-                self.lost.push(lock);
+                self.held.remove(&name);
+                self.lost.push((name, held));
             }
         }
         Ok(())
@@ -247,13 +298,13 @@ pub(crate) fn marker_of(holder: Holder) -> String {
 /// Returns SQL for the lock name that existing code uses. If the server rejects the name, because of its length or a
 /// character outside utf8mb3, no existing code can hold it, and its SHA-256 is used instead.
 pub(crate) fn lock_name(name: &str) -> String {
-    let (accepted, digest) =
-        (format!("convert({} using utf8mb4)", literal(name)), format!("sha2({}, 256)", literal(name)));
-    match name.len() <= MARIADB_MAX_NAME_BYTES {
-        true if name.chars().count() <= MYSQL_MAX_NAME_CHARS && name.chars().all(|c| c.len_utf8() < 4) => accepted,
-        true => format!("if(version() like '%MariaDB%', {accepted}, {digest})"),
-        false => digest,
+    let digest = format!("sha2({}, 256)", literal(name));
+    if name.len() > MARIADB_MAX_NAME_BYTES {
+        return digest;
     }
+    let accepted = format!("convert({} using utf8mb4)", literal(name));
+    let fits_mysql = name.chars().count() <= MYSQL_MAX_NAME_CHARS && name.chars().all(|c| c.len_utf8() < 4);
+    if fits_mysql { accepted } else { format!("if(version() like '%MariaDB%', {accepted}, {digest})") }
 }
 
 fn literal(text: &str) -> String {

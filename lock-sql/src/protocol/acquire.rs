@@ -2,6 +2,17 @@
 //!
 //! The queue only orders claims. Exclusion rests on the lease tables alone, so a claim that was admitted a moment ago
 //! can safely be granted without another look at the queue.
+//!
+//! A waiter's request begins in one of three stages:
+//!
+//! | stage | queue entry | first step |
+//! |---|---|---|
+//! | `Arriving` | none | Request the lease, which is refused if others wait. |
+//! | `Queued` | behind others | Refresh the entry. |
+//! | `TurnReached` | seen at the front | Request the lease. |
+//!
+//! Unless that step is granted, the waiter creates or refreshes its entry. If its position then admits it, it requests
+//! the lease.
 
 use std::time::Duration;
 
@@ -25,6 +36,13 @@ const MAX_EXTENDING: usize = 4;
 /// When a claim that exceeded one of these limits tries again.
 const BURST_RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Stage {
+    Arriving,
+    Queued,
+    TurnReached,
+}
+
 /// Requests a lease, through the queue if there is one.
 pub async fn request<D: Leases + Waits>(dialect: &D, claim: &Claim) -> Result<Attempt> {
     let before = {
@@ -37,10 +55,8 @@ pub async fn request<D: Leases + Waits>(dialect: &D, claim: &Claim) -> Result<At
     if is_vote || !dialect.queue().is_usable() {
         return Ok(conclude::<D>(claim, send_request(dialect, claim, Turn::Unqueued).await?));
     }
-    let attempt = match claim.queues() {
-        true => request_in_order(dialect, claim, before).await,
-        false => try_once(dialect, claim).await,
-    };
+    let attempt =
+        if claim.queues() { request_in_order(dialect, claim, before).await } else { try_once(dialect, claim).await };
     match attempt {
         Err(error) if is_unusable(&error) => {
             // If this fails too, the queue was not the cause.
@@ -56,40 +72,46 @@ async fn try_once<D: Leases>(dialect: &D, claim: &Claim) -> Result<Attempt> {
     let mut answer = send_request(dialect, claim, Turn::Newcomer).await?;
     if matches!(answer, Answer::Reserved) {
         let position = look(dialect, &dialect.queue().statements.look, claim).await?;
-        answer = match position.admits(claim.share()) {
-            // A marker was meant for an earlier wait of the same holder.
-            true => {
-                send_request(dialect, claim, if position.is_evicted { Turn::Unqueued } else { Turn::Admitted }).await?
-            }
-            false => Answer::Held(position.obstacle(), contention(&position)),
+        answer = if !position.admits(claim.share()) {
+            Answer::Held(position.obstacle(), contention(&position))
+        } else if position.is_evicted {
+            // The eviction was meant for an earlier wait of the same holder.
+            send_request(dialect, claim, Turn::Unqueued).await?
+        } else {
+            send_request(dialect, claim, Turn::Admitted).await?
         };
     }
     Ok(conclude::<D>(claim, answer))
 }
 
 async fn request_in_order<D: Leases + Waits>(dialect: &D, claim: &Claim, before: Option<Position>) -> Result<Attempt> {
-    let (has_entry, last_wait) = {
-        let mut state = state::<D>(claim);
-        (state.has_entry, std::mem::take(&mut state.last_wait))
+    let last_wait = std::mem::take(&mut state::<D>(claim).last_wait);
+    let stage = if !state::<D>(claim).has_entry {
+        Stage::Arriving
+    } else if last_wait == WaitOutcome::TurnReached {
+        Stage::TurnReached
+    } else {
+        Stage::Queued
     };
-    let mut refusal = None;
-    if !has_entry || last_wait == WaitOutcome::TurnReached {
-        match send_request(dialect, claim, if has_entry { Turn::Admitted } else { Turn::Newcomer }).await? {
-            Answer::Granted(lease) => return Ok(Attempt::Granted(lease)),
-            answer => refusal = Some(answer),
-        }
+    let first_answer = match stage {
+        Stage::Arriving => Some(send_request(dialect, claim, Turn::Newcomer).await?),
+        Stage::TurnReached => Some(send_request(dialect, claim, Turn::Admitted).await?),
+        Stage::Queued => None,
+    };
+    if let Some(Answer::Granted(lease)) = first_answer {
+        return Ok(Attempt::Granted(lease));
     }
-    let (limit, known) = match &refusal {
-        Some(Answer::Held(_, held)) => (MAX_ENTERING, (!has_entry).then(|| held.by.clone())),
-        Some(_) => (MAX_ENTERING, (!has_entry).then(HeldBy::default)),
-        None => (MAX_EXTENDING, state::<D>(claim).far_behind.clone()),
-    };
+
+    let limit = if stage == Stage::Queued { MAX_EXTENDING } else { MAX_ENTERING };
     let entering = dialect.queue().start_entering(claim, limit);
-    if let Some(by) = known.filter(|_| entering.is_excess) {
+    if entering.is_excess
+        && let Some(by) = postponed_behind::<D>(claim, stage, first_answer.as_ref())
+    {
         return Ok(Attempt::Held(Contention::new(by, BURST_RETRY_INTERVAL).with_leased_entry()));
     }
     let (position, held) = refresh(dialect, claim, before, last_wait).await?;
     drop(entering);
+
     let share = claim.share();
     state::<D>(claim).far_behind = position.is_distant(share).then(|| position.by.clone());
     // Only the first waiter leaves a mark, which would otherwise keep out the readers ahead of it.
@@ -98,7 +120,7 @@ async fn request_in_order<D: Leases + Waits>(dialect: &D, claim: &Claim, before:
         state::<D>(claim).position = Some(Position::Queued(Box::new(position)));
         return Ok(Attempt::Held(held));
     }
-    let answer = match refusal {
+    let answer = match first_answer {
         // A locked row or a mark is still there, and another request could block on it again.
         Some(answer @ Answer::Held(Obstacle::Unannounced, _)) if !needs_mark => answer,
         _ => send_request(dialect, claim, Turn::Admitted).await?,
@@ -109,6 +131,17 @@ async fn request_in_order<D: Leases + Waits>(dialect: &D, claim: &Claim, before:
     })
 }
 
+/// Returns the holder or waiter to report if the claim's entry can be written later. A claim near the front is never
+/// postponed, because that would delay a handover.
+fn postponed_behind<D: Leases>(claim: &Claim, stage: Stage, first_answer: Option<&Answer>) -> Option<HeldBy> {
+    match (stage, first_answer) {
+        (Stage::Arriving, Some(Answer::Held(_, held))) => Some(held.by.clone()),
+        (Stage::Arriving, _) => Some(HeldBy::default()),
+        (Stage::Queued, _) => state::<D>(claim).far_behind.clone(),
+        (Stage::TurnReached, _) => None,
+    }
+}
+
 /// Creates or extends the claim's entry. Returns its position and the corresponding refusal.
 async fn refresh<D: Waits>(
     dialect: &D,
@@ -116,30 +149,45 @@ async fn refresh<D: Waits>(
     before: Option<Position>,
     last_wait: WaitOutcome,
 ) -> Result<(QueuePosition, Contention)> {
-    let (share, started) = (claim.share(), Instant::now());
+    let share = claim.share();
+    let started = Instant::now();
     let before = if let Some(Position::Queued(before)) = before { Some(*before) } else { None };
     let was_far = last_wait != WaitOutcome::TurnReached && before.as_ref().is_some_and(|before| before.is_far(share));
-    let ttl = Contention::entry_ttl(claim.name()).max(if was_far { FAR_ENTRY_TTL } else { Duration::ZERO });
-    let position = match before.filter(|before| last_wait == WaitOutcome::Unchanged && before.is_distant(share)) {
-        Some(mut before) if extend(dialect, claim, &before, ttl).await? => {
-            // These times were not read again.
-            (before.by.held_for, before.by.remaining, before.changes_in) = (None, None, None);
-            before
-        }
-        _ => enter(dialect, claim, ttl).await?,
+    let mut ttl = Contention::entry_ttl(claim.name());
+    if was_far {
+        ttl = ttl.max(FAR_ENTRY_TTL);
+    }
+
+    // A distant waiter that saw no change only extends its entry, which is cheaper than finding its position again.
+    let position = if let Some(mut before) = before
+        && last_wait == WaitOutcome::Unchanged
+        && before.is_distant(share)
+        && extend(dialect, claim, &before, ttl).await?
+    {
+        // These times were not read again.
+        before.by.held_for = None;
+        before.by.remaining = None;
+        before.changes_in = None;
+        before
+    } else {
+        enter(dialect, claim, ttl).await?
     };
+
     let mut held = contention(&position).with_leased_entry();
-    held.retry_after = match was_far && position.is_far(share) {
-        true => FAR_REFRESH_INTERVAL,
+    if was_far && position.is_far(share) {
+        held.retry_after = FAR_REFRESH_INTERVAL;
+    } else {
         // On a slow link, part of the entry's time has passed already.
-        false => held.retry_after.min(Contention::ENTRY_TTL / 2 - started.elapsed().min(Contention::ENTRY_TTL / 4)),
-    };
+        let used = started.elapsed().min(Contention::ENTRY_TTL / 4);
+        held.retry_after = held.retry_after.min(Contention::ENTRY_TTL / 2 - used);
+    }
     Ok((position, held))
 }
 
 fn contention(position: &QueuePosition) -> Contention {
     let mut by = position.by.clone();
-    by.ahead = u32::try_from(position.holders + position.ahead).ok().filter(|_| position.ahead < MAX_AHEAD);
+    // The server stops counting at `MAX_AHEAD`.
+    by.ahead = if position.ahead < MAX_AHEAD { u32::try_from(position.holders + position.ahead).ok() } else { None };
     Contention::new(by, position.changes_in.unwrap_or(Contention::ENTRY_TTL))
 }
 
@@ -159,7 +207,8 @@ fn conclude<D: Leases>(claim: &Claim, answer: Answer) -> Attempt {
 
 /// Sends the dialect's request, and repeats it while the answer is [`Answer::Busy`].
 async fn send_request<D: Leases>(dialect: &D, claim: &Claim, turn: Turn) -> Result<Answer> {
-    let (limit, has_mark) = (D::max_requests(claim), &ClaimState::<D>::of(claim).has_mark);
+    let limit = D::max_requests(claim);
+    let has_mark = &ClaimState::<D>::of(claim).has_mark;
     let leaves_mark = claim.leaves_mark() && turn != Turn::Newcomer;
     let mut backoff = Backoff::new(Duration::from_millis(2), Duration::from_millis(10));
     for tried in 1..=limit {

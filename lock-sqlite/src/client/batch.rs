@@ -16,7 +16,7 @@ use super::shared::Shared;
 use super::transaction::Transaction;
 use super::watch::{Watch, Watches};
 use crate::config::SqliteConfig;
-use crate::error::{self, OpResult, OpenError};
+use crate::error::{self, OpError, OpResult, OpenError};
 
 /// The most operations in one transaction: enough to share the cost of a sync, few enough to keep it short.
 const MAX_BATCH: usize = 256;
@@ -49,10 +49,23 @@ pub(super) struct Worker<'c> {
     queue: OpQueue<Op>,
     /// The operations that run now, or were postponed while another process writes.
     batch: Vec<Op>,
-    /// Since when another process has blocked writing, and the current backoff.
-    busy: Option<(Instant, Duration)>,
+    busy: Option<Busy>,
     watches: Watches,
     closing: Option<oneshot::Sender<()>>,
+}
+
+/// Another process blocks writing.
+#[derive(Clone, Copy)]
+struct Busy {
+    since: Instant,
+    /// The current backoff.
+    pause: Duration,
+}
+
+/// What the operations of a transaction did, before its commit.
+struct Changes {
+    has_written: bool,
+    needs_sync: bool,
 }
 
 /// Why a transaction was not committed.
@@ -75,8 +88,16 @@ impl<'c> Worker<'c> {
             tx.poll_changes()?;
             Ok(tx.commit()?)
         })?;
-        let (queue, batch, watches) = (OpQueue::new(), Vec::new(), Watches::default());
-        Ok(Worker { context, open, tx, queue, batch, busy: None, watches, closing: None })
+        Ok(Worker {
+            context,
+            open,
+            tx,
+            queue: OpQueue::new(),
+            batch: Vec::new(),
+            busy: None,
+            watches: Watches::default(),
+            closing: None,
+        })
     }
 
     /// Serves messages, starting with `first`, until the client is dropped, the file is gone, or it is to be closed.
@@ -110,7 +131,7 @@ impl<'c> Worker<'c> {
     fn receive(&mut self) -> bool {
         if self.queue.is_empty() || self.busy.is_some() {
             let poll = self.watches.next_poll().map(|at| at.duration_since(Instant::now()));
-            let first = match poll.into_iter().chain(self.busy.map(|(_, pause)| pause)).min() {
+            let first = match poll.into_iter().chain(self.busy.map(|busy| busy.pause)).min() {
                 None => self.context.inbox.recv().map_err(RecvTimeoutError::from),
                 Some(pause) => self.context.inbox.recv_timeout(pause),
             };
@@ -193,7 +214,9 @@ impl<'c> Worker<'c> {
         if !self.batch.is_empty() {
             self.back_off();
         }
-        self.busy = self.busy.filter(|_| !self.batch.is_empty());
+        if self.batch.is_empty() {
+            self.busy = None;
+        }
     }
 
     /// Answers `ops`, or returns them to the batch if another process is writing.
@@ -201,50 +224,73 @@ impl<'c> Worker<'c> {
         let result = self.transact(&mut ops);
         self.tx.roll_back();
         match result {
-            Ok(()) => ops.into_iter().for_each(|op| op.call.finish()),
+            Ok(()) => {
+                for op in ops {
+                    op.call.finish();
+                }
+            }
             Err(TransactionError::Busy) => self.batch.append(&mut ops),
             // One of them may be the cause, such as a name that needs a new page on a full disk, so each runs alone.
             Err(TransactionError::Failed(error)) if ops.len() > 1 && !error.may_have_taken_effect() => {
                 self.busy = None;
-                ops.into_iter().for_each(|op| self.write_together(vec![op]));
+                for op in ops {
+                    self.write_together(vec![op]);
+                }
             }
             Err(TransactionError::Refused(error) | TransactionError::Failed(error)) => {
-                ops.into_iter().for_each(|op| op.call.fail(&error));
+                for op in ops {
+                    op.call.fail(&error);
+                }
             }
         }
     }
 
     /// Runs `ops` in one transaction and commits it. After an error, the caller rolls back.
+    ///
+    /// SQLite fixes the sync level before a transaction begins, but a request needs a sync only if it is granted. So
+    /// the level is predicted from the operations' kinds, and the transaction runs again if that was wrong.
     fn transact(&mut self, ops: &mut [Op]) -> Result<(), TransactionError> {
-        self.check_in_place().map_err(TransactionError::Refused)?;
-        let (tx, path) = (&mut self.tx, &self.open.file.path);
-        let failure = |failed| TransactionError::Failed(error::classify(path, failed));
-        let rows_written = tx.total_changes().map_err(failure)?;
-        let is_synced = ops.iter().any(|op| !matches!(op.kind, OpKind::UnsyncedWrite | OpKind::UnsyncedRequest));
-        let may_write = ops.iter().any(|op| !matches!(op.kind, OpKind::Read | OpKind::EmptyWrite));
-        let migrated = if may_write { tx.migrate() } else { Ok(()) };
-        migrated.and_then(|()| tx.begin_write(is_synced)).map_err(|failure| match failure.is_busy() {
-            true => TransactionError::Busy,
-            false => TransactionError::Refused(failure.into_error(path)),
-        })?;
-        for op in &mut *ops {
-            op.call.run(tx).map_err(|failed| TransactionError::Failed(error::classify(path, failed)))?;
-        }
-        let has_written = tx.total_changes().map_err(failure)? != rows_written;
-        let needs_sync = tx.needs_sync || ops.iter().any(|op| matches!(op.kind, OpKind::Write | OpKind::UrgentWrite));
-        // SQLite fixes the sync level before a transaction begins, so a wrong guess means running it again. That happens
-        // at most twice, because `Write` is final.
-        if has_written && needs_sync != is_synced {
-            let kind = if needs_sync { OpKind::Write } else { OpKind::UnsyncedRequest };
-            let mut requests = ops.iter_mut().filter(|op| op.kind != kind && op.kind.is_request()).peekable();
-            if requests.peek().is_some() {
-                requests.for_each(|op| op.kind = kind);
-                tx.roll_back();
-                return self.transact(ops);
+        loop {
+            let is_synced = ops.iter().any(|op| !matches!(op.kind, OpKind::UnsyncedWrite | OpKind::UnsyncedRequest));
+            let changes = self.execute(ops, is_synced)?;
+            let is_mispredicted = changes.has_written && changes.needs_sync != is_synced;
+            if is_mispredicted && correct_predictions(ops, changes.needs_sync) {
+                self.tx.roll_back();
+                continue;
             }
+            return self.commit(&changes);
         }
-        tx.commit().map_err(|failed| TransactionError::Failed(error::classify_commit(path, failed)))?;
-        if has_written {
+    }
+
+    /// Begins a write transaction, and runs `ops` in it.
+    fn execute(&mut self, ops: &mut [Op], is_synced: bool) -> Result<Changes, TransactionError> {
+        self.check_in_place().map_err(TransactionError::Refused)?;
+        let tx = &mut self.tx;
+        let path = &self.open.file.path;
+        let failed = |failure| TransactionError::Failed(error::classify(path, failure));
+        let not_begun = |failure: OpError| {
+            if failure.is_busy() { TransactionError::Busy } else { TransactionError::Refused(failure.into_error(path)) }
+        };
+
+        let rows_before = tx.total_changes().map_err(failed)?;
+        let may_write = ops.iter().any(|op| !matches!(op.kind, OpKind::Read | OpKind::EmptyWrite));
+        if may_write {
+            tx.migrate().map_err(not_begun)?;
+        }
+        tx.begin_write(is_synced).map_err(not_begun)?;
+        for op in &mut *ops {
+            op.call.run(tx).map_err(failed)?;
+        }
+        let has_written = tx.total_changes().map_err(failed)? != rows_before;
+        let needs_sync = tx.needs_sync || ops.iter().any(|op| matches!(op.kind, OpKind::Write | OpKind::UrgentWrite));
+        Ok(Changes { has_written, needs_sync })
+    }
+
+    fn commit(&mut self, changes: &Changes) -> Result<(), TransactionError> {
+        let tx = &mut self.tx;
+        tx.commit()
+            .map_err(|failure| TransactionError::Failed(error::classify_commit(&self.open.file.path, failure)))?;
+        if changes.has_written {
             tx.generation += 1;
             self.watches.note_commit(tx);
             self.context.shared.commits.fetch_add(1, Ordering::Relaxed);
@@ -255,20 +301,24 @@ impl<'c> Worker<'c> {
     /// Backs off while another process writes, and fails the operations that have waited for `busy_timeout`.
     fn back_off(&mut self) {
         let can_yield = self.batch.iter().all(|op| op.kind == OpKind::UnsyncedRequest);
-        self.busy = Some(self.busy.map_or((Instant::now(), MIN_BUSY_PAUSE), |(since, pause)| {
-            if can_yield {
-                return (since, (pause * 4).min(MAX_QUEUE_PAUSE));
+        match &mut self.busy {
+            None => self.busy = Some(Busy { since: Instant::now(), pause: MIN_BUSY_PAUSE }),
+            Some(busy) if can_yield => busy.pause = (busy.pause * 4).min(MAX_QUEUE_PAUSE),
+            Some(busy) => {
+                let max_millis = if busy.since.elapsed() < EAGER_RETRY_TIME { 1 } else { 5 };
+                busy.pause = (busy.pause * 2).min(Duration::from_millis(max_millis));
             }
-            let max_millis = if since.elapsed() < EAGER_RETRY_TIME { 1 } else { 5 };
-            (since, (pause * 2).min(Duration::from_millis(max_millis)))
-        }));
-        let (path, limit) = (self.open.file.path.display(), self.context.config.busy_timeout);
+        }
+        let path = self.open.file.path.display();
+        let limit = self.context.config.busy_timeout;
         let text = format!("{path}: another process kept the database locked for {limit:?}; nothing was changed");
         self.fail(|op| op.submitted.elapsed() >= limit, &Error::refused(ErrorKind::Unavailable, text));
     }
 
     fn fail(&mut self, which: impl Fn(&Op) -> bool, error: &Error) {
-        self.batch.extract_if(.., |op| which(op)).for_each(|op| op.call.fail(error));
+        for op in self.batch.extract_if(.., |op| which(op)) {
+            op.call.fail(error);
+        }
     }
 
     fn poll_for_waiters(&mut self) {
@@ -281,4 +331,19 @@ impl<'c> Worker<'c> {
             }
         }
     }
+}
+
+/// Gives the requests among `ops` the kind that predicts `needs_sync`. Returns true if that changed any.
+///
+/// A `Write` is no longer a request, so a transaction is corrected at most twice, and the last correction adds the sync.
+fn correct_predictions(ops: &mut [Op], needs_sync: bool) -> bool {
+    let kind = if needs_sync { OpKind::Write } else { OpKind::UnsyncedRequest };
+    let mut has_changed = false;
+    for op in ops {
+        if op.kind.is_request() && op.kind != kind {
+            op.kind = kind;
+            has_changed = true;
+        }
+    }
+    has_changed
 }
