@@ -150,8 +150,7 @@ impl Run {
         match self.slots {
             Some(slots) => Share::Permit(slots),
             None if self.read => Share::Read,
-            // Only a plain lock detects abandonment. It excludes the same holders as a write lock.
-            None if self.write && self.on_abandoned.is_none() => Share::Write,
+            None if self.write => Share::Write,
             None => Share::Lock,
         }
     }

@@ -35,6 +35,15 @@ fn next_holder_is_told_on_sqlite() {
     check(&Sandbox::new());
 }
 
+/// Other clients can tell a writer from a plain lock.
+#[test]
+fn writer_stays_a_writer() {
+    let sandbox = Sandbox::new();
+    let script = r#""$LEASEHOLD" status --json ledger"#;
+    let status = sandbox.run(&["--write", "--on-abandoned", "warn", "ledger"], script).end().json();
+    assert_eq!(status["share"], "write", "{status}");
+}
+
 #[test]
 fn command_that_crashes_or_is_stopped_counts_as_abandoned() {
     let sandbox = Sandbox::new();

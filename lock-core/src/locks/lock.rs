@@ -231,3 +231,11 @@ impl<G: Guard> Lock<G> {
         self.options.wait
     }
 }
+
+/// Makes the lock request a write lease, for a writer that needs an option that only a [`Lock`] has.
+///
+/// The two kinds exclude each other, but Curator's read-write lock waits only for a write lease.
+pub fn as_writer<G: Guard>(mut lock: Lock<G>) -> Lock<G> {
+    lock.share = Share::Write;
+    lock
+}
