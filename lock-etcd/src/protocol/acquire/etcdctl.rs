@@ -48,11 +48,12 @@ async fn etcdctl_warning(cx: &Context, name: &LockName) -> Option<String> {
     }
     let remedy = match theirs.rsplit_once('/') {
         Some((path, last)) if !last.is_empty() && !last.contains('%') => {
-            format!("use the name {last:?} with the URL path \"/{path}\"")
+            format!("to share it, use the name {last:?} with the URL path \"/{path}\"")
         }
-        _ => "use a name without / or % in both".to_owned(),
+        // Renaming the other client's lock would admit two of its holders during the rollout.
+        _ => "this name cannot be shared, so take both locks until no host uses that one alone".to_owned(),
     };
-    Some(format!("`etcdctl lock {theirs:?}` is in use, and does not exclude this lock; to share it, {remedy}"))
+    Some(format!("`etcdctl lock {theirs:?}` is in use, and does not exclude this lock; {remedy}"))
 }
 
 #[cfg(test)]
@@ -87,5 +88,10 @@ mod tests {
         });
         let warning = etcdctl_warning(cx, &name).await.unwrap();
         assert!(warning.ends_with(r#"use the name "nightly" with the URL path "/app/jobs""#), "{warning}");
+
+        let _with_slash = Process::start(etcd.etcdctl().args(["lock", "app/daily/"]).stdout(Stdio::null()));
+        let name = LockName::new("daily/").unwrap();
+        let warning = lock_testkit::eventually("a warning", async || etcdctl_warning(cx, &name).await).await;
+        assert!(warning.contains("take both locks"), "{warning}");
     }
 }
