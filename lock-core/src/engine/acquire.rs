@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use super::pending::{Answer, Grant, Pending};
-use super::place::Place;
+use super::queue::Place;
 use super::request::{AcquireRequest, WaitLimit};
 use super::shared::Engine;
 use super::waiting::WaitingAcquire;

@@ -10,13 +10,8 @@
 //! | `acquire` | the first request |
 //! | `waiting` | the loop of requests and waits |
 //! | `caller`, `nesting` | the leases that the calling code holds, and the warning if it waits for one |
-//! | `place` | a waiter's claim and ticket, which it gives up together |
 //! | `pending` | one claim while it is requested |
-//! | `wait_mode` | whether a waiter queues in the store or in this process |
-//! | `wait_queue` | this process's own queue |
-//! | `admission` | the order of that queue |
-//! | `handover` | a claim that passes to another waiter |
-//! | `local_turn` | fairness between processes, on a store without a queue |
+//! | `queue` | the order of this process's waiters |
 //! | `task` | the background task: renewals, losses, withdrawals |
 //! | `timers` | the order in which sessions are due |
 //! | `limits` | leases that are released at a fixed deadline |
@@ -27,16 +22,13 @@
 //! | `call` | timeouts and panic handling for store calls |
 
 mod acquire;
-mod admission;
 mod call;
 mod caller;
-mod handover;
 mod lifecycle;
 mod limits;
-mod local_turn;
 mod nesting;
 mod pending;
-mod place;
+mod queue;
 mod renewal_round;
 mod request;
 mod reused_holders;
@@ -44,8 +36,6 @@ mod shared;
 mod small_map;
 mod task;
 mod timers;
-mod wait_mode;
-mod wait_queue;
 mod waiting;
 mod withdrawal;
 mod withdrawal_state;

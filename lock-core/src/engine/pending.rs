@@ -10,7 +10,7 @@ use std::time::Duration;
 use tokio::runtime::{self, Handle};
 
 use super::call::{answer_within, catch_panic};
-use super::handover::{Handover, Step};
+use super::queue::{Handover, Step};
 use super::request::AcquireRequest;
 use super::shared::{Engine, closed};
 use super::withdrawal_state::SentRequest;

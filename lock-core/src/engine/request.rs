@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::caller::Caller;
-use super::handover::Terms;
+use super::queue::Terms;
 use crate::contract::Claim;
 use crate::observe::ClassMeter;
 use crate::types::{HeldBy, Holder, HolderInfo, LockName, Share};

@@ -3,14 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::admission::{REACTION_TIME, Wakeups};
-use super::handover::Step;
 use super::nesting::Nesting;
 use super::pending::{Answer, Grant, Pending};
-use super::place::Place;
+use super::queue::{Place, REACTION_TIME, Step, Ticket, Wakeups};
 use super::request::{AcquireRequest, WaitLimit};
 use super::shared::Engine;
-use super::wait_queue::Ticket;
 use crate::contract::{Claim, Contention, Session};
 use crate::internal::{Backoff, Retry, final_error};
 use crate::observe::{self, Waiter};

@@ -1,15 +1,6 @@
 //! [`Admission`]: which of a process's waiters for one name send requests, and which of them gets a grant.
 //!
-//! Callers are served in order of arrival. Each has a claim in the store's queue, but that alone is not enough:
-//! requests can overtake each other, and when many callers give up, the front of the store's queue is always a claim
-//! that is being withdrawn. So the claims belong to this queue, and pass between waiters with equal [`Terms`]:
-//!
-//! 1. A grant goes to the oldest waiter that can use it. That waiter gives its own claim in exchange.
-//! 2. A waiter that nobody polls is *stalled*, and is given nothing.
-//! 3. When the oldest waiter gives up, the next one continues its claim while those ahead of it are leaving.
-//! 4. Only the first waiters, the *heads*, have claims; the others are *parked*. A head that gives up is not replaced
-//!    until a waiter has been served by its own claim, so a backlog that times out costs the store nothing. The
-//!    claims that the name needs to stay busy pass to the parked waiters instead.
+//! The [parent module](super) has the states, rules and invariants.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -23,7 +14,7 @@ use super::wait_mode::MAX_ENTRIES;
 use crate::types::{Clock, Holder, Moment, Share};
 
 /// How long a waiter has to react to a wake-up before it counts as stalled. The lock may be unused meanwhile.
-pub(super) const REACTION_TIME: Duration = Duration::from_millis(50);
+pub(in crate::engine) const REACTION_TIME: Duration = Duration::from_millis(50);
 
 /// How late a waiter's own next step may be before it counts as stalled. Nobody waits for this, so it allows for a busy
 /// runtime. It ends before a leased entry expires.
@@ -31,11 +22,11 @@ const MAX_STEP_DELAY: Duration = Duration::from_millis(500);
 
 /// The notifications of one waiter.
 #[derive(Default)]
-pub(super) struct Wakeups {
+pub(in crate::engine) struct Wakeups {
     /// It has become a head, or a local holder has left, so a request may succeed.
-    pub(super) turn: Notify,
+    pub(in crate::engine) turn: Notify,
     /// It may have been given a claim.
-    pub(super) handover: Notify,
+    pub(in crate::engine) handover: Notify,
 }
 
 /// One acquire that waits.
@@ -77,9 +68,6 @@ pub(super) enum Departure {
 }
 
 /// The waiters for one name, by their arrival numbers.
-///
-/// Invariants: every head is older than every parked waiter, and none is parked that could be a head. So there is a
-/// head as long as there is a waiter.
 pub(super) struct Admission {
     clock: Clock,
     heads: BTreeMap<u64, Waiter>,

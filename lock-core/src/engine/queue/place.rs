@@ -5,24 +5,24 @@ use std::sync::Arc;
 
 use super::admission::Departure;
 use super::handover::Handover;
-use super::pending::{Grant, Pending};
-use super::request::AcquireRequest;
-use super::shared::Engine;
 use super::wait_queue::Ticket;
+use crate::engine::pending::{Grant, Pending};
+use crate::engine::request::AcquireRequest;
+use crate::engine::shared::Engine;
 use crate::types::{HeldBy, Holder, Moment};
 
 /// A waiter's place in the store's queue and in that of its process.
 ///
 /// If it is dropped before it is served, its claim passes to another waiter or is withdrawn. The last waiter has
 /// nobody to pass a claim to, so nothing stays held or queued after it.
-pub(super) struct Place<'e> {
+pub(in crate::engine) struct Place<'e> {
     engine: &'e Arc<Engine>,
     wanted: &'e AcquireRequest,
-    pub(super) ticket: Ticket<'e>,
+    pub(in crate::engine) ticket: Ticket<'e>,
     /// The claim that it works on.
-    pub(super) pending: Pending<'e>,
+    pub(in crate::engine) pending: Pending<'e>,
     /// Its own claim, while `pending` is that of an older waiter that gave up.
-    pub(super) set_aside: Option<Box<Pending<'e>>>,
+    pub(in crate::engine) set_aside: Option<Box<Pending<'e>>>,
     /// Its grants that older waiters may not have taken yet, oldest first.
     offers: Vec<Offer>,
     has_left: bool,
@@ -37,7 +37,7 @@ struct Offer {
 
 impl<'e> Place<'e> {
     /// Joins the end of the process's queue, with a claim that has not been requested.
-    pub(super) fn join(engine: &'e Arc<Engine>, wanted: &'e AcquireRequest) -> Place<'e> {
+    pub(in crate::engine) fn join(engine: &'e Arc<Engine>, wanted: &'e AcquireRequest) -> Place<'e> {
         let pending = Pending::new(engine, wanted);
         Place {
             engine,
@@ -51,7 +51,7 @@ impl<'e> Place<'e> {
     }
 
     /// Withdraws the current claim, and continues with the one that was set aside, or with a new one.
-    pub(super) fn discard_claim(&mut self) {
+    pub(in crate::engine) fn discard_claim(&mut self) {
         self.pending = match self.set_aside.take() {
             Some(own) => *own,
             None => Pending::new(self.engine, self.wanted),
@@ -60,12 +60,12 @@ impl<'e> Place<'e> {
 
     /// True if the claim that was set aside is this obstacle. Requests can overtake each other, so the claim of an
     /// older waiter may be behind it.
-    pub(super) fn blocks_itself(&self, obstacle: &HeldBy) -> bool {
+    pub(in crate::engine) fn blocks_itself(&self, obstacle: &HeldBy) -> bool {
         self.set_aside.as_ref().is_some_and(|own| obstacle.holder == Some(own.claim.holder()))
     }
 
     /// Takes the claims that other waiters have given to this one. Returns false if there were none.
-    pub(super) fn take_handovers(&mut self) -> bool {
+    pub(in crate::engine) fn take_handovers(&mut self) -> bool {
         let handovers = self.ticket.take_handovers();
         let has_any = !handovers.is_empty();
         for handover in handovers {
@@ -102,7 +102,7 @@ impl<'e> Place<'e> {
     }
 
     /// Offers the granted claim to an older waiter `until` then, if one can use it. Returns true if it did.
-    pub(super) fn offer_grant(&mut self, until: Moment) -> bool {
+    pub(in crate::engine) fn offer_grant(&mut self, until: Moment) -> bool {
         if !self.ticket.has_older_claimant() {
             return false;
         }
@@ -115,12 +115,12 @@ impl<'e> Place<'e> {
     }
 
     /// When its oldest offer ends.
-    pub(super) fn offer_ends_at(&self) -> Option<Moment> {
+    pub(in crate::engine) fn offer_ends_at(&self) -> Option<Moment> {
         self.offers.first().map(|offer| offer.until)
     }
 
     /// Ends its oldest offer, and continues with that grant if it was not taken.
-    pub(super) fn end_offer(&mut self) {
+    pub(in crate::engine) fn end_offer(&mut self) {
         let offer = self.offers.remove(0);
         if let Some(grant) = self.ticket.take_back(offer.receiver, offer.holder) {
             self.inherit(grant);
@@ -128,7 +128,7 @@ impl<'e> Place<'e> {
     }
 
     /// Leaves the process's queue with a lease.
-    pub(super) fn leave_served(&mut self, grant: &Grant) {
+    pub(in crate::engine) fn leave_served(&mut self, grant: &Grant) {
         debug_assert!(grant.claim.is(&self.pending.claim), "a waiter is granted only its current claim");
         let is_inherited = self.pending.is_inherited();
         let departure = if is_inherited { Departure::ServedByInheritedClaim } else { Departure::ServedByOwnClaim };

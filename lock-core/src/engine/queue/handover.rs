@@ -11,18 +11,18 @@ use crate::types::{Moment, Share};
 
 /// The options that are fixed in a claim. A waiter can continue another's claim only if their terms are equal.
 #[derive(Clone, PartialEq)]
-pub(super) struct Terms {
-    pub(super) share: Share,
-    pub(super) value: Option<Arc<[u8]>>,
-    pub(super) ttl: Duration,
-    pub(super) lock_delay: Duration,
-    pub(super) fixed: bool,
-    pub(super) meter: ClassMeter,
+pub(in crate::engine) struct Terms {
+    pub(in crate::engine) share: Share,
+    pub(in crate::engine) value: Option<Arc<[u8]>>,
+    pub(in crate::engine) ttl: Duration,
+    pub(in crate::engine) lock_delay: Duration,
+    pub(in crate::engine) fixed: bool,
+    pub(in crate::engine) meter: ClassMeter,
 }
 
 /// What a claim is waiting for. The calls own their data, so another waiter can continue them without a new request.
 #[derive(Default)]
-pub(super) enum Step {
+pub(in crate::engine) enum Step {
     /// Its next request is due.
     #[default]
     Idle,
@@ -39,23 +39,23 @@ pub(super) enum Step {
 /// It must become a `Pending` again, which continues or withdraws it. Until then it is registered among the
 /// engine's waiters if the store may know it, so that closing withdraws it.
 #[must_use]
-pub(super) struct Handover {
-    pub(super) claim: Claim,
-    pub(super) step: Step,
-    pub(super) refusal: Option<Arc<Contention>>,
+pub(in crate::engine) struct Handover {
+    pub(in crate::engine) claim: Claim,
+    pub(in crate::engine) step: Step,
+    pub(in crate::engine) refusal: Option<Arc<Contention>>,
     /// True if the store may have a lease or a queue entry of this claim.
-    pub(super) may_be_known: bool,
+    pub(in crate::engine) may_be_known: bool,
     /// The runtime whose timers and connections the hint uses.
-    pub(super) hint_runtime: Option<runtime::Id>,
+    pub(in crate::engine) hint_runtime: Option<runtime::Id>,
 }
 
 impl Handover {
-    pub(super) fn is_granted(&self) -> bool {
+    pub(in crate::engine) fn is_granted(&self) -> bool {
         matches!(self.step, Step::Granted { .. })
     }
 
     /// True if it may have a place in the store, or is about to get one.
-    pub(super) fn has_place(&self) -> bool {
+    pub(in crate::engine) fn has_place(&self) -> bool {
         self.may_be_known || matches!(self.step, Step::Requesting { .. })
     }
 }

@@ -8,10 +8,10 @@ use std::time::Duration;
 use super::admission::{Admission, Departure, Wakeups};
 use super::handover::{Handover, Terms};
 use super::local_turn::LocalTurn;
-use super::request::AcquireRequest;
-use super::small_map::SmallMap;
 use super::wait_mode::WaitMode;
 use crate::contract::{Claim, Contention, PollInterval, Session};
+use crate::engine::request::AcquireRequest;
+use crate::engine::small_map::SmallMap;
 use crate::internal::Retry;
 use crate::sync::locked;
 use crate::types::{Clock, Error, HeldBy, Holder, LockName, Moment, Result, Share, Space, WaitStyle};
@@ -56,9 +56,9 @@ struct WaitQueue {
 
 /// A former waiter of this process that holds the name.
 #[derive(Clone)]
-pub(super) struct LocalHolder {
-    pub(super) claim: Claim,
-    pub(super) session: Session,
+pub(in crate::engine) struct LocalHolder {
+    pub(in crate::engine) claim: Claim,
+    pub(in crate::engine) session: Session,
 }
 
 /// The store's refusal of a head's request.
@@ -76,7 +76,7 @@ struct Outage {
 
 /// A waiter's membership of a queue. Its owner must end it with [`leave_if_alone`](Ticket::leave_if_alone) or
 /// [`leave`](Ticket::leave), which admits the next waiter.
-pub(super) struct Ticket<'q> {
+pub(in crate::engine) struct Ticket<'q> {
     queues: &'q WaitQueues,
     key: Key,
     share: Share,
@@ -98,7 +98,7 @@ impl Key {
 }
 
 impl WaitQueues {
-    pub(super) fn new(clock: Clock) -> WaitQueues {
+    pub(in crate::engine) fn new(clock: Clock) -> WaitQueues {
         WaitQueues { clock, by_name: Mutex::default() }
     }
 
@@ -124,7 +124,7 @@ impl WaitQueues {
     }
 
     /// Notes that `claim` is about to be released, which may end this process's turn.
-    pub(super) fn note_release(&self, claim: &Claim) {
+    pub(in crate::engine) fn note_release(&self, claim: &Claim) {
         let mut queues = locked(&self.by_name);
         if queues.is_empty() {
             return;
@@ -205,12 +205,12 @@ impl Refusal {
 
 impl Ticket<'_> {
     /// True if the name had no other caller when this one arrived.
-    pub(super) fn arrived_alone(&self) -> bool {
+    pub(in crate::engine) fn arrived_alone(&self) -> bool {
         self.number == 0
     }
 
     /// Completes when a second caller has arrived.
-    pub(super) fn joined(&self) -> impl Future<Output = ()> {
+    pub(in crate::engine) fn joined(&self) -> impl Future<Output = ()> {
         poll_fn(|context| match locked(&self.queues.by_name).get_mut(&self.key) {
             Some(Callers::Alone { waker, .. }) => {
                 *waker = Some(context.waker().clone());
@@ -220,7 +220,7 @@ impl Ticket<'_> {
         })
     }
 
-    pub(super) fn wakeups(&self) -> Arc<Wakeups> {
+    pub(in crate::engine) fn wakeups(&self) -> Arc<Wakeups> {
         self.with_queue(|queue| queue.waiters.wakeups(self.number))
     }
 
@@ -238,7 +238,7 @@ impl Ticket<'_> {
 
     /// A holder that this queue served and that still keeps this waiter out, by the limits of their
     /// [shares](Share::limit).
-    pub(super) fn local_holder(&self) -> Option<LocalHolder> {
+    pub(in crate::engine) fn local_holder(&self) -> Option<LocalHolder> {
         self.with_queue(|queue| {
             queue.holders.retain(|holder| !holder.claim.deadline().is_over() && holder.session.is_valid());
             let mut limit = self.share.limit();
@@ -253,7 +253,7 @@ impl Ticket<'_> {
     }
 
     /// What keeps the claim of this ticket waiting: the local `holder`, the obstacle of a head, or that head itself.
-    pub(super) fn obstacle(&self, claim: &Claim, holder: Option<&Claim>) -> HeldBy {
+    pub(in crate::engine) fn obstacle(&self, claim: &Claim, holder: Option<&Claim>) -> HeldBy {
         self.with_queue(|queue| {
             let mut by = if let Some(holder) = holder {
                 describe(holder)
@@ -271,12 +271,12 @@ impl Ticket<'_> {
     }
 
     /// The end of the pause in which this process leaves the lock to others, if it is still ahead.
-    pub(super) fn held_back_until(&self, now: Moment) -> Option<Moment> {
+    pub(in crate::engine) fn held_back_until(&self, now: Moment) -> Option<Moment> {
         self.with_queue(|queue| queue.turn.as_ref()?.held_back_until(now))
     }
 
     /// Notes that the store refused `claim`, the request of this ticket.
-    pub(super) fn note_refusal(&self, claim: &Claim, held: &Contention, style: WaitStyle) {
+    pub(in crate::engine) fn note_refusal(&self, claim: &Claim, held: &Contention, style: WaitStyle) {
         let head = HeldBy { waiting: true, ..describe(claim) };
         self.with_queue(|queue| {
             queue.last_refusal = Some(Refusal { obstacle: held.by.clone(), head });
@@ -294,7 +294,7 @@ impl Ticket<'_> {
     }
 
     /// Records a failed request, and returns the delay before the next one, or the error that ends the wait.
-    pub(super) fn retry_after(&self, error: &Error, retry: &mut Retry) -> Result<Duration> {
+    pub(in crate::engine) fn retry_after(&self, error: &Error, retry: &mut Retry) -> Result<Duration> {
         self.with_queue(|queue| {
             if queue.takes_turns() {
                 *retry = retry.clone().had_access(true);
@@ -312,16 +312,16 @@ impl Ticket<'_> {
     }
 
     /// The error of the head's last request, if it failed.
-    pub(super) fn failure(&self) -> Option<Error> {
+    pub(in crate::engine) fn failure(&self) -> Option<Error> {
         self.with_queue(|queue| queue.outage.as_ref().map(|outage| outage.last_error.clone()))
     }
 
-    pub(super) fn is_head(&self) -> bool {
+    pub(in crate::engine) fn is_head(&self) -> bool {
         self.with_queue(|queue| queue.waiters.is_head(self.number))
     }
 
     /// True if this is the oldest waiter, and the next one could not continue its claim in the store's queue.
-    pub(super) fn lacks_heir(&self) -> bool {
+    pub(in crate::engine) fn lacks_heir(&self) -> bool {
         self.with_queue(|queue| queue.mode != Some(WaitMode::Local) && queue.waiters.lacks_heir(self.number))
     }
 
@@ -341,7 +341,7 @@ impl Ticket<'_> {
         self.with_queue(|queue| queue.waiters.take_back(self.number, receiver, holder))
     }
 
-    pub(super) fn note_next_step(&self, due: Option<Moment>) {
+    pub(in crate::engine) fn note_next_step(&self, due: Option<Moment>) {
         self.with_queue(|queue| queue.waiters.note_next_step(self.number, due));
     }
 
