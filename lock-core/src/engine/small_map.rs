@@ -16,13 +16,9 @@ impl<K, V> Default for SmallMap<K, V> {
 }
 
 impl<K: Ord, V> SmallMap<K, V> {
-    pub(super) fn is_empty(&self) -> bool {
-        self.inline.is_none() && self.others.is_empty()
-    }
-
     /// Adds a key that the map does not have.
     pub(super) fn add(&mut self, key: K, value: V) {
-        debug_assert!(self.get_mut(&key).is_none(), "a key is added twice");
+        debug_assert!(!self.is_inline(&key) && !self.others.contains_key(&key), "a key is added twice");
         if self.inline.is_none() {
             self.inline = Some((key, value));
         } else {
@@ -30,15 +26,12 @@ impl<K: Ord, V> SmallMap<K, V> {
         }
     }
 
-    pub(super) fn get_mut(&mut self, key: &K) -> Option<&mut V> {
-        match &mut self.inline {
-            Some((inline_key, value)) if inline_key == key => Some(value),
-            _ => self.others.get_mut(key),
-        }
+    fn is_inline(&self, key: &K) -> bool {
+        self.inline.as_ref().is_some_and(|(inline_key, _)| inline_key == key)
     }
 
     pub(super) fn remove(&mut self, key: &K) {
-        if self.inline.as_ref().is_some_and(|(inline_key, _)| inline_key == key) {
+        if self.is_inline(key) {
             self.inline = None;
         } else {
             self.others.remove(key);

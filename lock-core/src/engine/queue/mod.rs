@@ -40,6 +40,7 @@
 
 mod admission;
 mod handover;
+mod key;
 mod local_turn;
 mod place;
 mod wait_mode;

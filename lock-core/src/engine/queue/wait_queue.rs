@@ -1,31 +1,33 @@
 //! [`WaitQueues`]: the waiters of this process, one queue per name.
 
 use std::future::poll_fn;
+use std::hash::RandomState;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
 use super::admission::{Admission, Departure, Wakeups};
 use super::handover::{Handover, Terms};
+use super::key::{Key, KeyMap};
 use super::local_turn::LocalTurn;
 use super::wait_mode::WaitMode;
 use crate::contract::{Claim, Contention, PollInterval, Session};
 use crate::engine::request::AcquireRequest;
-use crate::engine::small_map::SmallMap;
 use crate::internal::Retry;
 use crate::sync::locked;
 use crate::types::{Clock, Error, HeldBy, Holder, LockName, Moment, Result, Share, Space, WaitStyle};
 
+/// An empty map with room for more names than this is freed.
+const MAX_IDLE_CAPACITY: usize = 1024;
+
 /// The acquires of this process that are prepared to wait, from their arrival until they leave.
 pub(crate) struct WaitQueues {
     clock: Clock,
-    by_name: Mutex<SmallMap<Key, Callers>>,
-}
-
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-struct Key {
-    space: Space,
-    name: LockName,
+    hash_state: RandomState,
+    by_name: Mutex<KeyMap<Callers>>,
+    /// The number of names with a [`WaitQueue`]. While it is zero, a release has nobody to tell.
+    queued_names: AtomicUsize,
 }
 
 /// The callers for one name.
@@ -83,35 +85,34 @@ pub(in crate::engine) struct Ticket<'q> {
     number: u64,
 }
 
-impl Key {
-    fn new(space: Space, name: &LockName) -> Key {
-        Key { space, name: name.clone() }
-    }
-
-    fn of_request(wanted: &AcquireRequest) -> Key {
-        Key::new(wanted.share.space(), &wanted.name)
-    }
-
-    fn of_claim(claim: &Claim) -> Key {
-        Key::new(claim.share().space(), claim.name())
-    }
-}
-
 impl WaitQueues {
     pub(in crate::engine) fn new(clock: Clock) -> WaitQueues {
-        WaitQueues { clock, by_name: Mutex::default() }
+        WaitQueues {
+            clock,
+            hash_state: RandomState::new(),
+            by_name: Mutex::default(),
+            queued_names: AtomicUsize::new(0),
+        }
+    }
+
+    fn key(&self, space: Space, name: &LockName) -> Key {
+        Key::new(&self.hash_state, space, name)
+    }
+
+    fn has_queues(&self) -> bool {
+        self.queued_names.load(Ordering::SeqCst) > 0
     }
 
     /// A ticket at the end of the queue for the wanted name.
     pub(super) fn join(&self, wanted: &AcquireRequest) -> Ticket<'_> {
-        let key = Key::of_request(wanted);
+        let key = self.key(wanted.share.space(), &wanted.name);
         let share = wanted.share;
         let terms = wanted.terms();
         let mut queues = locked(&self.by_name);
         let number = match queues.get_mut(&key) {
-            Some(callers) => callers.queue(&self.clock).waiters.join(share, terms),
+            Some(callers) => callers.queue(self).waiters.join(share, terms),
             None => {
-                queues.add(key.clone(), Callers::Alone { share, terms, waker: None });
+                queues.insert(key.clone(), Callers::Alone { share, terms, waker: None });
                 0
             }
         };
@@ -120,20 +121,22 @@ impl WaitQueues {
 
     /// True if a caller of this process waits for this name.
     pub(crate) fn has_waiters(&self, name: &LockName, space: Space) -> bool {
-        locked(&self.by_name).get_mut(&Key::new(space, name)).is_some()
+        locked(&self.by_name).contains_key(&self.key(space, name))
     }
 
     /// Notes that `claim` is about to be released, which may end this process's turn.
     pub(in crate::engine) fn note_release(&self, claim: &Claim) {
-        let mut queues = locked(&self.by_name);
-        if queues.is_empty() {
+        if !self.has_queues() {
             return;
         }
+        let mut queues = locked(&self.by_name);
         // The deadline of a claim that was never granted is not over.
         if !claim.deadline().is_over() {
             return;
         }
-        let Some(Callers::Queue(queue)) = queues.get_mut(&Key::of_claim(claim)) else { return };
+        let Some(Callers::Queue(queue)) = queues.get_mut(&self.key(claim.share().space(), claim.name())) else {
+            return;
+        };
         if let Some(turn) = &mut queue.turn {
             turn.note_release(self.clock.now());
         }
@@ -141,11 +144,11 @@ impl WaitQueues {
 
     /// Wakes the head of the queue after a local holder has released or downgraded its lease.
     pub(crate) fn wake_head(&self, name: &LockName, space: Space) {
-        let mut queues = locked(&self.by_name);
-        if queues.is_empty() {
+        if !self.has_queues() {
             return;
         }
-        let Some(Callers::Queue(queue)) = queues.get_mut(&Key::new(space, name)) else { return };
+        let mut queues = locked(&self.by_name);
+        let Some(Callers::Queue(queue)) = queues.get_mut(&self.key(space, name)) else { return };
         // Otherwise the store notifies the right waiter itself.
         if queue.takes_turns() {
             queue.waiters.wake_first_head();
@@ -155,11 +158,12 @@ impl WaitQueues {
 
 impl Callers {
     /// Returns the queue, which begins with the caller that was alone.
-    fn queue(&mut self, clock: &Clock) -> &mut WaitQueue {
+    fn queue(&mut self, queues: &WaitQueues) -> &mut WaitQueue {
         match self {
             Callers::Queue(queue) => queue,
             Callers::Alone { share, terms, waker } => {
-                let mut waiters = Admission::new(clock.clone());
+                queues.queued_names.fetch_add(1, Ordering::SeqCst);
+                let mut waiters = Admission::new(queues.clock.clone());
                 waiters.join(*share, terms.take());
                 if let Some(waker) = waker.take() {
                     waker.wake();
@@ -173,7 +177,7 @@ impl Callers {
                     outage: None,
                 };
                 *self = Callers::Queue(Box::new(queue));
-                self.queue(clock)
+                self.queue(queues)
             }
         }
     }
@@ -228,10 +232,11 @@ impl Ticket<'_> {
     fn with_queue<T>(&self, action: impl FnOnce(&mut WaitQueue) -> T) -> T {
         let mut queues = locked(&self.queues.by_name);
         let queue =
-            queues.get_mut(&self.key).expect("BUG: a queue must exist while it has a ticket").queue(&self.queues.clock);
+            queues.get_mut(&self.key).expect("BUG: a queue must exist while it has a ticket").queue(self.queues);
         let result = action(queue);
         if queue.waiters.is_empty() {
-            queues.remove(&self.key);
+            self.queues.queued_names.fetch_sub(1, Ordering::SeqCst);
+            remove(&mut queues, &self.key);
         }
         result
     }
@@ -368,7 +373,7 @@ impl Ticket<'_> {
         let mut queues = locked(&self.queues.by_name);
         let is_alone = matches!(queues.get_mut(&self.key), Some(Callers::Alone { .. }));
         if is_alone {
-            queues.remove(&self.key);
+            remove(&mut queues, &self.key);
         }
         is_alone
     }
@@ -376,6 +381,13 @@ impl Ticket<'_> {
     /// Leaves the queue, and offers its `claims` to the others. Returns the claims to withdraw.
     pub(super) fn leave(&self, departure: Departure, claims: Vec<Handover>) -> Vec<Handover> {
         self.with_queue(|queue| queue.waiters.remove(self.number, departure, claims))
+    }
+}
+
+fn remove(queues: &mut KeyMap<Callers>, key: &Key) {
+    queues.remove(key);
+    if queues.is_empty() && queues.capacity() > MAX_IDLE_CAPACITY {
+        queues.shrink_to_fit();
     }
 }
 
