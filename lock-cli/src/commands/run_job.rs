@@ -4,7 +4,9 @@ use std::process::ExitCode;
 use std::time::{Duration, SystemTime};
 
 use leasehold::internal::{Retry, at_wall_time, is_denial, watch_recording};
-use leasehold::{Error, ErrorKind, Job, LockName, Locks, Profile, RunOutcome, RunRecord, Schedule, Share, Start};
+use leasehold::{
+    Error, ErrorKind, Job, LockName, Locks, Period, Profile, RunOutcome, RunRecord, Schedule, Share, Start,
+};
 
 use super::acquire::with_run_options;
 use super::held_command::{HeldCommand, Outcome};
@@ -33,60 +35,99 @@ struct Runner<'a> {
     retry: Retry,
 }
 
+/// An attempt of this host that may be retried.
+struct FailedAttempt {
+    number: u32,
+    ended: Result<ExitCode, Failure>,
+}
+
 /// Runs the command for the period of this start, or with `--repeat` for each planned time.
 pub(super) async fn run(mut args: Run, names: &[LockName], store_args: &StoreArgs) -> Result<ExitCode, Failure> {
     // Reading the configuration and connecting can take until the next period.
     let started = SystemTime::now();
-    let schedule = in_zone(args.once.schedule.clone(), &args.once, Schedule::in_time_zone)?;
+    let name = &names[0];
+    let schedule = schedule_of(&args.once)?;
     let store = shared_store(store_args, schedule.is_some())?;
-    if args.once.catch_up == Some(None) && humantime::parse_duration(names[0].as_str()).is_ok() {
-        let name = &names[0];
-        let text = format!("\"{name}\" is used as the lock name; to limit the catch-up, write --catch-up={name}");
-        output::print_mistake(&Mistake::Harmless(text));
-    }
+    warn_of_limit_as_name(&args.once, name);
+    // Read before the profile fills in the options that were left out.
     let own_wait = if args.try_once { Some(Duration::ZERO) } else { args.options.wait };
     args.options.complete(&store);
     let grace = super::acquire::grace(&args.options, args.at_most)?;
     // A host that records a run and then withdraws it may have made the others skip the period.
     supervise::check_program(&args.command)?;
 
-    // The profile's wait is meant for locks: it would end a standby, or give up on a run that still has time.
-    let uses_profile_wait = schedule.is_none() && !args.once.retries();
     args.options.wait = match &schedule {
-        None => own_wait.or(args.options.wait),
-        // A start by hand does not end at the next planned time.
-        Some(_) if args.once.at.is_some() => own_wait,
-        Some(schedule) => {
-            let left = schedule.period_of_start(started)?.end.duration_since(started).unwrap_or_default();
-            Some(if args.once.repeat { Duration::MAX } else { own_wait.unwrap_or(left).min(left) })
-        }
+        Some(schedule) => wait_for_store(&args.once, schedule, own_wait, started)?,
+        None => own_wait.or(store.wait),
     };
-    let is_planned = schedule.is_some() && args.once.at.is_none();
-    let (lifecycle, locks) = Lifecycle::connect(&mut args.options, &store).await.map_err(|failure| {
-        if !is_planned || failure.code() != status::UNAVAILABLE {
-            return failure;
-        }
-        Failure::new(failure.code(), format!("\"{}\" may have missed its run: {}", names[0], failure.message()))
-    })?;
-    if args.once.repeat || (own_wait.is_none() && !uses_profile_wait) {
-        args.options.wait = own_wait;
-    }
-    let command = HeldCommand::of_run(&args, &store, grace);
-    let (args, blocker) = (&args, Blocker::default());
+    // Connecting subtracts the time that it takes from the wait.
+    let connected = Lifecycle::connect(&mut args.options, &store).await;
+    let (lifecycle, locks) = connected.map_err(|failure| explain_outage(failure, &args.once, name))?;
+    args.options.wait = wait_for_lock(&args.once, own_wait, args.options.wait);
+
     let mut runner = Runner {
-        args,
+        args: &args,
         names,
-        command,
+        command: HeldCommand::of_run(&args, &store, grace),
         schedule,
         locks,
         lifecycle,
-        blocker,
+        blocker: Blocker::default(),
         must_end: false,
         retry: Retry::for_holder(None).had_access(true),
     };
     let ended = runner.run(started).await;
-    runner.lifecycle.close(&runner.locks, &names[0], args.options.ttl()).await;
+    runner.lifecycle.close(&runner.locks, name, args.options.ttl()).await;
     ended
+}
+
+/// In `--catch-up 1h`, the limit is read as the lock name.
+fn warn_of_limit_as_name(once: &Once, name: &LockName) {
+    if once.catch_up == Some(None) && humantime::parse_duration(name.as_str()).is_ok() {
+        let text = format!("\"{name}\" is used as the lock name; to limit the catch-up, write --catch-up={name}");
+        output::print_mistake(&Mistake::Harmless(text));
+    }
+}
+
+/// How long a start on a schedule tries to connect.
+fn wait_for_store(
+    once: &Once,
+    schedule: &Schedule,
+    own_wait: Option<Duration>,
+    started: SystemTime,
+) -> Result<Option<Duration>, Error> {
+    // A start by hand does not end at the next planned time.
+    if once.at.is_some() {
+        return Ok(own_wait);
+    }
+    let next_run = schedule.period_of_start(started)?.end;
+    if once.repeat {
+        return Ok(Some(Duration::MAX));
+    }
+    let to_next_run = next_run.duration_since(started).unwrap_or_default();
+    Ok(Some(to_next_run.min(own_wait.unwrap_or(Duration::MAX))))
+}
+
+/// How long a start waits for its lock, if connecting has `left` this much of its wait.
+fn wait_for_lock(once: &Once, own_wait: Option<Duration>, left: Option<Duration>) -> Option<Duration> {
+    // Each start of a loop gets the whole limit.
+    if once.repeat {
+        return own_wait;
+    }
+    // The profile's wait is meant for locks: it would end a standby, or give up on a run that still has time.
+    let ignores_profile = once.schedule.is_some() || once.retries();
+    if own_wait.is_none() && ignores_profile {
+        return None;
+    }
+    left
+}
+
+fn explain_outage(failure: Failure, once: &Once, name: &LockName) -> Failure {
+    let is_planned = once.schedule.is_some() && once.at.is_none();
+    if !is_planned || failure.code() != status::UNAVAILABLE {
+        return failure;
+    }
+    Failure::new(failure.code(), format!("\"{name}\" may have missed its run: {}", failure.message()))
 }
 
 /// The store, which must be shared between hosts if the job is to run only once.
@@ -102,11 +143,20 @@ pub(super) fn shared_store(args: &StoreArgs, is_required: bool) -> Result<Profil
     store::chosen_for_hosts(args, "the job runs on every host")
 }
 
-fn in_zone<T>(calendar: Option<T>, once: &Once, set: fn(T, &str) -> Result<T, Error>) -> Result<Option<T>, Error> {
-    match &once.time_zone {
-        Some(zone) => calendar.map(|calendar| set(calendar, zone)).transpose(),
-        None => Ok(calendar),
+fn schedule_of(once: &Once) -> Result<Option<Schedule>, Error> {
+    let Some(mut schedule) = once.schedule.clone() else { return Ok(None) };
+    if let Some(zone) = &once.time_zone {
+        schedule = schedule.in_time_zone(zone)?;
     }
+    Ok(Some(schedule))
+}
+
+fn period_of(once: &Once) -> Result<Option<Period>, Error> {
+    let Some(mut period) = once.once_per.clone() else { return Ok(None) };
+    if let Some(zone) = &once.time_zone {
+        period = period.in_time_zone(zone)?;
+    }
+    Ok(Some(period))
 }
 
 impl Runner<'_> {
@@ -132,10 +182,10 @@ impl Runner<'_> {
     }
 
     fn job(&self) -> Result<Job, Error> {
-        let (args, once) = (self.args, &self.args.once);
-        let lock = |name: &LockName| with_run_options(self.locks.lock(name), args, &self.blocker);
+        let once = &self.args.once;
+        let lock = |name: &LockName| with_run_options(self.locks.lock(name), self.args, &self.blocker);
         let own = lock(&self.names[0]);
-        let period = in_zone(once.once_per.clone(), once, leasehold::Period::in_time_zone)?;
+        let period = period_of(once)?;
         let mut job = match (self.schedule.clone(), period) {
             (Some(schedule), _) => own.on_schedule(schedule),
             (None, Some(period)) => own.once_per(period),
@@ -195,18 +245,9 @@ impl Runner<'_> {
         loop {
             let run = match self.start(job, false).await?.expect("BUG: only a try gives up without an error") {
                 Start::Started(run) => run,
-                Start::Skipped(run) => {
-                    // This host's failure stands unless another host has taken over.
-                    let is_taken_over =
-                        |(attempt, _): &(u32, _)| run.attempt > *attempt && run.outcome != RunOutcome::Failed;
-                    if let Some((_, ended)) = failed.filter(|failed| !is_taken_over(failed)) {
-                        return ended;
-                    }
-                    self.report_skip(&run);
-                    return Err(Failure::new(self.args.conflict_exit_code.unwrap_or(0), ""));
-                }
+                Start::Skipped(run) => return self.end_skipped(&run, failed),
             };
-            let attempt = run.attempt();
+            let number = run.attempt();
             let ended = self.execute(run).await;
             let is_final = match &ended {
                 Ok(code) => *code == ExitCode::SUCCESS,
@@ -218,8 +259,20 @@ impl Runner<'_> {
             if is_final || !may_retry || self.lifecycle.stop_request().is_some() {
                 return ended;
             }
-            failed = Some((attempt, ended));
+            failed = Some(FailedAttempt { number, ended });
         }
+    }
+
+    /// Ends a start that `run` made unnecessary. This host's failure stands unless another host has taken over.
+    fn end_skipped(&self, run: &RunRecord, failed: Option<FailedAttempt>) -> Result<ExitCode, Failure> {
+        if let Some(failed) = failed {
+            let is_taken_over = run.attempt > failed.number && run.outcome != RunOutcome::Failed;
+            if !is_taken_over {
+                return failed.ended;
+            }
+        }
+        self.report_skip(run);
+        Err(Failure::new(self.args.conflict_exit_code.unwrap_or(0), ""))
     }
 
     /// Says why a planned time is not run. Under cron that is routine, and any output would be mailed.
@@ -239,8 +292,8 @@ impl Runner<'_> {
         match self.start(job, self.args.try_once).await? {
             Some(Start::Started(run)) => self.execute(run).await,
             Some(Start::Skipped(run)) => {
-                let text =
-                    runs::skipped(&self.names[0], &runs::refreshed(&self.locks, &self.names[0], run.clone()).await);
+                let latest = runs::refreshed(&self.locks, &self.names[0], run.clone()).await;
+                let text = runs::skipped(&self.names[0], &latest);
                 let hint = match self.args.once.at {
                     Some(_) => Some("; add --again to repeat it".to_owned()),
                     None if run.outcome == RunOutcome::Skipped => None,
@@ -253,9 +306,11 @@ impl Runner<'_> {
     }
 
     async fn start(&mut self, job: &Job, is_try: bool) -> Result<Option<Start>, Failure> {
-        let progress =
+        let mut progress =
             WaitProgress::new(output::quote(self.names, "and")).reusing(&self.blocker).up_to(self.args.options.wait);
-        let mut progress = if self.schedule.is_some() { progress.only_on_terminal() } else { progress };
+        if self.schedule.is_some() {
+            progress = progress.only_on_terminal();
+        }
         let (job, recording) = watch_recording(job);
         let starting = async {
             let start = if is_try { job.try_start().await } else { job.start().await.map(Some) };
@@ -285,9 +340,13 @@ impl Runner<'_> {
 
     /// Names the host's zone after a skipped period in UTC. Warns even with `--quiet` if that zone's period has no run.
     fn zone_hint(&self, run: &RunRecord, started: SystemTime) -> Option<String> {
-        let utc = self.args.once.once_per.clone().filter(|_| self.args.once.time_zone.is_none())?;
+        if self.args.once.time_zone.is_some() {
+            return None;
+        }
+        let utc = self.args.once.once_per.clone()?;
         let local = utc.clone().in_time_zone("local").ok()?;
-        let (in_utc, in_local) = (Schedule::from(utc), Schedule::from(local.clone()));
+        let in_utc = Schedule::from(utc);
+        let in_local = Schedule::from(local.clone());
         if in_utc.next_after(started).ok()? == in_local.next_after(started).ok()? {
             return None;
         }
