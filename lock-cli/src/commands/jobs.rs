@@ -1,5 +1,6 @@
 //! `leasehold jobs`: lists scheduled jobs, and checks that their runs took place.
 
+mod remedy;
 mod steering;
 
 use std::io::{self, IsTerminal as _};
@@ -10,6 +11,7 @@ use leasehold::scheduling::{DueRun, JobState, JobStatus};
 use leasehold::{ErrorKind, LockName, RunOutcome, RunRecord, Schedule};
 use serde_json::{Value, json};
 
+use self::remedy::remedy;
 use super::runs;
 use crate::cli::{Jobs, StoreArgs};
 use crate::failure::{Failure, status};
@@ -170,24 +172,6 @@ fn describe(due: &DueRun) -> String {
         None if due.is_waiting => format!("the run for {period} is late"),
         _ => format!("the run for {period} was missed"),
     }
-}
-
-fn remedy(job: &JobStatus, due: &DueRun) -> Option<String> {
-    if job.state == JobState::Blocked {
-        return Some("another process or an earlier run still holds the lock; see `leasehold status`".to_owned());
-    }
-    if job.runs.iter().any(|run| run.outcome == RunOutcome::Running) {
-        return None;
-    }
-    let schedule = job.schedule.as_ref()?;
-    let period = &due.period;
-    Some(match due.state {
-        JobState::Failed => format!("to repeat it, add --at {period} --again to the job's `leasehold run`"),
-        _ => format!(
-            "to run it now, add --at {period} to the job's `leasehold run`; if this schedule is no longer used, run \
-             `leasehold jobs retire` with the job's name and --schedule '{schedule}'"
-        ),
-    })
 }
 
 /// A problem within `--since` that a success has followed.

@@ -25,6 +25,7 @@ mod flock;
 mod hosts;
 mod init;
 mod input;
+mod job_guide;
 mod loss;
 mod mistakes;
 #[cfg(all(feature = "postgres", feature = "redis"))]

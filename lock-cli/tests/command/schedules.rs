@@ -29,7 +29,7 @@ impl<'a> Host<'a> {
         self
     }
 
-    fn command(&self, args: &[&str]) -> Command {
+    pub(super) fn command(&self, args: &[&str]) -> Command {
         let mut command = self.sandbox.leasehold(args);
         self.clock.preload_into(command.env("TZ", self.zone));
         command

@@ -108,6 +108,30 @@ fn schedule_is_declared_replaced_and_retired() {
 }
 
 #[test]
+fn check_names_the_line_that_repeats_a_failure_from_before_a_change() {
+    let sandbox = Sandbox::new();
+    let host = Host::new(&sandbox, "UTC");
+    assert_eq!(host.at("2027-03-01T03:00:01Z").run(&["--schedule", NIGHTLY], "exit 3").code, Some(3));
+    assert_silent(host.exec(&["-q", "jobs", "declare", "job", "--schedule", "0 4 * * *", "--replaces", NIGHTLY]));
+    let remedy = "--schedule '0 3 * * *' --time-zone UTC, and add --at 2027-03-01T03:00:00+00:00 --again";
+    assert_message(host.exec(&["jobs", "--check"]), 1, remedy);
+    assert_silent(host.run(&["--schedule", NIGHTLY, "--at", "2027-03-01T03:00:00+00:00", "--again"], "true"));
+    assert_silent(host.exec(&["jobs", "--check"]));
+}
+
+#[test]
+fn declaration_that_removes_a_limit_warns_once() {
+    for options in [&[NIGHTLY][..], &["0 4 * * *", "--replaces", NIGHTLY]] {
+        let sandbox = Sandbox::new();
+        let host = Host::new(&sandbox, "UTC");
+        assert_silent(host.at("2027-03-01T03:30:00Z").run(&["--schedule", NIGHTLY, "--missed-after", "90m"], "true"));
+        let declare = [&["-q", "jobs", "declare", "job", "--schedule"], options].concat();
+        assert_message(host.exec(&declare), 0, "--missed-after 1h30m");
+        assert_silent(host.exec(&declare));
+    }
+}
+
+#[test]
 fn run_by_hand_uses_the_stored_zone_and_warns_of_an_unknown_schedule() {
     let sandbox = Sandbox::new();
     host_with_a_run(&sandbox);

@@ -1,11 +1,12 @@
 //! Showing, pausing, clearing and pruning jobs.
 
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use futures_util::future::join_all;
 
 use super::calendar::Schedule;
-use super::monitoring::health::History;
+use super::monitoring::health;
+use super::monitoring::observation::Observation;
 use super::monitoring::status::JobStatus;
 use super::records::format::Contents;
 use super::records::identity;
@@ -13,6 +14,7 @@ use super::records::log::RunLog;
 use super::records::merged;
 use super::records::pause::{Pause, Pauses};
 use super::records::record::{self, RunOutcome, RunRecord};
+use super::schedules::changes;
 use super::schedules::definition::{Definition, Definitions};
 use crate::locks::{Guard, Locks};
 use crate::observe::Verb;
@@ -110,7 +112,8 @@ impl<G: Guard> Locks<G> {
         // The clock is read before and after the records, so that a slow store makes no run look late or early.
         let now = log.engine.clock.wall_time();
         let contents = log.inspect().await?;
-        statuses(contents, now, log.engine.clock.wall_time(), grace)
+        let read_at = log.engine.clock.wall_time();
+        health::statuses(&Observation { contents: &contents, now, read_at, grace })
     }
 
     /// Like [`job_health`](Locks::job_health), with the same `grace` however short the period is.
@@ -204,10 +207,7 @@ impl<G: Guard> Locks<G> {
         let change = |contents: &mut Contents| {
             remove(&mut contents.runs, &seen);
             if let Some(definition) = definition {
-                contents.definitions.retain(|other| other.text != definition.text);
-                if definition.is_active() {
-                    contents.definitions.end_replacements(now);
-                }
+                changes::delete(&mut contents.definitions, definition, now);
             }
         };
         log.update_contents(None, Locks::DEFAULT_CALL_TIMEOUT, change).await?;
@@ -270,17 +270,6 @@ impl<G: Guard> Locks<G> {
     }
 }
 
-fn statuses(
-    contents: Contents,
-    now: SystemTime,
-    read_at: SystemTime,
-    grace: Option<Duration>,
-) -> Result<Vec<JobStatus>> {
-    let Contents { mut runs, definitions, pauses, .. } = contents;
-    runs.reverse();
-    History { runs: &runs, definitions: &definitions, pauses: &pauses, now, read_at, grace }.statuses()
-}
-
 /// Deletes only the records that were `seen`, so that a retry after a lost reply spares a run that has begun since.
 fn remove(runs: &mut Vec<RunRecord>, seen: &[RunRecord]) {
     runs.retain(|run| !seen.iter().any(|seen| seen.is(run)));
@@ -300,7 +289,8 @@ async fn prune(log: &RunLog, cutoff_ms: u64) -> Result<bool> {
         return Ok(false);
     }
     let now = log.engine.clock.wall_time();
-    if statuses(seen.clone(), now, now, None)?.iter().any(|status| !status.state.is_healthy()) {
+    let statuses = health::statuses(&Observation { contents: &seen, now, read_at: now, grace: None })?;
+    if statuses.iter().any(|status| !status.state.is_healthy()) {
         return Ok(false);
     }
     // The job may have been started, declared or paused since the read.

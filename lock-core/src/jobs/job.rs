@@ -194,7 +194,8 @@ impl<G: Guard> Job<G> {
     /// Starts the run of this planned time by hand, however long ago it was, and even if the job is
     /// [paused](crate::Locks::pause_job). As usual, a time that has a run is skipped unless it may be
     /// [retried](Job::retry). The start waits like a lock, and records no missed run. It uses the job's stored time
-    /// zone unless the schedule names one, and never changes what monitors expect.
+    /// zone unless the schedule names one. If the job has no active schedule, monitors expect the planned times of an
+    /// unknown one from then on.
     ///
     /// The start fails with [`InvalidConfig`](crate::ErrorKind::InvalidConfig) if `time` is not a planned time, has not
     /// come yet, or is so old that its record may have been dropped.

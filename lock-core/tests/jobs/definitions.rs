@@ -11,7 +11,7 @@ use crate::jobs::schedules::{HOUR, MINUTE, fail_all_calls, schedule, time};
 use crate::jobs::steering::{repeat_for, skip, store_with_a_run};
 
 /// Rewrites the text as version 0.1.2 does.
-async fn drop_definitions(store: &TestStore) {
+pub(crate) async fn drop_definitions(store: &TestStore) {
     let runs = store.run_store().unwrap();
     let name = LockName::new("job").unwrap();
     let before = runs.read_runs(&name).await.unwrap().unwrap();
@@ -63,9 +63,11 @@ async fn two_schedules_on_one_name_are_both_caught_up() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn run_that_moves_into_the_past_is_caught_up() {
+async fn run_that_moves_into_the_past_is_caught_up_only_after_a_replacement() {
     let store = store_with_a_run().await;
     sleep(25 * MINUTE).await;
+    assert!(repeat_for(1, job(&store, "50 * * * *").catch_up()).await.is_empty());
+    job(&store, "50 * * * *").declare_replacing(&schedule("@hourly", "UTC")).await.unwrap();
     assert_eq!(repeat_for(1, job(&store, "50 * * * *").catch_up()).await, ["03:50"]);
 }
 
@@ -176,10 +178,14 @@ async fn start_is_blocked_only_while_it_waits() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn run_by_hand_makes_no_planned_time_due() {
+async fn run_by_hand_makes_planned_times_due_only_without_an_active_schedule() {
     let store = store();
+    job(&store, "@daily").declare().await.unwrap();
     succeed(hourly(&store).at(time("2027-03-01T03:00Z"))).await;
     sleep(5 * HOUR).await;
-    let status = health(&store).await;
+    let status = store.locks().job_health("job", None).await.unwrap().remove(1);
     assert_eq!((status.state, status.next_run), (JobState::Succeeded, None));
+
+    assert!(store.locks().retire_job("job", Some(&schedule("@daily", "UTC"))).await.unwrap());
+    assert_eq!(health(&store).await.state, JobState::Missed);
 }

@@ -1,11 +1,17 @@
 //! Jobs and their records, in paused time on in-memory stores.
 
 #[cfg(feature = "test-util")]
+mod changes;
+#[cfg(feature = "test-util")]
 mod definitions;
 #[cfg(feature = "test-util")]
 mod health;
 #[cfg(feature = "test-util")]
 mod holders;
+#[cfg(feature = "test-util")]
+mod model;
+#[cfg(feature = "test-util")]
+mod model_calendar;
 #[cfg(feature = "test-util")]
 mod moves;
 #[cfg(feature = "test-util")]
@@ -15,6 +21,8 @@ mod periods;
 mod repeating;
 #[cfg(feature = "test-util")]
 mod schedules;
+#[cfg(feature = "test-util")]
+mod sequences;
 #[cfg(feature = "test-util")]
 mod simulated_year;
 #[cfg(feature = "test-util")]

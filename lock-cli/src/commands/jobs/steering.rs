@@ -2,11 +2,12 @@
 
 use std::ffi::OsStr;
 use std::process::ExitCode;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
-use leasehold::Schedule;
-use leasehold::scheduling::JobState;
+use leasehold::scheduling::{JobState, JobStatus};
+use leasehold::{LockName, Schedule};
 
+use super::remedy::{is_planned_by, remedy_before_change};
 use crate::cli::{Jobs, StoreArgs};
 use crate::commands::{self, run_job};
 use crate::failure::{Failure, status};
@@ -33,22 +34,44 @@ pub(super) async fn declare(name: &OsStr, args: &Jobs, store_args: &StoreArgs) -
     }
 
     for status in locks.job_health(&name, None).await? {
-        let Some(stored) = &status.schedule else { continue };
-        if stored.to_string() != schedule.to_string() {
-            continue;
-        }
-        if let Some(next_run) = status.next_run {
-            let time = output::format_time(next_run, stored.time_zone().as_deref());
-            output::print_notice(&format!("\"{name}\" has the schedule '{schedule}'; its next run is at {time}"));
-        }
-        if status.state == JobState::Missed {
-            let period = &status.period;
-            output::print_warning(&format!(
-                "warning: the run for {period} is overdue; add --at {period} to the job's `leasehold run` to start it"
-            ));
+        if let Some(stored) = &status.schedule
+            && stored.to_string() == schedule.to_string()
+        {
+            report_next_run(&name, stored, &status)?;
+            warn_of_overdue_run(stored, &status);
         }
     }
     Ok(ExitCode::SUCCESS)
+}
+
+fn report_next_run(name: &LockName, schedule: &Schedule, status: &JobStatus) -> Result<(), Failure> {
+    let Some(next_run) = status.next_run else { return Ok(()) };
+    let format = |time| output::format_time(time, schedule.time_zone().as_deref());
+    output::print_notice(&format!("\"{name}\" has the schedule '{schedule}'; its next run is at {}", format(next_run)));
+
+    let next_planned = schedule.next_after(SystemTime::now())?;
+    if next_planned >= next_run {
+        return Ok(());
+    }
+    let first = format(next_planned);
+    if status.paused_until > Some(next_planned) {
+        output::print_notice(&format!("the job is paused, so the times from {first} until then are skipped"));
+    } else {
+        output::print_notice(&format!("{first} is skipped, because that run was started before the change"));
+    }
+    Ok(())
+}
+
+fn warn_of_overdue_run(schedule: &Schedule, status: &JobStatus) {
+    if status.state != JobState::Missed {
+        return;
+    }
+    let period = &status.period;
+    let remedy = match status.due_runs.iter().find(|due| due.period == *period) {
+        Some(due) if !is_planned_by(schedule, due) => remedy_before_change(due),
+        _ => format!("add --at {period} to the job's `leasehold run` to start it"),
+    };
+    output::print_warning(&format!("warning: the run for {period} is overdue; {remedy}"));
 }
 
 pub(super) async fn retire(

@@ -4,10 +4,12 @@ mod crontab;
 mod interval;
 mod mistakes;
 mod period;
+mod planned_time;
 mod schedule;
 mod zone;
 
 pub(super) use self::interval::Interval;
 pub use self::period::Period;
+pub(super) use self::planned_time::PlannedTime;
 pub use self::schedule::Schedule;
 pub(super) use self::zone::StoredZone;

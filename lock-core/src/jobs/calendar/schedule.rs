@@ -6,7 +6,7 @@ use std::str::FromStr;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use jiff::civil::{Date, DateTime, date};
+use jiff::civil::{Date, DateTime, Time, date};
 use jiff::tz::{Offset, TimeZone};
 use jiff::{Timestamp, ToSpan as _};
 use serde::{Deserialize, Deserializer};
@@ -108,10 +108,7 @@ impl Schedule {
     pub(in crate::jobs) fn interval_at(&self, time: SystemTime) -> Result<Interval> {
         let zone = self.zone()?;
         let timestamp = Timestamp::try_from(time).map_err(out_of_range)?;
-        let interval = match &self.rule {
-            Rule::Every(length) => length.interval_at(&zone, timestamp)?,
-            Rule::Cron(crontab) => crontab.interval_at(&zone, timestamp)?,
-        };
+        let interval = self.rule.interval_at(&zone, timestamp)?;
         if interval.end <= time {
             // The wall clock is in the second pass of a repeated hour, before a boundary that has already passed.
             return self.interval_at(interval.end);
@@ -150,6 +147,10 @@ impl Schedule {
         }
         if let (Rule::Every(ours), Rule::Every(theirs)) = (&self.rule, &other.rule) {
             return ours == theirs;
+        }
+        // Most schedules already differ in their first planned time.
+        if self.rule.first_time() != other.rule.first_time() {
+            return false;
         }
         // Four years include a leap day.
         let mut days = date(2001, 1, 1).series(1.day()).take(4 * 366);
@@ -223,6 +224,19 @@ impl Schedule {
 }
 
 impl Rule {
+    fn interval_at(&self, zone: &TimeZone, time: Timestamp) -> Result<Interval> {
+        match self {
+            Rule::Every(length) => length.interval_at(zone, time),
+            Rule::Cron(crontab) => crontab.interval_at(zone, time),
+        }
+    }
+
+    /// The first planned time after the start of 2001, in UTC.
+    fn first_time(&self) -> Option<SystemTime> {
+        let start = TimeZone::UTC.to_timestamp(date(2001, 1, 1).to_datetime(Time::midnight())).ok()?;
+        Some(self.interval_at(&TimeZone::UTC, start).ok()?.end)
+    }
+
     fn plans_day(&self, day: Date) -> bool {
         match self {
             Rule::Every(length) => length.first_day(day).is_ok_and(|first| first == day),

@@ -13,14 +13,14 @@ pub struct JobStatus {
     /// The schedule, in its stored time zone. It is `None` for the runs of
     /// [`once_for`](crate::Lock::once_for), and for those that only version 0.1.0 has recorded.
     pub schedule: Option<Schedule>,
-    /// Its records, the latest first. There is at least one: a schedule without records shows the planned time before
-    /// its first as [skipped](RunOutcome::Skipped), without a host.
+    /// Its records and those of the schedules that it replaced, the latest first. There is at least one: a schedule
+    /// without records shows the planned time before its first as [skipped](RunOutcome::Skipped), without a host.
     pub runs: Vec<RunRecord>,
     /// The latest failure or miss that no success has followed, or else the state of the last due run.
     pub state: JobState,
     /// The period that `state` describes.
     pub period: String,
-    /// The next planned time that no pause covers, if it is known.
+    /// The next planned time that no pause covers and that did not run before a change of schedule, if it is known.
     pub next_run: Option<SystemTime>,
     /// The planned times that have come due, the latest first, including those that no host started. It covers the
     /// last [`RunRecord::KEPT`] of them, or as many as the records reach, and then any older ones that have a record.
@@ -64,7 +64,8 @@ pub enum JobState {
     Missed,
     /// The run is late because an earlier one has not ended, or because its start is waiting for a lock.
     Blocked,
-    /// The run was left out on purpose: during a pause, or because it was planned before its schedule was declared.
+    /// The run was left out on purpose: during a pause, within the job's [grace](crate::Job::missed_after), or because
+    /// it was planned before its schedule was declared.
     Skipped,
     /// The job is [paused](crate::Locks::pause_job).
     Paused,
@@ -116,6 +117,14 @@ impl JobStatus {
 }
 
 impl DueRun {
+    pub(super) fn unrecorded(period: String, state: JobState, since: SystemTime) -> DueRun {
+        DueRun { period, scheduled_time: None, state, run: None, since, is_waiting: false }
+    }
+
+    pub(super) fn has_record(&self, run: &RunRecord) -> bool {
+        self.run.as_ref().is_some_and(|own| own.is(run))
+    }
+
     /// A success also stands while an operator repeats it.
     fn has_succeeded(&self) -> bool {
         self.state.is_healthy() && self.run.as_ref().is_some_and(RunRecord::has_succeeded)

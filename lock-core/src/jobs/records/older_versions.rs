@@ -105,10 +105,16 @@ fn needs_backup(definition: &Definition, runs: &[&RunRecord]) -> bool {
         Standing::ByHand => false,
         Standing::Retired | Standing::Replaced => true,
         Standing::Active => {
-            let mut regular = runs.iter().filter(|run| run.schedule.as_ref() == Some(&definition.text) && !run.manual);
-            let shows_open_misses =
-                regular.any(|run| run.has_succeeded() || active_since_ms(run) <= definition.since_ms);
-            definition.grace_ms.is_some() || definition.is_successor || !shows_open_misses
+            let mut own = runs.iter().filter(|run| run.schedule.as_ref() == Some(&definition.text));
+            let shows_open_misses = own.any(|run| {
+                if run.manual {
+                    // This run created the definition.
+                    return run.started_ms <= definition.created_ms;
+                }
+                run.has_succeeded() || active_since_ms(run) <= definition.since_ms
+            });
+            let has_predecessor = definition.earlier_terms().iter().any(|term| term.text != definition.text);
+            definition.grace_ms.is_some() || definition.is_successor || has_predecessor || !shows_open_misses
         }
     }
 }
@@ -120,7 +126,7 @@ fn first_deadline_ms(definition: &Definition) -> Option<u64> {
     let schedule = definition.schedule()?;
     let planned = schedule.next_after(record::from_unix_millis(definition.since_ms.saturating_sub(1))).ok()?;
     let interval = schedule.interval_at(planned).ok()?;
-    Some(record::unix_millis(definition.deadline(&interval, None)))
+    Some(record::unix_millis(definition.term().deadline(&interval, None)))
 }
 
 /// Removes the backup from `runs`, and returns it.
@@ -145,6 +151,7 @@ pub(in crate::jobs) fn restore(backup: &RunRecord, runs: &[RunRecord]) -> serde_
                 definition.standing = Standing::Active;
                 definition.since_ms = recorded.changed_ms;
                 definition.is_successor = false;
+                definition.lineage = None;
             }
         }
     }

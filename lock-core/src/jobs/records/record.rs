@@ -1,6 +1,7 @@
 //! [`RunRecord`]: the latest attempt to run a job in one period.
 
 use std::fmt;
+use std::ops::Range;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use serde::{Deserialize, Serialize};
@@ -135,6 +136,10 @@ impl RunRecord {
         }
         let start: jiff::Timestamp = self.period.parse().ok()?;
         u64::try_from(start.as_millisecond()).ok()
+    }
+
+    pub(in crate::jobs) fn planned_period(&self) -> Option<Range<SystemTime>> {
+        Some(self.scheduled_time()?..from_unix_millis(self.period_end_ms?))
     }
 
     /// True if both describe one attempt, whatever its outcome.

@@ -40,7 +40,7 @@ impl<G: Guard> Job<G> {
     /// was missed while all hosts were down takes place late. A new job therefore runs at once.
     ///
     /// A time from before the schedule was [declared](Job::declare) is not caught up. Nor is the latest time of a new
-    /// schedule on an existing job, unless another schedule has [the same run](Job::declare_replacing) outstanding.
+    /// schedule on an existing job, unless it [replaces](Job::declare_replacing) one that had the same run outstanding.
     #[must_use]
     pub fn catch_up(self) -> Self {
         self.catch_up_within(Duration::MAX)

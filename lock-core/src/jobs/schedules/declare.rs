@@ -1,9 +1,10 @@
 //! Declaring, replacing and retiring schedules.
 
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
+use super::changes::{self, after_ms};
 use super::definition::{Declaration, MAX_DEFINITIONS, Standing};
-use super::moved_runs;
+use crate::input::likely_mistake::MISTAKE_TARGET;
 use crate::jobs::calendar::Schedule;
 use crate::jobs::job::Job;
 use crate::jobs::records::format::Contents;
@@ -17,8 +18,8 @@ impl<G: Guard> Job<G> {
     /// Stores this job's schedule without running it, so that [monitors](Locks::job_health) expect its next planned
     /// time. Call it when you deploy a job that cron starts; [`repeat`](Job::repeat) needs no such call.
     ///
-    /// Declaring a schedule again clears no miss. It sets or removes the job's [grace](Job::missed_after), and changes
-    /// the time zone only if the schedule [names one](Schedule::in_time_zone).
+    /// Declaring a schedule again clears no miss. It sets the job's [grace](Job::missed_after), or removes it with a
+    /// warning. It changes the time zone, from now on, only if the schedule [names one](Schedule::in_time_zone).
     ///
     /// # Errors
     ///
@@ -35,9 +36,12 @@ impl<G: Guard> Job<G> {
     /// Like [`declare`](Job::declare), and ends the schedule `old` in the same write. Starts on `old` are skipped from
     /// then on, until it is declared again. The new schedule takes its time zone unless it names one.
     ///
-    /// A run that moves by less than half a period is due exactly once. At 03:30, replacing 03:00 with 04:00 skips
-    /// today's 04:00 if 03:00 has run. Replacing 04:00 with 03:00 makes today's 03:00 due, so it is missed until it is
-    /// [caught up](Job::catch_up) or started [by hand](Job::at).
+    /// The new schedule continues the history of `old`, so a failure or miss stands until a later run has succeeded.
+    ///
+    /// An old and a new planned time are one run if each is the other's nearest. At 03:30, replacing 03:00 with 04:00
+    /// skips today's 04:00 if 03:00 has run, as [`next_run`](crate::JobStatus::next_run) shows. Replacing 04:00 with
+    /// 03:00 makes today's 03:00 due, so it is missed until it is [caught up](Job::catch_up) or started
+    /// [by hand](Job::at).
     ///
     /// # Errors
     ///
@@ -56,9 +60,36 @@ impl<G: Guard> Job<G> {
         };
         let log = self.run_log()?;
         let now = log.engine.clock.wall_time();
-        let change = |contents: &mut Contents| declare(&log.name, contents, declaration.clone(), old, now);
-        log.update_contents(None, Locks::DEFAULT_CALL_TIMEOUT, change).await?
+        let mut earlier_grace_ms = None;
+        let change = |contents: &mut Contents| {
+            // After a lost reply, the repeated change finds the grace already removed.
+            earlier_grace_ms = earlier_grace_ms.or(grace_in_force_ms(contents, &declaration.schedule, old));
+            declare(&log.name, contents, declaration.clone(), old, now)
+        };
+        log.update_contents(None, Locks::DEFAULT_CALL_TIMEOUT, change).await??;
+        if declaration.grace.is_none()
+            && let Some(grace_ms) = earlier_grace_ms
+        {
+            warn_of_removed_grace(&log.name, Duration::from_millis(grace_ms));
+        }
+        Ok(())
     }
+}
+
+fn grace_in_force_ms(contents: &Contents, new: &Schedule, old: Option<&Schedule>) -> Option<u64> {
+    let schedules = [Some(new), old].into_iter().flatten();
+    let definitions = schedules.filter_map(|schedule| contents.definitions.get(schedule.text()));
+    definitions.filter(|definition| definition.is_active()).find_map(|definition| definition.grace_ms)
+}
+
+fn warn_of_removed_grace(name: &LockName, grace: Duration) {
+    let grace = humantime::format_duration(grace).to_string().replace(' ', "");
+    tracing::warn!(
+        target: MISTAKE_TARGET,
+        may_not_exclude = true,
+        "\"{name}\" may no longer start {grace} late; to keep that limit, declare it with --missed-after {grace} or \
+         Job::missed_after"
+    );
 }
 
 /// Applies an operator's declaration. It changes nothing if it fails.
@@ -73,7 +104,10 @@ fn declare(
     let known = definitions.get(declaration.schedule.text());
     let mut predecessor = None;
     if let Some(old) = old {
-        let text = format!("\"{name}\" has no schedule '{old}' to replace; `leasehold jobs` lists its schedules");
+        let text = format!(
+            "\"{name}\" has no schedule '{old}' to replace; `leasehold jobs` lists its schedules, and a new \
+             job is declared without --replaces"
+        );
         predecessor = Some(definitions.get(old.text()).ok_or_else(|| Error::invalid_config(text))?);
     } else if known.is_none() && definitions.iter().filter(|other| other.is_active()).count() >= MAX_DEFINITIONS {
         let text = format!("\"{name}\" already has {MAX_DEFINITIONS} schedules; retire one, or use another name");
@@ -83,35 +117,15 @@ fn declare(
     if let Some(stored) = known.or(predecessor) {
         declaration.schedule = declaration.schedule.with_default_zone(&stored.zone);
     }
-    let latest = declaration.schedule.interval_at(now)?;
+    // This refuses an unknown zone in `TZ`.
+    declaration.schedule.interval_at(now)?;
 
-    let mut successor_since_ms = None;
-    let mut replaced = None;
-    if let Some(predecessor) = predecessor
-        && Some(predecessor) != known
-    {
-        replaced = Some(predecessor.text.clone());
-        // A schedule that has already come due keeps its history, and a repeated call changes nothing.
-        let has_come_due = known.is_some_and(|known| known.is_due(&latest));
-        if !has_come_due && predecessor.standing != Standing::Replaced {
-            successor_since_ms =
-                Some(moved_runs::successor_since_ms(&declaration.schedule, predecessor, contents, now)?);
-        }
+    match predecessor.cloned() {
+        Some(old) if predecessor != known => changes::replace(contents, &old, &declaration, now),
+        _ => changes::activate(contents, &declaration, after_ms(now), now),
     }
-
-    let definitions = &mut contents.definitions;
-    definitions.activate(&declaration, after_ms(now), now).edit(now, |definition| {
-        definition.grace_ms = declaration.grace.map(record::millis);
-        if let Some(since_ms) = successor_since_ms {
-            definition.since_ms = since_ms;
-            definition.is_successor = true;
-        }
-    });
-    if let Some(text) = replaced
-        && let Some(definition) = definitions.get_mut(&text)
-    {
-        definition.edit(now, |definition| definition.standing = Standing::Replaced);
-    }
+    let grace_ms = declaration.grace.map(record::millis);
+    contents.definitions.edit(declaration.schedule.text(), now, |definition| definition.grace_ms = grace_ms);
     Ok(())
 }
 
@@ -121,7 +135,7 @@ pub(in crate::jobs) async fn declare_loop(log: RunLog, declaration: Declaration,
     let change = |contents: &mut Contents| {
         // A host that restarts with the old line must not undo a replacement.
         if !contents.definitions.is_replaced(&declaration.schedule) {
-            contents.definitions.activate(&declaration, after_ms(began), began);
+            changes::activate(contents, &declaration, after_ms(began), began);
         }
     };
     while let Err(error) = log.update_contents(None, Locks::DEFAULT_CALL_TIMEOUT, change).await {
@@ -129,11 +143,6 @@ pub(in crate::jobs) async fn declare_loop(log: RunLog, declaration: Declaration,
         tracing::debug!(name = %log.name, %error, "could not store the schedule");
         log.sleep_before_poll(first_try).await;
     }
-}
-
-/// A schedule that is declared exactly at a planned time begins with the next one, as a loop does.
-fn after_ms(time: SystemTime) -> u64 {
-    record::unix_millis(time).saturating_add(1)
 }
 
 /// # Retiring a job
@@ -168,11 +177,9 @@ impl<G: Guard> Locks<G> {
         // A retry after a lost reply must leave alone a schedule or an ID that has been added since.
         let change = |contents: &mut Contents| {
             for seen in &retired {
-                if let Some(definition) = contents.definitions.get_mut(&seen.text) {
-                    definition.edit(now, |definition| definition.standing = Standing::Retired);
-                }
+                contents.definitions.edit(&seen.text, now, |definition| definition.standing = Standing::Retired);
             }
-            contents.definitions.end_replacements(now);
+            changes::end_replacements(&mut contents.definitions, now);
             contents.runs.retain(|run| !runs.iter().any(|seen| seen.is(run)));
         };
         log.update_contents(None, Locks::DEFAULT_CALL_TIMEOUT, change).await?;

@@ -2,10 +2,10 @@
 //!
 //! | standing | monitored | a regular start or a new loop | reached by |
 //! |---|---|---|---|
-//! | `Active` | from `since_ms` | runs | a declaration, a loop or a regular start |
-//! | `ByHand` | only its records | makes it active | a run by hand of an unknown schedule |
+//! | `Active` | from the start of its term | runs | a declaration, a loop or a regular start |
+//! | `ByHand` | only its records | makes it active | a run by hand of an unknown schedule, beside an active one |
 //! | `Retired` | no | makes it active | an operator |
-//! | `Replaced` | no | is skipped | the declaration of its successor |
+//! | `Replaced` | by its successor | is skipped | the declaration of its successor |
 //!
 //! A name has one definition per schedule, however that is spelled. A schedule is `Replaced` only while another is
 //! active, so a job whose starts are all skipped is still monitored.
@@ -14,16 +14,15 @@ use std::time::{Duration, SystemTime};
 
 use serde::{Deserialize, Serialize};
 
+use super::term::{Lineage, Term};
 use crate::jobs::calendar::{Interval, Schedule, StoredZone};
-use crate::jobs::records::pause::Pauses;
-use crate::jobs::records::record;
+use crate::jobs::records::record::{self, RunRecord};
 use crate::jobs::records::span::Span;
 
 /// These limits keep the definitions well below the size limit of the text.
 pub(in crate::jobs) const MAX_DEFINITIONS: usize = 24;
 const EXCUSES_KEPT: usize = 16;
-/// How long after its planned time a run may start, unless half of its period is less.
-const DEFAULT_GRACE: Duration = Duration::from_secs(5 * 60);
+const TERMS_KEPT: usize = 24;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -53,9 +52,9 @@ pub(in crate::jobs) struct Definition {
     pub(in crate::jobs) zone: StoredZone,
     pub(in crate::jobs) standing: Standing,
     pub(in crate::jobs) has_planned_times: bool,
-    /// The planned times from this one on are due.
+    /// The planned times from this one on are due, unless `lineage` says otherwise.
     pub(in crate::jobs) since_ms: u64,
-    /// True if the times before `since_ms` belong to the schedule that this one replaced.
+    /// True if the times before those belong to the schedule that this one replaced.
     pub(in crate::jobs) is_successor: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(in crate::jobs) grace_ms: Option<u64>,
@@ -68,6 +67,9 @@ pub(in crate::jobs) struct Definition {
     /// A start is waiting for a lock. It extends this time while it waits, but never beyond its period.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(in crate::jobs) waiting_until_ms: Option<u64>,
+    /// A replaced schedule has none, because its successors keep its terms.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(in crate::jobs) lineage: Option<Lineage>,
 }
 
 impl Definition {
@@ -90,6 +92,7 @@ impl Definition {
             dropped: None,
             excused: Vec::new(),
             waiting_until_ms: None,
+            lineage: None,
         }
     }
 
@@ -107,33 +110,52 @@ impl Definition {
         matches!(self.standing, Standing::Active | Standing::ByHand)
     }
 
-    pub(in crate::jobs) fn is_due(&self, interval: &Interval) -> bool {
-        self.is_active() && record::unix_millis(interval.start) >= self.since_ms
+    pub(in crate::jobs) fn is_replaced(&self) -> bool {
+        self.standing == Standing::Replaced
     }
 
-    /// The time from which a run that has not started counts as missed.
-    pub(in crate::jobs) fn deadline(&self, interval: &Interval, monitor_grace: Option<Duration>) -> SystemTime {
-        if !self.has_planned_times {
-            return interval.end;
+    pub(in crate::jobs) fn due_from_ms(&self) -> u64 {
+        self.lineage.as_ref().map_or(self.since_ms, |lineage| lineage.since_ms)
+    }
+
+    pub(in crate::jobs) fn is_due(&self, interval: &Interval) -> bool {
+        self.is_active() && record::unix_millis(interval.start) >= self.due_from_ms()
+    }
+
+    /// The current term, or the last one.
+    pub(in crate::jobs) fn term(&self) -> Term {
+        Term {
+            until_ms: if self.is_active() { Term::OPEN_END } else { self.changed_ms.saturating_add(1) },
+            since_ms: self.due_from_ms(),
+            text: self.text.clone(),
+            zone: self.zone.clone(),
+            has_planned_times: self.has_planned_times,
+            grace_ms: self.grace_ms,
+            moved_from_ms: self.lineage.as_ref().and_then(|lineage| lineage.moved_from_ms),
+            is_retired: false,
         }
-        if let Some(grace_ms) = self.grace_ms {
-            return record::from_unix_millis(record::unix_millis(interval.start).saturating_add(grace_ms));
-        }
-        // The default leaves half of each period in which a monitor can see the miss.
-        let grace = monitor_grace.unwrap_or(DEFAULT_GRACE.min(interval.length() / 2));
-        // A monitor has one grace for all jobs, which must not delay the alert of a frequent one.
-        interval.start + grace.min(interval.length())
+    }
+
+    pub(in crate::jobs) fn earlier_terms(&self) -> &[Term] {
+        self.lineage.as_ref().map_or(&[], |lineage| &lineage.terms)
+    }
+
+    /// The oldest first.
+    pub(super) fn terms(&self) -> Vec<Term> {
+        let mut terms = self.earlier_terms().to_vec();
+        terms.push(self.term());
+        terms
+    }
+
+    /// True if the zone of `schedule` moves the current period. Another name for the same times does not.
+    pub(super) fn has_other_zone(&self, schedule: &Schedule, now: SystemTime) -> bool {
+        let stored = schedule.clone().in_stored_zone(&self.zone);
+        let declared = schedule.clone().in_stored_zone(&schedule.stored_zone(now));
+        stored.period_of_start(now).ok() != declared.period_of_start(now).ok()
     }
 
     pub(in crate::jobs) fn may_have_dropped(&self, interval: &Interval) -> bool {
         self.dropped.is_some_and(|dropped| dropped.contains(record::unix_millis(interval.start)))
-    }
-
-    /// The paused time that prevented the run of `interval`.
-    pub(in crate::jobs) fn excuse_for(&self, interval: &Interval, pauses: &Pauses) -> Option<Span> {
-        let mut paused = pauses.spans();
-        paused.extend(&self.excused);
-        Span::due(interval, self.has_planned_times).covered_by(&paused)
     }
 
     pub(in crate::jobs) fn add_excuse(&mut self, paused: Span) {
@@ -157,7 +179,7 @@ impl Definition {
         }
     }
 
-    fn activate(&mut self, declaration: &Declaration, since_ms: u64, now: SystemTime) {
+    pub(super) fn activate(&mut self, declaration: &Declaration, since_ms: u64, now: SystemTime) {
         if !self.is_active() {
             self.standing = Standing::Active;
             self.since_ms = since_ms;
@@ -165,6 +187,9 @@ impl Definition {
         } else if !self.is_successor {
             // Moving it forward would hide a miss. Moving it back corrects a declaration by a fast clock.
             self.since_ms = self.since_ms.min(since_ms);
+            if let Some(lineage) = &mut self.lineage {
+                lineage.since_ms = lineage.since_ms.min(since_ms);
+            }
         }
         self.text = declaration.schedule.to_string();
         self.has_planned_times = declaration.has_planned_times;
@@ -261,27 +286,39 @@ impl Definitions {
         &mut self.0[at]
     }
 
-    /// Stores the settings of a schedule, and makes it active from `since_ms` unless it already is.
-    pub(in crate::jobs) fn activate(
-        &mut self,
-        declaration: &Declaration,
-        since_ms: u64,
-        now: SystemTime,
-    ) -> &mut Definition {
-        let definition = self.get_or_insert(Definition::new(declaration, Standing::Active, since_ms, now));
-        definition.edit(now, |definition| definition.activate(declaration, since_ms, now));
-        definition
+    /// As [`Definition::edit`], if the schedule has a definition.
+    pub(super) fn edit(&mut self, text: &str, now: SystemTime, change: impl FnOnce(&mut Definition)) {
+        if let Some(definition) = self.get_mut(text) {
+            definition.edit(now, change);
+        }
     }
 
     pub(in crate::jobs) fn is_replaced(&self, schedule: &Schedule) -> bool {
-        self.get(schedule.text()).is_some_and(|definition| definition.standing == Standing::Replaced)
+        self.get(schedule.text()).is_some_and(Definition::is_replaced)
     }
 
-    /// Lets replaced schedules start again, because their successor may be gone.
-    pub(in crate::jobs) fn end_replacements(&mut self, now: SystemTime) {
-        for definition in &mut self.0 {
-            if definition.standing == Standing::Replaced {
-                definition.edit(now, |definition| definition.standing = Standing::Retired);
+    pub(super) fn is_term_of(&self, term: &Term, definition: &Definition) -> bool {
+        self.get(&term.text).is_some_and(|own| own.text == definition.text)
+    }
+
+    /// The schedules that have replaced `old`, directly or not.
+    pub(in crate::jobs) fn successors(&self, old: &Definition) -> impl Iterator<Item = &Definition> {
+        let others = self.iter().filter(|other| other.text != old.text);
+        others.filter(|other| other.earlier_terms().iter().any(|term| self.is_term_of(term, old)))
+    }
+
+    /// Without an active schedule nothing is ever due, so a job that ran by hand would stay healthy for ever. Its
+    /// schedule is therefore active from that run on.
+    pub(in crate::jobs) fn activate_if_only_run_by_hand(&mut self, runs: &[RunRecord]) {
+        if self.iter().any(Definition::is_active) {
+            return;
+        }
+        for text in runs.iter().filter(|run| run.manual).filter_map(|run| run.schedule.as_deref()) {
+            if let Some(definition) = self.get_mut(text)
+                && definition.standing == Standing::ByHand
+            {
+                definition.standing = Standing::Active;
+                definition.since_ms = definition.created_ms;
             }
         }
     }
@@ -297,12 +334,20 @@ impl Definitions {
         }
     }
 
-    /// Applies the limit, and sorts the definitions so that both stores of a move have the same order.
+    /// Applies the limits, and sorts the definitions so that both stores of a move have the same order.
     pub(in crate::jobs) fn normalize(&mut self) {
         self.0.sort_by_key(|definition| (definition.is_active(), definition.changed_ms));
         let excess = self.0.len().saturating_sub(MAX_DEFINITIONS);
         self.0.drain(..excess);
         self.0.sort_by(|one, other| one.text.cmp(&other.text));
         debug_assert!(self.0.windows(2).all(|pair| pair[0].text != pair[1].text), "a schedule has two definitions");
+
+        let terms: usize = self.iter().map(|definition| definition.earlier_terms().len()).sum();
+        for _ in TERMS_KEPT..terms {
+            let lineages = self.iter_mut().filter_map(|definition| definition.lineage.as_mut());
+            if let Some(longest) = lineages.max_by_key(|lineage| lineage.terms.len()) {
+                longest.terms.remove(0);
+            }
+        }
     }
 }

@@ -1,5 +1,10 @@
 //! The stored schedules of a job, and how they change.
+//!
+//! A `definition` has the facts about one schedule. Each change ends a `term`, which the successor keeps. A `history`
+//! joins these terms with the records. `changes` has the edits of the stored text, and `declare` their public methods.
 
+pub(super) mod changes;
 pub(super) mod declare;
 pub(super) mod definition;
-pub(super) mod moved_runs;
+pub(super) mod history;
+pub(super) mod term;

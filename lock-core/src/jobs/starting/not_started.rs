@@ -60,9 +60,12 @@ impl<G: Guard> Starter<'_, G> {
         if self.rules.trigger != Trigger::Regular || now >= interval.end {
             return;
         }
-        let Some(definition) = self.rules.define(&mut contents.definitions, now) else { return };
-        if definition.excuse_for(interval, &contents.pauses).is_none() {
-            definition.add_excuse(Span::due(interval, definition.has_planned_times));
+        let mut paused = contents.pauses.spans();
+        let Some(definition) = self.rules.define(contents, now) else { return };
+        paused.extend(&definition.excused);
+        let due = Span::due(interval, definition.has_planned_times);
+        if due.covered_by(&paused).is_none() {
+            definition.add_excuse(due);
         }
     }
 
@@ -72,7 +75,7 @@ impl<G: Guard> Starter<'_, G> {
         if self.rules.latest(&contents.runs).is_some() || self.rules.bar(contents, now).is_some() {
             return;
         }
-        let Some(definition) = self.rules.define(&mut contents.definitions, now) else { return };
+        let Some(definition) = self.rules.define(contents, now) else { return };
         let after_ms = |time: Duration| Some(record::unix_millis(ends_at.min(now + time)));
         if definition.waiting_until_ms < after_ms(WAITING_TTL / 2) {
             definition.waiting_until_ms = after_ms(WAITING_TTL);

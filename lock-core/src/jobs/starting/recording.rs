@@ -114,7 +114,7 @@ impl<G: Guard> Starter<'_, G> {
         debug_assert!(!contents.runs.iter().any(|run| self.rules.id.matches(run)), "{} has two records", record.period);
         // The records of version 0.1.0 have only just been given their schedule.
         older_versions::define_recorded(&mut contents.definitions, &contents.runs);
-        if let Some(definition) = self.rules.define(&mut contents.definitions, self.log.engine.clock.wall_time()) {
+        if let Some(definition) = self.rules.define(contents, self.log.engine.clock.wall_time()) {
             definition.waiting_until_ms = None;
         }
         contents.runs.push(record.clone());

@@ -2,12 +2,14 @@
 
 use std::time::{Duration, SystemTime};
 
+use crate::jobs::calendar::{Interval, PlannedTime};
 use crate::jobs::records::format::Contents;
 use crate::jobs::records::identity::RunId;
 use crate::jobs::records::record::{self, RunOutcome, RunRecord};
 use crate::jobs::records::span::Span;
-use crate::jobs::schedules::definition::{Declaration, Definition, Definitions, Standing};
-use crate::jobs::schedules::moved_runs;
+use crate::jobs::schedules::changes;
+use crate::jobs::schedules::definition::{Declaration, Definition, Standing};
+use crate::jobs::schedules::history::History;
 
 /// The limits on further attempts in one period.
 #[derive(Clone, Copy)]
@@ -109,6 +111,12 @@ impl Rules {
             return Verdict::Done(run.clone());
         }
         let Some(run) = latest else {
+            // An operator is told which run it was.
+            if self.trigger.is_manual()
+                && let Some(run) = self.substitute(contents)
+            {
+                return Verdict::Done(run.clone());
+            }
             return match self.bar(contents, now) {
                 Some(bar) => Verdict::Barred(bar),
                 None => Verdict::Due,
@@ -168,49 +176,77 @@ impl Rules {
         let definition = contents.definitions.get(schedule.text());
         if self.trigger.is_manual() {
             let is_known_not_to_have_run = contents.runs.iter().any(|run| self.id.matches(run));
-            let is_forgotten = definition.is_some_and(|definition| definition.may_have_dropped(interval));
+            let is_forgotten = self.histories(contents).iter().any(|history| history.may_have_dropped(interval));
             return if is_forgotten && !is_known_not_to_have_run { Some(Bar::Forgotten) } else { None };
         }
         if let Some(definition) = definition {
-            if definition.standing == Standing::Replaced {
+            if definition.is_replaced() {
                 return Some(Bar::Replaced);
             }
             if definition.is_active() && definition.is_successor && !definition.is_due(interval) {
                 return Some(Bar::Predecessor);
             }
         }
+        if self.substitute(contents).is_some() {
+            return Some(Bar::Predecessor);
+        }
 
         let Trigger::CatchUp { max_lateness } = self.trigger else { return None };
-        let is_due = match definition {
-            Some(definition) if definition.is_active() => definition.is_due(interval),
-            _ => moved_runs::may_begin_with(schedule, interval, contents),
-        };
-        if !is_due {
+        if !self.may_catch_up(contents, interval, now) {
             return Some(Bar::Inactive);
         }
         let lateness = now.duration_since(interval.start).unwrap_or_default();
         if lateness > max_lateness { Some(Bar::TooLate) } else { None }
     }
 
+    /// The histories that include this start's schedule.
+    fn histories<'c>(&self, contents: &'c Contents) -> Vec<History<'c>> {
+        let RunId::Planned(schedule, _) = &self.id else { return Vec::new() };
+        let Some(definition) = contents.definitions.get(schedule.text()) else { return Vec::new() };
+        let mut histories = vec![History::of(contents, definition)];
+        if !definition.is_active() {
+            histories.extend(contents.definitions.successors(definition).map(|other| History::of(contents, other)));
+        }
+        histories
+    }
+
+    /// The run of an earlier or later schedule that stands for this start's planned time.
+    fn substitute<'c>(&self, contents: &'c Contents) -> Option<&'c RunRecord> {
+        let RunId::Planned(schedule, interval) = &self.id else { return None };
+        let planned = PlannedTime::new(schedule, interval);
+        self.histories(contents).iter().find_map(|history| history.substitute(&planned))
+    }
+
+    /// A new job catches up at once. Any other catches up only a time that is due.
+    fn may_catch_up(&self, contents: &Contents, interval: &Interval, now: SystemTime) -> bool {
+        let Some(declaration) = &self.declaration else { return false };
+        let text = declaration.schedule.text();
+        let own = contents.definitions.get(text);
+        if !own.is_some_and(Definition::is_active) {
+            return contents.definitions.iter().all(|other| Some(other) == own);
+        }
+        // The loop has not stored its settings yet, and another zone changes what is due.
+        let mut declared = contents.clone();
+        changes::activate(&mut declared, declaration, changes::after_ms(now), now);
+        declared.definitions.get(text).is_some_and(|definition| definition.is_due(interval))
+    }
+
     /// Stores the schedule of this start. Returns its definition, if the start may change that.
-    pub(in crate::jobs) fn define<'d>(
-        &self,
-        definitions: &'d mut Definitions,
-        now: SystemTime,
-    ) -> Option<&'d mut Definition> {
+    pub(super) fn define<'c>(&self, contents: &'c mut Contents, now: SystemTime) -> Option<&'c mut Definition> {
         let declaration = self.declaration.as_ref()?;
         let interval = self.id.interval()?;
         // A start for a period that is long over does not make the periods since then due.
         let current = declaration.schedule.interval_at(now).ok()?;
         let since_ms = record::unix_millis(interval.start.max(current.start));
         if self.trigger.is_manual() {
-            definitions.get_or_insert(Definition::new(declaration, Standing::ByHand, since_ms, now));
+            contents.definitions.get_or_insert(Definition::new(declaration, Standing::ByHand, since_ms, now));
             return None;
         }
         // A retry may finish the last run of a replaced schedule.
-        if definitions.is_replaced(&declaration.schedule) {
+        if contents.definitions.is_replaced(&declaration.schedule) {
             return None;
         }
-        Some(definitions.activate(declaration, since_ms, now))
+        changes::activate(contents, declaration, since_ms, now);
+        contents.definitions.get_mut(declaration.schedule.text())
     }
 }

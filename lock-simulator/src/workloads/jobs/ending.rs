@@ -58,7 +58,7 @@ impl Fleet {
         sleep_until(app, planned + period * 9 / 10).await;
         let statuses = app.locks.job_health(NAME, None).await.unwrap();
         let text = Some(schedule(period).to_string());
-        let status = statuses.iter().find(|status| status.runs[0].schedule == text).unwrap();
+        let status = statuses.iter().find(|status| status.schedule.as_ref().map(ToString::to_string) == text).unwrap();
         // A start says that it is waiting only after a few seconds.
         if period > Duration::from_secs(10) {
             assert_eq!(status.state, JobState::Blocked, "the hosts are waiting for their turn");

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use lock_core::{JobState, JobStatus, RunRecord};
+use lock_core::{DueRun, JobState, JobStatus, RunRecord};
 
 use super::ledger::{
     Attempt, Ledger, ROUNDING, SAW_DROPPED, SAW_FAILURE, SAW_FUTURE, SAW_MISS, SAW_NEW, SAW_PAUSE, period_of,
@@ -18,6 +18,15 @@ fn period_of_status(status: &JobStatus) -> Duration {
     period_of(&status.schedule.as_ref().unwrap().to_string())
 }
 
+/// A status also lists the times of the schedule that it replaced.
+fn period_of_due(due: &DueRun) -> Duration {
+    match &due.run {
+        Some(run) => period_of(run.schedule.as_ref().unwrap()),
+        // A time without a record is listed after half of its period.
+        None => 2 * due.since.duration_since(due.scheduled_time.unwrap()).unwrap(),
+    }
+}
+
 impl Ledger {
     /// Checks the answer to a monitor that asked at `asked_at`.
     pub(super) fn check_health(&self, statuses: &[JobStatus], asked_at: SystemTime) {
@@ -28,6 +37,9 @@ impl Ledger {
             {
                 let is_confirmed = replacement.confirmed_at.is_some_and(|time| time < asked_at);
                 assert!(!is_confirmed || status.is_none(), "a replaced schedule is still monitored");
+                if is_confirmed {
+                    self.check_inherited_failure(statuses, asked_at);
+                }
                 continue;
             }
             let Some(from) = self.monitored_from(period, asked_at) else { continue };
@@ -41,6 +53,19 @@ impl Ledger {
             if status.state == JobState::New {
                 self.world.timeline.reach(SAW_NEW);
             }
+        }
+    }
+
+    /// Checks that the replacement has not ended a failure of the first schedule.
+    fn check_inherited_failure(&self, statuses: &[JobStatus], asked_at: SystemTime) {
+        let edited = self.settings.edited_period;
+        let successor =
+            statuses.iter().find(|status| period_of_status(status) == edited).expect("no successor is listed");
+        let history = || self.attempts.iter().filter(|attempt| self.is_in_history(attempt.period, edited));
+        for failed in history().filter(|attempt| attempt.planned < asked_at && self.is_recorded(attempt, asked_at)) {
+            let from = failed.planned - self.settings.period / 2;
+            let has_success = history().any(|other| other.has_succeeded && other.planned > from);
+            assert!(has_success || !successor.state.is_healthy(), "after a failure, the job is {}", successor.state);
         }
     }
 
@@ -59,9 +84,9 @@ impl Ledger {
 
     /// Checks that each reported problem is real, and that the job is unhealthy only for one that still stands.
     fn check_alarms(&self, status: &JobStatus, asked_at: SystemTime) {
-        let period = period_of_status(status);
         let mut has_open_problem = false;
         for due in status.due_runs.iter().filter(|due| !due.state.is_healthy()) {
+            let period = period_of_due(due);
             let planned = due.scheduled_time.unwrap();
             let context = format!("the run for {} of every {period:?} is shown as {}", due.period, due.state);
             if due.state == JobState::Missed {
@@ -77,11 +102,13 @@ impl Ledger {
                 assert!(is_in_use, "before its schedule existed, {context}");
             }
             let ends_problem = |other: &Attempt| {
-                let is_later = other.period == period && (planned..asked_at).contains(&other.planned);
+                let is_own = other.period == period && other.planned >= planned;
+                let is_successor = other.period == period_of_status(status) && other.planned > planned;
+                let is_later = (is_own || is_successor) && other.planned < asked_at;
                 is_later
                     && other.has_succeeded
                     && self.is_recorded(other, asked_at)
-                    && !self.is_repeated(period, other.planned)
+                    && !self.is_repeated(other.period, other.planned)
             };
             has_open_problem |= !self.attempts.iter().any(ends_problem);
         }
@@ -97,7 +124,15 @@ impl Ledger {
     /// Checks that a planned time is shown as what it was, and that its problem stands until a later success.
     fn check_planned_time(&self, status: &JobStatus, period: Duration, planned: SystemTime, asked_at: SystemTime) {
         let timeline = &self.world.timeline;
-        let due = status.due_runs.iter().find(|due| due.scheduled_time == Some(planned));
+        let due =
+            status.due_runs.iter().find(|due| due.scheduled_time == Some(planned) && period_of_due(due) == period);
+        let is_substitute = |run: &RunRecord| {
+            let run_period = period_of(run.schedule.as_ref().unwrap());
+            run.attempt > 0 && self.stands_for(run_period, run.scheduled_time().unwrap(), period, planned)
+        };
+        if due.is_none() && status.runs.iter().any(is_substitute) {
+            return;
+        }
         let mark = due.map(|due| due.state);
         let has_record = due.is_some_and(|due| due.run.is_some());
         let offset = planned.duration_since(self.began_at).unwrap();
@@ -150,7 +185,10 @@ impl Ledger {
 
         let has_come = |time| time <= self.world.date() + FUTURE;
         let is_later_success = |other: &Attempt| {
-            other.period == period && other.planned > planned && has_come(other.planned) && other.has_succeeded
+            self.is_in_history(other.period, period)
+                && other.planned > planned
+                && has_come(other.planned)
+                && other.has_succeeded
         };
         assert!(
             !status.state.is_healthy() || self.attempts.iter().any(is_later_success),

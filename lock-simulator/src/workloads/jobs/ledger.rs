@@ -197,11 +197,24 @@ impl Ledger {
     pub(super) fn check_progress(&self, period: Duration, from: SystemTime, last: SystemTime) {
         for planned in planned_times(period, from, last) {
             let offset = planned.duration_since(self.began_at).unwrap();
+            let has_moved = self.attempts.iter().any(|old| self.stands_for(old.period, old.planned, period, planned));
             assert!(
-                self.attempts_of(period, planned).next().is_some(),
+                has_moved || self.attempts_of(period, planned).next().is_some(),
                 "nobody started the run planned at {offset:?} of every {period:?}"
             );
         }
+    }
+
+    /// True if the schedule `of` is that of `period`, or may have replaced it.
+    pub(super) fn is_in_history(&self, period: Duration, of: Duration) -> bool {
+        let is_edit = period == self.settings.period && of == self.settings.edited_period;
+        period == of || (is_edit && self.replacement.is_some())
+    }
+
+    /// True if a run of the replaced schedule `old` stands for a time of its successor `new`.
+    pub(super) fn stands_for(&self, old: Duration, old_time: SystemTime, new: Duration, new_time: SystemTime) -> bool {
+        let is_near = old_time < new_time + old / 2 && new_time < old_time + old / 2;
+        old != new && self.is_in_history(old, new) && is_near
     }
 
     pub(super) fn attempts_of(

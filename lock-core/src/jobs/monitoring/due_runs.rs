@@ -1,0 +1,248 @@
+//! [`DueRuns`]: gives each planned time of a schedule's history a state, whether or not a host wrote a record for it.
+
+use std::cmp::Reverse;
+use std::time::{Duration, SystemTime};
+
+use super::observation::Observation;
+use super::status::{DueRun, JobState};
+use crate::jobs::calendar::{Interval, PlannedTime, Schedule};
+use crate::jobs::records::record::{self, RunOutcome, RunRecord};
+use crate::jobs::schedules::history::History;
+use crate::jobs::schedules::term::Term;
+use crate::types::Result;
+
+const MILLISECOND: Duration = Duration::from_millis(1);
+
+/// Returns the planned times that have come due, the latest first. `runs` are the records of the history.
+pub(super) fn of(seen: &Observation<'_>, history: &History<'_>, runs: &[RunRecord]) -> Result<Vec<DueRun>> {
+    let mut list = DueRuns {
+        seen,
+        history,
+        siblings: history.siblings(),
+        recorded: Vec::new(),
+        walked: Vec::new(),
+        later_misses: Vec::new(),
+        horizon: None,
+    };
+    // The success of a time that has not come would hide every miss until then.
+    list.recorded = runs.iter().filter(|run| seen.is_past(run)).filter_map(|run| list.of_record(run)).collect();
+    if history.definition.is_active() {
+        for term in history.terms.iter().rev().filter(|term| !term.is_retired) {
+            list.walk(term)?;
+        }
+    }
+    Ok(list.finish())
+}
+
+struct DueRuns<'a> {
+    seen: &'a Observation<'a>,
+    history: &'a History<'a>,
+    siblings: Vec<History<'a>>,
+    /// What the records show, however old they are.
+    recorded: Vec<DueRun>,
+    /// The recent planned times, with or without a record.
+    walked: Vec<DueRun>,
+    /// The misses of the terms that have been walked.
+    later_misses: Vec<PlannedTime>,
+    /// The time at which a walk has ended early.
+    horizon: Option<SystemTime>,
+}
+
+/// The rules. `None` means that a time is not listed: it is not due, or is listed as another.
+impl DueRuns<'_> {
+    fn without_record(&self, term: &Term, planned: &PlannedTime) -> Option<DueRun> {
+        let interval = &planned.interval;
+        let deadline = term.deadline(interval, self.seen.grace);
+        if self.seen.now < deadline {
+            return None;
+        }
+        // A change applies from its moment on, so it cancels the times that were not yet late.
+        if term.until_ms <= record::unix_millis(deadline).max(term.original_time_ms(interval)) {
+            return None;
+        }
+        // A run that has moved is listed once.
+        if self.history.substitute(planned).is_some() || self.later_misses.iter().any(|miss| miss.is_same_run(planned))
+        {
+            return None;
+        }
+        if self.history.excuse_for(term, interval).is_some() || self.is_allowed_skip(term, planned.time()) {
+            return Some(DueRun::unrecorded(interval.id.clone(), JobState::Skipped, deadline));
+        }
+        if self.is_ended_by_sibling(term, planned, None) {
+            return None;
+        }
+        Some(DueRun::unrecorded(interval.id.clone(), JobState::Missed, deadline))
+    }
+
+    fn of_record(&self, run: &RunRecord) -> Option<DueRun> {
+        let mut due = self.seen.due_run(run);
+        let Some(planned_ms) = run.period_start_ms() else { return Some(due) };
+        let term = self.term_of(run)?;
+        // Version 0.1.2 also skipped runs that were due, when it took a second schedule for an edit.
+        if run.outcome == RunOutcome::Skipped && planned_ms >= term.since_ms {
+            due.state = JobState::Missed;
+        }
+        if due.state == JobState::Missed
+            && let Some(grace_ms) = term.grace_ms
+        {
+            if record::unix_millis(self.seen.now) < planned_ms.saturating_add(grace_ms) {
+                return None;
+            }
+            if self.is_allowed_skip(term, record::from_unix_millis(planned_ms)) {
+                due.state = JobState::Skipped;
+            }
+        }
+        if self.history.has_changed() && self.is_obsolete(term, run, due.state) {
+            return None;
+        }
+        Some(due)
+    }
+
+    fn term_of(&self, run: &RunRecord) -> Option<&Term> {
+        let own = self.history.terms.last();
+        if self.history.has_changed() { self.history.term_of(run).or(own) } else { own }
+    }
+
+    /// True if the record's problem has ended, or another schedule has repeated its run.
+    fn is_obsolete(&self, term: &Term, run: &RunRecord, state: JobState) -> bool {
+        let Some(planned) = PlannedTime::of_run(run) else { return false };
+        if let Some(substitute) = self.history.substitute(&planned) {
+            // As during a retry, the earlier outcome stands until there is a new one.
+            let is_repeated = substitute.started_ms > run.started_ms && substitute.outcome != RunOutcome::Running;
+            if is_repeated || !run.was_started() {
+                return true;
+            }
+        }
+        if state.is_healthy() {
+            return false;
+        }
+        let was_retired = term.is_retired && run.started_ms < term.until_ms;
+        let attempted = if run.was_started() { Some(run.started()) } else { None };
+        was_retired || self.is_ended_by_sibling(term, &planned, attempted)
+    }
+
+    /// After a split, a success of any part ends the problems that they have inherited.
+    fn is_ended_by_sibling(&self, term: &Term, problem: &PlannedTime, attempted: Option<SystemTime>) -> bool {
+        let is_success = |run: &&RunRecord| {
+            run.outcome == RunOutcome::Succeeded && self.seen.is_past(run) && self.history.term_of(run).is_none()
+        };
+        for sibling in self.siblings.iter().filter(|sibling| sibling.includes(term)) {
+            let is_repeated = sibling.substitute(problem).filter(is_success).map(RunRecord::started) > attempted;
+            let is_followed = sibling.runs().filter(is_success).any(|run| run.scheduled_time() > Some(problem.time()));
+            if is_repeated || is_followed {
+                return true;
+            }
+        }
+        false
+    }
+
+    /// A job's own grace lets it leave out a run, if a later one that starts within that grace succeeds.
+    fn is_allowed_skip(&self, term: &Term, planned: SystemTime) -> bool {
+        let Some(grace_ms) = term.grace_ms else { return false };
+        let deadline_ms = record::unix_millis(planned).saturating_add(grace_ms);
+        self.seen.contents.runs.iter().any(|run| {
+            let is_in_time = run.scheduled_time() > Some(planned) && run.started_ms <= deadline_ms;
+            is_in_time && run.has_succeeded() && self.seen.is_past(run) && self.history.term_of(run).is_some()
+        })
+    }
+}
+
+/// The walk, which limits the work and accounts for dropped records.
+impl DueRuns<'_> {
+    /// Goes back through the planned times of one term.
+    fn walk(&mut self, term: &Term) -> Result<()> {
+        let Some(schedule) = term.schedule() else { return Ok(()) };
+        let mut misses = Vec::new();
+        let mut next = Some(self.last_interval(term, &schedule)?);
+        while let Some(interval) = next
+            && term.contains(interval.start)
+        {
+            let planned = PlannedTime { schedule: schedule.clone(), interval };
+            let run = self.history.record_of(&planned);
+            if self.may_stop_at(&planned.interval, run) {
+                self.horizon = self.horizon.max(Some(planned.time()));
+                break;
+            }
+            next = self.previous_interval(term, &planned)?;
+            let due = match run {
+                // After a change of zone, one record can match a time of each term.
+                Some(run) if term.has_ended() && self.walked.iter().any(|due| due.has_record(run)) => None,
+                Some(run) => self.of_record(run),
+                None => self.without_record(term, &planned),
+            };
+            let Some(mut due) = due else { continue };
+            due.scheduled_time = Some(planned.time());
+            let can_start = !term.has_ended() && self.seen.now < planned.interval.end;
+            due.is_waiting = can_start && self.seen.is_waiting(self.history.definition, &due);
+            if due.state == JobState::Missed {
+                misses.push(planned);
+            }
+            self.walked.push(due);
+        }
+        self.later_misses.extend(misses);
+        Ok(())
+    }
+
+    fn last_interval(&self, term: &Term, schedule: &Schedule) -> Result<Interval> {
+        if term.has_planned_times && !term.has_ended() {
+            // A run may start a little early.
+            return schedule.interval_of_start(self.seen.now);
+        }
+        schedule.interval_at(record::from_unix_millis(self.last_moment_ms(term)))
+    }
+
+    fn last_moment_ms(&self, term: &Term) -> u64 {
+        record::unix_millis(self.seen.now).min(term.until_ms.saturating_sub(1))
+    }
+
+    fn previous_interval(&self, term: &Term, planned: &PlannedTime) -> Result<Option<Interval>> {
+        // A long grace or pause can contain any number of planned times, so the walk jumps over it.
+        let mut earlier = planned.time() - MILLISECOND;
+        if let Some(grace_ms) = term.grace_ms {
+            earlier = earlier.min(record::from_unix_millis(self.last_moment_ms(term).saturating_sub(grace_ms)));
+        }
+        if self.is_full()
+            && let Some(paused) = self.history.excuse_for(term, &planned.interval)
+        {
+            earlier = earlier.min(record::from_unix_millis(paused.from_ms));
+        }
+        // The times before one that a sibling's success has followed are no problems either.
+        if self.is_ended_by_sibling(term, planned, Some(self.seen.read_at)) {
+            return Ok(None);
+        }
+        let previous = planned.schedule.interval_at(earlier)?;
+        // Around a clock change, a period of several hours can map an earlier time to itself.
+        Ok(if previous.start < planned.time() { Some(previous) } else { None })
+    }
+
+    fn is_full(&self) -> bool {
+        self.walked.len() >= RunRecord::KEPT
+    }
+
+    /// A walk ends early only behind a success or a problem, so a dropped record never makes a job healthy.
+    fn may_stop_at(&self, interval: &Interval, run: Option<&RunRecord>) -> bool {
+        let is_unknown = run.is_none() && self.history.may_have_dropped(interval);
+        if !is_unknown && !self.is_full() && self.horizon < Some(interval.start) {
+            return false;
+        }
+        let mut known = self.walked.iter().chain(&self.recorded);
+        known.any(|due| due.scheduled_time > Some(interval.start) && due.is_conclusive())
+    }
+
+    /// Adds the records that the walk has not reached, such as a failure before a long pause.
+    fn finish(self) -> Vec<DueRun> {
+        let mut due_runs = self.walked;
+        for older in self.recorded {
+            let Some(run) = &older.run else { continue };
+            let is_listed = |due: &DueRun| {
+                let is_other_schedule = due.run.as_ref().is_some_and(|listed| listed.schedule != run.schedule);
+                due.has_record(run) || (due.period == older.period && !is_other_schedule)
+            };
+            if !due_runs.iter().any(is_listed) {
+                due_runs.push(older);
+            }
+        }
+        due_runs.sort_by_key(|due| Reverse(due.scheduled_time));
+        due_runs
+    }
+}
