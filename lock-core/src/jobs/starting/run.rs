@@ -9,6 +9,7 @@ use crate::jobs::records::log::RunLog;
 use crate::jobs::records::record::{self, RunOutcome, RunRecord};
 use crate::locks::leases::{HasLeases, Leases};
 use crate::locks::{Guard, LockGuard, MultiGuard};
+use crate::types::cause::Cause;
 use crate::types::{Effect, Error, ErrorKind, LossReason, Moment, Result};
 
 /// The result of starting a [`Job`](crate::Job).
@@ -174,7 +175,7 @@ impl<G: Guard> Run<G> {
         tracing::warn!(%name, period, %error, "could not record the outcome of a run");
         let effect = if error.may_have_taken_effect() { Effect::Unknown } else { Effect::None };
         let text = format!("could not record the outcome of \"{name}\" for {period}: {error}");
-        Err(Error::new(error.kind(), effect, text).with_source(error))
+        Err(Error::new(error.kind(), effect, text).with_cause(Cause::UnrecordedOutcome).with_source(error))
     }
 }
 
