@@ -8,6 +8,7 @@ it could not compare. See docs/internals/comparison.md.
 import argparse
 import sys
 from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
 from statistics import median_low
 
 from comparison.differences import LIST, Difference, pattern, read_differences
@@ -117,7 +118,12 @@ def main() -> int:
     # The list describes the working tree, so it does not apply to another commit.
     differences = [] if arguments.new or arguments.strict else read_differences()
     old_programs = [Program(version) for version in baselines]
-    new = Program(arguments.new)
+    # A build leaves CPUs idle, so the old versions already run meanwhile.
+    with ThreadPoolExecutor(1) as pool:
+        building = pool.submit(Program, arguments.new)
+        for old in old_programs:
+            old.run(sorted(filter(selection.fullmatch, old.scenarios)), SEEDS[0])
+        new = building.result()
 
     has_passed = True
     for old in old_programs:

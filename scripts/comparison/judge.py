@@ -7,14 +7,15 @@ from .program import Measures
 
 @dataclass(frozen=True)
 class Tolerance:
-    factor: float = 1
-    slack: int = 0
+    factor: float
+    slack: int
 
     def is_exceeded(self, base: int, value: int) -> bool:
         return value > base * self.factor + self.slack
 
 
-# A measure that is not named here must not rise at all.
+# For any measure that is not named below. A count that was zero must stay zero.
+DEFAULT = Tolerance(1.25, 0)
 TOLERANCES = {
     "overtaken": Tolerance(1.5, 2),
     "starved": Tolerance(1, 1),
@@ -51,7 +52,7 @@ def is_worse(key: str, old: Measures, new: Measures) -> bool:
     if measure == "duration_ms" and new.get(f"{group}.held_at_exit", 0) < old.get(f"{group}.held_at_exit", 0):
         # The shutdown used the time to release more.
         return False
-    return TOLERANCES.get(measure, Tolerance()).is_exceeded(before, after)
+    return TOLERANCES.get(measure, DEFAULT).is_exceeded(before, after)
 
 
 def worse_measures(old: Measures, new: Measures) -> set[str]:

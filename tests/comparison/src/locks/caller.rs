@@ -38,7 +38,7 @@ impl Plan {
             Caller::Unpolled if !(1..=3).contains(&number) => Caller::Wait,
             caller => caller,
         };
-        let pace = scenario.store.pace();
+        let pace = scenario.pace();
         let method = match caller {
             Caller::Try => Method::Try,
             Caller::Run => Method::Run,

@@ -19,13 +19,14 @@ const OUTSIDER: usize = 0;
 
 struct Run {
     scenario: Scenario,
+    seed: u64,
     world: World,
     report: RefCell<Report>,
 }
 
 /// How many callers arrive, and the mean time between them.
 fn arrivals(scenario: Scenario) -> (usize, Duration) {
-    let pace = scenario.store.pace();
+    let pace = scenario.pace();
     match scenario.load {
         Load::Alone => (3, Duration::from_secs(15)),
         Load::Contended => (16, pace.turn),
@@ -33,6 +34,7 @@ fn arrivals(scenario: Scenario) -> (usize, Duration) {
         Load::Blocked => (12, pace.turn / 3),
         Load::Overloaded => (120, pace.overload_gap),
         Load::Workers => (14, pace.turn / 3),
+        Load::LongWorkers => (8, pace.turn / 8),
     }
 }
 
@@ -53,7 +55,7 @@ pub(crate) async fn run(scenario: Scenario, seed: u64) -> Report {
         handles.push(store.connect(&process_name(handle)).await);
     }
     store.start(Random::new(random.next_u64()));
-    let run = Rc::new(Run { scenario, world: World::new(store.clone(), handles), report: RefCell::default() });
+    let run = Rc::new(Run { scenario, seed, world: World::new(store.clone(), handles), report: RefCell::default() });
     let began = Instant::now();
 
     let unpolled = run.apply_load(random).await;
@@ -79,7 +81,7 @@ impl Run {
     /// Starts the callers and waits for them, except for the unpolled ones, which it returns.
     async fn apply_load(self: &Rc<Self>, mut random: Random) -> JoinSet<()> {
         let scenario = self.scenario;
-        let pace = scenario.store.pace();
+        let pace = scenario.pace();
         let mut callers = JoinSet::new();
         let mut unpolled = JoinSet::new();
         if scenario.load == Load::Blocked {
@@ -123,14 +125,20 @@ impl Run {
     }
 
     /// The life of one caller.
-    async fn act(self: Rc<Self>, plan: Plan) {
-        let pace = self.scenario.store.pace();
-        let end = Instant::now() + pace.turn * 50;
+    async fn act(self: Rc<Self>, mut plan: Plan) {
+        let pace = self.scenario.pace();
+        let is_long = self.scenario.load == Load::LongWorkers;
+        let end = Instant::now() + pace.turn * if is_long { 150 } else { 50 };
+        // A worker that is refused at once must not spin.
+        let least_interval = if is_long { pace.work / 2 } else { pace.turn * 3 };
+        let mut random = Random::new(self.seed ^ plan.number as u64);
         loop {
-            // A worker that is refused at once does not spin.
-            let next_call = Instant::now() + pace.turn * 3;
+            if is_long {
+                plan.work = pace.work * 3 / 4 + random.duration_below(pace.work / 2);
+            }
+            let next_call = Instant::now() + least_interval;
             self.world.call(&plan).await;
-            if self.scenario.load != Load::Workers || Instant::now() >= end || self.has_exited(plan.handle) {
+            if !self.scenario.load.has_workers() || Instant::now() >= end || self.has_exited(plan.handle) {
                 break;
             }
             sleep_until(next_call).await;

@@ -7,7 +7,7 @@ use leasehold::ErrorKind;
 use tokio::time::Instant;
 
 use super::caller::{Outcome, Record};
-use super::scenario::{Caller, Load, Scenario};
+use super::scenario::{Caller, Scenario};
 use crate::report::Report;
 
 pub(super) fn calls(scenario: Scenario, records: &[Record], outage: Option<&Range<Instant>>, report: &mut Report) {
@@ -20,7 +20,7 @@ pub(super) fn calls(scenario: Scenario, records: &[Record], outage: Option<&Rang
     }
     for (group, records) in groups {
         report.count(group, "overtaken", overtaken(&records));
-        if scenario.load == Load::Workers {
+        if scenario.load.has_workers() {
             report.count(group, "starved", starved(&records));
         }
     }

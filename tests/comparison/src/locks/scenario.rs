@@ -95,6 +95,14 @@ list! {
         Overloaded,
         /// Workers call again and again, and are too many to be served within their limit.
         Workers,
+        /// Like `Workers`, for minutes, with work that varies and takes many round trips.
+        LongWorkers,
+    }
+}
+
+impl Load {
+    pub(super) fn has_workers(self) -> bool {
+        matches!(self, Load::Workers | Load::LongWorkers)
     }
 }
 
@@ -112,7 +120,7 @@ pub(super) struct Pace {
 }
 
 impl StoreKind {
-    pub(super) fn pace(self) -> Pace {
+    fn pace(self) -> Pace {
         let ms = Duration::from_millis;
         if self == StoreKind::Test {
             Pace { round_trip: ms(10), work: ms(20), turn: ms(35), limit: ms(250), overload_gap: ms(6) }
@@ -147,11 +155,22 @@ pub(crate) struct Scenario {
 }
 
 impl Scenario {
+    pub(super) fn pace(&self) -> Pace {
+        let pace = self.store.pace();
+        if self.load != Load::LongWorkers {
+            return pace;
+        }
+        let work = Duration::from_secs(1);
+        Pace { work, turn: work, limit: work * 5, ..pace }
+    }
+
     fn departures(&self) -> usize {
         usize::from(self.health != Health::ALL[0])
             + usize::from(self.primitive != Primitive::ALL[0])
             + usize::from(self.caller != Caller::ALL[0])
             + usize::from(self.load != Load::ALL[0])
+            // This load counts twice, because it is expensive.
+            + usize::from(self.load == Load::LongWorkers)
             + usize::from(self.handles != self.store.handle_counts()[0])
     }
 }

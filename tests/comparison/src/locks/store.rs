@@ -56,7 +56,7 @@ impl Store {
 
     /// Applies the latency, and the faults that are present from the start.
     pub(super) fn start(self: &Rc<Self>, mut random: Random) {
-        let one_way = self.scenario.store.pace().round_trip / 2;
+        let one_way = self.scenario.pace().round_trip / 2;
         let is_slow = self.scenario.health == Health::Slow;
         let jitter = if is_slow { one_way * 9 } else { one_way / 4 };
         self.set_outage(None);
@@ -105,7 +105,7 @@ impl Store {
     fn set_outage(&self, fault: Option<Disturbance>) {
         match &self.backing {
             Backing::Test(store) => {
-                let healthy = Disturbance::DelayBoth(self.scenario.store.pace().round_trip / 2);
+                let healthy = Disturbance::DelayBoth(self.scenario.pace().round_trip / 2);
                 for call in CALLS {
                     store.always(call, fault.unwrap_or(healthy));
                 }
