@@ -90,3 +90,5 @@ install mysql-8.4 from_conda mysql-server=8.4 mysql-client=8.4
 install mysql-9 from_conda mysql-server=9 mysql-client=9
 install zk-3.9 fetch_zookeeper 3.9.6
 install etcd-3.7 build_etcd 3.7.4
+# The oldest version that the store accepts.
+install nats-2.10 build_nats 2.10.23

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use lock_cas::{CasConfig, CasStore, on_background};
-use lock_core::{Clock, Driver, Effect, Error, LockStore, Registry, Result, StoreKind, StoreUrl, async_trait};
+use lock_core::{Clock, Driver, LockStore, Registry, Result, StoreKind, StoreUrl, async_trait};
 
 use crate::admin::guarantees::{SURVIVES, facts};
 use crate::admin::init::init;
@@ -13,12 +13,22 @@ use crate::config::Config;
 use crate::store::Bucket;
 
 /// The codes of the store's findings, in order.
-pub const FINDING_CODES: &[&str] =
-    &["storage", "persistence", "durability", "conditional-writes", "clock", "realm", "replicas"];
+pub const FINDING_CODES: &[&str] = &[
+    "storage",
+    "persistence",
+    "durability",
+    "conditional-writes",
+    "clock",
+    "realm",
+    "replicas",
+    "capacity",
+    "creation-time",
+    "record-size",
+    "endpoint",
+    "version",
+];
 
 const DEFAULT_IDLE: Duration = Duration::from_secs(7 * 24 * 3600);
-/// A new bucket in a cluster must elect a leader.
-const INIT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Opens a JetStream key-value bucket at `nats://HOST1,HOST2/BUCKET`.
 #[derive(Clone, Copy, Debug, Default)]
@@ -41,7 +51,9 @@ impl Driver for NatsDriver {
 
     async fn open(&self, url: &StoreUrl, _all: &Registry, clock: &Clock) -> Result<Arc<dyn LockStore>> {
         let (bucket, config) = probe(url, clock).await?;
-        Ok(Arc::new(CasStore::open(bucket, config, clock).await?))
+        let store = CasStore::open(bucket, config, clock).await?;
+        store.backend().protect_realm().await;
+        Ok(Arc::new(store))
     }
 
     async fn open_existing(&self, url: &StoreUrl, _all: &Registry, clock: &Clock) -> Result<Arc<dyn LockStore>> {
@@ -55,9 +67,9 @@ impl Driver for NatsDriver {
     }
 
     async fn init(&self, url: &StoreUrl) -> Result<()> {
-        let stream = Stream::new(&Config::from_url(url)?)?;
-        let late = Error::no_answer(url, INIT_TIMEOUT, Effect::Unknown);
-        on_background(async move { tokio::time::timeout(INIT_TIMEOUT, init(&stream)).await.unwrap_or(Err(late)) }).await
+        let config = Config::from_url(url)?;
+        let stream = Stream::new(&config)?;
+        on_background(async move { init(&stream, config.response_timeout).await }).await
     }
 
     async fn prune(&self, url: &StoreUrl, idle: Option<Duration>) -> Result<Option<u64>> {
@@ -71,7 +83,7 @@ impl Driver for NatsDriver {
 /// Connects, and derives the guarantees from the bucket's settings.
 async fn probe(url: &StoreUrl, clock: &Clock) -> Result<(Bucket, CasConfig)> {
     let config = Config::from_url(url)?;
-    let bucket = Bucket::new(Stream::new(&config)?);
+    let bucket = Bucket::new(Stream::new(&config)?, config.response_timeout);
     let mut cas = CasConfig::new("nats");
     cas.probes_writes = false;
     cas.is_notified = true;

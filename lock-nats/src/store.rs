@@ -6,17 +6,20 @@
 //! - A recreated bucket can repeat sequence numbers, and only its creation time tells it from the old one.
 //! - An operator can change the settings while locks are held.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use async_nats::Subscriber;
+use async_nats::{HeaderMap, Subscriber};
 use futures_util::StreamExt as _;
 use futures_util::future::try_join;
 use jiff::Timestamp;
-use lock_cas::{Backend, MAX_TOKENS_PER_WRITE, Read, Stamp, Stored, Update};
+use lock_cas::{Backend, MAX_TOKENS_PER_WRITE, Read, Stamp, Stored, Update, on_background};
 use lock_core::{Error, Finding, Result, async_trait};
 
-use crate::admin::guarantees::{check_settings, is_persistent, replicas};
+use crate::admin::diagnose::diagnose;
+use crate::admin::guarantees::{check_settings, is_persistent};
+use crate::admin::realm;
 use crate::client::{Stream, StreamConfig, StreamInfo};
 
 /// The pauses between the reads of a watch: after it has subscribed, after a notification, and at most.
@@ -29,6 +32,9 @@ pub(crate) struct Bucket {
     stream: Arc<Stream>,
     /// The settings at the first call. The store's guarantees rest on them.
     first_config: Arc<OnceLock<StreamConfig>>,
+    /// As of the last read of the [realm's record](realm).
+    is_realm_unprotected: Arc<AtomicBool>,
+    response_timeout: Duration,
 }
 
 #[derive(Clone)]
@@ -38,8 +44,33 @@ pub(crate) struct Version {
 }
 
 impl Bucket {
-    pub(crate) fn new(stream: Stream) -> Bucket {
-        Bucket { stream: Arc::new(stream), first_config: Arc::default() }
+    pub(crate) fn new(stream: Stream, response_timeout: Duration) -> Bucket {
+        Bucket {
+            stream: Arc::new(stream),
+            first_config: Arc::default(),
+            is_realm_unprotected: Arc::default(),
+            response_timeout,
+        }
+    }
+
+    /// Protects the realm's record if that is needed. Locks work without it, so a failure is left to the next process.
+    pub(crate) async fn protect_realm(&self) {
+        if !self.is_realm_unprotected.load(Ordering::Relaxed) {
+            return;
+        }
+        let stream = self.stream.clone();
+        let limit = self.response_timeout / 2;
+        let _ = on_background(async move { Ok(tokio::time::timeout(limit, realm::protect(&stream)).await) }).await;
+    }
+
+    /// Writes a new realm, and returns its sequence number, or `None` after a conflict.
+    async fn put_realm(&self, info: &StreamInfo, expected: u64, body: &str) -> Result<Option<u64>> {
+        let headers = realm::headers(&self.stream.bucket, &realm::current_id(info));
+        let written = self.stream.put(realm::KEY, expected, headers.clone(), body).await?;
+        if written == Some(info.config.first_seq) {
+            return self.stream.put(realm::KEY, info.config.first_seq, headers, body).await;
+        }
+        Ok(written)
     }
 
     /// The bucket's settings, once a call has succeeded.
@@ -49,7 +80,7 @@ impl Bucket {
 
     async fn checked_info(&self) -> Result<StreamInfo> {
         let bucket = &self.stream.bucket;
-        let info = self.stream.info().await?.ok_or_else(|| self.stream.missing())?;
+        let info = self.stream.existing_info().await?;
         check_settings(bucket, &info.config)?;
         let first = self.first_config.get_or_init(|| info.config.clone());
         if is_persistent(first) && !is_persistent(&info.config) {
@@ -86,8 +117,14 @@ impl Backend for Bucket {
     async fn read(&self, key: &str) -> Result<Read<Version>> {
         let (info, entry) = try_join(self.checked_info(), self.stream.get(key)).await?;
         let Some(entry) = entry else { return Ok(Read { stored: None, stamp: stamp(&info, 0) }) };
+        let mut id = None;
+        if key == realm::KEY {
+            id = Some(realm::id(&self.stream.bucket, &info, &entry));
+            self.is_realm_unprotected
+                .store(!realm::is_protected(&self.stream.bucket, &info, &entry), Ordering::Relaxed);
+        }
         let mut stored = Stored::new(Version { bucket_created: info.created, sequence: entry.sequence }, entry.body);
-        stored.id = Some(format!("{:x}", info.created.as_microsecond()));
+        stored.id = id;
         Ok(Read { stored: Some(stored), stamp: stamp(&info, entry.sequence) })
     }
 
@@ -99,7 +136,12 @@ impl Backend for Bucket {
             Some(before) => before.sequence,
             None => 0,
         };
-        let Some(sequence) = self.stream.put(key, expected, &update.body).await? else { return Ok(None) };
+        let written = if key == realm::KEY {
+            self.put_realm(&info, expected, &update.body).await?
+        } else {
+            self.stream.put(key, expected, HeaderMap::new(), &update.body).await?
+        };
+        let Some(sequence) = written else { return Ok(None) };
         Ok(Some((Version { bucket_created: info.created, sequence }, stamp(&info, sequence))))
     }
 
@@ -123,9 +165,7 @@ impl Backend for Bucket {
     }
 
     async fn diagnose(&self) -> Vec<Finding> {
-        match self.checked_info().await {
-            Ok(info) => vec![replicas(&info.config)],
-            Err(error) => vec![Finding::warning("replicas", format!("cannot be checked: {error}"))],
-        }
+        // A silent server must become a finding before the whole call times out.
+        diagnose(&self.stream, self.response_timeout * 3 / 5).await
     }
 }

@@ -54,9 +54,13 @@ impl Nats {
     /// If `nats-server` is not installed, or does not start.
     pub fn start(servers: usize) -> Nats {
         let folder = new_folder();
+        let program = match Release::selected(&[Release::Nats210]) {
+            Some(release) => release.program("nats-server"),
+            None => Release::Nats215.program_or_on_path("nats-server"),
+        };
         let mut members = Vec::new();
         for index in 0..servers {
-            let mut command = Command::new(Release::Nats215.program_or_on_path("nats-server"));
+            let mut command = Command::new(&program);
             command.arg("--config").arg(folder.path().join(format!("{index}.conf")));
             let route_port = free_port();
             members.push(Member {

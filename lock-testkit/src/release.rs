@@ -33,9 +33,11 @@ pub enum Release {
     Azurite335,
     /// NATS 2.15. Debian's is too old.
     Nats215,
+    /// NATS 2.10.23, the oldest that the store accepts.
+    Nats210,
 }
 
-const NAMES: [(Release, &str); 11] = [
+const NAMES: [(Release, &str); 12] = [
     (Release::Etcd37, "etcd-3.7"),
     (Release::MySql84, "mysql-8.4"),
     (Release::MySql9, "mysql-9"),
@@ -47,6 +49,7 @@ const NAMES: [(Release, &str); 11] = [
     (Release::Minio2025, "minio-2025"),
     (Release::Azurite335, "azurite-3.35"),
     (Release::Nats215, "nats-2.15"),
+    (Release::Nats210, "nats-2.10"),
 ];
 
 thread_local! {

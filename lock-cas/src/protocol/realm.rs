@@ -3,12 +3,12 @@
 use lock_core::{Error, ErrorKind, Realm, Result};
 
 use crate::backend::{Backend, Stamp, Stored, Update};
-use crate::client::{Client, Policy};
+use crate::client::{Client, Policy, in_doubt};
 use crate::layout::keys;
 use crate::layout::record::{RealmRecord, decode, encode};
 
-/// A create is followed by a read, which shows whose realm has won.
-const MAX_LOAD_ATTEMPTS: usize = 3;
+/// A write is followed by a read, which shows whose realm has won.
+const MAX_ATTEMPTS: usize = 3;
 
 /// The result of reading the realm's record.
 pub(crate) struct Found<R> {
@@ -45,7 +45,7 @@ pub(crate) async fn find<B: Backend>(client: &Client<B>, policy: &Policy) -> Res
 
 /// Reads the realm, and creates it if there is none.
 pub(crate) async fn load<B: Backend>(client: &Client<B>, kind: &str, policy: &Policy) -> Result<Found<Realm>> {
-    for _ in 0..MAX_LOAD_ATTEMPTS {
+    for _ in 0..MAX_ATTEMPTS {
         let read = client.read(keys::REALM, policy).await?;
         if let Some(realm) = realm_of(read.stored.as_ref())? {
             return Ok(Found { realm, stamp: read.stamp });
@@ -57,10 +57,22 @@ pub(crate) async fn load<B: Backend>(client: &Client<B>, kind: &str, policy: &Po
     Err(Error::refused(ErrorKind::Unavailable, text))
 }
 
-/// Replaces the realm. A conflict means that another call has just done so.
+/// Replaces the realm, unless another call does so meanwhile.
 pub(crate) async fn replace<B: Backend>(client: &Client<B>, kind: &str) -> Result<()> {
-    let read = client.read(keys::REALM, &Policy::SETUP).await?;
-    let before = read.stored.map(|stored| stored.version);
-    client.write(keys::REALM, before, fresh_record(kind), &Policy::SETUP).await?;
-    Ok(())
+    let body_of = |stored: &Option<Stored<B::Version>>| stored.as_ref().and_then(|stored| stored.body.clone());
+    let mut stored = client.read(keys::REALM, &Policy::SETUP).await?.stored;
+    let old_body = body_of(&stored);
+    for _ in 0..MAX_ATTEMPTS {
+        let before = stored.map(|stored| stored.version);
+        if client.write(keys::REALM, before, fresh_record(kind), &Policy::SETUP).await?.is_some() {
+            return Ok(());
+        }
+        // A change of the record's metadata causes a conflict too.
+        stored = client.read(keys::REALM, &Policy::SETUP).await?.stored;
+        if body_of(&stored) != old_body {
+            return Ok(());
+        }
+    }
+    let text = format!("the server keeps refusing to replace the record {}; try again", keys::REALM);
+    Err(in_doubt(Error::refused(ErrorKind::Unavailable, text)))
 }

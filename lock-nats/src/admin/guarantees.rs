@@ -1,6 +1,6 @@
 //! What a bucket's settings allow and promise.
 
-use lock_core::{Error, Fact, Fault, Faults, Finding, Result};
+use lock_core::{Error, Fact, Fault, Faults, Result};
 
 use crate::client::StreamConfig;
 
@@ -58,14 +58,4 @@ pub(crate) fn facts(config: &StreamConfig, durable: Option<bool>) -> Vec<Fact> {
         "set `sync_interval: always` on every server, and add durable=true to the URL",
     );
     vec![storage.protects(SURVIVES), persistence.protects(SURVIVES), sync.protects(NEED_SYNC).declared_durable(durable)]
-}
-
-pub(crate) fn replicas(config: &StreamConfig) -> Finding {
-    match config.num_replicas {
-        0 | 1 => {
-            Finding::info("replicas", "the bucket has one replica, so locks are unavailable while its server is down")
-        }
-        2 => Finding::warning("replicas", "the bucket has two replicas, and needs both; use three"),
-        count => Finding::info("replicas", format!("the bucket has {count} replicas, and needs a majority of them")),
-    }
 }

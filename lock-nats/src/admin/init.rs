@@ -1,18 +1,56 @@
 //! Creates a bucket.
 
+use std::time::Duration;
+
 use jiff::Timestamp;
-use lock_core::Result;
-use serde_json::json;
+use lock_core::internal::Retry;
+use lock_core::{Effect, Error, ErrorKind, Result};
+use serde_json::{Value, json};
+use tokio::time::{sleep, timeout};
 
 use super::guarantees::check_settings;
-use crate::client::Stream;
+use super::realm;
+use crate::client::{Creation, Stream};
+
+/// How long attempts are repeated. Servers that are starting must elect a leader, and so must a new bucket.
+const RETRY_TIME: Duration = Duration::from_secs(30);
+/// A cluster without a leader drops requests silently, so one attempt must not use up that time.
+const MAX_ATTEMPT_TIME: Duration = Duration::from_secs(10);
 
 /// Creates the bucket, or checks the one that exists.
-pub(crate) async fn init(stream: &Stream) -> Result<()> {
-    if let Some(info) = stream.info().await? {
-        return check_settings(&stream.bucket, &info.config);
+pub(crate) async fn init(stream: &Stream, response_timeout: Duration) -> Result<()> {
+    let limit = response_timeout.min(MAX_ATTEMPT_TIME);
+    let mut retry = Retry::new(Some(RETRY_TIME));
+    loop {
+        let delay = match timeout(limit, attempt(stream)).await {
+            Ok(Ok(Creation::Exists)) => break,
+            Ok(Ok(Creation::Unplaced(refusal))) => {
+                // The other servers may still be starting. If they never come, the configuration is at fault.
+                let outage = Error::refused(ErrorKind::Unavailable, refusal.to_string());
+                retry.next_delay(&outage).map_err(|_| refusal)?
+            }
+            Ok(Err(error)) => retry.next_delay(&error)?,
+            Err(_) => {
+                stream.reset_connection();
+                let servers = Vec::from_iter(stream.addresses()).join(",");
+                retry.next_delay(&Error::no_answer(format_args!("JetStream at {servers}"), limit, Effect::Unknown))?
+            }
+        };
+        sleep(delay).await;
     }
-    let config = json!({
+    // This user may lack the permission to write keys. The next process that takes locks then does it.
+    let _ = timeout(limit, realm::protect(stream)).await;
+    Ok(())
+}
+
+async fn attempt(stream: &Stream) -> Result<Creation> {
+    let Some(info) = stream.info().await? else { return stream.create(settings(stream)).await };
+    check_settings(&stream.bucket, &info.config)?;
+    Ok(Creation::Exists)
+}
+
+fn settings(stream: &Stream) -> Value {
+    json!({
         "name": format!("KV_{}", stream.bucket),
         "description": "leasehold locks",
         "subjects": [stream.subject(">")],
@@ -25,6 +63,5 @@ pub(crate) async fn init(stream: &Stream) -> Result<()> {
         "allow_direct": true,
         "allow_rollup_hdrs": true,
         "deny_delete": true,
-    });
-    stream.create(config).await
+    })
 }

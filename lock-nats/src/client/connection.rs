@@ -19,6 +19,18 @@ pub(super) struct Connection {
     events: Events,
 }
 
+/// What a server says about itself.
+pub(crate) struct ServerDetails {
+    pub(crate) version: String,
+    pub(crate) max_payload: usize,
+}
+
+impl ServerDetails {
+    pub(crate) fn version_numbers(&self) -> Vec<u32> {
+        self.version.split(['.', '-', '+']).map_while(|part| part.parse().ok()).collect()
+    }
+}
+
 #[derive(Clone)]
 struct Events {
     server: String,
@@ -57,13 +69,18 @@ impl Connection {
         self.events.failure.borrow().is_none()
     }
 
+    pub(super) fn server(&self) -> ServerDetails {
+        let info = self.client.server_info();
+        ServerDetails { version: info.version, max_payload: info.max_payload }
+    }
+
     /// Fails if the server is older than 2.10.23, before which a crash could lose a stream.
     pub(super) fn check_version(&self) -> Result<()> {
-        let version = self.client.server_info().version;
-        let numbers: Vec<u32> = version.split(['.', '-', '+']).map_while(|part| part.parse().ok()).collect();
-        if numbers >= vec![2, 10, 23] {
+        let details = self.server();
+        if details.version_numbers() >= vec![2, 10, 23] {
             return Ok(());
         }
+        let version = details.version;
         let server = &self.events.server;
         Err(Error::invalid_config(format!("NATS at {server} has version {version:?}; upgrade it to 2.10.23 or later")))
     }

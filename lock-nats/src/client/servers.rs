@@ -9,7 +9,7 @@ use std::time::Duration;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use lock_core::Result;
-use lock_core::internal::ServerFailures;
+use lock_core::internal::{Backoff, ServerFailures};
 use lock_core::kit::{SingleFlight, locked};
 use tokio::time::{Instant, timeout};
 
@@ -17,14 +17,16 @@ use super::connection::Connection;
 use super::login::Login;
 use crate::config::Config;
 
-/// How long a server has to answer before the next one is tried beside it.
-const HEAD_START: Duration = Duration::from_millis(250);
+/// How long a server has to answer before the next one is tried beside it. Less would multiply the connections to
+/// a cluster that is only slow.
+const HEAD_START: Duration = Duration::from_secs(1);
 /// Calls that were stuck on the previous connection must not cause a new one to be replaced at once.
 const MIN_CONNECTION_AGE: Duration = Duration::from_millis(500);
 
 pub(super) struct Servers {
-    addresses: Vec<String>,
-    login: Login,
+    pub(super) addresses: Vec<String>,
+    login: Arc<Login>,
+    connect_timeout: Duration,
     current: Mutex<Option<Current>>,
     connecting: SingleFlight<Arc<Connection>>,
 }
@@ -40,10 +42,22 @@ impl Servers {
     pub(super) fn new(config: &Config) -> Result<Servers> {
         Ok(Servers {
             addresses: config.servers.clone(),
-            login: Login::new(config)?,
+            login: Arc::new(Login::new(config)?),
+            connect_timeout: config.connect_timeout.min(config.response_timeout),
             current: Mutex::default(),
             connecting: SingleFlight::default(),
         })
+    }
+
+    /// The same login, for one server.
+    pub(super) fn only(&self, address: &str) -> Servers {
+        Servers {
+            addresses: vec![address.to_owned()],
+            login: self.login.clone(),
+            connect_timeout: self.connect_timeout,
+            current: Mutex::default(),
+            connecting: SingleFlight::default(),
+        }
     }
 
     /// Makes the next call try a new connection. The old one stays in use until that has opened.
@@ -82,7 +96,10 @@ impl Servers {
             if let Some(position) = untried.next() {
                 attempts.push(self.connect_to(position % count));
             }
-            let Ok(ended) = timeout(HEAD_START, attempts.next()).await else { continue };
+            // Every server gets its turn within the time limit.
+            let head_start =
+                Backoff::new(HEAD_START, HEAD_START).next_jittered().min(self.connect_timeout / count as u32);
+            let Ok(ended) = timeout(head_start, attempts.next()).await else { continue };
             match ended {
                 Some(Ok(current)) => {
                     let connection = current.connection.clone();

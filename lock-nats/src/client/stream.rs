@@ -2,7 +2,7 @@
 //!
 //! The key-value API of `async-nats` is not used: it reads from any replica, and omits the server's clock.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -15,23 +15,32 @@ use jiff::Timestamp;
 use lock_core::internal::Cause;
 use lock_core::{Effect, Error, ErrorKind, Result};
 use serde::Deserialize;
-use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 use tokio::sync::Semaphore;
 
+use super::connection::ServerDetails;
+use super::description::{Cluster, StreamConfig, StreamInfo};
 use super::servers::Servers;
 use crate::config::Config;
 
 /// A server drops all its pending API requests, also those of other clients, when it has 10,000.
 const MAX_REQUESTS: usize = 512;
 
+/// The remedy for full storage.
+pub(crate) const FREE_SPACE: &str = "remove unused names with `leasehold prune --idle 1h`, or raise the storage limit";
+
+const ACCOUNT_FULL: u32 = 10002;
+const NO_PEERS: u32 = 10005;
+const SERVER_FULL: u32 = 10023;
 const NO_MESSAGE: u32 = 10037;
 const NOT_ENABLED_FOR_ACCOUNT: u32 = 10039;
+const MESSAGE_TOO_LARGE: u32 = 10054;
 const STREAM_EXISTS: u32 = 10058;
 const STREAM_NOT_FOUND: u32 = 10059;
 const WRONG_LAST_SEQUENCE: u32 = 10071;
 const NOT_CLUSTERED: u32 = 10074;
 const NOT_ENABLED: u32 = 10076;
+const STORE_FAILED: u32 = 10077;
 const WRITE_IN_PROGRESS: u32 = 10164;
 
 pub(crate) struct Stream {
@@ -40,28 +49,11 @@ pub(crate) struct Stream {
     requests: Semaphore,
 }
 
-pub(crate) struct StreamInfo {
-    pub(crate) config: StreamConfig,
-    pub(crate) created: Timestamp,
-    /// The server's clock.
-    pub(crate) now: SystemTime,
-}
-
-/// The settings that matter to locks, with the server's names. A limit of zero or less means none.
-#[derive(Clone, Debug, Default, Deserialize)]
-#[serde(default)]
-pub(crate) struct StreamConfig {
-    pub(crate) mirror: Option<IgnoredAny>,
-    pub(crate) sources: Vec<IgnoredAny>,
-    pub(crate) subject_transform: Option<IgnoredAny>,
-    pub(crate) retention: String,
-    pub(crate) discard: String,
-    pub(crate) max_age: i64,
-    pub(crate) max_bytes: i64,
-    pub(crate) max_msgs: i64,
-    pub(crate) storage: String,
-    pub(crate) persist_mode: String,
-    pub(crate) num_replicas: u32,
+/// The server's answer to the creation of a bucket.
+pub(crate) enum Creation {
+    Exists,
+    /// Too few servers can take a replica.
+    Unplaced(Error),
 }
 
 /// The last message of a key.
@@ -69,6 +61,15 @@ pub(crate) struct Entry {
     pub(crate) sequence: u64,
     /// `None` for the marker that deleting a key leaves.
     pub(crate) body: Option<String>,
+    /// Lines of the form `NAME: VALUE`.
+    headers: String,
+}
+
+impl Entry {
+    pub(crate) fn header(&self, name: &str) -> Option<&str> {
+        let value = self.headers.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))?;
+        Some(value.trim())
+    }
 }
 
 /// The fields of all the replies. Each call uses a few.
@@ -81,6 +82,7 @@ struct Reply {
     created: Option<String>,
     ts: Option<String>,
     state: Option<State>,
+    cluster: Option<Cluster>,
     total: Option<usize>,
     purged: Option<u64>,
 }
@@ -96,12 +98,16 @@ struct ApiError {
 #[derive(Deserialize)]
 struct StoredMessage {
     seq: u64,
+    hdrs: Option<String>,
     data: Option<String>,
 }
 
-#[derive(Deserialize)]
+#[derive(Default, Deserialize)]
+#[serde(default)]
 struct State {
-    #[serde(default)]
+    first_seq: u64,
+    bytes: u64,
+    messages: u64,
     subjects: BTreeMap<String, u64>,
 }
 
@@ -116,6 +122,21 @@ impl Stream {
     pub(crate) fn new(config: &Config) -> Result<Stream> {
         let servers = Arc::new(Servers::new(config)?);
         Ok(Stream { bucket: config.bucket.clone(), servers, requests: Semaphore::new(MAX_REQUESTS) })
+    }
+
+    /// The same bucket, on a dedicated connection to this server.
+    pub(crate) fn through(&self, address: &str) -> Stream {
+        let servers = Arc::new(self.servers.only(address));
+        Stream { bucket: self.bucket.clone(), servers, requests: Semaphore::new(MAX_REQUESTS) }
+    }
+
+    pub(crate) fn addresses(&self) -> BTreeSet<&str> {
+        self.servers.addresses.iter().map(String::as_str).collect()
+    }
+
+    /// Describes the server that calls go to.
+    pub(crate) async fn server(&self) -> Result<ServerDetails> {
+        Ok(self.servers.connection().await?.server())
     }
 
     pub(crate) fn subject(&self, key: &str) -> String {
@@ -133,11 +154,21 @@ impl Stream {
             return Ok(None);
         }
         self.check(&reply, Effect::None)?;
+        let state = reply.state.unwrap_or_default();
         Ok(Some(StreamInfo {
             config: required(reply.config, "config")?,
             created: required(reply.created.and_then(|text| text.parse().ok()), "created")?,
             now: required(reply.ts.and_then(|text| system_time(&text)), "ts")?,
+            first_sequence: state.first_seq,
+            bytes: state.bytes,
+            messages: state.messages,
+            cluster: reply.cluster.unwrap_or_default(),
         }))
+    }
+
+    /// As [`info`](Stream::info), and fails if the bucket does not exist.
+    pub(crate) async fn existing_info(&self) -> Result<StreamInfo> {
+        self.info().await?.ok_or_else(|| self.missing())
     }
 
     /// Reads a key from the leader.
@@ -149,18 +180,22 @@ impl Stream {
         self.check(&reply, Effect::None)?;
         let message = required(reply.message, "message")?;
         let body = match message.data {
-            Some(data) => {
-                Some(String::from_utf8_lossy(&required(BASE64_STANDARD.decode(data).ok(), "data")?).into_owned())
-            }
+            Some(data) => Some(decode_text(&data, "data")?),
             None => None,
         };
-        Ok(Some(Entry { sequence: message.seq, body }))
+        let headers = decode_text(&message.hdrs.unwrap_or_default(), "hdrs")?;
+        Ok(Some(Entry { sequence: message.seq, body, headers }))
     }
 
     /// Writes a key if its last message has this sequence number, which is zero if it has none. Returns the new number,
     /// or `None` after a conflict.
-    pub(crate) async fn put(&self, key: &str, expected: u64, body: &str) -> Result<Option<u64>> {
-        let mut headers = HeaderMap::new();
+    pub(crate) async fn put(
+        &self,
+        key: &str,
+        expected: u64,
+        mut headers: HeaderMap,
+        body: &str,
+    ) -> Result<Option<u64>> {
         headers.insert(NATS_EXPECTED_LAST_SUBJECT_SEQUENCE, expected.to_string());
         let request = Request::new().headers(headers).payload(body.to_owned().into());
         let reply = self.send(&self.subject(key), request, Effect::Unknown).await?;
@@ -202,17 +237,19 @@ impl Stream {
     }
 
     /// Creates the stream unless it exists, with three replicas in a cluster.
-    pub(crate) async fn create(&self, mut config: Value) -> Result<()> {
+    pub(crate) async fn create(&self, mut config: Value) -> Result<Creation> {
         config["num_replicas"] = 3.into();
         let mut reply = self.call("CREATE", &config, Effect::Unknown).await?;
         if reply.has_error(NOT_CLUSTERED) {
             config["num_replicas"] = 1.into();
             reply = self.call("CREATE", &config, Effect::Unknown).await?;
         }
-        if reply.has_error(STREAM_EXISTS) {
-            return Ok(());
+        match self.check(&reply, Effect::Unknown) {
+            Ok(()) => Ok(Creation::Exists),
+            Err(_) if reply.has_error(STREAM_EXISTS) => Ok(Creation::Exists),
+            Err(error) if reply.has_error(NO_PEERS) => Ok(Creation::Unplaced(error)),
+            Err(error) => Err(error),
         }
-        self.check(&reply, Effect::Unknown)
     }
 
     /// Runs `listen` on a subscription to the writes that clients send for a key.
@@ -223,7 +260,7 @@ impl Stream {
         self.servers.connection().await?.with_subscription(&self.subject(key), listen).await
     }
 
-    pub(crate) fn missing(&self) -> Error {
+    fn missing(&self) -> Error {
         Error::invalid_config(format!("the bucket {:?} does not exist; create it with `leasehold init`", self.bucket))
             .with_cause(Cause::UnusedStore)
     }
@@ -245,23 +282,33 @@ impl Stream {
     fn check(&self, reply: &Reply, effect: Effect) -> Result<()> {
         let Some(error) = &reply.error else { return Ok(()) };
         let text = format!("NATS refused a call on the bucket {:?}: {:?}", self.bucket, error.description);
+        let misconfigured =
+            |remedy: &str| Err(Error::new(ErrorKind::InvalidConfig, effect, format!("{text}; {remedy}")));
         match error.err_code {
             STREAM_NOT_FOUND => Err(self.missing()),
             NOT_ENABLED | NOT_ENABLED_FOR_ACCOUNT => {
                 Err(Error::invalid_config(format!("{text}; enable JetStream for the server and the account")))
+            }
+            NO_PEERS => misconfigured("start three servers with free storage, or create the bucket with `nats kv add`"),
+            MESSAGE_TOO_LARGE => misconfigured(&format!("run `nats stream edit KV_{} --max-msg-size=-1`", self.bucket)),
+            ACCOUNT_FULL => misconfigured(FREE_SPACE),
+            // The leader has answered, so another connection would not help.
+            SERVER_FULL | STORE_FAILED => {
+                Err(Error::new(ErrorKind::Unavailable, effect, format!("{text}; if storage is full, {FREE_SPACE}")))
             }
             // The codes are those of HTTP.
             _ if error.code >= 500 || error.code == 429 => {
                 self.servers.reset();
                 Err(Error::new(ErrorKind::Unavailable, effect, text))
             }
-            _ => Err(Error::new(
-                ErrorKind::InvalidConfig,
-                effect,
-                format!("{text}; check the limits of the bucket and the account"),
-            )),
+            _ => misconfigured("check the limits of the bucket and the account"),
         }
     }
+}
+
+fn decode_text(base64: &str, name: &str) -> Result<String> {
+    let bytes = required(BASE64_STANDARD.decode(base64).ok(), name)?;
+    Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
 
 fn system_time(text: &str) -> Option<SystemTime> {

@@ -2,23 +2,15 @@
 
 use std::time::Duration;
 
-use lock_core::{ErrorKind, Fault, Faults, Severity};
+use lock_core::{Clock, Driver as _, ErrorKind, Fault, Faults, Severity};
+use lock_nats::NatsDriver;
 use lock_testkit::fixture::{secs, start_waiting};
-use lock_testkit::{Nats, Proxy, Server as _, bounded, eventually};
+use lock_testkit::{Nats, Proxy, Release, Server as _, bounded, eventually};
 use serde_json::{Value, json};
 
-use crate::fixture::{connect, cycle, init, open, registry};
+use crate::fixture::{configure, connect, cycle, init, open, registry};
 
 const DELETE: &str = "$JS.API.STREAM.DELETE.KV_locks";
-
-fn configure(server: &Nats, operation: &str, mut config: Value) {
-    config["name"] = "KV_locks".into();
-    config["max_msgs_per_subject"] = 1.into();
-    if config["mirror"].is_null() {
-        config["subjects"] = json!(["$KV.locks.>"]);
-    }
-    server.request(&format!("$JS.API.STREAM.{operation}.KV_locks"), &config.to_string());
-}
 
 #[tokio::test]
 async fn init_creates_the_bucket_once() {
@@ -35,15 +27,80 @@ async fn init_creates_the_bucket_once() {
     assert!(cycle(&connect(&url).await, "job").await > first);
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn init_repeats_a_request_that_gets_no_answer() {
+    let server = Nats::start(1);
+    let proxy = Proxy::to(server.ports()[0]);
+    proxy.hold_at("STREAM.INFO");
+    // The second address is used only once the first has failed.
+    let url = format!("nats://127.0.0.1:{},127.0.0.1:{}/locks?response_timeout=1s", proxy.port(), server.ports()[0]);
+    registry().init(&url.parse().unwrap()).await.unwrap();
+    cycle(&connect(&server.url("locks")).await, "job").await;
+}
+
+/// On NATS 2.10, this changes the bucket's creation time.
+fn edit_between_restarts(server: &mut Nats) {
+    server.restart();
+    configure(server, "UPDATE", json!({ "description": "edited" }));
+    server.restart();
+}
+
 #[tokio::test]
-async fn realm_outlives_restarts_and_edits() {
+async fn realm_and_lease_outlive_restarts_and_edits() {
     let mut server = Nats::start(1);
     let url = server.create_bucket("locks");
+    let guard = connect(&url).await.lock("job").acquire().await.unwrap();
     let realm = open(&url).await.unwrap().realm();
-    server.restart();
-    configure(&server, "UPDATE", json!({ "description": "edited" }));
-    server.restart();
+    edit_between_restarts(&mut server);
     assert_eq!(open(&url).await.unwrap().realm(), realm);
+    guard.release().await.unwrap();
+}
+
+#[tokio::test]
+async fn realm_without_a_header_keeps_its_text() {
+    for uses_init in [false, true] {
+        let mut server = Nats::start(1);
+        let url = server.create_bucket("locks");
+        server.request("$KV.locks.lh-realm", r#"{"leasehold":1,"realm":"nats:abc"}"#);
+        let info: Value = serde_json::from_str(&server.request("$JS.API.STREAM.INFO.KV_locks", "")).unwrap();
+        let created: jiff::Timestamp = info["created"].as_str().unwrap().parse().unwrap();
+        let expected = format!("nats:abc-{:x}", created.as_microsecond());
+        if uses_init {
+            init(&url).await;
+        } else {
+            assert_eq!(open(&url).await.unwrap().realm().to_string(), expected);
+        }
+        edit_between_restarts(&mut server);
+        assert_eq!(open(&url).await.unwrap().realm().to_string(), expected);
+    }
+}
+
+#[tokio::test]
+async fn bucket_whose_first_message_is_the_realm_outlives_a_restart_once_it_was_opened() {
+    let mut server = Nats::start(1);
+    let url = server.url("locks");
+    init(&url).await;
+    server.request("$KV.locks.lh-realm", r#"{"leasehold":1,"realm":"nats:abc"}"#);
+    let viewer = NatsDriver.open_existing(&url.parse().unwrap(), &registry(), &Clock::system()).await.unwrap();
+    let is_at_risk = async || {
+        let findings = viewer.diagnose().await.unwrap();
+        findings.iter().any(|finding| finding.code == "version" && finding.severity == Severity::Warning)
+    };
+    assert_eq!(is_at_risk().await, Release::selected(&[Release::Nats210]).is_some());
+    let guard = connect(&url).await.lock("job").acquire().await.unwrap();
+    assert!(!is_at_risk().await);
+    server.restart();
+    guard.release().await.unwrap();
+}
+
+#[tokio::test]
+async fn purge_starts_a_new_realm_and_ends_the_leases() {
+    let server = Nats::start(1);
+    let url = server.create_bucket("locks");
+    let old = connect(&url).await.lock("job").acquire().await.unwrap();
+    server.request("$JS.API.STREAM.PURGE.KV_locks", "");
+    assert_ne!(cycle(&connect(&url).await, "job").await.realm(), old.token_if_any().unwrap().realm());
+    assert_eq!(old.release().await.unwrap_err().kind(), ErrorKind::Lost);
 }
 
 #[tokio::test]
@@ -93,6 +150,10 @@ async fn guarantees_follow_the_settings_and_the_declaration() {
         (json!({ "storage": "memory" }), &declared, Faults::NONE, Some("storage")),
         (json!({ "persist_mode": "async" }), &declared, Faults::NONE, Some("persistence")),
     ] {
+        // That version has no persist_mode.
+        if warning == Some("persistence") && Release::selected(&[Release::Nats210]).is_some() {
+            continue;
+        }
         configure(&server, "CREATE", config);
         let store = open(url).await.unwrap();
         assert_eq!(store.guarantees().records_survive, survived, "{warning:?}");

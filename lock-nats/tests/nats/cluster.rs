@@ -1,9 +1,10 @@
 //! Failures and maintenance of three servers, with the default TTL and timeouts.
 
+use lock_core::ErrorKind;
 use lock_testkit::fixture::secs;
 use lock_testkit::{Cluster as _, Maintenance, Nats, Server as _, wait_until};
 
-use crate::fixture::{init, open};
+use crate::fixture::{init, open, registry};
 
 /// Runs the operation while locks are in use. It gets the index of the leader, to which every client connects first.
 async fn survives(operation: impl FnOnce(&mut Nats, usize) + Send) {
@@ -18,6 +19,28 @@ async fn survives(operation: impl FnOnce(&mut Nats, usize) + Send) {
 
 fn await_successor(cluster: &Nats, leader: usize) {
     wait_until("another leader", || cluster.leader() != leader);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "full tier"]
+async fn init_outlasts_a_cluster_that_is_starting() {
+    let mut cluster = Nats::start(3);
+    cluster.crash();
+    let url = cluster.url("locks").parse().unwrap();
+    let init = tokio::spawn(async move { registry().init(&url).await });
+    cluster.start_all();
+    init.await.unwrap().unwrap();
+    let info = cluster.request("$JS.API.STREAM.INFO.KV_locks", "");
+    assert!(info.contains(r#""num_replicas":3"#), "{info}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "full tier"]
+async fn init_names_the_remedy_if_the_third_server_never_comes() {
+    let cluster = Nats::start(2);
+    let error = registry().init(&cluster.url("locks").parse().unwrap()).await.unwrap_err();
+    assert_eq!(error.kind(), ErrorKind::InvalidConfig, "{error}");
+    assert!(error.to_string().contains("start three servers"), "{error}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

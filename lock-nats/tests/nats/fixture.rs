@@ -1,10 +1,12 @@
-//! Opening a store, as a new process would.
+//! Opening a store, as a new process would, and configuring its bucket.
 
 use std::sync::Arc;
 
 use lock_core::{Clock, FencingToken, LockStore, Locks, Registry, Result};
 use lock_nats::NatsDriver;
+use lock_testkit::Nats;
 use lock_testkit::fixture::{retry, secs};
+use serde_json::{Value, json};
 
 pub(crate) fn registry() -> Registry {
     Registry::new().with(NatsDriver)
@@ -28,4 +30,14 @@ pub(crate) async fn cycle(locks: &Locks, name: &str) -> FencingToken {
     let token = guard.token_if_any().unwrap().clone();
     guard.release().await.unwrap();
     token
+}
+
+/// Creates or updates the bucket `locks`.
+pub(crate) fn configure(server: &Nats, operation: &str, mut config: Value) {
+    config["name"] = "KV_locks".into();
+    config["max_msgs_per_subject"] = 1.into();
+    if config["mirror"].is_null() {
+        config["subjects"] = json!(["$KV.locks.>"]);
+    }
+    server.request(&format!("$JS.API.STREAM.{operation}.KV_locks"), &config.to_string());
 }

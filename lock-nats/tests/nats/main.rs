@@ -4,5 +4,6 @@
 
 mod buckets;
 mod cluster;
+mod diagnosis;
 mod fixture;
 mod logins;
