@@ -27,7 +27,7 @@ pub(crate) struct Record {
     pub(crate) entries: Vec<Entry>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) runs: Option<String>,
-    /// The IDs of tickets that have been granted or passed, and may still be in the queue record.
+    /// The IDs of tickets that have been granted, passed or withdrawn, and may still be in the queue record.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) spent_tickets: Vec<u64>,
     /// The beats of the latest priority requests whose writers have got through.
@@ -45,6 +45,12 @@ impl Record {
     /// The entries that count against the limits of shares.
     pub(crate) fn holders(&self) -> impl Iterator<Item = &Entry> {
         self.entries.iter().filter(|entry| entry.kind != Kind::Mark)
+    }
+
+    pub(crate) fn note_spent(&mut self, ticket: u64) {
+        if !self.spent_tickets.contains(&ticket) {
+            self.spent_tickets.push(ticket);
+        }
     }
 
     /// The terms of everything in the record that can end.
@@ -96,7 +102,7 @@ pub(crate) struct RealmRecord {
     pub(crate) realm: Realm,
 }
 
-#[derive(Serialize, Deserialize)]
+#[derive(Serialize)]
 struct Versioned<T> {
     leasehold: u32,
     #[serde(flatten)]
@@ -109,14 +115,17 @@ pub(crate) fn encode(body: &impl Serialize) -> String {
 
 pub(crate) fn decode<T: DeserializeOwned>(key: &str, text: &str) -> Result<T> {
     #[derive(Deserialize)]
-    struct Nothing {}
-    let format = serde_json::from_str::<Versioned<Nothing>>(text).map(|header| header.leasehold);
-    if let Ok(format @ 2..) = format {
+    struct Header {
+        leasehold: u32,
+    }
+    // The parser's message could quote foreign data, so it is left out.
+    let Header { leasehold: format } = serde_json::from_str(text).map_err(|_| foreign(key))?;
+    if format > FORMAT {
         let text = format!("the record {key} has format {format}, and this version reads {FORMAT}; upgrade leasehold");
         return Err(Error::refused(ErrorKind::Protocol, text));
     }
-    // The parser's message could quote foreign data, so it is left out.
-    serde_json::from_str::<Versioned<T>>(text).map(|record| record.body).map_err(|_| foreign(key))
+    // Parsing a `Versioned` would first copy the whole record into a tree, because of `flatten`.
+    serde_json::from_str(text).map_err(|_| foreign(key))
 }
 
 pub(crate) fn foreign(key: &str) -> Error {

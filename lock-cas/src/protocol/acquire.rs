@@ -23,7 +23,10 @@ use crate::layout::record::Entry;
 enum Outcome {
     Granted {
         lease: Lease,
-        spent_ticket: Option<u64>,
+        /// The new state of the claim's ticket, if the grant has spent one.
+        ticket: Option<TicketState>,
+        /// See [`Waiter::spent`].
+        spent: Vec<u64>,
     },
     Refused(Box<Refusal>),
     /// The record is congested, so the claim has changed nothing and backs off for `retry_after`.
@@ -45,16 +48,14 @@ pub(crate) async fn request<B: Backend>(records: &Arc<Records<B>>, claim: &Claim
         }
         Ok(outcome)
     };
-    let committed = records.run_for(claim, Access::Request, step).await?;
+    let access = Access::Request { expects_grant: locked(&state.waiter).is_near_front };
+    let committed = records.run_for(claim, access, step).await?;
     let Wait { mut held, plan } = match committed.value {
-        Outcome::Granted { lease, spent_ticket } => {
+        Outcome::Granted { lease, ticket, spent } => {
             // The wait is over, but the release must still know about the ticket.
             let mut waiter = locked(&state.waiter);
-            let ticket = match spent_ticket {
-                Some(id) => TicketState::Spent(id),
-                None => waiter.ticket,
-            };
-            *waiter = Waiter::new(ticket);
+            *waiter = Waiter::new(ticket.unwrap_or(waiter.ticket));
+            waiter.spent = spent;
             *locked(&state.keep_alive) = records.client.keep_alive(claim);
             return Ok(Attempt::Granted(lease));
         }
@@ -84,7 +85,11 @@ fn step<B: Backend>(draft: &mut Draft<'_>, claim: &Claim, round_trip: Duration) 
     {
         own.term = term;
         let token = own.token;
-        return Ok(Outcome::Granted { lease: draft.lease(claim, token), spent_ticket: None });
+        return Ok(Outcome::Granted {
+            lease: draft.lease(claim, token),
+            ticket: None,
+            spent: draft.queue.spent.clone(),
+        });
     }
 
     let mut waiter = locked(&state.waiter);
@@ -98,6 +103,7 @@ fn step<B: Backend>(draft: &mut Draft<'_>, claim: &Claim, round_trip: Duration) 
             (None, None) => waiter.since.unwrap_or_else(|| draft.queue.next_since(&draft.record, &draft.times)),
         };
         waiter.since = Some(since);
+        waiter.first_counter.get_or_insert(draft.record.counter);
         if draft.queue.live.is_evicted(holder, since) || draft.record.embedded_queue.is_evicted(holder, since) {
             return Err(evicted_waiter(claim.name()));
         }
@@ -144,7 +150,6 @@ fn grant(draft: &mut Draft<'_>, claim: &Claim, ticket: Option<usize>) -> Result<
         ticket.is_none_or(|at| draft.queue.live.tickets[at].holder == claim.holder()),
         "a grant spends another waiter's ticket"
     );
-    let spent_ticket = ticket.map(|at| draft.queue.live.tickets[at].id);
     draft.queue.spend(&mut draft.record, ticket);
     draft.record.entries.push(Entry { token, value, ..draft.new_lease(claim) });
     embedded::note_grant(draft, claim.holder());
@@ -152,5 +157,7 @@ fn grant(draft: &mut Draft<'_>, claim: &Claim, ticket: Option<usize>) -> Result<
         // The whole queue waits for this write.
         draft.is_urgent = true;
     }
-    Ok(Outcome::Granted { lease: draft.lease(claim, token), spent_ticket })
+    let was_last = draft.queue.live.tickets.is_empty();
+    let ticket = ticket.map(|_| TicketState::Spent { was_last });
+    Ok(Outcome::Granted { lease: draft.lease(claim, token), ticket, spent: draft.queue.spent.clone() })
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use lock_core::internal::QueuePoll;
 use lock_core::{Claim, Moment};
 
+use super::progress::Progress;
 use crate::client::KeepAlive;
 
 pub(crate) struct ClaimState<V> {
@@ -25,7 +26,13 @@ pub(crate) struct ClaimState<V> {
 pub(crate) struct Waiter<V> {
     /// Its ticket's sort key, which restores its position if the ticket is lost.
     pub(crate) since: Option<u64>,
+    /// The last token at its first request.
+    pub(crate) first_counter: Option<u64>,
     pub(crate) ticket: TicketState,
+    /// The IDs of the spent tickets that its last request found in the queue record, or spent itself.
+    pub(crate) spent: Vec<u64>,
+    /// At most one ticket was before it when it last looked, so its next request may well be granted.
+    pub(crate) is_near_front: bool,
     /// The end of its backoff from a congested queue record. Until then it stays behind all waiters with a ticket.
     pub(crate) joins_at: Option<Moment>,
     pub(crate) blocker: Option<Blocker>,
@@ -40,7 +47,10 @@ impl<V> Waiter<V> {
     pub(crate) fn new(ticket: TicketState) -> Waiter<V> {
         Waiter {
             since: None,
+            first_counter: None,
             ticket,
+            spent: Vec::new(),
+            is_near_front: false,
             joins_at: None,
             blocker: None,
             front: None,
@@ -69,8 +79,11 @@ pub(crate) enum TicketState {
     Queued,
     /// As `Queued`, and a write of the ticket may still be in flight.
     InDoubt,
-    /// A grant has spent the ticket with this ID.
-    Spent(u64),
+    /// A grant has spent the ticket.
+    Spent {
+        /// No other waiter was queued then.
+        was_last: bool,
+    },
 }
 
 /// The first of the tickets that a waiter is held up by.
@@ -97,6 +110,8 @@ pub(crate) struct Front {
 pub(crate) enum Plan<V> {
     /// Back off from a congested record.
     Yield(Duration),
+    /// Poll the holders' record, first after this pause.
+    Follow { progress: Progress, pause: Duration },
     /// Watch these versions if there are any, and otherwise pause.
     Await { watched: Versions<V>, pause: Duration },
 }

@@ -25,7 +25,7 @@ const PATIENCE: Duration = Duration::from_secs(1);
 /// A writer that has lost for this many times its patience no longer waits for a quiet priority record.
 const OVERDUE_FACTOR: u32 = 3;
 /// A record is busy for this long after a write, by the server's clock. No request lasts longer.
-const BUSY_TIME: Duration = Duration::from_secs(3);
+pub(super) const BUSY_TIME: Duration = Duration::from_secs(3);
 /// How often a writer of a busy record reads the requests.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// The same for a holder that writes without reading. Writes that are further apart starve nobody.
@@ -41,7 +41,7 @@ const MAX_REQUEST_ATTEMPTS: usize = 3;
 /// |---|---|---|
 /// | ordinary | [`reset`](Priority::reset), when a transaction gets through | wait for the requests of others |
 /// | losing | a conflict | wait for the requests of others, and back off |
-/// | held | its own request, until that ends | wait for nobody, and mark the request as served |
+/// | held | its own request, until that ends or is served | wait for nobody, and mark the request as served |
 pub(super) struct Priority<V> {
     /// `None` before the first read, and while the priority record is damaged.
     seen: Option<Requests<V>>,
@@ -49,8 +49,10 @@ pub(super) struct Priority<V> {
     checked: Option<Moment>,
     /// The start of the first attempt in the current run of conflicts.
     losing_since: Option<Moment>,
-    /// The request that this handle has added during that run.
+    /// The request that this handle has added, until a write marks it as served.
     own: Option<Request>,
+    /// Likewise, a request that may have been added although its write was not confirmed.
+    unconfirmed: Option<Request>,
 }
 
 /// One state of a priority record.
@@ -144,7 +146,7 @@ pub(super) enum Retry {
 
 impl<V: Clone> Priority<V> {
     pub(super) fn new() -> Priority<V> {
-        Priority { seen: None, checked: None, losing_since: None, own: None }
+        Priority { seen: None, checked: None, losing_since: None, own: None, unconfirmed: None }
     }
 
     /// Returns true if the requests must be read before the draft is written. `cached_age` is the age of the record
@@ -160,10 +162,15 @@ impl<V: Clone> Priority<V> {
             _ => !draft.record.writes.is_empty(),
         };
         if is_busy {
-            return is_older_than(CHECK_INTERVAL);
+            return self.is_check_due(now);
         }
         self.checked = Some(now);
         false
+    }
+
+    /// Returns true if a write of a busy record at that moment must read the requests first.
+    pub(super) fn is_check_due(&self, at: Moment) -> bool {
+        self.checked.is_none_or(|checked| at.since(checked) >= CHECK_INTERVAL)
     }
 
     /// Reads the requests. A damaged record counts as having none, and is never overwritten.
@@ -191,6 +198,9 @@ impl<V: Clone> Priority<V> {
                 None => now,
             };
             requests.push(Request { term: *term, first_seen });
+        }
+        if let Some(confirmed) = self.unconfirmed.take_if(|request| record.requests.contains(&request.term)) {
+            self.own = Some(confirmed);
         }
         let unchanged_since = match &self.seen {
             Some(before) if before.write == record.write => before.unchanged_since,
@@ -225,17 +235,20 @@ impl<V: Clone> Priority<V> {
         for request in ended {
             request.mark_served(record);
         }
-        if let Some(own) = &self.own {
+        for own in self.own.iter().chain(&self.unconfirmed) {
             own.mark_served(record);
         }
         let forgotten = record.served_requests.len().saturating_sub(2 * MAX_REQUESTS);
         record.served_requests.drain(..forgotten);
     }
 
-    /// Ends a run of conflicts.
-    pub(super) fn reset(&mut self) {
+    /// Ends a run of conflicts, which has resulted in this record.
+    pub(super) fn reset(&mut self, record: &Record) {
         self.losing_since = None;
-        self.own = None;
+        // The write that got through may have been drafted before the request. The next one must then mark it.
+        let is_served = |request: &mut Request| record.served_requests.contains(&request.term.beat);
+        self.own.take_if(is_served);
+        self.unconfirmed.take_if(is_served);
     }
 
     /// Notes a conflict, and requests priority if it is time to.
@@ -283,6 +296,10 @@ impl<V: Clone> Priority<V> {
             }
             let Some(seen) = &self.seen else { return false };
             let now = channel.clock.now();
+            if self.is_held(now) {
+                // The previous attempt was applied after all.
+                return true;
+            }
             // Without this exception, the requests of slower writers could keep this one out for ever.
             let is_overdue = now.since(losing_since) >= patience * OVERDUE_FACTOR;
             if now.since(seen.unchanged_since) < patience && !is_overdue {
@@ -291,6 +308,7 @@ impl<V: Clone> Priority<V> {
             let Some(Addition { record, own }) = with_new_request(seen, loss, channel.config, now) else {
                 return false;
             };
+            self.unconfirmed = Some(own);
             let reply = channel.write(seen.version.clone(), &record, call_timeout(loss.round_trip)).await;
             match reply {
                 Reply::Written(version) => {

@@ -5,8 +5,8 @@
 //! A ticket has no heartbeat. It ends in one of these ways:
 //!
 //! - **Spent.** The write that grants a claim lists its ticket in the holders' record. Version 0.1.1 drops that list, so
-//!   the release also removes the ticket.
-//! - **Withdrawn or evicted.** It is removed from the queue record.
+//!   the last waiter's release removes the spent tickets, and so does any release that finds signs of that version.
+//! - **Withdrawn or evicted.** It is removed from the queue record. A withdrawal may also list it as spent.
 //! - **Lapsed.** A claim that it blocks has *called* it, and its waiter has not answered in time. Other waiters may be
 //!   dead too, so a *roll call* of all tickets follows.
 //! - **Abandoned.** A turn has come, and neither record has been written for longer than a live waiter sleeps.
@@ -147,13 +147,13 @@ impl QueueView {
             self.spent.push(ticket.id);
         }
         // The list is shortened first, so that every ended ticket that is still stored stays in it.
-        let forgotten = holders.spent_tickets.len().saturating_sub(RECENT_SPENT_TICKETS);
-        holders.spent_tickets.drain(..forgotten);
+        if self.is_available {
+            let forgotten = holders.spent_tickets.len().saturating_sub(RECENT_SPENT_TICKETS);
+            holders.spent_tickets.drain(..forgotten);
+        }
         let ended = self.lapsed.iter().map(|ticket| ticket.id).chain(self.spent.iter().copied());
         for id in ended {
-            if !holders.spent_tickets.contains(&id) {
-                holders.spent_tickets.push(id);
-            }
+            holders.note_spent(id);
         }
     }
 

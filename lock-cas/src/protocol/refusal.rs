@@ -11,6 +11,7 @@ use lock_core::{Claim, Contention, HeldBy};
 
 use super::claim::{Blocker, ClaimState, Front, Plan, Seen, TicketState, Waiter};
 use super::draft::Draft;
+use super::progress::Progress;
 use super::records::Records;
 use super::tickets::{self, Change, Changed};
 use super::{embedded, queue, wait};
@@ -33,6 +34,8 @@ pub(super) struct Refusal {
     /// The number of further waiters before it, which have only an embedded ticket.
     embedded_ahead: usize,
     front: Option<Front>,
+    /// `None` if the waiter must poll with requests: it has no place in the queue record, or tickets are embedded.
+    progress: Option<Progress>,
     change: Change,
 }
 
@@ -51,11 +54,13 @@ pub(super) async fn update_queue<B: Backend>(
     refusal: Refusal,
     seen: Seen<B::Version>,
 ) -> Wait<B::Version> {
-    let Refusal { mut held, holder_count, mut position, embedded_ahead, front, change } = refusal;
+    let Refusal { mut held, holder_count, mut position, embedded_ahead, front, mut progress, change } = refusal;
     let mut versions = seen.versions;
     let waiter = &ClaimState::<B::Version>::of(claim).waiter;
     // Noted only now, so that every round of the transaction compares with the previous request.
     locked(waiter).front = front;
+    locked(waiter).spent.clone_from(&change.spent);
+    let mut has_called = false;
     if change.is_needed() && records.may_use_queue(claim) {
         let writes_ticket = change.own.is_some();
         let affects_others = change.affects_others();
@@ -75,11 +80,13 @@ pub(super) async fn update_queue<B: Backend>(
                         // The waiter keeps watching the name meanwhile, and needs no ticket if nobody else has one.
                         locked(waiter).joins_at = Some(records.clock.now().after(pause));
                         held.retry_after = held.retry_after.min(pause);
+                        progress = None;
                         position
                     }
                 };
-                // Only a new read starts the observation of a call, or shows whether the claim's turn has come.
-                if affects_others || stored_position < position {
+                has_called = affects_others;
+                // Only a new request shows whether the claim's turn has come.
+                if stored_position < position {
                     held.retry_after = held.retry_after.min(wait::short_pause(&records.config));
                 }
                 position = stored_position;
@@ -91,6 +98,7 @@ pub(super) async fn update_queue<B: Backend>(
                 }
                 tracing::debug!(name = %claim.name(), %error, "cannot update the queue");
                 held.retry_after = held.retry_after.min(queue::max_pause(0));
+                progress = None;
             }
         }
     }
@@ -98,7 +106,15 @@ pub(super) async fn update_queue<B: Backend>(
     if claim.queues() {
         held.by.ahead = Some((holder_count + position) as u32);
     }
-    let plan = wait::plan(records, &mut locked(waiter).poll, position, versions);
+    let mut plan = wait::plan(records, &mut locked(waiter), position, versions, progress);
+    if has_called {
+        // Only another read of the holders' record starts the observation of a call.
+        let soon = wait::short_pause(&records.config);
+        match &mut plan {
+            Plan::Follow { pause, .. } => *pause = soon.min(*pause),
+            _ => held.retry_after = held.retry_after.min(soon),
+        }
+    }
     Wait { held, plan }
 }
 
@@ -158,7 +174,11 @@ pub(super) fn refuse<V>(
     }
     let held = Contention::new(by, retry_after);
     let embedded_ahead = embedded::ahead(draft, waiter.since).count();
-    Refusal { held, holder_count: draft.holders().count(), position, embedded_ahead, front, change }
+    let mut progress = None;
+    if draft.queue.live.find(claim.holder()).is_some() && draft.record.embedded_queue.is_empty() {
+        progress = Some(Progress::new(limit, &draft.queue.live.tickets[..position], &draft.record));
+    }
+    Refusal { held, holder_count: draft.holders().count(), position, embedded_ahead, front, progress, change }
 }
 
 /// Returns true if a grant since `before` has left no room for the first ticket. Its process cannot have seen that ticket.

@@ -9,6 +9,7 @@ use lock_core::kit::locked;
 use lock_core::{Claim, ReleaseOutcome, Result};
 
 use super::claim::{ClaimState, TicketState, Waiter};
+use super::departure::Departure;
 use super::draft::{Draft, vacate};
 use super::records::Records;
 use super::slot::Access;
@@ -17,13 +18,23 @@ use crate::backend::Backend;
 use crate::layout::record::Kind;
 
 /// What a release must undo, as of its start.
-#[derive(Clone, Copy)]
+#[derive(Clone)]
 struct Release {
     /// How long the name stays blocked afterwards.
     linger: Duration,
     /// A request of the claim may still be in flight.
     is_in_doubt: bool,
     ticket: TicketState,
+    /// See [`Waiter::spent`].
+    spent: Vec<u64>,
+    departure: Option<Arc<Departure>>,
+}
+
+/// The result of the step on the holders' record.
+struct Ended {
+    outcome: ReleaseOutcome,
+    /// The record shows signs of version 0.1.1, whose writes drop the list of spent tickets.
+    may_forget_spent: bool,
 }
 
 pub(crate) async fn release<B: Backend>(
@@ -39,13 +50,26 @@ pub(crate) async fn release<B: Backend>(
     }
     *locked(&state.keep_alive) = None;
     let ticket = locked(&state.waiter).ticket;
-    let release = Release { linger, is_in_doubt, ticket };
-    let (ended, left) = join(end_lease(records, claim, release), leave_queue(records, claim, ticket)).await;
-    let outcome = ended?;
-    // A retry would report that the lease was lost. A ticket that stays behind lapses when it is called.
-    if outcome != ReleaseOutcome::Held {
-        left?;
-    }
+    let spent = locked(&state.waiter).spent.clone();
+    let departure = Departure::of(records, claim).map(Arc::new);
+    let release = Release { linger, is_in_doubt, ticket, spent, departure };
+    let outcome = if ticket == (TicketState::Spent { was_last: false }) {
+        // The next waiter that joins or leaves removes the ticket, or else the last one's release.
+        let ended = end_lease(records, claim, release.clone()).await?;
+        if ended.may_forget_spent {
+            leave_queue(records, claim, release).await?;
+        }
+        ended.outcome
+    } else {
+        let (ended, left) =
+            join(end_lease(records, claim, release.clone()), leave_queue(records, claim, release)).await;
+        let outcome = ended?.outcome;
+        // A retry would report that the lease was lost. A ticket that stays behind lapses when it is called.
+        if outcome != ReleaseOutcome::Held {
+            left?;
+        }
+        outcome
+    };
     *locked(&state.waiter) = Waiter::new(TicketState::None);
     if is_in_doubt {
         // No request in flight can grant the claim any more.
@@ -54,16 +78,21 @@ pub(crate) async fn release<B: Backend>(
     Ok(outcome)
 }
 
-async fn leave_queue<B: Backend>(records: &Arc<Records<B>>, claim: &Claim, ticket: TicketState) -> Result<()> {
+async fn leave_queue<B: Backend>(records: &Arc<Records<B>>, claim: &Claim, release: Release) -> Result<()> {
+    let Release { ticket, spent, departure, .. } = release;
     // Another process may have waited for this lease, as with the commands `acquire` and `release`.
     let is_adopted = !ClaimState::<B::Version>::of(claim).is_requested.load(Ordering::Relaxed);
     let may_have_ticket = ticket != TicketState::None || is_adopted;
     if !may_have_ticket || !records.may_use_queue(claim) {
         return Ok(());
     }
-    let leave = tickets::leave(records, claim, ticket);
+    let leave = tickets::leave(records, claim, ticket, spent);
     if matches!(ticket, TicketState::Queued | TicketState::InDoubt) {
-        return leave.await;
+        leave.await?;
+        if let Some(departure) = departure {
+            departure.note_removal();
+        }
+        return Ok(());
     }
     // A spent ticket matters only after version 0.1.1 has dropped the list of them, so it must not fail the release.
     let time_limit = records.clock.now().after(records.config.response_timeout / 2);
@@ -75,7 +104,7 @@ async fn leave_queue<B: Backend>(records: &Arc<Records<B>>, claim: &Claim, ticke
     Ok(())
 }
 
-async fn end_lease<B: Backend>(records: &Arc<Records<B>>, claim: &Claim, release: Release) -> Result<ReleaseOutcome> {
+async fn end_lease<B: Backend>(records: &Arc<Records<B>>, claim: &Claim, release: Release) -> Result<Ended> {
     // Shared by the rounds of the step: an earlier round may have ended the lease that a later one does not find.
     let was_held = AtomicBool::new(false);
     let step = move |draft: &mut Draft<'_>, claim: &Claim| {
@@ -85,12 +114,17 @@ async fn end_lease<B: Backend>(records: &Arc<Records<B>>, claim: &Claim, release
             draft.must_write = true;
         }
         draft.record.embedded_queue.remove(claim.holder());
+        let has_forgotten = release.spent.iter().any(|id| !draft.record.spent_tickets.contains(id));
+        let may_forget_spent = has_forgotten || !draft.record.embedded_queue.is_empty();
         let term = draft.times.term(release.linger);
         let Some(lease) = draft.own_lease(claim) else {
             if draft.may_be_applied && was_held.load(Ordering::Relaxed) {
-                return Ok(ReleaseOutcome::Held);
+                return Ok(Ended { outcome: ReleaseOutcome::Held, may_forget_spent });
             }
-            return Ok(ReleaseOutcome::NotHeld);
+            if let Some(departure) = &release.departure {
+                departure.apply(draft);
+            }
+            return Ok(Ended { outcome: ReleaseOutcome::NotHeld, may_forget_spent });
         };
         was_held.store(true, Ordering::Relaxed);
         if release.linger.is_zero() {
@@ -100,12 +134,10 @@ async fn end_lease<B: Backend>(records: &Arc<Records<B>>, claim: &Claim, release
             vacate(lease);
         }
         // An older version may have dropped the list since the grant.
-        if let TicketState::Spent(id) = release.ticket
-            && !draft.record.spent_tickets.contains(&id)
-        {
-            draft.record.spent_tickets.push(id);
+        for id in &release.spent {
+            draft.record.note_spent(*id);
         }
-        Ok(ReleaseOutcome::Held)
+        Ok(Ended { outcome: ReleaseOutcome::Held, may_forget_spent })
     };
     let committed = records.run_for(claim, Access::Holder, step).await?;
     Ok(committed.value)

@@ -33,7 +33,10 @@ pub(crate) enum Access {
     /// As `Fresh`, and it reads the queue too.
     Waiters,
     /// As `Waiters`, and it creates the realm if there is none.
-    Request,
+    Request {
+        /// A write is likely to follow the read.
+        expects_grant: bool,
+    },
     /// It probably finds the holders' record as this handle left it, so it tries to write without reading. It does not
     /// wait for the pauses of other steps.
     Holder,
@@ -45,6 +48,8 @@ pub(crate) enum Access {
     Call,
     /// It changes the queue record, and reads it first.
     Dequeue,
+    /// It changes the queue record, which its waiter has been polling, so it tries to write without reading.
+    Withdraw,
 }
 
 impl Access {
@@ -52,13 +57,18 @@ impl Access {
         matches!(self, Access::Holder | Access::Renewal)
     }
 
+    /// Returns true if other processes may be waiting for the step, so that it ends the pauses of other steps.
+    pub(super) fn is_urgent(self) -> bool {
+        self.is_for_holder() || matches!(self, Access::Dequeue | Access::Withdraw)
+    }
+
     pub(super) fn reads_queue(self) -> bool {
-        matches!(self, Access::Waiters | Access::Request)
+        matches!(self, Access::Waiters | Access::Request { .. })
     }
 
     pub(super) fn part(self) -> Part {
         match self {
-            Access::Enqueue | Access::Call | Access::Dequeue => Part::Queue,
+            Access::Enqueue | Access::Call | Access::Dequeue | Access::Withdraw => Part::Queue,
             _ => Part::Holders,
         }
     }
@@ -161,7 +171,7 @@ pub(super) struct Lane<V> {
     pub(super) memory: tokio::sync::Mutex<Memory<V>>,
     /// This handle has written the record, so it has the privileges for it.
     pub(super) is_writable: AtomicBool,
-    /// Notified when a holder's step is added.
+    /// Notified when an [urgent](Access::is_urgent) step is added.
     pub(super) hurry: Arc<Notify>,
 }
 
@@ -187,7 +197,7 @@ impl<V: Clone + Send + 'static> Lane<V> {
         let call = Call { access, step, result: Err(interrupted()), reply };
         // Added before the notification, so that a transaction that wakes finds it.
         locked(&self.pending).push(Box::new(call));
-        if access.is_for_holder() {
+        if access.is_urgent() {
             self.hurry.notify_waiters();
         }
         answer

@@ -122,11 +122,20 @@ pub(super) fn insert(queue: &mut Queue, ticket: Ticket) {
     queue.tickets.truncate(room);
 }
 
-/// Removes the claim's ticket and eviction marker.
-pub(super) async fn leave<B: Backend>(records: &Arc<Records<B>>, claim: &Claim, state: TicketState) -> Result<()> {
+/// Removes the claim's ticket and eviction marker, and these spent tickets.
+pub(super) async fn leave<B: Backend>(
+    records: &Arc<Records<B>>,
+    claim: &Claim,
+    state: TicketState,
+    spent: Vec<u64>,
+) -> Result<()> {
     let step = move |draft: &mut Draft<'_>, claim: &Claim| {
+        // Another waiter has come, and will remove the spent tickets.
+        if state == (TicketState::Spent { was_last: true }) && draft.is_contended {
+            return Ok(());
+        }
         let queue = &mut draft.record.waiting;
-        queue.tickets.retain(|ticket| ticket.holder != claim.holder());
+        queue.tickets.retain(|ticket| ticket.holder != claim.holder() && !spent.contains(&ticket.id));
         queue.evicted.retain(|evicted| evicted.holder != claim.holder());
         if state == TicketState::InDoubt {
             // A new version makes a write of the ticket that is still in flight fail.
@@ -135,7 +144,8 @@ pub(super) async fn leave<B: Backend>(records: &Arc<Records<B>>, claim: &Claim, 
         draft.is_urgent = true;
         Ok(())
     };
-    records.run_for(claim, Access::Dequeue, step).await?;
+    let access = if state == TicketState::Queued { Access::Withdraw } else { Access::Dequeue };
+    records.run_for(claim, access, step).await?;
     Ok(())
 }
 

@@ -1,16 +1,18 @@
 //! Waits for a hint that a name's records have changed.
 
 use std::pin::pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{Either, select};
-use lock_core::internal::QueuePoll;
 use lock_core::kit::locked;
 use lock_core::{Claim, LockName, PollInterval, Space};
 
-use super::claim::{ClaimState, Plan, Versions};
+use super::claim::{ClaimState, Plan, Versions, Waiter};
+use super::progress::Progress;
 use super::queue;
 use super::records::Records;
+use super::slot::{Access, Committed};
 use crate::backend::Backend;
 use crate::config::CasConfig;
 
@@ -28,37 +30,85 @@ pub(super) fn short_pause(config: &CasConfig) -> Duration {
 /// Decides how a waiter with `position` tickets before it waits for a change of these versions.
 pub(super) fn plan<B: Backend>(
     records: &Records<B>,
-    poll: &mut QueuePoll,
+    waiter: &mut Waiter<B::Version>,
     position: usize,
     versions: Versions<B::Version>,
+    progress: Option<Progress>,
 ) -> Plan<B::Version> {
-    let short_pause = short_pause(&records.config);
+    let pause = next_pause(records, waiter, position);
+    if should_watch(&records.config, position, pause) {
+        return Plan::Await { watched: versions, pause };
+    }
+    match progress {
+        Some(progress) if !progress.is_next() => Plan::Follow { progress, pause },
+        _ => Plan::Await { watched: Versions { holders: None, queue: None }, pause },
+    }
+}
+
+/// Notes the waiter's position, and returns the pause before its next poll.
+fn next_pause<B: Backend>(records: &Records<B>, waiter: &mut Waiter<B::Version>, position: usize) -> Duration {
+    waiter.is_near_front = position < WATCHERS;
     // A waiter sleeps at least this long per ticket ahead, so it must be less than a turn, which takes three round trips.
-    let shortest = records.client.latency().max(MIN_PAUSE).min(short_pause);
+    let shortest = records.client.latency().max(MIN_PAUSE).min(short_pause(&records.config));
     let interval = PollInterval::new(shortest, records.config.poll_interval.after(Duration::MAX));
     // A waiter that slept longer could miss a call of its ticket.
-    let pause = poll.next_pause(position as u32, interval).min(queue::max_pause(position));
+    waiter.poll.next_pause(position as u32, interval).min(queue::max_pause(position))
+}
+
+fn should_watch(config: &CasConfig, position: usize, pause: Duration) -> bool {
     // A watch needs a new connection, which costs more than the polls of a short wait.
-    let watches = position < WATCHERS && pause >= short_pause;
-    let watched = if watches { versions } else { Versions { holders: None, queue: None } };
-    Plan::Await { watched, pause }
+    config.is_notified && position < WATCHERS && pause >= short_pause(config)
 }
 
 /// Waits as the claim's last refusal has planned.
-pub(crate) async fn wait<B: Backend>(records: &Records<B>, claim: &Claim) {
+pub(crate) async fn wait<B: Backend>(records: &Arc<Records<B>>, claim: &Claim) {
     let name = claim.name();
     let space = claim.share().space();
+    let slot = records.slot(name, space);
     let plan = locked(&ClaimState::<B::Version>::of(claim).waiter).plan.clone();
     match plan {
         None => {}
         Some(Plan::Yield(pause)) => sleep(records, pause).await,
-        Some(Plan::Await { watched, pause }) => {
-            let slot = records.slot(name, space);
-            tokio::select! {
-                biased;
-                () = slot.turn_of(claim.holder()) => {}
-                () = changed(records, name, space, watched, pause) => {}
-            }
+        Some(Plan::Follow { progress, pause }) => tokio::select! {
+            biased;
+            () = slot.turn_of(claim.holder()) => {}
+            () = follow(records, claim, progress, pause) => {}
+        },
+        Some(Plan::Await { watched, pause }) => tokio::select! {
+            biased;
+            () = slot.turn_of(claim.holder()) => {}
+            () = changed(records, name, space, watched, pause) => {}
+        },
+    }
+}
+
+/// Polls the holders' record until the waiter needs the queue record too.
+async fn follow<B: Backend>(records: &Arc<Records<B>>, claim: &Claim, mut progress: Progress, mut pause: Duration) {
+    let waiter = &ClaimState::<B::Version>::of(claim).waiter;
+    let started = records.clock.now();
+    loop {
+        // Only the queue record shows a call or an eviction.
+        let request_due = started.after(queue::max_pause(progress.position()));
+        let next_poll = records.clock.now().after(pause);
+        records.clock.sleep_until(next_poll.min(request_due)).await;
+        // A request takes the place of the last poll before it is due, so that it adds no read.
+        if progress.is_next() || next_poll.after(pause) >= request_due {
+            return;
+        }
+
+        let poll = records.run_for(claim, Access::Fresh, move |draft, _| Ok(progress.after(&draft.record)));
+        let polled = tokio::select! {
+            biased;
+            polled = poll => polled,
+            () = records.clock.sleep_until(request_due) => return,
+        };
+        // After an error, the request reports it.
+        let Ok(Committed { value: Some(later), .. }) = polled else { return };
+        progress = later;
+        pause = next_pause(records, &mut locked(waiter), progress.position());
+        if should_watch(&records.config, progress.position(), pause) {
+            // A watch starts from the versions that a request has read.
+            return;
         }
     }
 }

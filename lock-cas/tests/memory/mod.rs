@@ -73,6 +73,8 @@ pub(crate) struct State {
     pub(crate) reads: usize,
     pub(crate) writes: usize,
     pub(crate) watches: usize,
+    /// The size of the bodies that were read and written.
+    pub(crate) bytes: usize,
     pub(crate) resets: usize,
     revision: u64,
 }
@@ -193,8 +195,9 @@ impl Memory {
     async fn serve_read(&self, key: &str) -> Result<Read<u64>> {
         self.state().reads += 1;
         self.arrive().await?;
-        let state = self.state();
+        let mut state = self.state();
         check_access(key, self.is_restricted || state.denies_auxiliary_reads)?;
+        state.bytes += state.records.get(key).map_or(0, |(_, body)| body.len());
         Ok(self.stored(&state, key))
     }
 
@@ -209,6 +212,7 @@ impl Memory {
 
     async fn serve_write(&self, key: &str, before: Option<&u64>, update: &Update) -> Result<Option<(u64, Stamp)>> {
         self.state().writes += 1;
+        self.state().bytes += update.body.len();
         self.arrive().await?;
         check_access(key, self.is_restricted || self.state().denies_auxiliary_writes)?;
         if self.state().has_slow_write {

@@ -5,11 +5,12 @@ use std::time::Duration;
 
 use lock_cas::{CasConfig, CasStore};
 use lock_conformance::steps::{grant, name};
-use lock_core::{Claim, Clock, Locks, RunStore, Space};
+use lock_core::{Claim, Clock, LockStore, Locks, RunStore, Space};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
-use crate::memory::Memory;
+use crate::memory::{Memory, WriteFault};
+use crate::protocol::{LONG, claim, open_at};
 
 const NEAR: Duration = Duration::from_millis(6);
 
@@ -98,4 +99,27 @@ async fn steady_requests_for_priority_do_not_keep_a_waiter_out_of_the_queue() {
         request_priority(&memory, "lh-queue.job", beat);
     }
     assert_eq!(holder.waiters_in(Space::Locks, "job").await.unwrap().len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn write_that_conflicts_with_its_own_copy_delays_nobody_afterwards() {
+    use WriteFault::{AppliedWithError, Duplicated, Spared};
+    // The first fault hits the grant, and the second the request for priority, if one is made.
+    for faults in [[AppliedWithError, Spared], [Duplicated, Spared], [Duplicated, Duplicated]] {
+        let memory = Memory::new(false);
+        let distant = open_at(&memory, Duration::from_millis(300), false).await;
+        let holder = claim();
+        let waiter = Claim::queueing(name("job"), LONG);
+        grant(&distant, &holder).await;
+        distant.request(&waiter).await.unwrap();
+        distant.release(&holder, Duration::ZERO).await.unwrap();
+        memory.state().planned_faults.extend(faults);
+        grant(&distant, &waiter).await;
+        distant.release(&waiter, Duration::ZERO).await.unwrap();
+
+        let lock = locks(&memory).await.lock("job");
+        let started = Instant::now();
+        let _guard = lock.try_acquire().await.unwrap().unwrap();
+        assert!(started.elapsed() < NEAR * 6, "after {faults:?}, a try took {:?}", started.elapsed());
+    }
 }

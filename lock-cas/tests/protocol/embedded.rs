@@ -27,6 +27,15 @@ impl Fleet {
         Fleet { memory, ordinary, restricted }
     }
 
+    /// Rewrites the holders' record as version 0.1.1 does.
+    fn drop_spent_list(&self) {
+        let mut record = self.record();
+        record.as_object_mut().unwrap().remove("spent_tickets").unwrap();
+        let mut state = self.memory.state();
+        let version = state.records["job"].0;
+        state.apply("job", Some(version), &record.to_string()).unwrap();
+    }
+
     fn record(&self) -> Value {
         serde_json::from_str(&self.memory.state().records["job"].1).unwrap()
     }
@@ -56,10 +65,23 @@ async fn released_waiter_reserves_nothing_after_the_spent_list_is_dropped() {
     grant(&fleet.ordinary, &served).await;
     release(&fleet.ordinary, &served).await;
 
-    let mut record = fleet.record();
-    record.as_object_mut().unwrap().remove("spent_tickets").unwrap();
-    fleet.memory.state().records.get_mut("job").unwrap().1 = record.to_string();
+    fleet.drop_spent_list();
     hold(&fleet.ordinary).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn release_removes_its_ticket_if_another_process_drops_the_spent_list() {
+    let fleet = Fleet::new().await;
+    let holder = hold(&fleet.ordinary).await;
+    let [first, second] = [waiter(), waiter()];
+    refusal(&fleet.ordinary, &first).await;
+    refusal(&fleet.ordinary, &second).await;
+    release(&fleet.ordinary, &holder).await;
+    grant(&fleet.ordinary, &first).await;
+    fleet.drop_spent_list();
+    release(&fleet.ordinary, &first).await;
+    fleet.drop_spent_list();
+    grant(&fleet.ordinary, &second).await;
 }
 
 #[tokio::test(start_paused = true)]

@@ -6,10 +6,12 @@ use std::time::Duration;
 use lock_cas::{CasConfig, CasStore};
 use lock_conformance::faults::{Call, Disturbance, Faulty};
 use lock_core::{Clock, Locks};
+use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 use crate::memory::Memory;
+use crate::protocol::{open_at, seeded};
 
 #[tokio::test(start_paused = true)]
 async fn busy_queue_moves_at_the_pace_of_a_nearby_server() {
@@ -46,6 +48,58 @@ async fn busy_queue_moves_at_the_pace_of_a_nearby_server() {
         let cost = format!("a turn takes {turn:?}, {reads} reads, {writes} writes and {watches} watches");
         // The release, the read and the grant take three round trips.
         assert!(turn <= hold + 6 * round_trip && reads <= 30 && writes <= 5 && watches <= 1, "{cost}");
+    }
+}
+
+/// The mean cost of one grant.
+#[derive(Debug)]
+struct Cost {
+    time: Duration,
+    calls: usize,
+    bytes: usize,
+}
+
+/// Each process takes the lock in a loop. Counting starts when all have had time to queue.
+async fn cost_of_a_grant(processes: usize) -> Cost {
+    const GRANTS: usize = 128;
+    let memory = Memory::new(true);
+    let (counter, mut grants) = watch::channel(0);
+    let mut workers = JoinSet::new();
+    for _ in 0..processes {
+        let locks = Locks::new(open_at(&memory, Duration::from_millis(2), true).await);
+        let counter = counter.clone();
+        workers.spawn(async move {
+            loop {
+                let guard = locks.lock("job").acquire().await.unwrap();
+                counter.send_modify(|count| *count += 1);
+                sleep(Duration::from_millis(5)).await;
+                guard.release().await.unwrap();
+            }
+        });
+    }
+    drop(counter);
+    let calls = || {
+        let state = memory.state();
+        state.reads + state.writes + state.watches
+    };
+    let first = *grants.borrow() + processes;
+    grants.wait_for(|count| *count >= first).await.unwrap();
+    let started = Instant::now();
+    let calls_before = calls();
+    memory.state().bytes = 0;
+    grants.wait_for(|count| *count >= first + GRANTS).await.unwrap();
+    assert!(workers.try_join_next().is_none(), "a process has failed");
+    let bytes = memory.state().bytes / GRANTS;
+    Cost { time: started.elapsed() / GRANTS as u32, calls: (calls() - calls_before) / GRANTS, bytes }
+}
+
+#[test]
+fn grant_transfers_the_queue_only_a_few_times() {
+    for (processes, max_calls, max_bytes) in [(2, 11, 13_000), (16, 18, 35_000), (64, 22, 80_000)] {
+        let cost = seeded(cost_of_a_grant(processes));
+        println!("{processes} processes: {cost:?}");
+        let is_cheap = cost.calls <= max_calls && cost.bytes <= max_bytes;
+        assert!(is_cheap && cost.time <= Duration::from_millis(16), "{processes} processes: {cost:?}");
     }
 }
 

@@ -4,32 +4,33 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use lock_cas::{CasConfig, CasStore};
 use lock_conformance::Random;
-use lock_core::{Clock, Locks};
+use lock_core::{ErrorKind, Locks};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use crate::memory::Memory;
+use crate::protocol::{open_at, seeded};
 
 const WORK: Duration = Duration::from_millis(270);
 /// The time from one grant to the next with patient callers: the work, a poll and four round trips.
 const SECTION: Duration = Duration::from_millis(1050);
 const SECTIONS: u32 = 100;
+const LIMIT: Duration = Duration::from_secs(3);
 
-async fn store(memory: &Memory, round_trip: Duration, is_notified: bool) -> CasStore<Memory> {
-    let mut config = CasConfig::new("test");
-    config.is_notified = is_notified;
-    CasStore::open(memory.at_distance(round_trip), config, &Clock::system()).await.unwrap()
+#[derive(Clone, Copy, Debug)]
+enum Departure {
+    WaitLimit,
+    Dropped,
 }
 
-/// Returns the percentage of the name's rate that remains when callers with this time limit arrive at twice that rate.
-async fn rate_kept(processes: u64, limit: Duration, is_notified: bool) -> u32 {
+/// Returns the percentage of the name's rate that remains when callers with a time limit arrive at twice that rate.
+async fn rate_kept(processes: u64, departure: Departure, is_notified: bool) -> u32 {
     let memory = Memory::new(true);
     let mut handles = Vec::new();
     for number in 0..processes {
         let round_trip = Duration::from_millis(170 + 6 * (number % 4));
-        handles.push(Locks::new(store(&memory, round_trip, is_notified).await));
+        handles.push(Locks::new(open_at(&memory, round_trip, is_notified).await));
     }
     let mut random = Random::new(0);
     let mut callers = JoinSet::new();
@@ -38,10 +39,20 @@ async fn rate_kept(processes: u64, limit: Duration, is_notified: bool) -> u32 {
         let locks = handles[random.below(processes) as usize].clone();
         let served = served.clone();
         callers.spawn(async move {
-            let Ok(acquired) = timeout(limit, locks.lock("job").acquire()).await else { return };
+            let lock = locks.lock("job");
+            let guard = match departure {
+                Departure::WaitLimit => match lock.wait(LIMIT).acquire().await {
+                    Err(error) if error.kind() == ErrorKind::Contended => return,
+                    acquired => acquired.unwrap(),
+                },
+                Departure::Dropped => match timeout(LIMIT, lock.acquire()).await {
+                    Err(_) => return,
+                    Ok(acquired) => acquired.unwrap(),
+                },
+            };
             served.fetch_add(1, Ordering::Relaxed);
             sleep(WORK).await;
-            acquired.unwrap().release().await.unwrap();
+            guard.release().await.unwrap();
         });
         sleep(SECTION / 4 + random.duration_below(SECTION / 2)).await;
     }
@@ -51,12 +62,27 @@ async fn rate_kept(processes: u64, limit: Duration, is_notified: bool) -> u32 {
     100 * served / SECTIONS
 }
 
-#[tokio::test(start_paused = true)]
-async fn name_keeps_half_of_its_rate_if_the_limit_outlasts_the_queue() {
-    for (processes, limit) in [(1, 3), (4, 10)] {
-        for is_notified in [false, true] {
-            let rate = rate_kept(processes, Duration::from_secs(limit), is_notified).await;
-            assert!(rate >= 50, "{processes} processes keep {rate} % of the rate; notified: {is_notified}");
+#[test]
+fn name_keeps_half_of_its_rate() {
+    for processes in [1, 4] {
+        for departure in [Departure::WaitLimit, Departure::Dropped] {
+            for is_notified in [false, true] {
+                let rate = seeded(rate_kept(processes, departure, is_notified));
+                let result = format!("{processes} processes keep {rate} %; {departure:?}, notified: {is_notified}");
+                println!("{result}");
+                assert!(rate >= 50, "{result}");
+            }
         }
+    }
+}
+
+/// Most callers are then alone in their process, so no other one continues their claim.
+#[test]
+fn many_processes_keep_half_of_the_rate() {
+    for departure in [Departure::WaitLimit, Departure::Dropped] {
+        let rate = seeded(rate_kept(16, departure, true));
+        let result = format!("16 processes keep {rate} %; {departure:?}");
+        println!("{result}");
+        assert!(rate >= 50, "{result}");
     }
 }

@@ -190,7 +190,7 @@ impl<'a, B: Backend> Transaction<'a, B> {
         }
     }
 
-    /// Sleeps, unless a holder's step that `interrupts` is or becomes pending.
+    /// Sleeps, unless an urgent step that `interrupts` is or becomes pending.
     async fn pause(&self, pause: Duration, interrupts: fn(Access) -> bool) {
         let lane = self.link.lane();
         let until = tokio::time::Instant::now() + pause;
@@ -214,7 +214,7 @@ impl<'a, B: Backend> Transaction<'a, B> {
         // A waiter that yields has not got through, so its next request continues the run of conflicts.
         if self.yield_for.is_none() {
             self.memory.backoff = None;
-            self.memory.priority.reset();
+            self.memory.priority.reset(&snapshot.record);
         }
         self.observe(&snapshot.record, now);
         let quiet_for = self.memory.quiet_for(now);
@@ -245,7 +245,10 @@ impl<'a, B: Backend> Transaction<'a, B> {
     fn failure(&self, mut error: Error) -> Error {
         if error.kind() == ErrorKind::Denied {
             let is_writable = self.link.lane().is_writable.load(Ordering::Relaxed);
-            let only_releases = self.steps.iter().all(|step| matches!(step.access(), Access::Holder | Access::Dequeue));
+            let only_releases = self
+                .steps
+                .iter()
+                .all(|step| matches!(step.access(), Access::Holder | Access::Dequeue | Access::Withdraw));
             if is_writable && only_releases {
                 // A server that is starting refuses everybody, and the core would give up a release in the background.
                 error = as_outage(&error);

@@ -9,7 +9,8 @@ use lock_core::{Error, Result};
 use super::{Base, MAX_STEPS, Transaction};
 use crate::backend::Backend;
 use crate::protocol::link::{Needs, QueueReading};
-use crate::protocol::slot::Access;
+use crate::protocol::priority::BUSY_TIME;
+use crate::protocol::slot::{Access, Part};
 use crate::protocol::snapshot::Snapshot;
 
 /// How long a reply's date is extrapolated with this machine's clock.
@@ -38,6 +39,14 @@ impl<B: Backend> Transaction<'_, B> {
             let queue = self.link.slot.latest_queue()?;
             return Some(Base { snapshot: Snapshot::clone(&queue), is_cached: false });
         }
+        if self.link.part == Part::Queue {
+            let queue = self.link.slot.latest_queue()?;
+            let is_old = self.started.since(queue.sent) >= MAX_CACHE_AGE;
+            if is_old || self.steps.iter().any(|step| step.access() == Access::Dequeue) {
+                return None;
+            }
+            return Some(Base { snapshot: Snapshot::clone(&queue), is_cached: true });
+        }
         let snapshot = last?;
         // If it has several holders, the others have probably changed the record since.
         let is_shared = snapshot.record.entries.len() > 1;
@@ -61,12 +70,11 @@ impl<B: Backend> Transaction<'_, B> {
         let count = locked(&self.link.lane().pending).len();
         let needs = Needs {
             queue: self.has_step(Access::reads_queue),
-            realm: self.has_step(|access| access == Access::Request),
+            realm: self.has_step(|access| matches!(access, Access::Request { .. })),
         };
         let policy = self.policy();
-        // A write is likely to follow. Reading the requests now keeps the time between the read and the write short.
-        let will_write = self.conflicts > 0 || self.has_step(|access| access == Access::Renewal);
-        let reading = if will_write {
+        // Reading the requests now keeps the time between the read and the write short.
+        let reading = if self.expects_priority_check() {
             let channel = self.link.priority_channel();
             let (reading, ()) = join(self.link.read(needs, &policy), self.memory.priority.check(&channel)).await;
             reading?
@@ -81,6 +89,23 @@ impl<B: Backend> Transaction<'_, B> {
             QueueReading::Failed(error) => joiners.queue_error = Some(error),
         }
         Ok(FreshRead { snapshot: reading.snapshot, joiners })
+    }
+
+    /// Returns true if a write is likely to follow the next read, and would have to read the requests for priority.
+    fn expects_priority_check(&self) -> bool {
+        if self.conflicts > 0 || self.has_step(|access| access == Access::Renewal) {
+            return true;
+        }
+        let now = self.link.clock.now();
+        if !self.memory.priority.is_check_due(now.after(self.link.client.latency())) {
+            return false;
+        }
+        if self.link.part == Part::Queue {
+            return true;
+        }
+        // During a long hold, most polls lead to no write.
+        let is_busy = self.memory.quiet_for(now) < BUSY_TIME;
+        is_busy && self.has_step(|access| access == Access::Request { expects_grant: true })
     }
 
     /// Adds the joiners to the transaction. If the queue could not be read, the steps that need it fail.

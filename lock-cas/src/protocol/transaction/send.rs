@@ -54,6 +54,14 @@ impl<B: Backend> Transaction<'_, B> {
             self.has_written = true;
             // An outdated cache is no sign of a race.
             if !base.is_cached {
+                // A repeated write may have lost to its own copy, and then nobody should wait for this writer.
+                if was_repeated {
+                    let FreshRead { snapshot, .. } = self.read_without_joining().await?;
+                    if snapshot.record.writes.contains(&write.id) {
+                        self.yield_for = None;
+                        return Ok(Round::Committed(snapshot));
+                    }
+                }
                 self.back_off(&base.snapshot, write, sent).await;
             }
 
@@ -128,6 +136,6 @@ impl<B: Backend> Transaction<'_, B> {
         if is_ordinary && lost_at.since(self.started) + pause > limit {
             self.yield_for = Some(pause.saturating_sub(limit));
         }
-        self.pause(pause.min(limit), Access::is_for_holder).await;
+        self.pause(pause.min(limit), Access::is_urgent).await;
     }
 }

@@ -1,0 +1,68 @@
+//! [`Departure`]: keeps a waiter that has given up from holding up the name.
+//!
+//! Its ticket is removed from the queue record, but that write races with those of all other waiters that come and go.
+//! Until it has succeeded, the release therefore also tries to list the ticket as spent in the holders' record.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use lock_core::Claim;
+use lock_core::kit::locked;
+
+use super::claim::ClaimState;
+use super::draft::Draft;
+use super::queue::MAX_TICKETS;
+use super::records::Records;
+use crate::backend::Backend;
+use crate::layout::record::{Entry, Kind, millis};
+
+/// Only a grant shortens the list of spent tickets, so departures add to it up to this length.
+const MAX_SPENT_TICKETS: usize = 2 * MAX_TICKETS;
+
+pub(super) struct Departure {
+    ticket: u64,
+    /// The last token when the waiter arrived.
+    first_counter: u64,
+    is_removed: AtomicBool,
+}
+
+impl Departure {
+    /// Returns `None` unless the claim is waiting with a ticket.
+    pub(super) fn of<B: Backend>(records: &Records<B>, claim: &Claim) -> Option<Departure> {
+        let first_counter = locked(&ClaimState::<B::Version>::of(claim).waiter).first_counter?;
+        let queue = records.slot(claim.name(), claim.share().space()).latest_queue()?;
+        let waiting = &queue.record.waiting;
+        let ticket = waiting.tickets[waiting.find(claim.holder())?].id;
+        Some(Departure { ticket, first_counter, is_removed: AtomicBool::new(false) })
+    }
+
+    /// Notes that the queue record no longer has the ticket.
+    pub(super) fn note_removal(&self) {
+        self.is_removed.store(true, Ordering::Relaxed);
+    }
+
+    /// Lists the ticket as spent in a draft of the holders' record, if it may soon be in somebody's way.
+    pub(super) fn apply(&self, draft: &mut Draft<'_>) {
+        if self.is_removed.load(Ordering::Relaxed) || draft.record.spent_tickets.len() >= MAX_SPENT_TICKETS {
+            return;
+        }
+        // Behind a holder that has outlasted the whole wait, the removal is in no hurry.
+        let is_held = draft.holders().next().is_some();
+        if is_held && draft.record.counter == self.first_counter {
+            return;
+        }
+        // A lease comes before the rate.
+        if draft.holders().any(|entry| may_be_renewing(draft, entry)) {
+            return;
+        }
+        draft.record.note_spent(self.ticket);
+        draft.is_urgent = true;
+    }
+}
+
+fn may_be_renewing(draft: &Draft<'_>, entry: &Entry) -> bool {
+    match entry.kind {
+        Kind::Lease => millis(draft.times.remaining(&entry.term)) <= entry.term.ttl_ms / 3 * 2,
+        Kind::Rival => true,
+        Kind::Vacant | Kind::Mark => false,
+    }
+}
