@@ -11,6 +11,7 @@ pub(crate) mod pool;
 mod pooler;
 pub(crate) mod reply;
 pub(crate) mod socket;
+pub(crate) mod subscribers;
 pub(crate) mod tls;
 pub(crate) mod watch;
 

@@ -1,7 +1,6 @@
 //! [`Wakeups`]: notifications of releases, for the waiters of this process.
 
-use std::collections::{HashMap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use lock_core::kit::locked;
@@ -18,9 +17,9 @@ use crate::client::connection::{ConnectionKind, SEARCH_PATH, set_local};
 use crate::client::failover::PrimaryCheck;
 use crate::client::pool::{Pool, take_primary};
 use crate::client::socket::{SharedListener, Socket};
+use crate::client::subscribers::{Subscribers, Subscription, Topic};
 use crate::client::tls::Endpoint;
 use crate::error;
-use crate::layout::queue::{DEPARTURE_MARK, END_MARK};
 use crate::layout::statement::{Statement, Value};
 
 /// The one connection on which this process receives notifications of releases, and its subscribers.
@@ -38,6 +37,16 @@ pub(crate) struct Wakeups {
 struct Listener {
     state: watch::Receiver<ListenerState>,
     task: AbortHandle,
+}
+
+impl Listener {
+    fn needs_restart(&self) -> bool {
+        match &*self.state.borrow() {
+            ListenerState::Connecting | ListenerState::Listening | ListenerState::Paused => self.task.is_finished(),
+            ListenerState::Ended => true,
+            ListenerState::Failed(_, at) => at.elapsed() >= REOPEN_INTERVAL,
+        }
+    }
 }
 
 /// Requests to the task that listens. A stale one is harmless: it never pauses while there is a subscriber.
@@ -65,89 +74,6 @@ const LIVENESS_CHECK_INTERVAL: Duration = Duration::from_secs(3);
 /// How long waiters poll after a listening connection was refused, before the next attempt.
 const REOPEN_INTERVAL: Duration = Duration::from_secs(15);
 
-/// The subscriptions by lock name.
-#[derive(Default)]
-struct Subscribers(Mutex<HashMap<String, WeakSender>>);
-
-type WeakSender = std::sync::Weak<watch::Sender<Notifications>>;
-
-/// The number of notifications for one name, and the origins of the latest. An empty origin stands for any.
-#[derive(Default)]
-struct Notifications {
-    count: usize,
-    origins: VecDeque<String>,
-}
-
-impl Notifications {
-    const MAX_ORIGINS: usize = 64;
-
-    fn add(&mut self, origin: &str) {
-        self.count = self.count.wrapping_add(1);
-        self.origins.truncate(Self::MAX_ORIGINS - 1);
-        self.origins.push_front(origin.to_owned());
-    }
-}
-
-/// A subscription to the releases of one lock.
-pub(crate) struct Subscription {
-    subscribers: Arc<Subscribers>,
-    name: String,
-    sender: Option<Arc<watch::Sender<Notifications>>>,
-    notifications: watch::Receiver<Notifications>,
-    /// The count when it began.
-    seen: usize,
-}
-
-impl Subscribers {
-    fn subscribe(self: &Arc<Self>, name: &str) -> Subscription {
-        let mut senders = self.locked();
-        let sender = senders.get(name).and_then(WeakSender::upgrade).unwrap_or_else(|| {
-            let sender = Arc::new(watch::Sender::new(Notifications::default()));
-            senders.insert(name.to_owned(), Arc::downgrade(&sender));
-            sender
-        });
-        let notifications = sender.subscribe();
-        let seen = notifications.borrow().count;
-        Subscription { subscribers: self.clone(), name: name.to_owned(), sender: Some(sender), notifications, seen }
-    }
-
-    fn locked(&self) -> MutexGuard<'_, HashMap<String, WeakSender>> {
-        locked(&self.0)
-    }
-
-    fn notify(&self, payload: &str) {
-        let (name, origin) = payload.rsplit_once(DEPARTURE_MARK).unwrap_or((payload, ""));
-        // In this order: `recv_from` subscribes to the second before it checks the first.
-        for key in std::iter::once(name).chain((!origin.is_empty()).then(|| payload.trim_end_matches(END_MARK))) {
-            self.notify_key(key, origin);
-        }
-    }
-
-    fn notify_key(&self, key: &str, origin: &str) {
-        let Some(sender) = self.locked().get(key).and_then(WeakSender::upgrade) else { return };
-        sender.send_modify(|all| all.add(origin));
-        // The woken subscriber may have left while this reference kept its entry.
-        drop(sender);
-        self.remove_if_unused(key);
-    }
-
-    fn remove_if_unused(&self, key: &str) {
-        let mut senders = self.locked();
-        if senders.get(key).is_some_and(|sender| sender.strong_count() == 0) {
-            senders.remove(key);
-        }
-    }
-
-    fn is_empty(&self) -> bool {
-        self.locked().is_empty()
-    }
-
-    fn notify_all(&self) {
-        let keys: Vec<_> = self.locked().keys().cloned().collect();
-        keys.iter().for_each(|key| self.notify_key(key, ""));
-    }
-}
-
 impl Wakeups {
     pub(crate) fn new(client: &Arc<Client>) -> Wakeups {
         Wakeups {
@@ -158,9 +84,9 @@ impl Wakeups {
         }
     }
 
-    /// Subscribes to the releases of a lock; no notification is missed from now on.
-    pub(crate) fn subscribe(&self, name: &str) -> Subscription {
-        self.subscribers.subscribe(name)
+    /// Subscribes to a topic; no notification is missed from now on.
+    pub(crate) fn subscribe(&self, topic: Topic) -> Subscription {
+        self.subscribers.subscribe(topic)
     }
 
     /// Returns true if the connection listens now.
@@ -198,13 +124,7 @@ impl Wakeups {
     fn state(&self) -> Result<watch::Receiver<ListenerState>> {
         let mut listener = locked(&self.listener);
         if let Some(listener) = &*listener
-            && match &*listener.state.borrow() {
-                ListenerState::Connecting | ListenerState::Listening | ListenerState::Paused => {
-                    !listener.task.is_finished()
-                }
-                ListenerState::Ended => false,
-                ListenerState::Failed(_, at) => at.elapsed() < REOPEN_INTERVAL,
-            }
+            && !listener.needs_restart()
         {
             return Ok(listener.state.clone());
         }
@@ -251,9 +171,7 @@ async fn forward(client: &Client, listener: &SharedListener, mut check: PrimaryC
             Ok(true) => {}
             Ok(false) => return,
             Err(_) if !subscribers.is_empty() => {
-                let rows = timeout(client.config().response_timeout, listener.send(check.sql.clone(), None)).await;
-                let row = rows.ok().and_then(|rows| rows.ok()?.pop());
-                if !row.is_some_and(|row| matches!(check.update(&row), Ok(true))) {
+                if !is_still_primary(client, listener, &mut check).await {
                     return;
                 }
                 last_needed = Instant::now();
@@ -262,6 +180,14 @@ async fn forward(client: &Client, listener: &SharedListener, mut check: PrimaryC
             Err(_) => {}
         }
     }
+}
+
+/// Returns true if the listening connection answers, and its server is the primary.
+async fn is_still_primary(client: &Client, listener: &SharedListener, check: &mut PrimaryCheck) -> bool {
+    let asking = listener.send(check.sql.clone(), None);
+    let Ok(Ok(mut rows)) = timeout(client.config().response_timeout, asking).await else { return false };
+    let Some(row) = rows.pop() else { return false };
+    matches!(check.update(&row), Ok(true))
 }
 
 /// Stops and resumes listening on request. Returns if the connection fails.
@@ -333,51 +259,6 @@ async fn listen_at(endpoint: Endpoint, server: &str, channel: &str, limit: Durat
     Ok(listener)
 }
 
-impl Subscription {
-    /// Waits for a notification.
-    ///
-    /// # Cancel safety
-    ///
-    /// No notification is lost when the future is dropped.
-    pub(crate) async fn recv(&mut self) {
-        // This cannot fail, because `self` keeps the sender alive.
-        let _ = self.notifications.changed().await;
-    }
-
-    /// Waits for a notification that is, or may have been, from `holder`. Returns true if its lease has ended.
-    pub(crate) async fn recv_from(self, holder: &str) -> bool {
-        // A narrower subscription keeps the departures of others from waking the caller.
-        let mut own = self.subscribers.subscribe(&format!("{}{DEPARTURE_MARK}{holder}", self.name));
-        if let Some(has_ended) = self.received_from(holder) {
-            return has_ended;
-        }
-        drop(self);
-        own.recv().await;
-        own.received_from(holder) == Some(true)
-    }
-
-    /// Returns true if the store has no other subscription.
-    pub(crate) fn is_only_one(&self) -> bool {
-        let is_shared = self.sender.as_ref().is_some_and(|sender| sender.receiver_count() > 1);
-        !is_shared && self.subscribers.locked().len() == 1
-    }
-
-    /// The result of [`recv_from`](Subscription::recv_from), if that would not wait.
-    pub(crate) fn received_from(&self, holder: &str) -> Option<bool> {
-        let all = self.notifications.borrow();
-        let new = all.count.wrapping_sub(self.seen);
-        let found = all.origins.iter().take(new).find(|origin| origin.is_empty() || origin.starts_with(holder));
-        found.map(|origin| origin.ends_with(END_MARK)).or((new > all.origins.len()).then_some(false))
-    }
-}
-
-impl Drop for Subscription {
-    fn drop(&mut self) {
-        self.sender = None;
-        self.subscribers.remove_if_unused(&self.name);
-    }
-}
-
 impl Drop for Wakeups {
     fn drop(&mut self) {
         if let Some(listener) = &*locked(&self.listener) {
@@ -388,60 +269,6 @@ impl Drop for Wakeups {
 
 impl std::fmt::Debug for Wakeups {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Wakeups").field("names", &self.subscribers.locked().len()).finish_non_exhaustive()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test]
-    async fn subscribers_are_notified_only_of_their_name() {
-        let subscribers = Arc::new(Subscribers::default());
-        let (mut a, mut also_a) = (subscribers.subscribe("a"), subscribers.subscribe("a"));
-        let mut b = subscribers.subscribe("b");
-        subscribers.notify("a");
-        a.recv().await;
-        also_a.recv().await;
-        assert!(!b.notifications.has_changed().unwrap());
-        subscribers.notify_all();
-        b.recv().await;
-        drop((a, also_a, b));
-        assert!(subscribers.is_empty());
-    }
-
-    #[test]
-    fn unsubscribing_during_notification_leaves_no_entry() {
-        struct Leave(Mutex<Option<Subscription>>);
-        impl std::task::Wake for Leave {
-            fn wake(self: Arc<Self>) {
-                locked(&self.0).take();
-            }
-        }
-        let subscribers = Arc::new(Subscribers::default());
-        let subscription = subscribers.subscribe("job");
-        let mut notifications = subscription.notifications.clone();
-        let waker = Arc::new(Leave(Mutex::new(Some(subscription)))).into();
-        let mut changed = std::pin::pin!(notifications.changed());
-        assert!(changed.as_mut().poll(&mut std::task::Context::from_waker(&waker)).is_pending());
-        subscribers.notify("job");
-        assert!(subscribers.is_empty());
-    }
-
-    #[tokio::test]
-    async fn departure_notifies_only_the_successor() {
-        let subscribers = Arc::new(Subscribers::default());
-        for (origin, has_ended) in [("a", false), ("a!", true)] {
-            let (early, late) = (subscribers.subscribe("\u{3}job"), subscribers.subscribe("\u{3}job"));
-            let mut late = std::pin::pin!(late.recv_from("a"));
-            subscribers.notify("\u{3}job\u{3}b!");
-            assert!(timeout(Duration::ZERO, &mut late).await.is_err());
-            subscribers.notify(&format!("{DEPARTURE_MARK}job{DEPARTURE_MARK}{origin}"));
-            assert_eq!((early.recv_from("a").await, late.await), (has_ended, has_ended));
-        }
-        let lost = subscribers.subscribe("\u{3}job");
-        subscribers.notify_all();
-        assert!(!lost.recv_from("a").await, "a broken connection was reported as an ended lease");
+        f.debug_struct("Wakeups").field("names", &self.subscribers.topic_count()).finish_non_exhaustive()
     }
 }

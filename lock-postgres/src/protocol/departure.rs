@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use crate::client::watch::Subscription;
+use crate::client::subscribers::{Departure, Subscription};
 use crate::protocol::{Context, wait};
 
 /// The number of departures that are timed to estimate the queue's pace.
@@ -19,9 +19,8 @@ const MIN_SKIPPED: u32 = 16;
 /// The longest pause, and so the longest that the lock stays free if the queue speeds up during one.
 const MAX_PAUSE: Duration = Duration::from_millis(750);
 
-/// Waits until `predecessor` may have left the queue. Returns true if its lease has ended, and false if the queue has
-/// to be read. `subscription` is to all departures from that queue.
-pub(super) async fn wait(cx: &Context, mut subscription: Subscription, predecessor: &str, ahead: u64) -> bool {
+/// Waits until `predecessor` may have left the queue. `subscription` is to all departures from that queue.
+pub(super) async fn wait(cx: &Context, mut subscription: Subscription, predecessor: &str, ahead: u64) -> Departure {
     let ahead = u32::try_from(ahead).unwrap_or(u32::MAX);
     if skippable(ahead) < MIN_SKIPPED {
         return subscription.recv_from(predecessor).await;
@@ -33,8 +32,8 @@ pub(super) async fn wait(cx: &Context, mut subscription: Subscription, predecess
         }
         let started = Instant::now();
         subscription.recv().await;
-        if let Some(has_ended) = subscription.received_from(predecessor) {
-            return has_ended;
+        if let Some(departure) = subscription.received_from(predecessor) {
+            return departure;
         }
         *interval = started.elapsed();
     }
@@ -44,7 +43,7 @@ pub(super) async fn wait(cx: &Context, mut subscription: Subscription, predecess
     sleep(pause).await;
     // Before the claim reads the queue, or it would have to read it again. If this fails, its next wait polls.
     wait::listen(cx).await;
-    false
+    Departure::Uncertain
 }
 
 /// The number of departures to sleep through. A quarter of those that remain after the timed ones is the margin.

@@ -18,8 +18,9 @@ use crate::client::Client;
 use crate::client::batch::Batches;
 use crate::client::connection::ConnectionKind;
 use crate::client::reply::Reply;
-use crate::client::watch::{Subscription, Wakeups};
-use crate::layout::queue::{self, DEPARTURE_MARK};
+use crate::client::subscribers::{Departure, Subscription, Topic};
+use crate::client::watch::Wakeups;
+use crate::layout::queue;
 use crate::layout::record::Row;
 use crate::layout::statement::{Statement, Value};
 use crate::layout::statements::Statements;
@@ -171,14 +172,14 @@ impl Waits for Context {
 
     /// Subscribes before the claim reads the queue, because it does not know its predecessor until afterwards.
     fn watch_departures(&self, claim: &Claim) {
-        let subscription = self.wakeups.subscribe(&format!("{DEPARTURE_MARK}{}", row_name_of(claim)));
+        let subscription = self.wakeups.subscribe(Topic::Departures(row_name_of(claim)));
         *locked(attachment::<Context>(claim)) = self.wakeups.is_listening().then_some(subscription);
     }
 
     async fn departure(&self, claim: &Claim, holder: &str, ahead: u64) -> Result<bool> {
         // Without a subscription, the departure may have been missed, so the claim has to read the queue again.
         let Some(subscription) = take_departures(claim) else { return Ok(false) };
-        Ok(departure::wait(self, subscription, holder, ahead).await)
+        Ok(departure::wait(self, subscription, holder, ahead).await == Departure::LeaseEnded)
     }
 
     async fn wait(&self, claim: &Claim, held: &Contention, obstacle: Obstacle) -> Result<()> {

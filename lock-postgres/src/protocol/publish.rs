@@ -4,6 +4,7 @@ use lock_core::kit::has_news;
 use lock_core::{Claim, HeldBy, LockName, Result};
 
 use crate::client::connection::ConnectionKind;
+use crate::client::subscribers::Topic;
 use crate::layout::statement::Value;
 use crate::protocol::Context;
 
@@ -24,7 +25,7 @@ pub(super) async fn changed(
     seen: &[HeldBy],
     holders: impl Future<Output = Result<Vec<HeldBy>>>,
 ) -> Result<()> {
-    let mut subscription = cx.wakeups.subscribe(name.as_str());
+    let mut subscription = cx.wakeups.subscribe(Topic::Releases(name.to_string()));
     if cx.client.kind() == ConnectionKind::Direct {
         cx.wakeups.ensure_listening().await?;
     }

@@ -9,6 +9,7 @@ use lock_sql::Obstacle;
 use tokio::time::{sleep, timeout};
 
 use crate::client::connection::ConnectionKind;
+use crate::client::subscribers::Topic;
 use crate::layout::statement::Value;
 use crate::protocol::Context;
 
@@ -32,7 +33,7 @@ pub(super) async fn wait<F: Future<Output = Result<Vec<HeldBy>>>>(
     let holder = held.by.holder.filter(|_| obstacle != Obstacle::Unannounced);
     let Some(holder) = holder else { return std::future::pending().await };
     let name = row_name_of(claim);
-    let mut subscription = cx.wakeups.subscribe(&name);
+    let mut subscription = cx.wakeups.subscribe(Topic::Releases(name.clone()));
     if !listen(cx).await {
         loop {
             sleep(cx.client.config().poll_interval).await;
