@@ -1,4 +1,14 @@
 //! [`Client`]: calls to a cluster, which fail over between its members.
+//!
+//! A call takes these steps:
+//!
+//! | step | function | it waits for |
+//! |---|---|---|
+//! | Take a permit | `permit` | room among this runtime's calls |
+//! | Ask the preferred member | `call_with` | one member timeout |
+//! | If that fails or is silent, ask the others | `fail_over` | the rest of the call's timeout |
+//!
+//! At each member, `attempt` connects if necessary, sends the call, and repeats it after renewing an expired login.
 
 pub(crate) mod batch;
 pub(crate) mod connect;
@@ -6,6 +16,7 @@ mod failover;
 pub(crate) mod identity;
 mod member;
 pub(crate) mod metrics;
+mod permit;
 pub(crate) mod session;
 pub(crate) mod txn;
 pub(crate) mod watch;
@@ -18,16 +29,17 @@ use std::time::Duration;
 use etcd_client::{Client as Etcd, GetOptions, GetResponse, MemberListResponse, Txn, TxnOp};
 use futures_util::future::{join_all, try_join_all};
 use lock_core::internal::{FirstConnection, KeepAlive, SharedConnection as _};
-use lock_core::kit::{ConcurrencyLimit, ConcurrencyPermit};
 use lock_core::runtime::PerRuntime;
 use lock_core::{Error, ErrorKind, Result};
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 
-use self::connect::{CallKind, Connection, Dialer, MAX_IN_FLIGHT};
+use self::connect::{CallKind, Connection, Dialer};
 use self::failover::{Answer, AttemptFuture, Limits, RETRY_INTERVAL_DIVISOR, TIMEOUTS_PER_MEMBER, fail_over};
 use self::identity::{ClusterIdentity, RealmMark, Reply, Serializable};
 pub(crate) use self::member::MAX_IN_FLIGHT_PER_QUEUE;
 use self::member::{Member, RuntimeState};
+pub(crate) use self::permit::Permit;
+use self::permit::SlotTimeouts;
 use self::txn::TxnReply;
 use crate::config::EtcdConfig;
 use crate::error::{Failure, classify, no_answer, unexpected_results};
@@ -65,14 +77,12 @@ pub(crate) struct Client {
     is_proxied: AtomicBool,
 }
 
-/// Permission for one call in flight, or for several consecutive ones.
-pub(crate) struct Permit {
-    runtime: Arc<RuntimeState>,
-    kind: CallKind,
-    /// When the caller began to wait.
-    since: Instant,
-    _slot: Option<ConcurrencyPermit>,
-    _queue_slot: Option<ConcurrencyPermit>,
+/// Why a call continues after its attempt at the preferred member.
+enum FirstAttempt {
+    /// It has failed in a way that another member may not.
+    Failed(Failure),
+    /// It has had its timeout, but may still succeed.
+    Unanswered,
 }
 
 /// A remote procedure call in flight.
@@ -232,48 +242,29 @@ impl Client {
 
     /// Waits for a permit, first come, first served.
     pub(crate) async fn permit(&self, kind: CallKind, action: &str) -> Result<Permit> {
-        let permit = self.unlimited_permit(kind)?;
-        let slot = self.slot(permit.runtime.limit(kind), MAX_IN_FLIGHT, permit.since, action).await?;
-        Ok(Permit { _slot: Some(slot), ..permit })
+        let mut permit = self.unlimited_permit(kind)?;
+        permit.take_slot(self.slot_timeouts(), action).await?;
+        Ok(permit)
     }
 
     /// Waits for a permit for a request of a waiter in the queue with this key range.
     pub(crate) async fn waiter_permit(&self, range: &[u8], action: &str) -> Result<Permit> {
-        let permit = self.unlimited_permit(CallKind::Request)?;
-        let Permit { runtime, kind, since, .. } = &permit;
+        let mut permit = self.unlimited_permit(CallKind::Request)?;
         // The queue's limit comes first, so that its other waiters do not take the slots of other names.
-        let queue_slot = self.slot(runtime.queue_limit(range), MAX_IN_FLIGHT_PER_QUEUE, *since, action).await?;
-        let slot = self.slot(runtime.limit(*kind), MAX_IN_FLIGHT, *since, action).await?;
-        Ok(Permit { _slot: Some(slot), _queue_slot: Some(queue_slot), ..permit })
+        permit.take_queue_slot(range, self.slot_timeouts(), action).await?;
+        permit.take_slot(self.slot_timeouts(), action).await?;
+        Ok(permit)
     }
 
-    /// Waits for room in a limit of `size` calls, for a caller that has waited `since` then.
-    async fn slot(
-        &self,
-        limit: &ConcurrencyLimit,
-        size: usize,
-        since: Instant,
-        action: &str,
-    ) -> Result<ConcurrencyPermit> {
-        if let Some(slot) = limit.try_acquire() {
-            return Ok(slot);
-        }
-        let wait_limit = self.timeout * MIN_CALL_TIMEOUTS;
-        let time_left = wait_limit.saturating_sub(since.elapsed());
-        // A permit may be held for consecutive calls. Boxed, to keep the future small.
-        Box::pin(limit.acquire(time_left, self.call_timeout() * 2)).await.ok_or_else(|| {
-            let text = format!(
-                "{action} was not sent to etcd within {wait_limit:?}: this process has {size} \
-                 calls in flight and others queued"
-            );
-            Error::refused(ErrorKind::Unavailable, text)
-        })
+    fn slot_timeouts(&self) -> SlotTimeouts {
+        // A permit may be held for consecutive calls.
+        SlotTimeouts { wait: self.timeout * MIN_CALL_TIMEOUTS, hold: self.call_timeout() * 2 }
     }
 
     /// A permit for a caller that limits its calls itself.
     fn unlimited_permit(&self, kind: CallKind) -> Result<Permit> {
         self.identity.check_not_refused()?;
-        Ok(Permit { runtime: self.runtimes.get()?, kind, since: Instant::now(), _slot: None, _queue_slot: None })
+        Ok(Permit::without_slots(self.runtimes.get()?, kind))
     }
 
     fn preferred(&self) -> usize {
@@ -292,27 +283,39 @@ impl Client {
         action: &str,
         call: impl Fn(Arc<Etcd>) -> F + Sync,
     ) -> Result<Answer<T>, Failure> {
-        self.call_with(&self.permit(kind, action).await?, action, call).await
+        let permit = self.permit(kind, action).await?;
+        self.call_with(&permit, action, call).await
     }
 
+    /// Makes a call at the preferred member, and then at the others.
     async fn call_with<T: Reply, F: Rpc<T>>(
         &self,
         permit: &Permit,
         action: &str,
         call: impl Fn(Arc<Etcd>) -> F + Sync,
     ) -> Result<Answer<T>, Failure> {
-        let (first, call) = (self.preferred(), &call);
+        let first = self.preferred();
+        let call = &call;
         let attempt = |index| async move { (index, self.attempt(permit, index, action, call).await) };
         let mut pending = std::pin::pin!(attempt(first));
-        let (failure, is_in_flight) = match timeout(self.timeout, &mut pending).await {
+        let first_attempt = match timeout(self.timeout, &mut pending).await {
             Ok((member, Ok(value))) => return Ok(Answer { value, in_doubt: false, member }),
-            Ok((_, Err(failure))) if !failure.fail_over => return Err(failure),
-            Ok((_, Err(failure))) => (failure, false),
-            Err(_) => (no_answer(action, &self.endpoints[first], self.timeout), true),
+            Ok((_, Err(failure))) if failure.fail_over => FirstAttempt::Failed(failure),
+            Ok((_, Err(failure))) => return Err(failure),
+            Err(_) => FirstAttempt::Unanswered,
         };
-        if is_in_flight && permit.kind == CallKind::Heartbeat {
-            self.members[first].replace_for_heartbeats();
-        }
+
+        let mut in_flight: Option<AttemptFuture<'_, T>> = None;
+        let failure = match first_attempt {
+            FirstAttempt::Failed(failure) => failure,
+            FirstAttempt::Unanswered => {
+                if permit.kind == CallKind::Heartbeat {
+                    self.members[first].replace_for_heartbeats();
+                }
+                in_flight = Some(Box::pin(pending));
+                no_answer(action, &self.endpoints[first], self.timeout)
+            }
+        };
         let limits = Limits {
             members: self.endpoints.len(),
             member_timeout: self.timeout,
@@ -320,7 +323,6 @@ impl Client {
             timed_out: no_answer(action, &self.endpoints[first], self.call_timeout()),
         };
         // Boxed, so that the future of a call that succeeds at once stays small.
-        let in_flight = is_in_flight.then(|| Box::pin(pending) as AttemptFuture<'_, T>);
         let answer = Box::pin(fail_over(limits, first, failure, in_flight, |index| Box::pin(attempt(index)))).await?;
         self.preferred.send_replace(answer.member);
         Ok(answer)
@@ -334,13 +336,7 @@ impl Client {
         call: impl Fn(Arc<Etcd>) -> F + Sync,
     ) -> Result<T, Failure> {
         // Not refused after a change of identity, so that a diagnosis still reaches every member.
-        let permit = Permit {
-            runtime: self.runtimes.get()?,
-            kind: CallKind::Request,
-            since: Instant::now(),
-            _slot: None,
-            _queue_slot: None,
-        };
+        let permit = Permit::without_slots(self.runtimes.get()?, CallKind::Request);
         let reply = timeout(self.timeout, self.attempt(&permit, index, action, &call)).await;
         reply.unwrap_or_else(|_| Err(no_answer(action, &self.endpoints[index], self.timeout)))
     }
@@ -358,24 +354,25 @@ impl Client {
         if !connection.is_open() {
             connection = Box::pin(self.members[index].replace_if_outdated(connection)).await;
         }
-        let classify = |failure| classify(action, endpoint, &failure);
         let etcd = match connection.etcd() {
             Some(etcd) => etcd.clone(),
             None => Box::pin(connection.dial(&self.dialer, endpoint)).await?,
         };
         let mut logins = 0;
         loop {
-            let (generation, revision) = (connection.login_generation(), self.identity.revision());
+            // Both are read before the call, because concurrent calls advance them.
+            let generation = connection.login_generation();
+            let revision = self.identity.revision();
             let failure = match call(etcd.clone()).await {
                 Ok(reply) => {
                     self.note_outcome(&connection, true);
-                    return Ok(self.identity.check(endpoint, &reply, revision).map(|()| reply)?);
+                    self.identity.check(endpoint, &reply, revision)?;
+                    return Ok(reply);
                 }
-                Err(failure) => classify(failure),
+                Err(failure) => classify(action, endpoint, &failure),
             };
             self.note_outcome(&connection, failure.is_reply);
-            let may_be_expired = T::DENIES_EXPIRED_LOGINS && logins == 0 && failure.error.kind() == ErrorKind::Denied;
-            if !self.has_login || !(failure.login_expired || may_be_expired) {
+            if !self.needs_new_login::<T>(&failure, logins) {
                 return Err(failure);
             }
             if logins == MAX_LOGINS {
@@ -386,6 +383,18 @@ impl Client {
             logins += 1;
             Box::pin(connection.log_in_again(&self.dialer, &etcd, generation, action, endpoint)).await?;
         }
+    }
+
+    /// Returns true if a call that has renewed its login this many times may have failed because that has expired.
+    fn needs_new_login<T: Reply>(&self, failure: &Failure, logins: usize) -> bool {
+        if !self.has_login {
+            return false;
+        }
+        if failure.login_expired {
+            return true;
+        }
+        // Some calls report an expired login as a denial. After a new login, the denial is real.
+        T::DENIES_EXPIRED_LOGINS && logins == 0 && failure.error.kind() == ErrorKind::Denied
     }
 
     fn note_outcome(&self, connection: &Connection, has_reply: bool) {
