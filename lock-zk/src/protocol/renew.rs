@@ -55,8 +55,13 @@ impl SessionBackend for Context {
     async fn confirm_lost(&self, session: &Arc<ZkSession>, missing: Vec<(Claim, &String)>) -> Result<Vec<Claim>> {
         let mut lost = Vec::new();
         for (claim, path) in missing {
-            let is_unchanged = self.granted_entry(session, &claim).is_none_or(|now| now == *path);
-            if is_unchanged && !has_converted_node(session, &claim).await? {
+            if let Some(current) = granted_path(session, &claim)
+                && current != *path
+            {
+                // The node was replaced, and the next renewal checks the new one.
+                continue;
+            }
+            if !has_converted_node(session, &claim).await? {
                 lost.push(claim);
             }
         }
@@ -65,7 +70,8 @@ impl SessionBackend for Context {
 
     async fn renew_single(&self, clock: &Clock, claim: &Claim) -> Result<RenewalOutcome> {
         let Some(entry) = QueueEntry::of(claim) else { return Ok(RenewalOutcome::NotHeld) };
-        let (session, Some(path)) = (&entry.session, entry.node_path()) else { return Ok(RenewalOutcome::NotHeld) };
+        let Some(path) = entry.node_path() else { return Ok(RenewalOutcome::NotHeld) };
+        let session = &entry.session;
         let Some(since) = session.heartbeat.confirm(clock, None).await? else { return Ok(RenewalOutcome::NotHeld) };
         // This follows the heartbeat on the same session, so it sees at least what that saw.
         let exists = node_exists(session.client.unlimited()?, path, "renewing").await?;
@@ -78,26 +84,52 @@ impl SessionBackend for Context {
 
     async fn delete_orphans(&self, session: &Arc<ZkSession>, nodes: &HashSet<String>) -> Result<()> {
         let holders: HashSet<Holder> = session.session().claims().iter().map(Claim::holder).collect();
-        if session.moves.try_write().is_err() {
+        // A claim that moves to another session leaves this one before its node does, so that node looks like an orphan.
+        // The claims were listed first: a move that starts after this check has its holder in the list.
+        let is_moving_a_node = session.moves.try_write().is_err();
+        if is_moving_a_node {
             return Ok(());
         }
-        let is_orphan = |node: &&String| {
-            self.layout.entry_node(node).and_then(holder_of).is_some_and(|holder| !holders.contains(&holder))
-        };
-        let delete = |node| session.client.call(|client| delete_node(client, node, "deleting an orphaned node"));
-        let deletions: Vec<_> = nodes.iter().filter(is_orphan).cloned().map(delete).collect();
-        Ok(join_all(deletions).await.into_iter().try_for_each(|deleted| deleted.map(drop))?)
+        let mut deletions = Vec::new();
+        for path in nodes {
+            // Only queue entries can be orphans, and not the heartbeat node.
+            let Some(name) = self.layout.entry_node(path) else { continue };
+            let Some(holder) = holder_of(name) else { continue };
+            if holders.contains(&holder) {
+                continue;
+            }
+            let path = path.clone();
+            deletions.push(session.client.call(|client| delete_node(client, path, "deleting an orphaned node")));
+        }
+        for deleted in join_all(deletions).await {
+            deleted?;
+        }
+        Ok(())
     }
 }
 
+/// Returns the path of the node with which the claim holds its lock on this session.
 fn granted_path(session: &Arc<ZkSession>, claim: &Claim) -> Option<String> {
-    QueueEntry::of(claim).filter(|entry| entry.granted && Arc::ptr_eq(&entry.session, session))?.node_path()
+    let entry = QueueEntry::of(claim)?;
+    if !entry.granted {
+        // A waiter has no lease to lose.
+        return None;
+    }
+    if !Arc::ptr_eq(&entry.session, session) {
+        // The claim has moved, so this session's nodes say nothing about it.
+        return None;
+    }
+    entry.node_path()
 }
 
 /// Returns `true` if the claim can be converted, which renames its node, and has a node of any name.
 async fn has_converted_node(session: &ZkSession, claim: &Claim) -> CallResult<bool> {
-    let Some(entry) = QueueEntry::of(claim).filter(|_| claim.may_be_shared()) else { return Ok(false) };
-    Ok(read_queue(&session.client.unlimited()?, &entry.dir, false).await?.position(claim.holder()).is_some())
+    if !claim.may_be_shared() {
+        return Ok(false);
+    }
+    let Some(entry) = QueueEntry::of(claim) else { return Ok(false) };
+    let queue = read_queue(&session.client.unlimited()?, &entry.dir, false).await?;
+    Ok(queue.position(claim.holder()).is_some())
 }
 
 /// Sends a heartbeat and lists the session's nodes. Returns `None` if the session has ended.
@@ -106,8 +138,12 @@ async fn confirm_and_list(session: Arc<ZkSession>, clock: Clock, base: String) -
     // The claims are listed after the heartbeat, and after this note. A grant that is missing from the list therefore
     // reads its queue after the heartbeat too, when even a lagging server has every break before `since`.
     *locked(&session.listed_at) = Some(clock.now());
-    let with_path = |claim: Claim| granted_path(&session, &claim).map(|path| (claim, path));
-    let granted: Vec<_> = session.session().claims().into_iter().filter_map(with_path).collect();
+    let mut granted = Vec::new();
+    for claim in session.session().claims() {
+        if let Some(path) = granted_path(&session, &claim) {
+            granted.push((claim, path));
+        }
+    }
     // No `sync` is needed: a server applies a write before it answers, and never serves a session older data
     // than that has seen.
     let list = async { session.client.unlimited()?.list_ephemerals(&base).await.reading("listing a session's nodes") };
@@ -120,15 +156,31 @@ async fn confirm_and_list(session: Arc<ZkSession>, clock: Clock, base: String) -
 /// waits for the replies. A node that was written since its creation is left alone.
 fn write_grant_times(session: &ZkSession, granted: &[(Claim, String)]) {
     let Ok(client) = session.client.unlimited() else { return };
-    let due = granted.iter().filter_map(|(claim, path)| {
-        // A node with a value has no record.
-        let entry = QueueEntry::of(claim).filter(|entry| entry.lacks_since && claim.value().is_none())?;
-        // A replacement has the time already, and a token that must not be overwritten.
-        let name = EntryName::parse(entry.node.as_ref()?.name.clone(), entry.dir.space)?;
-        (name.form != Form::Held && entry.since.is_some()).then_some((claim, path, entry))
-    });
-    for (claim, path, entry) in due.take(MAX_GRANT_TIMES_PER_RENEWAL) {
+    let mut written = 0;
+    for (claim, path) in granted {
+        let Some(entry) = QueueEntry::of(claim) else { continue };
+        if !needs_grant_time(claim, &entry) {
+            continue;
+        }
         drop(client.set_data(path, &claim_record(claim, session.ttl, entry.since, None).encode(), Some(0)));
         entry.update(claim, |entry| entry.lacks_since = false);
+        written += 1;
+        if written == MAX_GRANT_TIMES_PER_RENEWAL {
+            return;
+        }
     }
+}
+
+fn needs_grant_time(claim: &Claim, entry: &QueueEntry) -> bool {
+    if !entry.lacks_since || entry.since.is_none() {
+        return false;
+    }
+    // A node with a value has no record.
+    if claim.value().is_some() {
+        return false;
+    }
+    let Some(node) = &entry.node else { return false };
+    let Some(name) = EntryName::parse(node.name.clone(), entry.dir.space) else { return false };
+    // A replacement has the time already, and a token that must not be overwritten.
+    name.form != Form::Held
 }
