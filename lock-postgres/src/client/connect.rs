@@ -15,7 +15,6 @@ use tokio::time::{Instant, timeout};
 use crate::client::connection::{Backend, Connection, ConnectionKind, SEARCH_PATH, SETTINGS, set_local, set_session};
 use crate::client::failover::{CurrentPrimary, PrimaryCheck, ReadOnlySession, STARTED, ServerState};
 use crate::client::login::{Login, Logins};
-use crate::client::pooler::PoolName;
 use crate::client::socket::{RawConnection, Socket};
 use crate::client::tls::Endpoint;
 use crate::config::{DEFAULT_PORT, PostgresConfig};
@@ -35,8 +34,6 @@ struct Attempt<'a> {
     config: &'a PostgresConfig,
     kind: ConnectionKind,
     logins: &'a Logins,
-    /// It is not known yet whether there is a pooler.
-    detects_pooler: bool,
 }
 
 /// Connects to the primary with the current credentials, trying the last known primary first. Each host gets the full
@@ -49,7 +46,7 @@ pub(crate) async fn connect(
 ) -> Result<Connection> {
     let config = &*config.logged_in().await?;
     let detects_pooler = config.pooler.is_none() && !primary.was_reached();
-    let attempt = Attempt { config, kind, logins, detects_pooler };
+    let attempt = Attempt { config, kind, logins };
     let mut failures = ServerFailures::default();
     let known = primary.host();
     let mut hosts: Vec<_> = (0..config.hosts.len()).map(|position| (position, Host::at(config, position))).collect();
@@ -190,23 +187,15 @@ async fn connect_to_addresses(
 }
 
 async fn connect_to_address(attempt: Attempt<'_>, host: Host<'_>) -> Result<Connection> {
-    let Attempt { config, kind, logins, detects_pooler } = attempt;
+    let Attempt { config, kind, logins } = attempt;
     let mark = random::hex128();
     let server = location(config, host);
     let endpoint = endpoint(config, host, kind, &mark)?;
-    let may_be_pooled = kind == ConnectionKind::Pooled || detects_pooler;
-    let pool =
-        PoolName { server: server.clone(), address: host.address, user: endpoint.options.get_username().to_owned() };
-    if may_be_pooled {
-        pool.until_answered().await;
-    }
     let login = Login::at(config, host.name, host.port);
     let open = |endpoint| connect_by_ssl_mode(attempt, host, endpoint);
     let (client, endpoint) = logins.log_in(&server, &endpoint, login, open).await?;
     let client = Socket::Plain(RawConnection::Own(client));
-    let config = config.clone();
-    let check = async move { check_server(&config, client, endpoint, &server, kind, &mark).await };
-    if may_be_pooled { pool.run_first(check).await } else { check.await }
+    check_server(config, client, endpoint, &server, kind, &mark).await
 }
 
 /// Connects as `sslmode` demands. With `allow` and `prefer`, libpq tries the other kind of connection if
@@ -503,7 +492,7 @@ mod tests {
         deadline: Instant,
     ) -> Result<Connection, Option<Error>> {
         let logins = &Logins::new(config).unwrap();
-        let attempt = Attempt { config, kind: ConnectionKind::Direct, logins, detects_pooler: false };
+        let attempt = Attempt { config, kind: ConnectionKind::Direct, logins };
         connect_to_addresses(attempt, Host::at(config, 0), addresses, deadline).await
     }
 

@@ -8,7 +8,6 @@ pub(crate) mod failover;
 pub(crate) mod lender;
 mod login;
 pub(crate) mod pool;
-mod pooler;
 pub(crate) mod reply;
 pub(crate) mod socket;
 pub(crate) mod subscribers;
