@@ -53,6 +53,7 @@ struct State {
     admission: Admission,
     /// New connections that get no answer.
     stalled: Vec<TcpStream>,
+    attempts: usize,
     closed: bool,
 }
 
@@ -100,6 +101,11 @@ enum Admission {
     Accept,
     Refuse,
     Stall,
+    /// It waits for the earlier ones, which are done at `busy_until`, and then for `interval`.
+    Queue {
+        interval: Duration,
+        busy_until: Instant,
+    },
 }
 
 impl Proxy {
@@ -126,6 +132,7 @@ impl Proxy {
             blocked: HashSet::new(),
             admission: Admission::Accept,
             stalled: Vec::new(),
+            attempts: 0,
             closed: false,
         };
         let shared = Arc::new(Shared { state: Mutex::new(state), changed: Condvar::new(), observer });
@@ -136,7 +143,7 @@ impl Proxy {
                     return;
                 }
                 if let Ok(client) = client {
-                    accepting.connect(client);
+                    accepting.admit(client);
                 }
             }
         });
@@ -234,6 +241,29 @@ impl Proxy {
         }
     }
 
+    /// Takes up new connections in order, one per `interval`, like a busy server. A connection that its client has
+    /// abandoned still takes its turn. The open ones are unaffected.
+    pub fn accept_slowly(&self, interval: Duration) {
+        self.shared.locked().admission = Admission::Queue { interval, busy_until: Instant::now() };
+    }
+
+    /// Acts like a load balancer whose server has lost power. No connection that is open, or is opened before
+    /// [`replace_server`](Proxy::replace_server), is ever answered.
+    pub fn lose_server(&self) {
+        self.stall_new();
+        self.drop_traffic();
+    }
+
+    /// Forwards new connections again, and leaves the earlier ones unanswered.
+    pub fn replace_server(&self) {
+        self.shared.locked().admission = Admission::Accept;
+    }
+
+    /// The number of connections that clients have opened, including those that were refused.
+    pub fn attempts(&self) -> usize {
+        self.shared.locked().attempts
+    }
+
     /// Closes the connections of one process and refuses its new ones.
     pub fn block_process(&self, pid: u32) {
         let mut state = self.shared.locked();
@@ -308,6 +338,23 @@ impl Shared {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Counts a new connection, and connects it when its turn has come.
+    fn admit(self: &Arc<Shared>, client: TcpStream) {
+        let mut state = self.locked();
+        state.attempts += 1;
+        let Admission::Queue { interval, busy_until } = state.admission else {
+            drop(state);
+            return self.connect(client);
+        };
+        let due = busy_until.max(Instant::now()) + interval;
+        state.admission = Admission::Queue { interval, busy_until: due };
+        let shared = self.clone();
+        thread::spawn(move || {
+            thread::sleep(due.saturating_duration_since(Instant::now()));
+            shared.connect(client);
+        });
+    }
+
     fn connect(self: &Arc<Shared>, client: TcpStream) {
         let mut state = self.locked();
         let from = client.peer_addr().map_or(0, |address| address.port());
@@ -315,7 +362,7 @@ impl Shared {
             return;
         }
         match state.admission {
-            Admission::Accept => {}
+            Admission::Accept | Admission::Queue { .. } => {}
             Admission::Refuse => return,
             Admission::Stall => return state.stalled.push(client),
         }
