@@ -8,6 +8,7 @@ use lock_core::internal::is_interruption;
 use lock_core::{Fact, Fault, Guarantees, LeaseLimits, Offers, Result};
 use zookeeper_client::{Client as ZkClient, Error as ZkError};
 
+use crate::client::connect::BELOW_USUAL_MIN_TTL;
 use crate::client::heartbeat::MIN_TICKS;
 use crate::client::{Client, retry_unavailable};
 use crate::error::{CallResult, Reply as _};
@@ -15,6 +16,8 @@ use crate::error::{CallResult, Reply as _};
 /// ZooKeeper's `tickTime` if none is configured, and in its sample configuration.
 const DEFAULT_TICK: Duration = Duration::from_secs(3);
 const SAMPLE_TICK: Duration = Duration::from_secs(2);
+/// The shortest TTL that is requested. A busy machine cannot open a shorter session in time.
+const MIN_REQUESTED_TTL: Duration = Duration::from_secs(1);
 
 /// What is known about the servers.
 #[derive(Clone, Debug)]
@@ -46,12 +49,21 @@ impl Members {
 }
 
 impl Ensemble {
-    /// Completes what the first session has shown. Unless the tick is configured, this takes another session.
-    pub(super) async fn probe(client: &Arc<Client>, members: Members, longest: Duration) -> Result<Ensemble> {
+    /// Completes what the earlier sessions have shown. `short` was granted for [`BELOW_USUAL_MIN_TTL`], if that has been
+    /// requested.
+    pub(super) async fn probe(
+        client: &Arc<Client>,
+        members: Members,
+        longest: Duration,
+        short: Option<Duration>,
+    ) -> Result<Ensemble> {
         let config = client.config();
         let tick = match config.tick {
             Some(tick) => tick,
-            None => probe_tick(client, Some(longest), members.is_standalone).await?,
+            None => {
+                let shortest = probe_shortest_session(client, longest, short).await?;
+                choose_tick(shortest, Some(longest), members.is_standalone)
+            }
         };
         Ok(Ensemble { voters: members.voters, tick, longest_session: Some(longest), durable: config.durable })
     }
@@ -96,11 +108,27 @@ fn unless_interrupted<T>(outcome: Result<T>) -> Result<Result<T, String>> {
     }
 }
 
-async fn probe_tick(client: &Arc<Client>, longest: Option<Duration>, is_standalone: bool) -> Result<Duration> {
-    let shortest = retry_unavailable(client.config().connect_timeout / 2, || client.shortest_session()).await?;
+/// Returns `minSessionTimeout`. It opens a session only if `short` does not show that.
+async fn probe_shortest_session(
+    client: &Arc<Client>,
+    longest: Duration,
+    mut short: Option<Duration>,
+) -> Result<Duration> {
+    let request = |ttl| retry_unavailable(client.config().connect_timeout / 2, move || client.shortest_session(ttl));
+    let has_usual_maximum = longest == SAMPLE_TICK * 20 || longest == DEFAULT_TICK * 20;
+    if short.is_none() && has_usual_maximum {
+        short = Some(request(BELOW_USUAL_MIN_TTL).await?);
+    }
+    match short {
+        Some(raised) if raised > BELOW_USUAL_MIN_TTL => Ok(raised),
+        _ => request(MIN_REQUESTED_TTL).await,
+    }
+}
+
+fn choose_tick(shortest: Duration, longest: Option<Duration>, is_standalone: bool) -> Duration {
     let (tick, standalone) = (estimate_tick(shortest, longest), estimate_standalone_tick(shortest, longest));
     if tick != standalone && is_standalone {
-        return Ok(standalone);
+        return standalone;
     }
     if is_tick_doubtful(shortest, longest) {
         tracing::warn!(
@@ -110,7 +138,7 @@ async fn probe_tick(client: &Arc<Client>, longest: Option<Duration>, is_standalo
              more than twice that; set tick= in the URL"
         );
     }
-    Ok(tick)
+    tick
 }
 
 /// Estimates `tickTime` from the session timeouts, which default to 2 and 20 ticks.

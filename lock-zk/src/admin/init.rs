@@ -3,16 +3,16 @@
 use std::sync::{Arc, Mutex};
 
 use futures_util::future::try_join;
-use lock_core::internal::{FirstConnection, opening_error};
+use lock_core::internal::opening_error;
 use lock_core::kit::{Sessions, locked};
 use lock_core::{Clock, Error, ErrorKind, Result};
-use zookeeper_client::{Acl, Acls, Client as ZkClient, Error as ZkError, Permission};
+use zookeeper_client::{Acl, Acls, Client as ZkClient, Error as ZkError, Permission, SessionState};
 
 use super::guarantees::{Ensemble, Members};
 use crate::client::connect::is_authenticated;
 use crate::client::nodes::is_open_to_all;
 use crate::client::server_time::ServerTime;
-use crate::client::{Client, tls};
+use crate::client::{Client, FirstSession, tls};
 use crate::config::ZkConfig;
 use crate::error::{CallResult, Reply as _};
 use crate::layout::keys::Layout;
@@ -36,27 +36,54 @@ async fn prepare(client: &Arc<Client>, realm: &Arc<RealmNode>, base: &str) -> Re
     Ok(acls)
 }
 
+/// The results of the calls with which a store is opened.
+struct Prepared {
+    members: Members,
+    acls: Acls<'static>,
+    /// The server that has shown the realm, if it is known.
+    server: Option<String>,
+}
+
+/// Reads the members and [prepares](prepare) the store on the first session, or on another if that is disconnected.
+async fn prepare_on(first: FirstSession, client: &Arc<Client>, realm: &Arc<RealmNode>, base: &str) -> Result<Prepared> {
+    let FirstSession { server, mut states, .. } = first;
+    let calls = || try_join(Members::probe(client), prepare(client, realm, base));
+    if states.state() == SessionState::SyncConnected {
+        tokio::select! {
+            // In this order, because the calls continue at an unknown server once the session has ended.
+            biased;
+            _ = states.changed() => {}
+            answers = calls() => {
+                let (members, acls) = answers?;
+                return Ok(Prepared { members, acls, server: Some(server) });
+            }
+        }
+    }
+    client.close_reader().await;
+    let (members, acls) = calls().await?;
+    Ok(Prepared { members, acls, server: None })
+}
+
 pub(crate) async fn connect(config: ZkConfig, clock: &Clock) -> Result<(Context, Ensemble)> {
     let layout = Layout::new(&config.prefix)?;
     let realm = Arc::new(RealmNode::new(&layout));
     let client = Client::new(config, clock, realm.clone())?;
-    let first = FirstConnection::new(client.config().has_explicit_connect_timeout());
-    // A server must answer within a part of the session timeout, so an attempt can only be repeated, not extended.
-    let longest_session = match first.connect(client.config().connect_timeout, |_| client.open_first()).await {
-        Ok(longest) => longest,
+    let first = match client.open_first().await {
+        Ok(first) => first,
         Err(error) => return Err(tls::explain(error, client.config()).await),
     };
-    let reads = try_join(Members::probe(&client), prepare(&client, &realm, layout.base()));
+    let longest_session = first.ttl;
+    let reads = prepare_on(first, &client, &realm, layout.base());
     let limit = client.first_session_limit();
     let Ok(answers) = tokio::time::timeout(limit, reads).await else {
         let text = format!("ZooKeeper opened a session, but did not answer on it within {limit:?}");
         return Err(Error::refused(ErrorKind::Unavailable, text));
     };
-    let (members, acls) = answers?;
+    let Prepared { members, acls, server } = answers?;
     // Each session is closed before the next is opened, so that one free connection per server is enough.
     client.close_reader().await;
-    let ensemble = Ensemble::probe(&client, members, longest_session).await?;
-    realm.check_one_ensemble(&client).await?;
+    let short_session = realm.check_one_ensemble(&client, server.as_deref()).await?;
+    let ensemble = Ensemble::probe(&client, members, longest_session, short_session).await?;
     let context = Context {
         client,
         clock: clock.clone(),

@@ -1,13 +1,15 @@
 //! Connecting to the servers, and logging in.
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use lock_core::internal::{LastAccepted, Reloading};
+use lock_core::internal::{Backoff, LastAccepted, Reloading};
 use lock_core::{Clock, Credentials, Error, ErrorKind, PendingSession, Result, Session, async_trait};
 use zookeeper_client::{Client as ZkClient, Connector, Error as ZkError, SaslOptions};
 
-use super::reconnect::Target;
+use super::reconnect::ServerFinder;
 use super::resolve::ServerResolver;
+use super::target::Target;
 use super::tls;
 use crate::config::{Login, ZkConfig};
 use crate::error::{CallError, CallResult, Reply as _};
@@ -16,16 +18,31 @@ use crate::error::{CallError, CallResult, Reply as _};
 pub(crate) const MAX_SESSION_TTL: Duration = Duration::from_millis(i32::MAX.unsigned_abs() as u64);
 /// The TTL of sessions that carry no lease.
 pub(super) const READ_SESSION_TTL: Duration = Duration::from_secs(10);
+/// Just below the shortest session of the sample configuration. A server raises a request to its minimum, so a longer
+/// grant shows that minimum. A much shorter request would not do: the client waits for only a part of it.
+pub(crate) const BELOW_USUAL_MIN_TTL: Duration = Duration::from_millis(3_900);
 /// Each of a name's addresses has this fraction of the time limit to respond.
 const ADDRESS_TIMEOUT_DIVISOR: u32 = 4;
 
 /// The client chooses the server, so all of them share one entry among the accepted credentials.
 const ANY_SERVER: &str = "";
 
+const OPENING: &str = "opening a ZooKeeper session";
+
 /// A check that each new session must pass before it is used.
 #[async_trait]
 pub(crate) trait SessionCheck: Send + Sync {
     async fn check(&self, client: &ZkClient) -> CallResult<()>;
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum SessionKind {
+    /// It moves to another server when its connection fails, and is closed on drop.
+    Ordinary,
+    /// It is not closed on drop, and lasts until it expires.
+    Detached,
+    /// It stays with one server, so it is known whose data it shows.
+    Pinned,
 }
 
 pub(crate) struct OpenedSession {
@@ -34,12 +51,15 @@ pub(crate) struct OpenedSession {
     pub(crate) pending: PendingSession,
     /// The TTL that the server granted.
     pub(crate) ttl: Duration,
+    /// The server of a pinned session.
+    pub(crate) server: Option<String>,
 }
 
 /// Must not derive `Debug`, because the connector would show passwords.
 pub(super) struct Dialer {
     pub(super) config: ZkConfig,
     resolver: ServerResolver,
+    finder: Arc<ServerFinder>,
     /// Without the login.
     connector: Reloading<Connector>,
     accepted: LastAccepted<Option<Credentials>>,
@@ -54,7 +74,8 @@ impl Dialer {
             Some(tls) => tls::configure(plain, tls)?,
             None => Reloading::fixed(plain),
         };
-        Ok(Dialer { config, resolver, connector, accepted: LastAccepted::default(), clock: clock.clone() })
+        let finder = Arc::new(ServerFinder::new(config.connect_timeout));
+        Ok(Dialer { config, resolver, finder, connector, accepted: LastAccepted::default(), clock: clock.clone() })
     }
 
     /// Opens a session with the current credentials, or else with those that worked last.
@@ -63,7 +84,7 @@ impl Dialer {
     pub(super) async fn open(
         &self,
         ttl: impl Fn(u32) -> Duration + Copy + Send + Sync,
-        is_detached: bool,
+        kind: SessionKind,
         check: Option<&dyn SessionCheck>,
     ) -> CallResult<OpenedSession> {
         let credentials = self.credentials().await?;
@@ -71,7 +92,7 @@ impl Dialer {
             self.accepted.log_in(ANY_SERVER, credentials.clone(), move |credentials| {
                 let connector = with_login(connector.clone(), self.config.login_with(credentials.as_ref()));
                 async move {
-                    let opened = self.open_with(&connector, ttl, is_detached).await?;
+                    let opened = self.open_with(&connector, ttl, kind).await?;
                     if let Some(check) = check {
                         check.check(&opened.client).await?;
                     }
@@ -93,9 +114,10 @@ impl Dialer {
         &self,
         connector: &Connector,
         ttl: impl Fn(u32) -> Duration,
-        is_detached: bool,
+        kind: SessionKind,
     ) -> CallResult<OpenedSession> {
         let mut timeouts = 0;
+        let mut backoff = Backoff::default();
         loop {
             let ttl = ttl(timeouts).min(MAX_SESSION_TTL);
             timeouts += 1;
@@ -103,12 +125,15 @@ impl Dialer {
             if resolved.failures.len() == self.config.servers.len() {
                 return Err(self.cannot_open("no host name could be resolved", &resolved.failures));
             }
-            let (pending, began) = (Session::start(&self.clock), Instant::now());
-            let failed = match self.connect(connector.clone(), resolved.connect_string, ttl, is_detached).await {
-                Ok(client) => return Ok(OpenedSession { ttl: client.session_timeout(), client, pending }),
+            let response_timeout = self.config.response_timeout_of(ttl);
+            let target = self.target(connector.clone(), resolved.connect_string, ttl, response_timeout);
+            let began = Instant::now();
+            let failed = match self.connect(target, kind).await.reading(OPENING) {
+                Ok(opened) => return Ok(opened),
                 Err(failed) => failed,
             };
-            if failed.error.is_retryable() && began.elapsed() >= self.config.response_timeout_of(ttl) / 2 {
+            if failed.error.is_retryable() && began.elapsed() >= response_timeout / 2 {
+                tokio::time::sleep(backoff.next_jittered()).await;
                 continue;
             }
             // The client does not say why a handshake failed.
@@ -123,31 +148,42 @@ impl Dialer {
         }
     }
 
-    /// Makes one attempt to open a session with one server.
+    /// Makes one attempt to open a session with one server. It requests [`BELOW_USUAL_MIN_TTL`].
     pub(super) async fn connect_to(&self, server: String, limit: Duration) -> CallResult<ZkClient> {
         let resolved = self.resolver.resolve(&[server], limit / ADDRESS_TIMEOUT_DIVISOR).await;
         let login = self.config.login_with(self.credentials().await?.as_ref());
         let connector = with_login(self.connector.current().await, login);
-        self.connect(connector, resolved.connect_string, READ_SESSION_TTL, false).await
+        // The client ignores a timeout above three fifths of the session's.
+        let response_timeout = self.config.response_timeout_of(READ_SESSION_TTL).min(BELOW_USUAL_MIN_TTL * 3 / 5);
+        let target = self.target(connector, resolved.connect_string, BELOW_USUAL_MIN_TTL, response_timeout);
+        let session = target.open_only_at(&target.connect_string).await.reading(OPENING)?;
+        Ok(session.start())
     }
 
-    async fn connect(
+    async fn connect(&self, target: Target, kind: SessionKind) -> Result<OpenedSession, ZkError> {
+        let pending = Session::start(&self.clock);
+        if kind == SessionKind::Pinned {
+            let (client, server) = self.finder.open_pinned(&target).await?;
+            return Ok(OpenedSession { ttl: client.session_timeout(), client, pending, server: Some(server) });
+        }
+        let client = self.finder.open(target, kind == SessionKind::Detached).await?;
+        Ok(OpenedSession { ttl: client.session_timeout(), client, pending, server: None })
+    }
+
+    fn target(
         &self,
         connector: Connector,
         connect_string: String,
         ttl: Duration,
-        is_detached: bool,
-    ) -> CallResult<ZkClient> {
-        let target = Target {
-            connector: connector
-                .with_session_timeout(ttl)
-                .with_connection_timeout(self.config.response_timeout_of(ttl)),
+        response_timeout: Duration,
+    ) -> Target {
+        Target {
+            connector: connector.with_session_timeout(ttl).with_connection_timeout(response_timeout),
             connect_string,
             // In a build without TLS, `Dialer::new` has refused such a configuration.
             #[cfg(feature = "tls-aws-lc-rs")]
             is_secure: self.config.tls.is_some(),
-        };
-        target.open(is_detached).await.reading("opening a ZooKeeper session")
+        }
     }
 
     pub(super) fn cannot_open(&self, why: &str, failures: &[String]) -> CallError {

@@ -7,8 +7,10 @@ pub(crate) mod nodes;
 mod reader;
 mod reconnect;
 mod resolve;
+mod rotation;
 pub(crate) mod server_time;
 pub(crate) mod session;
+mod target;
 #[cfg_attr(not(feature = "tls-aws-lc-rs"), path = "no_tls.rs")]
 pub(crate) mod tls;
 
@@ -17,27 +19,36 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use lock_core::internal::{Backoff, FirstConnection};
 use lock_core::kit::SingleFlight;
 use lock_core::{Clock, ErrorKind, Result};
 use tokio::sync::{RwLock, Semaphore};
 use zookeeper_client::{Client as ZkClient, StateWatcher};
 
 pub(crate) use self::connect::SessionCheck;
-use self::connect::{Dialer, MAX_SESSION_TTL, OpenedSession, READ_SESSION_TTL};
+use self::connect::{Dialer, MAX_SESSION_TTL, OpenedSession, READ_SESSION_TTL, SessionKind};
 use self::reader::ReadSession;
 use self::session::{Call, SessionClient, run_limited};
 use crate::config::ZkConfig;
 use crate::error::CallResult;
 
-/// The shortest TTL that is requested. A busy machine cannot open a shorter session in time.
-const MIN_REQUESTED_TTL: Duration = Duration::from_secs(1);
 const MAX_CONCURRENT_OPENS: usize = 16;
 /// The longest wait for a session to close before the next is opened.
 const MAX_CLOSE_WAIT: Duration = Duration::from_secs(1);
 /// The sessions on which a read is tried. That of a fixed lease ends with the lease, at any time.
 const MAX_READ_SESSIONS: usize = 3;
-/// The pause before a read is repeated.
+/// The first pause before a read is repeated.
 pub(crate) const RETRY_INTERVAL: Duration = Duration::from_millis(100);
+const MAX_RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+/// What is known about a store's first session.
+pub(crate) struct FirstSession {
+    /// The longest session timeout that the servers grant.
+    pub(crate) ttl: Duration,
+    /// The only server to which it connects.
+    pub(crate) server: String,
+    pub(crate) states: StateWatcher,
+}
 
 /// Opens sessions, each with a dedicated connection, and chooses one for the calls on which no lease depends.
 ///
@@ -80,7 +91,8 @@ impl Client {
     }
 
     async fn open_checked(&self, ttl: Duration, is_detached: bool) -> CallResult<OpenedSession> {
-        self.dialer.open(|_| ttl, is_detached, Some(&*self.check)).await
+        let kind = if is_detached { SessionKind::Detached } else { SessionKind::Ordinary };
+        self.dialer.open(|_| ttl, kind, Some(&*self.check)).await
     }
 
     /// Opens a session for leases and runs `establish` on it, both within `connect_timeout`. The session replaces a
@@ -113,16 +125,21 @@ impl Client {
         self.run_opening(self.config().connect_timeout, opening).await
     }
 
-    /// Opens the first session, unchecked, and returns the longest session timeout that the servers grant.
+    /// Opens the first session, unchecked and pinned to one server.
     ///
-    /// It is the read session until [`close_reader`](Client::close_reader), which must follow soon: after a
-    /// disconnect, calls wait for as long as that timeout.
-    pub(crate) async fn open_first(self: &Arc<Self>) -> Result<Duration> {
+    /// It is the read session until [`close_reader`](Client::close_reader), which must follow a disconnect: calls would
+    /// wait for that server for the longest session timeout.
+    pub(crate) async fn open_first(self: &Arc<Self>) -> Result<FirstSession> {
+        let config = self.config();
+        let limit =
+            if config.has_explicit_connect_timeout() { config.connect_timeout } else { FirstConnection::TIMEOUT };
         let this = self.clone();
-        let opening = async move { this.dialer.open(|_| MAX_SESSION_TTL, false, None).await };
-        let opened = self.run_opening(self.config().connect_timeout, opening).await?;
-        self.reader.set_dedicated(SessionClient::new(opened.client));
-        Ok(opened.ttl)
+        let opening = async move { this.dialer.open(|_| MAX_SESSION_TTL, SessionKind::Pinned, None).await };
+        let OpenedSession { client, ttl, server, .. } = self.run_opening(limit, opening).await?;
+        let server = server.expect("BUG: a pinned session has a server");
+        let states = client.state_watcher();
+        self.reader.set_dedicated(SessionClient::new(client));
+        Ok(FirstSession { ttl, server, states })
     }
 
     /// The time limit for the calls on the first session, in which one on an ordinary read session would have failed.
@@ -173,13 +190,13 @@ impl Client {
         Ok(run_limited(self.open_permits.clone(), work, ready).await?)
     }
 
-    /// Returns the shortest session timeout that the servers grant, or a longer one if they are slow.
-    pub(crate) async fn shortest_session(self: &Arc<Self>) -> Result<Duration> {
+    /// Returns the shortest session timeout of at least `least` that the servers grant, or a longer one if they are slow.
+    pub(crate) async fn shortest_session(self: &Arc<Self>, least: Duration) -> Result<Duration> {
         // The client waits for a server for only a part of the timeout that it requests.
-        let ttl = |timeouts: u32| MIN_REQUESTED_TTL * 2_u32.saturating_pow(timeouts.saturating_sub(1));
+        let ttl = move |timeouts: u32| least * 2_u32.saturating_pow(timeouts.saturating_sub(1));
         let this = self.clone();
         let probe = async move {
-            let opened = this.dialer.open(ttl, false, None).await?;
+            let opened = this.dialer.open(ttl, SessionKind::Ordinary, None).await?;
             Ok((opened.ttl, opened.client.state_watcher()))
         };
         let (shortest, states) = self.run_opening(self.config().connect_timeout, probe).await?;
@@ -242,11 +259,13 @@ pub(crate) async fn retry_unavailable<T, F: Future<Output = Result<T>>>(
     read: impl Fn() -> F,
 ) -> Result<T> {
     let began = Instant::now();
+    let mut backoff = Backoff::new(RETRY_INTERVAL, MAX_RETRY_INTERVAL);
     loop {
         match read().await {
             Err(error) if error.kind() == ErrorKind::Unavailable && began.elapsed() + RETRY_INTERVAL < limit => {}
             answer => return answer,
         }
-        tokio::time::sleep(RETRY_INTERVAL).await;
+        let time_left = limit.saturating_sub(began.elapsed() + RETRY_INTERVAL / 2);
+        tokio::time::sleep(backoff.next_jittered().min(time_left)).await;
     }
 }

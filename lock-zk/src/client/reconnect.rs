@@ -1,177 +1,199 @@
-//! Reaches a working server quickly, which the client alone does not.
+//! [`ServerFinder`]: reaches a working server quickly, which the client alone does not.
 //!
-//! The client doubles its pause after each failed round of attempts, without a limit, so an outage can count twice. Its
-//! task is therefore suspended while no server accepts sessions, and it makes no attempt that would lengthen the pause.
-//! The client still does the reconnecting, so the order of requests, the watches and its check for older data are kept.
+//! The client gives a silent server the whole response timeout. A new session therefore starts at the server that
+//! answered last. If that is slow, the servers are probed, and a second attempt starts at one that answers.
 //!
-//! It also tries the servers in random order, and gives a silent one the whole response timeout. A slow attempt to open
-//! a session is therefore joined by others.
+//! The client also doubles its pause after each failed round of reconnecting, without a limit, so an outage can count
+//! twice. Its task is therefore suspended while probes fail. The client still does the reconnecting, so the order of
+//! requests, the watches and its check for older data are kept.
+//!
+//! A probe is a temporary session with one server. That is a quorum write, so the sessions of a store share their probes.
 
-use std::cell::RefCell;
-use std::future::poll_fn;
 use std::pin::pin;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use futures_util::future::join_all;
-use futures_util::stream::{FuturesUnordered, StreamExt as _};
-use spawns_core::{Spawn, Task};
-use tokio::time::{sleep, timeout};
-use zookeeper_client::{Client as ZkClient, Connector, Error as ZkError, SessionState, StateWatcher};
+use lock_core::internal::Backoff;
+use lock_core::kit::locked;
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep, timeout};
+use zookeeper_client::{Client as ZkClient, Error as ZkError, SessionState, StateWatcher};
 
-/// The time between two probes, and between the starts of extra attempts.
-const ATTEMPT_INTERVAL: Duration = Duration::from_millis(250);
-/// Limits the connections of extra attempts to four.
-const EXTRA_ATTEMPT_TIMEOUT: Duration = Duration::from_secs(1);
+use super::rotation::{Rotation, opening_pauses};
+use super::target::{Target, Tasks, Unstarted};
+
 /// How long the client tries to reconnect before the servers are probed. Its pauses are still short then.
 const UNAIDED_TIME: Duration = Duration::from_secs(1);
+const FIRST_PROBE_PAUSE: Duration = Duration::from_millis(250);
+/// Half the retry policy's longest pause, because a lease waits for the probes, and each asks only one server.
+const MAX_PROBE_PAUSE: Duration = Duration::from_millis(500);
+/// The longest wait for the session of a probe to close.
+const MAX_PROBE_CLOSE_WAIT: Duration = Duration::from_millis(250);
 
-/// The servers and settings of one session.
+/// Opens the sessions of one store, and helps them to reconnect.
+pub(super) struct ServerFinder {
+    connect_timeout: Duration,
+    last_answer: Mutex<Option<Answer>>,
+    /// Held by the one caller that probes for all.
+    probing: tokio::sync::Mutex<()>,
+    probe_failed: Notify,
+}
+
 #[derive(Clone)]
-pub(super) struct Target {
-    pub(super) connector: Connector,
-    pub(super) connect_string: String,
-    #[cfg(feature = "tls-aws-lc-rs")]
-    pub(super) is_secure: bool,
+struct Answer {
+    server: String,
+    at: Instant,
 }
 
-/// A new session, whose tasks have not started.
-struct Unstarted {
-    client: ZkClient,
-    tasks: Vec<Task>,
-}
-
-/// Collects tasks instead of running them.
-#[derive(Default)]
-struct TaskCollector(RefCell<Vec<Task>>);
-
-impl Spawn for TaskCollector {
-    fn spawn(&self, task: Task) {
-        self.0.borrow_mut().push(task);
+impl ServerFinder {
+    pub(super) fn new(connect_timeout: Duration) -> ServerFinder {
+        ServerFinder {
+            connect_timeout,
+            last_answer: Mutex::default(),
+            probing: tokio::sync::Mutex::default(),
+            probe_failed: Notify::new(),
+        }
     }
-}
 
-impl Target {
-    /// Opens a session, which runs on the current runtime.
-    pub(super) async fn open(self, is_detached: bool) -> Result<ZkClient, ZkError> {
-        let Unstarted { client, tasks } = self.connect(is_detached).await?;
-        tokio::spawn(self.run_session(tasks, client.state_watcher(), client.session_timeout()));
+    /// Opens a session that stays with the first server that answers, and returns that server too.
+    pub(super) async fn open_pinned(&self, target: &Target) -> Result<(ZkClient, String), ZkError> {
+        let servers = self.ordered(target);
+        let count = servers.len();
+        let mut rotation = Rotation::new(servers, opening_pauses(count, self.connect_timeout));
+        let mut failures = 0;
+        loop {
+            let (server, outcome) = rotation.next(|server| target.open_only_at(server)).await;
+            let failure = match outcome {
+                Ok(session) => {
+                    self.note_answer(server);
+                    return Ok((session.start(), server.to_owned()));
+                }
+                Err(failure @ (ZkError::NoHosts | ZkError::Timeout)) => failure,
+                Err(refusal) => return Err(refusal),
+            };
+            failures += 1;
+            if failures < count {
+                rotation.skip_pause();
+            } else if !rotation.has_unanswered() {
+                return Err(failure);
+            }
+        }
+    }
+
+    /// Opens a session that can move between the servers. It runs on the current runtime.
+    pub(super) async fn open(self: &Arc<Self>, target: Target, is_detached: bool) -> Result<ZkClient, ZkError> {
+        let servers = self.ordered(&target);
+        let Unstarted { client, tasks } = tokio::select! {
+            biased;
+            // This attempt tries every server, so its failure is final.
+            outcome = target.open_from(servers[0], is_detached) => outcome?,
+            session = self.open_elsewhere(&target, is_detached), if servers.len() > 1 => session,
+        };
+        tokio::spawn(self.clone().run_session(target, tasks, client.state_watcher(), client.session_timeout()));
         Ok(client)
     }
 
-    /// Returns the first session that opens, or the failure of the first attempt, which tries every server. The
-    /// session of an abandoned attempt has no nodes, and expires.
-    async fn connect(&self, is_detached: bool) -> Result<Unstarted, ZkError> {
-        let has_several_servers = self.connect_string.contains(',');
-        let mut first = Box::pin(self.attempt(is_detached));
-        let mut extras = FuturesUnordered::new();
-        let mut next_start = pin!(sleep(ATTEMPT_INTERVAL));
+    /// After a pause, opens a session at a server that has just answered a probe.
+    async fn open_elsewhere(&self, target: &Target, is_detached: bool) -> Unstarted {
+        let mut pauses = opening_pauses(target.servers().len(), self.connect_timeout);
         loop {
-            tokio::select! {
-                biased;
-                outcome = &mut first => return outcome,
-                Some(outcome) = extras.next() => {
-                    if let Ok(Ok(session)) = outcome {
-                        return Ok(session);
-                    }
-                }
-                () = &mut next_start, if has_several_servers => {
-                    extras.push(timeout(EXTRA_ATTEMPT_TIMEOUT, self.attempt(is_detached)));
-                    next_start.set(sleep(ATTEMPT_INTERVAL));
-                }
+            sleep(pauses.next_jittered()).await;
+            let server = self.find_serving(target, pauses.clone()).await;
+            if let Ok(session) = target.open_from(&server, is_detached).await {
+                return session;
             }
         }
-    }
-
-    async fn attempt(&self, is_detached: bool) -> Result<Unstarted, ZkError> {
-        let connector = self.connector.clone();
-        let connector = if is_detached { connector.with_detached() } else { connector };
-        let mut connecting = pin!(async {
-            #[cfg(feature = "tls-aws-lc-rs")]
-            if self.is_secure {
-                return connector.secure_connect(&self.connect_string).await;
-            }
-            connector.connect(&self.connect_string).await
-        });
-        let mut tasks = Vec::new();
-        let collecting = poll_fn(|context| {
-            let collector = TaskCollector::default();
-            let _scope = spawns_core::enter(&collector);
-            let polled = connecting.as_mut().poll(context);
-            tasks.extend(collector.0.take());
-            polled
-        });
-        let client = collecting.await?;
-        Ok(Unstarted { client, tasks })
     }
 
     /// Runs the tasks of a session until it ends, except during outages.
-    async fn run_session(self, tasks: Vec<Task>, mut states: StateWatcher, ttl: Duration) {
-        let mut running = pin!(run(tasks));
+    async fn run_session(self: Arc<Self>, target: Target, tasks: Tasks, mut states: StateWatcher, ttl: Duration) {
+        let mut running = pin!(tasks.run());
         loop {
+            // Connected, or reconnecting unaided.
+            let is_disconnected = states.state() == SessionState::Disconnected;
             tokio::select! {
                 biased;
                 () = &mut running => return,
-                () = self.until_outage(&mut states) => {}
+                _ = states.changed() => continue,
+                () = sleep(UNAIDED_TIME), if is_disconnected => {}
             }
-            if timeout(ttl, self.until_serving()).await.is_err() {
-                // The leases have ended. The client has to run, so that it can expire the session and fail its calls.
-                tokio::select! {
-                    () = &mut running => return,
-                    _ = states.changed() => {}
-                }
-            }
-        }
-    }
 
-    /// Completes when the session is disconnected, and no server accepts a new one either.
-    async fn until_outage(&self, states: &mut StateWatcher) {
-        loop {
-            let is_disconnected = states.state() == SessionState::Disconnected;
-            let probe = async {
-                sleep(UNAIDED_TIME).await;
-                self.is_serving().await
-            };
+            // Probing. The client still runs, because its server may only be slow.
+            let mut finding = Box::pin(self.find_serving(&target, Backoff::new(FIRST_PROBE_PAUSE, MAX_PROBE_PAUSE)));
             tokio::select! {
                 biased;
+                () = &mut running => return,
+                _ = states.changed() => continue,
+                () = self.probe_failed.notified() => {}
+                _ = &mut finding => continue,
+            }
+
+            // Suspended.
+            if timeout(ttl, finding).await.is_ok() {
+                continue;
+            }
+
+            // The leases have ended. The client has to run, so that it can expire the session and fail its calls.
+            tokio::select! {
+                () = &mut running => return,
                 _ = states.changed() => {}
-                is_serving = probe, if is_disconnected => {
-                    if !is_serving {
-                        return;
-                    }
-                }
             }
         }
     }
 
-    async fn until_serving(&self) {
+    /// Waits until a server answers a probe, which may be another caller's, and returns that server.
+    async fn find_serving(&self, target: &Target, pauses: Backoff) -> String {
+        let began = Instant::now();
+        let _probing = self.probing.lock().await;
+        if let Some(answer) = self.last_answer()
+            && answer.at > began
+        {
+            return answer.server;
+        }
+        let mut servers = self.ordered(target);
+        // The caller is probably waiting for the first, or has just lost it.
+        servers.rotate_left(1);
+        let mut rotation = Rotation::new(servers, pauses);
         loop {
-            let next_start = sleep(ATTEMPT_INTERVAL);
-            if self.is_serving().await {
-                return;
+            let (server, is_serving) = rotation.next(|server| probe(target, server)).await;
+            if is_serving {
+                self.note_answer(server);
+                return server.to_owned();
             }
-            next_start.await;
+            self.probe_failed.notify_waiters();
         }
     }
 
-    /// Returns true if a server opens a temporary session, or refuses its login.
-    async fn is_serving(&self) -> bool {
-        let is_detached = false;
-        match self.connect(is_detached).await {
-            Ok(Unstarted { client, tasks }) => {
-                // Closed first, because the server may have room for only one connection.
-                drop(client);
-                _ = timeout(ATTEMPT_INTERVAL, run(tasks)).await;
-                true
-            }
-            Err(failure) => failure == ZkError::AuthFailed,
+    /// Returns the server that answered last, and then the others in random order, which spreads the processes.
+    fn ordered<'a>(&self, target: &'a Target) -> Vec<&'a str> {
+        let mut servers = target.servers();
+        fastrand::Rng::with_seed(lock_core::random::bits128() as u64).shuffle(&mut servers);
+        if let Some(answer) = self.last_answer()
+            && let Some(position) = servers.iter().position(|server| *server == answer.server)
+        {
+            servers.swap(0, position);
         }
+        servers
+    }
+
+    fn last_answer(&self) -> Option<Answer> {
+        locked(&self.last_answer).clone()
+    }
+
+    fn note_answer(&self, server: &str) {
+        *locked(&self.last_answer) = Some(Answer { server: server.to_owned(), at: Instant::now() });
     }
 }
 
-async fn run(tasks: Vec<Task>) {
-    let mut futures = Vec::new();
-    for task in tasks {
-        futures.push(Box::into_pin(task.future));
+/// Returns true if the server opens a temporary session, or refuses its login.
+async fn probe(target: &Target, server: &str) -> bool {
+    match target.open_only_at(server).await {
+        Ok(Unstarted { client, tasks }) => {
+            // Closed first, because the server may have room for only one connection.
+            drop(client);
+            _ = timeout(MAX_PROBE_CLOSE_WAIT, tasks.run()).await;
+            true
+        }
+        Err(failure) => failure == ZkError::AuthFailed,
     }
-    join_all(futures).await;
 }

@@ -61,7 +61,8 @@ impl RealmNode {
                 None => self.create(client, base, acls).await?,
             };
             if let Some(found) = found {
-                locked(&self.known).current = Some(found);
+                // A call that was abandoned with its session may end after the store has opened.
+                locked(&self.known).current.get_or_insert(found);
                 return Ok(());
             }
         }
@@ -87,19 +88,42 @@ impl RealmNode {
     }
 
     /// Checks that all reachable servers belong to one ensemble. Processes that reached different ones would
-    /// not exclude each other.
-    pub(crate) async fn check_one_ensemble(self: &Arc<Self>, client: &Arc<Client>) -> Result<()> {
-        let (servers, limit) = (&client.config().servers, ENSEMBLE_CHECK_TIMEOUT.min(client.config().connect_timeout));
-        if servers.len() < 2 {
-            return Ok(());
+    /// not exclude each other. The server from which the realm was `loaded` is not asked again.
+    ///
+    /// Returns the timeout that was granted to one of its sessions, if any opened.
+    pub(crate) async fn check_one_ensemble(
+        self: &Arc<Self>,
+        client: &Arc<Client>,
+        loaded: Option<&str>,
+    ) -> Result<Option<Duration>> {
+        let config = client.config();
+        if config.servers.len() < 2 {
+            return Ok(None);
         }
+        let mut realms = Vec::new();
+        let mut others = Vec::new();
+        for server in &config.servers {
+            if Some(server.as_str()) == loaded {
+                realms.push((server, Some(self.realm())));
+            } else {
+                others.push(server);
+            }
+        }
+
+        let limit = ENSEMBLE_CHECK_TIMEOUT.min(config.connect_timeout);
         let node = self.clone();
-        let read = |client| async move { node.read(&client).await };
-        let realms = join_all(servers.iter().map(|server| client.call_at(server, limit, read.clone()))).await;
-        let mut found = servers.iter().zip(realms).filter_map(|(server, realm)| Some((server, realm.ok()?)));
-        let Some((first, realm)) = found.next() else { return Ok(()) };
-        let Some((other, differs)) = found.find(|(_, other)| *other != realm) else { return Ok(()) };
-        let [realm, differs] = [realm, differs].map(|realm| realm.map_or("none".to_owned(), |realm| realm.to_string()));
+        let read = |client: ZkClient| async move { Ok((node.read(&client).await?, client.session_timeout())) };
+        let answers = join_all(others.iter().map(|server| client.call_at(server, limit, read.clone()))).await;
+        let mut granted = None;
+        for (server, answer) in others.into_iter().zip(answers) {
+            let Ok((realm, ttl)) = answer else { continue };
+            realms.push((server, realm));
+            granted = Some(ttl);
+        }
+
+        let Some((first, realm)) = realms.first() else { return Ok(granted) };
+        let Some((other, differs)) = realms.iter().find(|(_, other)| other != realm) else { return Ok(granted) };
+        let [realm, differs] = [realm, differs].map(|realm| realm.as_ref().map_or("none", Realm::as_str));
         Err(Error::invalid_config(format!(
             "{first} and {other} belong to different ZooKeeper ensembles (realms {realm} and {differs}); list servers \
              of one ensemble only"

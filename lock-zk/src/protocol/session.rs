@@ -80,7 +80,7 @@ impl ZkSession {
         parent: &str,
         tick: Duration,
     ) -> Result<Arc<ZkSession>> {
-        let OpenedSession { client, pending, ttl } = opened;
+        let OpenedSession { client, pending, ttl, .. } = opened;
         let (id, node, states) = (client.session_id().0, session_node(&client, parent), client.state_watcher());
         let (client, core) = (SessionClient::new(client), pending.established(id as u64, ttl));
         // An outage can undo a heartbeat that has run for a tick, and the next one takes another.

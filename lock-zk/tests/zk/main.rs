@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "tests panic on failure")]
 
 mod access;
+mod connections;
 mod contender;
 mod conversion;
 mod cost;
