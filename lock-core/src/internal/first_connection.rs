@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep_until, timeout_at};
 
+use super::backoff::Backoff;
 use crate::types::{ErrorKind, Result};
 
 /// Gives a store's first connection [`TIMEOUT`](FirstConnection::TIMEOUT), because a suspended database or a cold name
@@ -53,8 +54,9 @@ impl FirstConnection {
             Instant::now() >= first_due || outcome.as_ref().is_err_and(|error| error.kind() == ErrorKind::TimedOut);
         if has_timed_out && self.may_retry(&outcome) {
             let ordinary = async {
+                let mut backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(1));
                 loop {
-                    let next_start = Instant::now() + connect_timeout;
+                    let next_start = Instant::now() + connect_timeout + backoff.next_jittered();
                     let outcome = attempt(connect_timeout).await;
                     if !self.may_retry(&outcome) {
                         return outcome;
