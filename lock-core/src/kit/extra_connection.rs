@@ -15,6 +15,7 @@ use tokio::runtime::Handle;
 use tokio::time::Instant;
 
 use crate::erased;
+use crate::internal::Backoff;
 use crate::runtime::{background, for_caller};
 use crate::sync::locked;
 use crate::types::Result;
@@ -24,8 +25,11 @@ use crate::types::Result;
 const BUSY_CALLS: u32 = 256;
 const BUSY_WINDOW: Duration = Duration::from_secs(1);
 
-/// The minimum time between two attempts to open the connection.
+/// The minimum time between two attempts to open a missing connection, and between two replacements.
 const REOPEN_INTERVAL: Duration = Duration::from_secs(6);
+
+/// How long an attempt delays the next one that is to replace a silent connection, before jitter.
+const REPLACEMENT_PAUSE: Duration = Duration::from_secs(1);
 
 /// A connection that concurrent calls share.
 pub trait SharedConnection: Send + Sync + 'static {
@@ -46,12 +50,21 @@ enum Purpose {
     Renewals,
 }
 
+/// Why a connection is opened.
+#[derive(Clone, Copy)]
+enum Need {
+    Missing,
+    Replacement,
+}
+
 #[derive(Debug)]
 struct State<C> {
     connection: Option<Arc<C>>,
-    is_opening: bool,
+    /// The attempts that have not ended.
+    opening: usize,
     last_attempt: Option<Instant>,
-    last_replacement: Option<Instant>,
+    /// No attempt to replace the connection starts before this.
+    replace_after: Instant,
     window_start: Instant,
     /// The calls since `window_start` that found no connection.
     calls: u32,
@@ -72,9 +85,9 @@ impl<C: SharedConnection> ExtraConnection<C> {
     fn new(purpose: Purpose) -> ExtraConnection<C> {
         let state = State {
             connection: None,
-            is_opening: false,
+            opening: 0,
             last_attempt: None,
-            last_replacement: None,
+            replace_after: Instant::now(),
             window_start: Instant::now(),
             calls: 0,
         };
@@ -106,19 +119,14 @@ impl<C: SharedConnection> ExtraConnection<C> {
     }
 
     /// Starts `open` to replace a silent connection, which stays in use until the new one is open.
+    ///
+    /// An unanswered attempt may have reached a dead server, so it delays the next only briefly. If a replacement has
+    /// just been answered, the server is only slow, and nothing is started.
     pub fn replace<F>(&self, open: impl FnOnce() -> F)
     where
         F: Future<Output = Result<Arc<C>>> + Send + 'static,
     {
-        let mut state = locked(&self.state);
-        if state.is_opening || is_recent(state.last_replacement) {
-            return;
-        }
-        state.last_replacement = Some(Instant::now());
-        // Only other replacements delay this one: a connection can fall silent just after it has opened.
-        state.last_attempt = None;
-        drop(state);
-        self.start(open);
+        self.start_for(Need::Replacement, open);
     }
 
     /// Starts `open`, unless an attempt is running or was started a moment ago.
@@ -126,22 +134,43 @@ impl<C: SharedConnection> ExtraConnection<C> {
     where
         F: Future<Output = Result<Arc<C>>> + Send + 'static,
     {
+        self.start_for(Need::Missing, open);
+    }
+
+    fn start_for<F>(&self, need: Need, open: impl FnOnce() -> F)
+    where
+        F: Future<Output = Result<Arc<C>>> + Send + 'static,
+    {
         let Some(runtime) = self.runtime() else { return };
+        let now = Instant::now();
         let mut state = locked(&self.state);
-        if state.is_opening || is_recent(state.last_attempt) {
+        let is_due = match need {
+            Need::Missing => state.opening == 0 && !is_recent(state.last_attempt),
+            Need::Replacement => now >= state.replace_after,
+        };
+        if !is_due {
             return;
         }
-        state.is_opening = true;
-        state.last_attempt = Some(Instant::now());
+        state.opening += 1;
+        state.last_attempt = Some(now);
+        state.replace_after = now + Backoff::new(REPLACEMENT_PAUSE, REPLACEMENT_PAUSE).next_jittered();
         drop(state);
+
         let opening = open();
         let state = self.state.clone();
         let task = async move {
             let opened = opening.await;
             let mut state = locked(&state);
-            state.is_opening = false;
+            state.opening -= 1;
             match opened {
-                Ok(connection) => state.connection = Some(connection),
+                Ok(connection) => {
+                    state.connection = Some(connection);
+                    state.replace_after = match need {
+                        // A connection can fall silent just after it has opened.
+                        Need::Missing => now,
+                        Need::Replacement => Instant::now() + REOPEN_INTERVAL,
+                    };
+                }
                 Err(error) => tracing::debug!(target: "leasehold", %error, "could not open an extra connection"),
             }
         };
@@ -235,6 +264,20 @@ mod tests {
         assert!(!is_replaced().await);
         sleep(REOPEN_INTERVAL).await;
         assert!(is_replaced().await);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn unanswered_attempt_delays_a_replacement_only_for_a_pause() {
+        let extra = ExtraConnection::for_busy_runtime();
+        extra.start(pending);
+        extra.replace(open);
+        sleep(REPLACEMENT_PAUSE * 3 / 2).await;
+        assert!(extra.get().is_none(), "a second attempt started at once");
+        extra.replace(pending);
+        sleep(REPLACEMENT_PAUSE * 3 / 2).await;
+        extra.replace(open);
+        yield_now().await;
+        assert!(extra.get().is_some(), "an unanswered attempt prevented the next");
     }
 
     #[tokio::test(start_paused = true)]

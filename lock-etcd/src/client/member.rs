@@ -18,6 +18,8 @@ pub(crate) const MAX_IN_FLIGHT_PER_QUEUE: usize = 16;
 /// Queues share this many limits by their hash, so that a name needs no state.
 const QUEUE_LIMITS: usize = 64;
 
+const REPLACEMENT_CHECK_INTERVAL: Duration = Duration::from_millis(100);
+
 /// The connections to one member that live on the background runtime, and so work for all runtimes.
 pub(super) struct Member {
     endpoint: String,
@@ -105,11 +107,16 @@ impl Member {
         main.clone()
     }
 
-    /// Opens a new connection for later renewals at a silent member, since pings find a dead one too late for a short
-    /// TTL. The old one is used until then, because the member may only be slow.
-    pub(super) fn replace_for_heartbeats(&self) {
-        if !self.is_borrowed {
+    /// Opens new connections for renewals until one has replaced the `silent` one, since pings find a dead connection
+    /// too late for a lease. The old one is used until then, because the member may only be slow.
+    pub(super) async fn replace_for_heartbeats(&self, silent: &Arc<Connection>) {
+        if self.is_borrowed {
+            return std::future::pending().await;
+        }
+        while Arc::ptr_eq(silent, &self.heartbeat_connection()) {
+            // This paces the attempts of all callers.
             self.for_heartbeats.replace(|| self.open());
+            tokio::time::sleep(REPLACEMENT_CHECK_INTERVAL).await;
         }
     }
 

@@ -5,7 +5,7 @@
 //! | step | function | it waits for |
 //! |---|---|---|
 //! | Take a permit | `permit` | room among this runtime's calls |
-//! | Ask the preferred member | `call_with` | one member timeout |
+//! | Ask the preferred member | `call_members` | one member timeout |
 //! | If that fails or is silent, ask the others | `fail_over` | the rest of the call's timeout |
 //!
 //! At each member, `attempt` connects if necessary, sends the call, and repeats it after renewing an expired login.
@@ -31,7 +31,7 @@ use futures_util::future::{join_all, try_join_all};
 use lock_core::internal::{FirstConnection, KeepAlive, SharedConnection as _};
 use lock_core::runtime::PerRuntime;
 use lock_core::{Error, ErrorKind, Result};
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep_until, timeout};
 
 use self::connect::{CallKind, Connection, Dialer};
 use self::failover::{Answer, AttemptFuture, Limits, RETRY_INTERVAL_DIVISOR, TIMEOUTS_PER_MEMBER, fail_over};
@@ -287,15 +287,50 @@ impl Client {
         self.call_with(&permit, action, call).await
     }
 
-    /// Makes a call at the preferred member, and then at the others.
     async fn call_with<T: Reply, F: Rpc<T>>(
         &self,
         permit: &Permit,
         action: &str,
         call: impl Fn(Arc<Etcd>) -> F + Sync,
     ) -> Result<Answer<T>, Failure> {
+        if permit.kind == CallKind::Heartbeat {
+            // Boxed, to keep the future of the other calls small.
+            return Box::pin(self.call_for_renewal(permit, action, &call)).await;
+        }
+        self.call_members(permit, action, &call).await
+    }
+
+    /// Makes a call on which leases depend. If it is slow, it is also sent on a new connection to the preferred member,
+    /// whose address may lead to another server by now.
+    async fn call_for_renewal<T: Reply, F: Rpc<T>>(
+        &self,
+        permit: &Permit,
+        action: &str,
+        call: &(impl Fn(Arc<Etcd>) -> F + Sync),
+    ) -> Result<Answer<T>, Failure> {
+        let member = self.preferred();
+        let connection = self.members[member].heartbeat_connection();
+        let overdue_at = Instant::now() + self.timeout;
+        let on_new_connection = async {
+            sleep_until(overdue_at).await;
+            self.members[member].replace_for_heartbeats(&connection).await;
+            self.attempt(permit, member, action, call).await
+        };
+        tokio::select! {
+            biased;
+            answer = self.call_members(permit, action, call) => answer,
+            Ok(value) = on_new_connection => Ok(Answer { value, in_doubt: true, member }),
+        }
+    }
+
+    /// Makes a call at the preferred member, and then at the others.
+    async fn call_members<T: Reply, F: Rpc<T>>(
+        &self,
+        permit: &Permit,
+        action: &str,
+        call: &(impl Fn(Arc<Etcd>) -> F + Sync),
+    ) -> Result<Answer<T>, Failure> {
         let first = self.preferred();
-        let call = &call;
         let attempt = |index| async move { (index, self.attempt(permit, index, action, call).await) };
         let mut pending = std::pin::pin!(attempt(first));
         let first_attempt = match timeout(self.timeout, &mut pending).await {
@@ -309,9 +344,6 @@ impl Client {
         let failure = match first_attempt {
             FirstAttempt::Failed(failure) => failure,
             FirstAttempt::Unanswered => {
-                if permit.kind == CallKind::Heartbeat {
-                    self.members[first].replace_for_heartbeats();
-                }
                 in_flight = Some(Box::pin(pending));
                 no_answer(action, &self.endpoints[first], self.timeout)
             }
