@@ -1,12 +1,12 @@
-//! Every operation survives the loss of one of three members.
+//! Every operation survives the loss of one of three members, or of one behind a proxy.
 
 use std::time::{Duration, Instant};
 
 use etcd_client::Client;
 use lock_core::LockGuard;
-use lock_testkit::{Etcd, bounded};
+use lock_testkit::{Etcd, Proxy, Server as _, bounded};
 
-use crate::fixture::{locks, secs, start_waiting};
+use crate::fixture::{locks, secs, shared_server, start_waiting, unique_name};
 
 #[derive(Clone, Copy, Debug)]
 enum Fault {
@@ -150,4 +150,18 @@ async fn request_buffered_at_a_paused_member_leaves_no_key() {
     }
     assert!(theirs.inspect("job").await.unwrap().is_empty());
     release(other).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "full tier"]
+async fn short_lease_survives_a_member_that_is_replaced_behind_a_proxy() {
+    let proxy = Proxy::to(shared_server().ports()[0]);
+    let locks = locks(vec![format!("127.0.0.1:{}", proxy.port())], secs(12)).await;
+    let guard = locks.lock(unique_name("held")).acquire().await.unwrap();
+    proxy.lose_server();
+    // A failed ping has reopened the main connection by then, and the next fails only after the lease.
+    tokio::time::sleep(secs(8)).await;
+    proxy.replace_server();
+    let lost = tokio::time::timeout(secs(5), guard.lost()).await;
+    assert!(lost.is_err(), "{lost:?} after {} connections", proxy.attempts());
 }
