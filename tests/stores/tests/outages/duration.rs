@@ -1,15 +1,14 @@
-//! The outages that the operators' guide promises to survive, with the default TTL and timeouts.
+//! The outages that the guide to leases promises to survive, with the default TTL and timeouts.
 
 use std::time::Duration;
 
 use futures_util::future::{join, join_all};
-use leasehold::Locks;
-use lock_testkit::{Azurite, Proxy, ZooKeeper};
-use store_tests::fixture::{Deployment, Fixture, Needs, answered};
+use lock_testkit::Proxy;
+use store_tests::fixture::answered;
 use tokio::time::{Instant, sleep, sleep_until};
 
-/// The command stops its program this long before the lease ends.
-const GRACE: Duration = Duration::from_secs(5);
+use super::fixture::{Client, GRACE, deploy};
+
 /// The starts of the outages after the grant. The worst is just before a renewal ends: at 8 s on ZooKeeper, and at 10 s
 /// elsewhere.
 const START_MILLIS: [u64; 4] = [5_800, 7_800, 9_800, 11_800];
@@ -36,45 +35,13 @@ impl Outage {
 }
 
 async fn end_after_documented_time(proxies: &[Proxy]) {
-    let guide = include_str!("../../../../docs/guides/operators.md");
+    let guide = include_str!("../../../../docs/guides/leases.md");
     let (_, rest) = guide.split_once("survives an outage of ").expect("the guide names the longest outage");
     sleep(Duration::from_secs(rest.split(' ').next().unwrap().parse().unwrap())).await;
     proxies.iter().for_each(Proxy::forward);
 }
 
-async fn deploy(store: &str) -> Deployment {
-    let deployment = match store {
-        "azure" => {
-            let server = Azurite::start();
-            Deployment::served(server.url("app"), server)
-        }
-        // The vendor's tick, because a renewal takes one.
-        "zk" | "zk_cluster" => {
-            let servers = ZooKeeper::start_stock(if store == "zk" { 1 } else { 3 }, &[], &[]);
-            Deployment::served(format!("zk://{}/app", servers.endpoints().join(",")), servers)
-        }
-        "consul_cluster" => Fixture::of("consul, 3").make(Needs::Nothing),
-        "etcd_cluster" => Fixture::of("etcd, 3").make(Needs::Nothing),
-        "nats_cluster" => Fixture::of("nats, 3").make(Needs::Nothing),
-        "postgres_pooler" => Fixture::of("postgres, pgbouncer").make(Needs::Nothing),
-        _ => Fixture::of(store).make(Needs::Nothing),
-    };
-    deployment.init().await;
-    deployment.with_default_timeouts()
-}
-
-/// A process with dedicated proxies, so that its outage can run beside the others.
-struct Client {
-    locks: Locks,
-    proxies: Vec<Proxy>,
-}
-
 impl Client {
-    async fn connect(deployment: &Deployment) -> Client {
-        let (url, proxies) = deployment.proxied();
-        Client { locks: answered(async || leasehold::connect(&url).await).await, proxies }
-    }
-
     async fn hold_through(self, outage: Outage, start: Duration) {
         let name = format!("held-{outage:?}-{}", start.as_millis());
         let guard = self.locks.lock(&name).acquire().await.unwrap();

@@ -4,7 +4,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use leasehold::{ErrorKind, LockName, Locks, Severity, registry};
-use lock_testkit::{PgBouncer, PostgresServer, RedisCluster, RedisServer, eventually};
+use lock_testkit::{PgBouncer, PostgresServer, Proxy, RedisCluster, RedisServer, eventually};
 use store_tests::fixture::answered;
 use store_tests::servers::open;
 
@@ -79,8 +79,26 @@ async fn postgres_privileges_apply_without_reconnecting() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn paused_postgres_pooler_is_not_filled() {
-    const ATTEMPTS: usize = 6;
+async fn unanswered_connection_to_a_postgres_pooler_does_not_prevent_the_next() {
+    let server = start_postgres().await;
+    let pooler = PgBouncer::start(&server);
+    let proxy = Proxy::to(pooler.port());
+    let url = format!("postgres://postgres@127.0.0.1:{}/postgres", proxy.port());
+    // The login succeeds, and the first statement is lost, as on the pooler's connection to a dead server.
+    proxy.hold_at("server_encoding");
+    while !proxy.is_holding() {
+        let error = leasehold::connect(format!("{url}?connect_timeout=500ms")).await.unwrap_err();
+        assert!(error.is_retryable(), "{error}");
+    }
+    proxy.drop_traffic();
+    proxy.forward();
+    leasehold::connect(format!("{url}?{TIMEOUTS}")).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "full tier"]
+async fn waiter_slows_down_at_a_paused_postgres_pooler() {
+    const PAUSE: Duration = Duration::from_secs(20);
     let server = start_postgres().await;
     let pooler = PgBouncer::start(&server);
     let admin = |command: &str| {
@@ -92,13 +110,12 @@ async fn paused_postgres_pooler_is_not_filled() {
     let url = format!("{}?connect_timeout=500ms&response_timeout=500ms", pooler.url());
     let locks = answered(async || leasehold::connect(&url).await).await;
     admin("pause");
-    for _ in 0..ATTEMPTS {
-        assert!(locks.inspect("job").await.unwrap_err().is_retryable());
-        assert!(leasehold::connect(&url).await.unwrap_err().is_retryable());
-    }
+    let waiter = tokio::spawn(locks.lock("job").wait(PAUSE * 3).acquire());
+    tokio::time::sleep(PAUSE).await;
     let clients = admin("show clients");
-    // The connection that the pause interrupted, and one that waits for its end.
-    assert!((1..=2).contains(&clients.matches("|waiting|").count()), "{clients}");
+    // The pooler keeps the slot of each attempt. At the ordinary pace there would be about sixteen.
+    let slots = clients.matches("|waiting|").count();
+    assert!((3..=9).contains(&slots), "{slots} slots: {clients}");
     admin("resume");
-    drop(locks.lock("job").wait(Duration::from_secs(50)).acquire().await.unwrap());
+    drop(waiter.await.unwrap().unwrap());
 }
