@@ -1,6 +1,7 @@
 //! Finds the holder or waiter that kept a request from being granted.
 
-use leasehold::{Error, ErrorKind, HeldBy, HolderInfo, LockName, Locks, Share};
+use leasehold::internal::{Cause, not_free};
+use leasehold::{Error, HeldBy, HolderInfo, LockName, Locks, Share};
 
 use crate::cli::Run;
 use crate::failure::{Failure, status};
@@ -19,13 +20,14 @@ pub(super) async fn of_try(locks: &Locks, names: &[LockName], args: &Run) -> Fai
 
 /// Adds the waiter's identity to a refusal from a store that knew only that there was one.
 pub(super) async fn identify(locks: &Locks, names: &[LockName], share: Share, error: Error) -> Error {
-    let Some(unknown) = error.held_by().filter(|by| by.waiting && by.info.is_none()) else { return error };
-    let message = error.to_string();
-    let Some(name) = names.iter().find(|name| message.starts_with(&format!("\"{name}\" "))) else { return error };
+    let is_unknown_waiter = error.held_by().is_some_and(|by| by.waiting && by.info.is_none());
+    if !is_unknown_waiter {
+        return error;
+    }
+    let [Cause::NotFree { name: refused, limit }] = error.causes() else { return error };
+    let Some(name) = names.iter().find(|name| name.as_str() == refused.as_str()) else { return error };
     match read(locks, name, share).await.as_deref() {
-        Some([by]) if by.waiting => {
-            Error::refused(ErrorKind::Contended, message.replace(&unknown.obstacle(), &by.obstacle()))
-        }
+        Some([by]) if by.waiting => not_free(name, by.clone(), *limit),
         _ => error,
     }
 }

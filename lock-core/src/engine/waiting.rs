@@ -9,7 +9,7 @@ use super::queue::{Place, REACTION_TIME, Step, Ticket, Wakeups};
 use super::request::{AcquireRequest, WaitLimit};
 use super::shared::Engine;
 use crate::contract::{Claim, Contention, Session};
-use crate::internal::{Backoff, Retry, final_error};
+use crate::internal::{Backoff, Retry, final_error, not_free};
 use crate::observe::{self, Waiter};
 use crate::types::{Error, HeldBy, Holder, LossReason, Moment, Result};
 
@@ -164,7 +164,8 @@ impl<'e> WaitingAcquire<'e> {
         if must_withdraw || place.pending.is_spent() {
             place.discard_claim();
         }
-        place.ticket.note_next_step(self.next_step_due(&place.pending));
+        let is_requesting = matches!(place.pending.step, Step::Requesting { .. });
+        place.ticket.note_next_step(self.next_step_due(&place.pending), is_requesting);
         // The caller has had its own refusal, so it does not await these further requests beyond its deadline.
         let is_extra = (place.set_aside.is_some() || self.is_overdue) && !place.pending.is_granted();
         tokio::select! {
@@ -224,6 +225,9 @@ impl<'e> WaitingAcquire<'e> {
             tokio::select! {
                 biased;
                 () = self.wait_over() => {
+                    if holder.is_none() && self.wait_for_answer_to_head(ticket).await {
+                        continue;
+                    }
                     // A store that cannot answer does not mean that the lock is held.
                     if holder.is_none() && let Some(failure) = ticket.failure() {
                         return Err(final_error(failure));
@@ -235,6 +239,20 @@ impl<'e> WaitingAcquire<'e> {
                 () = lease_broken(holder_claim) => {}
                 () = self.sleep_until(held_back) => {}
             }
+        }
+    }
+
+    /// At the limit of a parked waiter, awaits a head's request in flight if the store has said nothing during the
+    /// whole wait. Only that tells a busy lock from a silent store. Returns true if this waiter must check again.
+    async fn wait_for_answer_to_head(&self, ticket: &Ticket<'_>) -> bool {
+        if !ticket.wake_at_first_answer_since(self.started) {
+            return false;
+        }
+        let latest = self.until.map(|until| until.after(self.engine.call_timeout));
+        tokio::select! {
+            biased;
+            () = self.wakeups.turn.notified() => ticket.failure().is_none(),
+            () = self.sleep_until(latest) => false,
         }
     }
 
@@ -417,10 +435,7 @@ impl<'e> WaitingAcquire<'e> {
     fn contended(&self, claim: &Claim, by: HeldBy) -> Error {
         observe::contended(claim.observed());
         let limit = self.wanted.waited.saturating_add(self.limit());
-        let outcome =
-            if limit.is_zero() { "no wait was requested".to_owned() } else { format!("was not free within {limit:?}") };
-        let text = format!("\"{}\" {}, and {outcome}", claim.name(), by.obstacle());
-        Error::contended(text, Some(by))
+        not_free(claim.name(), by, limit)
     }
 }
 

@@ -3,6 +3,7 @@
 mod backoff;
 mod denials;
 mod first_connection;
+mod not_free;
 mod parameter_table;
 mod queue_poll;
 mod release;
@@ -21,6 +22,7 @@ pub mod erased {
 pub use self::backoff::Backoff;
 pub use self::denials::{DENIAL_LIMIT, final_error, is_denial, is_lasting_denial};
 pub use self::first_connection::FirstConnection;
+pub use self::not_free::not_free;
 pub use self::parameter_table::{Meaning, ParameterTable};
 pub use self::queue_poll::QueuePoll;
 pub(crate) use self::release::freed_unverified;

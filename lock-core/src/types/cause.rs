@@ -8,6 +8,13 @@ use std::time::Duration;
 /// one changes no behaviour, and neither does a lock name or path that it quotes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Cause {
+    /// A wait has reached its limit.
+    NotFree {
+        /// The name of the lock.
+        name: String,
+        /// The caller's wait limit.
+        limit: Duration,
+    },
     /// The first attempt of a release may have been applied, and its retry found the lock free.
     FreedUnverified,
     /// The outcome of a job's run could not be recorded.

@@ -118,3 +118,20 @@ async fn limit_for_several_permits_includes_the_turn_at_the_gate() {
     assert_eq!(semaphore.wait(4 * SECOND).acquire_many(2).await.unwrap_err().kind(), ErrorKind::Contended);
     assert_eq!(began.elapsed(), 4 * SECOND);
 }
+
+#[tokio::test(start_paused = true)]
+async fn caller_that_waits_in_the_process_tells_a_silent_store_from_a_slow_one() {
+    for (disturbance, kind) in
+        [(Disturbance::Hang, ErrorKind::TimedOut), (Disturbance::Delay(3 * SECOND), ErrorKind::Contended)]
+    {
+        let store = Watched::new(MemoryStore::new());
+        *store.seen.leased_entries.lock().unwrap() = Some(SECOND);
+        let _holder = store.locks().lock("a").acquire().await.unwrap();
+        let lock = store.locks().lock("a");
+        let _heads: tokio::task::JoinSet<_> = (0..64).map(|_| lock.acquire()).collect();
+        sleep(SECOND / 2).await;
+        store.always(Call::Request, disturbance);
+        let ended = timeout(SECOND + CALL_TIMEOUT, lock.wait(SECOND).acquire()).await;
+        assert_eq!(ended.unwrap().unwrap_err().kind(), kind);
+    }
+}

@@ -39,6 +39,7 @@ struct Waiter {
     handovers: Vec<Handover>,
     /// True once the store has answered a request of its claim.
     is_answered: bool,
+    is_requesting: bool,
     /// From this moment it is stalled, until it is polled again.
     stalls_at: Option<Moment>,
 }
@@ -52,6 +53,10 @@ impl Waiter {
         let latest = now.after(REACTION_TIME);
         self.stalls_at = Some(self.stalls_at.unwrap_or(latest).min(latest));
         self.wakeups.handover.notify_one();
+    }
+
+    fn is_stalled(&self, now: Moment) -> bool {
+        self.stalls_at.is_some_and(|stalls_at| now >= stalls_at)
     }
 
     fn has_grant(&self) -> bool {
@@ -116,11 +121,17 @@ impl Admission {
         self.get(number).is_answered
     }
 
+    /// True if the newest head awaits an answer of the store.
+    pub(super) fn is_last_head_requesting(&self) -> bool {
+        let Some(head) = self.heads.values().next_back() else { return false };
+        head.is_requesting && !head.is_stalled(self.clock.now())
+    }
+
     /// The waiters that are not stalled, oldest first.
     fn active(&self) -> impl Iterator<Item = (&u64, &Waiter)> {
         let now = self.clock.now();
         let waiters = self.heads.iter().chain(&self.parked);
-        waiters.filter(move |(_, waiter)| waiter.stalls_at.is_none_or(|stalls_at| now < stalls_at))
+        waiters.filter(move |(_, waiter)| !waiter.is_stalled(now))
     }
 
     /// The waiters before this one that are not stalled, oldest first.
@@ -129,8 +140,10 @@ impl Admission {
     }
 
     /// Notes that this waiter is being polled, and when a timer will wake it next.
-    pub(super) fn note_next_step(&mut self, number: u64, due: Option<Moment>) {
-        self.get_mut(number).stalls_at = due.map(|due| due.after(MAX_STEP_DELAY));
+    pub(super) fn note_next_step(&mut self, number: u64, due: Option<Moment>, is_requesting: bool) {
+        let waiter = self.get_mut(number);
+        waiter.is_requesting = is_requesting;
+        waiter.stalls_at = due.map(|due| due.after(MAX_STEP_DELAY));
     }
 
     /// True if this is the oldest waiter, and the one behind it could not continue its claim.
@@ -166,6 +179,7 @@ impl Admission {
             wakeups: Arc::default(),
             handovers: Vec::new(),
             is_answered: false,
+            is_requesting: false,
             stalls_at: None,
         };
         self.parked.insert(number, waiter);

@@ -54,6 +54,10 @@ struct WaitQueue {
     last_refusal: Option<Refusal>,
     /// Cleared when the store grants or refuses a request.
     outage: Option<Outage>,
+    /// When a request was last granted or refused, or failed.
+    last_answer: Option<Moment>,
+    /// Parked waiters past their limit, which leave after the next answer.
+    awaiting_answer: Vec<Arc<Wakeups>>,
 }
 
 /// A former waiter of this process that holds the name.
@@ -175,6 +179,8 @@ impl Callers {
                     turn: None,
                     last_refusal: None,
                     outage: None,
+                    last_answer: None,
+                    awaiting_answer: Vec::new(),
                 };
                 *self = Callers::Queue(Box::new(queue));
                 self.queue(queues)
@@ -187,6 +193,15 @@ impl WaitQueue {
     /// True if earlier waiters may have sent requests on behalf of later ones.
     fn takes_turns(&self) -> bool {
         matches!(self.mode, Some(WaitMode::LeasedEntry | WaitMode::Local))
+    }
+
+    /// Notes the end of a request, with the `outage` if it failed.
+    fn note_answer(&mut self, now: Moment, outage: Option<Outage>) {
+        self.outage = outage;
+        self.last_answer = Some(now);
+        for wakeups in self.awaiting_answer.drain(..) {
+            wakeups.turn.notify_one();
+        }
     }
 
     fn set_mode(&mut self, mode: WaitMode) {
@@ -285,7 +300,7 @@ impl Ticket<'_> {
         let head = HeldBy { waiting: true, ..describe(claim) };
         self.with_queue(|queue| {
             queue.last_refusal = Some(Refusal { obstacle: held.by.clone(), head });
-            queue.outage = None;
+            queue.note_answer(self.queues.clock.now(), None);
             // A store that combines two others can have both kinds of entry.
             if queue.mode.is_none() || (queue.mode == Some(WaitMode::Store) && held.has_leased_entry) {
                 queue.set_mode(WaitMode::choose(style, held));
@@ -312,8 +327,21 @@ impl Ticket<'_> {
         });
         // Outside the lock, because it reports the retry.
         let delay = retry.next_delay(error);
-        self.with_queue(|queue| queue.outage = Some(Outage { retry: retry.clone(), last_error: error.clone() }));
+        let outage = Outage { retry: retry.clone(), last_error: error.clone() };
+        self.with_queue(|queue| queue.note_answer(self.queues.clock.now(), Some(outage)));
         delay
+    }
+
+    /// Asks to be woken by the first answer since `arrival`. Returns false if there has been one, or none is expected.
+    pub(in crate::engine) fn wake_at_first_answer_since(&self, arrival: Moment) -> bool {
+        self.with_queue(|queue| {
+            let is_known = queue.outage.is_some() || queue.last_answer >= Some(arrival);
+            if is_known || !queue.waiters.is_last_head_requesting() {
+                return false;
+            }
+            queue.awaiting_answer.push(queue.waiters.wakeups(self.number));
+            true
+        })
     }
 
     /// The error of the head's last request, if it failed.
@@ -346,8 +374,8 @@ impl Ticket<'_> {
         self.with_queue(|queue| queue.waiters.take_back(self.number, receiver, holder))
     }
 
-    pub(in crate::engine) fn note_next_step(&self, due: Option<Moment>) {
-        self.with_queue(|queue| queue.waiters.note_next_step(self.number, due));
+    pub(in crate::engine) fn note_next_step(&self, due: Option<Moment>, is_requesting: bool) {
+        self.with_queue(|queue| queue.waiters.note_next_step(self.number, due, is_requesting));
     }
 
     /// Offers a claim that this waiter does not need to the others. Returns it if it must be withdrawn.
@@ -359,7 +387,7 @@ impl Ticket<'_> {
     pub(super) fn note_grant(&self, claim: &Claim, session: &Session) {
         self.with_queue(|queue| {
             queue.last_refusal = None;
-            queue.outage = None;
+            queue.note_answer(self.queues.clock.now(), None);
             if let Some(turn) = &mut queue.turn {
                 turn.note_grant();
                 queue.holders.retain(|holder| !holder.claim.deadline().is_over());
