@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use leasehold::internal::is_freed_unverified;
+use leasehold::internal::{Cause, is_freed_unverified};
 use leasehold::{Error, ErrorKind, LockName, LossReason, Profile, Validity};
 
 use super::lifecycle::Lifecycle;
@@ -40,6 +40,7 @@ pub(super) enum Outcome {
 struct Lease {
     name: LockName,
     ttl: Duration,
+    valid_until: Instant,
     loss: Option<LossReason>,
     renewal: Option<Error>,
 }
@@ -93,7 +94,7 @@ impl<'a> HeldCommand<'a> {
                 Outcome::Ended(Err(Failure::new(status::LOST, text)))
             }
             Ok(Ending::Stopped(why)) => Outcome::Lost(lease.lost(why)),
-            Ok(ending) => Outcome::Ended(lease.check_release(released, is_job).and_then(|()| ending.code())),
+            Ok(ending) => Outcome::Ended(lease.check_release(released, is_job, lifecycle).and_then(|()| ending.code())),
         }
     }
 
@@ -140,7 +141,8 @@ impl<'a> HeldCommand<'a> {
 impl Lease {
     fn new(lease: &Validity) -> Lease {
         let (name, ttl) = (lease.name().clone(), lease.ttl());
-        Lease { name, ttl, loss: lease.check().err(), renewal: lease.renewal_failure() }
+        let valid_until = Instant::now() + lease.remaining();
+        Lease { name, ttl, valid_until, loss: lease.check().err(), renewal: lease.renewal_failure() }
     }
 
     /// Builds the failure for a command that was stopped.
@@ -156,7 +158,12 @@ impl Lease {
 
     /// Fails if the lease was lost before the release, and warns if the release or the outcome of a job
     /// was not confirmed.
-    fn check_release(self, released: Result<(), Error>, is_job: bool) -> Result<(), Failure> {
+    fn check_release(
+        self,
+        released: Result<(), Error>,
+        is_job: bool,
+        lifecycle: &mut Lifecycle,
+    ) -> Result<(), Failure> {
         let Err(error) = released else { return Ok(()) };
         if is_freed_unverified(&error) {
             return Ok(());
@@ -168,15 +175,19 @@ impl Lease {
             return Err(Failure::new(status::LOST, text));
         }
         let ttl = output::format_duration(self.ttl);
-        let warning = if is_job {
-            format!(
-                "the command has ended, but its run may show as abandoned, which --retry repeats, and \"{name}\" may \
-                 stay held for up to {ttl}: {error}"
-            )
+        let unconfirmed = format!("could not confirm the release of \"{name}\"; it may stay held for up to {ttl}");
+        // A signal may have interrupted the write of the outcome.
+        if is_job && (error.has_cause(Cause::UnrecordedOutcome) || error.kind() == ErrorKind::Cancelled) {
+            output::print_warning(&format!(
+                "the command has ended, but its run may show as abandoned, which --retry repeats: {error}"
+            ));
+            lifecycle.warn_unless_released(unconfirmed);
+        } else if Instant::now() >= self.valid_until {
+            // A release after the expiry cannot write a minimum hold.
+            output::print_warning(&format!("{unconfirmed}: {error}"));
         } else {
-            format!("could not confirm the release of \"{name}\"; it may stay held for up to {ttl}: {error}")
-        };
-        output::print_warning(&warning);
+            lifecycle.warn_unless_released(format!("{unconfirmed}: {error}"));
+        }
         Ok(())
     }
 }

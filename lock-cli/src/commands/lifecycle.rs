@@ -4,7 +4,7 @@ use std::future::Future;
 use std::pin::pin;
 use std::time::Duration;
 
-use leasehold::internal::RELEASE_RETRY_TIME;
+use leasehold::internal::{RELEASE_RETRY_TIME, has_unconfirmed_release};
 use leasehold::{Error, Guarantees, LockName, Locks, Profile, Start};
 use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout, timeout_at};
@@ -52,6 +52,8 @@ pub(super) struct Lifecycle {
     call_timeout: Duration,
     /// Set if the last release failed and continues in the background, to the end of its retries.
     releases_until: Option<Instant>,
+    /// Printed at the exit, unless the store has confirmed the releases by then.
+    release_warning: Option<String>,
 }
 
 impl Lifecycle {
@@ -61,6 +63,7 @@ impl Lifecycle {
             signals: Signals::new()?,
             call_timeout: store.call_timeout.unwrap_or_default(),
             releases_until: None,
+            release_warning: None,
         };
         Phase::Connecting.enter();
         // Only `options` limits a wait, so that a standby can have no limit.
@@ -176,6 +179,11 @@ impl Lifecycle {
         released
     }
 
+    /// Makes [`close`](Lifecycle::close) print this warning if a release is still unconfirmed then.
+    pub(super) fn warn_unless_released(&mut self, warning: String) {
+        self.release_warning = Some(warning);
+    }
+
     /// Waits for the withdrawals and releases that continue in the background.
     pub(super) async fn close(mut self, locks: &Locks, name: &LockName, ttl: Duration) {
         // A store is silent during a failover. Exiting then would block the name for another TTL.
@@ -185,7 +193,12 @@ impl Lifecycle {
             _ = self.or_signal(timeout_at(until, locks.close())).await;
         }
         Phase::Closing.enter();
-        if timeout(CLOSE_TIMEOUT.max(self.call_timeout), locks.close()).await.is_err() {
+        let closed = timeout(CLOSE_TIMEOUT.max(self.call_timeout), locks.close()).await;
+        if let Some(warning) = &self.release_warning
+            && has_unconfirmed_release(locks)
+        {
+            output::print_warning(warning);
+        } else if closed.is_err() {
             output::print_warning(&format!(
                 "releasing \"{name}\" timed out; it may stay held for up to {}",
                 output::format_duration(ttl)

@@ -1,5 +1,7 @@
 //! Releases while the store is briefly unavailable.
 
+use rustix::process::Signal;
+
 use crate::command::sandbox::{Running, Sandbox, UNTIL_GO, until};
 
 /// Starts `leasehold -v` with a store that fails at once while it is blocked. Standard error goes to the file `log`.
@@ -38,6 +40,30 @@ fn run_retries_its_release_without_a_warning() {
     until("a failed attempt", || sandbox.read("log").contains("release without an answer").then_some(()));
     drop(blocker);
     assert_released(&sandbox, run);
+}
+
+#[test]
+fn release_that_timed_out_is_reported_only_if_it_is_unconfirmed_at_the_exit() {
+    for (command, recovers) in [("run", true), ("elect", true), ("run", false)] {
+        let sandbox = Sandbox::initialized();
+        // A blocked store is silent for longer than the call timeout.
+        let store = sandbox.store() + "?busy_timeout=60s";
+        let script = format!("echo > started; {UNTIL_GO}");
+        let running = start(&sandbox, &["--store", &store, command, "--ttl", "1h", "demo", "sh", "-c", &script]);
+        sandbox.line("started");
+        let blocker = sandbox.block_store();
+        sandbox.go();
+        until("a failed attempt", || sandbox.read("log").contains("release without an answer").then_some(()));
+        if recovers {
+            drop(blocker);
+            assert_released(&sandbox, running);
+        } else {
+            running.signal(Signal::TERM);
+            assert_eq!(running.end().code, Some(0));
+            let log = sandbox.read("log");
+            assert_eq!(log.matches("may stay held").count(), 1, "{log}");
+        }
+    }
 }
 
 #[cfg(feature = "zk")]
