@@ -9,6 +9,7 @@ use super::denials::{DENIAL_LIMIT, Denials, final_error, is_denial};
 use super::retry_report::report_retry;
 use super::server_full::is_server_full;
 use crate::runtime;
+use crate::types::cause::Cause;
 use crate::types::{Error, ErrorKind, Result};
 
 /// Decides whether and when one loop repeats a failed call, and reports each retry.
@@ -18,6 +19,7 @@ use crate::types::{Error, ErrorKind, Result};
 /// | failure | is retried |
 /// |---|---|
 /// | an outage | without end, or for the [outage limit](Retry::outage_limit) |
+/// | a silent pooler | like an outage, but slowly |
 /// | a full server | without end, and slowly |
 /// | a refusal of access | for [`DENIAL_LIMIT`], if the caller has had access |
 /// | anything else | never |
@@ -135,7 +137,9 @@ impl Retry {
             return Ok(failures.backoff.next_delay().min(time_left));
         }
         report_retry(error, now - since, self.limit);
-        let backoff = if is_full { &mut failures.slow_backoff } else { &mut failures.backoff };
+        // Each attempt may take a connection that a holder needs.
+        let is_costly = is_full || error.has_cause(Cause::PoolerSilent);
+        let backoff = if is_costly { &mut failures.slow_backoff } else { &mut failures.backoff };
         Ok(backoff.next_jittered().min(time_left))
     }
 
@@ -175,6 +179,14 @@ impl Retry {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn only_waiters_slow_down_at_a_silent_pooler() {
+        let error = Error::refused(ErrorKind::TimedOut, "silent").with_cause(Cause::PoolerSilent);
+        let longest_delay = |mut retry: Retry| (0..10).map(|_| retry.next_delay(&error).unwrap()).max().unwrap();
+        assert!(longest_delay(Retry::new(None)) >= Duration::from_secs(4));
+        assert!(longest_delay(Retry::for_holder(None)) <= Duration::from_secs(1));
+    }
 
     #[tokio::test(start_paused = true)]
     async fn delays_double_up_to_a_second_and_the_last_attempt_is_at_the_limit() {

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 
-use lock_core::internal::{FirstConnection, ServerFailures};
+use lock_core::internal::{Cause, FirstConnection, ServerFailures};
 use lock_core::kit::sql::TlsMode;
 use lock_core::{Effect, Error, ErrorKind, Result, random};
 use sqlx::postgres::{PgConnectOptions, PgRow, PgSslMode};
@@ -134,8 +134,16 @@ async fn connect_to_host(attempt: Attempt<'_>, host: Host<'_>) -> Result<Connect
     let limit = config.connect_timeout;
     let deadline = Instant::now() + limit;
     let addresses = timeout(limit, resolve(host)).await.unwrap_or_default();
-    let connected = connect_to_addresses(attempt, host, &addresses, deadline).await;
-    connected.map_err(|failure| failure.unwrap_or_else(|| connect_timed_out(config, host)))
+    match connect_to_addresses(attempt, host, &addresses, deadline).await {
+        Ok(connection) => Ok(connection),
+        Err(Some(error)) => Err(error),
+        // A paused PgBouncer keeps this attempt's slot, so waiters slow down. Holders do not, because the same silence
+        // comes from a dead server behind it.
+        Err(None) if attempt.kind == ConnectionKind::Pooled => {
+            Err(connect_timed_out(config, host).with_cause(Cause::PoolerSilent))
+        }
+        Err(None) => Err(connect_timed_out(config, host)),
+    }
 }
 
 fn connect_timed_out(config: &PostgresConfig, host: Host<'_>) -> Error {
