@@ -199,7 +199,12 @@ impl Model {
                 let is_later_success = run.outcome == Outcome::Succeeded && run.time.at > event.time.at;
                 let takes_over =
                     run.outcome == Outcome::Succeeded && is_newer && self.stands_for(line, run, event.time);
-                if is_later_success || takes_over {
+                // A successor may have missed the same instant, and made up for it in another zone.
+                let is_made_up = |miss: &Event| {
+                    let is_same_miss = miss.outcome == Outcome::Missed && miss.time.at == event.time.at;
+                    is_same_miss && run.outcome == Outcome::Succeeded && run.time.has_wall_time_of(miss.time)
+                };
+                if is_later_success || takes_over || self.events.iter().any(is_made_up) {
                     return false;
                 }
             }

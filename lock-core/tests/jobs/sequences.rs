@@ -260,6 +260,22 @@ async fn explore(has_run: bool, length: usize, mut is_chosen: impl FnMut(usize) 
 }
 
 #[tokio::test(start_paused = true)]
+async fn splits_and_zones_after_other_changes_agree_with_the_model() {
+    use Action::{ChangeZone, Continue, Edit, Replace, RunByHand, Split, Undo};
+    use Cron::Daily;
+    for actions in [
+        [Replace(Daily(&[11])), Edit(Daily(&[7])), Undo, Split(Daily(&[14]))],
+        [Replace(Daily(&[7])), Split(Daily(&[14])), ChangeZone, Edit(Daily(&[7]))],
+        [Continue(Outcome::Missed), Replace(Daily(&[9, 15])), ChangeZone, RunByHand],
+    ] {
+        let mut pair = Pair::new(true).await;
+        for action in actions {
+            assert_eq!(pair.apply(action).await, Ok(()), "{actions:?}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn sample_of_sequences_agrees_with_the_model() {
     let mut random = Random::new(1);
     explore(true, 4, |length| length < 2 || random.one_in(10)).await;

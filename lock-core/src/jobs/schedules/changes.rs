@@ -135,18 +135,24 @@ fn earlier_terms(definitions: &Definitions, definition: &Definition) -> Vec<Term
 
 /// All terms of a schedule's history, if it ends now or has ended before.
 fn ended_terms(definitions: &Definitions, definition: &Definition, now: SystemTime) -> Vec<Term> {
-    let mut terms = earlier_terms(definitions, definition);
+    let earlier = earlier_terms(definitions, definition);
     if definition.is_active() {
-        terms.push(Term { until_ms: after_ms(now), ..definition.term() });
-        return terms;
+        return followed_by(earlier, Term { until_ms: after_ms(now), ..definition.term() });
     }
     if definition.lineage.is_none()
         && let Some(kept) = terms_kept_by_successor(definitions, definition)
     {
         return if definition.is_replaced() { kept } else { retired(kept) };
     }
-    terms.push(definition.term());
-    retired(terms)
+    retired(followed_by(earlier, definition.term()))
+}
+
+fn followed_by(mut terms: Vec<Term>, last: Term) -> Vec<Term> {
+    for term in &mut terms {
+        term.next = term.next.or(Some(last.span()));
+    }
+    terms.push(last);
+    terms
 }
 
 fn terms_kept_by_successor(definitions: &Definitions, old: &Definition) -> Option<Vec<Term>> {
@@ -157,7 +163,16 @@ fn terms_kept_by_successor(definitions: &Definitions, old: &Definition) -> Optio
         copies.push(&terms[..=last]);
     }
     let latest = copies.into_iter().max_by_key(|terms| terms.last().map(|term| term.until_ms))?;
-    Some(latest.to_vec())
+    // The successor may also have had a history of its own, which is left out.
+    let (last, earlier) = latest.split_last()?;
+    let mut kept = vec![Term { next: None, ..last.clone() }];
+    for term in earlier.iter().rev() {
+        if kept.iter().any(|later| term.next == Some(later.span())) {
+            kept.push(term.clone());
+        }
+    }
+    kept.reverse();
+    Some(kept)
 }
 
 fn retired(mut terms: Vec<Term>) -> Vec<Term> {

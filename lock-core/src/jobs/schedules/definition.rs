@@ -133,6 +133,7 @@ impl Definition {
             grace_ms: self.grace_ms,
             moved_from_ms: self.lineage.as_ref().and_then(|lineage| lineage.moved_from_ms),
             is_retired: false,
+            next: None,
         }
     }
 

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::jobs::calendar::{Interval, Schedule, StoredZone};
 use crate::jobs::records::record;
+use crate::jobs::records::span::Span;
 
 /// How long after its planned time a run may start, unless half of its period is less.
 const DEFAULT_GRACE: Duration = Duration::from_secs(5 * 60);
@@ -25,6 +26,9 @@ pub(in crate::jobs) struct Term {
     pub(in crate::jobs) moved_from_ms: Option<u64>,
     /// True if its failures and misses no longer count. Its runs still do.
     pub(in crate::jobs) is_retired: bool,
+    /// The times of the term that continued it, once that has ended too.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) next: Option<Span>,
 }
 
 impl Term {
@@ -36,9 +40,13 @@ impl Term {
         Some(schedule.in_stored_zone(&self.zone))
     }
 
+    pub(super) fn span(&self) -> Span {
+        Span { from_ms: self.since_ms, until_ms: self.until_ms }
+    }
+
     /// True if both are copies of one term, which several successors can have.
     pub(in crate::jobs) fn is(&self, other: &Term) -> bool {
-        self.until_ms == other.until_ms && self.since_ms == other.since_ms && self.text == other.text
+        self.span() == other.span() && self.text == other.text
     }
 
     pub(in crate::jobs) fn has_ended(&self) -> bool {
@@ -46,7 +54,7 @@ impl Term {
     }
 
     pub(in crate::jobs) fn contains(&self, time: SystemTime) -> bool {
-        (self.since_ms..self.until_ms).contains(&record::unix_millis(time))
+        self.span().contains(record::unix_millis(time))
     }
 
     /// When the run of `interval` was planned before any change moved it into the past.
@@ -90,7 +98,10 @@ impl Lineage {
     pub(in crate::jobs) fn add(&mut self, terms: Vec<Term>) {
         for term in terms {
             match self.terms.iter_mut().find(|known| known.is(&term)) {
-                Some(known) => known.is_retired &= term.is_retired,
+                Some(known) => {
+                    known.is_retired &= term.is_retired;
+                    known.next = term.next.or(known.next);
+                }
                 None => self.terms.push(term),
             }
         }

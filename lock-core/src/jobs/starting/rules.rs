@@ -179,11 +179,15 @@ impl Rules {
             let is_forgotten = self.histories(contents).iter().any(|history| history.may_have_dropped(interval));
             return if is_forgotten && !is_known_not_to_have_run { Some(Bar::Forgotten) } else { None };
         }
+        let is_due = match self.trigger {
+            Trigger::CatchUp { .. } => self.may_catch_up(contents, interval, now),
+            _ => definition.is_some_and(|definition| definition.is_due(interval)),
+        };
         if let Some(definition) = definition {
             if definition.is_replaced() {
                 return Some(Bar::Replaced);
             }
-            if definition.is_active() && definition.is_successor && !definition.is_due(interval) {
+            if definition.is_active() && definition.is_successor && !is_due {
                 return Some(Bar::Predecessor);
             }
         }
@@ -192,7 +196,7 @@ impl Rules {
         }
 
         let Trigger::CatchUp { max_lateness } = self.trigger else { return None };
-        if !self.may_catch_up(contents, interval, now) {
+        if !is_due {
             return Some(Bar::Inactive);
         }
         let lateness = now.duration_since(interval.start).unwrap_or_default();
