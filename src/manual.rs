@@ -68,6 +68,9 @@ mod memory {}
 #[doc = include_str!("../docs/stores/mysql.md")]
 mod mysql {}
 
+#[doc = include_str!("../docs/stores/nats.md")]
+mod nats {}
+
 #[cfg(all(feature = "postgres", feature = "sqlx-pool"))]
 #[doc = include_str!("../docs/stores/postgres.md")]
 mod postgres {}
