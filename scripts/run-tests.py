@@ -49,7 +49,7 @@ EXCLUSIVE = {
     "stores/load", "stores/replacing", "stores/simulator", "models/search", "models/places", "leasehold/hosts",
     "lock-kubernetes/cloud-conformance", "lock-object-store/cloud-conformance", "lock-object-store/azure-conformance",
     "lock-cli/crowd", "lock-cli/cloud_crowd",
-    "semver", "install", "macos", "windows", "features", "targets", "oldest-rust", "cost", "seeds",
+    "semver", "install", "macos", "windows", "features", "targets", "oldest-rust", "comparison", "cost", "seeds",
 }
 # The real-time group: programs whose short leases race the machine. At most one per CPU runs at a time.
 REAL_TIME = re.compile(r".*/(azure-|cloud-)?conformance|lock-conformance/(memory|quorum|mutants)|stores/semantics")
@@ -58,10 +58,11 @@ SLOW_CLOUD_CASES = ["survive_a_crash", "survives_a_crash", "writers_rise_across_
 # Without --full, Redlock runs these groups of the suite. A quorum in simulated time and a single Redis run all of it.
 REDLOCK_GROUPS = ("exclusion", "guarantees", "release", "renewal", "tokens", "unknown")
 
-# Current releases, by the store that runs on them; see `lock_testkit::Release`.
+# Other server releases, by the store that runs on them; see `lock_testkit::Release`.
 RELEASES = {
     "etcd": ["etcd-3.7"],
     "mysql": ["mysql-8.4", "mysql-9"],
+    "nats": ["nats-2.10"],
     "postgres": ["postgres-18"],
     "redis": ["redis-8", "valkey-9"],
     "zk": ["zk-3.9"],
@@ -238,10 +239,13 @@ def modules_of(program: Job) -> Iterator[Job]:
 
 
 def on_releases(programs: dict[str, Job], store: str) -> Iterator[Job]:
-    """The standard conformance run of this store on each of its current releases."""
+    """The standard conformance run of this store on each of its other releases."""
     suite = programs[f"lock-{store}/conformance"]
     for release in RELEASES.get(store, []):
         yield Job(suite.name, suite.command[:1], suite.directory, release=release)
+        if store == "nats":
+            # The oldest accepted server differs in what it keeps across a restart.
+            yield replace(programs["lock-nats/nats"], release=release)
 
 
 def checks(full: bool) -> Iterator[Job]:
@@ -251,6 +255,7 @@ def checks(full: bool) -> Iterator[Job]:
     if full:
         yield Job("cost", ["cargo", "run", "--release", "--locked", "--package=cycle-cost"])
         yield Job("seeds", ["cargo", "test", "--profile=simulator", "--locked", "-p", "lock-simulator", "--", "--ignored"])
+        yield Job("comparison", ["python3", "-B", "scripts/compare-releases.py", "--full"])
         yield Job("features", ["scripts/check-each-feature.sh"])
         yield Job("oldest-rust", ["scripts/check-platforms.sh"])
         yield Job("targets", ["scripts/check-platforms.sh", "--targets"])
