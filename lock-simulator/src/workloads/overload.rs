@@ -1,5 +1,5 @@
 //! Callers with limited patience arrive at up to ten times the rate at which a name can serve them. The excess is shed,
-//! but the name must keep at least half of its rate.
+//! but the name must keep at least half of its rate. At ten times, `lock-cas` must keep a quarter.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex};
@@ -75,8 +75,6 @@ async fn overload(hosts: Arc<Hosts>, mut random: Random) {
     let served = Arc::new(AtomicU32::new(0));
     let mut callers = Vec::new();
     let mut arrival = world.now();
-    // `lock-cas` can lose most of its rate, as its page states. The other rules still apply to it.
-    let must_keep_rate = !world.scenario.store.is_cas();
     let mut shortfall = None;
     for measurement in 1..=MAX_MEASUREMENTS {
         let end = start + measurement * SECTIONS * cycle;
@@ -95,7 +93,7 @@ async fn overload(hosts: Arc<Hosts>, mut random: Random) {
         let count = served.load(Ordering::Relaxed);
         let possible = (f64::from(measurement * SECTIONS) * load.min(1.0)) as u32;
         shortfall = (2 * count < possible).then_some(count);
-        if shortfall.is_none() || !must_keep_rate {
+        if shortfall.is_none() {
             break;
         }
     }
@@ -103,12 +101,14 @@ async fn overload(hosts: Arc<Hosts>, mut random: Random) {
     for caller in callers {
         caller.await.unwrap();
     }
-    if must_keep_rate && let Some(count) = shortfall {
+    if let Some(count) = shortfall {
         // The first estimate may have been a lucky burst, so the patient callers are measured for as long.
         let sections = MAX_MEASUREMENTS * SECTIONS;
         let patient_cycle = measure_cycle(&apps, section, sections).await;
         let possible = (sections * cycle).div_duration_f64(patient_cycle.max(gap)) as u32;
-        assert!(2 * count >= possible, "at {load} times its rate, a name served {count} of {possible}");
+        // Several callers then come and go in each round trip, which is more than one record can take.
+        let divisor = if world.scenario.store.is_cas() && load >= 10.0 { 4 } else { 2 };
+        assert!(divisor * count >= possible, "at {load} times its rate, a name served {count} of {possible}");
     }
     if arrived > 4 * served.load(Ordering::Relaxed) {
         world.timeline.reach(SHED_CALLERS);
