@@ -288,6 +288,7 @@ impl Registry {
             None if scheme == StoreUrl::QUORUM => {
                 "a quorum needs `members` in its profile, and cannot be one".to_owned()
             }
+            None if scheme == "tls" => "unknown store tls:; for NATS, write nats://HOST/BUCKET?tls=true".to_owned(),
             None => {
                 if let Some(text) = url.as_host_and_port() {
                     return Err(Error::invalid_config(text));
