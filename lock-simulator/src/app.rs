@@ -9,6 +9,7 @@ use lock_core::{LockGuard, Locks, Result, Share, Suspender, Validity};
 use crate::audit::{Audit, Expectation};
 use crate::failure::assert_timely;
 use crate::process::{Phase, Process};
+use crate::rules::Demand;
 use crate::stores::Deployment;
 use crate::tenure::Tenure;
 use crate::terms::Terms;
@@ -56,7 +57,7 @@ impl App {
                 _ => patience.apply(locks.lock(name), lock_core::Lock::wait).acquire().await.map(Held::Lock),
             }
         };
-        let held = self.wait(&[name], share, patience, acquire).await?;
+        let held = self.wait(name, share, patience, acquire).await?;
         let tenure = Tenure::begin(&self.world, &self.process, &held, &held.token(), share, invoked, Terms::default());
         Some((held, tenure))
     }
@@ -64,6 +65,12 @@ impl App {
     /// Records a lock that [`wait`](App::wait) has just returned.
     pub(crate) fn tenure(&self, guard: &LockGuard, invoked: Duration) -> Tenure {
         self.tenure_with(guard, invoked, Terms::default())
+    }
+
+    /// Records the locks that one call has returned together.
+    pub(crate) fn tenures(&self, guards: &[LockGuard], invoked: Duration) -> Vec<Tenure> {
+        let terms = Terms { is_in_set: guards.len() > 1, ..Terms::default() };
+        guards.iter().map(|guard| self.tenure_with(guard, invoked, terms)).collect()
     }
 
     pub(crate) fn tenure_with(&self, guard: &LockGuard, invoked: Duration, terms: Terms) -> Tenure {
@@ -86,18 +93,18 @@ impl App {
         result.ok()
     }
 
-    pub(crate) fn begin_wait(&self, names: &[&str], share: Share, patience: Patience) -> Waiting {
-        Waiting::begin(&self.world, &self.process, self.round_trip, names, share, patience)
+    pub(crate) fn begin_wait(&self, names: &[&str], share: Share, demand: Demand, patience: Patience) -> Waiting {
+        Waiting::begin(&self.world, &self.process, self.round_trip, names, share, demand, patience)
     }
 
-    /// Awaits a call that acquires these names, and checks how it ends. A [`Patience::Limit`] must already be applied.
+    /// Awaits a call that acquires this name, and checks how it ends. A [`Patience::Limit`] must already be applied.
     pub(crate) async fn wait<T>(
         &self,
-        names: &[&str],
+        name: &str,
         share: Share,
         patience: Patience,
         acquire: impl Future<Output = Result<T>>,
     ) -> Option<T> {
-        self.begin_wait(names, share, patience).run(acquire).await
+        self.begin_wait(&[name], share, Demand::One, patience).run(acquire).await
     }
 }

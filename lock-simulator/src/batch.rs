@@ -1,6 +1,6 @@
 //! [`Batch`]: the combined result of many seeds.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use libtest_mimic::Failed;
 
@@ -11,7 +11,7 @@ use crate::timeline::RarePath;
 use crate::workloads;
 
 /// A smaller batch may miss a rare path by chance.
-pub(crate) const MIN_SEEDS_FOR_COVERAGE: u64 = 1_500;
+pub(crate) const MIN_SEEDS_FOR_COVERAGE: u64 = 2_000;
 /// The same for a batch of one workload.
 const MIN_SEEDS_OF_ONE_WORKLOAD: u64 = 200;
 /// A long batch reports its progress after this many seeds.
@@ -22,6 +22,7 @@ const SHOWN_EVENTS: usize = 20;
 #[derive(Default)]
 pub(crate) struct Batch {
     seeds: u64,
+    workloads: BTreeSet<&'static str>,
     /// The number of seeds that reached each path.
     paths: BTreeMap<RarePath, u64>,
     fence_anomalies: FenceAnomalies,
@@ -36,6 +37,7 @@ impl Batch {
             println!("{}", outcome.trace());
         }
         self.seeds += 1;
+        self.workloads.extend(&outcome.workloads);
         self.fence_anomalies.add(outcome.fence_anomalies);
         for path in &outcome.paths {
             *self.paths.entry(*path).or_default() += 1;
@@ -100,7 +102,8 @@ impl Batch {
 
     fn check_all_workloads(&self) {
         self.check_paths(RarePath::COMMON);
-        for workload in workloads::ALL {
+        for workload in workloads::all() {
+            assert!(self.workloads.contains(workload.name), "no seed ran the workload {}", workload.name);
             self.check_paths(workload.rare_paths);
         }
         let FenceAnomalies { no_fence, one_mark, exclusive_mark, .. } = self.fence_anomalies;

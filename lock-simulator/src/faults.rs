@@ -1,8 +1,11 @@
-//! [`Fate`]: what happens to a call. [`SingleFault`]: the plan of a run that has exactly one fault.
+//! [`Fate`]: what happens to a call. [`SingleFault`]: the plan of a run that has exactly one fault. [`Symptom`]: what
+//! happens to all calls of a process for a while.
 
 use std::time::Duration;
 
 use lock_conformance::Random;
+use lock_core::internal::{Cause, SERVER_FULL};
+use lock_core::{Error, ErrorKind};
 
 /// What happens to one call.
 #[derive(Clone, Copy, Debug)]
@@ -37,6 +40,70 @@ impl Fate {
             8 => Fate::FailedButApplied(delay),
             _ if can_resend && random.one_in(2) => Fate::Resent,
             _ => Fate::Repeated(delay),
+        }
+    }
+}
+
+/// How a store fails for one process.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) enum Symptom {
+    Refused,
+    /// Calls are applied, but fail.
+    BrokenConnections,
+    LostRequests,
+    LostReplies,
+    /// Calls are answered, and arrive again after this delay.
+    LateCopies(Duration),
+    /// The server refuses with a `Retry-After` of one second, which only `lock-cas` reads.
+    Throttled,
+    /// The server admits no more connections.
+    Full,
+    Denied,
+    /// A store that has worked may report a refusal of access as the cause of an outage.
+    DeniedAsOutage,
+}
+
+impl Symptom {
+    pub(crate) const OUTAGES: &[Symptom] =
+        &[Symptom::Refused, Symptom::BrokenConnections, Symptom::LostRequests, Symptom::LostReplies];
+
+    pub(crate) fn choose(random: &mut Random) -> Symptom {
+        if random.one_in(2) {
+            return random.one_of(Symptom::OUTAGES);
+        }
+        random.one_of(&[Symptom::Throttled, Symptom::Full, Symptom::Denied, Symptom::Denied, Symptom::DeniedAsOutage])
+    }
+
+    pub(crate) fn is_silent(self) -> bool {
+        matches!(self, Symptom::LostRequests | Symptom::LostReplies)
+    }
+
+    pub(crate) fn is_denial(self) -> bool {
+        matches!(self, Symptom::Denied | Symptom::DeniedAsOutage)
+    }
+
+    pub(crate) fn fate(self) -> Fate {
+        match self {
+            Symptom::BrokenConnections => Fate::FailedButApplied(Duration::ZERO),
+            Symptom::LostRequests => Fate::LostRequest,
+            Symptom::LostReplies => Fate::LostReply,
+            Symptom::LateCopies(delay) => Fate::Repeated(delay),
+            Symptom::Refused | Symptom::Throttled | Symptom::Full | Symptom::Denied | Symptom::DeniedAsOutage => {
+                Fate::Refused
+            }
+        }
+    }
+
+    /// The error of a call whose fate is [`Fate::Refused`].
+    pub(crate) fn refusal(self) -> Error {
+        match self {
+            Symptom::Throttled => lock_cas::with_retry_after(Symptom::Refused.refusal(), Some("1")),
+            Symptom::Full => Error::refused(ErrorKind::Unavailable, SERVER_FULL).with_cause(Cause::ServerFull),
+            Symptom::Denied => Error::refused(ErrorKind::Denied, "the password is wrong"),
+            Symptom::DeniedAsOutage => {
+                Error::refused(ErrorKind::Unavailable, "the login failed").with_source(Symptom::Denied.refusal())
+            }
+            _ => Error::refused(ErrorKind::Unavailable, "the connection was refused"),
         }
     }
 }

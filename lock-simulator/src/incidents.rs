@@ -72,7 +72,7 @@ pub(crate) async fn strike(hosts: Arc<Hosts>, incident: Incident, mut random: Ra
             world.trouble_until(recovered_at);
             let members = &servers.availability;
             for member in members.iter().cycle().skip(server).take(members.len() / 2) {
-                member.fail_for_ever(random.one_in(2));
+                member.fail(random.one_in(2));
             }
         }
         IncidentKind::Outage => {

@@ -13,7 +13,7 @@ use lock_core::{Effect, Error, ErrorKind, Result};
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
-use crate::faults::Fate;
+use crate::faults::{Fate, Symptom};
 use crate::process::{Phase, Process};
 use crate::scenario::{HostPlan, Scenario};
 use crate::timeline::RarePath;
@@ -34,10 +34,15 @@ impl Availability {
         *down_until = end.max(*down_until);
     }
 
-    /// From now on the server refuses every call, or answers none.
-    pub(crate) fn fail_for_ever(&self, is_silent: bool) {
+    /// Until it is restored, the server refuses every call, or answers none.
+    pub(crate) fn fail(&self, is_silent: bool) {
         self.fail_until(Duration::MAX);
         self.is_silent.store(is_silent, Ordering::Relaxed);
+    }
+
+    pub(crate) fn restore(&self) {
+        *locked(&self.down_until) = Duration::ZERO;
+        self.is_silent.store(false, Ordering::Relaxed);
     }
 
     fn check(&self, now: Duration) -> Result<()> {
@@ -183,8 +188,9 @@ impl Link {
         match fate {
             Fate::LostRequest => pending().await,
             Fate::Refused => {
+                let error = self.process.symptom().unwrap_or(Symptom::Refused).refusal();
                 sleep(self.latency()).await;
-                Err(Error::refused(ErrorKind::Unavailable, "the connection was refused"))
+                Err(error)
             }
             _ => Ok(fate),
         }
@@ -225,6 +231,9 @@ impl Link {
     }
 
     fn choose_fate(&self, verb: &str) -> Fate {
+        if let Some(symptom) = self.process.symptom() {
+            return symptom.fate();
+        }
         if self.process.is_partitioned() {
             return Fate::LostRequest;
         }
@@ -296,6 +305,7 @@ impl Link {
             pending::<()>().await;
         }
         self.process.timeline.note_call(self.process.id, format_args!("receives the reply to {verb}"));
+        self.process.note_answer();
         self.check_process()
     }
 

@@ -15,6 +15,8 @@ use crate::simulation::{Outcome, Plan};
 
 /// They must reach every rare path, and take less than a minute of one CPU in a debug build.
 const FIXED_SEEDS: u64 = MIN_SEEDS_FOR_COVERAGE;
+/// The first tier runs only this many of them.
+const FIRST_SEEDS: usize = 200;
 const FULL_TIER_TIME: Duration = Duration::from_secs(600);
 /// One seed in this many is also run twice.
 const REPLAY_INTERVAL: usize = 50;
@@ -33,6 +35,7 @@ pub fn run_in_paused_time(runtime: NewRuntime) -> ExitCode {
     };
     let trials = vec![
         Trial::test("seeds_keep_the_rules", move || run_batch(selected(), runtime)),
+        Trial::test("first_seeds_keep_the_rules", move || run_batch(selected().take(FIRST_SEEDS), runtime)),
         Trial::test("seed_repeats_exactly", move || replay(selected().step_by(REPLAY_INTERVAL), runtime)),
         Trial::test("fresh_seeds_for_ten_minutes", move || run_batch(fresh(), runtime)).with_ignored_flag(true),
     ];

@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 use std::future::poll_fn;
+use std::ops::RangeInclusive;
 use std::pin::pin;
 use std::sync::atomic::AtomicU32;
 use std::sync::{Arc, Mutex};
@@ -12,6 +13,7 @@ use lock_core::kit::locked;
 use tokio::sync::Notify;
 use tokio::task::{AbortHandle, JoinHandle};
 
+use crate::faults::Symptom;
 use crate::proxies::Proxies;
 use crate::stores::Deployment;
 use crate::timeline::Timeline;
@@ -46,6 +48,14 @@ struct State {
     paused_until: Option<Duration>,
     partitioned_until: Duration,
     refused_until: Duration,
+    /// What happens to all its calls, until a workload ends that.
+    symptom: Option<Symptom>,
+    last_answer: Duration,
+    denied_until: Option<Duration>,
+    /// When a conditional write of it last lost a race.
+    last_conflict: Option<Duration>,
+    /// When each of its waits and holds ended.
+    departures: Vec<Duration>,
     /// When each of its waits ended without a lease.
     given_up: Vec<Duration>,
     /// When its last fault stops having an effect.
@@ -166,6 +176,47 @@ impl Process {
 
     pub(crate) fn is_refused(&self) -> bool {
         self.timeline.now() < locked(&self.state).refused_until
+    }
+
+    pub(crate) fn set_symptom(&self, symptom: Option<Symptom>) {
+        let mut state = locked(&self.state);
+        if state.symptom.is_some_and(Symptom::is_denial) {
+            state.denied_until = Some(self.timeline.now());
+        }
+        state.symptom = symptom;
+    }
+
+    pub(crate) fn symptom(&self) -> Option<Symptom> {
+        locked(&self.state).symptom
+    }
+
+    pub(crate) fn was_denied_since(&self, time: Duration) -> bool {
+        let state = locked(&self.state);
+        state.symptom.is_some_and(Symptom::is_denial) || state.denied_until >= Some(time)
+    }
+
+    pub(crate) fn note_answer(&self) {
+        locked(&self.state).last_answer = self.timeline.now();
+    }
+
+    pub(crate) fn last_answer(&self) -> Duration {
+        locked(&self.state).last_answer
+    }
+
+    pub(crate) fn note_conflict(&self) {
+        locked(&self.state).last_conflict = Some(self.timeline.now());
+    }
+
+    pub(crate) fn has_conflicted_since(&self, time: Duration) -> bool {
+        locked(&self.state).last_conflict >= Some(time)
+    }
+
+    pub(crate) fn note_departure(&self) {
+        locked(&self.state).departures.push(self.timeline.now());
+    }
+
+    pub(crate) fn has_departed_during(&self, times: RangeInclusive<Duration>) -> bool {
+        locked(&self.state).departures.iter().any(|time| times.contains(time))
     }
 
     pub(crate) fn note_giving_up(&self) {

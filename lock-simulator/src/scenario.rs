@@ -96,6 +96,8 @@ pub(crate) struct Scenario {
     pub(crate) incidents: Vec<Incident>,
     /// No fault begins or lasts after this time. It is zero if there are none.
     pub(crate) faults_end: Duration,
+    /// How long the faults have an effect after their end, if that is known to be less than the recovery time.
+    aftermath: Option<Duration>,
     /// If there is one, there are no other faults, and `faults_end` is zero.
     pub(crate) single_fault: Option<SingleFault>,
 }
@@ -110,6 +112,8 @@ pub(crate) struct Settings {
 }
 
 pub(crate) const DEFAULT_TTL: Duration = Duration::from_secs(30);
+/// How long a writer of `lock-cas` may lose races before it requests priority.
+const CAS_BACKOFF: Duration = Duration::from_secs(1);
 
 pub(crate) const fn permit_of(permits: u32) -> Share {
     Share::Permit(NonZeroU32::new(permits).expect("a semaphore has a permit"))
@@ -157,7 +161,7 @@ impl StoreKind {
 
 impl Scenario {
     pub(crate) fn choose(real: Option<Guarantees>, random: &mut Random) -> Scenario {
-        let is_large = random.one_in(32);
+        let is_large = random.one_in(if real.is_some() { 32 } else { 48 });
         let store = if real.is_some() { StoreKind::Real } else { StoreKind::choose(is_large, random) };
         // The polls and timeouts of `lock-cas` and of real stores are measured in seconds.
         let is_slow = store.is_cas() || real.is_some();
@@ -181,6 +185,7 @@ impl Scenario {
             has_drift: real.is_none() && !store.has_sessions() && random.one_in(3),
             incidents: Vec::new(),
             faults_end: Duration::ZERO,
+            aftermath: None,
         };
         match random.below(4) {
             0 if scenario.offers(Offer::Read) => scenario.shares = READERS_AND_WRITERS,
@@ -216,6 +221,9 @@ impl Scenario {
             }
             self.single_fault = Some(SingleFault::choose(self.ttl, self.store.is_cas(), random));
             return;
+        }
+        if !self.is_real() && !self.is_large && random.one_in(6) {
+            return self.choose_lone_incident(random);
         }
         self.spread_faults(self.busy_time(), random);
         if random.one_in(3) {
@@ -253,6 +261,35 @@ impl Scenario {
         if self.store.is_quorum() && random.one_in(2) {
             self.settings.member_timeout = Some(Duration::from_millis(80));
         }
+    }
+
+    /// Replaces the faults with one brief incident, or two in a row. No message is late, so recovery must be quick.
+    fn choose_lone_incident(&mut self, random: &mut Random) {
+        use IncidentKind::{Close, Crash, Evict, Outage, Partition, Pause};
+
+        self.remove_faults();
+        let kind = random.one_of(&[Close, Crash, Evict, Outage, Outage, Partition, Pause]);
+        let host = random.below(self.hosts.len() as u64) as usize;
+        let length = self.ttl / random.one_of(&[8, 32]);
+        for _ in 0..random.one_of(&[1, 2]) {
+            let start = self.faults_end + random.duration_below(self.busy_time() / 2);
+            self.faults_end = start + length;
+            self.incidents.push(Incident { kind, host, start, end: self.faults_end });
+        }
+        // With its options, a lease lasts for up to one and a half TTLs.
+        let expiry = self.ttl * 3 / 2;
+        let backoff = 4 * length + Duration::from_millis(375);
+        self.aftermath = match kind {
+            Close | Evict => Some(Duration::ZERO),
+            Crash => Some(expiry),
+            // A lease stays on a member that has missed its release.
+            _ if self.store.is_quorum() => None,
+            Outage | Pause => Some(backoff),
+            // A release is not repeated after a whole TTL.
+            _ if self.call_timeout() >= self.ttl => None,
+            // A lost reply is noticed at its timeout, and a lost notification at the next poll.
+            _ => Some(backoff + (self.call_timeout() * 5 / 4).max(expiry / 3)),
+        };
     }
 
     fn add_lasting_fault(&mut self, random: &mut Random) {
@@ -377,14 +414,37 @@ impl Scenario {
         let calls = 4 * self.slowest_round_trip() + self.timer_slack();
         let step = match self.store {
             // Writers of one record may conflict, and back off.
-            StoreKind::Cas { .. } | StoreKind::Real => {
-                3 * calls.min(Duration::from_millis(800)) + Duration::from_secs(1)
-            }
+            StoreKind::Cas { .. } | StoreKind::Real => 3 * calls.min(Duration::from_millis(800)) + CAS_BACKOFF,
             // A ballot may wait for the timeout of a silent member.
             StoreKind::Quorum { .. } => calls + Duration::from_secs(1).min(self.ttl / 4),
             _ => calls,
         };
-        if self.second_store.is_some() { 2 * step } else { step }
+        self.store_count() * step
+    }
+
+    /// Like [`step_time`](Scenario::step_time), if no writer of `lock-cas` backs off.
+    pub(crate) fn uncontended_step_time(&self) -> Duration {
+        if self.store.is_cas() { self.step_time() - self.store_count() * CAS_BACKOFF } else { self.step_time() }
+    }
+
+    fn store_count(&self) -> u32 {
+        if self.second_store.is_some() { 2 } else { 1 }
+    }
+
+    /// The longest time from the start of a release to the next grant.
+    pub(crate) fn handover_time(&self) -> Duration {
+        let calls = 4 * self.slowest_round_trip();
+        let time_on = |store| match store {
+            StoreKind::Queued | StoreKind::TwoStepQueue | StoreKind::Sessions => calls,
+            // Waiters poll after each third of the TTL.
+            StoreKind::Polled | StoreKind::PolledSessions | StoreKind::IdleSessions => calls + self.ttl / 2,
+            // Votes can split several times in a row.
+            StoreKind::Quorum { .. } => calls + Duration::from_secs(2),
+            StoreKind::Real => self.step_time(),
+            // The first waiter polls at least once a second, and a call can take several round trips.
+            StoreKind::Cas { .. } => 3 * calls + Duration::from_secs(2),
+        };
+        time_on(self.store) + self.second_store.map(time_on).unwrap_or_default()
     }
 
     /// The time limit of a run. Most take less than twenty TTLs.
@@ -413,7 +473,13 @@ impl Scenario {
 
     /// The time from which the rules of progress apply.
     pub(crate) fn settled_at(&self) -> Duration {
-        if self.has_faults() { self.faults_end + self.recovery_time() } else { Duration::ZERO }
+        if !self.has_faults() {
+            return Duration::ZERO;
+        }
+        match self.aftermath {
+            Some(time) => self.faults_end + time + self.step_time(),
+            None => self.faults_end + self.recovery_time(),
+        }
     }
 }
 

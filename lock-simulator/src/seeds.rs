@@ -19,8 +19,8 @@ pub(crate) fn only_seed() -> Option<u64> {
 /// The workload to which `LEASEHOLD_WORKLOAD` limits the seeds.
 pub(crate) fn only_workload() -> Option<&'static Workload> {
     let name = std::env::var("LEASEHOLD_WORKLOAD").ok()?;
-    let Some(workload) = workloads::ALL.iter().find(|workload| workload.name == name) else {
-        let names: Vec<_> = workloads::ALL.iter().map(|workload| workload.name).collect();
+    let Some(workload) = workloads::all().find(|workload| workload.name == name) else {
+        let names: Vec<_> = workloads::all().map(|workload| workload.name).collect();
         panic!("LEASEHOLD_WORKLOAD is {name:?}; expected one of {names:?}");
     };
     Some(workload)

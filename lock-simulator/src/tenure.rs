@@ -12,7 +12,7 @@ use tokio::time::timeout;
 use crate::audit::{Audit, Expectation};
 use crate::failure::assert_timely;
 use crate::process::{Phase, Process};
-use crate::scenario::IncidentKind;
+use crate::scenario::{IncidentKind, StoreKind};
 use crate::terms::Terms;
 use crate::timeline::RarePath;
 use crate::world::World;
@@ -52,7 +52,8 @@ impl Tenure {
         let length = if terms.is_fixed { Some(left.min(terms.at_most.unwrap_or(left))) } else { terms.at_most };
         let ends_at = length.map(|length| now + length);
         // A set reports its first lease late. By then a renewal may rely on other members than those with its token.
-        let may_have_moved = world.scenario.store.is_quorum()
+        let may_have_moved = terms.is_in_set
+            && world.scenario.store.is_quorum()
             && now - invoked >= world.scenario.ttl / 4
             && !world.is_healthy_since(process, invoked);
         let expected = Expectation {
@@ -62,7 +63,7 @@ impl Tenure {
             ends_at,
         };
         let audit = Audit::start(world, process, guard, share, expected);
-        world.progress().begin_hold(guard.name(), share);
+        world.progress().begin_hold(guard, share);
         let lease =
             ObservedLease { token: token.number(), share, invoked, returned: world.now(), ..Default::default() };
         let observation = Observation {
@@ -83,7 +84,9 @@ impl Tenure {
             audit,
         };
         tenure.observe();
-        if tenure.must_be_kept() && ends_at.is_none() {
+        // A single fault may strike the renewal of an idle session at its grant. The background task repeats it.
+        let may_be_aged = world.scenario.store == StoreKind::IdleSessions && !world.is_healthy_since(process, invoked);
+        if tenure.must_be_kept() && ends_at.is_none() && !may_be_aged {
             assert_timely!(left >= guard.ttl() / 4, "p{} was granted {} with {left:?} left", process.id, guard.name());
         }
         tenure
@@ -144,6 +147,7 @@ impl Tenure {
             timeline.reach(RarePath::RenewedBesideWaiters);
         }
         self.observe();
+        self.world.progress().check_idle_time(self.guard.name(), share);
         if !self.world.safety().finish(&self.guard, share, &self.token, seen) {
             timeline.reach(RarePath::StaleAccessFenced);
         }
@@ -229,7 +233,7 @@ impl Ending {
 impl Drop for Tenure {
     fn drop(&mut self) {
         let name = &self.observation.name;
-        self.world.progress().end_hold(name, self.observation.lease.share);
+        self.world.progress().end_hold(&self.guard, self.observation.lease.share);
         if self.process.phase() == Phase::Crashed {
             // Nothing is released, so the next grant must wait for the expiry.
             self.world.timeline.reach(RarePath::CrashedWhileHolding);
@@ -241,6 +245,7 @@ impl Drop for Tenure {
         if self.process.phase() == Phase::Closing {
             *locked(&self.world.last_drop_after_close) = Some(self.world.now());
         }
+        self.process.note_departure();
         self.process.note(format!("releases {name}"));
         self.world.safety().note_drop(self.observation.holder, self.world.now());
     }

@@ -17,7 +17,24 @@ pub(crate) struct Terms {
     pub(crate) at_most: Option<Duration>,
     pub(crate) is_fixed: bool,
     pub(crate) detects_abandonment: bool,
+    /// The lock was acquired with others, so it may be much older than its guard.
+    pub(crate) is_in_set: bool,
 }
+
+/// Sets the options that all primitives have. They have the same methods, but no common trait.
+macro_rules! apply_times {
+    ($terms:expr, $primitive:expr, $ttl:expr) => {{
+        let mut primitive = $primitive.ttl($ttl + $terms.extra_ttl).lock_delay($terms.lock_delay);
+        if let Some(time) = $terms.hold_at_least {
+            primitive = primitive.hold_at_least(time);
+        }
+        if let Some(limit) = $terms.at_most {
+            primitive = primitive.at_most(limit);
+        }
+        primitive
+    }};
+}
+pub(crate) use apply_times;
 
 impl Terms {
     pub(crate) fn choose(scenario: &Scenario, random: &mut Random) -> Terms {
@@ -41,14 +58,8 @@ impl Terms {
     }
 
     /// Sets the options on a lock whose handle has this TTL.
-    pub(crate) fn apply(self, mut lock: Lock, ttl: Duration) -> Lock {
-        lock = lock.ttl(ttl + self.extra_ttl).lock_delay(self.lock_delay);
-        if let Some(time) = self.hold_at_least {
-            lock = lock.hold_at_least(time);
-        }
-        if let Some(limit) = self.at_most {
-            lock = lock.at_most(limit);
-        }
+    pub(crate) fn apply(self, lock: Lock, ttl: Duration) -> Lock {
+        let mut lock = apply_times!(self, lock, ttl);
         if self.is_fixed {
             lock = lock.fixed();
         }

@@ -72,6 +72,8 @@ pub(crate) struct Timeline {
     paths: Mutex<BTreeSet<RarePath>>,
     traces_calls: bool,
     single_fault: Mutex<SingleFaultState>,
+    /// When a fault that a workload has caused must have been repaired.
+    staged_repair: Mutex<Duration>,
     /// Notified when a simulated server has handled a message, or an operator has broken a lease.
     pub(crate) server_changed: Notify,
     /// The holders whose late write of run records was applied, because a late request had granted them the lock again.
@@ -97,6 +99,7 @@ impl Timeline {
             paths: Mutex::default(),
             traces_calls,
             single_fault: Mutex::new(SingleFaultState::Pending { counted_calls: 0 }),
+            staged_repair: Mutex::default(),
             server_changed: Notify::new(),
             revived_writers: Mutex::default(),
         }
@@ -158,16 +161,25 @@ impl Timeline {
         }
     }
 
-    /// When the single fault must have been repaired. It is zero unless there has been one.
+    /// Suspends the rules of progress until then, for a fault that a workload causes.
+    pub(crate) fn expect_repair_at(&self, time: Duration) {
+        *locked(&self.staged_repair) = time;
+    }
+
+    /// When the single or staged fault must have been repaired. It is zero unless there has been one.
     pub(crate) fn repaired_at(&self) -> Duration {
         match *locked(&self.single_fault) {
             SingleFaultState::Struck { repaired_at } => repaired_at,
-            SingleFaultState::Pending { .. } | SingleFaultState::Cancelled => Duration::ZERO,
+            SingleFaultState::Pending { .. } | SingleFaultState::Cancelled => *locked(&self.staged_repair),
         }
     }
 
     pub(crate) fn reach(&self, path: RarePath) {
         locked(&self.paths).insert(path);
+    }
+
+    pub(crate) fn has_reached(&self, path: RarePath) -> bool {
+        locked(&self.paths).contains(&path)
     }
 
     /// Removes the events, and returns those up to `end`.

@@ -9,7 +9,7 @@ use lock_core::{Error, ErrorKind, LockName, LockStore, Share};
 
 use crate::failure::assert_timely;
 use crate::process::{Phase, Process};
-use crate::rules::Wait;
+use crate::rules::{Demand, Wait};
 use crate::scenario::{IncidentKind, Scenario, StoreKind};
 use crate::stores::Side;
 use crate::timeline::RarePath;
@@ -52,7 +52,6 @@ impl Patience {
 pub(crate) struct Waiting {
     world: Arc<World>,
     process: Arc<Process>,
-    names: Vec<LockName>,
     wait: Wait,
     patience: Patience,
     is_served: bool,
@@ -67,6 +66,7 @@ impl Waiting {
         round_trip: Duration,
         names: &[&str],
         share: Share,
+        demand: Demand,
         patience: Patience,
     ) -> Waiting {
         static NEXT_ID: AtomicU64 = AtomicU64::new(0);
@@ -77,17 +77,14 @@ impl Waiting {
             round_trip,
             share,
             start: world.now(),
-            is_for_set: names.len() > 1,
+            names: names.iter().map(|name| LockName::new(name).unwrap()).collect(),
+            demand,
         };
-        let names: Vec<_> = names.iter().map(|name| LockName::new(name).unwrap()).collect();
-        for name in &names {
-            process.open_waits.fetch_add(1, Ordering::Relaxed);
-            world.progress().begin_wait(name, &wait);
-        }
+        process.open_waits.fetch_add(wait.steps(), Ordering::Relaxed);
+        world.progress().begin_wait(&wait);
         Waiting {
             world: world.clone(),
             process: process.clone(),
-            names,
             wait,
             patience,
             is_served: false,
@@ -109,7 +106,7 @@ impl Waiting {
             }
             Some(Err(error)) => self.fail(&error).await,
             None => {
-                self.process.note(format!("stops waiting for {}", self.names[0]));
+                self.process.note(format!("stops waiting for {}", self.wait.names[0]));
                 self.check_end();
             }
         }
@@ -125,7 +122,7 @@ impl Waiting {
         let world = &self.world;
         let id = self.process.id;
         let patience = self.patience;
-        self.process.note(format!("failed to acquire {}: {error}", self.names[0]));
+        self.process.note(format!("failed to acquire {}: {error}", self.wait.names[0]));
         self.check_end();
         let waited = world.now() - self.wait.start;
         // A fast clock ends a wait early.
@@ -147,9 +144,11 @@ impl Waiting {
                 assert_timely!(self.had_fault(), "p{id} failed to acquire without any fault: {error}");
                 // Without a limit, an outage is retried for one TTL. A set also fails if it loses a lock meanwhile.
                 let is_long_outage = !matches!(patience, Patience::Limit(_)) && has_waited(world.scenario.ttl);
-                let may_give_up = world.scenario.single_fault.is_none() && (is_long_outage || self.wait.is_for_set);
+                let may_give_up =
+                    world.scenario.single_fault.is_none() && (is_long_outage || self.wait.demand == Demand::All);
                 assert_timely!(is_due || may_give_up, "p{id} had {patience:?}, but gave up after {waited:?}: {error}");
             }
+            ErrorKind::Denied if self.process.was_denied_since(self.wait.start) => {}
             _ => panic!("neither contention nor a fault explains the error of p{id}: {error:?}"),
         }
     }
@@ -162,25 +161,46 @@ impl Waiting {
     fn check_end(&self) {
         let world = &self.world;
         let scenario = &world.scenario;
-        for name in &self.names {
-            world.progress().check_end(name, &self.wait, self.is_served);
-        }
+        world.progress().check_end(&self.wait, self.is_served);
         let Patience::Limit(limit) = self.patience else { return };
-        if self.process.was_paused_since(self.wait.start) || self.writes_record {
+        if self.process.was_paused_since(self.wait.start) {
             return;
         }
-        // The last request is awaited. A release may precede it, and a renewal may follow its grant.
-        let step = if self.had_fault() { scenario.call_timeout() } else { scenario.step_time() };
-        let excess = step * 3 * self.names.len() as u32 + scenario.timer_slack();
-        // The oldest waiter may stay longer if the next one cannot take over its place.
-        let excess = excess + limit.min(scenario.call_timeout());
         let waited = world.now() - self.wait.start;
+        let allowed = limit + self.allowed_excess(limit) + scenario.timer_slack();
         assert_timely!(
-            waited <= limit + excess,
-            "p{} waited {waited:?} for {}, with a limit of {limit:?}",
-            self.process.id,
-            self.names[0]
+            waited <= allowed,
+            "{} took {waited:?} with a limit of {limit:?}; {allowed:?} is allowed",
+            self.wait
         );
+    }
+
+    /// By how much the call may exceed its wait limit: by one call timeout, which counts from the store's last answer
+    /// if that is later.
+    fn allowed_excess(&self, limit: Duration) -> Duration {
+        let scenario = &self.world.scenario;
+        let steps = self.wait.steps() + u32::from(self.writes_record);
+        // The last answer may have been for another call of the process, so the number of answers is limited too.
+        let answered = self.process.last_answer().saturating_sub(self.wait.start + limit);
+        let mut documented = answered.min(steps * scenario.call_timeout()) + scenario.call_timeout();
+        if self.wait.demand == Demand::Job {
+            // The first read and the record of the start are outside the limit.
+            documented += scenario.call_timeout();
+        }
+        // A step that begins without any time left is a try, and first awaits a pending release of its process.
+        let may_try = limit.is_zero() || self.wait.is_composite();
+        let recently = self.wait.start.saturating_sub(2 * scenario.call_timeout())..=self.wait.start + limit;
+        if may_try && self.process.has_departed_during(recently) {
+            documented += scenario.call_timeout();
+        }
+        // On `lock-cas`, a request takes longer if it loses a race, or pauses for a slower writer.
+        let has_raced = self.process.has_conflicted_since(self.wait.start)
+            || self.world.timeline.has_reached(RarePath::PriorityRequested);
+        if self.had_fault() || has_raced || scenario.is_real() {
+            return documented;
+        }
+        // A store that answers promptly leaves no reason to use that allowance.
+        documented.min(steps * scenario.uncontended_step_time())
     }
 
     /// After a quorum has lost data, an idle handle learns the new seats only from a request that fails. Returns true
@@ -202,9 +222,9 @@ impl Waiting {
         self.world.timeline.reach(RarePath::WaiterEvicted);
         // Only a memory store can be read at this very instant, because its calls never wait.
         let [store] = self.world.servers(Side::First).memory_stores() else { return };
-        let [name] = self.names.as_slice() else { return };
+        let [name] = self.wait.names.as_slice() else { return };
         let has_one_store = self.world.scenario.second_store.is_none();
-        if has_one_store && self.world.is_healthy_since(&self.process, self.wait.start) {
+        if has_one_store && !self.wait.is_composite() && self.world.is_healthy_since(&self.process, self.wait.start) {
             let space = self.wait.share.space();
             let mut entries = store.inspect(name, space).await.unwrap();
             entries.extend(store.waiters(name, space).await.unwrap());
@@ -218,12 +238,13 @@ impl Drop for Waiting {
         if self.process.phase() == Phase::Crashed {
             self.world.timeline.reach(RarePath::CrashedWhileWaiting);
         }
-        for name in &self.names {
-            self.process.open_waits.fetch_sub(1, Ordering::Relaxed);
-            if !self.is_served {
+        self.process.open_waits.fetch_sub(self.wait.steps(), Ordering::Relaxed);
+        self.process.note_departure();
+        if !self.is_served {
+            for _ in 0..self.wait.steps() {
                 self.process.note_giving_up();
             }
-            self.world.progress().end_wait(name, &self.wait, self.is_served);
         }
+        self.world.progress().end_wait(&self.wait, self.is_served);
     }
 }

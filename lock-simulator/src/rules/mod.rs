@@ -4,16 +4,19 @@
 //! run in `ending.rs`.
 
 mod evictions;
+mod order;
 mod progress;
 mod resource;
 mod safety;
+mod wait;
 
 use lock_core::{LockName, Space};
 
 pub(crate) use self::evictions::Evictions;
-pub(crate) use self::progress::{Progress, Wait};
+pub(crate) use self::progress::Progress;
 pub(crate) use self::resource::FenceAnomalies;
 pub(crate) use self::safety::Safety;
+pub(crate) use self::wait::{Demand, Wait};
 
 /// A name in its space.
 pub(crate) type Key = (Space, LockName);

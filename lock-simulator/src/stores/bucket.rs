@@ -194,6 +194,7 @@ impl Backend for RemoteBucket {
         let written = self.call("write", move |bucket| bucket.write(key, before, body)).await?;
         if written.is_none() {
             process.timeline.note_call(process.id, format_args!("conflict"));
+            process.note_conflict();
             process.timeline.reach(RarePath::WriteConflict);
         }
         Ok(written)

@@ -33,7 +33,7 @@ async fn campaign(mut caller: Caller) {
         let election = patience.apply(app.locks.election(NAME), Election::wait);
         let value = caller.random.next_u64().to_be_bytes();
         let invoked = app.world.now();
-        let Some(leader) = app.wait(&[NAME], Share::Lock, patience, election.campaign(value)).await else { continue };
+        let Some(leader) = app.wait(NAME, Share::Lock, patience, election.campaign(value)).await else { continue };
         let mut tenure = app.tenure(&leader, invoked);
         let is_settled = invoked >= app.world.scenario.settled_at();
         if is_settled

@@ -4,6 +4,7 @@ use lock_core::{Offer, Semaphore};
 
 use super::workload::{Caller, Workload, run_callers};
 use crate::app::Patience;
+use crate::rules::Demand;
 use crate::scenario::permit_of;
 use crate::tenure::{Ending, Tenure};
 use crate::terms::Terms;
@@ -23,13 +24,17 @@ async fn take_permits(mut caller: Caller) {
     let world = &app.world;
     let share = permit_of(PERMITS);
     while caller.next_round() {
+        if !world.scenario.is_real() && caller.random.one_in(4) {
+            // A waiter that states a smaller size makes a collector give up the permits that it has.
+            let Some((held, tenure)) = app.acquire(NAME, permit_of(1), Patience::Unlimited).await else { continue };
+            tenure.release(held.release()).await;
+        }
         let count = caller.random.one_of(&[1, 2, 2, PERMITS]);
         let patience = Patience::choose(&world.scenario, &mut caller.random);
         let semaphore = patience.apply(app.locks.semaphore(NAME, PERMITS), Semaphore::wait);
         let invoked = world.now();
-        // It waits like a set: for its turn to collect permits, and then for each of them.
-        let steps = vec![NAME; 1 + count as usize];
-        let Some(permits) = app.wait(&steps, share, patience, semaphore.acquire_many(count)).await else { continue };
+        let waiting = app.begin_wait(&[NAME], share, Demand::Permits(count), patience);
+        let Some(permits) = waiting.run(semaphore.acquire_many(count)).await else { continue };
         assert_eq!(permits.guards().len(), count as usize, "p{} got another number of permits", app.process.id);
         let mut tenures = Vec::new();
         for permit in permits.guards() {

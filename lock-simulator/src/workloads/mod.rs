@@ -1,4 +1,5 @@
-//! What the processes do. To add a workload, write a file with a [`Workload`] and list it in [`ALL`].
+//! What the processes do. To add a workload, write a file with a [`Workload`] and list it in [`UNSTAGED`], or in
+//! [`staged::ALL`] if it causes its own faults.
 
 mod callers;
 mod contenders;
@@ -12,6 +13,7 @@ mod queue;
 mod records;
 mod sets;
 mod shutdown;
+mod staged;
 mod stale_writers;
 mod supervised;
 mod turns;
@@ -23,7 +25,7 @@ use lock_conformance::Random;
 pub(crate) use self::workload::Workload;
 use crate::scenario::Scenario;
 
-pub(crate) const ALL: &[&Workload] = &[
+const UNSTAGED: &[&Workload] = &[
     &callers::WORKLOAD,
     &contenders::WORKLOAD,
     &elections::WORKLOAD,
@@ -42,20 +44,24 @@ pub(crate) const ALL: &[&Workload] = &[
     &two_stores::WORKLOAD,
 ];
 
+pub(crate) fn all() -> impl Iterator<Item = &'static Workload> {
+    UNSTAGED.iter().chain(staged::ALL).copied()
+}
+
 /// True if the workload runs with any settings and kinds of fault, and in real time. The others compare exact times.
 pub(crate) fn is_portable(workload: &Workload) -> bool {
     let exact = [jobs::WORKLOAD, moves::WORKLOAD, overload::WORKLOAD, shutdown::WORKLOAD, turns::WORKLOAD];
-    exact.iter().all(|other| other.name != workload.name)
+    exact.iter().chain(staged::ALL.iter().copied()).all(|other| other.name != workload.name)
 }
 
 /// Chooses a workload by weight, and sometimes a second one to run beside it.
 pub(crate) fn choose(scenario: &Scenario, random: &mut Random) -> Vec<&'static Workload> {
     let mut weighted = Vec::new();
-    for workload in ALL {
+    for workload in all() {
         if scenario.is_real() && !is_portable(workload) {
             continue;
         }
-        weighted.extend(std::iter::repeat_n(*workload, (workload.weight)(scenario)));
+        weighted.extend(std::iter::repeat_n(workload, (workload.weight)(scenario)));
     }
     let first = random.one_of(&weighted);
     let second = random.one_of(&weighted);

@@ -12,6 +12,7 @@ use super::workload::{Caller, Workload, begin_move, maybe_add_second_store, run_
 use crate::app::{App, Patience};
 use crate::failure::assert_timely;
 use crate::hosts::Hosts;
+use crate::rules::Demand;
 use crate::scenario::{HostPlan, IncidentKind};
 use crate::stores::{Deployment, Side};
 use crate::terms::Terms;
@@ -53,7 +54,7 @@ async fn run(hosts: Arc<Hosts>, mut random: Random) {
         delay += 2 * scenario.step_time();
     }
     world.progress().allow_delay(NAME, delay);
-    world.progress().note_mixed_options(NAME);
+    world.progress().note_mixed_options(NAME, Share::Lock);
 
     begin_move(&hosts, &mut random).await;
     let fleet = Arc::new(Fleet { terms, supplies_holders, held_until: Mutex::default() });
@@ -94,7 +95,7 @@ impl Fleet {
         let scenario = &world.scenario;
         let patience = Patience::choose(scenario, random);
         let invoked = world.now();
-        let mut waiting = app.begin_wait(&[NAME], Share::Lock, patience);
+        let mut waiting = app.begin_wait(&[NAME], Share::Lock, Demand::One, patience);
         waiting.writes_record = terms.detects_abandonment;
         let Some(guard) = waiting.run(patience.apply(lock, Lock::wait).acquire()).await else { return };
         let granted = world.now();

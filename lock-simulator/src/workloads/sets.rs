@@ -5,6 +5,7 @@ use tokio::time::sleep;
 
 use super::workload::{Caller, Workload, run_callers};
 use crate::app::Patience;
+use crate::rules::Demand;
 use crate::tenure::{Ending, Tenure};
 
 pub(super) const WORKLOAD: Workload = Workload {
@@ -36,13 +37,14 @@ async fn take_sets(mut caller: Caller) {
         let invoked = app.world.now();
         let acquired = if caller.random.one_in(3) {
             let any = patience.apply(app.locks.any_of(names), AnyOf::wait);
-            app.wait(names, Share::Lock, patience, any.acquire()).await.map(|guard| MultiGuard::join([guard]))
+            let waiting = app.begin_wait(names, Share::Lock, Demand::Any, patience);
+            waiting.run(any.acquire()).await.map(|guard| MultiGuard::join([guard]))
         } else {
             let all = patience.apply(app.locks.all(names), AllOf::wait);
-            app.wait(names, Share::Lock, patience, all.acquire()).await
+            app.begin_wait(names, Share::Lock, Demand::All, patience).run(all.acquire()).await
         };
         let Some(set) = acquired else { continue };
-        let mut tenures: Vec<_> = set.guards().iter().map(|guard| app.tenure(guard, invoked)).collect();
+        let mut tenures = app.tenures(set.guards(), invoked);
         for tenure in &mut tenures {
             tenure.work(caller.random.duration_below(pace / 2)).await;
         }

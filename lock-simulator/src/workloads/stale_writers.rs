@@ -27,7 +27,7 @@ async fn write_or_read(mut caller: Caller) {
             let limit = work_time / 4;
             let invoked = app.world.now();
             let acquire = app.locks.lock(NAME).at_most(limit).acquire();
-            let Some(guard) = app.wait(&[NAME], Share::Lock, Patience::Unlimited, acquire).await else { continue };
+            let Some(guard) = app.wait(NAME, Share::Lock, Patience::Unlimited, acquire).await else { continue };
             let mut tenure = app.tenure_with(&guard, invoked, Terms { at_most: Some(limit), ..Terms::default() });
             tenure.work(work_time).await;
             tenure.release(guard.release()).await;

@@ -16,6 +16,7 @@ use crate::app::{App, Patience};
 use crate::failure::assert_timely;
 use crate::hosts::Hosts;
 use crate::incidents;
+use crate::rules::Demand;
 use crate::scenario::{HostPlan, Scenario};
 use crate::stores::Deployment;
 use crate::tenure::{Ending, Tenure};
@@ -126,9 +127,12 @@ async fn take_turns(mut caller: Caller, operators: Vec<App>) {
             delay: random.duration_below(work_time / 2),
         };
         app.process.note(format!("calls {form:?} with work for {work_time:?}"));
-        // A job reads its records first. As for a set, it is unknown when it begins to wait for the lock.
-        let steps = if form == Form::Job { &[NAMES[0]; 2][..] } else { names };
-        let mut waiting = app.begin_wait(steps, Share::Lock, Patience::Unlimited);
+        let demand = match form {
+            Form::Job => Demand::Job,
+            Form::SetWhileHeld | Form::SetRun => Demand::All,
+            _ => Demand::One,
+        };
+        let mut waiting = app.begin_wait(names, Share::Lock, demand, Patience::Unlimited);
         waiting.writes_record = form == Form::Job;
         let turn = Arc::new(Turn {
             app: app.clone(),
@@ -201,7 +205,7 @@ impl Turn {
             Some(waiting) => waiting.succeed(),
             None => self.app.world.timeline.reach(LED_AGAIN),
         }
-        let tenures = guards.iter().map(|guard| self.app.tenure(guard, self.invoked)).collect();
+        let tenures = self.app.tenures(guards, self.invoked);
         let running = Running { turn: self.clone(), tenures, has_finished: false };
         if is_first_term && let Some(planned) = self.planned_break.clone() {
             let victim = &guards[planned.victim];

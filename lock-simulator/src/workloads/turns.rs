@@ -12,10 +12,16 @@ use tokio::time::{sleep, timeout};
 use super::workload::Workload;
 use crate::app::{App, Patience};
 use crate::hosts::Hosts;
+use crate::scenario::StoreKind;
 
 pub(super) const WORKLOAD: Workload = Workload {
     name: "turns",
-    weight: |scenario| usize::from(scenario.is_large),
+    weight: |scenario| match scenario.store {
+        _ if !scenario.is_large => 0,
+        // A run on `lock-cas` costs ten others, and more if its waiters poll.
+        StoreKind::Cas { is_notified, .. } => usize::from(is_notified),
+        _ => 4,
+    },
     run: |hosts, random| Box::pin(run(hosts, random)),
     runs_alone: true,
     ..Workload::DEFAULT
@@ -23,9 +29,8 @@ pub(super) const WORKLOAD: Workload = Workload {
 
 const NAME: &str = "export";
 const WORKERS: u32 = 6;
-const MEAN_TURNS: u32 = 24;
-/// Chance can halve a worker's turns in a short run, so an uneven one continues up to this mean.
-const MAX_MEAN_TURNS: u32 = 4 * MEAN_TURNS;
+/// In a much shorter run, chance could halve a worker's turns.
+const MEAN_TURNS: u32 = 48;
 
 type Turns = Arc<Mutex<[u32; WORKERS as usize + 1]>>;
 
@@ -59,7 +64,7 @@ fn is_even(turns: &[u32]) -> bool {
 
 fn is_over(turns: &[u32]) -> bool {
     let mean = turns.iter().sum::<u32>() / (WORKERS + 1);
-    mean >= MAX_MEAN_TURNS || (mean >= MEAN_TURNS && is_even(turns))
+    mean >= MEAN_TURNS
 }
 
 async fn take_turns(app: App, patience: Patience, work: Duration, turns: Turns, number: u32, mut random: Random) {

@@ -1,0 +1,62 @@
+//! [`Wait`]: what the rules know of a call that waits.
+
+use std::fmt;
+use std::time::Duration;
+
+use lock_core::{LockName, Share};
+
+/// What a call needs of its names.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Demand {
+    /// One share of one name.
+    One,
+    Permits(u32),
+    All,
+    Any,
+    /// All names, between a read and a write of the run records.
+    Job,
+}
+
+#[derive(Clone)]
+pub(crate) struct Wait {
+    /// Unique in the run.
+    pub(crate) id: u64,
+    pub(crate) process: usize,
+    pub(crate) round_trip: Duration,
+    pub(crate) names: Vec<LockName>,
+    pub(crate) share: Share,
+    pub(crate) demand: Demand,
+    pub(crate) start: Duration,
+}
+
+impl Wait {
+    /// True if the call has several steps, so that it is unknown when it joins which queue.
+    pub(crate) fn is_composite(&self) -> bool {
+        self.demand != Demand::One
+    }
+
+    /// The number of leases that it needs of one name.
+    pub(crate) fn leases_per_name(&self) -> u32 {
+        match self.demand {
+            Demand::Permits(count) => count,
+            Demand::One | Demand::All | Demand::Any | Demand::Job => 1,
+        }
+    }
+
+    /// The most steps that it takes one after another if its names are free.
+    pub(crate) fn steps(&self) -> u32 {
+        let names = self.names.len() as u32;
+        match self.demand {
+            Demand::One | Demand::All | Demand::Any => names,
+            // The gate, or the records, are one more.
+            Demand::Permits(count) => count + 1,
+            Demand::Job => names + 1,
+        }
+    }
+}
+
+impl fmt::Display for Wait {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "p{} (for {} as {:?} since {:?})", self.process, self.names[0], self.share, self.start)
+    }
+}
