@@ -304,10 +304,11 @@ impl Withdrawal {
         }
         self.state.settled = true;
         // This count goes first, so that it is zero once closing has ended.
-        let was_last_lease = self.state.is_lease && self.engine.releasing.fetch_sub(1, Ordering::AcqRel) == 1;
-        let unsettled = self.engine.withdrawing.fetch_sub(1, Ordering::AcqRel);
+        let was_last_lease = self.state.is_lease && self.engine.releasing.fetch_sub(1, Ordering::SeqCst) == 1;
+        let unsettled = self.engine.withdrawing.fetch_sub(1, Ordering::SeqCst);
         debug_assert!(unsettled > 0, "each withdrawal is counted once, until it is settled");
-        if unsettled == 1 || was_last_lease {
+        // Only closing waits for these counts, so an open engine skips the notification.
+        if (unsettled == 1 || was_last_lease) && self.engine.is_closed() {
             self.engine.settled.notify_waiters();
         }
         // A guard may outlive the last handle. The task then waits only for its release, and has no timer left.
