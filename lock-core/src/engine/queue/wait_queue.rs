@@ -1,7 +1,6 @@
 //! [`WaitQueues`]: the waiters of this process, one queue per name.
 
 use std::future::poll_fn;
-use std::hash::RandomState;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::task::{Poll, Waker};
@@ -18,13 +17,9 @@ use crate::internal::Retry;
 use crate::sync::locked;
 use crate::types::{Clock, Error, HeldBy, Holder, LockName, Moment, Result, Share, Space, WaitStyle};
 
-/// An empty map with room for more names than this is freed.
-const MAX_IDLE_CAPACITY: usize = 1024;
-
 /// The acquires of this process that are prepared to wait, from their arrival until they leave.
 pub(crate) struct WaitQueues {
     clock: Clock,
-    hash_state: RandomState,
     by_name: Mutex<KeyMap<Callers>>,
     /// The number of names with a [`WaitQueue`]. While it is zero, a release has nobody to tell.
     queued_names: AtomicUsize,
@@ -91,16 +86,7 @@ pub(in crate::engine) struct Ticket<'q> {
 
 impl WaitQueues {
     pub(in crate::engine) fn new(clock: Clock) -> WaitQueues {
-        WaitQueues {
-            clock,
-            hash_state: RandomState::new(),
-            by_name: Mutex::default(),
-            queued_names: AtomicUsize::new(0),
-        }
-    }
-
-    fn key(&self, space: Space, name: &LockName) -> Key {
-        Key::new(&self.hash_state, space, name)
+        WaitQueues { clock, by_name: Mutex::new(KeyMap::new()), queued_names: AtomicUsize::new(0) }
     }
 
     fn has_queues(&self) -> bool {
@@ -109,10 +95,10 @@ impl WaitQueues {
 
     /// A ticket at the end of the queue for the wanted name.
     pub(super) fn join(&self, wanted: &AcquireRequest) -> Ticket<'_> {
-        let key = self.key(wanted.share.space(), &wanted.name);
         let share = wanted.share;
         let terms = wanted.terms();
         let mut queues = locked(&self.by_name);
+        let key = queues.key(share.space(), &wanted.name);
         let number = match queues.get_mut(&key) {
             Some(callers) => callers.queue(self).waiters.join(share, terms),
             None => {
@@ -125,7 +111,7 @@ impl WaitQueues {
 
     /// True if a caller of this process waits for this name.
     pub(crate) fn has_waiters(&self, name: &LockName, space: Space) -> bool {
-        locked(&self.by_name).contains_key(&self.key(space, name))
+        locked(&self.by_name).find(space, name).is_some()
     }
 
     /// Notes that `claim` is about to be released, which may end this process's turn.
@@ -138,7 +124,7 @@ impl WaitQueues {
         if !claim.deadline().is_over() {
             return;
         }
-        let Some(Callers::Queue(queue)) = queues.get_mut(&self.key(claim.share().space(), claim.name())) else {
+        let Some(Callers::Queue(queue)) = queues.find(claim.share().space(), claim.name()) else {
             return;
         };
         if let Some(turn) = &mut queue.turn {
@@ -152,7 +138,7 @@ impl WaitQueues {
             return;
         }
         let mut queues = locked(&self.by_name);
-        let Some(Callers::Queue(queue)) = queues.get_mut(&self.key(space, name)) else { return };
+        let Some(Callers::Queue(queue)) = queues.find(space, name) else { return };
         // Otherwise the store notifies the right waiter itself.
         if queue.takes_turns() {
             queue.waiters.wake_first_head();
@@ -251,7 +237,7 @@ impl Ticket<'_> {
         let result = action(queue);
         if queue.waiters.is_empty() {
             self.queues.queued_names.fetch_sub(1, Ordering::SeqCst);
-            remove(&mut queues, &self.key);
+            queues.remove(&self.key);
         }
         result
     }
@@ -401,7 +387,7 @@ impl Ticket<'_> {
         let mut queues = locked(&self.queues.by_name);
         let is_alone = matches!(queues.get_mut(&self.key), Some(Callers::Alone { .. }));
         if is_alone {
-            remove(&mut queues, &self.key);
+            queues.remove(&self.key);
         }
         is_alone
     }
@@ -409,13 +395,6 @@ impl Ticket<'_> {
     /// Leaves the queue, and offers its `claims` to the others. Returns the claims to withdraw.
     pub(super) fn leave(&self, departure: Departure, claims: Vec<Handover>) -> Vec<Handover> {
         self.with_queue(|queue| queue.waiters.remove(self.number, departure, claims))
-    }
-}
-
-fn remove(queues: &mut KeyMap<Callers>, key: &Key) {
-    queues.remove(key);
-    if queues.is_empty() && queues.capacity() > MAX_IDLE_CAPACITY {
-        queues.shrink_to_fit();
     }
 }
 
