@@ -12,7 +12,7 @@ use tokio::time::sleep;
 use super::ledger::{self, Ledger, Pause, Replacement, Settings};
 use crate::app::App;
 use crate::hosts::Hosts;
-use crate::scenario::HostPlan;
+use crate::scenario::{HostPlan, StoreKind};
 use crate::stores::{Deployment, Side};
 
 pub(super) const NAME: &str = "job";
@@ -59,9 +59,10 @@ pub(super) enum Ending {
 }
 
 impl Ending {
-    pub(super) fn choose(random: &mut Random) -> Ending {
-        // A long ending costs as much as twenty others.
-        if random.one_in(12) {
+    pub(super) fn choose(store: StoreKind, random: &mut Random) -> Ending {
+        // A long ending costs as much as twenty others, and several times that on `lock-cas`. Retention is the same on
+        // every store.
+        if random.one_in(12) && !store.is_cas() {
             random.one_of(&[Ending::ManyRuns, Ending::ManyFailures])
         } else {
             random.one_of(&[Ending::Blockade, Ending::Downtime])

@@ -54,7 +54,7 @@ async fn run(hosts: Arc<Hosts>, mut random: Random) {
         second_period: random.one_in(2).then_some(5 * world.scenario.ttl),
         edit_at: random.one_in(3).then(|| period + random.duration_below(3 * period)),
         calm_from,
-        ending: Ending::choose(&mut random),
+        ending: Ending::choose(world.scenario.store, &mut random),
         order: Mutex::new(Order::Repeat),
         order_changed: Notify::new(),
         ledger: Mutex::new(Ledger::new(world.clone(), settings)),

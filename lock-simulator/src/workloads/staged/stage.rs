@@ -230,7 +230,8 @@ impl Disruption {
             repair_time = MAX_BACKOFF;
         }
         if self.symptom.is_silent() {
-            repair_time += world.scenario.call_timeout() * 5 / 4;
+            // The timeout of a release is extended while earlier releases are being answered.
+            repair_time += 2 * world.scenario.call_timeout();
         }
         let repaired_at = self.earlier_repair.max(world.now() + repair_time);
         process.set_symptom(None);
