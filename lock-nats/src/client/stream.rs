@@ -26,8 +26,9 @@ use crate::config::Config;
 /// A server drops all its pending API requests, also those of other clients, when it has 10,000.
 const MAX_REQUESTS: usize = 512;
 
-/// The remedy for full storage.
-pub(crate) const FREE_SPACE: &str = "remove unused names with `leasehold prune --idle 1h`, or raise the storage limit";
+/// The remedy for full storage. `--idle` alone would also delete the records that keep jobs from running twice.
+pub(crate) const FREE_SPACE: &str =
+    "remove unused names with `leasehold prune --idle 1h --jobs-idle 90days`, or raise the storage limit";
 
 const ACCOUNT_FULL: u32 = 10002;
 const NO_PEERS: u32 = 10005;
