@@ -10,7 +10,7 @@ use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use crate::memory::{Memory, WriteFault};
-use crate::protocol::{LONG, claim, open_at};
+use crate::protocol::{LONG, claim, open_at, refusal};
 
 const NEAR: Duration = Duration::from_millis(6);
 
@@ -121,5 +121,30 @@ async fn write_that_conflicts_with_its_own_copy_delays_nobody_afterwards() {
         let started = Instant::now();
         let _guard = lock.try_acquire().await.unwrap().unwrap();
         assert!(started.elapsed() < NEAR * 6, "after {faults:?}, a try took {:?}", started.elapsed());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn withdrawal_lists_its_ticket_on_a_free_name_unless_another_writer_has_priority() {
+    for has_priority in [false, true] {
+        let memory = used_server().await;
+        let store = open_at(&memory, NEAR, false).await;
+        let holder = claim();
+        let first = Claim::queueing(name("job"), LONG);
+        grant(&store, &holder).await;
+        refusal(&store, &first).await;
+        store.release(&holder, Duration::ZERO).await.unwrap();
+        if has_priority {
+            request_priority(&memory, "job", 1);
+        }
+
+        let neighbour = open_at(&memory, NEAR, false).await;
+        let impatient = Claim::queueing(name("job"), LONG);
+        refusal(&neighbour, &impatient).await;
+        // This poll also reads the requests for priority.
+        refusal(&neighbour, &impatient).await;
+        let version = memory.state().records["job"].0;
+        neighbour.release(&impatient, Duration::ZERO).await.unwrap();
+        assert_eq!(memory.state().records["job"].0 == version, has_priority);
     }
 }

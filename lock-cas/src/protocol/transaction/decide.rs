@@ -36,7 +36,7 @@ impl<B: Backend> Transaction<'_, B> {
         }
 
         let priority = &mut self.memory.priority;
-        if !priority.is_held(now) && !concludes_work(&before, &draft) && !clears_tickets(&before, &draft) {
+        if !priority.is_held(now) && !concludes_work(&before, &draft) && !shortens_queue(&before, &draft) {
             // A transaction defers only once, so that later requests cannot starve it.
             if self.deferral.is_none() {
                 let cached_age = if base.is_cached { Some(now.since(snapshot.sent)) } else { None };
@@ -89,12 +89,10 @@ fn concludes_work(before: &Record, draft: &Draft<'_>) -> bool {
     frees_name || records_run
 }
 
-/// Returns true if the write takes tickets out of the way of other waiters.
+/// Returns true if the write takes tickets out of the queue record.
 ///
 /// It does not wait for a writer with priority either. Such writes run out, because those that lengthen the queue wait.
-fn clears_tickets(before: &Record, draft: &Draft<'_>) -> bool {
-    let is_free = draft.holders().next().is_none();
-    let lists_spent = draft.record.spent_tickets != before.spent_tickets;
-    let shortens_queue = draft.record.waiting.tickets.len() < before.waiting.tickets.len();
-    draft.is_urgent && ((is_free && lists_spent) || shortens_queue)
+/// A departure's write of the holders' record must wait: priority there does not hold back new tickets.
+fn shortens_queue(before: &Record, draft: &Draft<'_>) -> bool {
+    draft.is_urgent && draft.record.waiting.tickets.len() < before.waiting.tickets.len()
 }
