@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use lock_core::ErrorKind;
+use lock_core::{ErrorKind, Offer};
 use tokio::time::sleep;
 
 use super::blockade::Blockade;
@@ -143,8 +143,12 @@ async fn hand_over_locally(stage: &Stage, request: Request, blockade: Blockade) 
 
 /// Every lease of a call keeps its minimum and maximum hold time, which count from the end of the wait.
 async fn hold_times(mut stage: Stage) {
-    // Every run has a set, because a set applies the options itself.
-    for primitive in [stage.request().primitive, stage.request().primitive, Primitive::All(2)] {
+    // Calls for several leases apply the options themselves, so every run has them.
+    let mut primitives = vec![stage.request().primitive, Primitive::All(2)];
+    if stage.scenario.offers(Offer::Permits) {
+        primitives.push(Primitive::Permits(2));
+    }
+    for primitive in primitives {
         let terms = Terms::choose(&stage.scenario, &mut stage.random);
         let mut request = Request::of(primitive).with_terms(terms);
         if stage.random.one_in(3) {
@@ -181,7 +185,11 @@ async fn check_hold_times(stage: &mut Stage, request: Request, blockade: Option<
     } else {
         call.finish().await.unwrap();
     }
-    let latest = free_at + stage.call_time() + stage.scenario.handover_time();
+    let mut latest = free_at + stage.call_time() + stage.scenario.handover_time();
+    if kept_call.is_some() && terms.hold_at_least.is_some() {
+        // A release that leaves a minimum hold wakes nobody, so an earlier waiter learns of it at its next poll.
+        latest += stage.scenario.ttl / 3;
+    }
     stage.world.timeline.expect_repair_at(latest);
     // On `lock-cas`, a waiter may have to observe the whole hold. Elsewhere, a late start saves its polls.
     if !stage.scenario.store.is_cas() {

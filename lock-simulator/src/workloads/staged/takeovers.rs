@@ -7,7 +7,7 @@ use tokio::time::sleep;
 
 use super::blockade::Blockade;
 use super::call::Call;
-use super::request::{Primitive, Request};
+use super::request::{NAME, Primitive, Request};
 use super::stage::{STAGED, Stage, within};
 use crate::faults::Symptom;
 use crate::scenario::StoreKind;
@@ -40,6 +40,25 @@ async fn run(mut stage: Stage) {
             fail_holder(&mut stage, primitive).await;
         }
     }
+    if matches!(stage.scenario.store, StoreKind::Polled | StoreKind::PolledSessions) {
+        shrink_semaphore(&stage).await;
+    }
+}
+
+/// Without a queue, a waiter that states a smaller size keeps a collector from its last permit. The collector must
+/// release the others, or the two would deadlock.
+async fn shrink_semaphore(stage: &Stage) {
+    let primitive = Primitive::Permits(3);
+    let blockade = Blockade::of(&stage.rival, primitive).await;
+    let call = Call::start(&stage.caller, Request::of(primitive));
+    stage.let_calls_settle().await;
+    let collect = async {
+        stage.let_calls_settle().await;
+        blockade.release().await;
+        call.finish().await.unwrap();
+    };
+    let both = async { tokio::join!(stage.take_over(NAME, primitive), collect) };
+    within(4 * stage.scenario.handover_time(), "serving callers with different sizes", both).await;
 }
 
 async fn fail_holder(stage: &mut Stage, primitive: Primitive) {
