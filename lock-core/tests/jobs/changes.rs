@@ -132,3 +132,55 @@ async fn run_that_the_grace_lets_a_job_leave_out_never_becomes_a_miss() {
     use JobState::{Missed, Skipped, Succeeded};
     assert_eq!(marks(&store).await, [Succeeded, Skipped, Missed, Succeeded, Skipped, Succeeded]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn retiring_a_replaced_schedule_ends_its_problems_but_not_its_replacement() {
+    let store = store();
+    start(hourly(&store)).await.fail("broken").await.unwrap();
+    sleep(3 * HOUR).await;
+    let old = schedule("@hourly", "UTC");
+    job(&store, "@yearly").declare_replacing(&old).await.unwrap();
+    assert_eq!(health(&store).await.state, JobState::Missed);
+    assert!(store.locks().retire_job("job", Some(&old)).await.unwrap());
+    assert!(!store.locks().retire_job("job", Some(&old)).await.unwrap());
+    assert!(health(&store).await.state.is_healthy());
+    assert!(repeat_for(90, hourly(&store)).await.is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn successor_without_a_lineage_continues_no_unrelated_schedule() {
+    let store = store_with_a_run().await;
+    job(&store, "@weekly").declare().await.unwrap();
+    job(&store, "@monthly").declare_replacing(&schedule("@weekly", "UTC")).await.unwrap();
+    sleep(MINUTE).await;
+    replace(&store, 0, 10).await;
+    drop_lineages(&store).await;
+    assert!(store.locks().retire_job("job", Some(&schedule("10 * * * *", "UTC"))).await.unwrap());
+    assert_eq!(repeat_for(60, hourly(&store)).await, ["04:00"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn change_does_not_extend_a_long_grace() {
+    let store = store();
+    succeed(hourly(&store).missed_after(5 * HOUR)).await;
+    sleep(5 * HOUR).await;
+    let moved = store.locks().lock("job").on_schedule(schedule("0 * * * *", "Asia/Kolkata"));
+    moved.missed_after(5 * HOUR).declare().await.unwrap();
+    sleep(61 * MINUTE).await;
+    assert_eq!(marks(&store).await, [JobState::Missed, JobState::Succeeded]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn change_of_zone_bars_no_start_of_a_successor() {
+    for zone in ["UTC", "Asia/Kolkata"] {
+        let store = store_with_a_run().await;
+        replace(&store, 0, 10).await;
+        sleep(3 * HOUR).await;
+        let in_zone = |store: &TestStore, zone| store.locks().lock("job").on_schedule(schedule("10 * * * *", zone));
+        let fast_clock = store.clone().at_time(time("2027-03-09T00:00Z"));
+        in_zone(&fast_clock, "Asia/Kolkata").declare().await.unwrap();
+        succeed(in_zone(&store, zone)).await;
+        sleep(2 * HOUR).await;
+        assert_eq!(health(&store).await.state, JobState::Missed, "{zone}");
+    }
+}

@@ -187,5 +187,8 @@ async fn run_by_hand_makes_planned_times_due_only_without_an_active_schedule() {
     assert_eq!((status.state, status.next_run), (JobState::Succeeded, None));
 
     assert!(store.locks().retire_job("job", Some(&schedule("@daily", "UTC"))).await.unwrap());
+    assert!(store.locks().job_health("job", None).await.unwrap().is_empty());
+    succeed(job(&store, "30 * * * *").at(time("2027-03-01T07:30Z"))).await;
+    sleep(HOUR).await;
     assert_eq!(health(&store).await.state, JobState::Missed);
 }

@@ -40,5 +40,9 @@ pub(super) fn remedy_before_change(due: &DueRun) -> String {
         settings = format!("--schedule '{schedule}' --time-zone {zone}");
     }
     let again = if due.state == JobState::Failed { " --again" } else { "" };
-    format!("to run it now, use the job's `leasehold run` with {settings}, and add --at {}{again}", due.period)
+    format!(
+        "to run it now, use the job's `leasehold run` with {settings}, and add --at {}{again}; if that schedule was \
+         replaced, `leasehold jobs retire` with its --schedule dismisses the run",
+        due.period
+    )
 }

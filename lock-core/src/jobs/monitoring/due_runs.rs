@@ -56,8 +56,9 @@ impl DueRuns<'_> {
         if self.seen.now < deadline {
             return None;
         }
-        // A change applies from its moment on, so it cancels the times that were not yet late.
-        if term.until_ms <= record::unix_millis(deadline).max(term.original_time_ms(interval)) {
+        // A change applies from its moment on, so it cancels a run that could still have started in time.
+        let last_start_ms = record::unix_millis(deadline.min(interval.end));
+        if term.until_ms <= last_start_ms.max(term.original_time_ms(interval)) {
             return None;
         }
         // A run that has moved is listed once.
@@ -188,18 +189,16 @@ impl DueRuns<'_> {
             // A run may start a little early.
             return schedule.interval_of_start(self.seen.now);
         }
-        schedule.interval_at(record::from_unix_millis(self.last_moment_ms(term)))
-    }
-
-    fn last_moment_ms(&self, term: &Term) -> u64 {
-        record::unix_millis(self.seen.now).min(term.until_ms.saturating_sub(1))
+        let last_moment = record::from_unix_millis(term.until_ms.saturating_sub(1));
+        schedule.interval_at(self.seen.now.min(last_moment))
     }
 
     fn previous_interval(&self, term: &Term, planned: &PlannedTime) -> Result<Option<Interval>> {
         // A long grace or pause can contain any number of planned times, so the walk jumps over it.
         let mut earlier = planned.time() - MILLISECOND;
         if let Some(grace_ms) = term.grace_ms {
-            earlier = earlier.min(record::from_unix_millis(self.last_moment_ms(term).saturating_sub(grace_ms)));
+            earlier =
+                earlier.min(record::from_unix_millis(record::unix_millis(self.seen.now).saturating_sub(grace_ms)));
         }
         if self.is_full()
             && let Some(paused) = self.history.excuse_for(term, &planned.interval)

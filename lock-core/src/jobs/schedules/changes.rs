@@ -10,6 +10,9 @@ use crate::jobs::calendar::{PlannedTime, Schedule};
 use crate::jobs::records::format::Contents;
 use crate::jobs::records::record;
 
+/// The most by which the times of one write differ, because each edit of a definition raises its `changed_ms`.
+const SAME_WRITE_MS: u64 = 10;
+
 /// A change that is made exactly at a planned time applies from the next one, as a new loop does.
 pub(in crate::jobs) fn after_ms(time: SystemTime) -> u64 {
     record::unix_millis(time).saturating_add(1)
@@ -75,14 +78,45 @@ pub(super) fn replace(contents: &mut Contents, old: &Definition, declaration: &D
     }
 }
 
-/// Lets each replaced schedule start again that no active one continues.
-pub(super) fn end_replacements(definitions: &mut Definitions, now: SystemTime) {
+/// True if a monitor reports this schedule's problems, as its own or as those of a successor.
+pub(super) fn can_retire(definitions: &Definitions, definition: &Definition) -> bool {
+    let mut inherited = definitions.iter().filter(|other| other.is_active()).flat_map(Definition::earlier_terms);
+    let is_inherited = inherited.any(|term| !term.is_retired && definitions.is_term_of(term, definition));
+    definition.is_monitored() || is_inherited
+}
+
+/// Ends the problems of a schedule. One that was replaced stays so, and its successors no longer report them.
+pub(super) fn retire(definitions: &mut Definitions, seen: &Definition, now: SystemTime) {
+    if seen.is_monitored() {
+        definitions.edit(&seen.text, now, |definition| definition.standing = Standing::Retired);
+        retire_dependents(definitions, now);
+        return;
+    }
     let before = definitions.clone();
-    for old in before.iter().filter(|old| old.is_replaced()) {
-        if before.iter().any(|other| other.is_active() && continues(&before, other, old)) {
-            continue;
+    for successor in definitions.iter_mut().filter(|other| other.is_active()) {
+        successor.edit(now, |successor| {
+            let Some(lineage) = &mut successor.lineage else { return };
+            for term in &mut lineage.terms {
+                term.is_retired |= before.is_term_of(term, seen);
+            }
+        });
+    }
+}
+
+/// Retires each replaced schedule that no active one continues, so that it can start again. With the last active
+/// schedule, it also retires those that only ran by hand, which would otherwise become due.
+fn retire_dependents(definitions: &mut Definitions, now: SystemTime) {
+    let before = definitions.clone();
+    let active: Vec<_> = before.iter().filter(|other| other.is_active()).collect();
+    for dependent in before.iter() {
+        let stays = match dependent.standing {
+            Standing::Replaced => active.iter().any(|other| continues(&before, other, dependent)),
+            Standing::ByHand => !active.is_empty(),
+            Standing::Active | Standing::Retired => true,
+        };
+        if !stays {
+            definitions.edit(&dependent.text, now, |definition| definition.standing = Standing::Retired);
         }
-        definitions.edit(&old.text, now, |definition| definition.standing = Standing::Retired);
     }
 }
 
@@ -102,7 +136,7 @@ pub(in crate::jobs) fn delete(definitions: &mut Definitions, deleted: &Definitio
         });
     }
     if deleted.is_active() {
-        end_replacements(definitions, now);
+        retire_dependents(definitions, now);
     }
 }
 
@@ -114,19 +148,19 @@ fn earlier_terms(definitions: &Definitions, definition: &Definition) -> Vec<Term
     if definition.lineage.is_some() || !definition.is_successor {
         return definition.earlier_terms().to_vec();
     }
-    // Version 0.1.3 does not store what a schedule replaced, and has ended the problems of that predecessor. It is
-    // among those that were replaced since, and that no other schedule continues.
+    // Version 0.1.3 does not store what a schedule replaced, and has ended the problems of that predecessor. It was
+    // replaced in the write that created the schedule, or last changed it.
     let mut replaced: Vec<_> = definitions.iter().filter(|old| old.is_replaced() && *old != definition).collect();
     replaced.sort_by_key(|old| Reverse(old.changed_ms));
-    let mut created_ms = definition.created_ms;
+    let mut writes_ms = vec![definition.created_ms, definition.changed_ms];
     let mut terms = Vec::new();
     for old in replaced {
-        if old.changed_ms < created_ms || definitions.successors(old).next().is_some() {
+        if !writes_ms.iter().any(|write_ms| write_ms.abs_diff(old.changed_ms) <= SAME_WRITE_MS) {
             continue;
         }
         terms.push(old.term());
         if old.is_successor {
-            created_ms = created_ms.min(old.created_ms);
+            writes_ms.push(old.created_ms);
         }
     }
     terms.sort();

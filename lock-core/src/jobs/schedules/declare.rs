@@ -3,7 +3,7 @@
 use std::time::{Duration, SystemTime};
 
 use super::changes::{self, after_ms};
-use super::definition::{Declaration, MAX_DEFINITIONS, Standing};
+use super::definition::{Declaration, MAX_DEFINITIONS};
 use crate::input::likely_mistake::MISTAKE_TARGET;
 use crate::jobs::calendar::Schedule;
 use crate::jobs::job::Job;
@@ -148,7 +148,7 @@ pub(in crate::jobs) async fn declare_loop(log: RunLog, declaration: Declaration,
 /// # Retiring a job
 impl<G: Guard> Locks<G> {
     /// Stops monitoring one schedule of this job, or with `None` the whole job. Returns false if there was nothing to
-    /// retire.
+    /// retire. For a [replaced](Job::declare_replacing) schedule, it only ends the problems that its successor reports.
     ///
     /// This stops no host: a schedule that is started or declared again becomes active again. Its records stay until
     /// they are [pruned](Locks::prune_runs), so no planned time runs twice. Retiring a whole job deletes the records of
@@ -169,7 +169,7 @@ impl<G: Guard> Locks<G> {
             Some(schedule) => definitions.get(schedule.text()).into_iter().collect(),
             None => definitions.iter().collect(),
         };
-        retired.retain(|definition| definition.is_monitored());
+        retired.retain(|definition| changes::can_retire(&definitions, definition));
         runs.retain(|run| schedule.is_none() && run.schedule.is_none());
         if retired.is_empty() && runs.is_empty() {
             return Ok(false);
@@ -177,9 +177,8 @@ impl<G: Guard> Locks<G> {
         // A retry after a lost reply must leave alone a schedule or an ID that has been added since.
         let change = |contents: &mut Contents| {
             for seen in &retired {
-                contents.definitions.edit(&seen.text, now, |definition| definition.standing = Standing::Retired);
+                changes::retire(&mut contents.definitions, seen, now);
             }
-            changes::end_replacements(&mut contents.definitions, now);
             contents.runs.retain(|run| !runs.iter().any(|seen| seen.is(run)));
         };
         log.update_contents(None, Locks::DEFAULT_CALL_TIMEOUT, change).await?;

@@ -54,7 +54,7 @@ pub(in crate::jobs) struct Definition {
     pub(in crate::jobs) has_planned_times: bool,
     /// The planned times from this one on are due, unless `lineage` says otherwise.
     pub(in crate::jobs) since_ms: u64,
-    /// True if the times before those belong to the schedule that this one replaced.
+    /// True if the times before `since_ms` belong to the schedule that this one replaced.
     pub(in crate::jobs) is_successor: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(in crate::jobs) grace_ms: Option<u64>,
@@ -122,6 +122,10 @@ impl Definition {
         self.is_active() && record::unix_millis(interval.start) >= self.due_from_ms()
     }
 
+    pub(in crate::jobs) fn belongs_to_predecessor(&self, time_ms: u64) -> bool {
+        self.is_successor && time_ms < self.since_ms
+    }
+
     /// The current term, or the last one.
     pub(in crate::jobs) fn term(&self) -> Term {
         Term {
@@ -185,7 +189,7 @@ impl Definition {
             self.standing = Standing::Active;
             self.since_ms = since_ms;
             self.is_successor = false;
-        } else if !self.is_successor {
+        } else if !self.belongs_to_predecessor(since_ms) {
             // Moving it forward would hide a miss. Moving it back corrects a declaration by a fast clock.
             self.since_ms = self.since_ms.min(since_ms);
             if let Some(lineage) = &mut self.lineage {
@@ -314,11 +318,15 @@ impl Definitions {
         if self.iter().any(Definition::is_active) {
             return;
         }
+        let retired = self.iter().filter(|other| other.standing == Standing::Retired);
+        let last_retired_ms = retired.map(|other| other.changed_ms).max();
         for text in runs.iter().filter(|run| run.manual).filter_map(|run| run.schedule.as_deref()) {
             if let Some(definition) = self.get_mut(text)
                 && definition.standing == Standing::ByHand
             {
-                definition.standing = Standing::Active;
+                // Version 0.1.3 leaves it behind when it retires the last active schedule.
+                let is_left_over = last_retired_ms > Some(definition.created_ms);
+                definition.standing = if is_left_over { Standing::Retired } else { Standing::Active };
                 definition.since_ms = definition.created_ms;
             }
         }

@@ -187,7 +187,10 @@ impl Rules {
             if definition.is_replaced() {
                 return Some(Bar::Replaced);
             }
-            if definition.is_active() && definition.is_successor && !is_due {
+            if definition.is_active()
+                && definition.belongs_to_predecessor(record::unix_millis(interval.start))
+                && !is_due
+            {
                 return Some(Bar::Predecessor);
             }
         }
