@@ -31,6 +31,7 @@ pub(crate) async fn run(mut args: Elect, store_args: &StoreArgs) -> Result<ExitC
         at_most: None,
         on_failure: OnFailure::Keep,
         on_abandoned: None,
+        repeats: false,
     };
     let (mut lifecycle, locks) = Lifecycle::connect(&mut args.options, &store).await?;
     // Ignore the profile's wait limit: a standby that timed out could not take over.

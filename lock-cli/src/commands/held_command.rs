@@ -26,6 +26,8 @@ pub(super) struct HeldCommand<'a> {
     /// Whether the minimum hold time applies after a failure.
     pub(super) on_failure: OnFailure,
     pub(super) on_abandoned: Option<OnAbandoned>,
+    /// True if the process keeps running after the command has ended.
+    pub(super) repeats: bool,
 }
 
 /// The result of a command, after its locks were released.
@@ -49,7 +51,15 @@ impl<'a> HeldCommand<'a> {
     /// The command of `leasehold run`.
     pub(super) fn of_run(args: &'a Run, store: &Profile, grace: Duration) -> HeldCommand<'a> {
         let (at_most, on_failure, on_abandoned) = (args.at_most, args.on_failure, args.on_abandoned);
-        HeldCommand { command: &args.command, store: store::describe(store), grace, at_most, on_failure, on_abandoned }
+        HeldCommand {
+            command: &args.command,
+            store: store::describe(store),
+            grace,
+            at_most,
+            on_failure,
+            on_abandoned,
+            repeats: args.once.repeat,
+        }
     }
 
     /// Runs the command and releases the locks. Before running it again, check [`Lifecycle::stop_request`].
@@ -94,7 +104,14 @@ impl<'a> HeldCommand<'a> {
                 Outcome::Ended(Err(Failure::new(status::LOST, text)))
             }
             Ok(Ending::Stopped(why)) => Outcome::Lost(lease.lost(why)),
-            Ok(ending) => Outcome::Ended(lease.check_release(released, is_job, lifecycle).and_then(|()| ending.code())),
+            Ok(ending) => {
+                let checked = lease.check_release(released, is_job, lifecycle);
+                // The exit may be weeks away.
+                if self.repeats && lifecycle.stop_request().is_none() {
+                    lifecycle.warn_of_release_now();
+                }
+                Outcome::Ended(checked.and_then(|()| ending.code()))
+            }
         }
     }
 

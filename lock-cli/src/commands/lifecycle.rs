@@ -184,6 +184,13 @@ impl Lifecycle {
         self.release_warning = Some(warning);
     }
 
+    /// Prints the [deferred warning](Lifecycle::warn_unless_released), if there is one.
+    pub(super) fn warn_of_release_now(&mut self) {
+        if let Some(warning) = self.release_warning.take() {
+            output::print_warning(&warning);
+        }
+    }
+
     /// Waits for the withdrawals and releases that continue in the background.
     pub(super) async fn close(mut self, locks: &Locks, name: &LockName, ttl: Duration) {
         // A store is silent during a failover. Exiting then would block the name for another TTL.
