@@ -32,7 +32,8 @@ const MAX_CONCURRENT_TRIES: usize = 128;
 /// on a store that batches. Those behind a busy lock are released again, and can briefly refuse another caller's try.
 ///
 /// [`hold_at_least`](Lock::hold_at_least) and [`at_most`](Lock::at_most) count from the moment at which all
-/// locks are held. A [`fixed`](Lock::fixed) lease that has used over 5% of its TTL by then is renewed once.
+/// locks are held. A [`fixed`](Lock::fixed) lease that has used over 5% of its TTL by then is renewed once. The call
+/// fails if the store has not confirmed that renewal when the wait ends.
 #[derive(Debug)]
 pub struct AllOf<G: Guard = LockGuard>(Vec<Lock<G>>);
 

@@ -47,6 +47,7 @@ impl<G: Guard> AnyOf<G> {
     /// future owns its data and can be spawned.
     ///
     /// The search tries one name at a time. If it reaches the wait limit, all names get one more request together.
+    /// Simultaneous callers can then refuse each other a free name, so allow a few round trips per name.
     /// A limit of zero does not cut the search short.
     ///
     /// # Errors
@@ -75,6 +76,8 @@ impl<G: Guard> AnyOf<G> {
             match timeout(search_time, &mut attempt).await {
                 Ok(Ok(Some(guard))) => return Ok(guard),
                 Ok(Ok(None)) => {}
+                // During a shutdown, this may concern only a name that the caller holds.
+                Ok(Err(error)) if error.kind() == ErrorKind::Closed => {}
                 Ok(Err(error)) => {
                     // Another request could take a second call timeout.
                     let is_out_of_time =
@@ -134,12 +137,17 @@ impl<G: Guard> AnyOf<G> {
     ///
     /// As [`Lock::acquire`].
     pub async fn try_acquire(&self) -> Result<Option<G>> {
+        let mut refusal = Ok(());
         for lock in self.search_order()? {
-            if let Some(guard) = lock.try_acquire().await? {
-                return Ok(Some(guard));
+            match lock.try_acquire().await {
+                Ok(Some(guard)) => return Ok(Some(guard)),
+                Ok(None) => {}
+                // During a shutdown, this may concern only a name that the caller holds.
+                Err(error) if error.kind() == ErrorKind::Closed => refusal = Err(error),
+                Err(error) => return Err(error),
             }
         }
-        Ok(None)
+        refusal.map(|()| None)
     }
 }
 

@@ -105,7 +105,8 @@ impl LockOptions {
             fixed: self.fixed,
             wait_limit,
             waited: self.waited,
-            precedes_wait: self.precedes_wait,
+            // With a limit of zero, no wait follows that could outlast the release of a dropped guard.
+            precedes_wait: self.precedes_wait && self.wait != Some(Duration::ZERO),
             is_standby: self.is_standby,
             warns_of_nesting: self.warns_of_nesting,
             caller: None,
@@ -187,7 +188,8 @@ macro_rules! option_methods {
         ///
         /// After the limit, a call waits for no holder, but it still takes what is free. It returns within one call
         /// timeout of the limit, or of the store's last answer if that is later. On a healthy store, the excess
-        /// is a few round trips.
+        /// is a few round trips. A step without any time left first awaits this handle's pending release of its
+        /// name, which can take another call timeout.
         #[must_use]
         pub fn wait(mut self, limit: std::time::Duration) -> Self {
             let options = crate::locks::options::HasOptions::options_mut(&mut self);

@@ -135,3 +135,13 @@ async fn caller_that_waits_in_the_process_tells_a_silent_store_from_a_slow_one()
         assert_eq!(ended.unwrap().unwrap_err().kind(), kind);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn search_without_a_wait_is_not_refused_by_a_dropped_guard() {
+    let store = testing::TestStore::new();
+    store.always(Call::Release, Disturbance::Delay(SECOND));
+    let any = store.locks().any_of(["a"]).wait(Duration::ZERO);
+    drop(any.acquire().await.unwrap());
+    let _guard = any.acquire().await.unwrap();
+    assert_eq!(store.calls(Call::Request), 2);
+}

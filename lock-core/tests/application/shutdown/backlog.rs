@@ -105,3 +105,17 @@ async fn loop_that_hands_out_permits_ends_although_more_are_free() {
         assert_eq!(seconds(here.shutdown(GRACE)).await, 4);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn holder_of_one_name_of_a_pool_can_take_another() {
+    let (here, _) = processes();
+    let pool = here.any_of(["a", "b"]);
+    let _first = pool.acquire().await.unwrap();
+    tokio::spawn(async move { here.shutdown(GRACE).await });
+    sleep(SECOND).await;
+    // The search starts at a random name.
+    for _ in 0..20 {
+        pool.acquire().await.unwrap().release().await.unwrap();
+        pool.try_acquire().await.unwrap().unwrap().release().await.unwrap();
+    }
+}
