@@ -3,14 +3,15 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-# Newest first, because the oldest has fewer crates.
+# Newest first, because older ones have fewer crates.
 releases=(7f04ea4 d0b672a a936a44 c64a118 13a0f63)
 # Must read the rustdoc JSON format of the toolchain in use.
 tool_version=0.51.0
 first_crates=(leasehold lock-core lock-conformance lock-consul lock-etcd lock-fence lock-mysql lock-postgres lock-redis
   lock-sqlite lock-testkit lock-torture lock-zk)
 # lock-sql is internal, without a stable API.
-crates=("${first_crates[@]}" lock-cas lock-kubernetes lock-object-store)
+cloud_crates=(lock-cas lock-kubernetes lock-object-store)
+crates=("${first_crates[@]}" "${cloud_crates[@]}" lock-nats)
 
 tools=${XDG_CACHE_HOME:-$HOME/.cache}/leasehold/tools
 tool=$tools/bin/cargo-semver-checks
@@ -54,6 +55,7 @@ source=$(mktemp -d)
 trap 'rm -rf "$source"' EXIT
 for release in "${releases[@]}"; do
   baseline=$out/$release-$(rustc --version | cut -d' ' -f2)
+  [ "$release" != d0b672a ] || crates=("${first_crates[@]}" "${cloud_crates[@]}")
   [ "$release" != 13a0f63 ] || crates=("${first_crates[@]}")
   if [ ! -f "$baseline/${crates[-1]}.json" ]; then
     mkdir "$source/$release"

@@ -1,4 +1,4 @@
-//! Programs, URLs and metric names of the released commits `df70faf`, `13a0f63`, `c64a118`, `a936a44` and `d0b672a`.
+//! Programs, URLs and metric names of the released commits `df70faf`, `13a0f63`, `c64a118`, `a936a44`, `d0b672a` and `7f04ea4`.
 //!
 //! The modules are frozen. If one stops compiling or fails, the library broke a user's program: restore the old item in
 //! that crate's `compat` module, and leave the test as it is. None of them needs a server.
@@ -10,12 +10,15 @@ mod metrics;
 #[rustfmt::skip]
 mod names_13a0f63;
 #[rustfmt::skip]
+mod names_7f04ea4;
+#[rustfmt::skip]
 mod names_a936a44;
 #[rustfmt::skip]
 mod names_c64a118;
 #[rustfmt::skip]
 mod names_d0b672a;
 mod programs_13a0f63;
+mod programs_7f04ea4;
 mod programs_a936a44;
 mod programs_c64a118;
 mod programs_d0b672a;

@@ -5,7 +5,7 @@
 use crate::compat::text::replace;
 
 /// Hides tokens, random write IDs, and times that the server's clock rounds either way.
-fn mask_record(dump: &str) -> String {
+pub(super) fn mask_record(dump: &str) -> String {
     let numbers = r"\b(counter|token|beat|writes)\W+\d[\d,]*|\b\d{13}\b";
     replace(dump, numbers, |found| replace(found, r"\d[\d,]*", |_| "N".to_owned()))
 }
@@ -15,7 +15,7 @@ mod kubernetes {
     use lock_testkit::Kubernetes;
     use serde_json::{Value, json};
 
-    use crate::compat::program::{FIFTH, FOURTH, THIRD};
+    use crate::compat::program::{FIFTH, FOURTH, SIXTH, THIRD};
     use crate::compat::stored::{Store, store_tests};
     use crate::compat::text::{GUID, replace};
 
@@ -69,19 +69,20 @@ mod kubernetes {
             serde_json::from_str::<Value>(&realm).unwrap()["metadata"]["uid"].as_str().map(str::to_owned)
         }
 
+        /// A free Lease has an empty identity or none. Every release reads both as free.
         fn mask(dump: &str) -> String {
-            super::mask_record(dump)
+            super::mask_record(dump).replace(r#""holderIdentity":"""#, r#""holderIdentity":null"#)
         }
     }
 
-    store_tests!(Kubernetes, &[THIRD, FOURTH, FIFTH], #[ignore = "full tier"]);
+    store_tests!(Kubernetes, &[THIRD, FOURTH, FIFTH, SIXTH], #[ignore = "full tier"]);
 }
 
 #[cfg(feature = "s3")]
 mod s3 {
     use lock_testkit::Minio;
 
-    use crate::compat::program::{FIFTH, FOURTH, THIRD};
+    use crate::compat::program::{FIFTH, FOURTH, SIXTH, THIRD};
     use crate::compat::stored::{Store, store_tests};
 
     fn call(server: &Minio, method: &str, path: &str, body: &str) -> String {
@@ -127,7 +128,7 @@ mod s3 {
         }
     }
 
-    store_tests!(Minio, &[THIRD, FOURTH, FIFTH], #[ignore = "full tier"]);
+    store_tests!(Minio, &[THIRD, FOURTH, FIFTH, SIXTH], #[ignore = "full tier"]);
 }
 
 #[cfg(feature = "azure")]
@@ -136,7 +137,7 @@ mod azure {
 
     use lock_testkit::Azurite;
 
-    use crate::compat::program::{FIFTH, FOURTH, stdout};
+    use crate::compat::program::{FIFTH, FOURTH, SIXTH, stdout};
     use crate::compat::stored::{Store, store_tests};
 
     /// Sends a request for the container `locks`. `target` is the path and query below it, up to the signature.
@@ -184,5 +185,5 @@ mod azure {
         }
     }
 
-    store_tests!(Azurite, &[FOURTH, FIFTH], #[ignore = "full tier"]);
+    store_tests!(Azurite, &[FOURTH, FIFTH, SIXTH], #[ignore = "full tier"]);
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use lock_testkit::Consul;
 use serde_json::{Value, json};
 
-use crate::compat::program::{FIFTH, FOURTH, SECOND, THIRD};
+use crate::compat::program::{FIFTH, FOURTH, SECOND, SIXTH, THIRD};
 use crate::compat::stored::{Store, assert_taken, store_tests};
 use crate::compat::text::{pinned, replace};
 
@@ -74,7 +74,7 @@ impl Store for Consul {
     }
 }
 
-store_tests!(Consul, &[SECOND, THIRD, FOURTH, FIFTH]);
+store_tests!(Consul, &[SECOND, THIRD, FOURTH, FIFTH, SIXTH]);
 
 #[test]
 fn an_unknown_kind_of_key_holds_the_name() {

@@ -2,7 +2,7 @@
 
 use std::{fs, thread};
 
-use crate::compat::program::{FIFTH, FOURTH, Program};
+use crate::compat::program::{FOURTH, Program, is_at_least};
 use crate::compat::stored::Store;
 
 const GRANTS: usize = 36;
@@ -41,10 +41,10 @@ fn fleets<S: Store>() -> Vec<Fleet> {
 }
 
 /// Checks exclusion, and that each version gets at least a third of its equal share of the grants.
-pub(crate) fn versions_share<S: Store>() {
+pub(crate) fn versions_share<S: Store>(releases: &[&str]) {
     let store = S::start();
     let today = Program::today(&store.url());
-    for release in [FOURTH, FIFTH] {
+    for release in releases.iter().filter(|release| is_at_least(release, FOURTH)) {
         let old = Program::released(release, &store.url());
         store.init(&old);
         // A new store may not grant at once.

@@ -1,5 +1,5 @@
 //! Run records and wait queues, which c64a118 added; the schedules, abandonment marks and tickets of a936a44; and the
-//! pauses and queue records of d0b672a.
+//! pauses and queue records of d0b672a, and the schedule definitions of 7f04ea4.
 //!
 //! Later versions may add fields to them. So the fixtures are only read, and the released command checks what today's
 //! version writes.
@@ -9,7 +9,7 @@ use std::fs;
 use lock_testkit::until;
 use serde_json::Value;
 
-use crate::compat::program::{FIFTH, FOURTH, Held, Program, THIRD, is_at_least};
+use crate::compat::program::{FIFTH, FOURTH, Held, Program, SIXTH, THIRD, is_at_least};
 use crate::compat::stored::Store;
 use crate::compat::text::{fixture, fixture_path, pinned};
 
@@ -57,6 +57,10 @@ fn record<S: Store>(store: &S, release: &str) -> String {
         program.ok("run --once-for earlier paused -- true");
         program.ok("jobs pause paused --for 70y");
     }
+    if is_at_least(release, SIXTH) {
+        program.ok("jobs declare edited --schedule 1h --time-zone Europe/Berlin");
+        program.ok(&format!("jobs declare edited {SCHEDULE} --replaces 1h"));
+    }
     let waiter = S::has_queue(release).then(|| enqueue(&program, &program, "busy", "fixture", "true"));
     let dump = pinned(&(store.dump() + &store.dump_queue()));
     drop((held, waiter));
@@ -89,6 +93,11 @@ fn check_reader<S: Store>(store: &S, program: &Program, release: &str) {
     if is_at_least(release, FIFTH) {
         assert_eq!(program.ok(&format!("run {SCHEDULE} paused -- echo ran")), "");
         program.ok("jobs resume paused");
+    }
+    if is_at_least(release, SIXTH) {
+        assert_eq!(shown(program, "edited", "jobs", "schedule"), ["100y"]);
+        assert_eq!(shown(program, "edited", "jobs", "time_zone"), ["Europe/Berlin"]);
+        assert_eq!(program.ok("run --schedule 1h --time-zone Europe/Berlin edited -- echo ran"), "");
     }
 }
 

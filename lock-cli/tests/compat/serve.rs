@@ -1,10 +1,10 @@
-//! The paths and metrics of `serve`, which a936a44 added and d0b672a extended.
+//! The paths and metrics of `serve`, which a936a44 added and later releases extended.
 
 use std::process::Command;
 
 use lock_testkit::{Process, free_port, wait_until};
 
-use crate::compat::program::{FIFTH, FOURTH, Program, output};
+use crate::compat::program::{FIFTH, FOURTH, Program, SIXTH, output};
 
 const SERIES: &str = r#"
 leasehold_job_last_duration_seconds{name="job"}
@@ -25,6 +25,11 @@ const SERIES_OF_FIFTH: &str = r#"
 leasehold_job_problems_since_success{name="job"}
 leasehold_store_abandoned_locks
 leasehold_store_jobs
+"#;
+
+const SERIES_OF_SIXTH: &str = r#"
+leasehold_job_problem_streaks{name="job"}
+leasehold_store_all_schedules_read
 "#;
 
 /// Returns the body of a successful response, or curl's error.
@@ -65,7 +70,7 @@ fn check(series: &[&str], program: impl FnOnce(&str) -> Program) {
 
 #[test]
 fn paths_and_metrics_are_kept() {
-    check(&[SERIES, SERIES_OF_FIFTH], Program::today);
+    check(&[SERIES, SERIES_OF_FIFTH, SERIES_OF_SIXTH], Program::today);
 }
 
 #[test]
@@ -73,4 +78,5 @@ fn paths_and_metrics_are_kept() {
 fn paths_and_metrics_are_those_of_the_release() {
     check(&[SERIES], |store| Program::released(FOURTH, store));
     check(&[SERIES, SERIES_OF_FIFTH], |store| Program::released(FIFTH, store));
+    check(&[SERIES, SERIES_OF_FIFTH, SERIES_OF_SIXTH], |store| Program::released(SIXTH, store));
 }

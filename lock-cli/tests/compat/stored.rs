@@ -183,11 +183,11 @@ fn check_reader<S: Store>(store: &S, release: &str) {
 
 /// The release whose fixture shows the leases that `release` writes. Later releases store them as c64a118 does, so they
 /// have a fixture only for a store that they added.
-fn recorded_by<'a>(release: &'a str, releases: &[&str]) -> &'a str {
+fn recorded_by<'a>(release: &'a str, releases: &[&'a str]) -> &'a str {
     if !is_at_least(release, FOURTH) {
         return release;
     }
-    if releases.contains(&THIRD) { THIRD } else { FOURTH }
+    if releases.contains(&THIRD) { THIRD } else { releases[0] }
 }
 
 /// The fixtures of these releases open, and today's version writes what they wrote, apart from the first.
@@ -265,7 +265,7 @@ macro_rules! store_tests {
         #[test]
         #[ignore = "full tier"]
         fn mixed_fleets_share_a_busy_name() {
-            $crate::compat::fleets::versions_share::<$store>();
+            $crate::compat::fleets::versions_share::<$store>($releases);
         }
     };
 }
