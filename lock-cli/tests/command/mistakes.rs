@@ -188,7 +188,7 @@ fn invalid_urls_are_explained() {
             ("Redis://h", "a store URL must start with…lowercase letters…use redis: instead of Redis:"),
             ("sqllite:x.db", "unknown store sqllite:; did you mean sqlite:?"),
             ("http://localhost:2379", "unknown store http:; did you mean etcd: or consul:?"),
-            ("tls://localhost:4222", "for NATS, write nats://HOST/BUCKET?tls=true"),
+            ("tls://localhost:4222", "unknown store tls:; for NATS, write nats://HOST/BUCKET?tls=true"),
             (
                 "app:hunter2@tcp(h:3306)/db",
                 "a Go MySQL DSN is not a store URL; …mysql://USER:PASSWORD@HOST:PORT/DATABASE",
