@@ -171,7 +171,13 @@ impl<C: SharedConnection> ExtraConnection<C> {
                         Need::Replacement => Instant::now() + REOPEN_INTERVAL,
                     };
                 }
-                Err(error) => tracing::debug!(target: "leasehold", %error, "could not open an extra connection"),
+                Err(error) => {
+                    // A refusal is an answer too, and checking a password is expensive for the server.
+                    if !error.is_retryable() {
+                        state.replace_after = now + REOPEN_INTERVAL;
+                    }
+                    tracing::debug!(target: "leasehold", %error, "could not open an extra connection");
+                }
             }
         };
         erased::spawn(&runtime, Box::pin(task));
@@ -290,6 +296,7 @@ mod tests {
         };
         for _ in 0..15 {
             extra.start(refuse);
+            extra.replace(refuse);
             sleep(REOPEN_INTERVAL / 10).await;
         }
         assert_eq!(attempts.load(Ordering::Relaxed), 2);
