@@ -261,7 +261,9 @@ impl Withdrawal {
         // The call is kept in the state, so that the engine can finish it if this future is dropped.
         let release = self.state.calls.release.get_or_insert_with(|| start_release(engine, claim));
         let call = claim.meter().call(Verb::Release);
-        let answer = engine.releases.answer_within(engine.call_timeout, "a release", self.state.began, release).await;
+        // A background retry is a new call. Its answer must not count as progress on the earlier ones.
+        let sent = if self.in_background { engine.clock.now() } else { self.state.began };
+        let answer = engine.releases.answer_within(engine.call_timeout, "a release", sent, release).await;
         call.ended(answer.as_ref());
         self.state.calls.release = None;
 

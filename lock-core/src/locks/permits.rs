@@ -123,7 +123,13 @@ impl Permits {
     async fn try_each<P: Held + Send + 'static>(&self, options: &LockOptions) -> Result<MultiGuard<P>> {
         let name = Ok(self.name.clone());
         let tries = (0..self.count).map(|_| self.acquisition(&name, self.share, options).try_acquire::<P>());
-        let granted = erased::try_join_all(tries).await?;
+        let engine = self.owner.engine();
+        let granted = tokio::select! {
+            biased;
+            granted = erased::try_join_all(tries) => granted?,
+            // A closed handle accepts no grant, and a silent store would delay its shutdown.
+            () = engine.closing() => return Err(engine.lifecycle.refusal()),
+        };
         Ok(MultiGuard::join(granted.into_iter().flatten()))
     }
 

@@ -12,7 +12,7 @@ use lock_core::*;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::engine::watched::{SECOND, Watched};
+use crate::engine::watched::{ROUND_TRIP, SECOND, Watched};
 
 const MILLISECOND: Duration = Duration::from_millis(1);
 const PERMITS: u32 = 3;
@@ -210,4 +210,15 @@ async fn waiter_that_is_not_polled_does_not_block_free_permits() {
     assert!(idle.as_mut().now_or_never().is_none());
     let _permit = timeout(2 * SECOND, semaphore.acquire()).await.unwrap().unwrap();
     assert!(idle.await.unwrap().is_valid());
+}
+
+#[tokio::test(start_paused = true)]
+async fn lost_reply_keeps_no_later_caller_from_a_free_permit() {
+    let store = Watched::remote();
+    let semaphore = store.locks().semaphore("a", PERMITS);
+    store.script(Call::Request, [Disturbance::LoseReply]);
+    let earlier = tokio::spawn(semaphore.acquire());
+    sleep(SECOND).await;
+    let _permit = timeout(3 * ROUND_TRIP, semaphore.acquire()).await.unwrap().unwrap();
+    assert!(earlier.is_finished());
 }

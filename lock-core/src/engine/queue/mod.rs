@@ -17,7 +17,8 @@
 //! # Rules
 //!
 //! 1. A waiter offers its grant to the oldest equal waiter, and gets that waiter's claim in exchange. It takes the
-//!    grant back after [`REACTION_TIME`], or when its own wait ends.
+//!    grant back after [`REACTION_TIME`], or when its own wait ends. A caller of a permit starts a new claim if the
+//!    request that it gets is late.
 //! 2. When the oldest waiter gives up, the next equal one continues that claim while those ahead of it are leaving.
 //!    If the next one is not equal, a caller at its wait limit does so itself, until a refusal shows no advance.
 //! 3. A head that gives up is not replaced until a waiter has been served by its own claim, so a backlog that times

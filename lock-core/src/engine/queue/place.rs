@@ -2,9 +2,10 @@
 
 use std::mem;
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::admission::Departure;
-use super::handover::Handover;
+use super::handover::{Handover, Step};
 use super::wait_queue::Ticket;
 use crate::engine::pending::{Grant, Pending};
 use crate::engine::request::AcquireRequest;
@@ -33,6 +34,8 @@ struct Offer {
     receiver: u64,
     holder: Holder,
     until: Moment,
+    /// How long the store took to grant it.
+    round_trip: Duration,
 }
 
 impl<'e> Place<'e> {
@@ -84,6 +87,11 @@ impl<'e> Place<'e> {
             }
             let own = mem::replace(&mut self.pending, inherited);
             self.pass_spare(own);
+        } else if self.is_late_request_for_permit(&inherited) {
+            // It may be lost, and a new claim may find another free permit at once. The doubt keeps tries from
+            // waiting for its withdrawal.
+            inherited.claim.set_in_doubt();
+            drop(inherited);
         } else if !self.pending.has_place() {
             self.pending = inherited;
         } else if self.set_aside.is_none() && inherited.has_place() {
@@ -92,6 +100,13 @@ impl<'e> Place<'e> {
         } else {
             self.pass_spare(inherited);
         }
+    }
+
+    /// True if a claim that it got for its permit has been unanswered for over twice as long as that grant took.
+    fn is_late_request_for_permit(&self, exchanged: &Pending<'e>) -> bool {
+        let Some(offer) = self.offers.last() else { return false };
+        let Step::Requesting { sent, .. } = exchanged.step else { return false };
+        self.wanted.share.limit() > 1 && self.engine.clock.now().since(sent) > 2 * offer.round_trip
     }
 
     fn pass_spare(&self, mut spare: Pending<'e>) {
@@ -106,10 +121,12 @@ impl<'e> Place<'e> {
         if !self.ticket.has_older_claimant() {
             return false;
         }
+        let Step::Granted { sent, .. } = self.pending.step else { return false };
+        let round_trip = self.engine.clock.now().since(sent);
         let Some(grant) = self.pending.hand_over() else { return false };
         let holder = grant.claim.holder();
         let receiver = self.ticket.offer_grant(grant);
-        self.offers.push(Offer { receiver, holder, until });
+        self.offers.push(Offer { receiver, holder, until, round_trip });
         self.discard_claim();
         true
     }
