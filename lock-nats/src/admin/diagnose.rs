@@ -150,6 +150,9 @@ fn capacity(info: &StreamInfo) -> Finding {
 fn creation_time(bucket: &str, info: &StreamInfo, realm: Option<&Entry>) -> Finding {
     let text = match realm.map(|entry| realm::stored_id(bucket, entry)) {
         None => "the bucket has no realm yet",
+        Some(_) if info.is_in_cluster() => {
+            "the realm follows the bucket's creation time, so a restore starts a new one"
+        }
         Some(None) => {
             "the realm depends on the bucket's creation time, which NATS 2.10 and 2.12 can change; run `leasehold init`"
         }
@@ -158,7 +161,7 @@ fn creation_time(bucket: &str, info: &StreamInfo, realm: Option<&Entry>) -> Find
         }
         Some(Some(_)) => {
             "the bucket's creation time has changed, as it can on NATS 2.10 and 2.12, and the realm was kept; \
-             upgrade any leasehold 0.1.3, which sees another realm"
+             if a backup was restored, run `leasehold realm --new`; upgrade any leasehold 0.1.3, which sees another realm"
         }
     };
     Finding::info("creation-time", text)

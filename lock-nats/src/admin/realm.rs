@@ -29,6 +29,10 @@ pub(crate) fn stored_id<'a>(bucket: &str, entry: &'a Entry) -> Option<&'a str> {
 
 /// The ID of the realm in this record.
 pub(crate) fn id(bucket: &str, info: &StreamInfo, entry: &Entry) -> String {
+    // Only a single server has the fault. In a cluster, a new time can mean a restored backup, whose tokens repeat.
+    if info.is_in_cluster() {
+        return current_id(info);
+    }
     match stored_id(bucket, entry) {
         Some(id) => id.to_owned(),
         None => current_id(info),

@@ -19,6 +19,10 @@ pub(crate) struct StreamInfo {
 }
 
 impl StreamInfo {
+    pub(crate) fn is_in_cluster(&self) -> bool {
+        !self.cluster.name.is_empty()
+    }
+
     pub(crate) fn lacks_leader(&self) -> bool {
         self.config.num_replicas > 1 && self.cluster.leader.is_empty()
     }
@@ -46,6 +50,7 @@ pub(crate) struct StreamConfig {
 #[derive(Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct Cluster {
+    name: String,
     leader: String,
     /// The replicas other than the one that answers.
     pub(crate) replicas: Vec<Replica>,

@@ -9,7 +9,7 @@ use std::time::Duration;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use lock_core::Result;
-use lock_core::internal::{Backoff, ServerFailures};
+use lock_core::internal::ServerFailures;
 use lock_core::kit::{SingleFlight, locked};
 use tokio::time::{Instant, timeout};
 
@@ -17,16 +17,14 @@ use super::connection::Connection;
 use super::login::Login;
 use crate::config::Config;
 
-/// How long a server has to answer before the next one is tried beside it. Less would multiply the connections to
-/// a cluster that is only slow.
-const HEAD_START: Duration = Duration::from_secs(1);
+/// How long a server has to answer before the next one is tried beside it.
+const HEAD_START: Duration = Duration::from_millis(250);
 /// Calls that were stuck on the previous connection must not cause a new one to be replaced at once.
 const MIN_CONNECTION_AGE: Duration = Duration::from_millis(500);
 
 pub(super) struct Servers {
     pub(super) addresses: Vec<String>,
     login: Arc<Login>,
-    connect_timeout: Duration,
     current: Mutex<Option<Current>>,
     connecting: SingleFlight<Arc<Connection>>,
 }
@@ -43,7 +41,6 @@ impl Servers {
         Ok(Servers {
             addresses: config.servers.clone(),
             login: Arc::new(Login::new(config)?),
-            connect_timeout: config.connect_timeout.min(config.response_timeout),
             current: Mutex::default(),
             connecting: SingleFlight::default(),
         })
@@ -54,7 +51,6 @@ impl Servers {
         Servers {
             addresses: vec![address.to_owned()],
             login: self.login.clone(),
-            connect_timeout: self.connect_timeout,
             current: Mutex::default(),
             connecting: SingleFlight::default(),
         }
@@ -96,10 +92,7 @@ impl Servers {
             if let Some(position) = untried.next() {
                 attempts.push(self.connect_to(position % count));
             }
-            // Every server gets its turn within the time limit.
-            let head_start =
-                Backoff::new(HEAD_START, HEAD_START).next_jittered().min(self.connect_timeout / count as u32);
-            let Ok(ended) = timeout(head_start, attempts.next()).await else { continue };
+            let Ok(ended) = timeout(HEAD_START, attempts.next()).await else { continue };
             match ended {
                 Some(Ok(current)) => {
                     let connection = current.connection.clone();

@@ -23,6 +23,21 @@ fn await_successor(cluster: &Nats, leader: usize) {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "full tier"]
+async fn realm_record_from_an_earlier_bucket_gives_a_new_realm() {
+    let cluster = Nats::start(3);
+    let url = cluster.create_bucket("locks");
+    // A restore leaves this state: the record's header has another time than the bucket.
+    let mut headers = async_nats::HeaderMap::new();
+    headers.insert("Leasehold-Bucket", "locks/1");
+    let client = async_nats::connect(cluster.endpoints()[cluster.leader()].as_str()).await.unwrap();
+    let body = r#"{"leasehold":1,"realm":"nats:abc"}"#;
+    client.request_with_headers("$KV.locks.lh-realm", headers, body.into()).await.unwrap();
+    let realm = open(&url).await.unwrap().realm().to_string();
+    assert!(realm.starts_with("nats:abc-") && realm != "nats:abc-1", "{realm}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "full tier"]
 async fn init_outlasts_a_cluster_that_is_starting() {
     let mut cluster = Nats::start(3);
     cluster.crash();
