@@ -25,8 +25,8 @@ use super::target::{Target, Tasks, Unstarted};
 /// How long the client tries to reconnect before the servers are probed. Its pauses are still short then.
 const UNAIDED_TIME: Duration = Duration::from_secs(1);
 const FIRST_PROBE_PAUSE: Duration = Duration::from_millis(250);
-/// Half the retry policy's longest pause, because a lease waits for the probes, and each asks only one server.
-const MAX_PROBE_PAUSE: Duration = Duration::from_millis(500);
+/// The time in which the probes ask every server once. With jitter it stays below a second, because leases wait for them.
+const PROBE_ROUND: Duration = Duration::from_millis(600);
 /// The longest wait for the session of a probe to close.
 const MAX_PROBE_CLOSE_WAIT: Duration = Duration::from_millis(250);
 
@@ -119,7 +119,9 @@ impl ServerFinder {
             }
 
             // Probing. The client still runs, because its server may only be slow.
-            let mut finding = Box::pin(self.find_serving(&target, Backoff::new(FIRST_PROBE_PAUSE, MAX_PROBE_PAUSE)));
+            // A single address may be a proxy for several servers, so it is asked twice per round.
+            let max_pause = PROBE_ROUND.div_f64(target.servers().len().max(2) as f64);
+            let mut finding = Box::pin(self.find_serving(&target, Backoff::new(FIRST_PROBE_PAUSE, max_pause)));
             tokio::select! {
                 biased;
                 () = &mut running => return,

@@ -80,8 +80,8 @@ async fn sessions_share_their_probes_during_an_outage() {
     proxies.iter().for_each(Proxy::cut);
     tokio::time::sleep(secs(12)).await;
     let made = attempts(&proxies) - before;
-    // Three rounds by each session's client, and two probes a second for all.
-    assert!(made <= guards.len() * 9 + 24, "{made} attempts");
+    // Three rounds by each session's client, and five probes a second for all.
+    assert!(made <= guards.len() * 9 + 60, "{made} attempts");
 
     proxies[0].forward();
     for guard in guards {
