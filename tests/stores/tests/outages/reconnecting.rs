@@ -92,7 +92,7 @@ async fn slow_server_does_not_multiply_connections(store: &str) {
     println!("{store}: {fast} connections to fast servers, and {slow} to slow ones");
     let needed = match store {
         // A newcomer may connect to each of the three servers, and how many it reaches varies with the machine's load.
-        "etcd_cluster" => fast.max(NEWCOMERS * 3),
+        "etcd_cluster" | "nats_cluster" => fast.max(NEWCOMERS * 3),
         _ => fast,
     };
     assert!(slow <= needed * 3 / 2, "{slow} connections, where fast servers got {fast}");
