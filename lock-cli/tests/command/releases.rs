@@ -47,9 +47,14 @@ fn release_that_timed_out_is_reported_only_if_it_is_unconfirmed_at_the_exit() {
     for (command, recovers) in [("run", true), ("elect", true), ("run", false)] {
         let sandbox = Sandbox::initialized();
         // A blocked store is silent for longer than the call timeout.
-        let store = sandbox.store() + "?busy_timeout=60s";
+        let profile = format!("[locks.a]\nurl = '{}?busy_timeout=60s'\ncall-timeout = '2s'", sandbox.store());
+        std::fs::write(sandbox.path("profile"), profile).unwrap();
         let script = format!("echo > started; {UNTIL_GO}");
-        let running = start(&sandbox, &["--store", &store, command, "--ttl", "1h", "demo", "sh", "-c", &script]);
+        let mut leasehold =
+            sandbox.leasehold(&["-v", "--config", "profile", command, "--ttl", "1h", "demo", "sh", "-c", &script]);
+        leasehold.env_remove("LEASEHOLD_STORE");
+        let log = std::fs::File::create(sandbox.path("log")).unwrap();
+        let running = Running::spawn_with_stderr(&mut leasehold, log.into());
         sandbox.line("started");
         let blocker = sandbox.block_store();
         sandbox.go();
