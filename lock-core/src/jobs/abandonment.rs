@@ -4,17 +4,18 @@
 //! whose holder does not have the lock therefore shows an abandoned lock. A holder whose work fails or never begins
 //! puts the previous mark back, so that a report ends only when some work has succeeded.
 
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use super::records::format::{Contents, Mark};
 use super::records::log::RunLog;
 use super::records::record;
 use crate::contract::StoreCall;
+use crate::engine::{Engine, WaitLimit};
 use crate::locks::options::HasOptions as _;
 use crate::locks::{Guard, HeldLease, Lock, Locks, Marked};
 use crate::sync::locked;
-use crate::types::{HeldBy, Holder, LockName, Result};
+use crate::types::{HeldBy, Holder, LockName, Moment, Result};
 
 /// How long one attempt to release retries the removal of the mark.
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(1);
@@ -45,7 +46,8 @@ impl<G: Guard> Lock<G> {
     /// ```
     #[must_use]
     pub fn detect_abandonment(mut self) -> Self {
-        self.options_mut().write_mark = Some(|lease| Box::pin(write_mark(lease, PreviousMark::Replace)));
+        self.options_mut().write_mark =
+            Some(|lease, limit, started| Box::pin(write_mark(lease, PreviousMark::Replace, limit, started)));
         self
     }
 }
@@ -53,7 +55,8 @@ impl<G: Guard> Lock<G> {
 /// Like [`Lock::detect_abandonment`], for a caller that does no work after a report. Its guard then leaves the previous
 /// mark in place, where an operator can clear it at any time.
 pub fn keep_previous_mark<G: Guard>(mut lock: Lock<G>) -> Lock<G> {
-    lock.options_mut().write_mark = Some(|lease| Box::pin(write_mark(lease, PreviousMark::Keep)));
+    lock.options_mut().write_mark =
+        Some(|lease, limit, started| Box::pin(write_mark(lease, PreviousMark::Keep, limit, started)));
     lock
 }
 
@@ -129,7 +132,12 @@ impl Marker {
     }
 }
 
-async fn write_mark(mut lease: HeldLease, treatment: PreviousMark) -> Result<HeldLease> {
+async fn write_mark(
+    mut lease: HeldLease,
+    treatment: PreviousMark,
+    limit: WaitLimit,
+    started: Moment,
+) -> Result<HeldLease> {
     let log = RunLog { engine: lease.engine().clone(), name: lease.claim().name().clone() };
     let holder = lease.claim().holder();
     let marker = Arc::new(Marker { log, holder, marks: Mutex::default() });
@@ -146,14 +154,36 @@ async fn write_mark(mut lease: HeldLease, treatment: PreviousMark) -> Result<Hel
     let written_ms = record::unix_millis(marker.log.engine.clock.wall_time());
     let info = lease.claim().info().clone();
     let mark = Mark { holder, info, token: lease.token().cloned(), written_ms, rewrites: 0 };
-    let change = |contents: &mut Contents| marker.place(contents, mark.clone(), treatment);
-    marker.log.update_contents(Some(lease.validity()), lease.validity().ttl(), change).await?;
+    let engine = &marker.log.engine;
+    let first_read = OnceLock::<Moment>::new();
+    let change = |contents: &mut Contents| {
+        first_read.get_or_init(|| engine.clock.now());
+        marker.place(contents, mark.clone(), treatment);
+    };
+    tokio::select! {
+        biased;
+        updated = marker.log.update_contents(Some(lease.validity()), lease.validity().ttl(), change) => updated?,
+        () = mark_overdue(engine, limit, started, &first_read) => {
+            return Err(engine.no_answer(&format!("writing the abandonment mark of \"{}\"", marker.log.name)));
+        }
+    }
     // The write may have outlasted the lease.
     lease.validity().require()?;
     if let Some(marked) = &mut lease.marked {
         marked.abandoned_by = marker.previous().map(Mark::held_by);
     }
     Ok(lease)
+}
+
+/// Completes one call timeout after the rest of the wait, or after the first read if that is later.
+async fn mark_overdue(engine: &Engine, limit: WaitLimit, started: Moment, first_read: &OnceLock<Moment>) {
+    let WaitLimit::For(limit) = limit else { return std::future::pending().await };
+    let wait_ends = started.after(limit).max(engine.clock.now());
+    engine.clock.sleep_until(wait_ends.after(engine.call_timeout)).await;
+    // The write needs its own timeout, or a slow store could never grant a free lock.
+    if let Some(&read) = first_read.get() {
+        engine.clock.sleep_until(read.after(engine.call_timeout)).await;
+    }
 }
 
 /// # Abandoned locks

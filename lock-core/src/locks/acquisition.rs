@@ -9,10 +9,9 @@ use tracing::field::Empty;
 use super::guard::sealed::Held;
 use super::handle::EngineHandle;
 use super::held_lease::{HeldLease, check_value};
-use super::options::{LockOptions, WriteMark};
-use crate::contract::StoreCall;
+use super::options::LockOptions;
 use crate::engine::{AcquireRequest, WaitLimit, acquire};
-use crate::types::{Error, Expiry, Guarantees, LockName, Moment, Offer, Offers, Result, Share};
+use crate::types::{Error, Expiry, Guarantees, LockName, Offer, Offers, Result, Share};
 use crate::{observe, runtime};
 
 /// A request for a share of a name. Every kind of lock acquires through it.
@@ -74,7 +73,7 @@ impl Acquisition<'_> {
             // A shutdown on another thread may have found no lease just before this one was counted.
             owner.engine().check_open_for(&wanted)?;
             let lease = match mark {
-                Some((write, started)) => mark_within(write, lease, call_limit, started).await?,
+                Some((write, started)) => runtime::on_any_runtime(write(lease, call_limit, started)).await?,
                 None => lease,
             };
             if starts_times {
@@ -115,23 +114,4 @@ impl Acquisition<'_> {
         }
         Ok(request)
     }
-}
-
-/// Writes the abandonment mark of a call that `started` earlier. It gets the rest of the wait, and one call timeout.
-pub(super) fn mark_within(
-    write: WriteMark,
-    lease: HeldLease,
-    limit: WaitLimit,
-    started: Moment,
-) -> StoreCall<HeldLease> {
-    Box::pin(runtime::on_any_runtime(async move {
-        let WaitLimit::For(limit) = limit else { return write(lease).await };
-        let engine = lease.engine().clone();
-        let name = lease.claim().name().clone();
-        let timeout = engine.clock.until(started.after(limit)).saturating_add(engine.call_timeout);
-        match tokio::time::timeout(timeout, write(lease)).await {
-            Ok(marked) => marked,
-            Err(_) => Err(engine.no_answer(&format!("writing the abandonment mark of \"{name}\""))),
-        }
-    }))
 }

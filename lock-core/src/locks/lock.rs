@@ -4,12 +4,12 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::acquisition::mark_within;
 use super::description::description;
 use super::guard::Guard;
 use super::handle::EngineHandle;
 use super::options::{LockOptions, option_methods};
 use super::settings;
+use crate::runtime;
 use crate::types::{Holder, LockName, Result, Share};
 
 description! {
@@ -216,7 +216,7 @@ impl<G: Guard> Lock<G> {
     pub(super) async fn keep(self, guard: G) -> Result<G> {
         let Some(write_mark) = self.options.write_mark else { return Ok(guard) };
         let now = self.owner.engine().clock.now();
-        G::of(mark_within(write_mark, guard.into_lease(), self.options.wait_limit(), now).await?)
+        G::of(runtime::on_any_runtime(write_mark(guard.into_lease(), self.options.wait_limit(), now)).await?)
     }
 
     pub(super) fn start_times(&self, guard: &G) {

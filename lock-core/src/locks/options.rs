@@ -8,7 +8,7 @@ use super::settings::Defaults;
 use crate::contract::StoreCall;
 use crate::engine::{AcquireRequest, OnWait, WaitLimit};
 use crate::observe::ClassMeter;
-use crate::types::{Error, Holder, LockName, Offer, Offers, Result, Share};
+use crate::types::{Error, Holder, LockName, Moment, Offer, Offers, Result, Share};
 
 /// How a name is acquired and held: what the methods of a [`description`](super::description) set.
 #[derive(Clone)]
@@ -40,8 +40,9 @@ pub struct LockOptions {
     pub(crate) write_mark: Option<WriteMark>,
 }
 
-/// Writes a lease's abandonment mark. Dropping the call undoes that, and releases the lease.
-pub(crate) type WriteMark = fn(HeldLease) -> StoreCall<HeldLease>;
+/// Writes a lease's abandonment mark, given the wait limit and the start of its acquire.
+/// Dropping the call undoes that, and releases the lease.
+pub(crate) type WriteMark = fn(HeldLease, WaitLimit, Moment) -> StoreCall<HeldLease>;
 
 impl LockOptions {
     /// The shortest TTL. With less, the margin and one round trip leave no validity.

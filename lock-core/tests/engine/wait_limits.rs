@@ -145,3 +145,13 @@ async fn search_without_a_wait_is_not_refused_by_a_dropped_guard() {
     let _guard = any.acquire().await.unwrap();
     assert_eq!(store.calls(Call::Request), 2);
 }
+
+#[tokio::test(start_paused = true)]
+async fn slow_store_has_time_to_read_and_write_the_abandonment_mark() {
+    let store = Watched::remote();
+    for call in [Call::ReadRuns, Call::ReplaceRuns] {
+        store.always(call, Disturbance::Delay(CALL_TIMEOUT - SECOND));
+    }
+    let lock = store.locks().lock("a").detect_abandonment().wait(SECOND);
+    assert!(lock.acquire().await.unwrap().is_valid());
+}
