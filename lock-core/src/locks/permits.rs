@@ -62,7 +62,9 @@ impl Permits {
         let clock = &self.owner.engine().clock;
         let until = self.options.wait.map(|limit| clock.now().after(limit));
         let time_left = || until.map(|until| clock.until(until));
-        if self.count > 1 {
+        // Two calls that each want more than half can never both succeed. Without the gate, both could get a part.
+        let fits_twice = self.count <= self.share.limit() / 2;
+        if self.count > 1 && fits_twice {
             match self.try_without_gate().await {
                 Ok(Some(permits)) => return Ok(self.start_times(permits)),
                 Err(error) if !error.is_retryable() || time_left() == Some(Duration::ZERO) => {

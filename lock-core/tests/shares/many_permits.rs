@@ -141,3 +141,14 @@ async fn busy_caller_does_not_starve_a_collector() {
         busy.abort();
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn one_of_two_callers_gets_all_free_permits_within_a_short_limit() {
+    let store = slow_store();
+    // If both asked for their permits at once, each would get one, and keep it for a second.
+    store.script(Call::Request, [1, 3, 2, 4].map(|hundredths| Disturbance::Delay(hundredths * SECOND / 100)));
+    store.always(Call::Release, Disturbance::Delay(SECOND));
+    let acquire = |_| connect(&store).semaphore("a", 2).wait(SECOND / 10).acquire_many(2);
+    let results = join_all((0..2).map(acquire)).await;
+    assert_eq!(results.iter().flatten().count(), 1, "{results:?}");
+}
