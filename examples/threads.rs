@@ -35,6 +35,6 @@ pub(crate) fn main() -> Result<()> {
         });
         workers.into_iter().try_for_each(|worker| worker.join().expect("no worker panics"))
     });
-    locks.shutdown(Duration::from_secs(10));
+    locks.shutdown(Duration::from_secs(10))?;
     worked
 }

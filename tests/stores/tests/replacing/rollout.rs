@@ -32,7 +32,7 @@ impl Host {
     async fn start(server: &RedisServer, prefix: &str, version: Version) -> Result<Host> {
         let config = AsyncConnectionConfig::new().set_connection_timeout(None).set_response_timeout(None);
         let redis = redis::Client::open(server.url())?.get_multiplexed_async_connection_with_config(&config).await?;
-        let locks = leasehold::connect(&format!("{}?prefix={prefix}&response_timeout=30s", server.url())).await?;
+        let locks = leasehold::connect(format!("{}?prefix={prefix}&response_timeout=30s", server.url())).await?;
         Ok(Host { version, redis, locks })
     }
 
