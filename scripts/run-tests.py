@@ -310,8 +310,8 @@ def plan(full: bool, store: str | None, package: str | None, word: str) -> list[
         if job.name.endswith("/cloud-conformance") and not full:
             job.skipped.extend(SLOW_CLOUD_CASES)
         if job.name == "lock-redis/conformance" and not full:
-            prefixes = ("single::", *(f"redlock::{group}::" for group in REDLOCK_GROUPS))
-            job.tests = [test for test in tests_of(job) if test.startswith(prefixes)]
+            groups = {test.split("::")[1] for test in tests_of(job) if test.count("::") == 2}
+            job.skipped.extend(f"redlock::{group}::" for group in sorted(groups.difference(REDLOCK_GROUPS)))
 
     if package:
         directory = Path(packages()[package]["manifest_path"]).parent
