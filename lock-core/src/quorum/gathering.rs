@@ -16,7 +16,7 @@ use crate::types::{Effect, Error, ErrorKind};
 const OPEN_TIMEOUT: Duration = Duration::from_secs(4);
 /// How long to wait for the rest once a majority has responded. The wait is at least as long as the majority
 /// took.
-const STRAGGLER_TIMEOUT: Duration = Duration::from_millis(250);
+pub(super) const STRAGGLER_TIMEOUT: Duration = Duration::from_millis(250);
 /// The same for a quorum that is not yet formed, since a member that misses the forming must join later.
 const FORMING_STRAGGLER_TIMEOUT: Duration = Duration::from_secs(1);
 

@@ -37,10 +37,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 
 use self::ballot::{Ballot, ProposedToken};
 use self::call::{bounded, start, too_few};
+use self::gathering::STRAGGLER_TIMEOUT;
 pub(crate) use self::guarantees::OFFERS;
 use self::late_releases::LateReleases;
 pub use self::member::Member;
@@ -89,6 +90,8 @@ pub struct Quorum {
     longest_ttl: Duration,
     member_timeout: Option<Duration>,
     late_releases: Arc<LateReleases>,
+    /// Has a receiver for each release that a member has yet to answer.
+    releasing: watch::Sender<()>,
 }
 
 /// The answers of at least a majority of the members.
@@ -128,6 +131,7 @@ impl Quorum {
             longest_ttl: Quorum::DEFAULT_LONGEST_TTL,
             member_timeout: None,
             late_releases: Arc::default(),
+            releasing: watch::Sender::new(()),
         })
     }
 
@@ -466,6 +470,8 @@ impl LockStore for Quorum {
     }
 
     async fn close(&self) {
+        // A release returns at a majority. If the process exited now, a slower member would keep the lease for its TTL.
+        let _ = tokio::time::timeout(STRAGGLER_TIMEOUT, self.releasing.closed()).await;
         let mut closed = self.each(|_, store| async move {
             if let Ok(store) = store {
                 store.close().await;

@@ -33,7 +33,9 @@ impl Quorum {
         let mut answers = self.each(|at, store| {
             let votes = votes.clone();
             let claim = claim.clone();
+            let releasing = self.releasing.subscribe();
             async move {
+                let _releasing = releasing;
                 let store = store?;
                 let shown = if is_foreign { token_at(at, &*store, &claim, limit).await } else { None };
                 votes.release(at, &*store, shown.or(token), linger, limit).await
@@ -90,7 +92,9 @@ impl Quorum {
         let mut answers = self.each_of(held, |at, store| {
             let votes = votes.clone();
             let claim = claim.clone();
+            let releasing = self.releasing.subscribe();
             async move {
+                let _releasing = releasing;
                 let Ok(store) = store else { return };
                 votes.withdraw(at, &*store, is_retired, limit).await;
                 // A new claim restores this member's vote.

@@ -98,6 +98,17 @@ async fn refusal(members: Vec<Arc<dyn LockStore>>) -> Error {
 }
 
 #[tokio::test(start_paused = true)]
+async fn close_awaits_the_release_at_a_slow_member() {
+    let fixture = Fixture::of(3).await;
+    fixture.always([2], &[Call::Release], Disturbance::Delay(LIMIT / 2));
+    let locks = fixture.locks();
+    locks.lock("job").acquire().await.unwrap().release().await.unwrap();
+    assert_eq!(fixture.held_at(&job()).await, 1);
+    locks.close().await;
+    assert_eq!(fixture.held_at(&job()).await, 0);
+}
+
+#[tokio::test(start_paused = true)]
 async fn minority_failure_is_tolerated() {
     for (members, down) in [(3, 1), (4, 1), (5, 2)] {
         for step in [Disturbance::Fail, Disturbance::FailApplied, Disturbance::LoseReply, Disturbance::Hang] {
