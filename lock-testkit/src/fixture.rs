@@ -69,7 +69,7 @@ pub fn openssl(dir: &Path, line: &str) {
     let mut command = Command::new("openssl");
     command.args(line.split_whitespace()).current_dir(dir).stdout(Stdio::null()).stderr(Stdio::null());
     let status = command.status();
-    assert!(status.is_ok_and(|status| status.success()), "openssl {line}; ./test.sh installs what the tests need");
+    assert!(status.is_ok_and(|status| status.success()), "openssl {line}; ./test.sh --install --full installs it");
 }
 
 /// Creates the CA `NAME.pem`, and a certificate `NAME-ROLE.pem` for each role. `hosts` is their `subjectAltName`.

@@ -35,7 +35,7 @@ impl Authority {
     fn openssl(&self, line: &str) {
         let mut command = Command::new("openssl");
         command.args(line.split_whitespace()).current_dir(self.0.path()).stdout(Stdio::null()).stderr(Stdio::null());
-        assert!(command.status().unwrap().success(), "openssl {line}; ./test.sh installs what the tests need");
+        assert!(command.status().unwrap().success(), "openssl {line}; ./test.sh --install --full installs it");
     }
 
     fn file(&self, name: &str) -> String {

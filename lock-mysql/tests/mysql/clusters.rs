@@ -16,7 +16,7 @@ use crate::runs::keep_record;
 
 fn galera() -> MariaDb {
     const PROVIDER: &str = "/usr/lib/galera/libgalera_smm.so";
-    assert!(Path::new(PROVIDER).exists(), "{PROVIDER} is missing; ./test.sh installs what the tests need");
+    assert!(Path::new(PROVIDER).exists(), "{PROVIDER} is missing; ./test.sh --install --full installs it");
     let provider = format!("--wsrep-provider={PROVIDER}");
     let port = lock_testkit::free_port();
     let listen = format!("--wsrep-provider-options=gmcast.listen_addr=tcp://127.0.0.1:{port}");

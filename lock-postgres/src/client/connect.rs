@@ -488,7 +488,7 @@ mod tests {
                      -addext subjectAltName=IP:127.0.0.1 -addext basicConstraints=critical,CA:FALSE";
         let mut openssl = Command::new("openssl");
         let made = openssl.args(words.split_whitespace()).current_dir(folder).stderr(Stdio::null()).status();
-        assert!(made.is_ok_and(|status| status.success()), "openssl; ./test.sh installs what the tests need");
+        assert!(made.is_ok_and(|status| status.success()), "openssl; ./test.sh --install --full installs it");
         let open = std::os::unix::fs::PermissionsExt::from_mode(0o755);
         std::fs::set_permissions(folder, open).unwrap();
         PostgresServer::give_to_server_user(&folder.join("key.pem"));

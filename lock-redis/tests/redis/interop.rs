@@ -84,7 +84,7 @@ async fn redis_py_lock_excludes_and_is_excluded() {
             format!("import redis\nr = redis.Redis(port={})\nl = r.lock('lock:job', timeout=600)\n", server.port());
         let output = Command::new("/usr/bin/python3").arg("-c").arg(begin + text).output().unwrap();
         let error = String::from_utf8_lossy(&output.stderr).into_owned();
-        assert!(output.status.success(), "./test.sh installs what the tests need: {error}");
+        assert!(output.status.success(), "./test.sh --install --full installs it: {error}");
         String::from_utf8_lossy(&output.stdout).trim().to_owned()
     };
     let held = Claim::new(name("job"), LONG_TTL);

@@ -33,7 +33,7 @@ impl Contender {
         let mut javac = Command::new("javac");
         javac.args(["-cp", &path, "-d"]).arg(dir.path());
         javac.arg(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/zk/Contender.java"));
-        let output = javac.output().expect("javac is installed; ./test.sh installs what the tests need");
+        let output = javac.output().expect("javac is installed; ./test.sh --install --full installs it");
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         let mut java = Command::new("java");
         java.args(["-XX:TieredStopAtLevel=1", "-cp", &path, "Contender"]);
