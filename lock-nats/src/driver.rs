@@ -22,10 +22,10 @@ pub const FINDING_CODES: &[&str] = &[
     "realm",
     "replicas",
     "capacity",
-    "creation-time",
     "record-size",
     "endpoint",
     "version",
+    "creation-time",
 ];
 
 const DEFAULT_IDLE: Duration = Duration::from_secs(7 * 24 * 3600);

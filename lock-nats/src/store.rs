@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use async_nats::{HeaderMap, Subscriber};
+use async_nats::Subscriber;
 use futures_util::StreamExt as _;
 use futures_util::future::try_join;
 use jiff::Timestamp;
@@ -63,16 +63,6 @@ impl Bucket {
         let _ = on_background(async move { Ok(tokio::time::timeout(limit, realm::protect(&stream)).await) }).await;
     }
 
-    /// Writes a new realm, and returns its sequence number, or `None` after a conflict.
-    async fn put_realm(&self, info: &StreamInfo, expected: u64, body: &str) -> Result<Option<u64>> {
-        let headers = realm::headers(&self.stream.bucket, &realm::current_id(info));
-        let written = self.stream.put(realm::KEY, expected, headers.clone(), body).await?;
-        if written == Some(info.config.first_seq) {
-            return self.stream.put(realm::KEY, info.config.first_seq, headers, body).await;
-        }
-        Ok(written)
-    }
-
     /// The bucket's settings, once a call has succeeded.
     pub(crate) fn first_config(&self) -> Option<&StreamConfig> {
         self.first_config.get()
@@ -119,9 +109,8 @@ impl Backend for Bucket {
         let Some(entry) = entry else { return Ok(Read { stored: None, stamp: stamp(&info, 0) }) };
         let mut id = None;
         if key == realm::KEY {
-            id = Some(realm::id(&self.stream.bucket, &info, &entry));
-            self.is_realm_unprotected
-                .store(!realm::is_protected(&self.stream.bucket, &info, &entry), Ordering::Relaxed);
+            id = Some(realm::id(&info));
+            self.is_realm_unprotected.store(realm::is_first_message(&info, entry.sequence), Ordering::Relaxed);
         }
         let mut stored = Stored::new(Version { bucket_created: info.created, sequence: entry.sequence }, entry.body);
         stored.id = id;
@@ -136,11 +125,14 @@ impl Backend for Bucket {
             Some(before) => before.sequence,
             None => 0,
         };
-        let written = if key == realm::KEY {
-            self.put_realm(&info, expected, &update.body).await?
-        } else {
-            self.stream.put(key, expected, HeaderMap::new(), &update.body).await?
-        };
+        let mut written = self.stream.put(key, expected, &update.body).await?;
+        if key == realm::KEY
+            && let Some(sequence) = written
+            && realm::is_first_message(&info, sequence)
+        {
+            // Old servers would empty the bucket at their next start.
+            written = self.stream.put(key, sequence, &update.body).await?;
+        }
         let Some(sequence) = written else { return Ok(None) };
         Ok(Some((Version { bucket_created: info.created, sequence }, stamp(&info, sequence))))
     }

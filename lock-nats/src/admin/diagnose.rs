@@ -6,8 +6,7 @@ use futures_util::future::{join, join_all};
 use lock_core::{Effect, Error, Finding, Result};
 use tokio::time::timeout;
 
-use super::realm;
-use crate::client::{Entry, FREE_SPACE, Replica, ServerDetails, Stream, StreamInfo};
+use crate::client::{FREE_SPACE, Replica, ServerDetails, Stream, StreamInfo};
 
 /// The largest record that `lock-cas` writes. A message also has headers.
 const MAX_RECORD_BYTES: u64 = 256 * 1024;
@@ -25,8 +24,7 @@ struct Endpoint {
 pub(crate) async fn diagnose(stream: &Stream, limit: Duration) -> Vec<Finding> {
     let addresses = stream.addresses();
     let endpoints = join_all(addresses.iter().map(|address| ask(stream, address, limit)));
-    let bucket = join(stream.existing_info(), stream.get(realm::KEY));
-    let (endpoints, (info, realm)) = join(endpoints, bucket).await;
+    let (endpoints, info) = join(endpoints, stream.existing_info()).await;
 
     let mut findings = Vec::new();
     match &info {
@@ -34,9 +32,6 @@ pub(crate) async fn diagnose(stream: &Stream, limit: Duration) -> Vec<Finding> {
             findings.push(replica_count(info));
             findings.extend(info.cluster.replicas.iter().map(replica));
             findings.push(capacity(info));
-            if let Ok(realm) = &realm {
-                findings.push(creation_time(&stream.bucket, info, realm.as_ref()));
-            }
             findings.push(max_message_size(&stream.bucket, info));
         }
         Err(error) => findings.push(Finding::warning("replicas", format!("cannot be checked: {error}"))),
@@ -47,6 +42,7 @@ pub(crate) async fn diagnose(stream: &Stream, limit: Duration) -> Vec<Finding> {
                 findings.push(max_payload(&answer.server).about(address));
                 findings.push(endpoint(&answer, info.as_ref().ok()).about(address));
                 findings.push(version(&answer).about(address));
+                findings.push(creation_time(&answer).about(address));
             }
             Err(error) => findings.push(Finding::warning("endpoint", error.to_string()).about(address)),
         }
@@ -147,23 +143,17 @@ fn capacity(info: &StreamInfo) -> Finding {
     Finding::info("capacity", text)
 }
 
-fn creation_time(bucket: &str, info: &StreamInfo, realm: Option<&Entry>) -> Finding {
-    let text = match realm.map(|entry| realm::stored_id(bucket, entry)) {
-        None => "the bucket has no realm yet",
-        Some(_) if info.is_in_cluster() => {
-            "the realm follows the bucket's creation time, so a restore starts a new one"
-        }
-        Some(None) => {
-            "the realm depends on the bucket's creation time, which NATS 2.10 and 2.12 can change; run `leasehold init`"
-        }
-        Some(Some(id)) if id == realm::current_id(info) => {
-            "the realm is kept if NATS changes the bucket's creation time"
-        }
-        Some(Some(_)) => {
-            "the bucket's creation time has changed, as it can on NATS 2.10 and 2.12, and the realm was kept; \
-             if a backup was restored, run `leasehold realm --new`; upgrade any leasehold 0.1.3, which sees another realm"
-        }
-    };
+/// This is no warning, because exclusion holds, and a fence reports the new realm.
+fn creation_time(answer: &Endpoint) -> Finding {
+    let Endpoint { server, info } = answer;
+    if info.is_in_cluster() || server.version_numbers() >= vec![2, 15] {
+        return Finding::info("creation-time", "an edit of the bucket keeps its creation time, and so the realm");
+    }
+    let text = format!(
+        "on a single server before 2.15, such as this {}, an edit of the bucket can start a new realm at the next \
+         restart, which fences must then adopt; upgrade to 2.15 before you edit the bucket",
+        server.version
+    );
     Finding::info("creation-time", text)
 }
 

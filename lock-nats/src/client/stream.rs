@@ -62,15 +62,6 @@ pub(crate) struct Entry {
     pub(crate) sequence: u64,
     /// `None` for the marker that deleting a key leaves.
     pub(crate) body: Option<String>,
-    /// Lines of the form `NAME: VALUE`.
-    headers: String,
-}
-
-impl Entry {
-    pub(crate) fn header(&self, name: &str) -> Option<&str> {
-        let value = self.headers.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))?;
-        Some(value.trim())
-    }
 }
 
 /// The fields of all the replies. Each call uses a few.
@@ -99,7 +90,6 @@ struct ApiError {
 #[derive(Deserialize)]
 struct StoredMessage {
     seq: u64,
-    hdrs: Option<String>,
     data: Option<String>,
 }
 
@@ -181,22 +171,16 @@ impl Stream {
         self.check(&reply, Effect::None)?;
         let message = required(reply.message, "message")?;
         let body = match message.data {
-            Some(data) => Some(decode_text(&data, "data")?),
+            Some(data) => Some(decode_text(&data)?),
             None => None,
         };
-        let headers = decode_text(&message.hdrs.unwrap_or_default(), "hdrs")?;
-        Ok(Some(Entry { sequence: message.seq, body, headers }))
+        Ok(Some(Entry { sequence: message.seq, body }))
     }
 
     /// Writes a key if its last message has this sequence number, which is zero if it has none. Returns the new number,
     /// or `None` after a conflict.
-    pub(crate) async fn put(
-        &self,
-        key: &str,
-        expected: u64,
-        mut headers: HeaderMap,
-        body: &str,
-    ) -> Result<Option<u64>> {
+    pub(crate) async fn put(&self, key: &str, expected: u64, body: &str) -> Result<Option<u64>> {
+        let mut headers = HeaderMap::new();
         headers.insert(NATS_EXPECTED_LAST_SUBJECT_SEQUENCE, expected.to_string());
         let request = Request::new().headers(headers).payload(body.to_owned().into());
         let reply = self.send(&self.subject(key), request, Effect::Unknown).await?;
@@ -307,8 +291,8 @@ impl Stream {
     }
 }
 
-fn decode_text(base64: &str, name: &str) -> Result<String> {
-    let bytes = required(BASE64_STANDARD.decode(base64).ok(), name)?;
+fn decode_text(base64: &str) -> Result<String> {
+    let bytes = required(BASE64_STANDARD.decode(base64).ok(), "data")?;
     Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
 

@@ -8,6 +8,7 @@ use lock_testkit::fixture::{secs, start_waiting};
 use lock_testkit::{Nats, Proxy, Release, Server as _, bounded, eventually};
 use serde_json::{Value, json};
 
+use crate::backup::Backup;
 use crate::fixture::{configure, connect, cycle, init, open, registry};
 
 const DELETE: &str = "$JS.API.STREAM.DELETE.KV_locks";
@@ -38,40 +39,58 @@ async fn init_repeats_a_request_that_gets_no_answer() {
     cycle(&connect(&server.url("locks")).await, "job").await;
 }
 
-/// On NATS 2.10, this changes the bucket's creation time.
-fn edit_between_restarts(server: &mut Nats) {
-    server.restart();
-    configure(server, "UPDATE", json!({ "description": "edited" }));
-    server.restart();
-}
-
 #[tokio::test]
-async fn realm_and_lease_outlive_restarts_and_edits() {
+async fn lease_outlives_an_edit_between_restarts_and_doctor_predicts_the_realm() {
     let mut server = Nats::start(1);
     let url = server.create_bucket("locks");
     let guard = connect(&url).await.lock("job").acquire().await.unwrap();
-    let realm = open(&url).await.unwrap().realm();
-    edit_between_restarts(&mut server);
-    assert_eq!(open(&url).await.unwrap().realm(), realm);
+    let before = open(&url).await.unwrap();
+    let findings = before.diagnose().await.unwrap();
+    let finding = findings.iter().find(|finding| finding.code == "creation-time").unwrap();
+
+    server.restart();
+    configure(&server, "UPDATE", json!({ "description": "edited" }));
+    server.restart();
+
+    let is_affected = Release::selected(&[Release::Nats210]).is_some();
+    assert_eq!(open(&url).await.unwrap().realm() != before.realm(), is_affected);
+    assert_eq!(finding.text.contains("upgrade to 2.15"), is_affected, "{finding}");
     guard.release().await.unwrap();
 }
 
 #[tokio::test]
-async fn realm_without_a_header_keeps_its_text() {
+async fn restored_backup_starts_a_new_realm() {
+    let mut server = Nats::start(1);
+    let url = server.url("locks");
+    init(&url).await;
+    cycle(&connect(&url).await, "job").await;
+    // Until its first restart, an old server gives a backup the original creation time.
+    server.restart();
+    let backup = Backup::take(&server).await;
+    let lost = cycle(&connect(&url).await, "job").await;
+
+    server.request(DELETE, "");
+    backup.restore(&server).await;
+    let repeated = cycle(&connect(&url).await, "job").await;
+    assert_ne!(repeated.realm(), lost.realm(), "{repeated} follows {lost}");
+}
+
+#[tokio::test]
+async fn rewritten_realm_record_keeps_its_text() {
     for uses_init in [false, true] {
-        let mut server = Nats::start(1);
-        let url = server.create_bucket("locks");
+        let server = Nats::start(1);
+        let url = server.url("locks");
+        init(&url).await;
         server.request("$KV.locks.lh-realm", r#"{"leasehold":1,"realm":"nats:abc"}"#);
-        let info: Value = serde_json::from_str(&server.request("$JS.API.STREAM.INFO.KV_locks", "")).unwrap();
-        let created: jiff::Timestamp = info["created"].as_str().unwrap().parse().unwrap();
-        let expected = format!("nats:abc-{:x}", created.as_microsecond());
         if uses_init {
             init(&url).await;
         } else {
-            assert_eq!(open(&url).await.unwrap().realm().to_string(), expected);
+            open(&url).await.unwrap();
         }
-        edit_between_restarts(&mut server);
-        assert_eq!(open(&url).await.unwrap().realm().to_string(), expected);
+        let info: Value = serde_json::from_str(&server.request("$JS.API.STREAM.INFO.KV_locks", "")).unwrap();
+        assert_ne!(info["state"]["first_seq"], info["config"]["first_seq"], "the record was not rewritten");
+        let created: jiff::Timestamp = info["created"].as_str().unwrap().parse().unwrap();
+        assert_eq!(open(&url).await.unwrap().realm().to_string(), format!("nats:abc-{:x}", created.as_microsecond()));
     }
 }
 

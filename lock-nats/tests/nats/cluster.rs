@@ -4,7 +4,8 @@ use lock_core::ErrorKind;
 use lock_testkit::fixture::secs;
 use lock_testkit::{Cluster as _, Maintenance, Nats, Server as _, wait_until};
 
-use crate::fixture::{init, open, registry};
+use crate::backup::Backup;
+use crate::fixture::{connect, cycle, init, open, registry};
 
 /// Runs the operation while locks are in use. It gets the index of the leader, to which every client connects first.
 async fn survives(operation: impl FnOnce(&mut Nats, usize) + Send) {
@@ -23,17 +24,17 @@ fn await_successor(cluster: &Nats, leader: usize) {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "full tier"]
-async fn realm_record_from_an_earlier_bucket_gives_a_new_realm() {
+async fn restored_backup_starts_a_new_realm() {
     let cluster = Nats::start(3);
     let url = cluster.create_bucket("locks");
-    // A restore leaves this state: the record's header has another time than the bucket.
-    let mut headers = async_nats::HeaderMap::new();
-    headers.insert("Leasehold-Bucket", "locks/1");
-    let client = async_nats::connect(cluster.endpoints()[cluster.leader()].as_str()).await.unwrap();
-    let body = r#"{"leasehold":1,"realm":"nats:abc"}"#;
-    client.request_with_headers("$KV.locks.lh-realm", headers, body.into()).await.unwrap();
-    let realm = open(&url).await.unwrap().realm().to_string();
-    assert!(realm.starts_with("nats:abc-") && realm != "nats:abc-1", "{realm}");
+    cycle(&connect(&url).await, "job").await;
+    let backup = Backup::take(&cluster).await;
+    let lost = cycle(&connect(&url).await, "job").await;
+
+    cluster.request("$JS.API.STREAM.DELETE.KV_locks", "");
+    backup.restore(&cluster).await;
+    let repeated = cycle(&connect(&url).await, "job").await;
+    assert_ne!(repeated.realm(), lost.realm(), "{repeated} follows {lost}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
