@@ -79,6 +79,8 @@ pub(crate) struct Run {
     #[arg(short = 's', long, alias = "shared", conflicts_with_all = ["write", "slots"])]
     pub(crate) read: bool,
     /// Take a write lock, which is exclusive like the default lock
+    ///
+    /// With --on-abandoned, it takes the default lock instead. On ZooKeeper, Curator's read-write lock ignores that.
     #[arg(long, conflicts_with = "slots")]
     pub(crate) write: bool,
     /// Take one of N semaphore slots, so that up to N commands run at once
@@ -150,7 +152,9 @@ impl Run {
         match self.slots {
             Some(slots) => Share::Permit(slots),
             None if self.read => Share::Read,
-            None if self.write => Share::Write,
+            // Only a plain lock detects abandonment. Among our own holders it excludes the same as a write lock.
+            // Curator tells the two apart, so changing this would end the exclusion of a running fleet.
+            None if self.write && self.on_abandoned.is_none() => Share::Write,
             None => Share::Lock,
         }
     }

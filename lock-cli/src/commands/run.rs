@@ -149,8 +149,7 @@ fn acquire(locks: &Locks, names: &[LockName], args: &Run, blocker: &Blocker) -> 
         }
         Share::Read => acquire!(with_hold_times!(locks.rw_lock(name), args, blocker), read or try_read, Holding::one),
         Share::Write => {
-            let writer = leasehold::internal::as_writer(locks.lock(name));
-            acquire!(with_run_options(writer, args, blocker), acquire or try_acquire, Holding::one)
+            acquire!(with_hold_times!(locks.rw_lock(name), args, blocker), write or try_write, Holding::one)
         }
         _ if names.len() == 1 => {
             acquire!(with_run_options(locks.lock(name), args, blocker), acquire or try_acquire, Holding::one)

@@ -35,13 +35,16 @@ fn next_holder_is_told_on_sqlite() {
     check(&Sandbox::new());
 }
 
-/// Other clients can tell a writer from a plain lock.
+/// Curator's mutex waits only for a plain lock, and its read-write lock only for a writer. A change of either kind would
+/// admit a second holder beside them.
 #[test]
-fn writer_stays_a_writer() {
+fn writer_takes_a_plain_lock_only_with_the_option() {
     let sandbox = Sandbox::new();
     let script = r#""$LEASEHOLD" status --json ledger"#;
-    let status = sandbox.run(&["--write", "--on-abandoned", "warn", "ledger"], script).end().json();
-    assert_eq!(status["share"], "write", "{status}");
+    for (options, share) in [(&["--write"][..], "write"), (&["--write", "--on-abandoned", "warn"][..], "lock")] {
+        let status = sandbox.run(&[options, &["ledger"]].concat(), script).end().json();
+        assert_eq!(status["share"], share, "{options:?}: {status}");
+    }
 }
 
 #[test]
