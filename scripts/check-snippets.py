@@ -1,9 +1,11 @@
 #!/usr/bin/env python3
-"""Checks the user pages' Cargo and shell snippets, without building or running them. Needs Python 3.11.
+"""Checks that every code block of the user pages is covered, without building anything. Needs Python 3.11.
 
 - TOML blocks parse. Each dependency matches a package of Cargo.lock that has the requested features.
 - Cargo commands name existing packages, features, examples and tests, and enable the features that those require.
-- Shell commands have valid syntax.
+- Shell commands have valid syntax. lock-cli/src/cli/documented.rs parses their `leasehold` command lines.
+- Rust blocks are doctests; scripts/check-links.py checks that src/manual.rs names their pages.
+- Every other block is listed in TESTS, with the test that reads it from its page.
 """
 
 import argparse
@@ -20,7 +22,25 @@ from typing import Any
 import tomllib
 
 ROOT = Path(__file__).resolve().parent.parent
-BLOCK = re.compile(r"^ *```(toml|sh|console)\n(.*?)^ *```", re.MULTILINE | re.DOTALL)
+BLOCK = re.compile(r"^[ >]*(```+|~~~+)([^\n]*)\n(.*?)^[ >]*\1", re.MULTILINE | re.DOTALL)
+DOCTESTS = ["rust", "rust,no_run"]
+PROFILE_TEST = "tests/facade.rs"
+# A page and the start of one of its blocks, and the test that runs that block.
+TESTS = {
+    ("docs/guides/operators.md", "backend scheduler"): "lock-cli/tests/serve/probes.rs",
+    ("docs/guides/recipes.md", "from collections.abc"): "lock-cli/tests/command/recipes/python.rs",
+    ("docs/guides/recipes.md", "update invoice"): "tests/stores/tests/scenarios/manual.rs",
+    ("docs/stores/consul.md", "key_prefix"): "lock-consul/tests/consul/privileges.rs",
+    ("docs/stores/etcd.md", "$ etcdctl role"): "tests/stores/tests/scenarios/manual.rs",
+    ("docs/stores/kubernetes.md", "let send"): "tests/facade.rs",
+    ("docs/stores/mysql.md", "grant"): "lock-mysql/tests/conformance.rs",
+    ("docs/stores/mysql.md", "select 1"): "tests/stores/tests/scenarios/manual.rs",
+    ("docs/stores/nats.md", "nats://"): "lock-nats/src/config.rs",
+    ("docs/stores/postgres.md", "grant"): "tests/stores/tests/scenarios/manual.rs",
+    ("docs/stores/postgres.md", "select 1"): "tests/stores/tests/scenarios/manual.rs",
+    ("docs/stores/redis.md", "ACL SETUSER"): "lock-redis/tests/redis/security.rs",
+    ("docs/stores/s3.md", "[profile"): "lock-cli/tests/cloud/aws_credentials.rs",
+}
 Package = dict[str, Any]
 
 
@@ -62,9 +82,17 @@ def enabled_features(package: Package, requested: list[str]) -> set[str]:
     return enabled
 
 
-def check_toml(code: str) -> None:
+def check_reads(test: str, page: str) -> None:
+    """Fails unless the test opens the page. A mention in a comment has no quotes, and does not count."""
+    file = ROOT / test
+    if not file.is_file() or f'/{page}"' not in file.read_text(encoding="utf-8"):
+        raise ValueError(f"{test} should test this block, but does not read the page")
+
+
+def check_toml(page: str, code: str) -> None:
     table = tomllib.loads(code)
-    table.pop("locks", None)  # tests/facade.rs deserializes the profiles.
+    if table.pop("locks", None) is not None:
+        check_reads(PROFILE_TEST, page)
     # A fragment may omit its section header.
     for section in [table.pop("dependencies", {}), table.pop("dev-dependencies", {}), table]:
         for name, value in section.items():
@@ -110,31 +138,44 @@ def check_shell(code: str) -> None:
         check_cargo(shlex.split(command, comments=True))
 
 
-def problems(text: str) -> Iterator[str]:
+def check_block(page: str, language: str, code: str, is_tested: bool) -> None:
+    joined = code.replace("\\\n", "")
+    if language == "toml":
+        check_toml(page, code)
+    elif language == "sh":
+        check_shell(joined)
+    elif language == "console":
+        check_shell("\n".join(re.findall(r"^ *\$ (.*)", joined, re.MULTILINE)))
+    elif language not in DOCTESTS and not is_tested:
+        raise ValueError(f"nothing tests this {language or 'unlabelled'} block; write a test, and list it in TESTS")
+
+
+def problems(page: str, unmatched: dict[tuple[str, str], str]) -> Iterator[str]:
+    """Checks the page's blocks. Each removes its entry from `unmatched`, so that an entry covers only one."""
+    text = (ROOT / page).read_text(encoding="utf-8")
     for block in BLOCK.finditer(text):
-        language, code = block.groups()
-        joined = code.replace("\\\n", "")
+        _, language, code = block.groups()
+        entries = (entry for entry in unmatched if entry[0] == page and code.lstrip().startswith(entry[1]))
+        entry = next(entries, None)
         try:
-            if language == "toml":
-                check_toml(code)
-            elif language == "sh":
-                check_shell(joined)
-            else:
-                check_shell("\n".join(re.findall(r"^ *\$ (.*)", joined, re.MULTILINE)))
+            if entry:
+                check_reads(unmatched.pop(entry), page)
+            check_block(page, language, code, is_tested=entry is not None)
         except (TypeError, ValueError, argparse.ArgumentError) as error:
             line = text.count("\n", 0, block.start()) + 1
-            yield f"{line}: {error}"
+            yield f"{page}:{line}: {error}"
 
 
 def main() -> int:
-    status = 0
+    unmatched = dict(TESTS)
+    found: list[str] = []
     for page in [ROOT / "README.md", *sorted(ROOT.glob("docs/**/*.md"))]:
-        if page.is_relative_to(ROOT / "docs/internals"):
-            continue
-        for problem in problems(page.read_text(encoding="utf-8")):
-            print(f"{page.relative_to(ROOT)}:{problem}", file=sys.stderr)
-            status = 1
-    return status
+        if not page.is_relative_to(ROOT / "docs/internals"):
+            found.extend(problems(page.relative_to(ROOT).as_posix(), unmatched))
+    found.extend(f"{page}: no block begins with {start!r}; correct TESTS" for page, start in unmatched)
+    for problem in found:
+        print(problem, file=sys.stderr)
+    return 1 if found else 0
 
 
 if __name__ == "__main__":

@@ -53,6 +53,7 @@ needed_by_full=(
   go:golang-go
   curl:curl
   promtool:prometheus
+  /usr/sbin/haproxy:haproxy
   chromium:chromium
   chromedriver:chromium-driver
   systemd-analyze:systemd

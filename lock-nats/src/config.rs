@@ -133,6 +133,17 @@ mod tests {
     }
 
     #[test]
+    fn urls_of_the_manual_are_accepted() -> Result<()> {
+        let page = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/stores/nats.md")).unwrap();
+        let urls: Vec<_> = page.lines().filter_map(|line| line.strip_prefix("nats://")).collect();
+        assert!(!urls.is_empty(), "the page lists no URL");
+        for rest in urls {
+            assert_eq!(parse(rest)?.bucket, "BUCKET", "{rest}");
+        }
+        Ok(())
+    }
+
+    #[test]
     fn lone_user_or_password_is_a_token() -> Result<()> {
         for rest in ["s3cret@a/locks", ":s3cret@a/locks"] {
             assert_eq!(parse(rest)?.login, LoginMethod::Password(Credentials::from_password("s3cret")));

@@ -110,6 +110,27 @@ fn s3_reruns_a_credential_process_only_near_expiry() {
 }
 
 #[test]
+fn s3_accepts_the_wrapper_profile_of_the_manual() {
+    let (_, rest) = include_str!("../../../docs/stores/s3.md").split_once("```ini\n").unwrap();
+    let (profile, _) = rest.split_once("```").unwrap();
+    let host = host("wrapper");
+    // This stands in for the AWS CLI, whose single sign-on needs Amazon.
+    let aws = host.write(
+        "aws",
+        r#"echo "$*" >~/arguments
+        echo '{"Version": 1, "AccessKeyId": "testuser", "SecretAccessKey": "testsecret"}'"#,
+    );
+    let profile = profile.replace("= aws ", &format!("= sh {aws} "));
+    host.write(".aws/config", &format!("[profile work]\nsso_session = work\n{profile}"));
+    host.lock(&[("AWS_PROFILE", "locks")]).unwrap();
+
+    // The refusal of the wrapped profile recommends the same command.
+    let arguments = std::fs::read_to_string(host.path("arguments")).unwrap();
+    host.assert_refused(&[("AWS_PROFILE", "work")], &format!("credential_process = aws {}", arguments.trim()));
+    assert_eq!(host.metadata.requests(), [""; 0]);
+}
+
+#[test]
 fn s3_sends_the_token_of_a_container() {
     let (host, key) = (host("container"), role_key(Duration::from_secs(3_600)));
     let service = Service::start(move |request| match request.contains("authorization: t0ken\n") {

@@ -3,10 +3,12 @@
 use std::fs;
 use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::TcpStream;
+use std::process::{Command, Stdio};
 
-use lock_testkit::WAIT_TIMEOUT;
+use lock_testkit::{Process, WAIT_TIMEOUT, equal, free_port, wait_until};
 
 use crate::serve::fixture::{Server, Store};
+use crate::serve::http;
 
 fn serve_with_token(store: &Store) -> Server {
     fs::write(store.path("token"), "0123456789abcdef").unwrap();
@@ -53,6 +55,35 @@ fn haproxy_needs_no_host_and_no_token() {
     // Without the token, the answer does not even tell whether there is a leader.
     assert_eq!(server.get("/leader/main?is=app-2").body, server.get("/leader/none?is=app-2").body);
     assert_eq!(server.get("/leader/main?on=this-host").body, "ok\n");
+}
+
+#[test]
+#[ignore = "full tier"]
+fn haproxy_backend_of_the_guide_is_up_only_with_a_leader() {
+    let store = Store::sqlite();
+    let server = serve_with_token(&store);
+    let (_, rest) = include_str!("../../../docs/guides/operators.md").split_once("```haproxy\n").unwrap();
+    let (backend, _) = rest.split_once("```").unwrap();
+
+    // `serve` is also the application behind both servers of the backend.
+    let address = format!("127.0.0.1:{}", server.port);
+    let backend = backend.replace("9185", &server.port.to_string());
+    let backend = backend.replace("10.0.0.1:8080", &address).replace("10.0.0.2:8080", &address);
+    assert_eq!(backend.matches(&address).count(), backend.matches("  server ").count(), "{backend}");
+    let port = free_port();
+    let defaults = "defaults\n  mode http\n  timeout connect 30s\n  timeout client 30s\n  timeout server 30s\n";
+    let frontend = format!("frontend front\n  bind 127.0.0.1:{port}\n  default_backend scheduler\n");
+    let config = store.path("haproxy.cfg");
+    fs::write(&config, format!("{defaults}{frontend}{backend}")).unwrap();
+    let _haproxy = Process::start(Command::new("/usr/sbin/haproxy").arg("-f").arg(config).stdout(Stdio::null()));
+
+    let wait_for_status = |expected: u16| {
+        let status = || http::send(port, "GET /healthz", &[], "").ok().map(|response| response.status);
+        wait_until("HAProxy's answer", || equal(status(), Some(expected)));
+    };
+    wait_for_status(503);
+    let _leader = store.start(&["elect", "--ttl", "5m", "scheduler", "sleep", "600"]);
+    wait_for_status(200);
 }
 
 #[test]

@@ -303,6 +303,18 @@ mod tests {
     }
 
     #[test]
+    fn urls_of_the_manual_are_accepted() {
+        let page = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/stores/redis.md")).unwrap();
+        let (_, rest) = page.split_once("| Deployment | URL |").unwrap();
+        let (table, _) = rest.split_once("\n\n").unwrap();
+        let urls: Vec<_> = table.split('`').skip(1).step_by(2).collect();
+        assert!(!urls.is_empty(), "the table lists no URL");
+        for url in urls {
+            read(url).expect(url);
+        }
+    }
+
+    #[test]
     fn every_url_form_is_parsed() {
         let server = |host: &str, port| Topology::Server(host.to_owned(), port);
         let config = read("redis://me:p%40ss@h:7000/2?prefix=app:&wait=1&wait_timeout=1s&response_timeout=3s").unwrap();

@@ -12,38 +12,17 @@ use crate::fixture::{LONG_TTL, codes, grant, locks, name, open, server, try_open
 
 pub(crate) const PASSWORD: &str = "hunter2-correct-horse";
 
-/// The keys, channels and commands that a user needs. Without `INFO` and `CONFIG`, the store has no guarantees.
-const PRIVILEGES: [&str; 24] = [
-    "resetkeys",
-    "resetchannels",
-    "-@all",
-    "~lock:*",
-    "&lock:*",
-    "+evalsha",
-    "+eval",
-    "+script|load",
-    "+get",
-    "+mget",
-    "+set",
-    "+del",
-    "+exists",
-    "+incr",
-    "+incrby",
-    "+pexpire",
-    "+pttl",
-    "+rename",
-    "+publish",
-    "+subscribe",
-    "+unsubscribe",
-    "+scan",
-    "+select",
-    "+ping",
-];
+/// The keys, channels and commands that the manual grants. Without `INFO` and `CONFIG`, the store has no guarantees.
+fn documented_privileges() -> Vec<&'static str> {
+    let page = include_str!("../../../docs/stores/redis.md");
+    let rules = page.lines().find_map(|line| line.strip_prefix("ACL SETUSER app on >password "));
+    rules.expect("the page creates a user").split(' ').collect()
+}
 
 pub(crate) fn add_user(server: &RedisServer, extra: &[&str]) {
     let password = format!(">{PASSWORD}");
     let mut words = vec!["ACL", "SETUSER", "app", "reset", "on", &password];
-    words.extend(PRIVILEGES);
+    words.extend(documented_privileges());
     words.extend(extra);
     assert_eq!(server.cli(&words), "OK");
 }
