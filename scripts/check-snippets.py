@@ -30,6 +30,7 @@ TESTS = {
     ("docs/guides/operators.md", "backend scheduler"): "lock-cli/tests/serve/probes.rs",
     ("docs/guides/recipes.md", "from collections.abc"): "lock-cli/tests/command/recipes/python.rs",
     ("docs/guides/recipes.md", "update invoice"): "tests/stores/tests/scenarios/manual.rs",
+    ("docs/guides/replacing-your-lock.md", "etcdctl lock"): "lock-cli/tests/command/etcd.rs",
     ("docs/stores/consul.md", "key_prefix"): "lock-consul/tests/consul/privileges.rs",
     ("docs/stores/etcd.md", "$ etcdctl role"): "tests/stores/tests/scenarios/manual.rs",
     ("docs/stores/kubernetes.md", "let send"): "tests/facade.rs",

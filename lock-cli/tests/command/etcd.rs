@@ -1,6 +1,6 @@
 //! The command on etcd.
 
-use lock_testkit::fixture::unique_etcd_url;
+use lock_testkit::fixture::{shared_etcd, unique_etcd_url};
 use lock_testkit::{Etcd, free_port, until};
 
 use crate::command::sandbox::{Sandbox, with_long_timeouts};
@@ -18,6 +18,28 @@ fn shared_url() -> String {
 #[test]
 fn locks_in_etcd_exclude_between_processes() {
     servers::exclude(&Sandbox::at(shared_url()));
+}
+
+#[test]
+fn each_version_of_the_etcd_rollout_shares_a_lock_with_the_next() {
+    let guide = include_str!("../../../docs/guides/replacing-your-lock.md");
+    let (_, rest) = guide.split_once("```sh\n").unwrap();
+    let (versions, _) = rest.split_once("```").unwrap();
+    let endpoint = shared_etcd().endpoints().remove(0);
+    let store = with_long_timeouts(format!("etcd://{endpoint}/leasehold"));
+    assert_eq!(versions.matches("etcd://").count(), versions.matches("etcd://etcd1/leasehold ").count());
+    let versions =
+        versions.replace("etcd://etcd1/leasehold", &format!("'{store}'")).replace("./report.sh", "sh report.sh");
+
+    // The job prints how many holders the old lock and the new lock have.
+    let sandbox = Sandbox::new();
+    let report = r#"holders() { etcdctl get --prefix --keys-only "$1" | grep -c .; }
+        echo "$(holders /jobs/report/) $(holders leasehold/report/)""#;
+    std::fs::write(sandbox.path("report.sh"), report).unwrap();
+    let variables =
+        format!("export ETCDCTL_API=3 ETCDCTL_ENDPOINTS={endpoint} PATH=\"$(dirname \"$LEASEHOLD\"):$PATH\"");
+    let result = sandbox.run(&["reader"], &format!("set -e\n{variables}\n{versions}")).end();
+    assert_eq!((result.code, result.out.as_str()), (Some(0), "1 0\n1 1\n0 1\n"), "{result:?}");
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Runs the SQL and the grants that the manual prints, on real servers.
 
 use leasehold::testing::TestStore;
-use leasehold::{ErrorKind, FencedGuard, FencedLocks, LossReason, Severity};
+use leasehold::{ErrorKind, FencedGuard, LossReason, Severity};
 use lock_testkit::fixture::{secs, unique_mariadb_url, unique_postgres_url};
 use lock_testkit::{Etcd, PostgresServer};
 use sqlx::{AssertSqlSafe, Connection, MySqlConnection, PgConnection};
@@ -25,18 +25,17 @@ fn patient(url: &str) -> String {
     format!("{url}?connect_timeout=30s&response_timeout=30s")
 }
 
-async fn init_and_connect(url: &str) -> Result<FencedLocks> {
+/// Creates the tables. Returns the guards of two successive holders, of which only the second still holds the lock.
+async fn holders(url: &str) -> Result<(FencedGuard, FencedGuard)> {
     // The test servers need not sync their writes.
     let url = patient(url) + "&durable=true&failover=none";
     leasehold::registry().init(&url.parse()?).await?;
-    Ok(leasehold::connect(url).ttl(secs(60)).for_correctness().await?)
-}
-
-/// Returns the guards of two successive holders, of which only the second still holds the lock.
-async fn holders(locks: &FencedLocks) -> Result<(FencedGuard, FencedGuard)> {
-    let late = locks.lock("invoice").acquire().await?;
-    locks.release_holder("invoice", late.holder()).await?;
-    Ok((late, locks.lock("invoice").acquire().await?))
+    let first = leasehold::connect(url.clone()).ttl(secs(60)).for_correctness().await?;
+    let second = leasehold::connect(url).ttl(secs(60)).for_correctness().await?;
+    let late = first.lock("invoice").acquire().await?;
+    second.release_holder("invoice", late.holder()).await?;
+    let next = second.lock("invoice").acquire().await?;
+    Ok((late, next))
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -60,8 +59,7 @@ async fn postgres_grants_allow_locks_readers_and_the_queue() -> Result {
 #[tokio::test(flavor = "multi_thread")]
 async fn postgres_fence_query_finds_only_the_current_holder() -> Result {
     let url = unique_postgres_url();
-    let locks = init_and_connect(&url).await?;
-    let (late, next) = holders(&locks).await?;
+    let (late, next) = holders(&url).await?;
     let mut database = PgConnection::connect(&url).await?;
     for (guard, is_current) in [(late, false), (next, true)] {
         let check = sqlx::query(block(POSTGRES, "select 1 ")).bind("invoice");
@@ -79,8 +77,7 @@ async fn mysql_fence_query_finds_only_the_current_holder() -> Result {
     assert_eq!(query.split_whitespace().collect::<Vec<_>>().join(" "), condition.check());
 
     let url = unique_mariadb_url();
-    let locks = init_and_connect(&url).await?;
-    let (late, next) = holders(&locks).await?;
+    let (late, next) = holders(&url).await?;
     let mut database = MySqlConnection::connect(&url).await?;
     for (guard, is_current) in [(late, false), (next, true)] {
         let check = sqlx::query(AssertSqlSafe(query.replace("`orders`.", ""))).bind("invoice");
