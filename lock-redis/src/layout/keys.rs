@@ -1,8 +1,10 @@
 //! [`Keys`]: the layout of the keys.
 
+use std::io::Write as _;
 use std::sync::OnceLock;
 
 use lock_core::{Claim, Error, Holder, LockName, Result, Space};
+use redis::{RedisWrite, ToRedisArgs};
 
 /// The key layout. A lock's key is the prefix followed by its unchanged name.
 ///
@@ -41,14 +43,19 @@ impl Keys {
 
     /// The key of a lock, which is also the channel on which its release is published.
     pub(crate) fn lock(&self, name: &LockName) -> String {
-        [&self.prefix, name.as_str()].concat()
+        self.borrowed_name(Space::Locks, name).into()
     }
 
     /// The key of a name. That of a semaphore is in the slot of the lock with the same name.
     pub(crate) fn of_name(&self, space: Space, name: &LockName) -> String {
+        self.borrowed_name(space, name).into()
+    }
+
+    /// Like [`of_name`](Keys::of_name), without an allocation.
+    pub(crate) fn borrowed_name<'a>(&'a self, space: Space, name: &'a LockName) -> BorrowedKey<'a> {
         match space {
-            Space::Locks => self.lock(name),
-            Space::Permits => self.auxiliary(self.lock_slot(name), PERMITS, name.as_str()),
+            Space::Locks => BorrowedKey { prefix: &self.prefix, tag: None, what: None, which: name.as_str() },
+            Space::Permits => self.borrowed_auxiliary(self.lock_slot(name), PERMITS, name.as_str()),
         }
     }
 
@@ -71,8 +78,13 @@ impl Keys {
 
     /// The queue of the claims that wait for a name.
     pub(crate) fn queue(&self, space: Space, name: &LockName) -> String {
+        self.borrowed_queue(space, name).into()
+    }
+
+    /// Like [`queue`](Keys::queue), without an allocation.
+    pub(crate) fn borrowed_queue<'a>(&'a self, space: Space, name: &'a LockName) -> BorrowedKey<'a> {
         let what = if space == Space::Locks { "queue:" } else { "permit-queue:" };
-        self.auxiliary(self.lock_slot(name), what, name.as_str())
+        self.borrowed_auxiliary(self.lock_slot(name), what, name.as_str())
     }
 
     /// The queue of a claim's name.
@@ -160,7 +172,12 @@ impl Keys {
 
     /// The tombstone of a withdrawn request, which refuses it if it arrives late.
     pub(crate) fn tombstone(&self, slot: u16, holder: Holder) -> String {
-        self.auxiliary(slot, "withdrawn:", &String::from(holder))
+        self.borrowed_tombstone(slot, &String::from(holder)).into()
+    }
+
+    /// Like [`tombstone`](Keys::tombstone), for the text of a holder.
+    pub(crate) fn borrowed_tombstone<'a>(&'a self, slot: u16, holder: &'a str) -> BorrowedKey<'a> {
+        self.borrowed_auxiliary(slot, "withdrawn:", holder)
     }
 
     /// The marker that is written before `WAIT`.
@@ -179,10 +196,54 @@ impl Keys {
     }
 
     fn auxiliary(&self, slot: u16, what: &str, which: &str) -> String {
-        match self.cluster {
-            true => [&self.prefix, SEPARATOR, "{", tag_for_slot(slot), "}", what, which].concat(),
-            false => [&self.prefix, SEPARATOR, what, which].concat(),
+        self.borrowed_auxiliary(slot, what, which).into()
+    }
+
+    fn borrowed_auxiliary<'a>(&'a self, slot: u16, what: &'a str, which: &'a str) -> BorrowedKey<'a> {
+        let tag = self.cluster.then(|| tag_for_slot(slot));
+        BorrowedKey { prefix: &self.prefix, tag, what: Some(what), which }
+    }
+}
+
+/// The parts of a key. A batch has hundreds of keys, and writes them straight into its command.
+pub(crate) struct BorrowedKey<'a> {
+    prefix: &'a str,
+    tag: Option<&'a str>,
+    /// The kind of an auxiliary key; `None` for a lock's.
+    what: Option<&'a str>,
+    which: &'a str,
+}
+
+impl BorrowedKey<'_> {
+    fn for_each_part(&self, mut write: impl FnMut(&str)) {
+        write(self.prefix);
+        if let Some(what) = self.what {
+            write(SEPARATOR);
+            if let Some(tag) = self.tag {
+                write("{");
+                write(tag);
+                write("}");
+            }
+            write(what);
         }
+        write(self.which);
+    }
+}
+
+impl From<BorrowedKey<'_>> for String {
+    fn from(key: BorrowedKey<'_>) -> String {
+        let mut length = 0;
+        key.for_each_part(|part| length += part.len());
+        let mut text = String::with_capacity(length);
+        key.for_each_part(|part| text.push_str(part));
+        text
+    }
+}
+
+impl ToRedisArgs for BorrowedKey<'_> {
+    fn write_redis_args<W: RedisWrite + ?Sized>(&self, out: &mut W) {
+        let mut argument = out.writer_for_next_arg();
+        self.for_each_part(|part| argument.write_all(part.as_bytes()).expect("BUG: a command is written to memory"));
     }
 }
 

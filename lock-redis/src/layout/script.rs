@@ -117,11 +117,18 @@ impl Call {
         keys: &[impl ToRedisArgs],
         arguments: impl ToRedisArgs,
     ) -> Call {
+        let mut call = Call::start(script, slot, keys.len());
+        call.command.arg(keys).arg(arguments);
+        call
+    }
+
+    /// A call to which the caller adds exactly `key_count` keys, and then the arguments.
+    pub(crate) fn start(script: &'static Script, slot: u16, key_count: usize) -> Call {
         let hash = script.hash.get_or_init(|| sha1_smol::Sha1::from(&*script.text()).digest().to_string());
-        // Large enough that a typical request does not reallocate.
-        let mut command = Cmd::with_capacity(16, 640);
-        command.arg("EVALSHA").arg(hash).arg(keys.len()).arg(keys).arg(arguments);
-        Call { script, slot, key_count: keys.len(), command }
+        // Large enough that a typical request or batch does not reallocate.
+        let mut command = Cmd::with_capacity(16.max(3 * key_count), 640.max(64 * key_count));
+        command.arg("EVALSHA").arg(hash).arg(key_count);
+        Call { script, slot, key_count, command }
     }
 
     /// A read command with at most one key, which is routed like a script.

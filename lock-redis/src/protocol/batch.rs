@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex};
 
 use lock_core::kit::{BatchExecutor, Batcher, PendingOp, Submission, locked};
 use lock_core::{Claim, ErrorKind, Result};
+use redis::Cmd;
 
 use super::claim::tombstone_id;
 use super::queue::Queue;
@@ -107,30 +108,65 @@ impl SlotBatcher {
 
     /// Builds the keys and arguments that `batch.lua` describes.
     fn call(&self, counter: &Counter, batch: &[Pending]) -> Call {
-        let of = |op| batch.iter().filter(move |pending| pending.op.0 == op).map(|pending| &pending.op.1);
-        let released = || of(Op::Withdraw).chain(of(Op::Release));
-        let lock = |claim| self.keys.of_claim(claim);
-        let tombstone = |claim| self.keys.tombstone(self.slot, tombstone_id(claim));
-        let queue = |claim| self.keys.queue_of(claim);
-        let mut keys = vec![counter.key.clone()];
-        keys.extend(of(Op::Request).map(lock).chain(of(Op::Request).map(tombstone)));
-        keys.extend(of(Op::Request).map(queue));
-        keys.extend(released().map(lock).chain(released().map(queue)).chain(of(Op::Withdraw).map(tombstone)));
-        let header = (counter.known, of(Op::Request).count(), of(Op::Withdraw).count());
-        let mut call = Call::new(&script::BATCH, self.slot, &keys, header);
+        let (requests, releases) = batch.split_at(batch.partition_point(|pending| pending.op.0 == Op::Request));
+        let withdrawals = &releases[..releases.partition_point(|pending| pending.op.0 == Op::Withdraw)];
+        let key_count = 1 + 3 * requests.len() + 2 * releases.len() + withdrawals.len();
+        let mut call = Call::start(&script::BATCH, self.slot, key_count);
+        let command = &mut call.command;
+
+        command.arg(&counter.key);
+        self.add_locks(command, requests);
+        self.add_tombstones(command, requests);
+        self.add_queues(command, requests);
+        self.add_locks(command, releases);
+        self.add_queues(command, releases);
+        self.add_tombstones(command, withdrawals);
+
+        command.arg(counter.known).arg(requests.len()).arg(withdrawals.len());
         let since = lock_core::kit::unix_seconds();
         let mut previous = None;
-        for claim in of(Op::Request) {
-            call.command.arg(holder_prefix(claim.holder())).arg(millis(claim.ttl()));
-            match previous.replace(claim.info()) {
-                Some(previous) if previous == claim.info() => call.command.arg("="),
-                _ => call.command.arg(with_since(info_suffix(claim.info()), since)),
-            };
-            call.command.arg(self.queue.exclusive_place(claim));
+        for claim in claims(requests) {
+            command.arg(holder_prefix(claim.holder())).arg(millis(claim.ttl()));
+            if previous == Some(claim.info()) {
+                command.arg("=");
+            } else {
+                command.arg(with_since(info_suffix(claim.info()), since));
+            }
+            previous = Some(claim.info());
+            command.arg(self.queue.exclusive_place(claim));
         }
-        call.command.arg(released().map(owner).collect::<Vec<_>>());
-        call.command.arg(released().map(|claim| self.queue.entry_to_delete(claim)).collect::<Vec<_>>());
-        call.command.arg(of(Op::Withdraw).map(tombstone_ttl_ms).collect::<Vec<_>>());
+        for claim in claims(releases) {
+            command.arg(owner(claim));
+        }
+        for claim in claims(releases) {
+            command.arg(self.queue.entry_to_delete(claim));
+        }
+        for claim in claims(withdrawals) {
+            command.arg(tombstone_ttl_ms(claim));
+        }
         call
     }
+
+    fn add_locks(&self, command: &mut Cmd, operations: &[Pending]) {
+        for claim in claims(operations) {
+            command.arg(self.keys.borrowed_name(claim.share().space(), claim.name()));
+        }
+    }
+
+    fn add_queues(&self, command: &mut Cmd, operations: &[Pending]) {
+        for claim in claims(operations) {
+            command.arg(self.keys.borrowed_queue(claim.share().space(), claim.name()));
+        }
+    }
+
+    fn add_tombstones(&self, command: &mut Cmd, operations: &[Pending]) {
+        for claim in claims(operations) {
+            let holder = String::from(tombstone_id(claim));
+            command.arg(self.keys.borrowed_tombstone(self.slot, &holder));
+        }
+    }
+}
+
+fn claims(operations: &[Pending]) -> impl Iterator<Item = &Claim> {
+    operations.iter().map(|pending| &pending.op.1)
 }
