@@ -352,8 +352,13 @@ impl Engine {
         self.resume_withdrawal(state);
     }
 
+    /// True if a background release of `name` has not had its first attempt.
+    pub(crate) fn is_releasing(&self, name: &LockName) -> bool {
+        self.dropped.is_pending(name)
+    }
+
     /// Waits, for at most the call timeout, until each background release of `name` has had its first attempt.
-    pub(super) async fn finish_dropped(&self, name: &LockName) {
+    pub(crate) async fn finish_dropped(&self, name: &LockName) {
         let _ = tokio::time::timeout(self.call_timeout, self.dropped.attempted(name)).await;
     }
 

@@ -354,7 +354,7 @@ impl<'e> WaitingAcquire<'e> {
     fn may_advance(&self, obstacle: &HeldBy) -> bool {
         // A waiter with a smaller limit, such as a writer before a reader, may itself be waiting for holders.
         let is_free = obstacle.waiting && obstacle.share.limit() >= self.wanted.share.limit();
-        is_free || self.engine.dropped.is_pending(&self.wanted.name)
+        is_free || self.engine.is_releasing(&self.wanted.name)
     }
 
     /// Ends the wait, unless the next waiter cannot continue the claim. This caller then does so itself.

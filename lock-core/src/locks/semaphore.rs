@@ -98,8 +98,8 @@ impl<G: Guard> Semaphore<G> {
     /// overtake a call until its turn begins, so it is served less often than callers of one permit, but is not starved.
     /// The turn is a permit of the semaphore `NAME.leasehold-gate`, which listings and metrics leave out.
     ///
-    /// If the wait limit is only a few round trips, simultaneous callers that each want at most half of the permits,
-    /// but do not fit together, can all fail.
+    /// Simultaneous callers that do not fit together can each get a part of the free permits. They release it, and take
+    /// turns. If the wait limit ends while a slower process still has its part, a caller can fail although none was served.
     ///
     /// Each permit is a lease in the store, so keep `count` in the tens rather than counting bytes.
     ///
