@@ -9,8 +9,9 @@ use super::guard::Guard;
 use super::handle::EngineHandle;
 use super::options::{LockOptions, option_methods};
 use super::settings;
+use crate::observe::Verb;
 use crate::runtime;
-use crate::types::{Holder, LockName, Result, Share};
+use crate::types::{HeldBy, Holder, LockName, Result, Share};
 
 description! {
     /// A named lock and its settings, such as the TTL and wait limit. Creating it acquires nothing, and each
@@ -200,6 +201,24 @@ impl<G: Guard> Lock<G> {
         self.try_acquire()
     }
 
+    /// Reads which holder would refuse a request, without taking the lock, and reports it to `on_wait`.
+    pub(super) async fn obstacle(&self) -> Result<Option<HeldBy>> {
+        let engine = self.owner.engine();
+        let name = self.name()?;
+        // Checked before the read, which could still show a guard that this process has dropped.
+        if engine.is_releasing(name) {
+            return Ok(None);
+        }
+        let holders = engine.bounded(Verb::Inspect, engine.store.inspect(name, self.share.space())).await?;
+        // A caller-supplied holder resumes its own lease.
+        let is_own = |by: &HeldBy| by.holder.is_some() && by.holder == self.options.holder;
+        let Some(by) = holders.into_iter().find(|by| !is_own(by)) else { return Ok(None) };
+        if let Some(on_wait) = &self.options.on_wait {
+            on_wait(&by);
+        }
+        Ok(Some(by))
+    }
+
     /// Tries this lock out of turn, so that dropping the guard leaves no trace: it writes no abandonment mark and
     /// starts no hold time. Returns `None` if that is not possible.
     pub(super) async fn try_tentatively(&self) -> Result<Option<G>> {
@@ -230,12 +249,4 @@ impl<G: Guard> Lock<G> {
     pub(crate) fn wait_limit(&self) -> Option<Duration> {
         self.options.wait
     }
-}
-
-/// Makes the lock request a write lease, for a writer that needs an option that only a [`Lock`] has.
-///
-/// The two kinds exclude each other, but Curator's read-write lock waits only for a write lease.
-pub fn as_writer<G: Guard>(mut lock: Lock<G>) -> Lock<G> {
-    lock.share = Share::Write;
-    lock
 }

@@ -7,13 +7,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::all_of::AllOf;
+use super::any_of::AnyOf;
 use super::election::Election;
 use super::fenced::FencedGuard;
 use super::gate::is_gate;
 use super::guard::{Guard, LockGuard};
 use super::handle::EngineHandle;
 use super::lock::Lock;
-use super::multi::AnyOf;
 use super::rw_lock::RwLock;
 use super::semaphore::Semaphore;
 use super::sequencer::Sequencer;

@@ -3,10 +3,10 @@
 //! | file | contents |
 //! |---|---|
 //! | `locks` | [`Locks`]: the locks of one store |
-//! | `lock`, `rw_lock`, `semaphore`, `election`, `all_of`, `multi` | descriptions: what can be acquired |
+//! | `lock`, `rw_lock`, `semaphore`, `election`, `all_of`, `any_of` | descriptions: what can be acquired |
 //! | `description`, `options` | how it is acquired and held, the same for all of them |
 //! | `acquisition` | from a description to a guard |
-//! | `guard`, `fenced`, `held_lease` | guards, and the lease that each has |
+//! | `guard`, `fenced`, `multi`, `held_lease` | guards, and the lease that each has |
 //! | `permits`, `gate` | several permits of one semaphore |
 //! | `detached` | leases without a guard |
 //! | `upkeep` | background work that only some leases need |
@@ -27,6 +27,7 @@ mod lock_run;
 
 mod acquisition;
 mod all_of;
+mod any_of;
 mod candidates;
 mod description;
 mod detached;
@@ -54,6 +55,7 @@ mod upkeep;
 pub(crate) mod validity;
 
 pub use self::all_of::AllOf;
+pub use self::any_of::AnyOf;
 pub use self::election::{Election, FencedLeader, Leader};
 pub use self::fenced::{Fenced, FencedGuard, FencedPermit, FencedReadGuard};
 pub use self::guard::{Guard, LockGuard, Permit, ReadGuard};
@@ -61,7 +63,7 @@ pub(crate) use self::held_lease::{HeldLease, Marked};
 pub use self::lock::Lock;
 pub use self::locks::{FencedLocks, Locks, LocksBuilder};
 pub use self::maybe_ran::MaybeRan;
-pub use self::multi::{AnyOf, MultiGuard};
+pub use self::multi::MultiGuard;
 pub use self::rw_lock::RwLock;
 pub use self::semaphore::Semaphore;
 pub use self::sequencer::Sequencer;

@@ -89,11 +89,30 @@ async fn search_for_a_free_name_counts_towards_the_limit() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn callers_that_do_not_wait_each_find_a_free_name() {
+async fn simultaneous_callers_each_find_a_free_name_with_any_limit() {
+    for limit in [Duration::ZERO, ROUND_TRIP / 2, 2 * ROUND_TRIP, 6 * ROUND_TRIP] {
+        let store = Watched::remote();
+        store.always(Call::Inspect, Disturbance::DelayBoth(ROUND_TRIP / 2));
+        let acquire = |_| store.locks().any_of((0..32).map(|number| number.to_string())).wait(limit).acquire();
+        let results = join_all((0..32).map(acquire)).await;
+        assert_eq!(results.iter().flatten().count(), 32, "with a limit of {limit:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn search_finds_a_free_name_after_a_lost_request() {
     let store = Watched::remote();
-    let any = store.locks().any_of((0..10).map(|number| number.to_string())).wait(Duration::ZERO);
-    let results = join_all((0..10).map(|_| any.acquire())).await;
-    assert!(results.iter().all(Result::is_ok), "{results:?}");
+    store.script(Call::Request, [Disturbance::Hang]);
+    assert!(store.locks().any_of(["a", "b"]).wait(SECOND).acquire().await.unwrap().is_valid());
+}
+
+#[tokio::test(start_paused = true)]
+async fn search_at_its_limit_finds_a_name_that_it_may_not_read() {
+    let store = Watched::remote();
+    let names: Vec<_> = (0..60).map(|number| number.to_string()).collect();
+    let _guards = store.locks().all(&names[1..]).acquire().await.unwrap();
+    store.always(Call::Inspect, Disturbance::Deny);
+    assert_eq!(store.locks().any_of(&names).wait(ROUND_TRIP).acquire().await.unwrap().name().as_str(), "0");
 }
 
 #[tokio::test(start_paused = true)]
