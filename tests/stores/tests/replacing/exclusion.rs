@@ -55,6 +55,7 @@ async fn check_both_directions(row: &Row, url: &str, other: &mut dyn Client) -> 
 async fn acquire(locks: &Locks, row: &Row, wait: Duration) -> Result<Box<dyn Any>> {
     Ok(match row.split_arguments() {
         ("", name) => Box::new(locks.lock(name).wait(wait).acquire().await?),
+        ("--read", name) => Box::new(locks.rw_lock(name).wait(wait).read().await?),
         ("--write", name) => Box::new(locks.rw_lock(name).wait(wait).write().await?),
         ("--slots 1", name) => Box::new(locks.semaphore(name, 1).wait(wait).acquire().await?),
         (options, _) => panic!("unknown options {options}"),
