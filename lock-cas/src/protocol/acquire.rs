@@ -16,7 +16,7 @@ use super::draft::{Draft, encode_value};
 use super::records::Records;
 use super::refusal::{Refusal, Wait, obstacle, refuse, update_queue};
 use super::slot::Access;
-use super::{embedded, queue};
+use super::{embedded, queue, wait};
 use crate::backend::Backend;
 use crate::layout::record::Entry;
 
@@ -48,7 +48,7 @@ pub(crate) async fn request<B: Backend>(records: &Arc<Records<B>>, claim: &Claim
         }
         Ok(outcome)
     };
-    let access = Access::Request { expects_grant: locked(&state.waiter).is_near_front };
+    let access = Access::Request { expects_grant: wait::is_near_front(&locked(&state.waiter)) };
     let committed = records.run_for(claim, access, step).await?;
     let Wait { mut held, plan } = match committed.value {
         Outcome::Granted { lease, ticket, spent } => {

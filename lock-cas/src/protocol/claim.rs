@@ -31,8 +31,8 @@ pub(crate) struct Waiter<V> {
     pub(crate) ticket: TicketState,
     /// The IDs of the spent tickets that its last request found in the queue record, or spent itself.
     pub(crate) spent: Vec<u64>,
-    /// At most one ticket was before it when it last looked, so its next request may well be granted.
-    pub(crate) is_near_front: bool,
+    /// The number of waiters that were before it when it last looked.
+    pub(crate) position: Option<usize>,
     /// The end of its backoff from a congested queue record. Until then it stays behind all waiters with a ticket.
     pub(crate) joins_at: Option<Moment>,
     pub(crate) blocker: Option<Blocker>,
@@ -50,7 +50,7 @@ impl<V> Waiter<V> {
             first_counter: None,
             ticket,
             spent: Vec::new(),
-            is_near_front: false,
+            position: None,
             joins_at: None,
             blocker: None,
             front: None,

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{Either, select};
+use lock_core::internal::QueuePoll;
 use lock_core::kit::locked;
 use lock_core::{Claim, LockName, PollInterval, Space};
 
@@ -45,9 +46,19 @@ pub(super) fn plan<B: Backend>(
     }
 }
 
+/// Returns true if the waiter's next request may well be granted.
+pub(super) fn is_near_front<V>(waiter: &Waiter<V>) -> bool {
+    waiter.position.is_some_and(|position| position < WATCHERS)
+}
+
 /// Notes the waiter's position, and returns the pause before its next poll.
 fn next_pause<B: Backend>(records: &Records<B>, waiter: &mut Waiter<B::Version>, position: usize) -> Duration {
-    waiter.is_near_front = position < WATCHERS;
+    // After a burst, waiters that arrived earlier still join ahead. Measured from its old position, the queue would seem
+    // to stand still. The waiter would then oversleep its turn, and so make the queue seem slow to those behind it.
+    if waiter.position.is_some_and(|before| position > before) {
+        waiter.poll = QueuePoll::default();
+    }
+    waiter.position = Some(position);
     // A waiter sleeps at least this long per ticket ahead, so it must be less than a turn, which takes three round trips.
     let shortest = records.client.latency().max(MIN_PAUSE).min(short_pause(&records.config));
     let interval = PollInterval::new(shortest, records.config.poll_interval.after(Duration::MAX));

@@ -62,6 +62,8 @@ pub(crate) struct State {
     pub(crate) has_atomic_replacements: bool,
     /// The time that each call takes.
     pub(crate) latency: Duration,
+    /// If set, the server handles one call at a time.
+    pub(crate) cpu: Option<Cpu>,
     pub(crate) clock_step: Duration,
     /// Every call fails with this error until this time.
     pub(crate) outage: Option<(Error, Instant)>,
@@ -77,6 +79,28 @@ pub(crate) struct State {
     pub(crate) bytes: usize,
     pub(crate) resets: usize,
     revision: u64,
+}
+
+/// A call takes about `call_time`, and as long again for each 5 kB of its record.
+#[derive(Debug)]
+pub(crate) struct Cpu {
+    call_time: Duration,
+    busy_until: Instant,
+    random: Random,
+}
+
+impl Cpu {
+    pub(crate) fn new(call_time: Duration, random: Random) -> Cpu {
+        Cpu { call_time, busy_until: Instant::now(), random }
+    }
+
+    /// Queues a call, and returns the time at which it is done.
+    fn enqueue(&mut self, bytes: usize) -> Instant {
+        let mean = self.call_time + self.call_time * bytes as u32 / 5_000;
+        let time = mean / 2 + self.random.duration_below(mean);
+        self.busy_until = self.busy_until.max(Instant::now()) + time;
+        self.busy_until
+    }
 }
 
 impl State {
@@ -142,7 +166,16 @@ impl Memory {
         config
     }
 
-    async fn arrive(&self) -> Result<()> {
+    async fn wait_for_cpu(&self, key: &str) {
+        let bytes = self.state().records.get(key).map_or(0, |(_, body)| body.len());
+        let done = self.state().cpu.as_mut().map(|cpu| cpu.enqueue(bytes));
+        if let Some(done) = done {
+            tokio::time::sleep_until(done).await;
+        }
+    }
+
+    async fn arrive(&self, key: &str) -> Result<()> {
+        self.wait_for_cpu(key).await;
         let latency = self.state().latency;
         if latency.is_zero() {
             tokio::task::yield_now().await;
@@ -194,7 +227,7 @@ impl Memory {
 
     async fn serve_read(&self, key: &str) -> Result<Read<u64>> {
         self.state().reads += 1;
-        self.arrive().await?;
+        self.arrive(key).await?;
         let mut state = self.state();
         check_access(key, self.is_restricted || state.denies_auxiliary_reads)?;
         state.bytes += state.records.get(key).map_or(0, |(_, body)| body.len());
@@ -213,7 +246,7 @@ impl Memory {
     async fn serve_write(&self, key: &str, before: Option<&u64>, update: &Update) -> Result<Option<(u64, Stamp)>> {
         self.state().writes += 1;
         self.state().bytes += update.body.len();
-        self.arrive().await?;
+        self.arrive(key).await?;
         check_access(key, self.is_restricted || self.state().denies_auxiliary_writes)?;
         if self.state().has_slow_write {
             return Ok(None);

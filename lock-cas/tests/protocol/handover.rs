@@ -4,13 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use lock_cas::{CasConfig, CasStore};
+use lock_conformance::Random;
 use lock_conformance::faults::{Call, Disturbance, Faulty};
 use lock_core::{Clock, Locks};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-use crate::memory::Memory;
+use crate::memory::{Cpu, Memory};
 use crate::protocol::{open_at, seeded};
 
 #[tokio::test(start_paused = true)]
@@ -101,6 +102,41 @@ fn grant_transfers_the_queue_only_a_few_times() {
         let is_cheap = cost.calls <= max_calls && cost.bytes <= max_bytes;
         assert!(is_cheap && cost.time <= Duration::from_millis(16), "{processes} processes: {cost:?}");
     }
+}
+
+/// Returns the grants per second when 64 processes start together, on a server that handles one call at a time.
+async fn rate_after_a_burst() -> f64 {
+    const PROCESSES: u32 = 64;
+    const TURNS: u32 = 2;
+    let memory = Memory::new(true);
+    let mut handles = Vec::new();
+    for _ in 0..PROCESSES {
+        handles.push(Locks::new(open_at(&memory, Duration::from_millis(2), true).await));
+    }
+    memory.state().cpu = Some(Cpu::new(Duration::from_millis(1), Random::new(0)));
+    let mut random = Random::new(0);
+    let started = Instant::now();
+    let mut workers = JoinSet::new();
+    for locks in handles {
+        let delay = random.duration_below(Duration::from_millis(20));
+        workers.spawn(async move {
+            sleep(delay).await;
+            for _ in 0..TURNS {
+                let guard = locks.lock("job").acquire().await.unwrap();
+                sleep(Duration::from_millis(5)).await;
+                guard.release().await.unwrap();
+            }
+        });
+    }
+    workers.join_all().await;
+    f64::from(PROCESSES * TURNS) / started.elapsed().as_secs_f64()
+}
+
+#[test]
+fn queue_keeps_moving_after_a_burst_of_arrivals() {
+    let rate = seeded(rate_after_a_burst());
+    println!("{rate:.1} grants a second");
+    assert!(rate >= 13.0, "only {rate:.1} grants a second");
 }
 
 #[tokio::test(start_paused = true)]
