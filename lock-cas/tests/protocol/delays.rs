@@ -7,7 +7,7 @@ use lock_cas::{CasConfig, CasStore};
 use lock_conformance::steps::{grant, name};
 use lock_core::{Claim, Clock, LockStore, Locks, RunStore, Space};
 use serde_json::json;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::memory::{Memory, WriteFault};
 use crate::protocol::{LONG, claim, open_at, refusal};
@@ -147,4 +147,20 @@ async fn withdrawal_lists_its_ticket_on_a_free_name_unless_another_writer_has_pr
         neighbour.release(&impatient, Duration::ZERO).await.unwrap();
         assert_eq!(memory.state().records["job"].0 == version, has_priority);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn permit_survives_a_lost_renewal_that_another_holder_overtakes() {
+    let ttl = Duration::from_secs(3);
+    let memory = Memory::new(true);
+    let other = locks(&memory).await.semaphore("job", 2).acquire().await.unwrap();
+    let distant = Locks::new(open_at(&memory, Duration::from_millis(200), false).await);
+    let started = Instant::now();
+    let permit = distant.semaphore("job", 2).ttl(ttl).acquire().await.unwrap();
+    memory.state().planned_faults.push_back(WriteFault::Silent);
+    sleep_until(started + ttl * 2 / 3).await;
+    assert!(memory.state().planned_faults.is_empty(), "the renewal has not been sent");
+    other.release().await.unwrap();
+    sleep(ttl).await;
+    permit.release().await.unwrap();
 }

@@ -52,8 +52,12 @@ impl<B: Backend> Transaction<'_, B> {
                 Written::Conflict { was_repeated } => was_repeated,
             };
             self.has_written = true;
-            // An outdated cache is no sign of a race.
-            if !base.is_cached {
+            if base.is_cached {
+                // An outdated cache is no sign of a race.
+            } else if was_repeated && write.validity_left.is_some() {
+                // A lost message explains the conflict, and has used up the time that a lease has for pauses.
+                self.conflicts += 1;
+            } else {
                 // A repeated write may have lost to its own copy, and then nobody should wait for this writer.
                 if was_repeated {
                     let FreshRead { snapshot, .. } = self.read_without_joining().await?;
