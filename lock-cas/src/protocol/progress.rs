@@ -13,8 +13,6 @@ pub(crate) struct Progress {
     /// The limit of the waiter's share.
     limit: u32,
     ahead: Vec<TicketAhead>,
-    /// The last token at the previous read.
-    counter: u64,
 }
 
 #[derive(Clone, Copy)]
@@ -24,9 +22,9 @@ struct TicketAhead {
 }
 
 impl Progress {
-    pub(super) fn new(limit: u32, ahead: &[Ticket], holders: &Record) -> Progress {
+    pub(super) fn new(limit: u32, ahead: &[Ticket]) -> Progress {
         let ahead = ahead.iter().map(|ticket| TicketAhead { id: ticket.id, limit: ticket.share.limit() }).collect();
-        Progress { limit, ahead, counter: holders.counter }
+        Progress { limit, ahead }
     }
 
     pub(super) fn position(&self) -> usize {
@@ -44,17 +42,12 @@ impl Progress {
         if !holders.embedded_queue.is_empty() {
             return None;
         }
-        let has_room = fits(self.limit, holders.holders().map(|entry| entry.share.limit()));
-        let Some(last_spent) = self.ahead.iter().rposition(|ticket| holders.spent_tickets.contains(&ticket.id)) else {
-            // Unless the same holders explain the standstill, those ahead may have left, died or been passed.
-            if has_room || holders.counter != self.counter {
-                return None;
-            }
-            return Some(self.clone());
-        };
+        // If none was spent, those ahead may have left, died or been passed.
+        let last_spent = self.ahead.iter().rposition(|ticket| holders.spent_tickets.contains(&ticket.id))?;
         // The list is short, so earlier tickets may no longer be in it.
         let ahead = self.ahead[last_spent + 1..].to_vec();
-        let progress = Progress { limit: self.limit, ahead, counter: holders.counter };
+        let progress = Progress { limit: self.limit, ahead };
+        let has_room = fits(self.limit, holders.holders().map(|entry| entry.share.limit()));
         if has_room && progress.is_next() { None } else { Some(progress) }
     }
 }

@@ -34,7 +34,7 @@ pub(super) struct Refusal {
     /// The number of further waiters before it, which have only an embedded ticket.
     embedded_ahead: usize,
     front: Option<Front>,
-    /// `None` if the waiter must poll with requests: it has no place in the queue record, or tickets are embedded.
+    /// `None` if the waiter must poll with requests: it has no ticket, the queue stands still, or tickets are embedded.
     progress: Option<Progress>,
     change: Change,
 }
@@ -174,9 +174,12 @@ pub(super) fn refuse<V>(
     }
     let held = Contention::new(by, retry_after);
     let embedded_ahead = embedded::ahead(draft, waiter.since).count();
+    // While nothing is granted, only the queue record shows that waiters ahead have left.
+    let is_standing_still = waiter.front.is_some_and(|before| before.counter == draft.record.counter);
+    let has_ticket = draft.queue.live.find(claim.holder()).is_some();
     let mut progress = None;
-    if draft.queue.live.find(claim.holder()).is_some() && draft.record.embedded_queue.is_empty() {
-        progress = Some(Progress::new(limit, &draft.queue.live.tickets[..position], &draft.record));
+    if has_ticket && !is_standing_still && draft.record.embedded_queue.is_empty() {
+        progress = Some(Progress::new(limit, &draft.queue.live.tickets[..position]));
     }
     Refusal { held, holder_count: draft.holders().count(), position, embedded_ahead, front, progress, change }
 }

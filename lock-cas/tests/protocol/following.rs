@@ -49,6 +49,23 @@ async fn waiter_takes_the_name_soon_after_those_ahead_have_left() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn waiter_notices_during_a_hold_that_those_ahead_have_left() {
+    // At its old position, the waiter would by then sleep for hundreds of milliseconds.
+    for hold in (400..=800).step_by(100).map(Duration::from_millis) {
+        let queue = Queue::new().await;
+        for claim in &queue.ahead {
+            queue.store.release(claim, Duration::ZERO).await.unwrap();
+        }
+        sleep(hold).await;
+        let released = Instant::now();
+        queue.store.release(&queue.holder, Duration::ZERO).await.unwrap();
+        queue.waiter.await.unwrap().unwrap();
+        let handover = released.elapsed();
+        assert!(handover < Duration::from_millis(100), "after {hold:?}, the handover took {handover:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn waiter_notices_its_eviction_during_a_hold() {
     let queue = Queue::new().await;
     let waiters = queue.store.waiters(&name("job"), Space::Locks).await.unwrap();
