@@ -3,6 +3,7 @@
 //! Its ticket is removed from the queue record, but that write races with those of all other waiters that come and go.
 //! Until it has succeeded, the release therefore also tries to list the ticket as spent in the holders' record.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use lock_core::Claim;
@@ -12,6 +13,8 @@ use super::claim::ClaimState;
 use super::draft::Draft;
 use super::queue::MAX_TICKETS;
 use super::records::Records;
+use super::slot::Access;
+use super::wait::MIN_PAUSE;
 use crate::backend::Backend;
 use crate::layout::record::{Entry, Kind, millis};
 
@@ -40,14 +43,41 @@ impl Departure {
         self.is_removed.store(true, Ordering::Relaxed);
     }
 
+    /// Tries again once per round trip, because a holder may have prevented the first attempt.
+    pub(super) async fn retry<B: Backend>(self: &Arc<Self>, records: &Arc<Records<B>>, claim: &Claim) {
+        loop {
+            let pause = records.client.latency().max(MIN_PAUSE);
+            records.clock.sleep_until(records.clock.now().after(pause)).await;
+            let departure = self.clone();
+            let step = move |draft: &mut Draft<'_>, _: &Claim| {
+                departure.apply(draft);
+                let is_listed = draft.record.spent_tickets.contains(&departure.ticket);
+                Ok(is_listed || departure.is_behind_long_hold(draft))
+            };
+            // The removal reports any error.
+            let Ok(committed) = records.run_for(claim, Access::Fresh, step).await else { return };
+            if committed.value {
+                return;
+            }
+        }
+    }
+
+    /// Behind a holder that has outlasted the whole wait, the removal is in no hurry.
+    fn is_behind_long_hold(&self, draft: &Draft<'_>) -> bool {
+        let is_held = draft.holders().next().is_some();
+        is_held && draft.record.counter == self.first_counter
+    }
+
     /// Lists the ticket as spent in a draft of the holders' record, if it may soon be in somebody's way.
     pub(super) fn apply(&self, draft: &mut Draft<'_>) {
         if self.is_removed.load(Ordering::Relaxed) || draft.record.spent_tickets.len() >= MAX_SPENT_TICKETS {
             return;
         }
-        // Behind a holder that has outlasted the whole wait, the removal is in no hurry.
-        let is_held = draft.holders().next().is_some();
-        if is_held && draft.record.counter == self.first_counter {
+        if self.is_behind_long_hold(draft) {
+            return;
+        }
+        // An exclusive holder releases without reading, so another write would delay the handover by two round trips.
+        if draft.holders().any(|entry| entry.share.is_exclusive()) {
             return;
         }
         // A lease comes before the rate.

@@ -1,5 +1,6 @@
 //! Ends a claim's lease, and removes its ticket.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -53,11 +54,17 @@ pub(crate) async fn release<B: Backend>(
     let spent = locked(&state.waiter).spent.clone();
     let departure = Departure::of(records, claim).map(Arc::new);
     let release = Release { linger, is_in_doubt, ticket, spent, departure };
-    let outcome = if ticket == (TicketState::Spent { was_last: false }) {
-        // The next waiter that joins or leaves removes the ticket, or else the last one's release.
-        let ended = end_lease(records, claim, release.clone()).await?;
+    let outcome = if let TicketState::Spent { was_last } = ticket {
+        let end = end_lease(records, claim, release.clone());
+        let ended = if was_last {
+            let (ended, ()) = join(end, remove_spent(records, claim, release.clone(), Access::Cleanup)).await;
+            ended?
+        } else {
+            // The next waiter that joins or leaves removes the ticket, or else the last one's release.
+            end.await?
+        };
         if ended.may_forget_spent {
-            leave_queue(records, claim, release).await?;
+            remove_spent(records, claim, release, Access::Dequeue).await;
         }
         ended.outcome
     } else {
@@ -78,30 +85,42 @@ pub(crate) async fn release<B: Backend>(
     Ok(outcome)
 }
 
+/// Removes a ticket that no grant of this claim has spent.
 async fn leave_queue<B: Backend>(records: &Arc<Records<B>>, claim: &Claim, release: Release) -> Result<()> {
-    let Release { ticket, spent, departure, .. } = release;
-    // Another process may have waited for this lease, as with the commands `acquire` and `release`.
-    let is_adopted = !ClaimState::<B::Version>::of(claim).is_requested.load(Ordering::Relaxed);
-    let may_have_ticket = ticket != TicketState::None || is_adopted;
-    if !may_have_ticket || !records.may_use_queue(claim) {
-        return Ok(());
-    }
-    let leave = tickets::leave(records, claim, ticket, spent);
-    if matches!(ticket, TicketState::Queued | TicketState::InDoubt) {
-        leave.await?;
-        if let Some(departure) = departure {
-            departure.note_removal();
+    if release.ticket == TicketState::None {
+        // Another process may have waited for this lease, as with the commands `acquire` and `release`.
+        let is_adopted = !ClaimState::<B::Version>::of(claim).is_requested.load(Ordering::Relaxed);
+        if is_adopted {
+            remove_spent(records, claim, release, Access::Dequeue).await;
         }
         return Ok(());
     }
-    // A spent ticket matters only after version 0.1.1 has dropped the list of them, so it must not fail the release.
+    if !records.may_use_queue(claim) {
+        return Ok(());
+    }
+    let access = if release.ticket == TicketState::Queued { Access::Withdraw } else { Access::Dequeue };
+    let mut leave = pin!(tickets::leave(records, claim, release.ticket, release.spent, access));
+    let Some(departure) = release.departure else { return leave.await };
+    tokio::select! {
+        biased;
+        left = &mut leave => left?,
+        () = departure.retry(records, claim) => leave.await?,
+    }
+    departure.note_removal();
+    Ok(())
+}
+
+/// A spent ticket matters only after version 0.1.1 has dropped the list of them, so it must not fail the release.
+async fn remove_spent<B: Backend>(records: &Arc<Records<B>>, claim: &Claim, release: Release, access: Access) {
+    if !records.may_use_queue(claim) {
+        return;
+    }
     let time_limit = records.clock.now().after(records.config.response_timeout / 2);
     tokio::select! {
         biased;
-        _ = leave => {}
+        _ = tickets::leave(records, claim, release.ticket, release.spent, access) => {}
         () = records.clock.sleep_until(time_limit) => {}
     }
-    Ok(())
 }
 
 async fn end_lease<B: Backend>(records: &Arc<Records<B>>, claim: &Claim, release: Release) -> Result<Ended> {

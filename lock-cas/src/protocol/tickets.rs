@@ -128,12 +128,9 @@ pub(super) async fn leave<B: Backend>(
     claim: &Claim,
     state: TicketState,
     spent: Vec<u64>,
+    access: Access,
 ) -> Result<()> {
     let step = move |draft: &mut Draft<'_>, claim: &Claim| {
-        // Another waiter has come, and will remove the spent tickets.
-        if state == (TicketState::Spent { was_last: true }) && draft.is_contended {
-            return Ok(());
-        }
         let queue = &mut draft.record.waiting;
         queue.tickets.retain(|ticket| ticket.holder != claim.holder() && !spent.contains(&ticket.id));
         queue.evicted.retain(|evicted| evicted.holder != claim.holder());
@@ -144,7 +141,6 @@ pub(super) async fn leave<B: Backend>(
         draft.is_urgent = true;
         Ok(())
     };
-    let access = if state == TicketState::Queued { Access::Withdraw } else { Access::Dequeue };
     records.run_for(claim, access, step).await?;
     Ok(())
 }

@@ -21,7 +21,7 @@ use crate::config::CasConfig;
 const WATCHERS: usize = 2;
 
 /// Bounds the rate of polls on a server that answers at once.
-const MIN_PAUSE: Duration = Duration::from_millis(5);
+pub(super) const MIN_PAUSE: Duration = Duration::from_millis(5);
 
 /// The pause before an early read. The lock is idle until the first waiter polls, so it is shorter than an observer's.
 pub(super) fn short_pause(config: &CasConfig) -> Duration {

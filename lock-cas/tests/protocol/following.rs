@@ -8,10 +8,11 @@ use lock_core::{BreakMode, Claim, Contention, Error, ErrorKind, LockStore, Locks
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::memory::Memory;
+use crate::memory::{Memory, WriteFault};
 use crate::protocol::{LONG, claim, open_at, refusal};
 
 const ROUND_TRIP: Duration = Duration::from_millis(2);
+const FAR: Duration = Duration::from_millis(40);
 
 /// A holder, three claims that the test drives, and behind them a waiter of another process.
 struct Queue {
@@ -102,4 +103,49 @@ async fn withdrawal_does_not_compete_with_the_holder() {
     let version = queue.memory.state().records["job"].0;
     queue.store.release(&queue.ahead[0], Duration::ZERO).await.unwrap();
     assert_eq!(queue.memory.state().records["job"].0, version);
+}
+
+#[tokio::test(start_paused = true)]
+async fn last_waiter_releases_in_one_round_trip() {
+    for has_newcomer in [false, true] {
+        let memory = Memory::new(true);
+        let store = open_at(&memory, FAR, false).await;
+        let first = claim();
+        let last = Claim::queueing(name("job"), LONG);
+        grant(&store, &first).await;
+        refusal(&store, &last).await;
+        store.release(&first, Duration::ZERO).await.unwrap();
+        grant(&store, &last).await;
+        if has_newcomer {
+            refusal(&open_at(&memory, ROUND_TRIP, false).await, &Claim::queueing(name("job"), LONG)).await;
+        }
+
+        let started = Instant::now();
+        store.release(&last, Duration::ZERO).await.unwrap();
+        assert!(started.elapsed() < 2 * FAR, "it took {:?}; newcomer: {has_newcomer}", started.elapsed());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn slow_withdrawal_delays_neither_the_release_nor_the_next_waiter() {
+    let memory = Memory::new(true);
+    let store = open_at(&memory, FAR, false).await;
+    let neighbour = open_at(&memory, ROUND_TRIP, false).await;
+    let first = claim();
+    let [second, impatient, next] = [(); 3].map(|()| Claim::queueing(name("job"), LONG));
+    grant(&store, &first).await;
+    refusal(&store, &second).await;
+    refusal(&neighbour, &impatient).await;
+    refusal(&store, &next).await;
+    store.release(&first, Duration::ZERO).await.unwrap();
+    grant(&store, &second).await;
+    memory.state().planned_faults.push_back(WriteFault::Silent);
+    let withdrawal = tokio::spawn(async move { neighbour.release(&impatient, Duration::ZERO).await });
+    sleep(FAR).await;
+
+    let started = Instant::now();
+    store.release(&second, Duration::ZERO).await.unwrap();
+    assert!(started.elapsed() < 2 * FAR, "the release took {:?}", started.elapsed());
+    grant(&store, &next).await;
+    assert!(!withdrawal.is_finished(), "the withdrawal was not slow");
 }

@@ -52,6 +52,10 @@ impl<B: Backend> Transaction<'_, B> {
                 Written::Conflict { was_repeated } => was_repeated,
             };
             self.has_written = true;
+            // A release is waiting, and the waiter that has changed the queue removes the spent tickets too.
+            if !self.steps.is_empty() && self.steps.iter().all(|step| step.access() == Access::Cleanup) {
+                return Err(self.congested());
+            }
             if base.is_cached {
                 // An outdated cache is no sign of a race.
             } else if was_repeated && write.validity_left.is_some() {
