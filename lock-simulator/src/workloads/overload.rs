@@ -1,5 +1,5 @@
 //! Callers with limited patience arrive at up to ten times the rate at which a name can serve them. The excess is shed,
-//! but the name must keep at least half of its rate. At ten times, `lock-cas` must keep a quarter.
+//! but the name must keep at least half of its rate. At ten times, `lock-cas` must keep a third.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex};
@@ -107,7 +107,7 @@ async fn overload(hosts: Arc<Hosts>, mut random: Random) {
         let patient_cycle = measure_cycle(&apps, section, sections).await;
         let possible = (sections * cycle).div_duration_f64(patient_cycle.max(gap)) as u32;
         // Several callers then come and go in each round trip, which is more than one record can take.
-        let divisor = if world.scenario.store.is_cas() && load >= 10.0 { 4 } else { 2 };
+        let divisor = if world.scenario.store.is_cas() && load >= 10.0 { 3 } else { 2 };
         assert!(divisor * count >= possible, "at {load} times its rate, a name served {count} of {possible}");
     }
     if arrived > 4 * served.load(Ordering::Relaxed) {
