@@ -358,7 +358,7 @@ impl Engine {
     }
 
     /// Waits, for at most the call timeout, until each background release of `name` has had its first attempt.
-    pub(crate) async fn finish_dropped(&self, name: &LockName) {
+    pub(super) async fn finish_dropped(&self, name: &LockName) {
         let _ = tokio::time::timeout(self.call_timeout, self.dropped.attempted(name)).await;
     }
 

@@ -64,27 +64,18 @@ impl Permits {
         let time_left = || until.map(|until| clock.until(until));
         // Two calls that each want more than half can never both succeed. Without the gate, both could get a part.
         let fits_twice = self.count <= self.share.limit() / 2;
-        let mut had_part = false;
         if self.count > 1 && fits_twice {
             match self.try_without_gate().await {
-                Ok(permits) if self.is_complete(&permits) => return Ok(self.start_times(permits)),
-                // Released in the background, so that the caller reaches the gate before later ones.
-                Ok(part) => had_part = !part.guards().is_empty(),
+                Ok(Some(permits)) => return Ok(self.start_times(permits)),
                 Err(error) if !error.is_retryable() || time_left() == Some(Duration::ZERO) => {
                     return Err(final_error(error));
                 }
-                Err(_) => {}
+                Ok(None) | Err(_) => {}
             }
         }
         loop {
             let gate = if self.count > 1 { Some(self.acquire_gate(time_left()).await?) } else { None };
             let gate = MultiGuard::join(gate);
-            if had_part && until.is_some() {
-                // Simultaneous callers may have a part each, and release it now too. If the limit ended first, nobody
-                // would be served.
-                self.owner.engine().finish_dropped(&self.name).await;
-            }
-            had_part = false;
             let collected = tokio::select! {
                 biased;
                 collected = self.collect(time_left()) => collected?,
@@ -101,17 +92,16 @@ impl Permits {
         }
     }
 
-    /// Takes as many of the permits as are free, unless that would overtake a waiter.
-    async fn try_without_gate<P: Held + Send + 'static>(&self) -> Result<MultiGuard<P>> {
+    /// Takes the permits if all are free. A partial result is released in the background, so that the caller reaches
+    /// the gate before later ones.
+    async fn try_without_gate<P: Held + Send + 'static>(&self) -> Result<Option<MultiGuard<P>>> {
         if self.would_overtake().await? {
-            return Ok(MultiGuard::join([]));
+            return Ok(None);
         }
         let options = LockOptions { precedes_wait: true, ..self.options.clone() };
-        self.try_each(&options).await
-    }
-
-    fn is_complete<P: Held>(&self, permits: &MultiGuard<P>) -> bool {
-        permits.guards().len() == self.count as usize && permits.is_valid()
+        let permits = self.try_each(&options).await?;
+        let is_complete = permits.guards().len() == self.count as usize && permits.is_valid();
+        Ok(if is_complete { Some(permits) } else { None })
     }
 
     /// True if a try could starve a waiter, because the store has no queue that would refuse it.

@@ -99,7 +99,7 @@ impl<G: Guard> Semaphore<G> {
     /// The turn is a permit of the semaphore `NAME.leasehold-gate`, which listings and metrics leave out.
     ///
     /// Simultaneous callers that do not fit together can each get a part of the free permits. They release it, and take
-    /// turns. If the wait limit ends while a slower process still has its part, a caller can fail although none was served.
+    /// turns. If those releases take several round trips and outlast the wait limit, all of the callers can fail.
     ///
     /// Each permit is a lease in the store, so keep `count` in the tens rather than counting bytes.
     ///

@@ -154,13 +154,11 @@ async fn one_of_two_callers_gets_all_free_permits_within_a_short_limit() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn one_caller_is_served_if_each_first_got_a_part_of_the_permits() {
+async fn lost_release_of_a_part_does_not_prolong_the_wait() {
     let store = slow_store();
-    // Each of the four callers gets one of the four permits, and needs longer than its limit to release it.
-    let arrivals = [1, 5, 2, 6, 3, 7, 4, 8];
-    store.script(Call::Request, arrivals.map(|millis| Disturbance::Delay(millis * SECOND / 1000)));
-    store.always(Call::Release, Disturbance::DelayBoth(SECOND));
-    let acquire = |_| connect(&store).semaphore("a", 4).wait(SECOND / 10).acquire_many(2);
-    let results = join_all((0..4).map(acquire)).await;
-    assert!(results.iter().any(Result::is_ok), "{results:?}");
+    let _others = connect(&store).semaphore("a", 4).acquire_many(3).await.unwrap();
+    store.script(Call::Release, [Disturbance::LoseReply]);
+    let began = Instant::now();
+    let error = connect(&store).semaphore("a", 4).wait(SECOND).acquire_many(2).await.unwrap_err();
+    assert_eq!((error.kind(), began.elapsed()), (ErrorKind::Contended, SECOND));
 }
