@@ -43,10 +43,13 @@ impl Departure {
         self.is_removed.store(true, Ordering::Relaxed);
     }
 
-    /// Tries again once per round trip, because a holder may have prevented the first attempt.
+    /// Tries again, because a holder may have prevented the first attempt.
     pub(super) async fn retry<B: Backend>(self: &Arc<Self>, records: &Arc<Records<B>>, claim: &Claim) {
+        let started = records.clock.now();
         loop {
-            let pause = records.client.latency().max(MIN_PAUSE);
+            // The pauses grow, because a removal that takes long may mean an overloaded server.
+            let waited = records.clock.now().since(started);
+            let pause = records.client.latency().max(MIN_PAUSE).max(waited / 3);
             records.clock.sleep_until(records.clock.now().after(pause)).await;
             let departure = self.clone();
             let step = move |draft: &mut Draft<'_>, _: &Claim| {

@@ -9,7 +9,7 @@ use lock_core::{ErrorKind, Locks};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use crate::memory::Memory;
+use crate::memory::{Memory, WriteFault};
 use crate::protocol::{open_at, seeded};
 
 const WORK: Duration = Duration::from_millis(270);
@@ -85,4 +85,24 @@ fn many_processes_keep_half_of_the_rate() {
         println!("{result}");
         assert!(rate >= 50, "{result}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn withdrawal_backs_off_while_its_write_gets_no_reply() {
+    let memory = Memory::new(true);
+    let lock = async || Locks::new(open_at(&memory, Duration::from_millis(4), true).await).lock("job");
+    let first = lock().await.acquire().await.unwrap();
+    let second = tokio::spawn(lock().await.acquire());
+    sleep(WORK).await;
+    let leaving = tokio::spawn(lock().await.acquire());
+    sleep(WORK).await;
+    first.release().await.unwrap();
+    let _second = second.await.unwrap().unwrap();
+
+    memory.state().planned_faults.extend([WriteFault::Silent; 16]);
+    leaving.abort();
+    let before = memory.state().reads;
+    sleep(LIMIT).await;
+    let reads = memory.state().reads - before;
+    assert!(reads <= 30, "{reads} reads in {LIMIT:?}");
 }
