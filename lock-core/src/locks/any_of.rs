@@ -5,6 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::select_all;
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt as _, StreamExt as _};
 use tokio::time::{Instant, timeout};
 
 use super::guard::{Guard, LockGuard};
@@ -12,10 +14,9 @@ use super::handle::EngineHandle;
 use super::lock::Lock;
 use super::multi::non_empty;
 use super::scoped::run_methods;
-use crate::internal::{final_error, not_free};
+use crate::runtime;
 use crate::types::random::bits128;
 use crate::types::{Error, ErrorKind, Result};
-use crate::{erased, runtime};
 
 /// A set of interchangeable locks, such as one per machine, of which one is acquired. Created by
 /// [`Locks::any_of`](crate::Locks::any_of); creating it acquires nothing.
@@ -43,9 +44,9 @@ impl<G: Guard> AnyOf<G> {
     /// Acquires a free lock, starting the search at a random one, or else the first that becomes free. The
     /// future owns its data and can be spawned.
     ///
-    /// The search tries one name at a time. If it reaches the wait limit, it reads all names together and tries only
-    /// the free ones, so it exceeds the limit by one more round trip for each name that another caller takes first.
-    /// With a limit of zero, it tries every name.
+    /// The search tries one name at a time, and the caller joins the names' queues only afterwards. So allow more than
+    /// one round trip per name in the wait limit. Past the limit, the search skips the names that a read shows to be
+    /// held, but still tries the others. With a limit of zero, it tries every name.
     ///
     /// # Errors
     ///
@@ -76,36 +77,59 @@ impl<G: Guard> AnyOf<G> {
             {
                 // The names that were tried come last, because they are the least likely to be free.
                 let (tried, untried) = locks.split_at(index + 1);
-                return Self::finish_search(&[untried, tried].concat(), started).await;
+                return self.finish_search(&[untried, tried].concat(), started).await;
             }
         }
         self.wait_for_any(started).await
     }
 
-    /// Ends a search at its wait limit: reads all names together, and tries only those that look free.
+    /// Continues a search past its wait limit. It reads all names together, and skips those that a read has shown to be
+    /// held. No try waits for a read, so one that is slow or fails only saves nothing.
     ///
-    /// Requesting them together would take every free name for a moment, and so refuse other callers.
-    async fn finish_search(locks: &[&Lock<G>], started: Instant) -> Result<G> {
-        let obstacles = erased::join_all(locks.iter().map(|lock| lock.obstacle())).await;
-        let mut free = Vec::new();
-        let mut refusal = None;
-        let mut failure = None;
-        for (&lock, obstacle) in locks.iter().zip(obstacles) {
-            match obstacle {
-                Ok(Some(by)) => refusal = Some(not_free(lock.name()?, by, lock.wait_limit().unwrap_or_default())),
-                Err(error) if error.is_retryable() => failure = Some(final_error(error)),
-                // A caller that may not read a name may still be allowed to lock it.
-                Ok(None) | Err(_) => free.push(lock),
+    /// Requesting all names together would take each free one for a moment, and so refuse other callers.
+    async fn finish_search(&self, locks: &[&Lock<G>], started: Instant) -> Result<G> {
+        let mut reads = FuturesUnordered::new();
+        for (index, lock) in locks.iter().enumerate() {
+            reads.push(async move { (index, lock.obstacle().await) });
+        }
+        let mut obstacles = vec![None; locks.len()];
+        let mut closed = None;
+        for (index, lock) in locks.iter().enumerate() {
+            if obstacles[index].is_some() {
+                continue;
+            }
+            let mut attempt = lock.try_acquire().boxed();
+            let tried = loop {
+                tokio::select! {
+                    biased;
+                    Some((read, obstacle)) = reads.next() => obstacles[read] = obstacle,
+                    tried = &mut attempt => break tried,
+                }
+            };
+            match tried {
+                Ok(Some(guard)) => return Ok(guard),
+                Ok(None) => {}
+                Err(error) if error.kind() == ErrorKind::Closed => closed = Some(error),
+                Err(error) if error.is_retryable() => {
+                    // A read that nobody polls could keep a connection from the next requests.
+                    drop(reads);
+                    return self.wait_after_failure(lock, error, started).await;
+                }
+                Err(error) => return Err(error),
             }
         }
-        if let Some(guard) = Self::try_in_order(&free).await.map_err(final_error)? {
-            return Ok(guard);
+        drop(reads);
+
+        if let Some(error) = closed {
+            return Err(error);
         }
-        match failure.or(refusal) {
-            Some(error) => Err(error),
-            // Other callers were quicker at every name. This request says which holder is in the way.
-            None => locks[0].after_waiting(started.elapsed()).acquire().await,
+        for (lock, obstacle) in locks.iter().zip(obstacles) {
+            if let Some(by) = obstacle {
+                return Err(lock.give_up(by));
+            }
         }
+        // A try does not say which holder has refused it, but this request does.
+        locks[0].after_waiting(started.elapsed()).acquire().await
     }
 
     /// Continues after the try of `lock` has failed with a temporary error.
@@ -159,12 +183,8 @@ impl<G: Guard> AnyOf<G> {
     ///
     /// As [`Lock::acquire`].
     pub async fn try_acquire(&self) -> Result<Option<G>> {
-        Self::try_in_order(&self.search_order()?).await
-    }
-
-    async fn try_in_order(locks: &[&Lock<G>]) -> Result<Option<G>> {
         let mut refusal = Ok(());
-        for lock in locks {
+        for lock in self.search_order()? {
             match lock.try_acquire().await {
                 Ok(Some(guard)) => return Ok(Some(guard)),
                 Ok(None) => {}

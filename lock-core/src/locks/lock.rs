@@ -9,9 +9,10 @@ use super::guard::Guard;
 use super::handle::EngineHandle;
 use super::options::{LockOptions, option_methods};
 use super::settings;
+use crate::internal::not_free;
 use crate::observe::Verb;
 use crate::runtime;
-use crate::types::{HeldBy, Holder, LockName, Result, Share};
+use crate::types::{Error, HeldBy, Holder, LockName, Result, Share};
 
 description! {
     /// A named lock and its settings, such as the TTL and wait limit. Creating it acquires nothing, and each
@@ -201,22 +202,29 @@ impl<G: Guard> Lock<G> {
         self.try_acquire()
     }
 
-    /// Reads which holder would refuse a request, without taking the lock, and reports it to `on_wait`.
-    pub(super) async fn obstacle(&self) -> Result<Option<HeldBy>> {
+    /// Reads which holder would refuse a request. Returns `None` if the lock may be free, also after an error.
+    pub(super) async fn obstacle(&self) -> Option<HeldBy> {
         let engine = self.owner.engine();
-        let name = self.name()?;
+        let name = self.name().ok()?;
         // Checked before the read, which could still show a guard that this process has dropped.
         if engine.is_releasing(name) {
-            return Ok(None);
+            return None;
         }
-        let holders = engine.bounded(Verb::Inspect, engine.store.inspect(name, self.share.space())).await?;
+        let holders = engine.bounded(Verb::Inspect, engine.store.inspect(name, self.share.space())).await.ok()?;
         // A caller-supplied holder resumes its own lease.
         let is_own = |by: &HeldBy| by.holder.is_some() && by.holder == self.options.holder;
-        let Some(by) = holders.into_iter().find(|by| !is_own(by)) else { return Ok(None) };
+        holders.into_iter().find(|by| !is_own(by))
+    }
+
+    /// Ends a wait because of this [obstacle](Lock::obstacle), as if it had refused a request at the limit.
+    pub(super) fn give_up(&self, by: HeldBy) -> Error {
         if let Some(on_wait) = &self.options.on_wait {
             on_wait(&by);
         }
-        Ok(Some(by))
+        match self.name() {
+            Ok(name) => not_free(name, by, self.options.wait.unwrap_or_default()),
+            Err(error) => error,
+        }
     }
 
     /// Tries this lock out of turn, so that dropping the guard leaves no trace: it writes no abandonment mark and

@@ -107,11 +107,24 @@ async fn search_finds_a_free_name_after_a_lost_request() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn search_at_its_limit_finds_a_name_that_it_may_not_read() {
+async fn search_past_its_limit_does_not_depend_on_reads() {
+    for disturbance in [Disturbance::Deny, Disturbance::Fail, Disturbance::Hang] {
+        let store = Watched::remote();
+        let names: Vec<_> = (0..60).map(|number| number.to_string()).collect();
+        let _guards = store.locks().all(&names[1..]).acquire().await.unwrap();
+        store.always(Call::Inspect, disturbance);
+        let began = Instant::now();
+        assert_eq!(store.locks().any_of(&names).wait(ROUND_TRIP).acquire().await.unwrap().name().as_str(), "0");
+        assert!(began.elapsed() <= 60 * ROUND_TRIP, "{:?} with {disturbance:?}", began.elapsed());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn search_past_its_limit_outlasts_a_failed_request() {
     let store = Watched::remote();
     let names: Vec<_> = (0..60).map(|number| number.to_string()).collect();
     let _guards = store.locks().all(&names[1..]).acquire().await.unwrap();
-    store.always(Call::Inspect, Disturbance::Deny);
+    store.script(Call::Request, [Disturbance::DelayBoth(ROUND_TRIP), Disturbance::Fail]);
     assert_eq!(store.locks().any_of(&names).wait(ROUND_TRIP).acquire().await.unwrap().name().as_str(), "0");
 }
 
