@@ -4,7 +4,7 @@ use std::fs;
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpStream;
 use std::process::Command;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
 use tempfile::TempDir;
@@ -13,7 +13,12 @@ use crate::cluster::cluster;
 use crate::curl::curl;
 use crate::daemon::Daemon;
 use crate::kill_on_exit::KillOnExit;
-use crate::{Process, Proxy, Release, free_port, new_folder, until, wait_until};
+use crate::{Inconclusive, Process, Proxy, Release, conclude, free_port, new_folder, wait_until};
+
+/// How long servers may take to form their cluster. An election takes up to nine seconds, and can end in a tie.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
+/// Two servers have a pool of three routes, and one for the system account.
+const ROUTES_PER_PEER: usize = 4;
 
 /// One NATS server or a cluster, on loopback.
 ///
@@ -43,6 +48,13 @@ impl Member {
 
     fn kill(&mut self) {
         self.daemon.kill();
+    }
+
+    /// A page of the monitoring port, without white space. It is empty if the server does not answer.
+    fn report(&self, page: &str) -> String {
+        let url = format!("http://127.0.0.1:{}/{page}", self.monitor_port);
+        let Some((_, body)) = curl("GET", &url, &[]) else { return String::new() };
+        body.split_whitespace().collect()
     }
 }
 
@@ -161,21 +173,68 @@ impl Nats {
         if self.members.len() == 1 {
             return 0;
         }
-        until("a leader of the bucket", || {
-            let info = self.request("$JS.API.STREAM.INFO.KV_locks", "");
-            info.split_once(r#""leader":"n"#)?.1.split('"').next()?.parse().ok()
+        // Each server is asked in turn. One that has lost its peers can keep describing the bucket without a leader.
+        let mut members = self.members.iter().cycle();
+        wait_until("a leader of the bucket", || {
+            let reply = members.next().and_then(|member| request(member.port, "$JS.API.STREAM.INFO.KV_locks", ""));
+            let info = reply.unwrap_or_default();
+            let name = info.split_once(r#""leader":"n"#).and_then(|(_, rest)| rest.split('"').next());
+            name.and_then(|index| index.parse().ok()).ok_or(info)
         })
     }
 
     fn start_all(&mut self) {
-        // No member of a cluster is healthy before a majority runs.
-        for member in &mut self.members {
-            member.daemon.start(|| true);
+        if self.members.len() > 1 {
+            conclude(|| self.form_cluster());
         }
         for member in &mut self.members {
             let health = format!("http://127.0.0.1:{}/healthz", member.monitor_port);
             member.daemon.start(|| curl("GET", &health, &[]).is_some_and(|(status, _)| status == 200));
         }
+    }
+
+    /// Starts the servers, waits until all have joined, and kills those that do not.
+    ///
+    /// The health check does not show this, because it passes once a server hears from the leader. The followers may
+    /// not have a route to each other yet. And a race at the start of 2.10 can leave a server unable to send any Raft
+    /// message until it is restarted.
+    fn form_cluster(&mut self) -> Result<(), Inconclusive> {
+        let deadline = Instant::now() + JOIN_TIMEOUT;
+        loop {
+            for member in &mut self.members {
+                member.daemon.start(|| true);
+            }
+            let absent = self.absent_members();
+            if absent.is_empty() {
+                return Ok(());
+            }
+            if Instant::now() >= deadline {
+                let log = self.members[absent[0]].daemon.log();
+                let last_line = log.lines().last().unwrap_or_default();
+                for &index in &absent {
+                    self.members[index].kill();
+                }
+                return Err(Inconclusive(format!(
+                    "the NATS servers {absent:?} did not join their cluster: {last_line}"
+                )));
+            }
+            std::thread::sleep(Duration::from_millis(200));
+        }
+    }
+
+    /// The servers that lack a route, or that JetStream's leader does not hear from.
+    fn absent_members(&self) -> Vec<usize> {
+        let groups: String = self.members.iter().map(|member| member.report("jsz")).collect();
+        let all_routes = format!(r#""num_routes":{},"#, (self.members.len() - 1) * ROUTES_PER_PEER);
+        let mut absent = Vec::new();
+        for (index, member) in self.members.iter().enumerate() {
+            let is_leader = groups.contains(&format!(r#""leader":"n{index}""#));
+            let is_follower = groups.contains(&format!(r#""name":"n{index}","current":true"#));
+            if !(is_leader || is_follower) || !member.report("routez").contains(&all_routes) {
+                absent.push(index);
+            }
+        }
+        absent
     }
 
     fn kill_all(&mut self) {
