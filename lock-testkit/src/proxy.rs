@@ -268,8 +268,12 @@ impl Proxy {
     pub fn block_process(&self, pid: u32) {
         let mut state = self.shared.locked();
         state.blocked.insert(pid);
-        state.connections.retain(|connection| {
-            let keep = !connection.client.peer_addr().is_ok_and(|address| belongs_to(address.port(), pid));
+        let ports: Vec<_> = state.connections.iter().filter_map(Connection::client_port).collect();
+        drop(state);
+        // Searching `/proc` is slow, and all traffic needs the lock.
+        let blocked_ports: Vec<_> = ports.into_iter().filter(|port| belongs_to(*port, pid)).collect();
+        self.shared.locked().connections.retain(|connection| {
+            let keep = !connection.client_port().is_some_and(|port| blocked_ports.contains(&port));
             if !keep {
                 connection.close();
             }
@@ -326,6 +330,10 @@ impl Drop for Proxy {
 }
 
 impl Connection {
+    fn client_port(&self) -> Option<u16> {
+        Some(self.client.peer_addr().ok()?.port())
+    }
+
     fn close(&self) {
         // It may be closed already.
         drop(self.client.shutdown(Shutdown::Both));
@@ -355,10 +363,27 @@ impl Shared {
         });
     }
 
+    /// Locks the state, unless the client at this port belongs to a blocked process.
+    fn lock_unless_blocked(&self, client_port: u16) -> Option<MutexGuard<'_, State>> {
+        let mut checked = HashSet::new();
+        loop {
+            let state = self.locked();
+            if state.blocked == checked {
+                return Some(state);
+            }
+            checked.clone_from(&state.blocked);
+            drop(state);
+            // Searching `/proc` is slow. With the lock, a process that keeps reconnecting would stall all traffic.
+            if checked.iter().any(|pid| belongs_to(client_port, *pid)) {
+                return None;
+            }
+        }
+    }
+
     fn connect(self: &Arc<Shared>, client: TcpStream) {
-        let mut state = self.locked();
         let from = client.peer_addr().map_or(0, |address| address.port());
-        if state.mode == Mode::Cut || state.blocked.iter().any(|pid| belongs_to(from, *pid)) {
+        let Some(mut state) = self.lock_unless_blocked(from) else { return };
+        if state.mode == Mode::Cut {
             return;
         }
         match state.admission {
