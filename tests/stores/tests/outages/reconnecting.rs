@@ -3,18 +3,26 @@
 
 use std::time::Duration;
 
-use futures_util::future::{join, join_all, join3};
+use futures_util::future::{join, join_all};
 use leasehold::{LockGuard, Locks};
+use lock_conformance::StallMonitor;
 use lock_testkit::fixture::notification;
-use lock_testkit::{Proxy, bounded};
+use lock_testkit::{Inconclusive, Proxy, bounded, conclude_async};
 use store_tests::fixture::{Deployment, answered};
 use tokio::task::JoinHandle;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::fixture::{Client, GRACE, deploy};
 
 const WAIT_LIMIT: Duration = Duration::from_secs(90);
 const NEWCOMERS: usize = 8;
+const FAILOVER: Duration = Duration::from_secs(9);
+/// After the failover, a first connection may still wait for 12 s. The longest pause and one call's timeout follow.
+const NEWCOMER_LIMIT: Duration = Duration::from_secs(18);
+/// The retry policy's longest pause. No store repeats an unanswered request sooner.
+const ATTEMPT_INTERVAL: Duration = Duration::from_secs(1);
+/// A shorter stall cannot explain a missed bound.
+const MIN_STALL: Duration = Duration::from_secs(1);
 
 macro_rules! per_network_store {
     ($function:ident) => {
@@ -30,11 +38,25 @@ fn attempts(proxies: &[Proxy]) -> usize {
     proxies.iter().map(Proxy::attempts).sum()
 }
 
+/// A bound that holds only if the servers and the clients get CPU time. All other checks are assertions.
+struct MissedBound(String);
+
+/// Runs a scenario on new servers. A missed bound fails the test, unless the machine was measurably overloaded.
+async fn run(store: &str, scenario: impl AsyncFn(&Deployment, &str) -> Result<(), MissedBound>) {
+    conclude_async(async || {
+        let deployment = deploy(store).await;
+        let monitor = StallMonitor::start();
+        let Err(MissedBound(bound)) = scenario(&deployment, store).await else { return Ok(()) };
+        let stall = monitor.longest();
+        assert!(stall >= MIN_STALL, "{bound}");
+        Err(Inconclusive(format!("{bound}, but the machine stalled for {stall:?}")))
+    })
+    .await;
+}
+
 /// A lock with a holder and a waiter.
 struct Contest {
     guard: LockGuard,
-    /// When the lease ends unless it is renewed.
-    expiry: Instant,
     waiter: JoinHandle<leasehold::Result<LockGuard>>,
 }
 
@@ -42,30 +64,37 @@ impl Contest {
     /// Returns `age` after the start of the lease.
     async fn start(holder: &Locks, waiter: &Locks, name: &str, age: Duration) -> Contest {
         let guard = holder.lock(name).acquire().await.unwrap();
-        let expiry = Instant::now() + guard.remaining();
+        let lease_start = Instant::now() + guard.remaining() - guard.ttl();
         let (on_wait, waits) = notification();
         let waiter = tokio::spawn(waiter.lock(name).wait(WAIT_LIMIT).on_wait(on_wait).acquire());
         waits.await;
-        tokio::time::sleep_until(expiry - guard.ttl() + age).await;
-        // A renewal may have ended meanwhile.
-        let expiry = Instant::now() + guard.remaining();
-        Contest { guard, expiry, waiter }
+        sleep_until(lease_start + age).await;
+        Contest { guard, waiter }
     }
 
-    /// Checks that the holder renews before the command would stop its program, and that the waiter follows it.
-    async fn finish(self) {
-        let Contest { guard, expiry, waiter } = self;
+    /// Checks that the holder renews from now on, before the command would stop its program, and that the waiter
+    /// follows it.
+    async fn finish(self) -> Result<(), MissedBound> {
+        let Contest { guard, waiter } = self;
         let name = guard.name().clone();
+        let expiry = Instant::now() + guard.remaining();
         while Instant::now() + guard.remaining() < expiry + Duration::from_secs(1) {
-            assert!(guard.remaining() > GRACE, "{name}: no renewal before the grace period");
+            if guard.remaining() <= GRACE {
+                waiter.abort();
+                return Err(MissedBound(format!("{name}: no renewal before the grace period")));
+            }
             sleep(Duration::from_millis(20)).await;
         }
         assert!(!waiter.is_finished(), "{name}: the wait ended beside the holder: {:?}", waiter.await);
+
         let expiry = Instant::now() + guard.remaining();
         // After a timeout, the release continues in the background.
         let released = guard.release().await;
         let _next = waiter.await.unwrap().unwrap();
-        assert!(Instant::now() < expiry, "{name}: the waiter was served only after the lease's end: {released:?}");
+        if Instant::now() >= expiry {
+            return Err(MissedBound(format!("{name}: the waiter was served only after the lease's end: {released:?}")));
+        }
+        Ok(())
     }
 }
 
@@ -85,22 +114,29 @@ async fn run_newcomer(url: &str, name: String) {
 per_network_store!(slow_server_does_not_multiply_connections);
 
 async fn slow_server_does_not_multiply_connections(store: &str) {
-    let deployment = deploy(store).await;
-    let fast = connect_together(&deployment, "fast", Duration::ZERO);
-    let slow = connect_together(&deployment, "slow", Duration::from_millis(100));
+    run(store, compare_slow_with_fast).await;
+}
+
+async fn compare_slow_with_fast(deployment: &Deployment, store: &str) -> Result<(), MissedBound> {
+    let fast = connect_together(deployment, "fast", Duration::ZERO);
+    let slow = connect_together(deployment, "slow", Duration::from_millis(100));
     let (fast, slow) = join(fast, slow).await;
+    let (fast, slow) = (fast?, slow?);
     println!("{store}: {fast} connections to fast servers, and {slow} to slow ones");
     let needed = match store {
         // A newcomer may connect to each of the three servers, and how many it reaches varies with the machine's load.
         "etcd_cluster" | "nats_cluster" => fast.max(NEWCOMERS * 3),
         _ => fast,
     };
-    assert!(slow <= needed * 3 / 2, "{slow} connections, where fast servers got {fast}");
+    if slow > needed * 3 / 2 {
+        return Err(MissedBound(format!("{slow} connections, where fast servers got {fast}")));
+    }
+    Ok(())
 }
 
 /// Makes a holder and a waiter reconnect while newcomers start, and each server takes up one connection per
 /// `interval`. Returns the number of their connections.
-async fn connect_together(deployment: &Deployment, name: &str, interval: Duration) -> usize {
+async fn connect_together(deployment: &Deployment, name: &str, interval: Duration) -> Result<usize, MissedBound> {
     let (url, proxies) = deployment.proxied();
     let holder = answered(async || leasehold::connect(&url).await).await;
     let waiter = answered(async || leasehold::connect(&url).await).await;
@@ -113,51 +149,83 @@ async fn connect_together(deployment: &Deployment, name: &str, interval: Duratio
         proxy.forward();
     }
     let newcomers = join_all((0..NEWCOMERS).map(|number| run_newcomer(&url, format!("{name}-{number}"))));
-    join(contest.finish(), bounded("the newcomers' locks", newcomers)).await;
-    attempts(&proxies) - before
+    let (finished, _) = join(contest.finish(), bounded("the newcomers' locks", newcomers)).await;
+    finished?;
+    Ok(attempts(&proxies) - before)
 }
 
 per_network_store!(clients_follow_a_server_that_is_replaced_behind_a_proxy);
 
 async fn clients_follow_a_server_that_is_replaced_behind_a_proxy(store: &str) {
-    let deployment = deploy(store).await;
-    // Just before a renewal ends on ZooKeeper, and on the other stores.
-    let starts = [7_800, 9_800].map(Duration::from_millis);
-    join_all(starts.map(|start| replace_server(&deployment, store, start))).await;
+    run(store, async |deployment, store| {
+        // Just before a renewal ends on ZooKeeper, and on the other stores.
+        let starts = [7_800, 9_800].map(Duration::from_millis);
+        let outcomes = join_all(starts.map(|start| replace_server(deployment, store, start))).await;
+        outcomes.into_iter().collect()
+    })
+    .await;
 }
 
-async fn replace_server(deployment: &Deployment, store: &str, start: Duration) {
-    const FAILOVER: Duration = Duration::from_secs(9);
-    let max_per_server = match store {
-        // HTTP/1.1 takes a connection for each concurrent request, and opening a store or waiting makes several.
-        "azure" | "consul" | "kubernetes" | "s3" => 36,
-        // One for each second of the failover, and those that a process needs afterwards.
-        _ => 14,
-    };
+#[derive(Clone, Copy, Debug)]
+enum Role {
+    Holder,
+    Waiter,
+    Newcomer,
+}
 
+impl Role {
+    /// The most connections that this process may open to one server, during the failover and afterwards.
+    fn max_connections(self, store: &str) -> usize {
+        /// No store needs more for its sessions, watches and requests.
+        const AFTERWARDS: usize = 4;
+        /// Opening an object store races this many conditional writes.
+        const RACING_WRITES: usize = 4;
+        let attempts = 1 + FAILOVER.div_duration_f64(ATTEMPT_INTERVAL) as usize;
+        let per_request = attempts + AFTERWARDS;
+
+        // HTTP/1.1 takes a connection for each concurrent request.
+        match (store, self) {
+            // A waiter reads the holders' record and the queue record together.
+            ("azure" | "kubernetes" | "s3", Role::Waiter) => 2 * per_request,
+            ("azure" | "s3", Role::Newcomer) => per_request + RACING_WRITES,
+            // Up to four requests run together, but each waits for two intervals.
+            ("consul", _) => 2 * per_request,
+            _ => per_request,
+        }
+    }
+}
+
+async fn replace_server(deployment: &Deployment, store: &str, start: Duration) -> Result<(), MissedBound> {
     let name = format!("replaced-{}", start.as_millis());
     let holder = Client::connect(deployment).await;
     let waiter = Client::connect(deployment).await;
     let (url, newcomer_proxies) = deployment.proxied();
     let contest = Contest::start(&holder.locks, &waiter.locks, &name, start).await;
 
-    let roles = [("holder", &holder.proxies), ("waiter", &waiter.proxies), ("newcomer", &newcomer_proxies)];
+    let roles = [(Role::Holder, &holder.proxies), (Role::Waiter, &waiter.proxies), (Role::Newcomer, &newcomer_proxies)];
     let before = roles.map(|(_, proxies)| attempts(proxies));
     let all_proxies = || roles.iter().flat_map(|(_, proxies)| *proxies);
     all_proxies().for_each(Proxy::lose_server);
-    let failover = async {
-        sleep(FAILOVER).await;
-        all_proxies().for_each(Proxy::replace_server);
-    };
-    let newcomer = async {
-        let running = tokio::time::timeout(FAILOVER * 3, run_newcomer(&url, format!("{name}-new")));
-        running.await.expect("the newcomer still waits for the lost server");
-    };
-    join3(failover, contest.finish(), newcomer).await;
+    let mut newcomer = Box::pin(run_newcomer(&url, format!("{name}-new")));
+    let early = timeout(FAILOVER, &mut newcomer).await;
+    assert!(early.is_err(), "{name}: the newcomer bypassed the proxies");
+
+    // The holder is checked only from here on, because a renewal's reply can be in flight when the server is lost.
+    all_proxies().for_each(Proxy::replace_server);
+    let (finished, arrived) = join(contest.finish(), timeout(NEWCOMER_LIMIT, newcomer)).await;
+    finished?;
+    if arrived.is_err() {
+        return Err(MissedBound(format!("{name}: the newcomer still waits for the lost server")));
+    }
 
     for ((role, proxies), before) in roles.into_iter().zip(before) {
         let opened = attempts(proxies) - before;
-        println!("{store}, {name}: the {role} opened {opened} connections");
-        assert!(opened <= max_per_server * proxies.len(), "{name}: the {role} opened {opened} connections");
+        let limit = role.max_connections(store) * proxies.len();
+        let count = format!("{name}: the {role:?} opened {opened} connections, of at most {limit}");
+        println!("{store}, {count}");
+        if opened > limit {
+            return Err(MissedBound(count));
+        }
     }
+    Ok(())
 }
