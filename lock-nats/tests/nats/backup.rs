@@ -1,8 +1,8 @@
 //! [`Backup`]: what `nats stream backup` and `nats stream restore` do, for the bucket `locks`.
 
-use async_nats::Client;
+use async_nats::{Client, Message, RequestErrorKind};
 use futures_util::StreamExt as _;
-use lock_testkit::{Cluster as _, Nats, bounded};
+use lock_testkit::{Cluster as _, Nats, bounded, eventually};
 use serde_json::{Value, json};
 
 pub(crate) struct Backup {
@@ -38,7 +38,7 @@ impl Backup {
         let reply = call(&client, "$JS.API.STREAM.RESTORE.KV_locks", self.description.to_string().into()).await;
         let subject = reply["deliver_subject"].as_str().unwrap();
         for chunk in self.chunks {
-            client.request(subject.to_owned(), chunk.into()).await.unwrap();
+            send(&client, subject, chunk).await;
         }
         // An empty chunk ends the backup.
         call(&client, subject, Vec::new()).await;
@@ -50,8 +50,17 @@ async fn connect(server: &Nats) -> Client {
     options.connect(server.endpoints()[0].as_str()).await.unwrap()
 }
 
+/// In a cluster, the reply that names a subject can arrive before this server knows who listens to it.
+async fn send(client: &Client, subject: &str, body: Vec<u8>) -> Message {
+    eventually("a listener", async || match client.request(subject.to_owned(), body.clone().into()).await {
+        Err(error) if error.kind() == RequestErrorKind::NoResponders => None,
+        reply => Some(reply.unwrap()),
+    })
+    .await
+}
+
 async fn call(client: &Client, subject: &str, body: Vec<u8>) -> Value {
-    let message = client.request(subject.to_owned(), body.into()).await.unwrap();
+    let message = send(client, subject, body).await;
     let reply: Value = serde_json::from_slice(&message.payload).unwrap();
     assert!(reply["error"].is_null(), "{subject}: {reply}");
     reply
