@@ -35,9 +35,11 @@ impl HttpService for Transport {
 async fn uncontended_s3_writes_leave_no_visible_object_among_the_data() -> Result {
     let server = Minio::start();
     let (key_id, secret) = Minio::LOGIN.split_once(':').unwrap();
+    // MinIO closes a connection after a refused write without announcing it, and `Transport` treats any error as fatal.
+    let client = reqwest::Client::builder().no_proxy().pool_max_idle_per_host(0).build()?;
     let store = AmazonS3Builder::new()
         .with_endpoint(server.endpoint())
-        .with_http_connector(Transport(reqwest::Client::builder().no_proxy().build()?))
+        .with_http_connector(Transport(client))
         .with_allow_http(true)
         .with_bucket_name("locks")
         .with_access_key_id(key_id)
