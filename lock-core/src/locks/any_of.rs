@@ -61,6 +61,7 @@ impl<G: Guard> AnyOf<G> {
 
     async fn first_free(self) -> Result<G> {
         let started = Instant::now();
+        let limit = self.wait_limit();
         let locks = self.search_order()?;
         for (index, lock) in locks.iter().enumerate() {
             match lock.after_waiting(started.elapsed()).try_before_waiting().await {
@@ -71,10 +72,7 @@ impl<G: Guard> AnyOf<G> {
                 Err(error) if error.is_retryable() => return self.wait_after_failure(lock, error, started).await,
                 Err(error) => return Err(error),
             }
-            if let Some(limit) = lock.wait_limit()
-                && !limit.is_zero()
-                && started.elapsed() >= limit
-            {
+            if !limit.is_zero() && started.elapsed() >= limit {
                 // The names that were tried come last, because they are the least likely to be free.
                 let (tried, untried) = locks.split_at(index + 1);
                 return self.finish_search(&[untried, tried].concat(), started).await;
@@ -134,7 +132,7 @@ impl<G: Guard> AnyOf<G> {
 
     /// Continues after the try of `lock` has failed with a temporary error.
     async fn wait_after_failure(&self, lock: &Lock<G>, error: Error, started: Instant) -> Result<G> {
-        let limit = lock.wait_limit().unwrap_or(Duration::MAX);
+        let limit = self.wait_limit();
         if started.elapsed() < limit {
             return self.wait_for_any(started).await;
         }
@@ -145,6 +143,12 @@ impl<G: Guard> AnyOf<G> {
             return Err(error);
         }
         timeout(time_left, self.wait_for_any(started)).await.unwrap_or(Err(error))
+    }
+
+    /// The call lasts as long as it may wait for any of its locks.
+    fn wait_limit(&self) -> Duration {
+        let limits = self.0.iter().map(|lock| lock.wait_limit().unwrap_or(Duration::MAX));
+        limits.max().unwrap_or_default()
     }
 
     /// The locks from a random one on, so that callers rarely try the same one.

@@ -187,3 +187,14 @@ async fn slow_store_has_time_to_read_and_write_the_abandonment_mark() {
     let lock = store.locks().lock("a").detect_abandonment().wait(SECOND);
     assert!(lock.acquire().await.unwrap().is_valid());
 }
+
+#[tokio::test(start_paused = true)]
+async fn search_lasts_until_the_longest_limit_of_its_locks() {
+    let store = Watched::remote();
+    let _guards = store.locks().all(["a", "b"]).acquire().await.unwrap();
+    let mut limits = [ROUND_TRIP / 2, SECOND].into_iter();
+    let any = store.locks().any_of(["a", "b"]).each(|lock| lock.wait(limits.next().unwrap()));
+    let began = Instant::now();
+    assert_eq!(any.acquire().await.unwrap_err().kind(), ErrorKind::Contended);
+    assert_eq!(began.elapsed(), SECOND);
+}
