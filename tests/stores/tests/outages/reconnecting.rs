@@ -180,6 +180,8 @@ impl Role {
         const AFTERWARDS: usize = 4;
         /// Opening an object store races this many conditional writes.
         const RACING_WRITES: usize = 4;
+        /// Opening tests two false conditions, and runs two races that each have one winner.
+        const REFUSED_WRITES: usize = 2 + 2 * (RACING_WRITES - 1);
         let attempts = 1 + FAILOVER.div_duration_f64(ATTEMPT_INTERVAL) as usize;
         let per_request = attempts + AFTERWARDS;
 
@@ -187,7 +189,9 @@ impl Role {
         match (store, self) {
             // A waiter reads the holders' record and the queue record together.
             ("azure" | "kubernetes" | "s3", Role::Waiter) => 2 * per_request,
-            ("azure" | "s3", Role::Newcomer) => per_request + RACING_WRITES,
+            ("azure", Role::Newcomer) => per_request + RACING_WRITES,
+            // MinIO closes the connection after each refused write.
+            ("s3", Role::Newcomer) => per_request + REFUSED_WRITES,
             // Up to four requests run together, but each waits for two intervals.
             ("consul", _) => 2 * per_request,
             _ => per_request,
