@@ -52,7 +52,9 @@ pub(crate) async fn diagnose(stream: &Stream, limit: Duration) -> Vec<Finding> {
 
 /// A server that is cut off from the others still accepts clients, so it must also describe the bucket.
 async fn ask(stream: &Stream, address: &str, limit: Duration) -> Result<Endpoint> {
-    let stream = stream.through(address);
+    // The handle's own connection can only be to this server if the URL lists no other.
+    let dedicated = (stream.addresses().len() > 1).then(|| stream.through(address));
+    let stream = dedicated.as_ref().unwrap_or(stream);
     let calls = async {
         let server = stream.server().await?;
         let info = stream.existing_info().await?;

@@ -19,7 +19,7 @@ const MAX_ATTEMPT_TIME: Duration = Duration::from_secs(10);
 
 /// Creates the bucket, or checks the one that exists.
 pub(crate) async fn init(stream: &Stream, response_timeout: Duration) -> Result<()> {
-    let limit = response_timeout.min(MAX_ATTEMPT_TIME);
+    let mut limit = response_timeout.min(MAX_ATTEMPT_TIME);
     let mut retry = Retry::new(Some(RETRY_TIME));
     loop {
         let delay = match timeout(limit, attempt(stream)).await {
@@ -33,7 +33,10 @@ pub(crate) async fn init(stream: &Stream, response_timeout: Duration) -> Result<
             Err(_) => {
                 stream.reset_connection();
                 let servers = Vec::from_iter(stream.addresses()).join(",");
-                retry.next_delay(&Error::no_answer(format_args!("JetStream at {servers}"), limit, Effect::Unknown))?
+                let silence = Error::no_answer(format_args!("JetStream at {servers}"), limit, Effect::Unknown);
+                // An attempt takes several round trips, so a slow server may only need more time.
+                limit = MAX_ATTEMPT_TIME;
+                retry.next_delay(&silence)?
             }
         };
         sleep(delay).await;

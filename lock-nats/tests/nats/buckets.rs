@@ -40,6 +40,17 @@ async fn init_repeats_a_request_that_gets_no_answer() {
 }
 
 #[tokio::test]
+async fn init_may_take_longer_than_one_call() {
+    let server = Nats::start(1);
+    let proxy = Proxy::to(server.ports()[0]);
+    // Connecting and one request already take longer than the timeout.
+    proxy.delay(secs(1) / 4);
+    let url = format!("nats://127.0.0.1:{}/locks?response_timeout=1s", proxy.port());
+    registry().init(&url.parse().unwrap()).await.unwrap();
+    cycle(&connect(&server.url("locks")).await, "job").await;
+}
+
+#[tokio::test]
 async fn lease_outlives_an_edit_between_restarts_and_doctor_predicts_the_realm() {
     let mut server = Nats::start(1);
     let url = server.create_bucket("locks");

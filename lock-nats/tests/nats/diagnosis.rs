@@ -4,7 +4,7 @@ use std::net::TcpListener;
 
 use lock_core::{Finding, Severity};
 use lock_testkit::fixture::retry;
-use lock_testkit::{Cluster as _, Nats, eventually, free_port};
+use lock_testkit::{Cluster as _, Nats, Proxy, Server as _, eventually, free_port};
 use serde_json::json;
 
 use crate::fixture::{configure, connect, cycle, open, registry};
@@ -29,6 +29,19 @@ async fn every_listed_server_is_checked() {
     for address in &wrong {
         assert!(has(&found, "endpoint", Some(address)), "{address}: {found:?}");
     }
+}
+
+#[tokio::test]
+async fn single_server_is_checked_without_another_connection() {
+    let server = Nats::start(1);
+    server.create_bucket("locks");
+    let proxy = Proxy::to(server.ports()[0]);
+    let url = format!("nats://127.0.0.1:{}/locks?response_timeout=60s", proxy.port());
+    let store = open(&url).await.unwrap();
+    proxy.refuse_new();
+    let findings = store.diagnose().await.unwrap();
+    let endpoint = findings.iter().find(|finding| finding.code == "endpoint").unwrap();
+    assert_eq!(endpoint.severity, Severity::Info, "{endpoint:?}");
 }
 
 #[tokio::test]
