@@ -22,11 +22,11 @@ fn shown(program: &Program, name: &str, list: &str, field: &str) -> Vec<Value> {
     status[list].as_array().unwrap().iter().map(|entry| entry[field].clone()).collect()
 }
 
-/// Starts a waiter that runs `command`, and returns once `observer` sees it at the end of the queue.
+/// Starts a waiter that runs `command`, and returns once `observer` sees it in the queue.
 fn enqueue(waiter: &Program, observer: &Program, name: &str, info: &str, command: &str) -> Held {
     let waiter = waiter.spawn(&format!("exec leasehold run --ttl 10s --wait 2m --info {info} {name} -- {command}"));
     until(&format!("the waiter {info} in the queue of {name}"), || {
-        shown(observer, name, "waiters", "info").last().filter(|last| *last == info).cloned()
+        shown(observer, name, "waiters", "info").iter().find(|listed| *listed == info).cloned()
     });
     waiter
 }
@@ -191,6 +191,9 @@ pub(crate) fn waiters_keep_their_order(first: &Program, second: &Program, name: 
     let waiters = [(first, second, "a"), (second, first, "b"), (first, second, "c")].map(|(waiter, observer, info)| {
         enqueue(waiter, observer, name, info, &format!("sh -c 'echo {info} >>{}'", log.path().display()))
     });
+    for observer in [first, second] {
+        assert_eq!(shown(observer, name, "waiters", "info"), ["a", "b", "c"]);
+    }
     drop((held, waiters));
     assert_eq!(fs::read_to_string(log).unwrap(), "a\nb\nc\n");
 }
