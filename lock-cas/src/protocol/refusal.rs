@@ -34,7 +34,7 @@ pub(super) struct Refusal {
     /// The number of further waiters before it, which have only an embedded ticket.
     embedded_ahead: usize,
     front: Option<Front>,
-    /// `None` if the waiter must poll with requests: it has no ticket, the queue stands still, or tickets are embedded.
+    /// `None` if the waiter must poll with requests: it has no ticket, nothing was granted, or tickets are embedded.
     progress: Option<Progress>,
     change: Change,
 }
