@@ -7,7 +7,7 @@ use std::time::Duration;
 use lock_conformance::Random;
 use lock_core::{ErrorKind, Locks};
 use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::memory::{Memory, WriteFault};
 use crate::protocol::{open_at, seeded};
@@ -105,4 +105,32 @@ async fn withdrawal_backs_off_while_its_write_gets_no_reply() {
     sleep(LIMIT).await;
     let reads = memory.state().reads - before;
     assert!(reads <= 30, "{reads} reads in {LIMIT:?}");
+}
+
+/// Withdrawals do not wait for a writer with priority, so the newcomer's ticket loses for longer than the call timeout.
+#[test]
+fn newcomer_among_withdrawals_gets_contended() {
+    seeded(async {
+        let memory = Memory::new(true);
+        let lock = async |round_trip| Locks::new(open_at(&memory, round_trip, true).await).lock("job");
+        let nearby = Duration::from_millis(4);
+        let newcomer = lock(Duration::from_millis(200)).await;
+        let _holder = lock(nearby).await.acquire().await.unwrap();
+        let mut waiters = Vec::new();
+        for _ in 0..64 {
+            waiters.push(tokio::spawn(lock(nearby).await.acquire()));
+            sleep(nearby * 10).await;
+        }
+        tokio::spawn(async move {
+            for waiter in waiters {
+                waiter.abort();
+                sleep(Duration::from_millis(150)).await;
+            }
+        });
+
+        let started = Instant::now();
+        let error = newcomer.wait(Duration::from_secs(1)).acquire().await.unwrap_err();
+        assert_eq!(error.kind(), ErrorKind::Contended, "{error}");
+        assert!(started.elapsed() < LIMIT, "the wait took {:?}", started.elapsed());
+    });
 }

@@ -26,8 +26,9 @@ impl<B: Backend> Transaction<'_, B> {
         for step in &mut self.steps {
             step.apply(&mut draft);
         }
-        if self.memory.priority.is_held(now) {
-            // The other writers wait for this write, even if the steps no longer need it.
+        // The other writers wait for this write, even if the steps no longer need it. A waiter that yields makes it with
+        // its next request or its withdrawal.
+        if self.memory.priority.is_held(now) && self.yield_for.is_none() {
             draft.must_write = true;
         }
         let is_forced = draft.must_write && snapshot.version.is_some();

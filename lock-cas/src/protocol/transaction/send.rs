@@ -111,6 +111,10 @@ impl<B: Backend> Transaction<'_, B> {
             return;
         }
         let lost_at = self.link.clock.now();
+        // Even with priority, a newcomer's ticket can lose to one withdrawal after another.
+        if self.link.part == Part::Queue && lost_at.since(self.started) > self.yield_after() {
+            self.yield_for = Some(Duration::ZERO);
+        }
         let is_ordinary = matches!(write.urgency, Urgency::Ordinary { .. });
         let loss = Loss {
             read_at: before.sent,
