@@ -344,7 +344,17 @@ impl Engine {
 
     /// Withdraws `claim` in the background, after finishing the `request` that is in flight.
     pub(crate) fn withdraw(self: &Arc<Self>, claim: Claim, request: Option<SentRequest>) {
-        let mut state = self.begin_withdrawal(claim, request, self.clock.now());
+        let state = self.begin_withdrawal(claim, request, false, self.clock.now());
+        self.withdraw_in_background(state);
+    }
+
+    /// Releases a guard's lease in the background. A shutdown spends its grace period on it.
+    pub(crate) fn release_lease(self: &Arc<Self>, claim: Claim) {
+        let state = self.begin_withdrawal(claim, None, true, self.clock.now());
+        self.withdraw_in_background(state);
+    }
+
+    fn withdraw_in_background(self: &Arc<Self>, mut state: WithdrawalState) {
         // After a call without an answer, waiting would only delay the next error.
         if !state.claim.is_in_doubt() {
             state.first_attempt = Some(self.dropped.add(state.name()));
@@ -363,9 +373,15 @@ impl Engine {
     }
 
     /// Starts a withdrawal. Closing waits for it from now on.
-    pub(super) fn begin_withdrawal(&self, claim: Claim, request: Option<SentRequest>, now: Moment) -> WithdrawalState {
+    pub(super) fn begin_withdrawal(
+        &self,
+        claim: Claim,
+        request: Option<SentRequest>,
+        is_lease: bool,
+        now: Moment,
+    ) -> WithdrawalState {
         self.withdrawing.fetch_add(1, Ordering::AcqRel);
-        let mut state = WithdrawalState::new(claim, request, now);
+        let mut state = WithdrawalState::new(claim, request, is_lease, now);
         if state.is_lease {
             self.releasing.fetch_add(1, Ordering::AcqRel);
         }

@@ -77,7 +77,7 @@ impl EngineTask {
         let due = locked(&self.engine.limits).due(self.engine.clock.now());
         for claim in due {
             if !claim.is_settled() {
-                self.engine.withdraw(claim, None);
+                self.engine.release_lease(claim);
             }
         }
     }

@@ -49,8 +49,8 @@ pub(crate) enum ReleaseWait {
 
 impl Withdrawal {
     /// Starts to withdraw `claim` as part of the caller's own future.
-    pub(crate) fn start(engine: &Arc<Engine>, claim: Claim, now: Moment) -> Withdrawal {
-        let state = engine.begin_withdrawal(claim, None, now);
+    pub(crate) fn start(engine: &Arc<Engine>, claim: Claim, is_lease: bool, now: Moment) -> Withdrawal {
+        let state = engine.begin_withdrawal(claim, None, is_lease, now);
         Withdrawal { engine: engine.clone(), state, in_background: false, done: false }
     }
 

@@ -18,7 +18,7 @@ pub(crate) struct WithdrawalState {
     pub(super) began: Moment,
     /// The store has responded and no caller is waiting. Further attempts only guard against late requests.
     pub(super) settled: bool,
-    /// True if it ends a guard's lease, rather than a request or a queue entry.
+    /// True if it ends a guard's lease that has not expired, rather than a request or a queue entry.
     pub(super) is_lease: bool,
     /// Present while a new claim of the same holder must wait.
     pub(super) releasing: Option<Releasing>,
@@ -44,10 +44,8 @@ pub(crate) struct SentRequest {
 }
 
 impl WithdrawalState {
-    pub(super) fn new(claim: Claim, request: Option<SentRequest>, began: Moment) -> WithdrawalState {
+    pub(super) fn new(claim: Claim, request: Option<SentRequest>, is_lease: bool, began: Moment) -> WithdrawalState {
         let calls = Calls { request, ..Calls::default() };
-        // A guard ends its claim's deadline before the release.
-        let is_lease = claim.deadline().is_over();
         WithdrawalState {
             claim,
             calls,

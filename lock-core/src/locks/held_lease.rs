@@ -145,7 +145,7 @@ impl HeldLease {
         if self.settle_if_gone(lost) {
             return Err(self.validity.loss_error(LossReason::NotHeld));
         }
-        let withdrawal = Withdrawal::start(&self.engine, self.claim().clone(), now);
+        let withdrawal = Withdrawal::start(&self.engine, self.claim().clone(), self.is_stored_at(now), now);
         let span = tracing::debug_span!(
             "release",
             otel.kind = "client",
@@ -333,10 +333,22 @@ impl HeldLease {
         if std::thread::panicking() {
             self.mark_abandoned();
         }
-        let lost = self.end(self.engine.clock.now());
-        if !self.settle_if_gone(lost) {
+        let now = self.engine.clock.now();
+        let lost = self.end(now);
+        if self.settle_if_gone(lost) {
+            return;
+        }
+        if self.is_stored_at(now) {
+            self.engine.release_lease(self.claim().clone());
+        } else {
             self.engine.withdraw(self.claim().clone(), None);
         }
+    }
+
+    /// Returns true if the last confirmed renewal still lasts, even if a maximum hold has ended the guard's validity.
+    /// Otherwise the release is only a precaution against a renewal whose reply was lost.
+    fn is_stored_at(&self, now: Moment) -> bool {
+        now < self.validity.session().deadline().moment()
     }
 
     /// Returns true if the store is known to have nothing to release.

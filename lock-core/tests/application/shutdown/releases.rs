@@ -47,3 +47,21 @@ async fn shorter_grace_period_also_ends_the_wait_for_a_release() {
     let times = tokio::join!(seconds(locks.shutdown(GRACE)), seconds(locks.shutdown(2 * SECOND)));
     assert_eq!(times, (7, 7));
 }
+
+#[tokio::test(start_paused = true)]
+async fn expired_lease_does_not_spend_the_grace_period() {
+    for is_awaited in [false, true] {
+        let store = TestStore::new();
+        let locks = store.locks();
+        let guard = locks.lock("a").acquire().await.unwrap();
+        store.always(Call::Renew, Disturbance::Fail);
+        store.always(Call::Release, Disturbance::Fail);
+        guard.lost().await;
+        if is_awaited {
+            guard.release().await.unwrap_err();
+        } else {
+            drop(guard);
+        }
+        assert_eq!(seconds(locks.shutdown(GRACE)).await, 5);
+    }
+}
