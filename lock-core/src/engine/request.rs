@@ -23,8 +23,8 @@ pub(crate) struct AcquireRequest {
     pub(crate) wait_limit: WaitLimit,
     /// The part of the caller's limit that earlier steps of its call have used. `wait_limit` is the rest.
     pub(crate) waited: Duration,
-    /// True for a try that is followed by a wait if it is refused.
-    pub(crate) precedes_wait: bool,
+    /// True if even a single attempt does not wait for the release of a dropped guard.
+    pub(crate) ignores_dropped_guards: bool,
     /// True if it outlasts any outage, unless it has a wait limit.
     pub(crate) is_standby: bool,
     /// False for all but one of the requests of a single call.

@@ -44,9 +44,9 @@ impl<G: Guard> AnyOf<G> {
     /// Acquires a free lock, starting the search at a random one, or else the first that becomes free. The
     /// future owns its data and can be spawned.
     ///
-    /// The search tries one name at a time, and the caller joins the names' queues only afterwards. So allow more than
-    /// one round trip per name in the wait limit. Past the limit, the search skips the names that a read shows to be
-    /// held, but still tries the others. With a limit of zero, it tries every name.
+    /// The search tries one name at a time, and the caller joins the names' queues only afterwards. After a quarter of
+    /// the wait limit, the search skips the names that a read shows to be held. It tries the others even past the limit.
+    /// With a limit of zero, it tries every name.
     ///
     /// # Errors
     ///
@@ -72,20 +72,21 @@ impl<G: Guard> AnyOf<G> {
                 Err(error) if error.is_retryable() => return self.wait_after_failure(lock, error, started).await,
                 Err(error) => return Err(error),
             }
-            if !limit.is_zero() && started.elapsed() >= limit {
-                // The names that were tried come last, because they are the least likely to be free.
+            // Most of the limit is kept for the queues, because a try never gets a name that has waiters.
+            if !limit.is_zero() && started.elapsed() >= limit / 4 {
                 let (tried, untried) = locks.split_at(index + 1);
-                return self.finish_search(&[untried, tried].concat(), started).await;
+                return self.finish_search(tried, untried, started).await;
             }
         }
         self.wait_for_any(started).await
     }
 
-    /// Continues a search past its wait limit. It reads all names together, and skips those that a read has shown to be
+    /// Continues a search that takes too long. It reads all names together, and skips those that a read has shown to be
     /// held. No try waits for a read, so one that is slow or fails only saves nothing.
     ///
     /// Requesting all names together would take each free one for a moment, and so refuse other callers.
-    async fn finish_search(&self, locks: &[&Lock<G>], started: Instant) -> Result<G> {
+    async fn finish_search(&self, tried: &[&Lock<G>], untried: &[&Lock<G>], started: Instant) -> Result<G> {
+        let locks = [untried, tried].concat();
         let mut reads = FuturesUnordered::new();
         for (index, lock) in locks.iter().enumerate() {
             reads.push(async move { (index, lock.obstacle().await) });
@@ -93,18 +94,23 @@ impl<G: Guard> AnyOf<G> {
         let mut obstacles = vec![None; locks.len()];
         let mut closed = None;
         for (index, lock) in locks.iter().enumerate() {
+            // A name may have become free since its try. Only a caller without time to wait needs to try it again.
+            if index == untried.len() && started.elapsed() < self.wait_limit() {
+                drop(reads);
+                return self.wait_for_any(started).await;
+            }
             if obstacles[index].is_some() {
                 continue;
             }
-            let mut attempt = lock.try_acquire().boxed();
-            let tried = loop {
+            let mut attempt = lock.after_waiting(started.elapsed()).try_before_waiting().boxed();
+            let result = loop {
                 tokio::select! {
                     biased;
                     Some((read, obstacle)) = reads.next() => obstacles[read] = obstacle,
-                    tried = &mut attempt => break tried,
+                    result = &mut attempt => break result,
                 }
             };
-            match tried {
+            match result {
                 Ok(Some(guard)) => return Ok(guard),
                 Ok(None) => {}
                 Err(error) if error.kind() == ErrorKind::Closed => closed = Some(error),

@@ -20,6 +20,8 @@ pub struct LockOptions {
     pub(super) waited: Duration,
     /// True for a try that is followed by a wait if it is refused.
     pub(super) precedes_wait: bool,
+    /// True if even a single attempt does not wait for the release of a dropped guard.
+    pub(super) ignores_dropped_guards: bool,
     /// True while `wait` is the handle's default, rather than set on this description.
     pub(crate) wait_is_default: bool,
     /// True if a wait without a limit outlasts any outage.
@@ -55,6 +57,7 @@ impl LockOptions {
             wait: defaults.wait,
             waited: Duration::ZERO,
             precedes_wait: false,
+            ignores_dropped_guards: false,
             wait_is_default: true,
             is_standby: false,
             warns_of_nesting: true,
@@ -106,8 +109,7 @@ impl LockOptions {
             fixed: self.fixed,
             wait_limit,
             waited: self.waited,
-            // With a limit of zero, no wait follows that could outlast the release of a dropped guard.
-            precedes_wait: self.precedes_wait && self.wait != Some(Duration::ZERO),
+            ignores_dropped_guards: self.ignores_dropped_guards,
             is_standby: self.is_standby,
             warns_of_nesting: self.warns_of_nesting,
             caller: None,

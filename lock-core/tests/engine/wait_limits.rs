@@ -169,13 +169,15 @@ async fn caller_that_waits_in_the_process_tells_a_silent_store_from_a_slow_one()
 }
 
 #[tokio::test(start_paused = true)]
-async fn search_without_a_wait_is_not_refused_by_a_dropped_guard() {
-    let store = testing::TestStore::new();
-    store.always(Call::Release, Disturbance::Delay(SECOND));
-    let any = store.locks().any_of(["a"]).wait(Duration::ZERO);
-    drop(any.acquire().await.unwrap());
-    let _guard = any.acquire().await.unwrap();
-    assert_eq!(store.calls(Call::Request), 2);
+async fn search_is_not_refused_by_a_dropped_guard() {
+    for limit in [Duration::ZERO, SECOND / 2] {
+        let store = testing::TestStore::new();
+        store.always(Call::Release, Disturbance::Delay(SECOND));
+        let any = store.locks().any_of(["a"]).wait(limit);
+        drop(any.acquire().await.unwrap());
+        let _guard = any.acquire().await.unwrap();
+        assert_eq!(store.calls(Call::Request), 2);
+    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -197,4 +199,20 @@ async fn search_lasts_until_the_longest_limit_of_its_locks() {
     let began = Instant::now();
     assert_eq!(any.acquire().await.unwrap_err().kind(), ErrorKind::Contended);
     assert_eq!(began.elapsed(), SECOND);
+}
+
+#[tokio::test(start_paused = true)]
+async fn search_leaves_most_of_the_limit_for_the_queues() {
+    let store = Watched::remote();
+    let names: Vec<_> = (0..60).map(|number| number.to_string()).collect();
+    let mut guards = store.locks().all(&names).acquire().await.unwrap().into_guards();
+    let limit = 40 * ROUND_TRIP;
+    let caller = tokio::spawn(store.locks().any_of(&names).wait(limit).acquire());
+    sleep(limit / 2).await;
+    // The name is never free, so only a caller that has joined its queue gets it.
+    let guard = guards.pop().unwrap();
+    let _later = tokio::spawn(store.locks().lock(guard.name().as_str()).acquire());
+    sleep(ROUND_TRIP).await;
+    guard.release().await.unwrap();
+    assert!(caller.await.unwrap().unwrap().is_valid());
 }
