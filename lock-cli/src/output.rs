@@ -140,7 +140,7 @@ pub(crate) enum Mistake {
 pub(crate) fn print_mistake(mistake: &Mistake) {
     static PRINTED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
     let (print, message): (fn(&str), _) = match mistake {
-        Mistake::Harmless(message) if LOGS_WARNINGS.load(Ordering::Relaxed) => (print_warning, message),
+        Mistake::Harmless(message) if LOGS_WARNINGS.load(Ordering::Relaxed) && !is_quiet() => (print_warning, message),
         Mistake::Harmless(message) => (print_advice, message),
         Mistake::MayNotExclude(message) => (print_warning, message),
     };

@@ -32,6 +32,7 @@ fn requested_log_includes_advice() {
     for (level, expected) in [("", ""), ("error", ""), ("warn", "means months")] {
         warns(leasehold(&sandbox, "run --wait 5M a true").env("LEASEHOLD_LOG", level), expected);
     }
+    warns(leasehold(&sandbox, "run -q --wait 5M a true").env("LEASEHOLD_LOG", "warn"), "");
 }
 
 #[test]
