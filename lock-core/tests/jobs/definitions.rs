@@ -187,8 +187,31 @@ async fn run_by_hand_makes_planned_times_due_only_without_an_active_schedule() {
     assert_eq!((status.state, status.next_run), (JobState::Succeeded, None));
 
     assert!(store.locks().retire_job("job", Some(&schedule("@daily", "UTC"))).await.unwrap());
-    assert!(store.locks().job_health("job", None).await.unwrap().is_empty());
+    let states = async || {
+        let statuses = store.locks().job_health("job", None).await.unwrap();
+        statuses.iter().map(|status| status.state).collect::<Vec<_>>()
+    };
+    assert_eq!(states().await, [JobState::Succeeded]);
     succeed(job(&store, "30 * * * *").at(time("2027-03-01T07:30Z"))).await;
     sleep(HOUR).await;
-    assert_eq!(health(&store).await.state, JobState::Missed);
+    assert_eq!(states().await, [JobState::Missed, JobState::Succeeded]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn retiring_a_schedule_keeps_the_failure_of_one_that_ran_by_hand() {
+    let store = store();
+    job(&store, "@daily").declare().await.unwrap();
+    start(hourly(&store).at(time("2027-03-01T03:00Z"))).await.fail("no disk").await.unwrap();
+    sleep(MINUTE).await;
+    assert!(store.locks().retire_job("job", Some(&schedule("@daily", "UTC"))).await.unwrap());
+    assert_eq!(health(&store).await.state, JobState::Failed);
+}
+
+#[tokio::test(start_paused = true)]
+async fn job_that_only_ran_by_hand_catches_up_like_a_new_one() {
+    let store = store();
+    sleep(10 * MINUTE).await;
+    succeed(hourly(&store).at(time("2027-03-01T01:00Z"))).await;
+    sleep(MINUTE).await;
+    assert_eq!(repeat_for(1, hourly(&store).catch_up()).await, ["03:00"]);
 }

@@ -103,18 +103,12 @@ pub(super) fn retire(definitions: &mut Definitions, seen: &Definition, now: Syst
     }
 }
 
-/// Retires each replaced schedule that no active one continues, so that it can start again. With the last active
-/// schedule, it also retires those that only ran by hand, which would otherwise become due.
+/// Retires each replaced schedule that no active one continues, so that it can start again.
 fn retire_dependents(definitions: &mut Definitions, now: SystemTime) {
     let before = definitions.clone();
     let active: Vec<_> = before.iter().filter(|other| other.is_active()).collect();
-    for dependent in before.iter() {
-        let stays = match dependent.standing {
-            Standing::Replaced => active.iter().any(|other| continues(&before, other, dependent)),
-            Standing::ByHand => !active.is_empty(),
-            Standing::Active | Standing::Retired => true,
-        };
-        if !stays {
+    for dependent in before.iter().filter(|other| other.is_replaced()) {
+        if !active.iter().any(|other| continues(&before, other, dependent)) {
             definitions.edit(&dependent.text, now, |definition| definition.standing = Standing::Retired);
         }
     }
@@ -137,6 +131,12 @@ pub(in crate::jobs) fn delete(definitions: &mut Definitions, deleted: &Definitio
     }
     if deleted.is_active() {
         retire_dependents(definitions, now);
+    }
+    // Nothing shows any more that they ran beside another schedule, so they would become due.
+    if !deleted.is_by_hand() && !definitions.iter().any(Definition::is_active) {
+        for definition in definitions.iter_mut().filter(|other| other.is_by_hand()) {
+            definition.edit(now, |definition| definition.standing = Standing::Retired);
+        }
     }
 }
 

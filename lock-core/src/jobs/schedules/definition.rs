@@ -110,8 +110,17 @@ impl Definition {
         matches!(self.standing, Standing::Active | Standing::ByHand)
     }
 
+    pub(super) fn is_by_hand(&self) -> bool {
+        self.standing == Standing::ByHand
+    }
+
     pub(in crate::jobs) fn is_replaced(&self) -> bool {
         self.standing == Standing::Replaced
+    }
+
+    /// True if it is active since a run by hand. A declaration or a loop begins just after its own time instead.
+    pub(in crate::jobs) fn was_activated_by_hand(&self) -> bool {
+        self.is_active() && self.since_ms == self.created_ms && self.lineage.is_none()
     }
 
     pub(in crate::jobs) fn due_from_ms(&self) -> u64 {
@@ -313,7 +322,7 @@ impl Definitions {
     }
 
     /// Without an active schedule nothing is ever due, so a job that ran by hand would stay healthy for ever. Its
-    /// schedule is therefore active from that run on.
+    /// schedule is therefore active from that run on, unless it ran beside one that has been retired since.
     pub(in crate::jobs) fn activate_if_only_run_by_hand(&mut self, runs: &[RunRecord]) {
         if self.iter().any(Definition::is_active) {
             return;
@@ -321,12 +330,10 @@ impl Definitions {
         let retired = self.iter().filter(|other| other.standing == Standing::Retired);
         let last_retired_ms = retired.map(|other| other.changed_ms).max();
         for text in runs.iter().filter(|run| run.manual).filter_map(|run| run.schedule.as_deref()) {
-            if let Some(definition) = self.get_mut(text)
-                && definition.standing == Standing::ByHand
-            {
-                // Version 0.1.3 leaves it behind when it retires the last active schedule.
-                let is_left_over = last_retired_ms > Some(definition.created_ms);
-                definition.standing = if is_left_over { Standing::Retired } else { Standing::Active };
+            let Some(definition) = self.get_mut(text) else { continue };
+            let ran_beside_another = last_retired_ms > Some(definition.created_ms);
+            if definition.is_by_hand() && !ran_beside_another {
+                definition.standing = Standing::Active;
                 definition.since_ms = definition.created_ms;
             }
         }

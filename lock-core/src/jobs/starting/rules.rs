@@ -224,13 +224,17 @@ impl Rules {
         self.histories(contents).iter().find_map(|history| history.substitute(&planned))
     }
 
-    /// A new job catches up at once. Any other catches up only a time that is due.
+    /// A new job catches up at once, even if it has run by hand. Any other catches up only a time that is due.
     fn may_catch_up(&self, contents: &Contents, interval: &Interval, now: SystemTime) -> bool {
         let Some(declaration) = &self.declaration else { return false };
         let text = declaration.schedule.text();
         let own = contents.definitions.get(text);
+        let has_no_other = contents.definitions.iter().all(|other| Some(other) == own);
         if !own.is_some_and(Definition::is_active) {
-            return contents.definitions.iter().all(|other| Some(other) == own);
+            return has_no_other;
+        }
+        if has_no_other && own.is_some_and(Definition::was_activated_by_hand) {
+            return true;
         }
         // The loop has not stored its settings yet, and another zone changes what is due.
         let mut declared = contents.clone();
