@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use lock_core::internal::{Cause, FirstConnection, ServerFailures};
 use lock_core::kit::sql::TlsMode;
@@ -34,6 +35,8 @@ struct Attempt<'a> {
     config: &'a PostgresConfig,
     kind: ConnectionKind,
     logins: &'a Logins,
+    /// Set if the attempt may [wait in a pooler's queue](connect_to_address).
+    first: Option<&'a FirstConnection>,
 }
 
 /// Connects to the primary with the current credentials, trying the last known primary first. Each host gets the full
@@ -44,9 +47,13 @@ pub(crate) async fn connect(
     logins: &Logins,
     primary: &Arc<CurrentPrimary>,
 ) -> Result<Connection> {
-    let config = &*config.logged_in().await?;
+    connect_to_hosts(Attempt { config, kind, logins, first: None }, primary).await
+}
+
+async fn connect_to_hosts(attempt: Attempt<'_>, primary: &Arc<CurrentPrimary>) -> Result<Connection> {
+    let config = &*attempt.config.logged_in().await?;
+    let attempt = Attempt { config, ..attempt };
     let detects_pooler = config.pooler.is_none() && !primary.was_reached();
-    let attempt = Attempt { config, kind, logins };
     let mut failures = ServerFailures::default();
     let known = primary.host();
     let mut hosts: Vec<_> = (0..config.hosts.len()).map(|position| (position, Host::at(config, position))).collect();
@@ -98,30 +105,37 @@ pub(crate) async fn connect_first(
     logins: &Arc<Logins>,
     primary: &Arc<CurrentPrimary>,
 ) -> Result<(ConnectionKind, Connection)> {
+    let first = Arc::new(FirstConnection::new(config.has_explicit_connect_timeout()));
     // Boxed, to keep the future small: it has room for three attempts.
-    let attempt = move |connect_timeout| {
+    let attempt = |connect_timeout| {
         let config = PostgresConfig { connect_timeout, ..config.clone() };
         let primary = primary.clone();
         let detecting: Pin<Box<dyn Future<Output = _> + Send>> =
-            Box::pin(detect_pooler(config, logins.clone(), primary));
+            Box::pin(detect_pooler(config, logins.clone(), primary, first.clone()));
         detecting
     };
-    FirstConnection::new(config.has_explicit_connect_timeout()).connect(config.connect_timeout, attempt).await
+    first.connect(config.connect_timeout, attempt).await
 }
 
 async fn detect_pooler(
     config: PostgresConfig,
     logins: Arc<Logins>,
     primary: Arc<CurrentPrimary>,
+    first: Arc<FirstConnection>,
 ) -> Result<(ConnectionKind, Connection)> {
+    // With several hosts, the wait would delay the search for a new primary.
+    let may_queue = config.hosts.len() == 1 && config.pooler != Some(false) && !config.has_explicit_connect_timeout();
+    let first = if may_queue { Some(&*first) } else { None };
+    let attempt = Attempt { config: &config, kind: ConnectionKind::Direct, logins: &logins, first };
     if config.pooler != Some(true) {
-        match connect(&config, ConnectionKind::Direct, &logins, &primary).await {
+        match connect_to_hosts(attempt, &primary).await {
             Ok(connection) => return Ok((ConnectionKind::Direct, connection)),
             Err(error) if error.kind() == ErrorKind::TooWeak && config.pooler.is_none() => {}
             Err(error) => return Err(error),
         }
     }
-    Ok((ConnectionKind::Pooled, connect(&config, ConnectionKind::Pooled, &logins, &primary).await?))
+    let attempt = Attempt { kind: ConnectionKind::Pooled, ..attempt };
+    Ok((ConnectionKind::Pooled, connect_to_hosts(attempt, &primary).await?))
 }
 
 fn location(config: &PostgresConfig, host: Host<'_>) -> String {
@@ -179,13 +193,16 @@ async fn connect_to_addresses(
         // The client itself connects to the first address of a name.
         let address = addresses.get(number).copied().filter(|_| number > 0);
         let host = Host { address: address.or(host.address), ..host };
-        match timeout(share, connect_to_address(attempt, host)).await {
-            Ok(Ok(connection)) if connection.read_only_timeline().is_some() => read_only.push(connection),
-            Ok(Ok(connection)) => return Ok(connection),
-            Ok(Err(error)) if error.kind() == ErrorKind::TooWeak => return Err(Some(error)),
-            Ok(Err(error)) if !error.is_retryable() => drop(refusal.get_or_insert(error)),
-            Ok(Err(error)) => drop(failure.get_or_insert(error)),
-            Err(_) => {}
+        let is_last = number + 1 >= addresses.len();
+        let attempt = if is_last { attempt } else { Attempt { first: None, ..attempt } };
+        match connect_to_address(attempt, host, share).await {
+            Ok(connection) if connection.read_only_timeline().is_some() => read_only.push(connection),
+            Ok(connection) => return Ok(connection),
+            Err(Some(error)) if error.kind() == ErrorKind::TooWeak => return Err(Some(error)),
+            Err(Some(error)) if !error.is_retryable() => drop(refusal.get_or_insert(error)),
+            Err(Some(error)) if error.has_cause(Cause::PoolerSilent) => failure = Some(error),
+            Err(Some(error)) => drop(failure.get_or_insert(error)),
+            Err(None) => {}
         }
     }
     if refusal.is_some() {
@@ -194,16 +211,35 @@ async fn connect_to_addresses(
     read_only.into_iter().min_by_key(|connection| Reverse(connection.read_only_timeline())).ok_or(failure)
 }
 
-async fn connect_to_address(attempt: Attempt<'_>, host: Host<'_>) -> Result<Connection> {
-    let Attempt { config, kind, logins } = attempt;
+/// Logs in and checks the server. `Err(None)` means that `limit` has passed.
+///
+/// A pooler without a free connection accepts the login and queues the first statement. PgBouncer keeps that slot even
+/// after the client has left, so a store's first connection stays in the queue instead of making further attempts.
+async fn connect_to_address(
+    attempt: Attempt<'_>,
+    host: Host<'_>,
+    limit: Duration,
+) -> Result<Connection, Option<Error>> {
+    let Attempt { config, kind, logins, first } = attempt;
+    let started = Instant::now();
     let mark = random::hex128();
     let server = location(config, host);
     let endpoint = endpoint(config, host, kind, &mark)?;
     let login = Login::at(config, host.name, host.port);
     let open = |endpoint| connect_by_ssl_mode(attempt, host, endpoint);
-    let (client, endpoint) = logins.log_in(&server, &endpoint, login, open).await?;
+    let Ok(logged_in) = timeout(limit, logins.log_in(&server, &endpoint, login, open)).await else { return Err(None) };
+    let (client, endpoint) = logged_in?;
+
     let client = Socket::Plain(RawConnection::Own(client));
-    check_server(config, client, endpoint, &server, kind, &mark).await
+    let limit = if first.is_some() { FirstConnection::TIMEOUT } else { limit };
+    let time_left = limit.saturating_sub(started.elapsed());
+    if let Ok(checked) = timeout(time_left, check_server(config, client, endpoint, &server, kind, &mark)).await {
+        return checked.map_err(Some);
+    }
+    let Some(first) = first else { return Err(None) };
+    first.mark_reached();
+    let error = Error::no_answer(format_args!("{server}: connecting"), limit, Effect::None);
+    Err(Some(error.with_cause(Cause::PoolerSilent)))
 }
 
 /// Connects as `sslmode` demands. With `allow` and `prefer`, libpq tries the other kind of connection if
@@ -476,7 +512,6 @@ mod tests {
     use std::net::TcpListener;
     use std::path::Path;
     use std::process::{Command, Stdio};
-    use std::time::Duration;
 
     use lock_testkit::PostgresServer;
 
@@ -500,7 +535,7 @@ mod tests {
         deadline: Instant,
     ) -> Result<Connection, Option<Error>> {
         let logins = &Logins::new(config).unwrap();
-        let attempt = Attempt { config, kind: ConnectionKind::Direct, logins };
+        let attempt = Attempt { config, kind: ConnectionKind::Direct, logins, first: None };
         connect_to_addresses(attempt, Host::at(config, 0), addresses, deadline).await
     }
 

@@ -95,18 +95,34 @@ async fn unanswered_connection_to_a_postgres_pooler_does_not_prevent_the_next() 
     leasehold::connect(format!("{url}?{TIMEOUTS}")).await.unwrap();
 }
 
+fn administer(pooler: &PgBouncer, command: &str) -> String {
+    let console = format!("postgres://postgres@127.0.0.1:{}/pgbouncer", pooler.port());
+    let output = Command::new("psql").args(["-XAt", "-c", command, &console]).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    String::from_utf8(output.stdout).unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "full tier"]
+async fn first_connection_takes_one_slot_of_a_paused_postgres_pooler() {
+    let server = start_postgres().await;
+    let pooler = PgBouncer::start(&server);
+    // PgBouncer answers logins itself once it has had a server connection.
+    answered(async || leasehold::connect(pooler.url()).await).await.close().await;
+    administer(&pooler, "pause");
+    let error = leasehold::connect(pooler.url()).await.unwrap_err();
+    assert_eq!(error.kind(), ErrorKind::TimedOut, "{error}");
+    let clients = administer(&pooler, "show clients");
+    assert_eq!(clients.matches("|waiting|").count(), 1, "{clients}");
+}
+
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "full tier"]
 async fn waiter_slows_down_at_a_paused_postgres_pooler() {
     const PAUSE: Duration = Duration::from_secs(20);
     let server = start_postgres().await;
     let pooler = PgBouncer::start(&server);
-    let admin = |command: &str| {
-        let console = format!("postgres://postgres@127.0.0.1:{}/pgbouncer", pooler.port());
-        let output = Command::new("psql").args(["-XAt", "-c", command, &console]).output().unwrap();
-        assert!(output.status.success(), "{output:?}");
-        String::from_utf8(output.stdout).unwrap()
-    };
+    let admin = |command| administer(&pooler, command);
     let url = format!("{}?connect_timeout=500ms&response_timeout=500ms", pooler.url());
     let locks = answered(async || leasehold::connect(&url).await).await;
     admin("pause");
