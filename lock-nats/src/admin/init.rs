@@ -14,12 +14,12 @@ use crate::client::{Creation, Stream};
 
 /// How long attempts are repeated. Servers that are starting must elect a leader, and so must a new bucket.
 const RETRY_TIME: Duration = Duration::from_secs(30);
-/// A cluster without a leader drops requests silently, so one attempt must not use up that time.
-const MAX_ATTEMPT_TIME: Duration = Duration::from_secs(10);
+/// A cluster without a leader drops requests silently, so the first attempt must not use up that time.
+const ATTEMPT_TIME: Duration = Duration::from_secs(10);
 
 /// Creates the bucket, or checks the one that exists.
 pub(crate) async fn init(stream: &Stream, response_timeout: Duration) -> Result<()> {
-    let mut limit = response_timeout.min(MAX_ATTEMPT_TIME);
+    let mut limit = response_timeout.min(ATTEMPT_TIME);
     let mut retry = Retry::new(Some(RETRY_TIME));
     loop {
         let delay = match timeout(limit, attempt(stream)).await {
@@ -35,7 +35,7 @@ pub(crate) async fn init(stream: &Stream, response_timeout: Duration) -> Result<
                 let servers = Vec::from_iter(stream.addresses()).join(",");
                 let silence = Error::no_answer(format_args!("JetStream at {servers}"), limit, Effect::Unknown);
                 // An attempt takes several round trips, so a slow server may only need more time.
-                limit = MAX_ATTEMPT_TIME;
+                limit = response_timeout.max(ATTEMPT_TIME);
                 retry.next_delay(&silence)?
             }
         };

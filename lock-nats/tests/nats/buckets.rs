@@ -51,6 +51,18 @@ async fn init_may_take_longer_than_one_call() {
 }
 
 #[tokio::test]
+#[ignore = "full tier"]
+async fn init_uses_a_long_response_timeout() {
+    let server = Nats::start(1);
+    let proxy = Proxy::to(server.ports()[0]);
+    // An attempt then takes more than ten seconds.
+    proxy.delay(Duration::from_millis(1_400));
+    let url = format!("nats://127.0.0.1:{}/locks?connect_timeout=30s&response_timeout=30s", proxy.port());
+    registry().init(&url.parse().unwrap()).await.unwrap();
+    cycle(&connect(&server.url("locks")).await, "job").await;
+}
+
+#[tokio::test]
 async fn lease_outlives_an_edit_between_restarts_and_doctor_predicts_the_realm() {
     let mut server = Nats::start(1);
     let url = server.create_bucket("locks");
