@@ -15,7 +15,7 @@ use tokio::time::sleep;
 
 use crate::faults::{Fate, Symptom};
 use crate::process::{Phase, Process};
-use crate::scenario::{HostPlan, Scenario};
+use crate::scenario::{FIRST_SLOW_BACKOFF, HostPlan, Scenario};
 use crate::timeline::RarePath;
 
 /// What a server does when a call arrives.
@@ -43,6 +43,10 @@ impl Availability {
     pub(crate) fn restore(&self) {
         *locked(&self.down_until) = Duration::ZERO;
         self.is_silent.store(false, Ordering::Relaxed);
+    }
+
+    fn was_down_since(&self, time: Duration) -> bool {
+        time < *locked(&self.down_until)
     }
 
     fn check(&self, now: Duration) -> Result<()> {
@@ -219,7 +223,10 @@ impl Link {
         } else {
             20.0
         };
-        let withdrawals = process.withdrawals_since(last_event.saturating_sub(scenario.ttl));
+        // During a fault, each waiter that has given up repeats its withdrawal for one TTL.
+        let since = last_event.saturating_sub(scenario.ttl);
+        let had_fault = !process.is_healthy_since(since) || self.server.was_down_since(since);
+        let withdrawals = if had_fault { process.withdrawals_since(since) } else { 0 };
         let callers = OTHER_CALLERS + process.open_waits.load(Ordering::Relaxed) + withdrawals;
         // A request of `lock-cas` reads two records.
         let has_cas = scenario.store.is_cas() || scenario.second_store.is_some_and(|store| store.is_cas());
@@ -238,6 +245,10 @@ impl Link {
             return Fate::LostRequest;
         }
         if self.process.is_refused() {
+            if verb == "watch" {
+                let timeline = &self.process.timeline;
+                timeline.delay_repair_until(timeline.now() + FIRST_SLOW_BACKOFF + self.scenario.step_time());
+            }
             return Fate::Refused;
         }
         if let Some(fate) = self.single_fault(verb) {

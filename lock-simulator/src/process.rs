@@ -223,11 +223,8 @@ impl Process {
         locked(&self.state).given_up.push(self.timeline.now());
     }
 
-    /// The number of waits that have ended without a lease since `time`, during a fault. Each repeats its withdrawal.
+    /// The number of waits that have ended without a lease since `time`.
     pub(crate) fn withdrawals_since(&self, time: Duration) -> u32 {
-        if self.is_healthy_since(time) {
-            return 0;
-        }
         locked(&self.state).given_up.iter().rev().take_while(|ended| **ended >= time).count() as u32
     }
 

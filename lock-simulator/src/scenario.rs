@@ -9,6 +9,9 @@ use lock_core::{Guarantees, Locks, Offer, Share, WaitStyle};
 
 use crate::faults::SingleFault;
 
+/// The first pause at a full server, or after a failed watch.
+pub(crate) const FIRST_SLOW_BACKOFF: Duration = Duration::from_millis(375);
+
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum StoreKind {
     /// The memory store, with a queue and a TTL per lease.
@@ -278,7 +281,7 @@ impl Scenario {
         }
         // With its options, a lease lasts for up to one and a half TTLs.
         let expiry = self.ttl * 3 / 2;
-        let backoff = 4 * length + Duration::from_millis(375);
+        let backoff = 4 * length + FIRST_SLOW_BACKOFF;
         self.aftermath = match kind {
             Close | Evict => Some(Duration::ZERO),
             Crash => Some(expiry),

@@ -154,6 +154,12 @@ impl Timeline {
         }
     }
 
+    pub(crate) fn delay_repair_until(&self, time: Duration) {
+        if let SingleFaultState::Struck { repaired_at } = &mut *locked(&self.single_fault) {
+            *repaired_at = time.max(*repaired_at);
+        }
+    }
+
     pub(crate) fn cancel_single_fault(&self) {
         let mut state = locked(&self.single_fault);
         if matches!(*state, SingleFaultState::Pending { .. }) {

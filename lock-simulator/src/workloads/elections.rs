@@ -27,6 +27,8 @@ const OBSERVATION_LIMIT: Duration = Duration::from_secs(3);
 async fn campaign(mut caller: Caller) {
     let app = caller.app.clone();
     let pace = app.world.scenario.pace;
+    // Each candidate has another value.
+    app.world.progress().note_mixed_options(NAME, Share::Lock);
     sleep(caller.random.duration_below(pace)).await;
     while caller.next_round() {
         let patience = Patience::choose(&app.world.scenario, &mut caller.random);

@@ -12,7 +12,7 @@ use crate::app::{App, Patience};
 use crate::faults::Symptom;
 use crate::hosts::Hosts;
 use crate::incidents;
-use crate::scenario::{DEFAULT_TTL, Scenario};
+use crate::scenario::{DEFAULT_TTL, FIRST_SLOW_BACKOFF, Scenario};
 use crate::stores::{Deployment, Side};
 use crate::workloads::workload::Workload;
 use crate::world::World;
@@ -34,8 +34,7 @@ pub(super) const STAGED: Workload = Workload {
 pub(super) const DENIAL_LIMIT: Duration = Duration::from_secs(30);
 /// The longest pause between two retries, with its jitter.
 pub(super) const MAX_BACKOFF: Duration = Duration::from_millis(1500);
-/// The first and the longest pause at a full server, or after a failed watch.
-const FIRST_SLOW_BACKOFF: Duration = Duration::from_millis(375);
+/// The longest pause at a full server, or after a failed watch.
 const MAX_SLOW_BACKOFF: Duration = Duration::from_secs(6);
 
 const CALLER_HOST: usize = 0;

@@ -59,8 +59,14 @@ async fn outlast(mut stage: Stage) {
     } else {
         blockade.release().await;
     }
-    call.granted().await;
-    call.finish().await.unwrap();
+    let guards = call.granted().await;
+    // A set's first lease can come through a disruption with less time left than the pause before its next call.
+    let least_time = MAX_BACKOFF.min(stage.scenario.ttl / 4);
+    let may_expire = guards.len() > 1 && guards.iter().any(|guard| guard.remaining() < least_time);
+    match call.finish().await {
+        Err(error) if error.kind() == ErrorKind::Lost && may_expire => {}
+        result => result.unwrap(),
+    }
     stage.check_nothing_is_left(request.primitive).await;
 
     if first == second {
