@@ -45,7 +45,7 @@ fn shipped_crontab_runs_the_job_once_on_two_hosts() {
     let wrapper = "#!/bin/sh\nminute=$(date +%FT%R)\noutput=$(/usr/local/bin/real \"$@\" 2>&1)\n\
         echo $minute $? $output >> starts\n";
     write("bin/leasehold", wrapper, 0o755);
-    std::fs::copy(env!("CARGO_BIN_EXE_leasehold"), sandbox.path("bin/real")).unwrap();
+    sandbox.copy_command("bin/real");
 
     let _hosts = ["first", "second"].map(|name| {
         let mut cron = Command::new("unshare");

@@ -241,8 +241,7 @@ fn show_needs_only_read_access() {
     // Run as another user who has read-only access to the fence.
     std::fs::set_permissions(sandbox.path("f"), std::fs::Permissions::from_mode(0o444)).unwrap();
     std::fs::set_permissions(sandbox.path(""), std::fs::Permissions::from_mode(0o755)).unwrap();
-    let program = sandbox.path("leasehold");
-    std::fs::copy(assert_cmd::cargo::cargo_bin!("leasehold"), &program).unwrap();
+    let program = sandbox.copy_command("leasehold");
     let as_nobody = |args: &[&str]| {
         let mut command = std::process::Command::new("setpriv");
         command.args(["--reuid=65534", "--regid=65534", "--clear-groups"]).arg(&program).args(args);

@@ -39,6 +39,14 @@ impl Sandbox {
         self.directory.path().join(name)
     }
 
+    /// Copies the command into the sandbox. Another process writes the copy, because a child that a concurrent test forks
+    /// would inherit the open file, and running it would then fail with "Text file busy".
+    pub(crate) fn copy_command(&self, name: &str) -> PathBuf {
+        let copy = self.path(name);
+        assert!(Command::new("cp").arg(env!("CARGO_BIN_EXE_leasehold")).arg(&copy).status().unwrap().success());
+        copy
+    }
+
     pub(crate) fn store(&self) -> String {
         self.store.clone()
     }
