@@ -18,10 +18,13 @@ pub(crate) async fn acquire(engine: &Arc<Engine>, wanted: &AcquireRequest) -> Re
     let _admitted = engine.admit()?;
     engine.check_open_for(wanted)?;
     let is_single_attempt = matches!(wanted.wait_limit, WaitLimit::None | WaitLimit::For(Duration::ZERO));
-    if is_single_attempt && !wanted.ignores_dropped_guards && engine.withdrawing.load(Ordering::Acquire) > 0 {
+    if is_single_attempt
+        && let Some(releases) = wanted.awaits
+        && engine.withdrawing.load(Ordering::Acquire) > 0
+    {
         // A guard that this process has dropped must not cause a refusal. If its release hangs, the request reports
         // what the store says.
-        Box::pin(engine.finish_dropped(&wanted.name)).await;
+        Box::pin(engine.finish_dropped(&wanted.name, releases)).await;
     }
 
     let started = engine.clock.now();

@@ -48,7 +48,7 @@ pub(crate) use self::call::catch_panic;
 pub(crate) use self::caller::{Caller, Scope, ScopedLease};
 pub(crate) use self::lifecycle::{Lifecycle, Phase};
 pub(crate) use self::pending::Grant;
-pub(crate) use self::request::{AcquireRequest, OnWait, WaitLimit};
+pub(crate) use self::request::{AcquireRequest, OnWait, Releases, WaitLimit};
 pub(crate) use self::shared::{Engine, check_call_timeout};
 pub(crate) use self::withdrawal::{ReleaseWait, Withdrawal};
 use crate::contract::LockStore;

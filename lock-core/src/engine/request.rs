@@ -23,8 +23,8 @@ pub(crate) struct AcquireRequest {
     pub(crate) wait_limit: WaitLimit,
     /// The part of the caller's limit that earlier steps of its call have used. `wait_limit` is the rest.
     pub(crate) waited: Duration,
-    /// True if even a single attempt does not wait for the release of a dropped guard.
-    pub(crate) ignores_dropped_guards: bool,
+    /// The background releases that a single attempt lets go first, if any.
+    pub(crate) awaits: Option<Releases>,
     /// True if it outlasts any outage, unless it has a wait limit.
     pub(crate) is_standby: bool,
     /// False for all but one of the requests of a single call.
@@ -88,3 +88,11 @@ impl AcquireRequest {
 
 /// Callback of [`Lock::on_wait`](crate::Lock::on_wait).
 pub(crate) type OnWait = Arc<dyn Fn(&HeldBy) + Send + Sync>;
+
+/// Which of a name's background releases a caller waits for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Releases {
+    All,
+    /// Not those of waiters that have given up, of which an overloaded name always has some.
+    OfGuards,
+}

@@ -16,6 +16,7 @@ use super::lifecycle::{Lifecycle, Phase};
 use super::limits::Limits;
 use super::queue::WaitQueues;
 use super::request::AcquireRequest;
+use super::request::Releases;
 use super::reused_holders::ReusedHolders;
 use super::timers::Timers;
 use super::withdrawal_state::{Dropped, SentRequest, WithdrawalState};
@@ -357,7 +358,7 @@ impl Engine {
     fn withdraw_in_background(self: &Arc<Self>, mut state: WithdrawalState) {
         // After a call without an answer, waiting would only delay the next error.
         if !state.claim.is_in_doubt() {
-            state.first_attempt = Some(self.dropped.add(state.name()));
+            state.first_attempt = Some(self.dropped.add(state.name(), state.is_lease));
         }
         self.resume_withdrawal(state);
     }
@@ -367,9 +368,9 @@ impl Engine {
         self.dropped.is_pending(name)
     }
 
-    /// Waits, for at most the call timeout, until each background release of `name` has had its first attempt.
-    pub(super) async fn finish_dropped(&self, name: &LockName) {
-        let _ = tokio::time::timeout(self.call_timeout, self.dropped.attempted(name)).await;
+    /// Waits, for at most the call timeout, until these background releases of `name` have had their first attempt.
+    pub(super) async fn finish_dropped(&self, name: &LockName, releases: Releases) {
+        let _ = tokio::time::timeout(self.call_timeout, self.dropped.attempted(name, releases)).await;
     }
 
     /// Starts a withdrawal. Closing waits for it from now on.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::nesting::Nesting;
 use super::pending::{Answer, Grant, Pending};
 use super::queue::{Place, REACTION_TIME, Step, Ticket, Wakeups};
-use super::request::{AcquireRequest, WaitLimit};
+use super::request::{AcquireRequest, Releases, WaitLimit};
 use super::shared::Engine;
 use crate::contract::{Claim, Contention, Session};
 use crate::internal::{Backoff, Retry, final_error, not_free};
@@ -136,7 +136,7 @@ impl<'e> WaitingAcquire<'e> {
                 Event::Answered(Err(error)) if error.is_eviction() => {
                     // A request that raced with the eviction may have left an entry or a mark that blocks others.
                     drop(place);
-                    self.engine.finish_dropped(&self.wanted.name).await;
+                    self.engine.finish_dropped(&self.wanted.name, Releases::All).await;
                     return Err(error);
                 }
                 Event::Answered(Err(error)) => self.handle_failure(&mut place, &error)?,

@@ -1,11 +1,12 @@
 //! [`WithdrawalState`]: a withdrawal queued in the engine. [`Dropped`] tracks those before their first attempt.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
 use tokio::sync::Notify;
 
+use super::request::Releases;
 use super::reused_holders::Releasing;
 use crate::contract::{Attempt, Claim, ReleaseOutcome, StoreCall};
 use crate::sync::locked;
@@ -75,7 +76,8 @@ impl WithdrawalState {
 /// first, so that it is not refused because of a guard that its own process has dropped.
 #[derive(Default)]
 pub(super) struct Dropped {
-    pending: Mutex<BTreeSet<Key>>,
+    /// The value is true for the release of a guard's lease.
+    pending: Mutex<BTreeMap<Key, bool>>,
     next_number: AtomicU64,
     attempted: Notify,
 }
@@ -94,26 +96,27 @@ pub(super) struct FirstAttempt {
 }
 
 impl Dropped {
-    pub(super) fn add(self: &Arc<Self>, name: &LockName) -> FirstAttempt {
+    pub(super) fn add(self: &Arc<Self>, name: &LockName, is_lease: bool) -> FirstAttempt {
         let number = self.next_number.fetch_add(1, Ordering::SeqCst);
         let key = Key { name: name.clone(), number };
-        locked(&self.pending).insert(key.clone());
+        locked(&self.pending).insert(key.clone(), is_lease);
         FirstAttempt { dropped: self.clone(), key }
     }
 
     pub(super) fn is_pending(&self, name: &LockName) -> bool {
         let start = Key { name: name.clone(), number: 0 };
-        locked(&self.pending).range(start..).next().is_some_and(|key| key.name == *name)
+        locked(&self.pending).range(start..).next().is_some_and(|(key, _)| key.name == *name)
     }
 
     /// Waits for the releases of this name that are pending now. Later ones must not prolong the wait.
-    pub(super) async fn attempted(&self, name: &LockName) {
+    pub(super) async fn attempted(&self, name: &LockName, releases: Releases) {
         let start = Key { name: name.clone(), number: 0 };
         let end = Key { name: name.clone(), number: self.next_number.load(Ordering::SeqCst) };
         loop {
             // Subscribed before the check, so that an attempt that ends in between is not missed.
             let attempted = self.attempted.notified();
-            let is_pending = locked(&self.pending).range(&start..&end).next().is_some();
+            let is_pending =
+                locked(&self.pending).range(&start..&end).any(|(_, &is_lease)| is_lease || releases == Releases::All);
             if !is_pending {
                 return;
             }

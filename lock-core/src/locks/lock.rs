@@ -9,6 +9,7 @@ use super::guard::Guard;
 use super::handle::EngineHandle;
 use super::options::{LockOptions, option_methods};
 use super::settings;
+use crate::engine::{Releases, WaitLimit};
 use crate::internal::not_free;
 use crate::observe::Verb;
 use crate::runtime;
@@ -199,6 +200,9 @@ impl<G: Guard> Lock<G> {
     /// Tries this lock for a caller that waits for it after a refusal.
     pub(super) fn try_before_waiting(mut self) -> impl Future<Output = Result<Option<G>>> + Send + 'static + use<G> {
         self.options.precedes_wait = true;
+        if self.options.wait_limit() != WaitLimit::For(Duration::ZERO) {
+            self.options.awaits = Some(Releases::OfGuards);
+        }
         self.try_acquire()
     }
 

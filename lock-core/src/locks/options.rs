@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::held_lease::HeldLease;
 use super::settings::Defaults;
 use crate::contract::StoreCall;
-use crate::engine::{AcquireRequest, OnWait, WaitLimit};
+use crate::engine::{AcquireRequest, OnWait, Releases, WaitLimit};
 use crate::observe::ClassMeter;
 use crate::types::{Error, Holder, LockName, Moment, Offer, Offers, Result, Share};
 
@@ -20,8 +20,8 @@ pub struct LockOptions {
     pub(super) waited: Duration,
     /// True for a try that is followed by a wait if it is refused.
     pub(super) precedes_wait: bool,
-    /// True if even a single attempt does not wait for the release of a dropped guard.
-    pub(super) ignores_dropped_guards: bool,
+    /// The background releases that a try lets go first, if any.
+    pub(super) awaits: Option<Releases>,
     /// True while `wait` is the handle's default, rather than set on this description.
     pub(crate) wait_is_default: bool,
     /// True if a wait without a limit outlasts any outage.
@@ -57,7 +57,7 @@ impl LockOptions {
             wait: defaults.wait,
             waited: Duration::ZERO,
             precedes_wait: false,
-            ignores_dropped_guards: false,
+            awaits: Some(Releases::All),
             wait_is_default: true,
             is_standby: false,
             warns_of_nesting: true,
@@ -109,7 +109,7 @@ impl LockOptions {
             fixed: self.fixed,
             wait_limit,
             waited: self.waited,
-            ignores_dropped_guards: self.ignores_dropped_guards,
+            awaits: self.awaits,
             is_standby: self.is_standby,
             warns_of_nesting: self.warns_of_nesting,
             caller: None,

@@ -98,9 +98,11 @@ impl Permits {
         if self.would_overtake().await? {
             return Ok(None);
         }
+        let mut options = LockOptions { precedes_wait: true, ..self.options.clone() };
         // With a limit of zero, no wait follows that could outlast the release of a dropped guard.
-        let ignores_dropped_guards = self.options.wait != Some(Duration::ZERO);
-        let options = LockOptions { precedes_wait: true, ignores_dropped_guards, ..self.options.clone() };
+        if options.wait != Some(Duration::ZERO) {
+            options.awaits = None;
+        }
         let permits = self.try_each(&options).await?;
         let is_complete = permits.guards().len() == self.count as usize && permits.is_valid();
         Ok(if is_complete { Some(permits) } else { None })
