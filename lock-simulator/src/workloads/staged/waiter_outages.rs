@@ -60,9 +60,11 @@ async fn outlast(mut stage: Stage) {
         blockade.release().await;
     }
     let guards = call.granted().await;
-    // A set's first lease can come through a disruption with less time left than the pause before its next call.
+    assert!(guards.iter().all(|guard| guard.is_valid()), "{request:?} was granted a lease that had ended");
+    // A set's earlier lease can come through a disruption with less time left than the pause before its next call.
     let least_time = MAX_BACKOFF.min(stage.scenario.ttl / 4);
-    let may_expire = guards.len() > 1 && guards.iter().any(|guard| guard.remaining() < least_time);
+    let earlier = &guards[..guards.len() - 1];
+    let may_expire = earlier.iter().any(|guard| guard.remaining() < least_time);
     match call.finish().await {
         Err(error) if error.kind() == ErrorKind::Lost && may_expire => {}
         result => result.unwrap(),
