@@ -30,6 +30,7 @@ mod renewal;
 mod rules;
 mod seat_map;
 mod vote;
+mod withdrawal;
 
 use std::fmt;
 use std::future::Future;
@@ -404,13 +405,15 @@ impl LockStore for Quorum {
         if let Some(lease) = self.lease(&mut ballot, &votes, limit).await {
             return Ok(Attempt::Granted(lease));
         }
-        self.withdraw(claim, &votes, &ballot.granted(), limit).await;
+        let mut withdrawal = self.withdraw(claim, &votes, limit);
+        withdrawal.wait_for(&ballot.granted()).await;
         // Read this after the withdrawal, which removes the doubt at the members that confirm it.
         let in_doubt = votes.each.iter().any(|vote| vote.may_hold());
-        match ballot.refusal(in_doubt, started.elapsed()) {
-            Ok(contention) => Ok(Attempt::Held(contention)),
-            Err(error) => Err(self.explain_lost_ballot(error)),
-        }
+        let contention =
+            ballot.refusal(in_doubt, started.elapsed()).map_err(|error| self.explain_lost_ballot(error))?;
+        // The engine repeats a release after an error, but not after `Held`, so the votes would stay for their TTL.
+        withdrawal.confirm(self.rules().too_many()).await?;
+        Ok(Attempt::Held(contention))
     }
 
     async fn wait(&self, _claim: &Claim, _held: &Contention) -> Result<()> {

@@ -1,11 +1,9 @@
 //! Releases a lease at every member.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use super::Quorum;
 use super::call::{bounded, undecided};
-use super::vote::Votes;
 use crate::contract::{Claim, LockStore, ReleaseOutcome};
 use crate::types::{Effect, Result};
 
@@ -76,37 +74,6 @@ impl Quorum {
         }
         let text = format!("{held} of the {answered} responding members held the lease, {} required", self.majority());
         Err(undecided(text, &failed, Effect::Unknown))
-    }
-
-    /// Releases whatever the claim may hold at each member. Returns when all `awaited` members have responded.
-    pub(super) async fn withdraw(&self, claim: &Claim, votes: &Arc<Votes>, awaited: &[usize], limit: Duration) {
-        // Clear `wanted` before reading `may_hold`, as in a release.
-        votes.set_wanted(false);
-        let held: Vec<_> = (0..self.len()).filter(|at| votes.each[*at].may_hold()).collect();
-        // A release without a token could end a later lease of this holder if it were applied again.
-        let is_retired = held.iter().any(|at| !self.member_set.has_tokens() || votes.each[*at].claim().is_in_doubt());
-        if is_retired {
-            claim.retire();
-        }
-        let mut left: Vec<_> = awaited.iter().copied().filter(|at| votes.each[*at].may_hold()).collect();
-        let mut answers = self.each_of(held, |at, store| {
-            let votes = votes.clone();
-            let claim = claim.clone();
-            let releasing = self.releasing.subscribe();
-            async move {
-                let _releasing = releasing;
-                let Ok(store) = store else { return };
-                votes.withdraw(at, &*store, is_retired, limit).await;
-                // A new claim restores this member's vote.
-                if votes.each[at].is_stale() {
-                    claim.retire();
-                }
-            }
-        });
-        while !left.is_empty() {
-            let Some((at, ())) = answers.recv().await else { return };
-            left.retain(|awaited| *awaited != at);
-        }
     }
 }
 

@@ -202,23 +202,31 @@ impl Votes {
 
     /// Releases what a lost ballot acquired at a member. Unless the claim `is_retired` it will be retried, so
     /// the member loses its vote if a duplicate of this release could end a later lease.
-    pub(super) async fn withdraw(&self, at: usize, store: &dyn LockStore, is_retired: bool, limit: Duration) {
+    pub(super) async fn withdraw(
+        &self,
+        at: usize,
+        store: &dyn LockStore,
+        is_retired: bool,
+        limit: Duration,
+    ) -> Result<()> {
         let vote = &self.each[at];
         // As in `release`, record it before waiting.
         let late = self.late_releases.begin(&vote.claim(), at, turn_timeout(limit));
         let _turn = vote.turn(turn_timeout(limit)).await;
-        if vote.may_hold() {
-            let claim = vote.claim();
-            if !is_retired && (claim.token().is_none() || claim.is_in_doubt()) {
-                vote.stale.store(true, Ordering::Release);
-            }
-            let answer = vote.release(at, store, Duration::ZERO, limit).await;
-            if answer.is_err_and(|error| error.may_have_taken_effect()) {
-                // The member may still apply the release, so it stays pending.
-                return;
-            }
+        if !vote.may_hold() {
+            self.late_releases.settled(late);
+            return Ok(());
         }
-        self.late_releases.settled(late);
+        let claim = vote.claim();
+        if !is_retired && (claim.token().is_none() || claim.is_in_doubt()) {
+            vote.stale.store(true, Ordering::Release);
+        }
+        let answer = vote.release(at, store, Duration::ZERO, limit).await;
+        // A release that the member may still apply stays pending.
+        if !answer.as_ref().is_err_and(Error::may_have_taken_effect) {
+            self.late_releases.settled(late);
+        }
+        answer.map(drop)
     }
 
     /// The members that have reported the lease missing since it was last requested from them. This avoids

@@ -7,6 +7,7 @@ mod readers;
 mod rejoining;
 mod tokens;
 mod with_guarantees;
+mod withdrawal;
 
 use std::sync::Arc;
 use std::time::Duration;
