@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
-use lock_core::internal::{Retry, with_unknown_effect};
+use lock_core::internal::{Retry, is_denial, with_unknown_effect};
 use lock_core::kit::locked;
 use lock_core::{Effect, Error, ErrorKind, Result};
 use tokio::sync::Notify;
@@ -209,14 +209,15 @@ impl<B: Backend> Call<B> {
                 return Err(self.with_doubt(error, is_in_doubt || !attempts.is_empty()));
             };
             let now = Instant::now();
-            if error.kind() == ErrorKind::Denied {
+            let is_denied = is_denial(&error);
+            if is_denied {
                 // The next attempt may wait for a new login, and the caller's own timeout would hide the reason.
                 deadline = started + self.timeout * 9 / 10;
                 denial = Some(error.clone());
             }
             // An attempt that takes as long as this one must end in time.
             let time_left = last_start.saturating_duration_since(now + (now - sent));
-            let mut delay = if error.kind() == ErrorKind::Denied {
+            let mut delay = if is_denied {
                 locked(&self.health).delay_after_denial(self.effect, &error)
             } else {
                 let limit = if retry_after.is_some() { time_left } else { time_left.min(MAX_RETRY_TIME) };
@@ -235,7 +236,7 @@ impl<B: Backend> Call<B> {
                     continue;
                 }
             }
-            if attempts.is_empty() || error.kind() == ErrorKind::Denied {
+            if attempts.is_empty() || is_denied {
                 return Err(self.with_doubt(error, is_in_doubt || !attempts.is_empty()));
             }
             // New connections may be failing while an earlier attempt on an old one is only slow.

@@ -71,6 +71,21 @@ async fn lasting_denial_is_reported_with_its_reason() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn denial_that_is_reported_as_an_outage_does_not_delay_later_calls() {
+    let memory = Memory::new(true);
+    let store = memory.open().await.unwrap();
+    let denial = Error::refused(ErrorKind::Denied, "the password is wrong");
+    let outage = Error::refused(ErrorKind::Unavailable, "the login failed").with_source(denial);
+    memory.state().outage = Some((outage, Instant::now() + LONG));
+    store.request(&claim()).await.unwrap_err();
+
+    let started = Instant::now();
+    let error = store.request(&claim()).await.unwrap_err();
+    assert_eq!(started.elapsed(), Duration::ZERO);
+    assert_eq!(final_error(error).kind(), ErrorKind::Denied);
+}
+
+#[tokio::test(start_paused = true)]
 async fn release_applied_before_an_error_reports_held() {
     let (memory, claim) = (Memory::new(true), claim());
     let store = open(&memory, LONG).await;

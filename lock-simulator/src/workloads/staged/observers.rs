@@ -31,11 +31,7 @@ fn shows(leader: &Option<HeldBy>, value: u8) -> bool {
 async fn run(mut stage: Stage) {
     let leader = stage.rival.locks.election(NAME).campaign([0]).await.unwrap();
     let mut observer = stage.caller.locks.election(NAME).observe().await.unwrap();
-    let symptom = match Symptom::choose(&mut stage.random) {
-        // `lock-cas` would retry each read for seconds, so the observer would see timeouts instead of the refusal.
-        Symptom::DeniedAsOutage if stage.scenario.store.is_cas() => Symptom::Denied,
-        symptom => symptom,
-    };
+    let symptom = Symptom::choose(&mut stage.random);
     let notice_time = POLL_INTERVAL + stage.call_time();
     for value in 1..=2 {
         let disruption = stage.disrupt(symptom);
