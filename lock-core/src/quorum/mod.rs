@@ -411,7 +411,7 @@ impl LockStore for Quorum {
         let in_doubt = votes.each.iter().any(|vote| vote.may_hold());
         let contention =
             ballot.refusal(in_doubt, started.elapsed()).map_err(|error| self.explain_lost_ballot(error))?;
-        // The engine repeats a release after an error, but not after `Held`, so the votes would stay for their TTL.
+        // After `Held` the engine releases nothing, so any votes that are left stay for their TTL.
         withdrawal.confirm(self.rules().too_many()).await?;
         Ok(Attempt::Held(contention))
     }

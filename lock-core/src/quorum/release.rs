@@ -44,7 +44,12 @@ impl Quorum {
         // True if a member that may have had the lease no longer has it.
         let mut forgotten = false;
         let mut failed = Vec::new();
+        // The members that may still have the lease.
+        let mut unconfirmed: Vec<_> = (0..self.len()).filter(|at| had[*at] || is_foreign).collect();
         while let Some((at, answer)) = answers.recv().await {
+            if answer.is_ok() {
+                unconfirmed.retain(|other| *other != at);
+            }
             match answer {
                 Ok(ReleaseOutcome::Held) => held += 1,
                 Ok(ReleaseOutcome::NotHeld) => {
@@ -58,7 +63,9 @@ impl Quorum {
             if held >= self.majority() {
                 return Ok(ReleaseOutcome::Held);
             }
-            if not_held >= self.rules().too_many() {
+            // Half of an even quorum shows that the lease has ended, but the other half can still block the name.
+            let too_many = self.rules().too_many();
+            if not_held >= too_many && unconfirmed.len() < too_many {
                 return Ok(ReleaseOutcome::NotHeld);
             }
         }

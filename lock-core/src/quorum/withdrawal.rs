@@ -9,7 +9,7 @@ use super::Quorum;
 use super::call::{interrupted, undecided};
 use super::vote::Votes;
 use crate::contract::Claim;
-use crate::types::{Effect, Error, Result};
+use crate::types::{Effect, Error, ErrorKind, Result};
 
 /// One release at each member that may hold a claim. The releases continue if this is dropped.
 pub(super) struct Withdrawal {
@@ -62,16 +62,22 @@ impl Withdrawal {
     ///
     /// # Errors
     ///
-    /// An error with an unknown effect if too many releases fail.
+    /// `Unavailable`, with an unknown effect, if too many releases fail.
     pub(super) async fn confirm(mut self, too_many: usize) -> Result<()> {
         while self.outstanding.len() + self.failed.len() >= too_many {
             if self.failed.len() >= too_many {
-                let text = format!("the lock was not granted, and {} members may have kept a vote", self.failed.len());
-                return Err(undecided(text, &self.failed, Effect::Unknown));
+                return Err(self.unconfirmed());
             }
             self.count_next_answer().await;
         }
         Ok(())
+    }
+
+    /// The error is retryable whatever the releases met, because the next request may still be granted.
+    fn unconfirmed(&self) -> Error {
+        let text = format!("the lock was not granted, and {} members may have kept a vote", self.failed.len());
+        let cause = undecided(text, &self.failed, Effect::Unknown);
+        Error::new(ErrorKind::Unavailable, Effect::Unknown, cause.to_string()).with_source(cause)
     }
 
     async fn count_next_answer(&mut self) {

@@ -72,3 +72,30 @@ async fn held_lock_is_reported_at_once_beside_a_failed_minority() {
         }
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn denied_releases_do_not_end_a_wait() {
+    let fixture = Fixture::of(3).await;
+    let theirs = claim();
+    granted(&fixture.memory[0], &theirs).await;
+    fixture.faulty[1].script(Call::Request, [Disturbance::FailApplied]);
+    fixture.always(1..3, &[Call::Release], Disturbance::Deny);
+    fixture.locks().lock("job").acquire().await.unwrap().check().unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn release_is_repeated_while_half_of_the_members_may_have_the_lease() {
+    for members in [2, 4, 6] {
+        for step in [Disturbance::Fail, Disturbance::Hang] {
+            let fixture = Fixture::of(members).await;
+            let locks = fixture.locks();
+            let guard = locks.lock("job").acquire().await.unwrap();
+            fixture.always(0..members / 2, &[Call::Release], step);
+            drop(guard);
+            sleep(5 * LIMIT).await;
+            fixture.heal();
+            sleep(2 * SECOND).await;
+            assert_eq!(fixture.held_at(&job()).await, 0, "{members} members, {step:?}");
+        }
+    }
+}
