@@ -411,7 +411,7 @@ impl LockStore for Quorum {
         let in_doubt = votes.each.iter().any(|vote| vote.may_hold());
         let contention =
             ballot.refusal(in_doubt, started.elapsed()).map_err(|error| self.explain_lost_ballot(error))?;
-        // After `Held` the engine releases nothing, so any votes that are left stay for their TTL.
+        // The engine releases nothing after `Held`, so first confirm that the votes that are left cannot block the name.
         withdrawal.confirm(self.rules().too_many()).await?;
         Ok(Attempt::Held(contention))
     }

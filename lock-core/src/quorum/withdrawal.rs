@@ -58,7 +58,7 @@ impl Withdrawal {
         }
     }
 
-    /// Waits until the claim can have votes at fewer than `too_many` members, so that it cannot block a majority.
+    /// Waits until fewer than `too_many` members may have a vote of the claim, so that others can get a majority.
     ///
     /// # Errors
     ///
