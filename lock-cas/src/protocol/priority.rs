@@ -149,8 +149,8 @@ impl<V: Clone> Priority<V> {
         Priority { seen: None, checked: None, losing_since: None, own: None, unconfirmed: None }
     }
 
-    /// Returns true if the requests must be read before the draft is written. `cached_age` is the age of the record
-    /// if it comes from the handle's previous transaction.
+    /// Returns true if the requests must be read before the draft is written. `cached_age` is the age of a holders'
+    /// record that comes from the handle's previous transaction.
     pub(super) fn needs_check(&mut self, draft: &Draft<'_>, cached_age: Option<Duration>, now: Moment) -> bool {
         let is_older_than = |interval| self.checked.is_none_or(|checked| now.since(checked) >= interval);
         if let Some(age) = cached_age {

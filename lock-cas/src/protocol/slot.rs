@@ -50,7 +50,7 @@ pub(crate) enum Access {
     Dequeue,
     /// It changes the queue record, which its waiter has been polling, so it tries to write without reading.
     Withdraw,
-    /// As `Withdraw`, but it fails after a conflict, without another read.
+    /// As `Withdraw`, but it fails after a conflict, or if another writer has priority.
     Cleanup,
 }
 

@@ -138,7 +138,10 @@ pub(super) async fn leave<B: Backend>(
             // A new version makes a write of the ticket that is still in flight fail.
             draft.must_write = true;
         }
-        draft.is_urgent = true;
+        // Nobody waits for a cleanup, because spent tickets block nobody.
+        if access != Access::Cleanup {
+            draft.is_urgent = true;
+        }
         Ok(())
     };
     records.run_for(claim, access, step).await?;

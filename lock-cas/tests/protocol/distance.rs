@@ -12,7 +12,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 use crate::memory::{Memory, WriteFault};
-use crate::protocol::{LONG, claim};
+use crate::protocol::{LONG, claim, seeded};
 
 const NEAR: Duration = Duration::from_millis(6);
 const DISTANCES: [Duration; 3] = [Duration::from_millis(80), Duration::from_millis(300), Duration::from_millis(500)];
@@ -175,6 +175,31 @@ async fn distant_waiter_is_served_among_nearby_ones() {
             acquired.unwrap_or_else(|error| panic!("{size} at {distance:?}: {error}")).release().await.unwrap();
             sleep(Duration::from_secs(1)).await;
         }
+    }
+}
+
+/// Returns the time that a process at this distance needs to acquire the lock.
+async fn time_to_acquire(memory: &Memory, distance: Duration) -> Duration {
+    let far = locks(memory, distance).await;
+    let started = Instant::now();
+    let guard = far.lock("job").acquire().await.unwrap();
+    let time = started.elapsed();
+    guard.release().await.unwrap();
+    time
+}
+
+/// The nearby waiters are served while the distant one has priority, so the last one's release finds spent tickets.
+#[test]
+fn distant_ticket_is_written_at_its_first_attempt_with_priority() {
+    for (size, distance) in [(4, 500), (6, 500), (2, 550), (6, 550)] {
+        let distance = Duration::from_millis(distance);
+        let time = seeded(async {
+            let memory = Memory::new(true);
+            let _crowd = Crowd::start(&memory, size, take_turn).await;
+            time_to_acquire(&memory, distance).await
+        });
+        // Six round trips for the ticket, and up to three for the grant. Another lost race costs two more.
+        assert!(time < distance * 10, "{time:?} among {size} processes at {distance:?}");
     }
 }
 

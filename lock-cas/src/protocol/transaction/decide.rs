@@ -5,7 +5,7 @@ use crate::backend::Backend;
 use crate::layout::record::{Record, random_id};
 use crate::protocol::backoff::Urgency;
 use crate::protocol::draft::Draft;
-use crate::protocol::slot::Access;
+use crate::protocol::slot::{Access, Part};
 
 impl<B: Backend> Transaction<'_, B> {
     /// Applies the steps to the base.
@@ -40,7 +40,8 @@ impl<B: Backend> Transaction<'_, B> {
         if !priority.is_held(now) && !concludes_work(&before, &draft) && !shortens_queue(&before, &draft) {
             // A transaction defers only once, so that later requests cannot starve it.
             if self.deferral.is_none() {
-                let cached_age = if base.is_cached { Some(now.since(snapshot.sent)) } else { None };
+                let is_holders_cache = base.is_cached && self.link.part == Part::Holders;
+                let cached_age = if is_holders_cache { Some(now.since(snapshot.sent)) } else { None };
                 if priority.needs_check(&draft, cached_age, now) {
                     return Next::CheckPriority;
                 }

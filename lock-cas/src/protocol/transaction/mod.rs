@@ -144,6 +144,7 @@ impl<'a, B: Backend> Transaction<'a, B> {
                     self.memory.priority.check(&self.link.priority_channel()).await;
                     base
                 }
+                Next::Defer(_) if self.only_cleans_up() => return Err(self.congested()),
                 Next::Defer(pause) => {
                     self.defer(pause).await;
                     self.read().await?
@@ -270,6 +271,13 @@ impl<'a, B: Backend> Transaction<'a, B> {
     /// Returns true if such a step is in the transaction, or may still join it.
     fn has_step(&self, is_wanted: impl Fn(Access) -> bool) -> bool {
         self.steps.iter().any(|step| is_wanted(step.access())) || self.link.lane().has_pending(is_wanted)
+    }
+
+    /// Returns true if the transaction only removes spent tickets.
+    ///
+    /// It then gives way to any other writer of the queue, which removes them too, so that its release does not wait.
+    fn only_cleans_up(&self) -> bool {
+        !self.steps.is_empty() && self.steps.iter().all(|step| step.access() == Access::Cleanup)
     }
 
     fn policy(&self) -> Policy {

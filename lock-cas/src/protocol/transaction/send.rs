@@ -52,8 +52,7 @@ impl<B: Backend> Transaction<'_, B> {
                 Written::Conflict { was_repeated } => was_repeated,
             };
             self.has_written = true;
-            // A release is waiting, and the waiter that has changed the queue removes the spent tickets too.
-            if !self.steps.is_empty() && self.steps.iter().all(|step| step.access() == Access::Cleanup) {
+            if self.only_cleans_up() {
                 return Err(self.congested());
             }
             if base.is_cached {
@@ -111,8 +110,10 @@ impl<B: Backend> Transaction<'_, B> {
             return;
         }
         let lost_at = self.link.clock.now();
-        // Even with priority, a newcomer's ticket can lose to one withdrawal after another.
-        if self.link.part == Part::Queue && lost_at.since(self.started) > self.yield_after() {
+        // Even with priority, a newcomer's ticket can lose to one withdrawal after another. Without priority, it
+        // requests that below, and must not yield before it has used it.
+        let had_priority = self.memory.priority.is_held(lost_at);
+        if had_priority && self.link.part == Part::Queue && lost_at.since(self.started) > self.yield_after() {
             self.yield_for = Some(Duration::ZERO);
         }
         let is_ordinary = matches!(write.urgency, Urgency::Ordinary { .. });
