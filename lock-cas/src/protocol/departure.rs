@@ -23,6 +23,8 @@ const MAX_SPENT_TICKETS: usize = 2 * MAX_TICKETS;
 
 pub(super) struct Departure {
     ticket: u64,
+    /// The tickets before it, as this handle last saw them.
+    ahead: Vec<u64>,
     /// The last token when the waiter arrived.
     first_counter: u64,
     is_removed: AtomicBool,
@@ -34,8 +36,10 @@ impl Departure {
         let first_counter = locked(&ClaimState::<B::Version>::of(claim).waiter).first_counter?;
         let queue = records.slot(claim.name(), claim.share().space()).latest_queue()?;
         let waiting = &queue.record.waiting;
-        let ticket = waiting.tickets[waiting.find(claim.holder())?].id;
-        Some(Departure { ticket, first_counter, is_removed: AtomicBool::new(false) })
+        let position = waiting.find(claim.holder())?;
+        let ticket = waiting.tickets[position].id;
+        let ahead = waiting.tickets[..position].iter().map(|ticket| ticket.id).collect();
+        Some(Departure { ticket, ahead, first_counter, is_removed: AtomicBool::new(false) })
     }
 
     /// Notes that the queue record no longer has the ticket.
@@ -43,7 +47,7 @@ impl Departure {
         self.is_removed.store(true, Ordering::Relaxed);
     }
 
-    /// Tries again, because a holder may have prevented the first attempt.
+    /// Tries again, because a holder or a waiter ahead may have prevented the first attempt.
     pub(super) async fn retry<B: Backend>(self: &Arc<Self>, records: &Arc<Records<B>>, claim: &Claim) {
         let started = records.clock.now();
         loop {
@@ -63,6 +67,11 @@ impl Departure {
                 return;
             }
         }
+    }
+
+    /// Returns true if every ticket before this one is spent.
+    pub(super) fn is_first(&self, draft: &Draft<'_>) -> bool {
+        self.ahead.iter().all(|id| draft.record.spent_tickets.contains(id))
     }
 
     /// Behind a holder that has outlasted the whole wait, the removal is in no hurry.

@@ -140,7 +140,10 @@ async fn end_lease<B: Backend>(records: &Arc<Records<B>>, claim: &Claim, release
             if draft.may_be_applied && was_held.load(Ordering::Relaxed) {
                 return Ok(Ended { outcome: ReleaseOutcome::Held, may_forget_spent });
             }
-            if let Some(departure) = &release.departure {
+            // This write would beat the grant of a distant waiter ahead, so it is left to `Departure::retry` then.
+            if let Some(departure) = &release.departure
+                && departure.is_first(draft)
+            {
                 departure.apply(draft);
             }
             return Ok(Ended { outcome: ReleaseOutcome::NotHeld, may_forget_spent });

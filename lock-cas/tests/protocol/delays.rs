@@ -144,8 +144,34 @@ async fn withdrawal_lists_its_ticket_on_a_free_name_unless_another_writer_has_pr
         // This poll also reads the requests for priority.
         refusal(&neighbour, &impatient).await;
         let version = memory.state().records["job"].0;
-        neighbour.release(&impatient, Duration::ZERO).await.unwrap();
+        // The write of the queue record gets no reply.
+        memory.state().planned_faults.push_back(WriteFault::Silent);
+        let _release = tokio::spawn(async move { neighbour.release(&impatient, Duration::ZERO).await });
+        sleep(NEAR * 6).await;
         assert_eq!(memory.state().records["job"].0 == version, has_priority);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn prompt_withdrawal_writes_the_holders_record_only_for_the_first_ticket() {
+    for position in [0, 1] {
+        let memory = used_server().await;
+        let store = open_at(&memory, NEAR, false).await;
+        let neighbour = open_at(&memory, NEAR, false).await;
+        let holder = claim();
+        let waiters = [Claim::queueing(name("job"), LONG), Claim::queueing(name("job"), LONG)];
+        grant(&store, &holder).await;
+        for waiter in &waiters {
+            refusal(&neighbour, waiter).await;
+        }
+        store.release(&holder, Duration::ZERO).await.unwrap();
+        // This poll sees that the name is free.
+        refusal(&neighbour, &waiters[1]).await;
+
+        let version = memory.state().records["job"].0;
+        neighbour.release(&waiters[position], Duration::ZERO).await.unwrap();
+        let is_written = memory.state().records["job"].0 != version;
+        assert_eq!(is_written, position == 0, "at position {position}");
     }
 }
 
