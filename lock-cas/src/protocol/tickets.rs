@@ -122,7 +122,7 @@ pub(super) fn insert(queue: &mut Queue, ticket: Ticket) {
     queue.tickets.truncate(room);
 }
 
-/// Removes the claim's ticket and eviction marker, and these spent tickets.
+/// Removes the claim's eviction marker, and its ticket together with these spent ones.
 pub(super) async fn leave<B: Backend>(
     records: &Arc<Records<B>>,
     claim: &Claim,
@@ -132,7 +132,10 @@ pub(super) async fn leave<B: Backend>(
 ) -> Result<()> {
     let step = move |draft: &mut Draft<'_>, claim: &Claim| {
         let queue = &mut draft.record.waiting;
-        queue.tickets.retain(|ticket| ticket.holder != claim.holder() && !spent.contains(&ticket.id));
+        // Spent tickets alone are not worth a write, which would not wait for a writer with priority.
+        if queue.find(claim.holder()).is_some() {
+            queue.tickets.retain(|ticket| ticket.holder != claim.holder() && !spent.contains(&ticket.id));
+        }
         queue.evicted.retain(|evicted| evicted.holder != claim.holder());
         if state == TicketState::InDoubt {
             // A new version makes a write of the ticket that is still in flight fail.

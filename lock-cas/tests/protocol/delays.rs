@@ -176,6 +176,55 @@ async fn prompt_withdrawal_writes_the_holders_record_only_for_the_first_ticket()
 }
 
 #[tokio::test(start_paused = true)]
+async fn withdrawal_without_a_ticket_leaves_the_queue_to_a_writer_with_priority() {
+    let memory = used_server().await;
+    let store = open_at(&memory, NEAR, false).await;
+    let holder = claim();
+    let [first, second, newcomer] = [(); 3].map(|()| Claim::queueing(name("job"), LONG));
+    grant(&store, &holder).await;
+    refusal(&store, &first).await;
+    refusal(&store, &second).await;
+    store.release(&holder, Duration::ZERO).await.unwrap();
+    // Its spent ticket stays in the queue record.
+    grant(&store, &first).await;
+    request_priority(&memory, "lh-queue.job", 1);
+
+    let version = memory.state().records["lh-queue.job"].0;
+    let neighbour = open_at(&memory, NEAR, false).await;
+    refusal(&neighbour, &newcomer).await;
+    neighbour.release(&newcomer, Duration::ZERO).await.unwrap();
+    assert_eq!(memory.state().records["lh-queue.job"].0, version);
+}
+
+#[tokio::test(start_paused = true)]
+async fn newcomer_joins_with_the_withdrawal_that_uses_its_priority() {
+    let far_trip = Duration::from_millis(300);
+    let memory = used_server().await;
+    let near = open_at(&memory, Duration::ZERO, false).await;
+    let far = open_at(&memory, far_trip, false).await;
+    let [leaving, newcomer] = [(); 2].map(|()| Claim::queueing(name("job"), LONG));
+    let nearby = [(); 11].map(|()| Claim::queueing(name("job"), LONG));
+    grant(&near, &claim()).await;
+    refusal(&far, &leaving).await;
+    for waiter in &nearby {
+        refusal(&near, waiter).await;
+    }
+
+    let withdrawals = async {
+        // They beat the newcomer's first write, and its second one, which has priority.
+        for waiter in &nearby {
+            sleep(far_trip / 2).await;
+            near.release(waiter, Duration::ZERO).await.unwrap();
+        }
+        far.release(&leaving, Duration::ZERO).await.unwrap();
+    };
+    tokio::join!(refusal(&far, &newcomer), withdrawals);
+    let waiters = near.waiters(&name("job"), Space::Locks).await.unwrap();
+    let holders: Vec<_> = waiters.iter().map(|by| by.holder).collect();
+    assert_eq!(holders, [Some(newcomer.holder())]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn permit_survives_a_lost_renewal_that_another_holder_overtakes() {
     let ttl = Duration::from_secs(3);
     let memory = Memory::new(true);

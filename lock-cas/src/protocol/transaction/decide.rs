@@ -35,6 +35,11 @@ impl<B: Backend> Transaction<'_, B> {
         if draft.record == before && !is_forced {
             return Next::Nothing;
         }
+        // Another step needs a write, which uses up the priority. The waiters that would yield must be part of it.
+        if self.memory.priority.is_held(now) && self.yield_for.is_some() {
+            self.yield_for = None;
+            return self.draft(base);
+        }
 
         let priority = &mut self.memory.priority;
         if !priority.is_held(now) && !concludes_work(&before, &draft) && !shortens_queue(&before, &draft) {
