@@ -5,6 +5,7 @@
 //! Callers that take one permit ignore the gate. They cannot starve the collector, which queues like them and keeps
 //! what it has.
 
+use std::future::pending;
 use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -76,11 +77,19 @@ impl Permits {
         loop {
             let gate = if self.count > 1 { Some(self.acquire_gate(time_left()).await?) } else { None };
             let gate = MultiGuard::join(gate);
+            let must_restart = async {
+                // Another caller may be collecting by now.
+                gate.lost().await;
+                // After the limit, only the last answers are awaited. If none comes, their error is the result.
+                if time_left() == Some(Duration::ZERO) {
+                    pending::<()>().await;
+                }
+            };
             let collected = tokio::select! {
                 biased;
                 collected = self.collect(time_left()) => collected?,
-                // Another caller may be collecting by now.
-                _ = gate.lost() => None,
+                // The gate is released in the background, because the store may not be answering.
+                () = must_restart => continue,
             };
             // Awaited, so that the process may exit as soon as it has released the permits.
             let _ = gate.leases().release(ReleaseWait::FirstAttempt).await;

@@ -162,3 +162,22 @@ async fn lost_release_of_a_part_does_not_prolong_the_wait() {
     let error = connect(&store).semaphore("a", 4).wait(SECOND).acquire_many(2).await.unwrap_err();
     assert_eq!((error.kind(), began.elapsed()), (ErrorKind::Contended, SECOND));
 }
+
+#[tokio::test(start_paused = true)]
+async fn outage_that_ends_the_gate_is_reported_in_time() {
+    // The gate's lease ends after the first limit, and before the second.
+    for limit in [SECOND, 9 * SECOND / 2] {
+        let store = Faulty::new(Arc::new(MemoryStore::new()));
+        // The store stops answering after it has granted the gate and one permit.
+        store.script(Call::Request, [Disturbance::Pass, Disturbance::Pass]);
+        for call in [Call::Request, Call::Renew, Call::Release] {
+            store.always(call, Disturbance::Hang);
+        }
+        let began = Instant::now();
+        let semaphore = connect(&store).semaphore("a", 3).ttl(4 * SECOND).wait(limit);
+        let error = semaphore.acquire_many(2).await.unwrap_err();
+        assert_eq!(error.kind(), ErrorKind::TimedOut, "with a limit of {limit:?}: {error}");
+        let waited = began.elapsed();
+        assert!(waited <= limit + Locks::DEFAULT_CALL_TIMEOUT, "{waited:?} with a limit of {limit:?}");
+    }
+}
