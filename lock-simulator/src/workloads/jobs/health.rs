@@ -109,6 +109,7 @@ impl Ledger {
                     && other.has_succeeded
                     && self.is_recorded(other, asked_at)
                     && !self.is_repeated(other.period, other.planned)
+                    && !self.has_repeated_predecessor(other.period, other.planned)
             };
             has_open_problem |= !self.attempts.iter().any(ends_problem);
         }

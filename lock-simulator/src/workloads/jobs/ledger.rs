@@ -229,6 +229,11 @@ impl Ledger {
         period == self.settings.period && self.repeated == Some(planned)
     }
 
+    /// True if the operator runs the time of the replaced schedule again that stands for this one.
+    pub(super) fn has_repeated_predecessor(&self, period: Duration, planned: SystemTime) -> bool {
+        self.repeated.is_some_and(|old_time| self.stands_for(self.settings.period, old_time, period, planned))
+    }
+
     /// True if nothing can have kept the attempt's outcome from the store.
     fn is_reliable(&self, attempt: &Attempt) -> bool {
         let started = attempt.started_at.duration_since(self.began_at).unwrap();
