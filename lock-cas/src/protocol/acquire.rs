@@ -59,7 +59,7 @@ pub(crate) async fn request<B: Backend>(records: &Arc<Records<B>>, claim: &Claim
             *locked(&state.keep_alive) = records.client.keep_alive(claim);
             return Ok(Attempt::Granted(lease));
         }
-        Outcome::Refused(refusal) => update_queue(records, claim, *refusal, committed.seen).await,
+        Outcome::Refused(refusal) => update_queue(records, claim, *refusal, committed.seen, started).await,
         Outcome::Yielded(held) => Wait { plan: Plan::Yield(held.retry_after), held: *held },
     };
     locked(&state.waiter).plan = Some(plan);

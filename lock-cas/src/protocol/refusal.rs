@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use lock_core::kit::locked;
-use lock_core::{Claim, Contention, HeldBy};
+use lock_core::{Claim, Contention, Effect, Error, HeldBy, Moment};
 
 use super::claim::{Blocker, ClaimState, Front, Plan, Seen, TicketState, Waiter};
 use super::draft::Draft;
@@ -47,12 +47,14 @@ pub(super) struct Wait<V> {
 
 /// Writes the queue record if the refusal needs it, and decides how the claim waits.
 ///
-/// The refusal stands even if that write fails. The claim then waits without a ticket, and its next request retries.
+/// The refusal stands even if that write fails, or takes so long that the request would time out. The claim then waits
+/// without a ticket, and its next request retries. `started` is the start of the request.
 pub(super) async fn update_queue<B: Backend>(
     records: &Arc<Records<B>>,
     claim: &Claim,
     refusal: Refusal,
     seen: Seen<B::Version>,
+    started: Moment,
 ) -> Wait<B::Version> {
     let Refusal { mut held, holder_count, mut position, embedded_ahead, front, mut progress, change } = refusal;
     let mut versions = seen.versions;
@@ -69,7 +71,15 @@ pub(super) async fn update_queue<B: Backend>(
             // Set before the write, so that a release removes the ticket even if this future is dropped.
             locked(waiter).ticket = TicketState::InDoubt;
         }
-        match tickets::change(records, claim, change, seen.quiet_for).await {
+        let time_limit = records.config.response_timeout * 9 / 10;
+        let changed = tokio::select! {
+            biased;
+            changed = tickets::change(records, claim, change, seen.quiet_for) => changed,
+            () = records.clock.sleep_until(started.after(time_limit)) => {
+                Err(Error::no_answer("updating the queue", time_limit, Effect::Unknown))
+            }
+        };
+        match changed {
             Ok(committed) => {
                 if writes_ticket {
                     locked(waiter).ticket = TicketState::Queued;

@@ -140,7 +140,7 @@ async fn end_lease<B: Backend>(records: &Arc<Records<B>>, claim: &Claim, release
             if draft.may_be_applied && was_held.load(Ordering::Relaxed) {
                 return Ok(Ended { outcome: ReleaseOutcome::Held, may_forget_spent });
             }
-            // This write would beat the grant of a distant waiter ahead, so it is left to `Departure::retry` then.
+            // Only the first ticket is listed at once. For any other, the write could beat the grant of a waiter ahead.
             if let Some(departure) = &release.departure
                 && departure.is_first(draft)
             {

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use lock_cas::{CasConfig, CasStore};
 use lock_conformance::steps::{grant, name};
-use lock_core::{BreakMode, Claim, Clock, LockStore, Locks, ReleaseOutcome, Share, Space};
+use lock_core::{BreakMode, Claim, Clock, ErrorKind, LockStore, Locks, ReleaseOutcome, Share, Space};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
@@ -201,6 +201,24 @@ fn distant_ticket_is_written_at_its_first_attempt_with_priority() {
         // Six round trips for the ticket, and up to three for the grant. Another lost race costs two more.
         assert!(time < distance * 10, "{time:?} among {size} processes at {distance:?}");
     }
+}
+
+/// Each new ticket must wait for the withdrawal of the previous one, which loses races too.
+#[test]
+fn distant_callers_that_retry_a_short_wait_get_contended() {
+    seeded(async {
+        let memory = Memory::new(true);
+        let _crowd = Crowd::start(&memory, 4, take_turn).await;
+        let retry = async || {
+            let lock = locks(&memory, DISTANCES[2]).await.lock("job").wait(Duration::from_secs(1));
+            for _ in 0..10 {
+                if let Err(error) = lock.acquire().await {
+                    assert_eq!(error.kind(), ErrorKind::Contended, "{error}");
+                }
+            }
+        };
+        tokio::join!(retry(), retry());
+    });
 }
 
 #[tokio::test(start_paused = true)]

@@ -275,7 +275,7 @@ impl<'a, B: Backend> Transaction<'a, B> {
 
     /// Returns true if the transaction only removes spent tickets.
     ///
-    /// It then gives way to any other writer of the queue, which removes them too, so that its release does not wait.
+    /// A release is waiting for it, so it gives up if another writer wins or has priority. That writer removes them too.
     fn only_cleans_up(&self) -> bool {
         !self.steps.is_empty() && self.steps.iter().all(|step| step.access() == Access::Cleanup)
     }
