@@ -80,7 +80,7 @@ impl Permits {
             let must_restart = async {
                 // Another caller may be collecting by now.
                 gate.lost().await;
-                // After the limit, only the last answers are awaited. If none comes, their error is the result.
+                // After the limit, the pending requests finish, so that an outage is reported as one.
                 if time_left() == Some(Duration::ZERO) {
                     pending::<()>().await;
                 }

@@ -342,31 +342,3 @@ async fn inherited_grant_is_released_if_its_heir_never_takes_it() {
         assert_eq!(store.locks().inspect("a").await.unwrap(), []);
     }
 }
-
-/// Callers give up more often than once per round trip, so each permit needs a claim that is continued.
-#[tokio::test(start_paused = true)]
-async fn overloaded_semaphore_keeps_most_of_its_rate() {
-    let served_with = async |patience| {
-        let store = Faulty::new(Arc::new(MemoryStore::new()));
-        store.always(Call::Request, Disturbance::DelayBoth(LATENCY));
-        store.always(Call::Release, Disturbance::DelayBoth(LATENCY));
-        let semaphore = Locks::builder_of(store).build().semaphore("a", 3);
-        let served = Arc::new(AtomicU32::new(0));
-        let mut callers = JoinSet::new();
-        for _ in 0..500 {
-            let acquire = timeout(patience, semaphore.acquire());
-            let served = served.clone();
-            callers.spawn(async move {
-                let Ok(permit) = acquire.await else { return };
-                served.fetch_add(1, Ordering::Relaxed);
-                sleep(WORK).await;
-                permit.unwrap().release().await.unwrap();
-            });
-            sleep(4 * LATENCY / 5).await;
-        }
-        served.load(Ordering::Relaxed)
-    };
-    let patient = served_with(60 * SECOND).await;
-    let impatient = served_with(PATIENCE / 2).await;
-    assert!(impatient > patient * 3 / 4, "{impatient} were served, against {patient} patient callers");
-}

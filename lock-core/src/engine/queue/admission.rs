@@ -40,8 +40,6 @@ struct Waiter {
     /// True once the store has answered a request of its claim.
     is_answered: bool,
     is_requesting: bool,
-    /// True once it has been chosen to continue a claim beside its own.
-    is_heir: bool,
     /// From this moment it is stalled, until it is polled again.
     stalls_at: Option<Moment>,
 }
@@ -49,15 +47,6 @@ struct Waiter {
 impl Waiter {
     fn can_exchange_with(&self, other: &Waiter) -> bool {
         self.terms.is_some() && self.terms == other.terms
-    }
-
-    /// How many claims of waiters like this one are continued at once.
-    fn continued_claims(&self) -> usize {
-        match self.share {
-            // With one claim, a semaphore under overload would use only one permit.
-            Share::Permit(size) => size.get() as usize,
-            _ => 1,
-        }
     }
 
     fn wake_expecting_reaction(&mut self, now: Moment) {
@@ -191,7 +180,6 @@ impl Admission {
             handovers: Vec::new(),
             is_answered: false,
             is_requesting: false,
-            is_heir: false,
             stalls_at: None,
         };
         self.parked.insert(number, waiter);
@@ -283,7 +271,7 @@ impl Admission {
             if heir.is_none() && claim.is_granted() {
                 heir = self.oldest_if_like(&leaving);
             } else if heir.is_none() && keeps_place && claim.has_place() {
-                keeps_place = leaving.continued_claims() > 1;
+                keeps_place = false;
                 heir = self.choose_heir(&leaving, was_oldest);
             }
             match heir {
@@ -309,29 +297,8 @@ impl Admission {
             self.promote(next);
             return Some(next);
         }
-        if !was_oldest {
-            return None;
-        }
-        let heir = self.first_free_heir(leaving)?;
-        if !self.is_head(heir) || !self.is_answered(heir) {
-            return None;
-        }
-        self.get_mut(heir).is_heir = true;
-        Some(heir)
-    }
-
-    /// Of the oldest waiters that may continue claims like this one's, the first that has not been given one.
-    fn first_free_heir(&self, leaving: &Waiter) -> Option<u64> {
-        for (&number, waiter) in self.active().take(leaving.continued_claims()) {
-            // A waiter further back would overtake this one.
-            if !waiter.can_exchange_with(leaving) {
-                return None;
-            }
-            if !waiter.is_heir {
-                return Some(number);
-            }
-        }
-        None
+        let oldest = self.oldest_if_like(leaving)?;
+        if was_oldest && self.is_head(oldest) && self.is_answered(oldest) { Some(oldest) } else { None }
     }
 
     fn oldest_if_like(&self, other: &Waiter) -> Option<u64> {

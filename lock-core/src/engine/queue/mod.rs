@@ -20,8 +20,7 @@
 //!    grant back after [`REACTION_TIME`], or when its own wait ends. A caller of a permit starts a new claim if the
 //!    request that it gets is late.
 //! 2. When the oldest waiter gives up, the next equal one continues that claim while those ahead of it are leaving.
-//!    If the next one is not equal, a caller at its wait limit does so itself, until a refusal shows no advance. On a
-//!    semaphore, as many waiters as it has permits continue one claim each.
+//!    If the next one is not equal, a caller at its wait limit does so itself, until a refusal shows no advance.
 //! 3. A head that gives up is not replaced until a waiter has been served by its own claim, so a backlog that times
 //!    out costs the store nothing. As many heads remain as can hold the name together.
 //!
