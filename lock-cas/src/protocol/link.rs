@@ -151,6 +151,7 @@ impl<'a, B: Backend> Link<'a, B> {
         let update = Update { body: encode(&stored), occupancy };
         let reply = self.client.write_counted(&self.lane().key, before.version.clone(), update, policy).await?;
         self.lane().is_writable.store(true, Ordering::Relaxed);
+        *locked(&self.lane().last_write_reply) = Some(self.clock.now());
         let Some((version, stamp)) = reply.written else {
             return Ok(Written::Conflict { was_repeated: reply.attempts > 1 });
         };

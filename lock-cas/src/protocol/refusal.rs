@@ -6,13 +6,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use lock_core::internal::background_runtime;
 use lock_core::kit::locked;
-use lock_core::{Claim, Contention, Effect, Error, HeldBy, Moment};
+use lock_core::{Claim, Contention, Effect, Error, HeldBy, Moment, Result};
 
 use super::claim::{Blocker, ClaimState, Front, Plan, Seen, TicketState, Waiter};
 use super::draft::Draft;
 use super::progress::Progress;
 use super::records::Records;
+use super::slot::Committed;
 use super::tickets::{self, Change, Changed};
 use super::{embedded, queue, wait};
 use crate::backend::Backend;
@@ -47,8 +49,7 @@ pub(super) struct Wait<V> {
 
 /// Writes the queue record if the refusal needs it, and decides how the claim waits.
 ///
-/// The refusal stands even if that write fails, or takes so long that the request would time out. The claim then waits
-/// without a ticket, and its next request retries. `started` is the start of the request.
+/// The refusal stands even if that write fails. The claim then waits without a ticket, and its next request retries.
 pub(super) async fn update_queue<B: Backend>(
     records: &Arc<Records<B>>,
     claim: &Claim,
@@ -71,15 +72,7 @@ pub(super) async fn update_queue<B: Backend>(
             // Set before the write, so that a release removes the ticket even if this future is dropped.
             locked(waiter).ticket = TicketState::InDoubt;
         }
-        let time_limit = records.config.response_timeout * 9 / 10;
-        let changed = tokio::select! {
-            biased;
-            changed = tickets::change(records, claim, change, seen.quiet_for) => changed,
-            () = records.clock.sleep_until(started.after(time_limit)) => {
-                Err(Error::no_answer("updating the queue", time_limit, Effect::Unknown))
-            }
-        };
-        match changed {
+        match change_in_time(records, claim, change, seen.quiet_for, started).await {
             Ok(committed) => {
                 if writes_ticket {
                     locked(waiter).ticket = TicketState::Queued;
@@ -126,6 +119,39 @@ pub(super) async fn update_queue<B: Backend>(
         }
     }
     Wait { held, plan }
+}
+
+/// Changes the queue for a request that began at `started`.
+///
+/// Lost races must not make the request time out, which would report a healthy server as silent. So the change
+/// continues in the background when `response_timeout` is nearly over.
+async fn change_in_time<B: Backend>(
+    records: &Arc<Records<B>>,
+    claim: &Claim,
+    change: Change,
+    quiet_for: Duration,
+    started: Moment,
+) -> Result<Committed<Changed, B::Version>> {
+    let mut changing = Box::pin({
+        let records = records.clone();
+        let claim = claim.clone();
+        async move { tickets::change(&records, &claim, change, quiet_for).await }
+    });
+    let time_limit = records.config.response_timeout * 9 / 10;
+    tokio::select! {
+        biased;
+        changed = &mut changing => return changed,
+        () = records.clock.sleep_until(started.after(time_limit)) => {}
+    }
+    let slot = records.slot(claim.name(), claim.share().space());
+    let last_reply = *locked(&slot.queue.last_write_reply);
+    if last_reply.is_none_or(|replied| replied < started) {
+        // The server may really be silent, and then the caller must get its timeout.
+        return changing.await;
+    }
+    // The step has been added, so a release of the claim runs after it and removes the ticket.
+    background_runtime()?.spawn(changing);
+    Err(Error::no_answer("updating the queue", time_limit, Effect::Unknown))
 }
 
 /// Refuses a claim with `position` tickets before it, and plans the change of the queue.

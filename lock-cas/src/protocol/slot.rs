@@ -173,6 +173,8 @@ pub(super) struct Lane<V> {
     pub(super) memory: tokio::sync::Mutex<Memory<V>>,
     /// This handle has written the record, so it has the privileges for it.
     pub(super) is_writable: AtomicBool,
+    /// When the server last answered a write of the record, even with a conflict.
+    pub(super) last_write_reply: Mutex<Option<Moment>>,
     /// Notified when an [urgent](Access::is_urgent) step is added.
     pub(super) hurry: Arc<Notify>,
 }
@@ -185,6 +187,7 @@ impl<V: Clone + Send + 'static> Lane<V> {
             pending: Mutex::default(),
             memory: Memory::new(now).into(),
             is_writable: AtomicBool::new(false),
+            last_write_reply: Mutex::default(),
             hurry: Arc::default(),
         }
     }

@@ -132,7 +132,7 @@ pub(super) async fn leave<B: Backend>(
 ) -> Result<()> {
     let step = move |draft: &mut Draft<'_>, claim: &Claim| {
         let queue = &mut draft.record.waiting;
-        // Spent tickets alone are not worth a write, which would not wait for a writer with priority.
+        // Spent tickets alone cause no write: it would ignore priority, and could beat a distant writer.
         if queue.find(claim.holder()).is_some() {
             queue.tickets.retain(|ticket| ticket.holder != claim.holder() && !spent.contains(&ticket.id));
         }

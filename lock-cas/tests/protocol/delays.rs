@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use lock_cas::{CasConfig, CasStore};
 use lock_conformance::steps::{grant, name};
-use lock_core::{Claim, Clock, LockStore, Locks, RunStore, Space};
+use lock_core::{Claim, Clock, ErrorKind, LockStore, Locks, RunStore, Space};
 use serde_json::json;
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -222,6 +222,39 @@ async fn newcomer_joins_with_the_withdrawal_that_uses_its_priority() {
     let waiters = near.waiters(&name("job"), Space::Locks).await.unwrap();
     let holders: Vec<_> = waiters.iter().map(|by| by.holder).collect();
     assert_eq!(holders, [Some(newcomer.holder())]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn unanswered_ticket_is_reported_as_a_timeout() {
+    let memory = used_server().await;
+    let _holder = locks(&memory).await.lock("job").ttl(LONG).acquire().await.unwrap();
+    let waiter = locks(&memory).await.lock("job").wait(Duration::from_secs(3));
+    memory.state().planned_faults.extend([WriteFault::Silent; 32]);
+    let error = waiter.acquire().await.unwrap_err();
+    assert_eq!(error.kind(), ErrorKind::TimedOut, "{error}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn ticket_is_written_after_its_request_has_stopped_waiting_for_it() {
+    let far_trip = Duration::from_millis(500);
+    let memory = used_server().await;
+    let near = open_at(&memory, Duration::ZERO, false).await;
+    let mut config = CasConfig::new("test");
+    config.response_timeout = 4 * far_trip;
+    let far = CasStore::open(memory.at_distance(far_trip), config, &Clock::system()).await.unwrap();
+    let [nearby, newcomer] = [(); 2].map(|()| Claim::queueing(name("job"), LONG));
+    grant(&near, &claim()).await;
+
+    let overtake = async {
+        sleep(far_trip).await;
+        refusal(&near, &nearby).await;
+    };
+    tokio::join!(refusal(&far, &newcomer), overtake);
+    sleep(far_trip * 4).await;
+    let waiters = near.waiters(&name("job"), Space::Locks).await.unwrap();
+    assert!(waiters.iter().any(|by| by.holder == Some(newcomer.holder())), "{waiters:?}");
+    far.release(&newcomer, Duration::ZERO).await.unwrap();
+    assert_eq!(near.waiters(&name("job"), Space::Locks).await.unwrap().len(), 1);
 }
 
 #[tokio::test(start_paused = true)]
