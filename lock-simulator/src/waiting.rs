@@ -194,7 +194,8 @@ impl Waiting {
             documented += scenario.call_timeout();
         }
         // On `lock-cas`, a request takes longer if it loses a race, or pauses for a slower writer.
-        let has_raced = self.process.has_conflicted_since(self.wait.start)
+        // It also waits for its process's backoff after an earlier conflict, which lasts up to a second.
+        let has_raced = self.process.has_conflicted_since(self.wait.start.saturating_sub(Duration::from_secs(1)))
             || self.world.timeline.has_reached(RarePath::PriorityRequested);
         if self.had_fault() || has_raced || scenario.is_real() {
             return documented;
