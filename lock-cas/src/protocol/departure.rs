@@ -23,8 +23,8 @@ const MAX_SPENT_TICKETS: usize = 2 * MAX_TICKETS;
 
 pub(super) struct Departure {
     ticket: u64,
-    /// The tickets before it whose waiters are more than twice as far from the server.
-    distant_ahead: Vec<u64>,
+    /// The tickets before it, as this handle last saw them.
+    ahead: Vec<u64>,
     /// The last token when the waiter arrived.
     first_counter: u64,
     is_removed: AtomicBool,
@@ -37,14 +37,9 @@ impl Departure {
         let queue = records.slot(claim.name(), claim.share().space()).latest_queue()?;
         let waiting = &queue.record.waiting;
         let position = waiting.find(claim.holder())?;
-        let own = &waiting.tickets[position];
-        let mut distant_ahead = Vec::new();
-        for ticket in &waiting.tickets[..position] {
-            if ticket.round_trip_ms / 2 > own.round_trip_ms {
-                distant_ahead.push(ticket.id);
-            }
-        }
-        Some(Departure { ticket: own.id, distant_ahead, first_counter, is_removed: AtomicBool::new(false) })
+        let ticket = waiting.tickets[position].id;
+        let ahead = waiting.tickets[..position].iter().map(|ticket| ticket.id).collect();
+        Some(Departure { ticket, ahead, first_counter, is_removed: AtomicBool::new(false) })
     }
 
     /// Notes that the queue record no longer has the ticket.
@@ -74,9 +69,9 @@ impl Departure {
         }
     }
 
-    /// Returns true if a distant waiter ahead has not been granted yet.
-    pub(super) fn is_behind_distant_waiter(&self, draft: &Draft<'_>) -> bool {
-        self.distant_ahead.iter().any(|id| !draft.record.spent_tickets.contains(id))
+    /// Returns true if every ticket before this one is spent.
+    pub(super) fn is_first(&self, draft: &Draft<'_>) -> bool {
+        self.ahead.iter().all(|id| draft.record.spent_tickets.contains(id))
     }
 
     /// Behind a holder that has outlasted the whole wait, the removal is in no hurry.

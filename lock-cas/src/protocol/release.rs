@@ -140,9 +140,9 @@ async fn end_lease<B: Backend>(records: &Arc<Records<B>>, claim: &Claim, release
             if draft.may_be_applied && was_held.load(Ordering::Relaxed) {
                 return Ok(Ended { outcome: ReleaseOutcome::Held, may_forget_spent });
             }
-            // Behind a distant waiter the ticket is listed later, because the write would beat that waiter's grant.
+            // Only the first ticket is listed at once. For any other, the write could beat the grant of a waiter ahead.
             if let Some(departure) = &release.departure
-                && !departure.is_behind_distant_waiter(draft)
+                && departure.is_first(draft)
             {
                 departure.apply(draft);
             }

@@ -153,24 +153,25 @@ async fn withdrawal_lists_its_ticket_on_a_free_name_unless_another_writer_has_pr
 }
 
 #[tokio::test(start_paused = true)]
-async fn prompt_withdrawal_leaves_the_holders_record_to_a_distant_waiter_ahead() {
-    for distance in [NEAR, NEAR * 20] {
+async fn prompt_withdrawal_writes_the_holders_record_only_for_the_first_ticket() {
+    for position in [0, 1] {
         let memory = used_server().await;
-        let store = open_at(&memory, distance, false).await;
+        let store = open_at(&memory, NEAR, false).await;
         let neighbour = open_at(&memory, NEAR, false).await;
         let holder = claim();
-        let [first, impatient] = [(); 2].map(|()| Claim::queueing(name("job"), LONG));
+        let waiters = [Claim::queueing(name("job"), LONG), Claim::queueing(name("job"), LONG)];
         grant(&store, &holder).await;
-        refusal(&store, &first).await;
-        refusal(&neighbour, &impatient).await;
+        for waiter in &waiters {
+            refusal(&neighbour, waiter).await;
+        }
         store.release(&holder, Duration::ZERO).await.unwrap();
         // This poll sees that the name is free.
-        refusal(&neighbour, &impatient).await;
+        refusal(&neighbour, &waiters[1]).await;
 
         let version = memory.state().records["job"].0;
-        neighbour.release(&impatient, Duration::ZERO).await.unwrap();
+        neighbour.release(&waiters[position], Duration::ZERO).await.unwrap();
         let is_written = memory.state().records["job"].0 != version;
-        assert_eq!(is_written, distance == NEAR, "behind a waiter {distance:?} away");
+        assert_eq!(is_written, position == 0, "at position {position}");
     }
 }
 
