@@ -1,6 +1,5 @@
 //! [`Link`]: the reads and writes of a transaction.
 
-use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 
 use futures_util::future::join;
@@ -150,7 +149,6 @@ impl<'a, B: Backend> Link<'a, B> {
         stored.entries.retain(|entry| entry.kind != Kind::Rival);
         let update = Update { body: encode(&stored), occupancy };
         let reply = self.client.write_counted(&self.lane().key, before.version.clone(), update, policy).await?;
-        self.lane().is_writable.store(true, Ordering::Relaxed);
         *locked(&self.lane().last_write_reply) = Some(self.clock.now());
         let Some((version, stamp)) = reply.written else {
             return Ok(Written::Conflict { was_repeated: reply.attempts > 1 });

@@ -1,6 +1,5 @@
 //! [`Slot`]: the steps that one handle has pending for a name.
 
-use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -171,8 +170,6 @@ pub(super) struct Lane<V> {
     pub(super) pending: Mutex<Vec<Box<dyn Step<V>>>>,
     /// Locked for the whole of a transaction.
     pub(super) memory: tokio::sync::Mutex<Memory<V>>,
-    /// This handle has written the record, so it has the privileges for it.
-    pub(super) is_writable: AtomicBool,
     /// When the server last answered a write of the record, even with a conflict.
     pub(super) last_write_reply: Mutex<Option<Moment>>,
     /// Notified when an [urgent](Access::is_urgent) step is added.
@@ -186,10 +183,14 @@ impl<V: Clone + Send + 'static> Lane<V> {
             priority_key,
             pending: Mutex::default(),
             memory: Memory::new(now).into(),
-            is_writable: AtomicBool::new(false),
             last_write_reply: Mutex::default(),
             hurry: Arc::default(),
         }
+    }
+
+    /// Returns true if this handle has written the record, so it has the privileges for it.
+    pub(super) fn is_writable(&self) -> bool {
+        locked(&self.last_write_reply).is_some()
     }
 
     /// Adds a step, and returns the receiver of its result. Dropping that abandons the step.

@@ -45,6 +45,7 @@ impl<B: Backend> Transaction<'_, B> {
         if !priority.is_held(now) && !concludes_work(&before, &draft) && !shortens_queue(&before, &draft) {
             // A transaction defers only once, so that later requests cannot starve it.
             if self.deferral.is_none() {
+                // A holder may check less often. A cleanup may not, because it often follows a request for priority.
                 let is_holders_cache = base.is_cached && self.link.part == Part::Holders;
                 let cached_age = if is_holders_cache { Some(now.since(snapshot.sent)) } else { None };
                 if priority.needs_check(&draft, cached_age, now) {

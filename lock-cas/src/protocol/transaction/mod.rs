@@ -18,7 +18,6 @@ mod read;
 mod send;
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use lock_core::kit::locked;
@@ -245,7 +244,7 @@ impl<'a, B: Backend> Transaction<'a, B> {
     /// Returns the error that the steps report, and remembers a refusal of access to the queue record.
     fn failure(&self, mut error: Error) -> Error {
         if error.kind() == ErrorKind::Denied {
-            let is_writable = self.link.lane().is_writable.load(Ordering::Relaxed);
+            let is_writable = self.link.lane().is_writable();
             let only_releases = self
                 .steps
                 .iter()
@@ -284,7 +283,7 @@ impl<'a, B: Backend> Transaction<'a, B> {
         let lane = self.link.lane();
         Policy {
             // A role may be limited to the holders' records.
-            retries_denials: self.link.part == Part::Holders || lane.is_writable.load(Ordering::Relaxed),
+            retries_denials: self.link.part == Part::Holders || lane.is_writable(),
             is_for_holder: self.has_step(Access::is_for_holder),
             hurry: Some(lane.hurry.clone()),
             ..Policy::SCAN

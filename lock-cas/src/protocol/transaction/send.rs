@@ -110,8 +110,8 @@ impl<B: Backend> Transaction<'_, B> {
             return;
         }
         let lost_at = self.link.clock.now();
-        // Even with priority, a newcomer's ticket can lose to one withdrawal after another. Without priority, it
-        // requests that below, and must not yield before it has used it.
+        // Even with priority, a newcomer's ticket can lose to one withdrawal after another. A newcomer without
+        // priority requests it below, and must get one attempt with it before it yields.
         let had_priority = self.memory.priority.is_held(lost_at);
         if had_priority && self.link.part == Part::Queue && lost_at.since(self.started) > self.yield_after() {
             self.yield_for = Some(Duration::ZERO);
