@@ -4,14 +4,22 @@ use std::time::Duration;
 
 use crate::types::{Error, Moment};
 
+/// The shortest pause between two attempts: one tick of the timer.
+const MIN_PAUSE: Duration = Duration::from_millis(1);
+
 /// The renewal schedule of one session.
 ///
 /// A lease is renewed a third of its TTL after the last confirmed renewal was *sent*, so that two
 /// more attempts fit before its end. While a call is in flight, it is retried after a sixth of the
 /// TTL; the call that hangs is not abandoned, and its answer still counts. After a failed call it
 /// is retried after a twentieth.
+///
+/// A renewal can start late: after a slow grant, a paused process, or a wait that did not renew its session. If less
+/// than half of the TTL is left then, both pauses shrink in proportion, so that the retries still precede the deadline.
 pub(crate) struct Schedule {
     renewed: Moment,
+    /// When the last call that was not a retry was sent.
+    first_sent: Moment,
     last_sent: Moment,
     in_flight: u32,
     failures: u32,
@@ -22,7 +30,15 @@ pub(crate) struct Schedule {
 
 impl Schedule {
     pub(crate) fn renewed_at(sent: Moment) -> Schedule {
-        Schedule { renewed: sent, last_sent: sent, in_flight: 0, failures: 0, failure: None, lead: Duration::ZERO }
+        Schedule {
+            renewed: sent,
+            first_sent: sent,
+            last_sent: sent,
+            in_flight: 0,
+            failures: 0,
+            failure: None,
+            lead: Duration::ZERO,
+        }
     }
 
     pub(crate) fn set_lead(&mut self, lead: Duration) {
@@ -36,6 +52,9 @@ impl Schedule {
     }
 
     pub(crate) fn request_sent(&mut self, now: Moment) {
+        if !self.is_renewing() {
+            self.first_sent = now;
+        }
         self.last_sent = now;
         self.in_flight += 1;
     }
@@ -74,13 +93,19 @@ impl Schedule {
         self.failures
     }
 
-    /// When the next renewal is due.
-    pub(crate) fn due(&self, ttl: Duration) -> Moment {
+    /// True if the next call would be a retry.
+    fn is_renewing(&self) -> bool {
+        self.in_flight > 0 || self.failures > 0
+    }
+
+    /// When the next renewal is due, for a session that is valid until `deadline`.
+    pub(crate) fn due(&self, ttl: Duration, deadline: Moment) -> Moment {
         let due = self.renewed.after(ttl / 3 - self.lead.min(ttl / 6));
-        match (self.in_flight, self.failures) {
-            (0, 0) => due,
-            (0, _) => due.max(self.last_sent.after(ttl / 20)),
-            _ => due.max(self.last_sent.after(ttl / 6)),
+        if !self.is_renewing() {
+            return due;
         }
+        let time_for_retries = deadline.since(self.first_sent).min(ttl / 2);
+        let pause = if self.is_in_flight() { time_for_retries / 3 } else { time_for_retries / 10 };
+        due.max(self.last_sent.after(pause.max(MIN_PAUSE)))
     }
 }

@@ -131,7 +131,7 @@ impl EngineTask {
             return false;
         }
         if session.is_renewed() {
-            let due_at = session.schedule().due(session.validity_ttl());
+            let due_at = session.schedule().due(session.validity_ttl(), session.deadline().moment());
             if due_at <= now.after(renewal_slack(session)) {
                 return true;
             }

@@ -102,7 +102,7 @@ impl Timers {
         if !session.is_renewed() {
             return deadline;
         }
-        let renewal = session.schedule().due(session.validity_ttl());
+        let renewal = session.schedule().due(session.validity_ttl(), deadline);
         deadline.min(renewal)
     }
 

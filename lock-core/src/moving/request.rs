@@ -183,7 +183,7 @@ impl Moving {
 
     /// Renews the session of a part. The engine does not know that session, so a waiter's requests keep it alive.
     async fn renew_if_due(&self, side: Side, session: Session) {
-        let due = session.schedule().due(session.ttl());
+        let due = session.schedule().due(session.ttl(), session.deadline().moment());
         if due > self.clock.now() {
             return;
         }

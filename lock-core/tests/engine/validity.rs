@@ -259,3 +259,35 @@ async fn zero_wait_error_mentions_no_limit() {
     let error = locks.lock("a").wait(Duration::ZERO).acquire().await.unwrap_err();
     assert!(error.to_string().ends_with("and no wait was requested"), "{error}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn renewal_that_starts_late_is_retried_before_the_deadline() {
+    for disturbance in [Disturbance::Fail, Disturbance::Hang] {
+        for memory in [MemoryStore::new(), MemoryStore::with_sessions(Clock::system())] {
+            let store = Watched::new(memory);
+            store.script(Call::Request, [Disturbance::DelayReply(29 * SECOND)]);
+            store.script(Call::Renew, [disturbance; 2]);
+            let guard = store.builder().call_timeout(60 * SECOND).build().lock("a").acquire().await.unwrap();
+            assert!(guard.remaining() < SECOND, "{:?}", guard.remaining());
+            sleep(60 * SECOND).await;
+            assert_eq!(guard.check(), Ok(()), "after {disturbance:?}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn late_renewal_makes_no_more_attempts_than_a_timely_one() {
+    for disturbance in [Disturbance::Fail, Disturbance::Hang] {
+        let attempts_after = async |delay| {
+            let store = Watched::new(MemoryStore::new());
+            store.script(Call::Request, [Disturbance::DelayReply(delay)]);
+            store.always(Call::Renew, disturbance);
+            let guard = store.builder().call_timeout(60 * SECOND).build().lock("a").acquire().await.unwrap();
+            guard.lost().await;
+            store.calls(Call::Renew)
+        };
+        let timely = attempts_after(SECOND).await;
+        let late = attempts_after(29 * SECOND).await;
+        assert!(late <= timely, "{late} attempts against {timely}, with {disturbance:?}");
+    }
+}
