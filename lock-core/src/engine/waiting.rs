@@ -45,8 +45,8 @@ pub(super) struct WaitingAcquire<'e> {
     hints_resume_at: Moment,
     /// True once it has had to wait for another holder or waiter.
     has_waited: bool,
-    /// True if the caller has been told why the next request is not sent yet.
-    has_reported_parking: bool,
+    /// True from when it has to wait within this process until it sends a request.
+    is_parked: bool,
     nesting: Nesting,
     /// Counts this waiter in the metrics.
     counted: Option<Waiter>,
@@ -99,7 +99,7 @@ impl<'e> WaitingAcquire<'e> {
             hint_backoff: Backoff::slow(),
             hints_resume_at: started,
             has_waited: false,
-            has_reported_parking: false,
+            is_parked: false,
             nesting: Nesting::default(),
             counted: None,
         }
@@ -114,13 +114,13 @@ impl<'e> WaitingAcquire<'e> {
             };
             match event {
                 Event::Parked(holder) => {
-                    self.has_reported_parking = true;
+                    self.is_parked = true;
                     self.report_wait(None, || place.ticket.obstacle(&place.pending.claim, holder.as_ref()));
                 }
                 // The store may have retired the claim during the pause.
                 Event::MaySend if place.pending.claim.is_retired() => place.discard_claim(),
                 Event::MaySend => {
-                    self.has_reported_parking = false;
+                    self.is_parked = false;
                     self.paused_until = None;
                     // Validity counts from before the request is sent.
                     place.pending.send(self.engine.clock.now());
@@ -212,6 +212,14 @@ impl<'e> WaitingAcquire<'e> {
             let holder = ticket.local_holder();
             let held_back = ticket.held_back_until(self.engine.clock.now());
             if holder.is_none() && held_back.is_none() && ticket.is_head() {
+                // The previous head's failure also answers a waiter that was parked until its limit. Another request
+                // could add a second call timeout.
+                if self.is_parked
+                    && self.is_past_limit()
+                    && let Some(failure) = ticket.failure()
+                {
+                    return Err(final_error(failure));
+                }
                 if !pending.is_ready() {
                     pending.get_ready(self.until).await?;
                 }
@@ -219,7 +227,7 @@ impl<'e> WaitingAcquire<'e> {
             }
             let holder_claim = holder.as_ref().map(|holder| &holder.claim);
             let holder_session = holder.as_ref().map(|holder| &holder.session);
-            if !self.has_reported_parking {
+            if !self.is_parked {
                 return Ok(Event::Parked(holder_claim.cloned()));
             }
             tokio::select! {
@@ -406,6 +414,10 @@ impl<'e> WaitingAcquire<'e> {
 
     fn deadline(&self) -> Option<Moment> {
         if self.is_overdue { Some(self.overdue_until()) } else { self.until }
+    }
+
+    fn is_past_limit(&self) -> bool {
+        self.until.is_some_and(|until| self.engine.clock.now() >= until)
     }
 
     async fn wait_over(&self) {

@@ -91,8 +91,7 @@ impl Permits {
                 // The gate is released in the background, because the store may not be answering.
                 () = must_restart => continue,
             };
-            // Awaited, so that the process may exit as soon as it has released the permits.
-            let _ = gate.leases().release(ReleaseWait::FirstAttempt).await;
+            self.release_gate(gate).await;
             match collected {
                 Some(permits) if permits.is_valid() => return Ok(self.start_times(permits)),
                 _ if time_left() == Some(Duration::ZERO) => return Err(self.contended(None)),
@@ -198,7 +197,7 @@ impl Permits {
             // Before the gate, so that the next caller finds them free.
             let _ = permits.leases().release(ReleaseWait::FirstAttempt).await;
         }
-        let _ = MultiGuard::join(gate).leases().release(ReleaseWait::FirstAttempt).await;
+        self.release_gate(MultiGuard::join(gate)).await;
         Ok(if is_complete { Some(self.start_times(permits)) } else { None })
     }
 
@@ -226,6 +225,18 @@ impl Permits {
                 return Ok(None);
             }
             engine.clock.sleep_until(retry_at).await;
+        }
+    }
+
+    /// Awaits the release of the gate, so that the process may exit as soon as it has released the permits.
+    async fn release_gate(&self, gate: MultiGuard<Permit>) {
+        let engine = self.owner.engine();
+        let leases = gate.leases();
+        tokio::select! {
+            biased;
+            _ = leases.release(ReleaseWait::FirstAttempt) => {}
+            // A release can outlast the call timeout while others are answered. It then continues in the background.
+            () = engine.clock.sleep_until(engine.clock.now().after(engine.call_timeout)) => {}
         }
     }
 

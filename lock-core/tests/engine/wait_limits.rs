@@ -216,3 +216,40 @@ async fn search_leaves_most_of_the_limit_for_the_queues() {
     guard.release().await.unwrap();
     assert!(caller.await.unwrap().unwrap().is_valid());
 }
+
+#[tokio::test(start_paused = true)]
+async fn parked_waiter_past_its_limit_does_not_repeat_a_failed_request() {
+    let store = Watched::polled(MemoryStore::new());
+    let _holder = store.locks().lock("a").acquire().await.unwrap();
+    let lock = store.locks().lock("a").wait(SECOND);
+    let first = tokio::spawn(lock.acquire());
+    sleep(SECOND / 2).await;
+    let second = tokio::spawn(lock.acquire());
+    store.always(Call::Request, Disturbance::Hang);
+    first.await.unwrap().unwrap_err();
+
+    // The second caller's request hangs, and its claim then passes to this one.
+    let began = Instant::now();
+    assert_eq!(lock.acquire().await.unwrap_err().kind(), ErrorKind::TimedOut);
+    assert!(began.elapsed() <= SECOND + CALL_TIMEOUT, "{:?}", began.elapsed());
+    assert_eq!(second.await.unwrap().unwrap_err().kind(), ErrorKind::TimedOut);
+}
+
+#[tokio::test(start_paused = true)]
+async fn release_of_the_gate_delays_permits_by_at_most_one_call_timeout() {
+    let store = Watched::new(MemoryStore::new());
+    let locks = store.locks();
+    let other = locks.lock("other").acquire().await.unwrap();
+    store.script(Call::Release, [Disturbance::Hang]);
+    let began = Instant::now();
+    let permits = tokio::spawn(locks.semaphore("a", 3).wait(ROUND_TRIP).acquire_many(2));
+    sleep(ROUND_TRIP).await;
+    // An answer to another release extends the timeout of the one that hangs.
+    other.release().await.unwrap();
+    let permits = permits.await.unwrap().unwrap();
+    assert!(began.elapsed() <= ROUND_TRIP + CALL_TIMEOUT, "{:?}", began.elapsed());
+
+    permits.release().await.unwrap();
+    let next = store.locks().semaphore("a", 3).wait(2 * CALL_TIMEOUT).acquire_many(2).await;
+    assert!(next.is_ok(), "the gate was not released: {next:?}");
+}
