@@ -5,7 +5,7 @@
 //! Callers that take one permit ignore the gate. They cannot starve the collector, which queues like them and keeps
 //! what it has.
 
-use std::future::pending;
+use std::future::{pending, poll_fn};
 use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -153,10 +153,7 @@ impl Permits {
         let shared = progress.clone();
         let on_wait = self.options.on_wait.clone();
         let watch = move |by: &HeldBy| {
-            // A waiter that states a smaller size waits until fewer permits than that are held.
-            let is_blocked =
-                by.share.space() == Space::Permits && by.share.limit() <= shared.held.load(Ordering::Relaxed);
-            if by.waiting && is_blocked {
+            if by.is_waiter_blocked_by(shared.held.load(Ordering::Relaxed)) {
                 shared.blocked.notify_one();
             }
             if let Some(on_wait) = &on_wait {
@@ -172,6 +169,10 @@ impl Permits {
             let request = self.acquisition(&name, self.share, &options).acquire::<P>();
             requests.push(request.inspect_ok(|_| _ = progress.held.fetch_add(1, Ordering::Relaxed)));
         }
+        let queues = &self.owner.engine().queues;
+        let blocked_in_process =
+            poll_fn(|context| queues.poll_blocked_by(&self.name, progress.held.load(Ordering::Relaxed), context));
+        // The requests are polled first, so that the count of held permits is current.
         tokio::select! {
             biased;
             permits = erased::try_join_all(requests) => {
@@ -179,6 +180,7 @@ impl Permits {
                 Ok(Some(MultiGuard::join(permits)))
             }
             () = progress.blocked.notified() => Ok(None),
+            () = blocked_in_process => Ok(None),
         }
     }
 

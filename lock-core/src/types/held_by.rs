@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::holder::{Holder, HolderInfo};
-use super::share::Share;
+use super::share::{Share, Space};
 use super::token::FencingToken;
 
 /// A snapshot of what the store knows about a lock's holder. It may be out of date.
@@ -45,6 +45,11 @@ impl HeldBy {
     /// Creates a snapshot in which only the holder is known.
     pub fn holder(holder: Holder) -> HeldBy {
         HeldBy { holder: Some(holder), ..HeldBy::default() }
+    }
+
+    /// True if this is a waiter whose semaphore size leaves it no room beside `held` permits.
+    pub(crate) fn is_waiter_blocked_by(&self, held: u32) -> bool {
+        self.waiting && self.share.space() == Space::Permits && self.share.limit() <= held
     }
 
     /// Describes why a request was refused, to follow the lock's name: `is held by …`, `was held by …` if the name is

@@ -181,3 +181,50 @@ async fn outage_that_ends_the_gate_is_reported_in_time() {
         assert!(waited <= limit + Locks::DEFAULT_CALL_TIMEOUT, "{waited:?} with a limit of {limit:?}");
     }
 }
+
+/// On a store without a queue, the rest of the call waits in its process, behind the caller that it keeps out.
+#[tokio::test(start_paused = true)]
+async fn partial_permits_are_released_for_an_earlier_local_waiter_with_a_smaller_size() {
+    for has_waiter_in_front in [false, true] {
+        let store = Faulty::new(Arc::new(MemoryStore::new().without_queue()));
+        let others = connect(&store).semaphore("a", 3).acquire_many(2).await.unwrap();
+        let locks = connect(&store);
+        // These first requests are slow, so the later call takes the last permit.
+        store.always(Call::Request, Disturbance::Delay(SECOND));
+        if has_waiter_in_front {
+            tokio::spawn(locks.semaphore("a", 2).wait(5 * SECOND).acquire());
+        }
+        let smaller = tokio::spawn(locks.semaphore("a", 1).acquire());
+        sleep(SECOND / 2).await;
+        store.heal();
+        let many = tokio::spawn(locks.semaphore("a", 3).acquire_many(2));
+        sleep(10 * SECOND).await;
+
+        others.release().await.unwrap();
+        let permit = timeout(60 * SECOND, smaller).await.expect("the two callers wait for each other");
+        drop(permit.unwrap().unwrap());
+        assert!(timeout(60 * SECOND, many).await.unwrap().unwrap().unwrap().is_valid());
+    }
+}
+
+/// The rest of the call waits behind a caller with other options, which may not overtake the other process's waiter.
+#[tokio::test(start_paused = true)]
+async fn parked_collector_yields_to_another_process_with_a_smaller_size() {
+    let store = Faulty::new(Arc::new(MemoryStore::new().without_queue()));
+    let others = connect(&store).semaphore("a", 3).acquire_many(2).await.unwrap();
+    let semaphore = connect(&store).semaphore("a", 3);
+    store.script(Call::Request, [Disturbance::Delay(SECOND)]);
+    let head = tokio::spawn(semaphore.clone().ttl(20 * SECOND).acquire());
+    sleep(SECOND / 2).await;
+    let many = tokio::spawn(semaphore.acquire_many(2));
+    sleep(SECOND).await;
+    let smaller = tokio::spawn(connect(&store).semaphore("a", 1).acquire());
+    sleep(SECOND).await;
+
+    others.release().await.unwrap();
+    for caller in [smaller, head] {
+        let permit = timeout(60 * SECOND, caller).await.expect("the callers wait for each other");
+        drop(permit.unwrap().unwrap());
+    }
+    assert!(timeout(60 * SECOND, many).await.unwrap().unwrap().unwrap().is_valid());
+}

@@ -117,6 +117,14 @@ impl Admission {
         self.heads.contains_key(&number)
     }
 
+    /// The share of the only head, if other waiters are parked behind it.
+    pub(super) fn sole_head_share(&self) -> Option<Share> {
+        if self.heads.len() > 1 || self.parked.is_empty() {
+            return None;
+        }
+        self.heads.values().next().map(|head| head.share)
+    }
+
     pub(super) fn is_answered(&self, number: u64) -> bool {
         self.get(number).is_answered
     }

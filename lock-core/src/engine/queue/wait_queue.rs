@@ -3,7 +3,7 @@
 use std::future::poll_fn;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
-use std::task::{Poll, Waker};
+use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use super::admission::{Admission, Departure, Wakeups};
@@ -53,6 +53,8 @@ struct WaitQueue {
     last_answer: Option<Moment>,
     /// Parked waiters past their limit, which leave after the next answer.
     awaiting_answer: Vec<Arc<Wakeups>>,
+    /// The caller of [`poll_blocked_by`](WaitQueues::poll_blocked_by). A semaphore's gate admits one at a time.
+    collector: Option<Waker>,
 }
 
 /// A former waiter of this process that holds the name.
@@ -114,6 +116,21 @@ impl WaitQueues {
         locked(&self.by_name).find(space, name).is_some()
     }
 
+    /// Ready if the parked waiters of a semaphore cannot be served while their caller keeps `held` permits. They send
+    /// no requests, so no refusal would tell it.
+    pub(crate) fn poll_blocked_by(&self, name: &LockName, held: u32, context: &Context<'_>) -> Poll<()> {
+        if held == 0 {
+            return Poll::Pending;
+        }
+        let mut queues = locked(&self.by_name);
+        let Some(Callers::Queue(queue)) = queues.find(Space::Permits, name) else { return Poll::Pending };
+        if queue.is_blocked_by(held) {
+            return Poll::Ready(());
+        }
+        queue.collector = Some(context.waker().clone());
+        Poll::Pending
+    }
+
     /// Notes that `claim` is about to be released, which may end this process's turn.
     pub(in crate::engine) fn note_release(&self, claim: &Claim) {
         if !self.has_queues() {
@@ -167,6 +184,7 @@ impl Callers {
                     outage: None,
                     last_answer: None,
                     awaiting_answer: Vec::new(),
+                    collector: None,
                 };
                 *self = Callers::Queue(Box::new(queue));
                 self.queue(queues)
@@ -179,6 +197,21 @@ impl WaitQueue {
     /// True if earlier waiters may have sent requests on behalf of later ones.
     fn takes_turns(&self) -> bool {
         matches!(self.mode, Some(WaitMode::LeasedEntry | WaitMode::Local))
+    }
+
+    /// True if this many permits keep out the only head, or a waiter in the store that the head may not overtake.
+    fn is_blocked_by(&self, held: u32) -> bool {
+        let Some(head) = self.waiters.sole_head_share() else { return false };
+        if head.limit() <= held {
+            return true;
+        }
+        self.last_refusal.as_ref().is_some_and(|refusal| refusal.obstacle.is_waiter_blocked_by(held))
+    }
+
+    fn wake_collector(&mut self) {
+        if let Some(collector) = self.collector.take() {
+            collector.wake();
+        }
     }
 
     /// Notes the end of a request, with the `outage` if it failed.
@@ -292,6 +325,7 @@ impl Ticket<'_> {
                 queue.set_mode(WaitMode::choose(style, held));
             }
             queue.waiters.note_refusal(self.number);
+            queue.wake_collector();
             if let Some(turn) = &mut queue.turn {
                 turn.note_refusal();
                 turn.expect_polls_every(poll_interval(style, held));
@@ -394,7 +428,10 @@ impl Ticket<'_> {
 
     /// Leaves the queue, and offers its `claims` to the others. Returns the claims to withdraw.
     pub(super) fn leave(&self, departure: Departure, claims: Vec<Handover>) -> Vec<Handover> {
-        self.with_queue(|queue| queue.waiters.remove(self.number, departure, claims))
+        self.with_queue(|queue| {
+            queue.wake_collector();
+            queue.waiters.remove(self.number, departure, claims)
+        })
     }
 }
 
