@@ -63,6 +63,16 @@ struct Requests<V> {
     unchanged_since: Moment,
 }
 
+impl<V> Requests<V> {
+    /// When a writer with this patience may add a request.
+    fn next_request_at(&self, losing_since: Moment, patience: Duration) -> Moment {
+        let quiet_at = self.unchanged_since.after(patience);
+        // Without this limit, the requests of slower writers could keep this one out for ever.
+        let overdue_at = losing_since.after(patience * OVERDUE_FACTOR);
+        quiet_at.min(overdue_at)
+    }
+}
+
 #[derive(Clone, Copy)]
 struct Request {
     term: Term,
@@ -277,6 +287,13 @@ impl<V: Clone> Priority<V> {
         if has_priority {
             return Retry::After(Duration::ZERO);
         }
+        if let Some(seen) = &self.seen {
+            // After a longer pause, another writer could have taken that chance too.
+            let until_allowed = channel.clock.until(seen.next_request_at(losing_since, patience));
+            if !until_allowed.is_zero() {
+                return Retry::WithBackoff { at_most: until_allowed };
+            }
+        }
         // An overdue writer that still gets no priority is competing with many others, so it takes the full backoff.
         let is_overdue = lost_for >= patience * OVERDUE_FACTOR;
         Retry::WithBackoff { at_most: if is_overdue { Duration::MAX } else { patience } }
@@ -300,9 +317,7 @@ impl<V: Clone> Priority<V> {
                 // The previous attempt was applied after all.
                 return true;
             }
-            // Without this exception, the requests of slower writers could keep this one out for ever.
-            let is_overdue = now.since(losing_since) >= patience * OVERDUE_FACTOR;
-            if now.since(seen.unchanged_since) < patience && !is_overdue {
+            if now < seen.next_request_at(losing_since, patience) {
                 return false;
             }
             let Some(Addition { record, own }) = with_new_request(seen, loss, channel.config, now) else {

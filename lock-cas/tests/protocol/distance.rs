@@ -258,6 +258,30 @@ async fn distant_waiter_joins_a_busy_queue_within_seconds() {
     }
 }
 
+/// The first waiter's request for priority delays that of the second.
+#[test]
+fn second_distant_waiter_joins_a_busy_queue_within_seconds() {
+    let distance = Duration::from_millis(60);
+    seeded(async {
+        for round in 0..6 {
+            let memory = Memory::new(true);
+            let near = store(&memory, Duration::ZERO).await;
+            let first = locks(&memory, distance).await;
+            let second = locks(&memory, distance).await;
+            grant(&near, &claim()).await;
+            let _crowd = Crowd::start(&memory, 2, wait_very_briefly).await;
+            let mut readers = JoinSet::new();
+            readers.spawn(first.rw_lock("job").read());
+            sleep(Duration::from_millis(400)).await;
+            readers.spawn(second.rw_lock("job").read());
+            sleep(Duration::from_secs(2) + distance * 10).await;
+            let waiters = near.waiters(&name("job"), Space::Locks).await.unwrap();
+            let queued = waiters.iter().filter(|by| by.share == Share::Read).count();
+            assert_eq!(queued, 2, "the distant waiters with a ticket in round {round}");
+        }
+    });
+}
+
 #[tokio::test(start_paused = true)]
 async fn dead_writer_with_a_long_ttl_keeps_readers_out_for_seconds() {
     for has_clock in [true, false] {
