@@ -31,13 +31,15 @@ pub(super) struct Departure {
 }
 
 impl Departure {
-    /// Returns `None` unless the claim is waiting with a ticket.
-    pub(super) fn of<B: Backend>(records: &Records<B>, claim: &Claim) -> Option<Departure> {
+    /// Tells this handle's other waiters that the claim leaves. Returns `None` unless it is waiting with a ticket.
+    pub(super) fn begin<B: Backend>(records: &Records<B>, claim: &Claim) -> Option<Departure> {
         let first_counter = locked(&ClaimState::<B::Version>::of(claim).waiter).first_counter?;
-        let queue = records.slot(claim.name(), claim.share().space()).latest_queue()?;
+        let slot = records.slot(claim.name(), claim.share().space());
+        let queue = slot.latest_queue()?;
         let waiting = &queue.record.waiting;
         let position = waiting.find(claim.holder())?;
         let ticket = waiting.tickets[position].id;
+        slot.note_withdrawal(ticket);
         let ahead = waiting.tickets[..position].iter().map(|ticket| ticket.id).collect();
         Some(Departure { ticket, ahead, first_counter, is_removed: AtomicBool::new(false) })
     }

@@ -67,7 +67,7 @@ pub(crate) struct QueueView {
     pub(crate) is_available: bool,
     /// The tickets and eviction markers that have not ended.
     pub(crate) live: Queue,
-    /// The IDs of the stored tickets that are spent or abandoned.
+    /// The IDs of the stored tickets that are spent or abandoned, or that this handle is withdrawing.
     pub(crate) spent: Vec<u64>,
     pub(crate) lapsed: Vec<Ticket>,
 }

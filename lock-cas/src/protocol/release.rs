@@ -52,7 +52,7 @@ pub(crate) async fn release<B: Backend>(
     *locked(&state.keep_alive) = None;
     let ticket = locked(&state.waiter).ticket;
     let spent = locked(&state.waiter).spent.clone();
-    let departure = Departure::of(records, claim).map(Arc::new);
+    let departure = Departure::begin(records, claim).map(Arc::new);
     let release = Release { linger, is_in_doubt, ticket, spent, departure };
     let outcome = if let TicketState::Spent { was_last } = ticket {
         let end = end_lease(records, claim, release.clone());

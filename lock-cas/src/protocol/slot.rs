@@ -10,6 +10,7 @@ use tokio::sync::{Notify, oneshot};
 use super::claim::Seen;
 use super::draft::Draft;
 use super::memory::Memory;
+use super::queue::{MAX_TICKETS, QueueView};
 use super::snapshot::Snapshot;
 use crate::client::interrupted;
 use crate::layout::keys::{self, PRIORITY_PREFIX, QUEUE_PREFIX};
@@ -84,6 +85,8 @@ pub(super) struct Slot<V> {
     latest_queue: Mutex<Option<Arc<Snapshot<V>>>>,
     /// The last refusal of access to the queue record.
     queue_denial: Mutex<Option<Denial>>,
+    /// The IDs of the tickets that this handle has most recently begun to withdraw, newest first.
+    withdrawn_tickets: Mutex<Vec<u64>>,
     /// The waiters whose turn has come, as of the last transaction. Those of this handle need not poll to learn it.
     turns: Mutex<Vec<Holder>>,
     /// A watch channel would wake its receivers in a random order, which no seed controls.
@@ -106,6 +109,7 @@ impl<V: Clone + Send + 'static> Slot<V> {
             space,
             latest_queue: Mutex::default(),
             queue_denial: Mutex::default(),
+            withdrawn_tickets: Mutex::default(),
             turns: Mutex::default(),
             turns_changed: Notify::new(),
         }
@@ -142,6 +146,23 @@ impl<V: Clone + Send + 'static> Slot<V> {
     pub(super) fn note_queue_denial(&self, error: Error, now: Moment) {
         *locked(&self.queue_denial) = Some(Denial { error, at: now });
         *locked(&self.latest_queue) = None;
+    }
+
+    /// Remembers the ticket even after its removal, because a read in flight may still show it.
+    pub(super) fn note_withdrawal(&self, ticket: u64) {
+        let mut withdrawn = locked(&self.withdrawn_tickets);
+        if !withdrawn.contains(&ticket) {
+            withdrawn.truncate(MAX_TICKETS - 1);
+            withdrawn.insert(0, ticket);
+        }
+    }
+
+    /// Counts the tickets that this handle is withdrawing as spent, so that its other waiters need not wait for that write.
+    pub(super) fn skip_withdrawn(&self, queue: &mut QueueView) {
+        let withdrawn = locked(&self.withdrawn_tickets);
+        for ticket in queue.live.tickets.extract_if(.., |ticket| withdrawn.contains(&ticket.id)) {
+            queue.spent.push(ticket.id);
+        }
     }
 
     pub(super) fn set_turns(&self, turns: Vec<Holder>) {

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use lock_conformance::Random;
-use lock_core::{ErrorKind, Locks};
+use lock_core::{ErrorKind, Locks, Space};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -133,4 +133,25 @@ fn newcomer_among_withdrawals_gets_contended() {
         assert_eq!(error.kind(), ErrorKind::Contended, "{error}");
         assert!(started.elapsed() < LIMIT, "the wait took {:?}", started.elapsed());
     });
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_its_own_process_passes_a_ticket_that_is_being_withdrawn() {
+    let memory = Memory::new(true);
+    let round_trip = Duration::from_millis(4);
+    let own = Locks::new(open_at(&memory, round_trip, false).await);
+    let other = Locks::new(open_at(&memory, round_trip, false).await);
+    let holder = other.lock("job").acquire().await.unwrap();
+    let leaving = tokio::spawn(own.lock("job").acquire());
+    sleep(WORK).await;
+    memory.state().planned_faults.push_back(WriteFault::Silent);
+    leaving.abort();
+    sleep(WORK).await;
+    holder.release().await.unwrap();
+
+    assert_eq!(own.waiters_in(Space::Locks, "job").await.unwrap().len(), 1, "the ticket is still stored");
+    assert!(other.lock("job").try_acquire().await.unwrap().is_none());
+    let started = Instant::now();
+    let _guard = own.lock("job").acquire().await.unwrap();
+    assert!(started.elapsed() <= 3 * round_trip, "the grant took {:?}", started.elapsed());
 }

@@ -21,6 +21,10 @@ impl<B: Backend> Transaction<'_, B> {
         draft.yield_for = self.yield_for;
         draft.may_be_applied = self.may_be_applied;
         draft.is_contended = self.conflicts > 0 || self.deferral.is_some();
+        // A listing must show every ticket that can still block other processes.
+        if self.steps.iter().all(|step| step.access() != Access::Waiters) {
+            self.link.slot.skip_withdrawn(&mut draft.queue);
+        }
 
         let before = draft.record.clone();
         for step in &mut self.steps {

@@ -227,7 +227,8 @@ impl<'a, B: Backend> Transaction<'a, B> {
         }
 
         let queue = self.known_queue();
-        let draft = snapshot.draft(self.link.config, &self.memory.first_seen, queue.as_deref(), snapshot.sent, now);
+        let mut draft = snapshot.draft(self.link.config, &self.memory.first_seen, queue.as_deref(), snapshot.sent, now);
+        slot.skip_withdrawn(&mut draft.queue);
         let mut turns = Vec::new();
         for (position, ticket) in draft.queue.turns(&draft.record).iter().enumerate() {
             if embedded::admits(&draft, ticket.share.limit(), position, Some(ticket.since)) {
