@@ -338,6 +338,12 @@ impl Scenario {
         }
     }
 
+    /// True in a move between two servers without a clock. A waiter observes a hold in one, and then in the other.
+    pub(crate) fn observes_holds_twice(&self) -> bool {
+        let has_no_clock = |store| matches!(store, StoreKind::Cas { has_clock: false, .. });
+        has_no_clock(self.store) && self.second_store.is_some_and(has_no_clock)
+    }
+
     /// Adds a store to move to. It is `lock-cas` only if the first one is, because that needs longer timeouts.
     pub(crate) fn add_second_store(&mut self, random: &mut Random) {
         let mut kinds = vec![StoreKind::Queued, StoreKind::Queued, StoreKind::Polled];

@@ -69,7 +69,9 @@ impl Arrivals {
                 continue;
             }
             let is_local = wait.process == served.process;
-            let is_equal = is_local && wait.share == served.share && !self.has_mixed_options;
+            let has_same_options =
+                wait.share == served.share && wait.demand == served.demand && !self.has_mixed_options;
+            let is_equal = is_local && has_same_options;
             // Other callers have the order of the store's queue, which holds only while their entries are renewed.
             let may_lapse =
                 scenario.store == StoreKind::IdleSessions && timeline.now() >= wait.start + scenario.ttl / 2;

@@ -48,6 +48,12 @@ impl Name {
             self.holds.len() as u32 + wait.leases_per_name() <= limit
         })
     }
+
+    /// True if a part of one call's permits could keep out a waiter that states a smaller size.
+    fn may_have_blocking_collector(&self) -> bool {
+        let most_permits = self.arrivals.waits().map(Wait::leases_per_name).max().unwrap_or(0);
+        self.arrivals.waits().any(|wait| wait.share.limit() < most_permits)
+    }
 }
 
 impl Progress {
@@ -174,6 +180,10 @@ impl Progress {
                 steps = steps.max(wait.steps());
             }
             delay += state.allowed_delay;
+            if state.may_have_blocking_collector() {
+                // A full semaphore names a holder as the obstacle, so only the collector's next poll shows that waiter.
+                delay += scenario.ttl / 3;
+            }
             if scenario.store.expires_lazily() && scenario.has_faults() && !state.has_recovered {
                 // This server expires nothing. The first waiter must itself outwait the dead holders and tickets.
                 delay += scenario.recovery_time();

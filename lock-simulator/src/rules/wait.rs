@@ -10,6 +10,8 @@ use lock_core::{LockName, Share};
 pub(crate) enum Demand {
     /// One share of one name.
     One,
+    /// As `One`, with a leader value, so it cannot exchange its claim with callers that have none.
+    Leadership,
     Permits(u32),
     All,
     Any,
@@ -32,14 +34,14 @@ pub(crate) struct Wait {
 impl Wait {
     /// True if the call has several steps, so that it is unknown when it joins which queue.
     pub(crate) fn is_composite(&self) -> bool {
-        self.demand != Demand::One
+        !matches!(self.demand, Demand::One | Demand::Leadership)
     }
 
     /// The number of leases that it needs of one name.
     pub(crate) fn leases_per_name(&self) -> u32 {
         match self.demand {
             Demand::Permits(count) => count,
-            Demand::One | Demand::All | Demand::Any | Demand::Job => 1,
+            Demand::One | Demand::Leadership | Demand::All | Demand::Any | Demand::Job => 1,
         }
     }
 
@@ -47,7 +49,7 @@ impl Wait {
     pub(crate) fn steps(&self) -> u32 {
         let names = self.names.len() as u32;
         match self.demand {
-            Demand::One | Demand::All | Demand::Any => names,
+            Demand::One | Demand::Leadership | Demand::All | Demand::Any => names,
             // The gate, or the records, are one more.
             Demand::Permits(count) => count + 1,
             Demand::Job => names + 1,

@@ -49,6 +49,9 @@ async fn run(hosts: Arc<Hosts>, mut random: Random) {
     world.timeline.note(None, format!("{terms:?}; callers supply their holders: {supplies_holders}"));
     let hold = terms.hold_at_least.unwrap_or_default();
     let mut delay = hold + terms.lock_delay;
+    if scenario.observes_holds_twice() {
+        delay += hold;
+    }
     if terms.detects_abandonment {
         // The mark is removed before the release, and written after the grant.
         delay += 2 * scenario.step_time();

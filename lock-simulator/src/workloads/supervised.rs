@@ -130,6 +130,7 @@ async fn take_turns(mut caller: Caller, operators: Vec<App>) {
         let demand = match form {
             Form::Job => Demand::Job,
             Form::SetWhileHeld | Form::SetRun => Demand::All,
+            Form::Lead => Demand::Leadership,
             _ => Demand::One,
         };
         let mut waiting = app.begin_wait(names, Share::Lock, demand, Patience::Unlimited);

@@ -190,6 +190,9 @@ async fn check_hold_times(stage: &mut Stage, request: Request, blockade: Option<
         // A release that leaves a minimum hold wakes nobody, so an earlier waiter learns of it at its next poll.
         latest += stage.scenario.ttl / 3;
     }
+    if stage.scenario.observes_holds_twice() {
+        latest += terms.hold_at_least.unwrap_or_default();
+    }
     stage.world.timeline.expect_repair_at(latest);
     // On `lock-cas`, a waiter may have to observe the whole hold. Elsewhere, a late start saves its polls.
     if !stage.scenario.store.is_cas() {
