@@ -291,3 +291,19 @@ async fn late_renewal_makes_no_more_attempts_than_a_timely_one() {
         assert!(late <= timely, "{late} attempts against {timely}, with {disturbance:?}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn failing_leases_do_not_multiply_each_others_retries() {
+    let store = Watched::new(MemoryStore::new());
+    store.always(Call::Request, Disturbance::DelayReply(20 * SECOND));
+    store.always(Call::Renew, Disturbance::Fail);
+    let locks = store.builder().call_timeout(60 * SECOND).build();
+    let mut holders = tokio::task::JoinSet::new();
+    for number in 0..50 {
+        let lock = locks.lock(number.to_string());
+        holders.spawn(async move { lock.acquire().await.unwrap().lost().await });
+        sleep(SECOND / 100).await;
+    }
+    holders.join_all().await;
+    assert!(store.calls(Call::Renew) <= 50 * 20, "{} calls", store.calls(Call::Renew));
+}
