@@ -22,7 +22,7 @@ use super::handle::EngineHandle;
 use super::leases::HasLeases as _;
 use super::multi::MultiGuard;
 use super::options::LockOptions;
-use crate::engine::{Phase, ReleaseWait};
+use crate::engine::Phase;
 use crate::erased;
 use crate::internal::{Backoff, final_error};
 use crate::observe::Verb;
@@ -91,7 +91,8 @@ impl Permits {
                 // The gate is released in the background, because the store may not be answering.
                 () = must_restart => continue,
             };
-            self.release_gate(gate).await;
+            // Awaited, so that the process may exit as soon as it has released the permits.
+            gate.leases().discard().await;
             match collected {
                 Some(permits) if permits.is_valid() => return Ok(self.start_times(permits)),
                 _ if time_left() == Some(Duration::ZERO) => return Err(self.contended(None)),
@@ -197,9 +198,9 @@ impl Permits {
         let is_complete = permits.guards().len() == self.count as usize;
         if !is_complete {
             // Before the gate, so that the next caller finds them free.
-            let _ = permits.leases().release(ReleaseWait::FirstAttempt).await;
+            permits.leases().discard().await;
         }
-        self.release_gate(MultiGuard::join(gate)).await;
+        MultiGuard::join(gate).leases().discard().await;
         Ok(if is_complete { Some(self.start_times(permits)) } else { None })
     }
 
@@ -227,18 +228,6 @@ impl Permits {
                 return Ok(None);
             }
             engine.clock.sleep_until(retry_at).await;
-        }
-    }
-
-    /// Awaits the release of the gate, so that the process may exit as soon as it has released the permits.
-    async fn release_gate(&self, gate: MultiGuard<Permit>) {
-        let engine = self.owner.engine();
-        let leases = gate.leases();
-        tokio::select! {
-            biased;
-            _ = leases.release(ReleaseWait::FirstAttempt) => {}
-            // A release can outlast the call timeout while others are answered. It then continues in the background.
-            () = engine.clock.sleep_until(engine.clock.now().after(engine.call_timeout)) => {}
         }
     }
 

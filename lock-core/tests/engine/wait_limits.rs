@@ -253,3 +253,14 @@ async fn release_of_the_gate_delays_permits_by_at_most_one_call_timeout() {
     let next = store.locks().semaphore("a", 3).wait(2 * CALL_TIMEOUT).acquire_many(2).await;
     assert!(next.is_ok(), "the gate was not released: {next:?}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn release_of_partial_permits_delays_a_try_by_at_most_one_call_timeout() {
+    let store = Watched::new(MemoryStore::new());
+    let semaphore = store.locks().semaphore("a", 3);
+    let _permit = semaphore.acquire().await.unwrap();
+    store.script(Call::Release, [Disturbance::Hang]);
+    let began = Instant::now();
+    assert!(semaphore.try_acquire_many(3).await.unwrap().is_none());
+    assert_eq!(began.elapsed(), CALL_TIMEOUT);
+}
