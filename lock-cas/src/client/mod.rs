@@ -90,6 +90,11 @@ impl<B: Backend> Client<B> {
         locked(&self.health).latency
     }
 
+    /// The duration of the fastest call, which shows the server's distance and not its load.
+    pub(crate) fn shortest_latency(&self) -> Duration {
+        locked(&self.health).shortest_latency.unwrap_or_default()
+    }
+
     async fn call<T, F>(
         &self,
         action: &str,

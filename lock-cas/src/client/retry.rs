@@ -105,6 +105,7 @@ impl Policy {
 pub(super) struct Health {
     /// A moving average of the successful attempts.
     pub(super) latency: Duration,
+    pub(super) shortest_latency: Option<Duration>,
     /// The end of the last `Retry-After`, unless a later attempt has succeeded.
     throttled: Option<Throttle>,
     /// The retries of refused reads and of refused writes, which all calls share until one succeeds.
@@ -126,6 +127,7 @@ impl Health {
     fn note_success(&mut self, effect: Effect, sent: Instant) {
         let took = sent.elapsed();
         self.latency = if self.latency.is_zero() { took } else { (self.latency * 3 + took) / 4 };
+        self.shortest_latency = Some(self.shortest_latency.unwrap_or(took).min(took));
         self.throttled.take_if(|throttle| throttle.since < sent);
         *self.denials(effect) = None;
     }

@@ -10,6 +10,7 @@
 
 use std::time::Duration;
 
+use futures_util::future::join;
 use lock_core::Moment;
 
 use super::backoff::jittered;
@@ -34,6 +35,8 @@ const HOLDER_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_HELD_PAUSE: Duration = Duration::from_millis(100);
 const MAX_REQUESTS: usize = 8;
 const MAX_REQUEST_ATTEMPTS: usize = 3;
+/// Attempts that read beside their writes take half as long, so this many fit into the same time.
+const MAX_OVERLAPPED_ATTEMPTS: usize = 2 * MAX_REQUEST_ATTEMPTS - 1;
 
 /// What a handle knows about the requests for one record.
 ///
@@ -271,7 +274,7 @@ impl<V: Clone> Priority<V> {
         }
         let is_first_loss = self.losing_since.is_none();
         let losing_since = *self.losing_since.get_or_insert(loss.read_at);
-        let mut patience = PATIENCE.saturating_sub(loss.round_trip * 4);
+        let mut patience = patience_at(loss.round_trip);
         if let Some(time_left) = loss.validity_left {
             patience = patience.min(time_left / 8);
         }
@@ -307,8 +310,13 @@ impl<V: Clone> Priority<V> {
         losing_since: Moment,
         patience: Duration,
     ) -> bool {
-        for attempt in 0..MAX_REQUEST_ATTEMPTS {
-            if attempt > 0 || self.seen.is_none() {
+        // Writers without any patience leave each other no quiet time. To find a gap in time, the slowest must try in
+        // every round trip. A server that is slow from overload must not get those extra calls.
+        let overlaps_calls = patience_at(channel.client.shortest_latency()).is_zero();
+        let attempts = if overlaps_calls { MAX_OVERLAPPED_ATTEMPTS } else { MAX_REQUEST_ATTEMPTS };
+        let mut outdated_write = None;
+        for _ in 0..attempts {
+            if self.seen.as_ref().is_none_or(|seen| Some(seen.write) == outdated_write) {
                 self.check(channel).await;
             }
             let Some(seen) = &self.seen else { return false };
@@ -324,7 +332,14 @@ impl<V: Clone> Priority<V> {
                 return false;
             };
             self.unconfirmed = Some(own);
-            let reply = channel.write(seen.version.clone(), &record, call_timeout(loss.round_trip)).await;
+            outdated_write = Some(seen.write);
+            let write = channel.write(seen.version.clone(), &record, call_timeout(loss.round_trip));
+            let reply = if overlaps_calls {
+                let (reply, ()) = join(write, self.check(channel)).await;
+                reply
+            } else {
+                write.await
+            };
             match reply {
                 Reply::Written(version) => {
                     self.note(Some(version), &record, channel.clock.now());
@@ -337,6 +352,11 @@ impl<V: Clone> Priority<V> {
         }
         false
     }
+}
+
+/// How long a writer with this round trip loses before it requests priority.
+fn patience_at(round_trip: Duration) -> Duration {
+    PATIENCE.saturating_sub(round_trip * 4)
 }
 
 /// A priority record to write, and the request that it adds.

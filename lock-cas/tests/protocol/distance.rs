@@ -116,20 +116,43 @@ async fn distant_permit_is_granted_renewed_and_released() {
     }
 }
 
-#[tokio::test(start_paused = true)]
-async fn several_distant_readers_keep_their_leases() {
-    let memory = Memory::new(true);
-    let mut guards = Vec::new();
-    for distance in [DISTANCES[0], DISTANCES[0], DISTANCES[1], DISTANCES[1], DISTANCES[2]] {
-        guards.push(locks(&memory, distance).await.rw_lock("job").read().await.unwrap());
-    }
-    let crowd = Crowd::start(&memory, 4, read).await;
-    let before = crowd.rounds();
-    sleep(TTL * 2).await;
-    assert!(crowd.rounds() > before + 100, "the nearby readers ran {} times", crowd.rounds() - before);
-    for guard in guards {
-        guard.release().await.unwrap();
-    }
+/// The order of the races is seeded, because the farthest reader is at the limit of what the protocol supports.
+#[test]
+fn several_distant_readers_keep_their_leases() {
+    seeded(async {
+        let memory = Memory::new(true);
+        let mut guards = Vec::new();
+        for distance in [DISTANCES[0], DISTANCES[0], DISTANCES[1], DISTANCES[1], DISTANCES[2]] {
+            guards.push(locks(&memory, distance).await.rw_lock("job").read().await.unwrap());
+        }
+        let crowd = Crowd::start(&memory, 4, read).await;
+        let before = crowd.rounds();
+        sleep(TTL * 2).await;
+        assert!(crowd.rounds() > before + 100, "the nearby readers ran {} times", crowd.rounds() - before);
+        for guard in guards {
+            guard.release().await.unwrap();
+        }
+    });
+}
+
+/// The requests of other writers change the priority record in every second round trip of the distant reader.
+#[test]
+fn distant_renewal_finds_a_gap_between_other_requests_for_priority() {
+    seeded(async {
+        let memory = Memory::new(true);
+        let far = locks(&memory, DISTANCES[2]).await.rw_lock("job").read().await.unwrap();
+        let _crowd = Crowd::start(&memory, 1, read).await;
+        let key = "lh-priority.job";
+        for write in 1..=120 {
+            sleep(2 * DISTANCES[2]).await;
+            let mut state = memory.state();
+            let Some((version, body)) = state.records.get(key).cloned() else { continue };
+            let mut record: serde_json::Value = serde_json::from_str(&body).unwrap();
+            record["write"] = write.into();
+            state.apply(key, Some(version), &record.to_string()).unwrap();
+        }
+        far.release().await.unwrap();
+    });
 }
 
 #[tokio::test(start_paused = true)]
