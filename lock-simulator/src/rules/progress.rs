@@ -180,7 +180,7 @@ impl Progress {
                 steps = steps.max(wait.steps());
             }
             delay += state.allowed_delay;
-            if state.may_have_blocking_collector() {
+            if scenario.is_ordered() && state.may_have_blocking_collector() {
                 // A full semaphore names a holder as the obstacle, so only the collector's next poll shows that waiter.
                 delay += scenario.ttl / 3;
             }
