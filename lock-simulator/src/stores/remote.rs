@@ -72,7 +72,10 @@ impl LockStore for Remote {
             let is_evicted = attempt.as_ref().is_err_and(|error| !error.is_retryable());
             if is_evicted && kind == StoreKind::TwoStepQueue {
                 // The copy has the same holder, and no memory of the eviction.
-                store.request(&claim.for_member(true)).await?;
+                if let Attempt::Granted(lease) = store.request(&claim.for_member(true)).await? {
+                    // This lease stands for a queue entry, so even a supplied holder's withdrawal must remove it.
+                    claim.set_token(lease.token.map(|token| token.number()));
+                }
             }
             attempt
         })?;
