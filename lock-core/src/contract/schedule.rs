@@ -104,21 +104,8 @@ impl Schedule {
         if !self.is_renewing() {
             return due;
         }
-        due.max(self.last_sent.after(self.retry_pause(ttl, deadline)))
-    }
-
-    /// How early the next renewal may be sent, so that it can share a batch with others.
-    pub(crate) fn slack(&self, ttl: Duration, deadline: Moment) -> Duration {
-        if !self.is_renewing() {
-            return ttl / 20;
-        }
-        // With its whole pause as slack, a failing session would be retried whenever any other is due.
-        (ttl / 20).min(self.retry_pause(ttl, deadline) / 2)
-    }
-
-    fn retry_pause(&self, ttl: Duration, deadline: Moment) -> Duration {
         let time_for_retries = deadline.since(self.first_sent).min(ttl / 2);
         let pause = if self.is_in_flight() { time_for_retries / 3 } else { time_for_retries / 10 };
-        pause.max(MIN_PAUSE)
+        due.max(self.last_sent.after(pause.max(MIN_PAUSE)))
     }
 }

@@ -115,8 +115,8 @@ impl Timers {
         }
     }
 
-    /// The sessions that are due. If there are any, sessions that would be due within their
-    /// [slack](renewal_slack) are included, so that renewals share a batch. All of them stay in the queue
+    /// The sessions that are due. If there are any, sessions that would be due within a twentieth
+    /// of their TTL are included, so that renewals share a batch. All of them stay in the queue
     /// until they are planned again or removed.
     pub(crate) fn due(&mut self, now: Moment) -> Vec<Session> {
         self.plan_all();
@@ -159,7 +159,7 @@ impl Timers {
 
 /// How early a session may be renewed, so that it can share a batch with others.
 pub(super) fn renewal_slack(session: &Session) -> Duration {
-    session.schedule().slack(session.validity_ttl(), session.deadline().moment())
+    session.validity_ttl() / 20
 }
 
 /// The earlier of two wake-up times, where `None` means never.

@@ -293,17 +293,15 @@ async fn late_renewal_makes_no_more_attempts_than_a_timely_one() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn failing_leases_do_not_multiply_each_others_retries() {
+async fn expiry_of_one_lease_gives_the_others_another_attempt() {
     let store = Watched::new(MemoryStore::new());
-    store.always(Call::Request, Disturbance::DelayReply(20 * SECOND));
     store.always(Call::Renew, Disturbance::Fail);
-    let locks = store.builder().call_timeout(60 * SECOND).build();
-    let mut holders = tokio::task::JoinSet::new();
-    for number in 0..50 {
-        let lock = locks.lock(number.to_string());
-        holders.spawn(async move { lock.acquire().await.unwrap().lost().await });
-        sleep(SECOND / 100).await;
-    }
-    holders.join_all().await;
-    assert!(store.calls(Call::Renew) <= 50 * 20, "{} calls", store.calls(Call::Renew));
+    let locks = store.locks();
+    let first = locks.lock("a").acquire().await.unwrap();
+    sleep(SECOND / 10).await;
+    let second = locks.lock("b").acquire().await.unwrap();
+    sleep(first.remaining() - SECOND / 20).await;
+    store.heal();
+    sleep(SECOND).await;
+    assert_eq!(second.check(), Ok(()));
 }
