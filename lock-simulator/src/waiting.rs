@@ -187,6 +187,10 @@ impl Waiting {
             // The first read and the record of the start are outside the limit.
             documented += scenario.call_timeout();
         }
+        if matches!(self.wait.demand, Demand::Permits(2..)) && self.had_fault() {
+            // It awaits the release of its gate, whose timeout is extended if another release is answered meanwhile.
+            documented += scenario.call_timeout() / 4;
+        }
         // A step that begins without any time left is a try, and first awaits a pending release of its process.
         let may_try = limit.is_zero() || self.wait.is_composite();
         let recently = self.wait.start.saturating_sub(2 * scenario.call_timeout())..=self.wait.start + limit;

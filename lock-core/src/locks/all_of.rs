@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use super::guard::{Guard, LockGuard};
 use super::handle::EngineHandle;
 use super::held_lease::HeldLease;
-use super::leases::{HasLeases as _, Leases};
+use super::leases::HasLeases as _;
 use super::lock::Lock;
 use super::multi::{MultiGuard, non_empty};
 use super::scoped::run_methods;
@@ -159,7 +159,7 @@ impl<G: Guard> AllOf<G> {
         for (at, lock) in self.0.iter().enumerate() {
             if let Some(lost) = guards[at].take_if(|guard| guard.check().is_err()) {
                 // The store may still have it.
-                release_part(lost.leases(), wait).await;
+                let _ = lost.lease().release_in_place(wait).await;
             }
             if guards[at].is_none() {
                 guards[at] = lock.untimed().try_acquire().await?;
@@ -167,7 +167,7 @@ impl<G: Guard> AllOf<G> {
             if guards[at].is_none() {
                 // If a store does not answer, this continues in the background.
                 let partial = MultiGuard::join(guards.into_iter().flatten());
-                release_part(partial.leases(), wait).await;
+                let _ = partial.leases().release(wait).await;
                 return Ok(None);
             }
         }
@@ -208,14 +208,6 @@ impl<G: Guard> AllOf<G> {
 impl<G: Guard> Clone for AllOf<G> {
     fn clone(&self) -> Self {
         AllOf(self.0.clone())
-    }
-}
-
-/// Releases a part of a set that is incomplete.
-async fn release_part(part: Leases<'_>, wait: ReleaseWait) {
-    match wait {
-        ReleaseWait::FirstAttempt => part.discard().await,
-        ReleaseWait::Retries => drop(part.release(wait).await),
     }
 }
 

@@ -130,10 +130,6 @@ impl HeldLease {
         renewed
     }
 
-    pub(super) fn call_timeout(&self) -> Duration {
-        self.engine.call_timeout
-    }
-
     pub(crate) async fn release(self) -> Result<()> {
         self.release_in_place(ReleaseWait::Retries).await
     }

@@ -184,15 +184,6 @@ impl Leases<'_> {
         }
     }
 
-    /// Releases leases that an acquire does not return, and waits for at most the call timeout. A release can take
-    /// longer while others are answered, and then continues in the background.
-    pub(super) async fn discard(&self) {
-        let Some(first) = self.0.first() else { return };
-        let release = pin!(self.release(ReleaseWait::FirstAttempt));
-        // The timer is created inside, where there is a runtime.
-        let _ = runtime::on_any_runtime(async { tokio::time::timeout(first.call_timeout(), release).await }).await;
-    }
-
     /// Releases in the background whatever has not been released.
     pub(super) fn abandon(&self) {
         for lease in &self.0 {

@@ -22,7 +22,7 @@ use super::handle::EngineHandle;
 use super::leases::HasLeases as _;
 use super::multi::MultiGuard;
 use super::options::LockOptions;
-use crate::engine::Phase;
+use crate::engine::{Phase, ReleaseWait};
 use crate::erased;
 use crate::internal::{Backoff, final_error};
 use crate::observe::Verb;
@@ -92,7 +92,7 @@ impl Permits {
                 () = must_restart => continue,
             };
             // Awaited, so that the process may exit as soon as it has released the permits.
-            gate.leases().discard().await;
+            let _ = gate.leases().release(ReleaseWait::FirstAttempt).await;
             match collected {
                 Some(permits) if permits.is_valid() => return Ok(self.start_times(permits)),
                 _ if time_left() == Some(Duration::ZERO) => return Err(self.contended(None)),
@@ -198,9 +198,9 @@ impl Permits {
         let is_complete = permits.guards().len() == self.count as usize;
         if !is_complete {
             // Before the gate, so that the next caller finds them free.
-            permits.leases().discard().await;
+            let _ = permits.leases().release(ReleaseWait::FirstAttempt).await;
         }
-        MultiGuard::join(gate).leases().discard().await;
+        let _ = MultiGuard::join(gate).leases().release(ReleaseWait::FirstAttempt).await;
         Ok(if is_complete { Some(self.start_times(permits)) } else { None })
     }
 

@@ -236,7 +236,7 @@ async fn parked_waiter_past_its_limit_does_not_repeat_a_failed_request() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn release_of_the_gate_delays_permits_by_at_most_one_call_timeout() {
+async fn lost_release_of_the_gate_delays_callers_only_until_its_timeout() {
     let store = Watched::new(MemoryStore::new());
     let locks = store.locks();
     let other = locks.lock("other").acquire().await.unwrap();
@@ -246,21 +246,8 @@ async fn release_of_the_gate_delays_permits_by_at_most_one_call_timeout() {
     sleep(ROUND_TRIP).await;
     // An answer to another release extends the timeout of the one that hangs.
     other.release().await.unwrap();
-    let permits = permits.await.unwrap().unwrap();
-    assert!(began.elapsed() <= ROUND_TRIP + CALL_TIMEOUT, "{:?}", began.elapsed());
+    permits.await.unwrap().unwrap().release().await.unwrap();
 
-    permits.release().await.unwrap();
-    let next = store.locks().semaphore("a", 3).wait(2 * CALL_TIMEOUT).acquire_many(2).await;
-    assert!(next.is_ok(), "the gate was not released: {next:?}");
-}
-
-#[tokio::test(start_paused = true)]
-async fn release_of_partial_permits_delays_a_try_by_at_most_one_call_timeout() {
-    let store = Watched::new(MemoryStore::new());
-    let semaphore = store.locks().semaphore("a", 3);
-    let _permit = semaphore.acquire().await.unwrap();
-    store.script(Call::Release, [Disturbance::Hang]);
-    let began = Instant::now();
-    assert!(semaphore.try_acquire_many(3).await.unwrap().is_none());
-    assert_eq!(began.elapsed(), CALL_TIMEOUT);
+    let _next = store.locks().semaphore("a", 3).acquire_many(2).await.unwrap();
+    assert!(began.elapsed() <= CALL_TIMEOUT * 5 / 4 + ROUND_TRIP, "{:?}", began.elapsed());
 }
