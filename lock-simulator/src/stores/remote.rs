@@ -116,10 +116,14 @@ impl LockStore for Remote {
     }
 
     async fn release(&self, claim: &Claim, linger: Duration) -> Result<ReleaseOutcome> {
+        let is_one_memory_store = self.kind != StoreKind::Real && !self.kind.is_quorum();
         let process = &self.link.process;
         call!(self, "release", |store, claim, process| {
             let outcome = store.release(&claim, linger).await;
             trace(&process, &claim, format_args!("release: {outcome:?}"));
+            if is_one_memory_store && matches!(outcome, Ok(ReleaseOutcome::NotHeld)) {
+                allow_expiry_of_later_lease(&*store, &claim, &process).await?;
+            }
             outcome
         })
     }
@@ -326,6 +330,17 @@ async fn skew_tokens(member: &dyn LockStore) -> Result<()> {
         let claim = Claim::new(LockName::new("other").unwrap(), Duration::from_secs(1));
         member.request(&claim).await?;
         member.release(&claim, Duration::ZERO).await?;
+    }
+    Ok(())
+}
+
+/// If a late request has replaced a broken lease, the holder renews the new one until its release, which spares it.
+async fn allow_expiry_of_later_lease(store: &dyn LockStore, claim: &Claim, process: &Process) -> Result<()> {
+    let Some(own) = claim.token() else { return Ok(()) };
+    for by in store.inspect(claim.name(), claim.share().space()).await? {
+        if by.holder == Some(claim.holder()) && by.token.is_some_and(|token| token.number() > own) {
+            process.timeline.delay_repair_until(process.timeline.now() + claim.ttl());
+        }
     }
     Ok(())
 }
