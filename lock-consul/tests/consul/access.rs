@@ -102,6 +102,9 @@ fn start_with_tokens() -> Consul {
     let consul = Consul::start_with(1, &acl);
     call(&consul, "PUT", "/v1/acl/policy", &format!(r#"{{"Name":"app","Rules":"{RULES}"}}"#));
     add_token(&consul, APP);
+    // The fixture cannot wait for this, because it does not know the management token.
+    let checks = || call(&consul, "GET", "/v1/health/node/server0", "");
+    until("the registration of the server's node", || checks().contains("serfHealth").then_some(()));
     consul
 }
 

@@ -15,9 +15,6 @@ async fn leases_and_holds_outlive_their_agent() -> Result<()> {
     let consul = Consul::start(1);
     let mut client = consul.start_client("client");
     let server = consul.server(0);
-    lock_testkit::until("the registration of the client's node", || {
-        server.http("GET", "/v1/catalog/nodes", "").filter(|(_, nodes)| nodes.contains("\"client\""))
-    });
     let ours = locks_at(&format!("{},{}/app?lock_delay=0s", client.endpoint(), server.endpoint())).await;
     let others = locks_at(&format!("{}/app", server.endpoint())).await;
     let guard = ours.lock("held").ttl(secs(360)).acquire().await?;

@@ -24,4 +24,5 @@ mod refusals;
 mod relay;
 mod stale_grants;
 mod stale_leader;
+mod startup;
 mod waiters;

@@ -1,6 +1,6 @@
 //! Routine maintenance on three servers. The lock-delay is off, so that it cannot mask a session that ends early.
 
-use lock_testkit::{Consul, Maintenance, until};
+use lock_testkit::{Consul, Maintenance};
 
 use crate::fixture::{open, port, secs, unique_name, wait_for_removal};
 
@@ -75,8 +75,6 @@ async fn leases_survive_the_removal_and_replacement_of_servers() {
 #[ignore = "full tier"]
 async fn leases_survive_rolling_restart_with_leave_on_terminate() {
     let mut consul = Consul::start_with(3, r#""leave_on_terminate": true,"#);
-    let nodes = || consul.server(0).http("GET", "/v1/catalog/nodes", "");
-    until("all nodes", || nodes().filter(|(_, nodes)| nodes.matches("\"server").count() == 3));
     during("rolling restart", consul.endpoints(), || {
         for index in 0..3 {
             consul.server_mut(index).stop();

@@ -245,6 +245,7 @@ fn agent(folder: &Path, name: &str, (gossip_port, tls_port): (u16, Option<u16>),
     let file = folder.join(format!("{name}.json"));
     std::fs::write(&file, settings).expect("the settings are written");
     ConsulServer {
+        node: name.to_owned(),
         settings: file,
         is_in_memory: false,
         has_acl: false,

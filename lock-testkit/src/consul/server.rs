@@ -10,11 +10,13 @@ use std::time::Duration;
 use super::acl::MANAGEMENT_TOKEN;
 use super::program::program;
 use crate::kill_on_exit::KillOnExit;
-use crate::{Process, Proxy, until};
+use crate::{Process, Proxy, until, wait_until};
 
 /// One server, or one client agent, of a [`Consul`](crate::Consul).
 #[derive(Debug)]
 pub struct ConsulServer {
+    /// The name of its node in the catalog.
+    pub(super) node: String,
     /// The configuration file. The log is in the same directory.
     pub(super) settings: PathBuf,
     /// Whether it runs in development mode.
@@ -104,11 +106,26 @@ impl ConsulServer {
         self.process = Some(process);
     }
 
-    /// Waits until it serves a consistent read.
+    /// Waits until it serves consistent reads and can create sessions.
     pub(super) fn wait_until_serving(&self) {
         // Rejecting the token counts too, because that also needs a leader.
         let is_answered = |(status, _): &(u16, String)| *status < 500;
-        until("Consul to be ready", || self.http("GET", "/v1/kv/%25serving?consistent", "").filter(is_answered));
+        let read = || self.http("GET", "/v1/kv/%25serving?consistent", "");
+        let (status, _) = until("Consul to be ready", || read().filter(is_answered));
+        if status == 403 && !self.has_acl {
+            // With a caller's own ACL settings, there is no token to read the catalog with.
+            return;
+        }
+        self.wait_until_registered();
+    }
+
+    /// A session needs the agent's node and its health check. The leader serves reads before it registers them.
+    fn wait_until_registered(&self) {
+        let path = format!("/v1/health/node/{}?consistent&filter=CheckID==serfHealth", self.node);
+        wait_until("a healthy node in Consul's catalog", || match self.http("GET", &path, "") {
+            Some((200, checks)) if checks.contains(r#""passing""#) => Ok(()),
+            reply => Err(reply),
+        });
     }
 
     /// Sends one request. Returns the status and the body, or `None` if there is no response within 10 seconds.
