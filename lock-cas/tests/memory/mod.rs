@@ -133,7 +133,8 @@ impl Memory {
         Memory {
             state: Arc::default(),
             changes: Arc::default(),
-            origin: (SystemTime::now(), Instant::now()),
+            // The clock starts on a tick, or a seeded test would depend on when it is run.
+            origin: (last_tick(SystemTime::now()), Instant::now()),
             round_trip: Duration::ZERO,
             is_full_featured,
             is_restricted: false,
@@ -285,8 +286,7 @@ impl Memory {
 
     fn stamp(&self, state: &State) -> Stamp {
         let now = self.origin.0 + self.origin.1.elapsed() + state.clock_step;
-        let excess = now.duration_since(SystemTime::UNIX_EPOCH).unwrap().as_nanos() % CLOCK_RESOLUTION.as_nanos();
-        let date = self.is_full_featured.then(|| now - Duration::from_nanos(excess as u64));
+        let date = self.is_full_featured.then(|| last_tick(now));
         Stamp { date, token_floor: state.revision * MAX_TOKENS_PER_WRITE }
     }
 }
@@ -344,4 +344,10 @@ impl Backend for Memory {
         };
         self.over_network(watch).await
     }
+}
+
+/// Rounds a time down to the resolution of the server's clock.
+fn last_tick(time: SystemTime) -> SystemTime {
+    let excess = time.duration_since(SystemTime::UNIX_EPOCH).unwrap().as_nanos() % CLOCK_RESOLUTION.as_nanos();
+    time - Duration::from_nanos(excess as u64)
 }
