@@ -148,6 +148,17 @@ pub(super) struct Loss {
     pub(super) served_requests: Vec<u64>,
 }
 
+impl Loss {
+    /// The writer's patience at this round trip, which is shorter if one of its leases ends soon.
+    fn patience(&self, round_trip: Duration) -> Duration {
+        let patience = patience_at(round_trip);
+        match self.validity_left {
+            Some(time_left) => patience.min(time_left / 8),
+            None => patience,
+        }
+    }
+}
+
 /// When a writer retries after a loss.
 pub(super) enum Retry {
     After(Duration),
@@ -274,10 +285,7 @@ impl<V: Clone> Priority<V> {
         }
         let is_first_loss = self.losing_since.is_none();
         let losing_since = *self.losing_since.get_or_insert(loss.read_at);
-        let mut patience = patience_at(loss.round_trip);
-        if let Some(time_left) = loss.validity_left {
-            patience = patience.min(time_left / 8);
-        }
+        let patience = loss.patience(loss.round_trip);
         let lost_for = now.since(losing_since);
         if lost_for < patience {
             return Retry::WithBackoff { at_most: patience - lost_for };
@@ -290,12 +298,14 @@ impl<V: Clone> Priority<V> {
         if has_priority {
             return Retry::After(Duration::ZERO);
         }
-        if let Some(seen) = &self.seen {
-            // After a longer pause, another writer could have taken that chance too.
-            let until_allowed = channel.clock.until(seen.next_request_at(losing_since, patience));
-            if !until_allowed.is_zero() {
-                return Retry::WithBackoff { at_most: until_allowed };
-            }
+        if let Some(seen) = &self.seen
+            && channel.clock.now() < seen.next_request_at(losing_since, patience)
+        {
+            // The pause ends at the next chance, or another writer could take that one too. Only the server's distance
+            // counts here, because shorter pauses would slow an overloaded server further.
+            let unloaded_patience = loss.patience(channel.client.shortest_latency());
+            let next_chance = seen.next_request_at(losing_since, unloaded_patience);
+            return Retry::WithBackoff { at_most: channel.clock.until(next_chance).min(patience) };
         }
         // An overdue writer that still gets no priority is competing with many others, so it takes the full backoff.
         let is_overdue = lost_for >= patience * OVERDUE_FACTOR;

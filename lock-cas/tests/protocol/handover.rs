@@ -134,9 +134,16 @@ async fn rate_after_a_burst() -> f64 {
 
 #[test]
 fn queue_keeps_moving_after_a_burst_of_arrivals() {
-    let rate = seeded(rate_after_a_burst());
-    println!("{rate:.1} grants a second");
-    assert!(rate >= 13.0, "only {rate:.1} grants a second");
+    // Single bursts differ by a fifth, which would hide a smaller loss.
+    let mut rates = [0.0; 8];
+    seeded(async {
+        for rate in &mut rates {
+            *rate = rate_after_a_burst().await;
+        }
+    });
+    let mean = rates.iter().sum::<f64>() / rates.len() as f64;
+    println!("{mean:.1} grants a second");
+    assert!(mean >= 14.5, "only {mean:.1} grants a second, the mean of {rates:.1?}");
 }
 
 #[tokio::test(start_paused = true)]
