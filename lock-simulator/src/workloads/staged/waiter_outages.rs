@@ -11,6 +11,7 @@ use super::request::{Method, Primitive, Request};
 use super::stage::{DENIAL_LIMIT, MAX_BACKOFF, STAGED, Stage, within};
 use crate::app::Patience;
 use crate::faults::Symptom;
+use crate::scenario::StoreKind;
 use crate::timeline::RarePath;
 use crate::workloads::workload::Workload;
 
@@ -70,6 +71,10 @@ async fn outlast(mut stage: Stage) {
         result => result.unwrap(),
     }
     stage.check_nothing_is_left(request.primitive).await;
+    if let StoreKind::Cas { has_clock: false, .. } = stage.scenario.store {
+        // A lease that expired during a disruption stays stored until the next write, and looks live to a new process.
+        stage.outwait_leftovers(request.primitive).await;
+    }
 
     if first == second {
         stage.world.timeline.reach(match first {
