@@ -301,10 +301,11 @@ impl<V: Clone> Priority<V> {
         if let Some(seen) = &self.seen
             && channel.clock.now() < seen.next_request_at(losing_since, patience)
         {
-            // The pause ends at the next chance, or another writer could take that one too. Only the server's distance
-            // counts here, because shorter pauses would slow an overloaded server further.
+            // The pause ends at the next chance, or another writer could take that one too. That time assumes a
+            // server without load, because shorter pauses would slow an overloaded one further.
             let unloaded_patience = loss.patience(channel.client.shortest_latency());
             let next_chance = seen.next_request_at(losing_since, unloaded_patience);
+            // The server may have moved away since the fastest call, so the actual patience still limits the pause.
             return Retry::WithBackoff { at_most: channel.clock.until(next_chance).min(patience) };
         }
         // An overdue writer that still gets no priority is competing with many others, so it takes the full backoff.

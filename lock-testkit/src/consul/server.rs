@@ -106,7 +106,7 @@ impl ConsulServer {
         self.process = Some(process);
     }
 
-    /// Waits until it serves consistent reads and can create sessions.
+    /// Waits until it serves consistent reads and, if the catalog is readable, until it can create sessions.
     pub(super) fn wait_until_serving(&self) {
         // Rejecting the token counts too, because that also needs a leader.
         let is_answered = |(status, _): &(u16, String)| *status < 500;
