@@ -36,7 +36,7 @@ async fn pruning_failure_fails_no_request() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn reader_granted_during_pruning_keeps_its_lock() {
-    // A dedicated server, because the test inspects its transactions.
+    // A dedicated server, because the test counts its row lock waits.
     let server = MariaDb::start(&[]);
     init(&server.url()).await.unwrap();
     let store = open(&server.url()).await;
@@ -53,8 +53,10 @@ async fn reader_granted_during_pruning_keeps_its_lock() {
         let store = store.clone();
         async move { store.prune(Duration::ZERO).await }
     });
-    let waiting = "select count(*) from information_schema.innodb_trx where trx_state = 'LOCK WAIT'";
-    eventually("pruning waits for the row", async || server.sql(waiting) != "0").await;
+    // `innodb_trx` would not do, because it is not refreshed while it is polled.
+    let waiting = "select variable_value from information_schema.global_status
+        where variable_name = 'Innodb_row_lock_current_waits'";
+    eventually("pruning waits for the row", async || equal(server.sql(waiting), "1")).await;
     let share = "insert into leasehold_shares (name, holder, state, token, most, since, expires_at)
         select name, repeat('1', 16), 'held', token, 4294967295, utc_timestamp(), utc_timestamp() + interval 1 hour
         from leasehold where name = 'job';
