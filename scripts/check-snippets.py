@@ -38,6 +38,9 @@ TESTS = {
     ("docs/stores/mysql.md", "select 1"): "tests/stores/tests/scenarios/manual.rs",
     ("docs/stores/nats.md", "nats://"): "lock-nats/src/config.rs",
     ("docs/stores/postgres.md", "grant"): "tests/stores/tests/scenarios/manual.rs",
+    ("docs/stores/postgres.md", "grant select, insert, update, delete on leasehold_advisory"): (
+        "tests/stores/tests/scenarios/manual.rs"
+    ),
     ("docs/stores/postgres.md", "select 1"): "tests/stores/tests/scenarios/manual.rs",
     ("docs/stores/redis.md", "ACL SETUSER"): "lock-redis/tests/redis/security.rs",
     ("docs/stores/s3.md", "[profile"): "lock-cli/tests/cloud/aws_credentials.rs",
