@@ -1,4 +1,4 @@
-//! The tables in `docs/reference/semantics.md`.
+//! The scenarios in `docs/reference/semantics.md`, and their deployments in `docs/internals/platform-checks.md`.
 
 use std::collections::BTreeMap;
 
@@ -26,7 +26,9 @@ impl Table {
     pub(crate) fn read() -> Table {
         let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/semantics.md");
         let text = std::fs::read_to_string(path).unwrap();
-        let deployments: Vec<_> = rows(&text, "| Deployment |").flat_map(|cells| quoted(cells[0])).collect();
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/internals/platform-checks.md");
+        let setups = std::fs::read_to_string(path).unwrap();
+        let deployments: Vec<_> = rows(&setups, "| Deployment |").flat_map(|cells| quoted(cells[0])).collect();
         let scenarios = rows(&text, "| Scenario |").map(|cells| Row::parse(&cells, &deployments)).collect();
         Table { scenarios, deployments }
     }
