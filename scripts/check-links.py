@@ -4,7 +4,7 @@
 - Relative links and #anchors in tracked Markdown files resolve.
 - Each docs/ page that another tracked file mentions exists, with its anchor.
 - src/manual.rs names the README and each page under docs/ that has a Rust snippet.
-- docs/SUMMARY.md lists each page under docs/.
+- docs/SUMMARY.md lists each page under docs/, except the upgrade steps of earlier releases.
 - A crate's README links to no file outside its package.
 
 usage: check-links.py [UNPACKED_PACKAGE... | --book DIRECTORY]
@@ -23,6 +23,7 @@ from urllib.parse import unquote
 
 ROOT = Path(__file__).resolve().parent.parent
 SUMMARY = ROOT / "docs/SUMMARY.md"
+EARLIER_STEPS = ROOT / "docs/upgrading-early-releases.md"
 CODE_BLOCK = re.compile(r"^ *```.*?^ *```", re.MULTILINE | re.DOTALL)
 LINK = re.compile(r"\]\(([^)\s]+)|^\[[^\]]+\]: +(\S+)", re.MULTILINE)
 MENTION = re.compile(r"(?<![\w-])docs/[\w/-]+\.md(?:#[\w-]+)?")
@@ -78,7 +79,7 @@ def problems(name: str, manual: str) -> Iterator[str]:
     is_manual = name == "README.md" or name.startswith("docs/")
     if is_manual and "```rust" in text and f'"../{name}"' not in manual:
         yield "has Rust snippets; add it to src/manual.rs"
-    is_chapter = name.startswith("docs/") and file != SUMMARY
+    is_chapter = name.startswith("docs/") and file not in {SUMMARY, EARLIER_STEPS}
     if is_chapter and name.removeprefix("docs/") not in relative_links(read(SUMMARY)):
         yield "is not in the book; add it to docs/SUMMARY.md"
 
