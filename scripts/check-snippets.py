@@ -27,9 +27,9 @@ DOCTESTS = ["rust", "rust,no_run"]
 PROFILE_TEST = "tests/facade.rs"
 # A page and the start of one of its blocks, and the test that runs that block.
 TESTS = {
+    ("docs/guides/fencing.md", "update invoice"): "tests/stores/tests/scenarios/manual.rs",
     ("docs/guides/operators.md", "backend scheduler"): "lock-cli/tests/serve/probes.rs",
     ("docs/guides/recipes.md", "from collections.abc"): "lock-cli/tests/command/recipes/python.rs",
-    ("docs/guides/recipes.md", "update invoice"): "tests/stores/tests/scenarios/manual.rs",
     ("docs/guides/replacing-your-lock.md", "etcdctl lock"): "lock-cli/tests/command/etcd.rs",
     ("docs/stores/consul.md", "key_prefix"): "lock-consul/tests/consul/privileges.rs",
     ("docs/stores/etcd.md", "$ etcdctl role"): "tests/stores/tests/scenarios/manual.rs",

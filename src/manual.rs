@@ -1,8 +1,8 @@
 //! Compiles the Rust snippets of the manual as doctests, which rustdoc merges into one program.
 //!
-//! `scripts/check-links.py` fails if a page with snippets is not named here. Three pages are tested elsewhere:
-//! `tests/stores` runs "../docs/guides/fencing.md" and "../docs/guides/other-fences.md" on servers, and
-//! `tests/readme.rs` runs "../README.md" in a temporary directory.
+//! `scripts/check-links.py` fails if a page with snippets is not named here. Two pages are tested elsewhere:
+//! `tests/stores` runs "../docs/guides/other-fences.md" on servers, and `tests/readme.rs` runs "../README.md" in a
+//! temporary directory.
 
 #[doc = include_str!("../docs/guides/choosing-a-backend.md")]
 mod choosing_a_backend {}
@@ -13,6 +13,11 @@ mod configuration {}
 #[doc = include_str!("../docs/guides/errors.md")]
 mod errors {}
 
+#[cfg(all(feature = "postgres", feature = "sqlx-pool"))]
+#[doc = include_str!("../docs/guides/fencing.md")]
+mod fencing {}
+
+#[cfg(unix)]
 #[doc = include_str!("../docs/guides/leader-election.md")]
 mod leader_election {}
 
@@ -20,7 +25,6 @@ mod leader_election {}
 #[doc = include_str!("../docs/guides/locks-in-rust.md")]
 mod locks_in_rust {}
 
-#[cfg(all(feature = "postgres", feature = "sqlx-pool"))]
 #[doc = include_str!("../docs/guides/recipes.md")]
 mod recipes {}
 

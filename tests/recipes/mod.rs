@@ -1,4 +1,4 @@
-//! Runs the code of `docs/guides/recipes.md` and `docs/guides/leader-election.md`.
+//! Runs the code of `docs/guides/recipes.md`, `docs/guides/leader-election.md` and `docs/guides/fencing.md`.
 //!
 //! Each module starts with the printed code, followed by its tests.
 
@@ -13,12 +13,13 @@ mod transactions;
 fn guide_prints_the_tested_code() {
     let recipes = include_str!("../../docs/guides/recipes.md");
     let elections = include_str!("../../docs/guides/leader-election.md");
+    let fencing = include_str!("../../docs/guides/fencing.md");
     let modules = [
         (elections, include_str!("election.rs")),
         (elections, include_str!("readiness.rs")),
         (recipes, include_str!("scheduler.rs")),
         (recipes, include_str!("shard.rs")),
-        (recipes, include_str!("transactions.rs")),
+        (fencing, include_str!("transactions.rs")),
     ];
     for (guide, module) in modules {
         let (_title, code) = module.split_once("\n\n").unwrap();

@@ -8,9 +8,11 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use leasehold::fencing::{FenceMarks, Sequencer};
+use leasehold::locking::{FencedGuard, LossReason};
 use leasehold::object_store::FencedObjects;
 use leasehold::testing::TestStore;
-use leasehold::{Error, ErrorKind, Fence, FenceMarks, FencedGuard, LockGuard, LossReason, Sequencer};
+use leasehold::{Error, ErrorKind, Fence, LockGuard};
 use lock_testkit::{MariaDb, PostgresServer, RedisServer};
 use object_store::memory::InMemory;
 use object_store::{Attribute, Attributes, ObjectStore, ObjectStoreExt};
@@ -297,13 +299,35 @@ async fn stateless_api_rejects_a_stale_holder() -> Result {
     Ok(())
 }
 
+/// Returns the full path of each import. Groups must be on one line, and not nested.
+fn imports(code: &str) -> Vec<String> {
+    let mut paths = Vec::new();
+    for import in code.lines().filter_map(|line| line.strip_prefix("use ")) {
+        let import = import.trim_end_matches(['}', ';']);
+        let (prefix, names) = import.split_once('{').unwrap_or(("", import));
+        paths.extend(names.split(", ").map(|name| format!("{prefix}{name}")));
+    }
+    paths
+}
+
 #[test]
 fn fencing_guide_shows_only_tested_code() {
-    let run = concat!(include_str!("fencing.rs"), include_str!("../../../../examples/http_fence.rs"));
+    let run = concat!(
+        include_str!("fencing.rs"),
+        include_str!("../../../recipes/transactions.rs"),
+        include_str!("../../../../examples/http_fence.rs")
+    );
+    let tested_imports = imports(run);
     let pages = [GUIDE, OTHER_FENCES].concat();
     let blocks: Vec<_> = pages.split("```rust\n").skip(1).filter_map(|rest| rest.split("```").next()).collect();
     assert!(blocks.len() > 5, "the page has few examples");
     for block in blocks {
-        assert!(run.contains(block), "the page shows what no test runs:\n{block}");
+        for path in imports(block) {
+            assert!(tested_imports.contains(&path), "no test imports {path}");
+        }
+        // The tests share their imports and their `Result`, which each example repeats.
+        let parts = block.split("\n\n").skip_while(|part| part.starts_with("use ") || part.starts_with("type Result"));
+        let code = parts.collect::<Vec<_>>().join("\n\n");
+        assert!(run.contains(&code), "the page shows what no test runs:\n{code}");
     }
 }
