@@ -1,4 +1,4 @@
-//! Compares the tables of finding codes in the store pages with each store's codes.
+//! Compares the manual's table of finding codes with each store's codes.
 //!
 //! The conformance suite checks that a store reports exactly these codes.
 
@@ -12,77 +12,82 @@ use leasehold::sqlite::SqliteStore;
 use leasehold::zk::ZkStore;
 use leasehold::{MemoryStore, Quorum, Severity};
 
-const PAGES: &[(&str, &str, &[&str])] = &[
-    ("docs/stores/memory.md", include_str!("../docs/stores/memory.md"), MemoryStore::FINDING_CODES),
-    ("docs/stores/sqlite.md", include_str!("../docs/stores/sqlite.md"), SqliteStore::FINDING_CODES),
-    ("docs/stores/redis.md", include_str!("../docs/stores/redis.md"), RedisStore::FINDING_CODES),
-    ("docs/stores/postgres.md", include_str!("../docs/stores/postgres.md"), PostgresStore::FINDING_CODES),
-    ("docs/stores/mysql.md", include_str!("../docs/stores/mysql.md"), MySqlStore::FINDING_CODES),
-    ("docs/stores/etcd.md", include_str!("../docs/stores/etcd.md"), EtcdStore::FINDING_CODES),
+const PAGE: &str = include_str!("../docs/reference/doctor.md");
+const HEADER: &str = "| Code | Stores | Worst | Meaning |";
+
+/// Each store's name in the table, and its codes.
+const STORES: &[(&str, &[&str])] = &[
+    ("Memory", MemoryStore::FINDING_CODES),
+    ("SQLite", SqliteStore::FINDING_CODES),
+    ("Redis", RedisStore::FINDING_CODES),
+    ("PostgreSQL", PostgresStore::FINDING_CODES),
+    ("PostgreSQL", AdvisoryStore::FINDING_CODES),
+    ("MySQL", MySqlStore::FINDING_CODES),
+    ("etcd", EtcdStore::FINDING_CODES),
     #[cfg(feature = "consul")]
-    ("docs/stores/consul.md", include_str!("../docs/stores/consul.md"), leasehold::consul::ConsulStore::FINDING_CODES),
-    ("docs/stores/zk.md", include_str!("../docs/stores/zk.md"), ZkStore::FINDING_CODES),
-    ("docs/stores/redlock.md", include_str!("../docs/stores/redlock.md"), Quorum::FINDING_CODES),
+    ("Consul", leasehold::consul::ConsulStore::FINDING_CODES),
+    ("ZooKeeper", ZkStore::FINDING_CODES),
+    ("Redlock", Quorum::FINDING_CODES),
     #[cfg(feature = "kubernetes")]
-    ("docs/stores/kubernetes.md", include_str!("../docs/stores/kubernetes.md"), leasehold::kubernetes::FINDING_CODES),
+    ("Kubernetes", leasehold::kubernetes::FINDING_CODES),
     #[cfg(feature = "nats")]
-    ("docs/stores/nats.md", include_str!("../docs/stores/nats.md"), leasehold::nats::FINDING_CODES),
+    ("NATS", leasehold::nats::FINDING_CODES),
     #[cfg(feature = "s3")]
-    ("docs/stores/s3.md", include_str!("../docs/stores/s3.md"), leasehold::s3::FINDING_CODES),
+    ("S3", leasehold::s3::FINDING_CODES),
     #[cfg(feature = "azure")]
-    ("docs/stores/azure.md", include_str!("../docs/stores/azure.md"), leasehold::azure::FINDING_CODES),
+    ("Azure", leasehold::azure::FINDING_CODES),
 ];
 
-/// The codes that several stores report, and that their pages may leave out.
-const COMMON: (&str, &str, &[&str]) =
-    ("docs/guides/operators.md", include_str!("../docs/guides/operators.md"), &["realm", "guarantees", "clock"]);
-
-const HEADER: &str = "| code | severity | meaning | what to do |";
-
-/// The cells of each row of the table of codes.
-fn rows(page: &str) -> Vec<Vec<&str>> {
-    let (_, table) = page.split_once(HEADER).expect("a table of codes");
-    let rows = table.lines().skip(2).take_while(|line| line.starts_with('|'));
-    rows.map(|row| row.trim_matches('|').split('|').map(str::trim).collect()).collect()
+struct Row {
+    code: &'static str,
+    stores: &'static str,
+    severity: &'static str,
+    meaning: &'static str,
 }
 
-fn listed_codes(page: &str) -> Vec<&str> {
-    rows(page).iter().map(|row| row[0].trim_matches('`')).collect()
-}
-
-#[test]
-fn each_store_page_lists_its_codes_in_order() {
-    let (guide, text, common) = COMMON;
-    assert_eq!(listed_codes(text), common, "{guide}");
-    for &(page, text, codes) in PAGES {
-        let listed = listed_codes(text);
-        let mut expected = codes.to_vec();
-        expected.retain(|code| listed.contains(code) || !common.contains(code));
-        assert_eq!(listed, expected, "{page}");
+impl Row {
+    fn parse(line: &'static str) -> Row {
+        let cells: Vec<_> = line.trim_matches('|').split('|').map(str::trim).collect();
+        let [code, stores, severity, meaning] = cells[..] else { panic!("{line} does not have four cells") };
+        Row { code: code.trim_matches('`'), stores, severity, meaning }
     }
-    assert_eq!(AdvisoryStore::FINDING_CODES, PostgresStore::FINDING_CODES, "both are on one page");
+
+    fn applies_to(&self, store: &str) -> bool {
+        self.stores == "all" || self.stores.split(", ").any(|name| name == store)
+    }
+}
+
+fn rows() -> Vec<Row> {
+    let (_, table) = PAGE.split_once(HEADER).expect("a table of codes");
+    table.lines().skip(2).take_while(|line| line.starts_with('|')).map(Row::parse).collect()
 }
 
 #[test]
-fn each_row_has_severities_a_meaning_and_a_remedy() {
+fn table_lists_the_codes_of_each_store_alphabetically() {
+    let rows = rows();
+    for &(store, codes) in STORES {
+        let listed: Vec<_> = rows.iter().filter(|row| row.applies_to(store)).map(|row| row.code).collect();
+        let mut expected = codes.to_vec();
+        expected.sort_unstable();
+        assert_eq!(listed, expected, "{store}");
+    }
+}
+
+#[test]
+fn each_row_has_a_severity_a_meaning_and_for_errors_a_remedy() {
     let known = [Severity::Info, Severity::Warning, Severity::Error].map(|severity| severity.to_string());
-    for (page, text, _) in PAGES.iter().chain([&COMMON]) {
-        for row in rows(text) {
-            let [code, severities, meaning, remedy] = row[..] else {
-                panic!("{page}: {row:?} does not have four cells")
-            };
-            let listed: Vec<_> = severities.split(", ").map(str::to_owned).collect();
-            let ordered: Vec<_> = known.iter().filter(|severity| listed.contains(severity)).cloned().collect();
-            assert_eq!(listed, ordered, "{page}: {code}");
-            assert!(!meaning.is_empty(), "{page}: {code} has no meaning");
-            assert!(!remedy.is_empty() || !listed.contains(&"error".to_owned()), "{page}: {code} has no remedy");
+    for Row { code, severity, meaning, .. } in rows() {
+        assert!(known.iter().any(|name| name == severity), "{code} has the unknown severity {severity}");
+        assert!(!meaning.is_empty(), "{code} has no meaning");
+        if severity == "error" {
+            assert!(meaning.contains(". "), "{code} needs a second sentence with the remedy");
         }
     }
 }
 
 #[test]
 fn codes_are_unique_per_store() {
-    for (page, _, codes) in PAGES {
-        assert_eq!(codes.iter().collect::<BTreeSet<_>>().len(), codes.len(), "{page}");
+    for (store, codes) in STORES {
+        assert_eq!(codes.iter().collect::<BTreeSet<_>>().len(), codes.len(), "{store}");
     }
 }
