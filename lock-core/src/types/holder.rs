@@ -145,7 +145,14 @@ fn host() -> String {
 
 impl fmt::Display for HolderInfo {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} pid {}", self.host, self.pid)?;
+        // Another program's lock has no process ID, and often no host.
+        match (self.host.as_str(), self.pid) {
+            ("", 0) if self.text.is_empty() => return f.write_str("an unknown process"),
+            ("", 0) => return f.write_str(&self.text),
+            ("", pid) => write!(f, "pid {pid}")?,
+            (host, 0) => f.write_str(host)?,
+            (host, pid) => write!(f, "{host} pid {pid}")?,
+        }
         if !self.text.is_empty() {
             write!(f, " ({})", self.text)?;
         }
@@ -169,6 +176,19 @@ mod tests {
     fn invalid_holder_id_is_refused() {
         for text in ["", "12", "+0000000000000000000000000000001", "zz345678901234567890123456789012"] {
             assert!(text.parse::<Holder>().is_err(), "{text:?}");
+        }
+    }
+
+    #[test]
+    fn unknown_host_and_process_are_not_shown() {
+        for (host, pid, text, shown) in [
+            ("build-7", 4711, "nightly", "build-7 pid 4711 (nightly)"),
+            ("", 4711, "", "pid 4711"),
+            ("scheduler-1", 0, "", "scheduler-1"),
+            ("", 0, "another program, node lock-1", "another program, node lock-1"),
+            ("", 0, "", "an unknown process"),
+        ] {
+            assert_eq!(HolderInfo::new(host, pid, text).to_string(), shown);
         }
     }
 
