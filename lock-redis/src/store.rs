@@ -103,7 +103,7 @@ impl RedisStore {
     ///   renewals and can lose a lock.
     /// - The connection's own timeouts also apply, and can end a call sooner.
     /// - Push messages go to the application, so waiters are not notified of releases. They poll every 1 to
-    ///   100 ms, and most often at the front of the queue.
+    ///   100 ms, and most often at the front of the queue. Observers poll once a second.
     /// - Server restarts are not detected, so the store cannot vote in a quorum unless the server syncs
     ///   every write.
     ///

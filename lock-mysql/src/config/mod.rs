@@ -56,7 +56,7 @@ pub struct MySqlConfig {
     /// [`DEFAULT_RESPONSE_TIMEOUT`](MySqlConfig::DEFAULT_RESPONSE_TIMEOUT).
     pub response_timeout: Duration,
     /// How often a process polls for the locks that it waits for, by default
-    /// [`DEFAULT_POLL_INTERVAL`](MySqlConfig::DEFAULT_POLL_INTERVAL).
+    /// [`DEFAULT_POLL_INTERVAL`](MySqlConfig::DEFAULT_POLL_INTERVAL). An observer polls at most once a second.
     pub poll_interval: Duration,
     /// How long a name must be unused before its row may be pruned, by default
     /// [`DEFAULT_PRUNE_AFTER`](MySqlConfig::DEFAULT_PRUNE_AFTER). New names trigger pruning at random. Zero

@@ -26,6 +26,8 @@ use crate::protocol::wait::Poller;
 use crate::protocol::{Batches, Context, acquire, convert, release, renew};
 
 const MAX_BATCH_CLAIMS: usize = 128;
+/// The shortest pause between an observer's polls. No handover waits for an observer, and every process may have one.
+const OBSERVER_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(crate) fn context(
     client: &Arc<Client>,
@@ -158,10 +160,14 @@ impl Waits for Context {
     }
 
     async fn changed(&self, name: &LockName, seen: &[HeldBy]) -> Result<()> {
-        // The server has no notifications.
-        while !has_news(&lock_sql::inspect(self, name, Space::Locks).await?, seen) {
-            sleep(self.client.config().poll_interval).await;
+        // The server has no notifications. The pause comes first, because the caller has just read `seen`.
+        let pause = self.client.config().poll_interval.max(OBSERVER_POLL_INTERVAL);
+        loop {
+            sleep(pause).await;
+            let holders = lock_sql::inspect(self, name, Space::Locks).await?;
+            if has_news(&holders, seen) {
+                return Ok(());
+            }
         }
-        Ok(())
     }
 }

@@ -1,8 +1,8 @@
 //! Waiters, and their cost.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use lock_testkit::Proxy;
+use lock_testkit::{CountingProxy, Proxy, WAIT_TIMEOUT};
 
 use crate::fixture::{LONG_TTL, Table, locks, open};
 
@@ -68,8 +68,26 @@ async fn waiter_recovers_from_a_silently_dead_connection() {
     waiting.recv().await.unwrap();
     proxy.drop_traffic();
     holder.release().await.unwrap();
-    let next =
-        tokio::time::timeout(lock_testkit::WAIT_TIMEOUT, waiter).await.expect("the waiter timed out").unwrap().unwrap();
+    let next = tokio::time::timeout(WAIT_TIMEOUT, waiter).await.expect("the waiter timed out").unwrap().unwrap();
     assert!(next.remaining() > LONG_TTL / 2);
     next.release().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn idle_observer_polls_rarely_and_sees_a_change() {
+    let table = Table::new().await;
+    let leader = locks(&table.open().await).election("job").campaign("first").await.unwrap();
+    let proxy = CountingProxy::to(table.server.port(), Duration::ZERO);
+    let url = table.url("").replace(&format!(":{}/", table.server.port()), &format!(":{}/", proxy.port()));
+    let mut seen = locks(&open(&url).await).election("job").observe().await.unwrap();
+
+    let started = Instant::now();
+    let before = proxy.traffic().round_trips;
+    tokio::time::sleep(Duration::from_secs(4)).await;
+    let rate = (proxy.traffic().round_trips - before) as f64 / started.elapsed().as_secs_f64();
+    assert!(rate < 4.0, "an idle observer made {rate:.1} round trips a second");
+
+    leader.resign().await.unwrap();
+    let resigned = tokio::time::timeout(WAIT_TIMEOUT, seen.wait_for(Option::is_none)).await;
+    assert!(matches!(resigned, Ok(Ok(_))), "the observer still shows the leader");
 }

@@ -1,18 +1,25 @@
 //! Waiting until a lock has other holders or published values.
 
+use std::time::Duration;
+
 use lock_core::{HeldBy, LockName, Result, Space};
 
 use super::inspect::inspect;
 use crate::client::watch::current_version;
 use crate::protocol::Context;
-use crate::protocol::wait::POLL_INTERVAL;
+
+/// The pause between polls without notifications. No handover waits for an observer, and every process may have one.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(crate) async fn changed(cx: &Context, name: &LockName, seen: &[HeldBy]) -> Result<()> {
     if !cx.is_notified() {
-        while !differs(&inspect(cx, Space::Locks, name).await?, seen) {
+        // The pause comes first, because the caller has just read `seen`.
+        loop {
             tokio::time::sleep(POLL_INTERVAL).await;
+            if differs(&inspect(cx, Space::Locks, name).await?, seen) {
+                return Ok(());
+            }
         }
-        return Ok(());
     }
     // Releases are announced on the channel of the lock, and new values on that of its shares.
     let [releases, values] = [cx.keys.lock(name), cx.keys.shares(Space::Locks, name)];

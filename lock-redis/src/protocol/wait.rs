@@ -9,7 +9,7 @@ use super::Context;
 use super::claim::state;
 
 /// The longest retry interval of a first waiter that cannot be notified.
-pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(100);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The shortest one, for the first waiter in a queue that moves.
 const MIN_POLL_INTERVAL: Duration = Duration::from_millis(1);
 

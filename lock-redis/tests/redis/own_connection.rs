@@ -1,15 +1,15 @@
 //! The store over the application's connection.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use lock_core::{ErrorKind, LockStore as _, Locks, WaitStyle};
 use lock_redis::{OwnConnection, RedisConfig, RedisStore};
-use lock_testkit::{RedisServer, WAIT_TIMEOUT};
+use lock_testkit::{CountingProxy, RedisServer, WAIT_TIMEOUT};
 use redis::AsyncConnectionConfig;
 use redis::aio::{ConnectionManager, ConnectionManagerConfig, MultiplexedConnection};
 
-use crate::fixture::{locks, server};
+use crate::fixture::{locks, open, server};
 
 async fn borrow(connection: impl Into<OwnConnection>) -> Arc<RedisStore> {
     Arc::new(RedisStore::from_connection(connection, RedisConfig::default()).await.unwrap())
@@ -85,4 +85,25 @@ async fn settings_of_the_connection_are_refused() {
     assert!(refusal(|config| config.database = 2).await.contains("database cannot be set"));
     let nothing = RedisStore::connect(RedisConfig::default()).await.err().unwrap();
     assert!(nothing.to_string().contains("from_connection"), "{nothing}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn idle_observer_polls_rarely_and_sees_a_change() {
+    let server = server();
+    let leader = locks(&open(&server.url()).await).election("job").campaign("first").await.unwrap();
+    let proxy = CountingProxy::to(server.port(), Duration::ZERO);
+    let client = redis::Client::open(format!("redis://127.0.0.1:{}", proxy.port())).unwrap();
+    let config = AsyncConnectionConfig::new().set_response_timeout(Some(WAIT_TIMEOUT));
+    let connection = client.get_multiplexed_async_connection_with_config(&config).await.unwrap();
+    let mut seen = locks(&borrow(connection).await).election("job").observe().await.unwrap();
+
+    let started = Instant::now();
+    let before = proxy.traffic().round_trips;
+    tokio::time::sleep(Duration::from_secs(4)).await;
+    let rate = (proxy.traffic().round_trips - before) as f64 / started.elapsed().as_secs_f64();
+    assert!(rate < 4.0, "an idle observer made {rate:.1} round trips a second");
+
+    leader.resign().await.unwrap();
+    let resigned = tokio::time::timeout(WAIT_TIMEOUT, seen.wait_for(Option::is_none)).await;
+    assert!(matches!(resigned, Ok(Ok(_))), "the observer still shows the leader");
 }
