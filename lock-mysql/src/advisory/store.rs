@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use lock_core::{
     Attempt, BreakMode, Claim, Contention, Converter, Eviction, Fact, Faults, FencingToken, Finding, Guarantees,
-    HeldBy, Holder, LeaseLimits, LockName, LockStore, Offers, Publisher, Realm, ReleaseOutcome, RenewalBatch, Result,
-    Space, TokenRaiser, async_trait,
+    HeldBy, Holder, LeaseLimits, LockName, LockStore, Offers, PollInterval, Publisher, Realm, ReleaseOutcome,
+    RenewalBatch, Result, Space, TokenRaiser, async_trait,
 };
 
 use crate::client::Client;
@@ -36,6 +36,9 @@ pub struct AdvisoryStore {
 
 /// How long to wait for the holder's process to notice that its lock was broken.
 const EVICTION_TIMEOUT: Duration = Duration::from_secs(2);
+/// How often a request is repeated while another program has the named lock. Each one commits a grant and a release of
+/// the row, so `wait` polls the named lock instead.
+const FOREIGN_RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
 impl AdvisoryStore {
     /// The finding codes, which are the same as for [`MySqlStore`].
@@ -130,7 +133,8 @@ impl LockStore for AdvisoryStore {
             Ok(true) => return Ok(attempt),
             Ok(false) => {
                 let interval = self.rows.context.client.config().poll_interval;
-                Ok(Attempt::Held(Contention::new(HeldBy::default(), interval)))
+                let held = Contention::new(HeldBy::default(), interval.max(FOREIGN_RETRY_INTERVAL));
+                Ok(Attempt::Held(held.polled_every(PollInterval::constant(interval))))
             }
             Err(error) => Err(error),
         };

@@ -3,7 +3,7 @@
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::process::{ChildStdout, Stdio};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use lock_core::{Attempt, BreakMode, Claim, Clock, ErrorKind, LockStore, Locks, Registry, ReleaseOutcome, Space};
 use lock_mysql::MySqlDriver;
@@ -188,4 +188,25 @@ async fn a_late_release_keeps_the_named_lock_of_a_newer_lease() {
     grant(&*store, &old.for_member(false)).await;
     assert_eq!(store.release(&old, Duration::ZERO).await.unwrap(), ReleaseOutcome::NotHeld);
     assert_eq!(Other::connect(&table.server).ask("get_lock('resumed', 0)"), "0");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn idle_waiter_behind_existing_code_rarely_writes() {
+    let table = Table::new().await;
+    let locks = Locks::builder_of(open(&table).await).ttl(LONG_TTL).build();
+    let mut other = Other::connect(&table.server);
+    assert_eq!(other.ask("get_lock('idle waiter', 0)"), "1");
+    // Each request is granted the row, and uses up a token, before it finds the named lock taken.
+    let token = || table.server.sql(&format!("select max(token) from {}", table.name)).parse::<u64>().unwrap();
+    assert!(locks.lock("idle waiter").try_acquire().await.unwrap().is_none());
+    let before = token();
+
+    let started = Instant::now();
+    let waiter = tokio::spawn(locks.lock("idle waiter").acquire());
+    tokio::time::sleep(Duration::from_secs(3)).await;
+    let requests = token() - before;
+    assert!(requests <= 1 + started.elapsed().as_secs(), "{requests} requests in {:?}", started.elapsed());
+
+    assert_eq!(other.ask("release_lock('idle waiter')"), "1");
+    waiter.await.unwrap().unwrap().release().await.unwrap();
 }

@@ -20,7 +20,7 @@ use crate::advisory::sessions::LockConnections;
 use crate::advisory::statements::AdvisoryStatements;
 use crate::client::Client;
 use crate::client::connection::ConnectionKind;
-use crate::config::key_form::KeyForm;
+use crate::config::key_form::{AdvisoryKey, KeyForm};
 use crate::config::{Mode, PostgresConfig};
 use crate::layout::record::Row;
 
@@ -198,20 +198,31 @@ impl AdvisoryStore {
                 Some(Ok(Acquisition::Held)) => {
                     // An earlier grant may have been broken.
                     ClaimState::of(claim).set_granted(false);
-                    let by = match connection.read_holder(claim, key).await? {
-                        Some(reply) => self.admin.holder(&reply),
-                        None => self.admin.read_holder(&self.admin.statements.contention, claim.name(), key).await?,
-                    };
-                    return Ok(Attempt::Held(Contention::new(
-                        by.unwrap_or_default(),
-                        self.admin.client.config().poll_interval,
-                    )));
+                    let by = self.describe_holder(claim, key, &connection).await?;
+                    return Ok(Attempt::Held(Contention::new(by, self.admin.client.config().poll_interval)));
                 }
             }
         }
         let location = self.admin.client.config().location();
         let text = format!("{location}: every connection opened for the lock closed immediately");
         Err(Error::new(ErrorKind::Unavailable, Effect::Unknown, text))
+    }
+
+    /// Returns the holder for a refusal. It is only reported, so a waiter may get an earlier answer; a try never does.
+    async fn describe_holder(&self, claim: &Claim, key: AdvisoryKey, connection: &LockConnection) -> Result<HeldBy> {
+        let state = ClaimState::of(claim);
+        if let Some(by) = state.recent_holder() {
+            return Ok(by);
+        }
+        let found = match connection.read_holder(claim, key).await? {
+            Some(reply) => self.admin.holder(&reply),
+            None => self.admin.read_holder(&self.admin.statements.contention, claim.name(), key).await?,
+        };
+        let by = found.unwrap_or_default();
+        if claim.queues() {
+            state.remember_holder(by.clone());
+        }
+        Ok(by)
     }
 
     fn lease(&self, claim: &Claim, connection: LockConnection, row: &Row, system: &str) -> Lease {

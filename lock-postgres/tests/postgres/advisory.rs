@@ -5,7 +5,7 @@ use std::process::Stdio;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::task::{Context, Waker};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use lock_core::{Attempt, BreakMode, Claim, Locks, LossReason, ReleaseOutcome, Space};
 use lock_testkit::{PostgresServer, Process, equal, eventually};
@@ -312,4 +312,36 @@ async fn grant_that_overlaps_a_renewal_is_returned_unless_revoked() {
         let attempt = request.await.unwrap();
         assert_eq!(matches!(attempt, Attempt::Held(_)), is_revoked, "{attempt:?}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn idle_waiter_rarely_reads_pg_locks_and_learns_of_a_new_holder() {
+    // A dedicated server, because the test counts its statements.
+    let server = PostgresServer::start(&["shared_preload_libraries=pg_stat_statements"]);
+    server.psql("create extension pg_stat_statements");
+    let url = format!("{}?mode=advisory", server.url());
+    init(&url).await.unwrap();
+    let holders = open_any(&url).await.unwrap();
+    let waiters = open_any(&url).await.unwrap();
+    let holder_seen_by = async |claim: &Claim| match waiters.request(claim).await.unwrap() {
+        Attempt::Held(held) => held.by.holder,
+        Attempt::Granted(_) => panic!("a held lock was granted"),
+    };
+    let [first, second, trying] = [(); 3].map(|()| Claim::new(name("42"), LONG_TTL));
+    let waiting = Claim::queueing(name("42"), LONG_TTL);
+    grant(&*holders, &first).await;
+    assert_eq!(holder_seen_by(&trying).await, Some(first.holder()));
+
+    server.psql("select pg_stat_statements_reset()");
+    let started = Instant::now();
+    for _ in 0..50 {
+        assert_eq!(holder_seen_by(&waiting).await, Some(first.holder()));
+    }
+    let reads: u64 = server.psql("select sum(calls) from pg_stat_statements where query ~ 'pg_locks'").parse().unwrap();
+    assert!(reads <= 1 + started.elapsed().as_secs(), "{reads} reads in {:?}", started.elapsed());
+
+    holders.release(&first, Duration::ZERO).await.unwrap();
+    grant(&*holders, &second).await;
+    assert_eq!(holder_seen_by(&trying).await, Some(second.holder()), "a try must always read the holder");
+    eventually("the new holder", async || equal(holder_seen_by(&waiting).await, Some(second.holder()))).await;
 }
