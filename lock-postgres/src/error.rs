@@ -179,7 +179,7 @@ fn pooler_sqlstate<'a>(sqlstate: &'a str, message: &str) -> &'a str {
         "08P01" if starts(&["no such database"]) => "3D000",
         "08P01" if starts(&["database \""]) && message.ends_with("\" does not exist") => "3D000",
         "08P01" if starts(&["no such user", "login rejected", "password authentication failed"]) => "28000",
-        "08P01" if starts(&["no more connections allowed"]) => "53300",
+        "08P01" if starts(&["no more connections allowed", "client connections exceeded"]) => "53300",
         "08P01" if message.ends_with(" authentication failed") => "28000",
         other => other,
     }
@@ -201,4 +201,20 @@ pub(crate) fn runtime_ended() -> Error {
 pub(crate) fn in_doubt(server: &str, action: &str) -> Error {
     let text = format!("{server}: the server closed the connection while {action}; the outcome is unknown");
     Error::new(ErrorKind::Unavailable, Effect::Unknown, text)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_client_limit_of_pgbouncer_is_a_full_server() {
+        for message in [
+            "no more connections allowed (max_client_conn)",
+            "client connections exceeded (max_db_client_connections)",
+            "client connections exceeded (max_user_client_connections)",
+        ] {
+            assert_eq!(pooler_sqlstate("08P01", message), "53300", "{message}");
+        }
+    }
 }
