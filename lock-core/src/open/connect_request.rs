@@ -13,7 +13,7 @@ use super::url::StoreUrl;
 use crate::contract::LockStore;
 use crate::engine::check_call_timeout;
 use crate::input::likely_mistake::warn_of_other_locks;
-use crate::internal::FirstConnection;
+use crate::internal::{Cause, FirstConnection};
 use crate::locks::settings::{self, Alternatives, Settings};
 use crate::moving::Moving;
 use crate::runtime;
@@ -164,6 +164,8 @@ fn add_timeout_hint(error: Error, scheme: &str) -> Error {
             let text = format!("{error}; tokio's clock is paused, which works only with in-memory stores");
             Error::refused(ErrorKind::TimedOut, text).with_causes_of(&error)
         }
+        // The address is right, and the store has given the remedy.
+        ErrorKind::TimedOut if error.has_cause(Cause::SilentAfterLogin) => error,
         // The URLs of these stores have no host and port.
         ErrorKind::TimedOut if !["az", "kubernetes", "quorum", "s3", "sqlite"].contains(&scheme) => {
             let text = format!("{error}; check that a {scheme}: server is listening at this host and port");

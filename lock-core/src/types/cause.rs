@@ -25,6 +25,8 @@ pub enum Cause {
     ServerFull,
     /// A connection pooler did not answer a new connection. It may keep the slot of that attempt.
     PoolerSilent,
+    /// The server or its pooler accepted the login, and then did not answer.
+    SilentAfterLogin,
     /// The store does not recognise the server's error.
     UnknownAnswer,
     /// The server is a standby, or an operator has forbidden writes.

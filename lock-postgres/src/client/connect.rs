@@ -176,7 +176,7 @@ async fn resolve(host: Host<'_>) -> Vec<SocketAddr> {
 }
 
 /// Tries the addresses in order until one is the primary's. Each gets an equal share of the remaining time. `Err(None)`
-/// means that all timed out.
+/// means that all timed out before the login.
 ///
 /// A refusal outweighs an unreachable address, because that is usually another address of the same server.
 async fn connect_to_addresses(
@@ -211,7 +211,7 @@ async fn connect_to_addresses(
     read_only.into_iter().min_by_key(|connection| Reverse(connection.read_only_timeline())).ok_or(failure)
 }
 
-/// Logs in and checks the server. `Err(None)` means that `limit` has passed.
+/// Logs in and checks the server. `Err(None)` means that `limit` has passed before the login.
 ///
 /// A pooler without a free connection accepts the login and queues the first statement. PgBouncer keeps that slot even
 /// after the client has left, so a store's first connection stays in the queue instead of making further attempts.
@@ -236,10 +236,30 @@ async fn connect_to_address(
     if let Ok(checked) = timeout(time_left, check_server(config, client, endpoint, &server, kind, &mark)).await {
         return checked.map_err(Some);
     }
-    let Some(first) = first else { return Err(None) };
-    first.mark_reached();
-    let error = Error::no_answer(format_args!("{server}: connecting"), limit, Effect::None);
-    Err(Some(error.with_cause(Cause::PoolerSilent)))
+    if let Some(first) = first {
+        first.mark_reached();
+    }
+    Err(Some(silent_after_login(attempt, &server)))
+}
+
+/// The error for a connection whose first statement timed out.
+fn silent_after_login(attempt: Attempt<'_>, server: &str) -> Error {
+    let has_queued = attempt.first.is_some();
+    let limit = if has_queued { FirstConnection::TIMEOUT } else { attempt.config.connect_timeout };
+    let remedy = if has_queued {
+        "set connect_timeout=2s to end such an attempt in time for a retry, or a longer timeout to keep waiting"
+    } else {
+        "try again, or raise connect_timeout"
+    };
+    let text = format!(
+        "{server}: connecting timed out after {limit:?}: the login succeeded, but the first statement got no answer, \
+         as when a pooler is busy, is paused or has lost its server; {remedy}"
+    );
+    let error = Error::refused(ErrorKind::TimedOut, text).with_cause(Cause::SilentAfterLogin);
+    if has_queued || attempt.kind == ConnectionKind::Pooled {
+        return error.with_cause(Cause::PoolerSilent);
+    }
+    error
 }
 
 /// Connects as `sslmode` demands. With `allow` and `prefer`, libpq tries the other kind of connection if

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use lock_core::{Attempt, Claim, ErrorKind, LockStore, Space, WaitStyle};
+use lock_core::{Attempt, Claim, ErrorKind, LockStore, Registry, Space, WaitStyle};
+use lock_postgres::PostgresDriver;
 use lock_testkit::PgBouncer;
 
 use crate::fixture::{LONG_TTL, Table, codes, grant, init, locks, name, open, open_any, shared_server, warnings};
@@ -82,4 +83,27 @@ async fn first_waiter_polls_without_requests_until_the_release() {
     assert!(tokio::time::timeout(Duration::from_millis(500), &mut waiting).await.is_err(), "the lock is still held");
     store.release(&holder, Duration::ZERO).await.unwrap();
     waiting.await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn timeout_after_the_login_names_connect_timeout() {
+    let server = shared_server();
+    let pooler = PgBouncer::start(&server);
+    let psql = |database: &str, command: &str| {
+        let url = format!("postgres://postgres@127.0.0.1:{}/{database}", pooler.port());
+        let output = std::process::Command::new("psql").args(["-X", "-c", command, &url]).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+    };
+    // PgBouncer answers logins itself once it has had a server connection.
+    psql("postgres", "select 1");
+    psql("pgbouncer", "pause");
+    let check = async |parameters: &str, remedy: &str| {
+        let url = pooler.url() + parameters;
+        let error = Registry::new().with(PostgresDriver).connect(url).await.unwrap_err();
+        assert_eq!(error.kind(), ErrorKind::TimedOut, "{error}");
+        let text = error.to_string();
+        assert!(text.contains("the login succeeded") && text.contains(remedy), "{text}");
+        assert!(!text.contains("listening"), "{text}");
+    };
+    tokio::join!(check("", "set connect_timeout=2s"), check("?connect_timeout=5s", "raise connect_timeout"));
 }
