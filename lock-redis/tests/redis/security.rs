@@ -12,17 +12,22 @@ use crate::fixture::{LONG_TTL, codes, grant, locks, name, open, server, try_open
 
 pub(crate) const PASSWORD: &str = "hunter2-correct-horse";
 
-/// The keys, channels and commands that the manual grants. Without `INFO` and `CONFIG`, the store has no guarantees.
-fn documented_privileges() -> Vec<&'static str> {
+/// The manual's grant, without the privileges that its table calls removable. The store then has no guarantees.
+fn minimal_privileges() -> Vec<&'static str> {
     let page = include_str!("../../../docs/stores/redis.md");
     let rules = page.lines().find_map(|line| line.strip_prefix("ACL SETUSER app on >password "));
-    rules.expect("the page creates a user").split(' ').collect()
+    let mut privileges: Vec<_> = rules.expect("the page creates a user").split(' ').collect();
+    for row in page.lines().filter(|line| line.starts_with("| `+")) {
+        let removable = row.split('`').nth(1).unwrap().replace("\\|", "|");
+        privileges.retain(|privilege| removable.split(' ').all(|other| other != *privilege));
+    }
+    privileges
 }
 
 pub(crate) fn add_user(server: &RedisServer, extra: &[&str]) {
     let password = format!(">{PASSWORD}");
     let mut words = vec!["ACL", "SETUSER", "app", "reset", "on", &password];
-    words.extend(documented_privileges());
+    words.extend(minimal_privileges());
     words.extend(extra);
     assert_eq!(server.cli(&words), "OK");
 }
