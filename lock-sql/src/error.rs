@@ -23,7 +23,7 @@ pub fn connect_error(server: &str, error: &sqlx::Error, known: Option<(ErrorKind
     });
     let text = message(error);
     // A server's message can quote the user's text.
-    let refusal = certificate_refusal(&text).filter(|_| !is_reported);
+    let refusal = if is_reported { None } else { certificate_refusal(&text) };
     Error::refused(kind, format!("{server}: {what}: {}", refusal.unwrap_or(text)))
 }
 
@@ -76,7 +76,8 @@ pub fn unexpected_reply(server: &str, action: &str) -> Error {
 
 /// The error of a transaction that a fence does not admit.
 pub fn fenced(holder: &Sequencer) -> Error {
-    let (name, token) = (holder.name(), holder.token().number());
+    let name = holder.name();
+    let token = holder.token().number();
     let text = format!("\"{name}\" is no longer held with token {token}; roll back the transaction");
     Error::new(ErrorKind::Fenced, Effect::None, text)
 }

@@ -34,7 +34,8 @@ pub(crate) async fn findings(client: &Arc<Client>, promised: &Guarantees, known:
         Err(error) if is_interruption(error) => return Err(error.clone()),
         Err(_) => {}
     }
-    let (server, config) = (ServerStatus::read(client).await?, client.config());
+    let server = ServerStatus::read(client).await?;
+    let config = client.config();
     let outsiders = if config.hosts.len() > 1 { client.dialer().outsiders().await } else { Vec::new() };
     findings.extend(server.findings(&outsiders));
     findings.push(lock_sql::queue_finding(server.has_queue));

@@ -116,7 +116,8 @@ impl ServerStatus {
 
     /// Returns the faults that can lose acknowledged commits.
     fn lost_by(&self) -> Faults {
-        let (mut lost, variables) = (Faults::NONE, &self.variables);
+        let mut lost = Faults::NONE;
+        let variables = &self.variables;
         match variables.get("innodb_flush_log_at_trx_commit") {
             "1" | "3" => {}
             "2" => lost = lost | Fault::PowerLoss.into(),
@@ -149,9 +150,10 @@ impl ServerStatus {
         let mut numbers = version.split(['.', '-']).map(|part| part.parse::<u32>().unwrap_or(0));
         let release = (numbers.next().unwrap_or(0), numbers.next().unwrap_or(0));
         let (major, minor) = if self.variables.is_mariadb() { (10, 6) } else { (8, 0) };
-        match release >= (major, minor) {
-            true => Finding::info("version", version),
-            false => Finding::warning("version", format!("{version} is older than the required {major}.{minor}")),
+        if release >= (major, minor) {
+            Finding::info("version", version)
+        } else {
+            Finding::warning("version", format!("{version} is older than the required {major}.{minor}"))
         }
     }
 
@@ -201,7 +203,8 @@ mod tests {
             ("slaves_connected", "0"),
         ];
         let shown = || Variables::of(right.iter().chain(settings));
-        let (counters, threads) = (Some(shown()), Some(Threads::default()));
+        let counters = Some(shown());
+        let threads = Some(Threads::default());
         ServerStatus {
             variables: shown(),
             replicas: Replicas { counters, threads, was_seen: Some(false), has_several_hosts: false },
@@ -268,7 +271,8 @@ mod tests {
 
     #[test]
     fn unsynced_commits_weaken_guarantees() {
-        let (power, crash) = (Faults::from(Fault::PowerLoss), Faults::of(&[Fault::Crash, Fault::PowerLoss]));
+        let power = Faults::from(Fault::PowerLoss);
+        let crash = Faults::of(&[Fault::Crash, Fault::PowerLoss]);
         for (settings, lost) in [
             (&[("innodb_flush_log_at_trx_commit", "2")][..], power),
             (&[("innodb_flush_log_at_trx_commit", "0")], crash),

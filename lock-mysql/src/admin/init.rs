@@ -10,8 +10,10 @@ use tokio::time::{sleep, timeout};
 
 use crate::admin::fence_rows;
 use crate::client::Client;
+use crate::client::connection::Connection;
 use crate::client::pool::PrimaryConnector;
 use crate::config::MySqlConfig;
+use crate::config::table::Table;
 use crate::error;
 use crate::layout::record::{number, text};
 use crate::layout::schema;
@@ -84,27 +86,7 @@ pub async fn init(config: MySqlConfig) -> Result<()> {
     config.check()?;
     let config = MySqlConfig { response_timeout: INIT_TIMEOUT, ..config };
     let mut connection = PrimaryConnector::new(Arc::new(config.clone()), None)?.connect().await?;
-    let mut script = schema::script(&config.table);
-    let mut without_updates = Some(schema::script_without_updates(&config.table));
-    let creating = async {
-        loop {
-            match connection.run(script.clone(), &mut Vec::new()).await {
-                // Another `init` is running, and the script can be repeated.
-                Err(failed) if error::is_row_locked(&failed) || error::is_conflict(&failed) => {
-                    sleep(INIT_RETRY_INTERVAL).await;
-                }
-                // Creating new tables needs no `UPDATE` privilege.
-                Err(failed) if error::is_denied(&failed) => {
-                    let mut needed = Vec::new();
-                    let checked = connection.run(schema::needs_updates(&config.table), &mut needed).await;
-                    let can_skip = checked.is_ok() && needed.iter().all(|result| result.rows.is_empty());
-                    script = without_updates.take().filter(|_| can_skip).ok_or(failed)?;
-                }
-                ended => return ended,
-            }
-        }
-    };
-    match timeout(INIT_TIMEOUT, creating).await {
+    match timeout(INIT_TIMEOUT, create_tables(&mut connection, &config.table)).await {
         Ok(Ok(())) => {}
         Ok(Err(failed)) if error::is_denied(&failed) => {
             let text = format!(
@@ -126,9 +108,36 @@ pub async fn init(config: MySqlConfig) -> Result<()> {
     fence_rows::repair(&client).await
 }
 
+/// Runs the schema's script. If the user is denied, and no existing row needs an update, it runs the script once more
+/// without its updates: creating new tables needs no `UPDATE` privilege.
+async fn create_tables(connection: &mut Connection, table: &Table) -> sqlx::Result<()> {
+    let mut script = schema::script(table);
+    let mut has_updates = true;
+    loop {
+        match connection.run(script.clone(), &mut Vec::new()).await {
+            // Another `init` is running, and the script can be repeated.
+            Err(failed) if error::is_row_locked(&failed) || error::is_conflict(&failed) => {
+                sleep(INIT_RETRY_INTERVAL).await;
+            }
+            Err(failed) if error::is_denied(&failed) => {
+                let mut needed = Vec::new();
+                let checked = connection.run(schema::needs_updates(table), &mut needed).await;
+                let can_skip = checked.is_ok() && needed.iter().all(|result| result.rows.is_empty());
+                if !has_updates || !can_skip {
+                    return Err(failed);
+                }
+                script = schema::script_without_updates(table);
+                has_updates = false;
+            }
+            ended => return ended,
+        }
+    }
+}
+
 /// Begins a new realm, and repairs what a restore may have done to the fence tables.
 pub(crate) async fn new_realm(cx: &Context) -> Result<Realm> {
-    let (realm, statement) = (Realm::fresh("mysql"), &cx.statements.new_realm);
+    let realm = Realm::fresh("mysql");
+    let statement = &cx.statements.new_realm;
     let reply = cx.client.run(statement.with(&[Value::text(&realm)])).await?;
     if !reply.changed() {
         return Err(reply.unexpected());

@@ -40,7 +40,9 @@ const SWITCHOVER_INTERVAL: Duration = Duration::from_millis(100);
 /// step, the remaining ones are sent again.
 pub(crate) async fn send(pooled: &mut PooledConnection, config: &MySqlConfig, steps: &[&Step]) -> Vec<Result<Outcome>> {
     let mut outcomes: Vec<Result<Outcome>> = Vec::with_capacity(steps.len());
-    let (started, mut conflicts, mut is_switching) = (Instant::now(), 0, false);
+    let started = Instant::now();
+    let mut conflicts = 0;
+    let mut is_switching = false;
     // The error of an earlier attempt of the current step that may have taken effect.
     let mut doubt: Option<Error> = None;
     while outcomes.len() < steps.len() {
@@ -51,7 +53,8 @@ pub(crate) async fn send(pooled: &mut PooledConnection, config: &MySqlConfig, st
             Err(error) => Some(Failure::Unanswered(error)),
         };
         if outcomes.len() > done {
-            (conflicts, doubt) = (0, None);
+            conflicts = 0;
+            doubt = None;
         }
         match failure {
             None => {}
@@ -108,7 +111,9 @@ async fn send_once(
     steps: &[&Step],
     outcomes: &mut Vec<Result<Outcome>>,
 ) -> Option<Failure> {
-    let (server, limit, mut replies) = (connection.server.clone(), config.response_timeout, Replies::default());
+    let server = connection.server.clone();
+    let limit = config.response_timeout;
+    let mut replies = Replies::default();
     let steps = match connection.fitting(steps) {
         Ok(steps) => steps,
         Err(error) => {
@@ -144,13 +149,13 @@ async fn send_once(
                 pooled.put_back(connection);
             }
             let error = error::classify(&server, step.action, &failed);
-            Some(match () {
-                () if error::is_conflict(&failed) => Failure::Conflict(error),
-                () if error::is_row_locked(&failed) => {
-                    Failure::RowLocked(error::locked(&server, step.action, &config.table))
-                }
-                () => Failure::Refused(error),
-            })
+            if error::is_conflict(&failed) {
+                Some(Failure::Conflict(error))
+            } else if error::is_row_locked(&failed) {
+                Some(Failure::RowLocked(error::locked(&server, step.action, &config.table)))
+            } else {
+                Some(Failure::Refused(error))
+            }
         }
         Err(_) => {
             let what = format_args!("{server}: {}", step.action);

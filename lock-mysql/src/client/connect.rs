@@ -130,7 +130,8 @@ async fn log_in(config: &MySqlConfig, address: Address<'_>, files: &TlsFiles) ->
     let server = address.to_string();
     let options = connect_options(config, address, files)?;
     let is_plain_socket = matches!(address, Address::Socket(_)) && config.tls_mode == TlsMode::Disable;
-    let (logins, mut refusal) = (Logins::of(config), None);
+    let logins = Logins::of(config);
+    let mut refusal = None;
     for (user, password) in logins.all() {
         let options = password.into_iter().fold(options.clone().username(user), MySqlConnectOptions::password);
         let mut client = MySqlConnection::connect_with(&options).await;
@@ -188,7 +189,8 @@ pub(crate) async fn open_session(
         run(&mut client, STATEMENT_LOG_ISOLATION.to_owned(), &mut Vec::new()).await.map_err(failure)?;
     }
     let max_allowed_packet = variables.get("max_allowed_packet").parse().unwrap_or(usize::MAX);
-    let (server, primary_check) = (Arc::from(server), PrimaryCheck::new(&variables));
+    let server = Arc::from(server);
+    let primary_check = PrimaryCheck::new(&variables);
     Ok(Connection {
         client,
         server,

@@ -70,7 +70,8 @@ impl Connection {
 
     /// Returns the first steps that fit in one message, or an error if the first is too large by itself.
     pub(crate) fn fitting<'a, 's>(&self, steps: &'a [&'s Step]) -> Result<&'a [&'s Step]> {
-        let (limit, mut total) = (self.max_allowed_packet, 0);
+        let limit = self.max_allowed_packet;
+        let mut total = 0;
         let fits = |step: &&&Step| {
             total += step.text_bytes();
             total <= (limit / 2).min(MAX_SHARED_MESSAGE_BYTES)
@@ -130,8 +131,11 @@ impl Connection {
     /// Runs a step as a prepared statement, or returns `None` if it has to be sent as text. The primary check
     /// is part of the statement, and setting `read_only` waits for a running statement.
     async fn run_prepared(&mut self, table: &Table, step: &Step) -> Result<Option<StatementResult>, sqlx::Error> {
-        let is_primary = self.primary_check.condition.as_ref().filter(|_| self.may_prepare);
-        let Some(((sql, values), is_primary)) = step.prepared().zip(is_primary) else { return Ok(None) };
+        if !self.may_prepare {
+            return Ok(None);
+        }
+        let Some(is_primary) = &self.primary_check.condition else { return Ok(None) };
+        let Some((sql, values)) = step.prepared() else { return Ok(None) };
         let sql = format!("{} and {is_primary}", table.with_names(sql));
         let query = values.fold(sqlx::query(AssertSqlSafe(sql)), |query, value| match value {
             Value::Bytes(bytes) => query.bind(&bytes[..]),

@@ -54,7 +54,8 @@ impl Client {
         config.check_borrowing()?;
         let options = pool.connect_options();
         let server = format!("mysql {}", host_and_port(options.get_host(), options.get_port()));
-        let (config, lender) = (Arc::new(config), Arc::new(Lender { pool, server, classify: error::classify_connect }));
+        let config = Arc::new(config);
+        let lender = Arc::new(Lender { pool, server, classify: error::classify_connect });
         let settings = (config.table.database(), config.failover, config.connect_timeout, config.response_timeout);
         let pools = lender.reserve(settings, PrimaryConnector::new(config.clone(), Some(lender.clone()))?).await?;
         Client::new(pools, config)
@@ -104,7 +105,8 @@ impl Client {
 
     /// Runs a step that renews leases, ahead of all steps that wait for a connection.
     pub(crate) async fn renew(&self, step: Step) -> Result<Outcome> {
-        let (config, pool) = (self.config.clone(), self.pool.clone());
+        let config = self.config.clone();
+        let pool = self.pool.clone();
         let renewal = async move {
             let mut connection = pool.acquire_urgent().await?;
             send(&mut connection, &config, &[&step]).await.pop().expect("BUG: each step has an outcome")
@@ -126,6 +128,8 @@ impl BatchExecutor for Client {
         let Some((mut connection, batch)) = self.pool.acquire_for(batch).await else { return };
         let steps: Vec<_> = batch.iter().map(|pending| &pending.op).collect();
         let outcomes = send(&mut connection, &self.config, &steps).await;
-        batch.into_iter().zip(outcomes).for_each(|(pending, outcome)| pending.reply.send(outcome));
+        for (pending, outcome) in batch.into_iter().zip(outcomes) {
+            pending.reply.send(outcome);
+        }
     }
 }

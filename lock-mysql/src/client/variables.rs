@@ -58,9 +58,10 @@ impl Variables {
     /// The session setting, with its value, that makes a member of a multi-primary cluster apply the others' commits
     /// before it reads.
     pub(crate) fn catch_up_setting(&self) -> Option<(&'static str, &'static str)> {
-        match self.is_on("wsrep_on") {
-            true => Some(("wsrep_sync_wait", "1")),
-            false => self.is_multi_primary_group().then_some(("group_replication_consistency", "'BEFORE'")),
+        if self.is_on("wsrep_on") {
+            Some(("wsrep_sync_wait", "1"))
+        } else {
+            self.is_multi_primary_group().then_some(("group_replication_consistency", "'BEFORE'"))
         }
     }
 

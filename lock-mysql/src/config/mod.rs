@@ -193,7 +193,9 @@ impl MySqlConfig {
         };
         let mut port = url.value("port").map(|text| parse("port", text)).transpose()?;
         let mut hosts = url.hosts().to_vec();
-        if let Some(host) = given_once(url, "host", hosts.first().map(|_| ""))?.filter(|_| hosts.is_empty()) {
+        if let Some(host) = given_once(url, "host", hosts.first().map(|_| ""))?
+            && hosts.is_empty()
+        {
             hosts.push((host, None));
         }
         self.socket = url.value("socket").map(PathBuf::from);
@@ -209,8 +211,12 @@ impl MySqlConfig {
             if port.is_none() {
                 port = default_port.map(|text| parse("MYSQL_TCP_PORT", &text)).transpose()?;
             }
-            let host = host.or_else(|| port.map(|_| "localhost".to_owned())).filter(|_| self.socket.is_none());
-            hosts.extend(host.map(|host| (host, None)));
+            let host = host.or_else(|| port.map(|_| "localhost".to_owned()));
+            if let Some(host) = host
+                && self.socket.is_none()
+            {
+                hosts.push((host, None));
+            }
         } else if port.is_some() && hosts.iter().all(|(_, own)| own.is_some_and(|own| Some(own) != port)) {
             return Err(Error::invalid_config("the port is given twice; remove port= from the URL"));
         } else if hosts.iter().any(|(_, own)| own.or(port).is_none()) && default_port.is_some_and(|it| it != "3306") {

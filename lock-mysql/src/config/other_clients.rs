@@ -75,7 +75,8 @@ const PARAMETERS: ParameterTable<Rule> = ParameterTable(&[
 
 /// Returns the URL with our parameters only, apart from unknown ones, and the TLS mode that it asks for.
 pub(crate) fn translate(url: &StoreUrl) -> Result<(StoreUrl, Option<TlsMode>)> {
-    let (mut own, mut modes) = (url.clone().with_standard_scheme(), Vec::new());
+    let mut own = url.clone().with_standard_scheme();
+    let mut modes = Vec::new();
     let has_key = url.parameters().any(|(key, _)| ["key", "sslkey"].contains(&&*folded(key)));
     for (key, value) in url.parameters() {
         let text = value.replace(' ', "").to_ascii_lowercase();

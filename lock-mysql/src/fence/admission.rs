@@ -38,7 +38,9 @@ impl FenceCondition {
     pub async fn admit(&self, transaction: &mut Transaction<'_, MySql>, holder: impl Into<Sequencer>) -> Result<()> {
         let holder = holder.into();
         lock_sql::require_one_store(&holder)?;
-        let (name, number, id) = (holder.name(), holder.token().number(), holder.holder().to_string());
+        let name = holder.name();
+        let number = holder.token().number();
+        let id = holder.holder().to_string();
         let query = |sql: &str, leases: usize| {
             let query = sqlx::query(AssertSqlSafe(sql.to_owned()));
             (0..leases).fold(query, |query, _| query.bind(name.as_str()).bind(number).bind(id.as_str()))

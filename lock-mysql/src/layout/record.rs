@@ -78,7 +78,7 @@ impl Row {
         by.remaining = Some(self.remaining);
         by.vacant = self.state == State::Vacant;
         by.info = self.description.as_ref().map(|description| description.info.clone());
-        by.value = self.value.clone().filter(|_| !by.vacant);
+        by.value = if by.vacant { None } else { self.value.clone() };
         by
     }
 

@@ -119,9 +119,12 @@ pub(crate) fn needs_updates(table: &Table) -> String {
 }
 
 fn expand(table: &Table, sql: &str) -> String {
-    let constraint = |suffix| match table.name().len() > MAX_NAME_FOR_GENERATED_KEYS {
-        true => format!("constraint `{{name}}_{suffix}` "),
-        false => String::new(),
+    let constraint = |suffix| {
+        if table.name().len() > MAX_NAME_FOR_GENERATED_KEYS {
+            format!("constraint `{{name}}_{suffix}` ")
+        } else {
+            String::new()
+        }
     };
     let script = sql
         .replace("{version}", &VERSION.to_string())
@@ -133,11 +136,12 @@ fn expand(table: &Table, sql: &str) -> String {
 
 /// Refuses tables of another layout.
 pub(crate) fn check_version(table: &Table, found: u32) -> Result<()> {
-    match found == VERSION {
-        true => Ok(()),
-        false => Err(Error::invalid_config(format!(
+    if found == VERSION {
+        Ok(())
+    } else {
+        Err(Error::invalid_config(format!(
             "the table {table} has the layout {found}, but this version supports layout {VERSION}; use a \
              matching version of leasehold, or another table"
-        ))),
+        )))
     }
 }

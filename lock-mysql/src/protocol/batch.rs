@@ -36,7 +36,9 @@ pub(super) async fn connect<Op, R>(
 
 /// Tells each caller to send its own statement.
 pub(super) fn send_alone<Op, R>(batch: Vec<PendingOp<Op, Option<R>>>) {
-    batch.into_iter().for_each(|pending| pending.reply.send(Ok(None)));
+    for pending in batch {
+        pending.reply.send(Ok(None));
+    }
 }
 
 /// Runs the step of a batch. `None` means that it changed nothing, because of one of its claims.

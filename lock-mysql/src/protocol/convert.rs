@@ -12,10 +12,7 @@ use crate::protocol::acquire::shared::{read_name_rows, remove_ended_shares};
 const MAX_ATTEMPTS: usize = 4;
 
 pub(super) async fn convert(cx: &Context, claim: &Claim, token: u64, to: Share) -> Result<Option<Lease>> {
-    let statement = match to.is_exclusive() {
-        true => &cx.statements.upgrade,
-        false => &cx.statements.downgrade,
-    };
+    let statement = if to.is_exclusive() { &cx.statements.upgrade } else { &cx.statements.downgrade };
     let values = [
         row_name_of(claim).into(),
         claim.holder().into(),

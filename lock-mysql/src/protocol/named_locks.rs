@@ -282,7 +282,8 @@ impl State {
 
 /// Takes the lock, and with it the holder's [`marker`].
 fn get_lock(name: &str, holder: Holder, seconds: u64) -> String {
-    let (name, marker) = (lock_name(name), marker_of(holder));
+    let name = lock_name(name);
+    let marker = marker_of(holder);
     format!("select if(get_lock({name}, {seconds}), coalesce(get_lock({marker}, 0), 0) >= 0, 0) as got")
 }
 

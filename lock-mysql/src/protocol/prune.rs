@@ -22,7 +22,8 @@ pub(super) fn prune_shares(cx: &Context, claim: &Claim) {
     let Ok(background) = background() else { return };
     // One at a time, because it may wait for a locked row.
     if !cx.is_removing_shares.swap(true, Ordering::Relaxed) {
-        let (client, is_removing) = (cx.client.clone(), cx.is_removing_shares.clone());
+        let client = cx.client.clone();
+        let is_removing = cx.is_removing_shares.clone();
         let step = cx.statements.remove_ended.with(&[row_name_of(claim).into()]);
         background.spawn(async move {
             // After a failure, the next grant tries again.

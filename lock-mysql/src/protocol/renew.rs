@@ -38,11 +38,12 @@ async fn renew_around_locks<'a>(client: &Client, round: &mut Round<'a>, entries:
 
 async fn update(client: &Client, home: Home, entries: &[Entry<'_>]) -> Result<Outcome> {
     let mut by_ttl: BTreeMap<u64, Vec<Entry<'_>>> = BTreeMap::new();
-    for entry in entries {
-        by_ttl.entry(to_micros(entry.1.ttl())).or_default().push(*entry);
+    for &(renewal, claim) in entries {
+        by_ttl.entry(to_micros(claim.ttl())).or_default().push((renewal, claim));
     }
     let update = |(ttl, entries): (u64, Vec<Entry<'_>>)| {
-        let (table, leases) = (table(home), are_held(home, &entries));
+        let table = table(home);
+        let leases = are_held(home, &entries);
         format!("update {table} set expires_at = timestampadd(microsecond, {ttl}, utc_timestamp(6)) where {leases}")
     };
     let sql = by_ttl.into_iter().map(update).collect::<Vec<_>>().join(";");
@@ -52,12 +53,9 @@ async fn update(client: &Client, home: Home, entries: &[Entry<'_>]) -> Result<Ou
 async fn report<'a>(client: &Client, round: &mut Round<'a>, entries: &[Entry<'a>], updated: Outcome) -> Result<()> {
     let renewed: u64 = updated.done()?.results.iter().map(|result| result.affected).sum();
     // Usually all are held, which needs no further statement.
-    let held = match renewed == entries.len() as u64 {
-        true => None,
-        false => Some(find(client, round.home, entries, "").await?),
-    };
-    for entry in entries {
-        round.report(*entry, held.as_ref().is_none_or(|held| held.contains(&lease_of(entry.1))));
+    let held = if renewed == entries.len() as u64 { None } else { Some(find(client, round.home, entries, "").await?) };
+    for &(renewal, claim) in entries {
+        round.report((renewal, claim), held.as_ref().is_none_or(|held| held.contains(&lease_of(claim))));
     }
     Ok(())
 }

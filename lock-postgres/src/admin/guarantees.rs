@@ -52,12 +52,15 @@ const OLDEST_VERSION: i32 = 130_000;
 
 const ACTION: &str = "inspecting the server";
 
-/// The server's answers about itself. An `Err` says why it refused a probe.
+/// The answer to a probe, or the reason why the server refused it.
+type Probed<T> = Result<T, String>;
+
+/// The server's answers about itself.
 pub(crate) struct Probes {
     status: Reply,
     clock: ClockOffset,
-    senders: Result<Senders, String>,
-    signs: Result<Vec<String>, String>,
+    senders: Probed<Senders>,
+    signs: Probed<Vec<String>>,
 }
 
 impl Probes {
@@ -184,9 +187,10 @@ impl ServerStatus {
 
     fn version_finding(&self) -> Finding {
         let version = format!("{}.{}", self.version / 10_000, self.version % 10_000);
-        match self.version < OLDEST_VERSION {
-            true => Finding::warning("version", format!("{version} is older than 13 and has not been tested")),
-            false => Finding::info("version", version),
+        if self.version < OLDEST_VERSION {
+            Finding::warning("version", format!("{version} is older than 13 and has not been tested"))
+        } else {
+            Finding::info("version", version)
         }
     }
 
@@ -227,36 +231,34 @@ impl ServerStatus {
 fn fsync_fact(has_fsync: bool, has_full_page_writes: bool) -> Fact {
     let on = |is_on| if is_on { "on" } else { "off" };
     let seen = format!("fsync {}, full_page_writes {}", on(has_fsync), on(has_full_page_writes));
-    let fact = match has_fsync && has_full_page_writes {
-        true => Fact::confirmed("fsync", seen),
-        false => Fact::refuted(
+    let fact = if has_fsync && has_full_page_writes {
+        Fact::confirmed("fsync", seen)
+    } else {
+        Fact::refuted(
             "fsync",
             format!("{seen}: a power loss can lose locks and tokens"),
             "turn both on, or declare durable=true if the service's storage keeps every commit",
-        ),
+        )
     };
     fact.protects(Fault::PowerLoss)
 }
 
 fn table_fact(is_logged: bool) -> Fact {
-    let fact = match is_logged {
-        true => Fact::confirmed("table", "the table is WAL-logged"),
-        false => Fact::refuted(
+    let fact = if is_logged {
+        Fact::confirmed("table", "the table is WAL-logged")
+    } else {
+        Fact::refuted(
             "table",
             "the table is unlogged, so a crash empties it and tokens restart",
             "run alter table … set logged",
-        ),
+        )
     };
     fact.protects(AT_BEST.records_survive)
 }
 
 /// Runs a query that the server may refuse, and returns its answer or the reason for the refusal. Fails if it was
 /// interrupted, which says nothing about the server.
-pub(crate) async fn probe<T>(
-    client: &Client,
-    sql: &str,
-    decode: fn(&PgRow) -> sqlx::Result<T>,
-) -> Result<Result<T, String>> {
+pub(crate) async fn probe<T>(client: &Client, sql: &str, decode: fn(&PgRow) -> sqlx::Result<T>) -> Result<Probed<T>> {
     let reply = match client.run(&Statement::new(ACTION, sql), &[]).await {
         Ok(reply) => reply,
         Err(failed) if failed.is_refusal => return Ok(Err(error::cause(&failed.error))),
@@ -265,7 +267,7 @@ pub(crate) async fn probe<T>(
     Ok(decode_probe(&reply, decode))
 }
 
-fn decode_probe<T>(reply: &Reply, decode: fn(&PgRow) -> sqlx::Result<T>) -> Result<T, String> {
+fn decode_probe<T>(reply: &Reply, decode: fn(&PgRow) -> sqlx::Result<T>) -> Probed<T> {
     reply.rows.first().ok_or(sqlx::Error::RowNotFound).and_then(decode).map_err(|failed| failed.to_string())
 }
 

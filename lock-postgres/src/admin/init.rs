@@ -80,7 +80,8 @@ impl TableInfo {
             SharesTable::Missing => (ErrorKind::InvalidConfig, "run `leasehold init URL`"),
             SharesTable::Denied => (ErrorKind::Denied, "grant select, insert, update, delete on it"),
         };
-        let (place, table) = (config.location(), &config.table);
+        let place = config.location();
+        let table = &config.table;
         Some(Error::refused(kind, format!("{place}: run records need the table {table}_shares; {remedy}")))
     }
 
@@ -148,7 +149,8 @@ pub(crate) fn query(config: &PostgresConfig) -> String {
 
 /// The second half of [`read`].
 pub(crate) async fn decode(client: &Client, reply: Reply) -> Result<TableInfo> {
-    let (table, mode) = (&client.config().table, client.config().mode);
+    let table = &client.config().table;
+    let mode = client.config().mode;
     let refuse = |text: String| Error::invalid_config(format!("{}: {text}", reply.server));
     let row = reply.first()?;
     if reply.get(row, "has_row_security")? {
@@ -168,7 +170,8 @@ pub(crate) async fn decode(client: &Client, reply: Reply) -> Result<TableInfo> {
         );
     };
     let origin = row.try_get::<i64, _>("origin").ok().and_then(|origin| u32::try_from(origin).ok());
-    let (id, origin) = (text("realm")?, origin.ok_or_else(|| reply.unexpected())?);
+    let id = text("realm")?;
+    let origin = origin.ok_or_else(|| reply.unexpected())?;
     Ok(TableInfo {
         realm: Realm::new(RealmId::realm_text(&id, &reply.system, origin)),
         id,

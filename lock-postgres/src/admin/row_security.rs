@@ -28,7 +28,8 @@ pub(super) async fn check(client: &Client) -> Result<()> {
     let conditions = Statement::new(ACTION, client.config().table.with_names(CONDITIONS));
     let tables = client.run(&conditions, &[Value::text(DEPENDS_ONLY_ON_USER)]).await?;
     for table in &tables.rows {
-        let (name, condition): (String, String) = (tables.get(table, "name")?, tables.get(table, "condition")?);
+        let name: String = tables.get(table, "name")?;
+        let condition: String = tables.get(table, "condition")?;
         let reply = client.run(&Statement::new(ACTION, format!("select 1 where {condition}")), &[]).await?;
         if reply.rows.is_empty() {
             let text = format!(

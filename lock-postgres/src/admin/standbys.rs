@@ -139,7 +139,8 @@ impl Standbys {
             setting.named,
             other_hosts,
         ];
-        let (known, required) = (known.into_iter().fold(0, i64::max), setting.required);
+        let known = known.into_iter().fold(0, i64::max);
+        let required = setting.required;
         if known > required {
             return lagging(&format!("a commit waits for {required} of {known} standbys"));
         }

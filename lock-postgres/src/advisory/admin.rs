@@ -73,7 +73,9 @@ impl Admin {
         let mut by = row.held_by();
         by.token = Some(self.realm.token(reply, &row.realm, row.token));
         // Only a revoked lock has an expiry time.
-        by.remaining = by.remaining.filter(|_| row.vacant);
+        if !row.vacant {
+            by.remaining = None;
+        }
         by
     }
 

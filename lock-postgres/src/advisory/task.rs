@@ -82,7 +82,10 @@ impl Task {
             return Ok(());
         }
         let held = self.heartbeat().await;
-        heartbeats.into_iter().try_for_each(|reply| send(reply, held.clone()))
+        for reply in heartbeats {
+            send(reply, held.clone())?;
+        }
+        Ok(())
     }
 
     /// Requests locks. The next heartbeat releases the lock of a cancelled caller, whose claim is on no session.

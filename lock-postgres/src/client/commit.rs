@@ -34,8 +34,10 @@ pub(crate) async fn confirm_commit(
     statement: &Statement,
     deadline: Instant,
 ) -> Result<()> {
-    let is_synchronous = connection.backend.check.state.has_synchronous_standby;
-    let Some(barrier) = statement.barrier.as_ref().filter(|_| is_synchronous) else { return Ok(()) };
+    if !connection.backend.check.state.has_synchronous_standby {
+        return Ok(());
+    }
+    let Some(barrier) = &statement.barrier else { return Ok(()) };
     let confirmed = timeout_at(deadline, Box::pin(wait_for_standbys(connection, kind, barrier))).await;
     let unconfirmed = |kind| {
         let text = "the synchronous standby did not confirm the commit; the outcome is unknown";
@@ -51,7 +53,8 @@ pub(crate) async fn confirm_commit(
 async fn wait_for_standbys(connection: &mut Connection, kind: ConnectionKind, barrier: &Arc<str>) -> sqlx::Result<()> {
     const ACTION: &str = "confirming a commit";
     let progress = Statement::new(ACTION, READ_PROGRESS);
-    let (mut target, mut backoff) = (String::new(), None::<Backoff>);
+    let mut target = String::new();
+    let mut backoff: Option<Backoff> = None;
     loop {
         let rows = match connection.run(kind, &progress, &[Value::Text(target)]).await {
             Err(failed) if error::sqlstate(&failed).as_deref() == Some("42501") => break,

@@ -185,13 +185,14 @@ async fn connect_to_addresses(
     addresses: &[SocketAddr],
     deadline: Instant,
 ) -> Result<Connection, Option<Error>> {
-    let (mut failure, mut read_only) = (None, Vec::new());
+    let mut failure = None;
+    let mut read_only = Vec::new();
     let mut refusal = None;
     for number in 0..addresses.len().max(1) {
         let remaining = deadline.saturating_duration_since(Instant::now());
         let share = remaining / u32::try_from(addresses.len().max(1) - number).unwrap_or(u32::MAX);
         // The client itself connects to the first address of a name.
-        let address = addresses.get(number).copied().filter(|_| number > 0);
+        let address = if number == 0 { None } else { addresses.get(number).copied() };
         let host = Host { address: address.or(host.address), ..host };
         let is_last = number + 1 >= addresses.len();
         let attempt = if is_last { attempt } else { Attempt { first: None, ..attempt } };
@@ -382,7 +383,8 @@ pub(crate) async fn check_server(
         read_only = Some(session.map_err(|_| error::read_only_server(server))?);
     }
     let system: String = found.try_get("system").map_err(unexpected)?;
-    let (pid, clock): (i32, i64) = (row.try_get("pid").map_err(unexpected)?, row.try_get("clock").map_err(unexpected)?);
+    let pid: i32 = row.try_get("pid").map_err(unexpected)?;
+    let clock: i64 = row.try_get("clock").map_err(unexpected)?;
     let tag = format!("/* leasehold {mark} */");
     let condition = match kind {
         // The times rule out a reused process ID.
@@ -564,7 +566,8 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         certify(folder.path());
         let file = |name: &str| folder.path().join(name).display().to_string();
-        let (cert, key) = (file("cert.pem"), file("key.pem"));
+        let cert = file("cert.pem");
+        let key = file("key.pem");
         let server =
             PostgresServer::start(&["ssl=on", &format!("ssl_cert_file={cert}"), &format!("ssl_key_file={key}")]);
         // This listener accepts connections and never replies.

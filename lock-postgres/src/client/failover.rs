@@ -44,7 +44,9 @@ impl CurrentPrimary {
     /// Records a new connection's server, and returns the backends that it should terminate.
     pub(crate) fn reached(&self, host: usize, state: ServerState) -> Vec<String> {
         let mut known = locked(&self.0);
-        (known.host, known.started, known.was_reached) = (host, Some(state.started), true);
+        known.host = host;
+        known.started = Some(state.started);
+        known.was_reached = true;
         known.was_writable |= !state.is_read_only;
         std::mem::take(&mut known.abandoned)
     }
@@ -158,9 +160,10 @@ impl PrimaryCheck {
     pub(crate) fn update(&mut self, row: &PgRow) -> Result<bool, sqlx::Error> {
         let state = ServerState::decode(row)?;
         let is_tolerated = self.read_only.is_some_and(|session| session.opened.elapsed() < ReadOnlySession::LIFETIME);
-        match (state.is_read_only && !is_tolerated) || state.started != self.state.started {
-            true => self.demote(),
-            false => self.state = state,
+        if (state.is_read_only && !is_tolerated) || state.started != self.state.started {
+            self.demote();
+        } else {
+            self.state = state;
         }
         Ok(self.is_current())
     }

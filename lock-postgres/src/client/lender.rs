@@ -29,7 +29,8 @@ const CLOSE_TIMEOUT: Duration = Duration::from_millis(100);
 
 pub(super) fn new(pool: sqlx::PgPool) -> PgLender {
     let options = pool.connect_options();
-    let (host, port) = (options.get_host(), options.get_port());
+    let host = options.get_host();
+    let port = options.get_port();
     let server = format!("postgres {host}:{port}/{}", options.get_database().unwrap_or_default());
     Lender { pool, server, classify: error::classify_connect }
 }

@@ -54,8 +54,8 @@ impl Client {
             let primary = Arc::default();
             let logins = Arc::new(Logins::new(&config)?);
             let (kind, first) = connect_first(&config, &logins, &primary).await?;
-            let (size, connector) =
-                (config.connections, PrimaryConnector { config, kind, logins, primary, lender: None });
+            let size = config.connections;
+            let connector = PrimaryConnector { config, kind, logins, primary, lender: None };
             let client = Client::new(&shared_pools(connector.clone(), size), connector)?;
             client.pool.add(first);
             Ok(client)
@@ -80,7 +80,8 @@ impl Client {
         };
         let kind = if has_pooler { ConnectionKind::Pooled } else { ConnectionKind::Direct };
         let settings = (kind, config.connect_timeout, config.response_timeout);
-        let (config, primary) = (Arc::new(config.clone()), Arc::default());
+        let config = Arc::new(config.clone());
+        let primary = Arc::default();
         let logins = Arc::new(Logins::new(&config)?);
         let connector = PrimaryConnector { config, kind, logins, primary, lender: Some(lender.clone()) };
         Client::new(&lender.reserve(settings, connector.clone()).await?, connector)
@@ -117,7 +118,8 @@ impl Client {
 
     async fn run_in_task(&self, statement: &Statement, values: &[Value], is_urgent: bool) -> Result<Reply, StepError> {
         let pool = self.pool.clone();
-        let (statement, values) = (statement.clone(), values.to_vec());
+        let statement = statement.clone();
+        let values = values.to_vec();
         let (reply, outcome) = oneshot::channel();
         background()?.spawn(async move {
             let acquired = if is_urgent { pool.acquire_urgent().await } else { pool.acquire().await };
@@ -146,7 +148,8 @@ impl Client {
 
     /// Returns a setting's default value for this user and database.
     pub(crate) async fn default_setting(&self, name: &str) -> Result<String> {
-        let (action, limit) = ("reading a setting", self.config().response_timeout);
+        let action = "reading a setting";
+        let limit = self.config().response_timeout;
         // A pooled connection sets nothing at startup, so it shows the defaults.
         let connector = PrimaryConnector { kind: ConnectionKind::Pooled, ..self.connector.clone() };
         let mut connection = connector.connect().await?;

@@ -82,7 +82,9 @@ pub(crate) trait RunStatement {
 
 impl RunStatement for PooledConnection {
     async fn run(&mut self, statement: &Statement, values: &[Value]) -> Result<Reply, StepError> {
-        let (mut conflicts, mut termination, mut has_moved) = (0, None, false);
+        let mut conflicts = 0;
+        let mut termination = None;
+        let mut has_moved = false;
         loop {
             // This future now owns the connection, so dropping it closes the connection.
             let (mut connection, was_idle) = match take_for(self, statement, values).await {
@@ -91,7 +93,8 @@ impl RunStatement for PooledConnection {
                 Err(error) => return Err(termination.unwrap_or_else(|| StepError::from(error))),
             };
             let PrimaryConnector { config, kind, .. } = self.connector();
-            let (kind, limit) = (*kind, config.response_timeout);
+            let kind = *kind;
+            let limit = config.response_timeout;
             let deadline = Instant::now() + limit;
             // A release skips the ping that would have revealed a crash, after which the server sends no notice.
             let is_unchecked = statement.form == Form::Release && connection.checks_with(statement, values);

@@ -23,7 +23,8 @@ pub(crate) struct Reply {
 
 impl Reply {
     pub(crate) fn new(connection: &Connection, statement: &Statement, rows: Vec<PgRow>) -> Reply {
-        let (system, server) = (connection.system.clone(), connection.server.clone());
+        let system = connection.system.clone();
+        let server = connection.server.clone();
         Reply { rows, system, server, action: statement.action, was_resent: false }
     }
 

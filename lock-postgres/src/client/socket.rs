@@ -85,7 +85,10 @@ impl SharedListener {
         let _demand = Demand::new(&self.demand);
         let mut slot = self.listener.lock().await;
         let closed = || sqlx::Error::Io(std::io::ErrorKind::ConnectionAborted.into());
-        let mut taken = slot.take().filter(|_| !self.is_closed()).ok_or_else(closed)?;
+        let mut taken = slot.take().ok_or_else(closed)?;
+        if self.is_closed() {
+            return Err(closed());
+        }
         let listener = taken.0.as_mut().ok_or_else(closed)?;
         let rows = send((&mut *listener).acquire().await?, sql, values).await;
         // The receiving task gets no turn while statements follow each other.
@@ -105,7 +108,10 @@ impl SharedListener {
         let mut demand = self.demand.subscribe();
         drop(demand.wait_for(|count| *count == 0 || self.is_closed()).await);
         let mut slot = self.listener.lock().await;
-        let Some(AbortOnDrop(Some(listener))) = slot.as_mut().filter(|_| !self.is_closed()) else { return false };
+        let Some(AbortOnDrop(Some(listener))) = slot.as_mut() else { return false };
+        if self.is_closed() {
+            return false;
+        }
         let received = tokio::select! {
             received = listener.try_recv() => received,
             () = async { drop(demand.wait_for(|count| *count > 0 || self.is_closed()).await) } => return true,

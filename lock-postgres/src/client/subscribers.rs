@@ -212,7 +212,8 @@ mod tests {
     #[tokio::test]
     async fn subscribers_are_notified_only_of_their_name() {
         let subscribers = Arc::new(Subscribers::default());
-        let (mut a, mut also_a) = (subscribers.subscribe(releases("a")), subscribers.subscribe(releases("a")));
+        let mut a = subscribers.subscribe(releases("a"));
+        let mut also_a = subscribers.subscribe(releases("a"));
         let mut b = subscribers.subscribe(releases("b"));
         subscribers.notify("a");
         a.recv().await;
@@ -246,7 +247,8 @@ mod tests {
     async fn departure_notifies_only_the_successor() {
         let subscribers = Arc::new(Subscribers::default());
         for (origin, departure) in [("a", Departure::Uncertain), ("a!", Departure::LeaseEnded)] {
-            let (early, late) = (subscribers.subscribe(departures()), subscribers.subscribe(departures()));
+            let early = subscribers.subscribe(departures());
+            let late = subscribers.subscribe(departures());
             let mut late = std::pin::pin!(late.recv_from("a"));
             subscribers.notify("\u{3}job\u{3}b!");
             assert!(timeout(Duration::ZERO, &mut late).await.is_err());

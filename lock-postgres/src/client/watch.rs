@@ -143,7 +143,8 @@ async fn listen(
     requests: Arc<Requests>,
     state: watch::Sender<ListenerState>,
 ) {
-    let (channel, limit) = (client.config().table.channel(), client.config().connect_timeout * 2);
+    let channel = client.config().table.channel();
+    let limit = client.config().connect_timeout * 2;
     let late = || Error::no_answer(format_args!("{}: {ACTION}", client.config().location()), limit, Effect::None);
     match timeout(limit, open_listener(&client, &channel, &subscribers)).await.unwrap_or_else(|_| Err(late())) {
         Ok((listener, mut check)) => {
@@ -222,11 +223,14 @@ async fn open_listener(
     channel: &str,
     subscribers: &Arc<Subscribers>,
 ) -> Result<(Arc<SharedListener>, PrimaryCheck)> {
-    let (config, connector) = (client.config(), client.pool.connector());
+    let config = client.config();
+    let connector = client.pool.connector();
     let mut pooled = client.pool.acquire().await?;
     let (model, _) = take_primary(&mut pooled).await?;
-    let (endpoint, check) = (model.endpoint.clone(), model.backend.check.clone());
-    let (server, mark) = (model.server.clone(), model.mark.clone());
+    let endpoint = model.endpoint.clone();
+    let check = model.backend.check.clone();
+    let server = model.server.clone();
+    let mark = model.mark.clone();
     pooled.put_back(model);
     drop(pooled);
     let attempt = |endpoint| listen_at(endpoint, &server, channel, config.connect_timeout);

@@ -76,7 +76,8 @@ impl AdvisoryKey {
 /// Formats the key as `pg_locks` shows it: both halves, and the variant.
 impl fmt::Display for AdvisoryKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (number, form) = (self.number().cast_unsigned(), if matches!(self, AdvisoryKey::One(_)) { 1 } else { 2 });
+        let number = self.number().cast_unsigned();
+        let form = if matches!(self, AdvisoryKey::One(_)) { 1 } else { 2 };
         write!(f, "{}:{}:{form}", number >> 32, number as u32)
     }
 }
@@ -91,7 +92,8 @@ fn raw(text: &str) -> Option<AdvisoryKey> {
             Some(AdvisoryKey::One(key))
         }
         Some((a, b)) => {
-            let (first, second): (i32, i32) = (a.parse().ok()?, b.parse().ok()?);
+            let first: i32 = a.parse().ok()?;
+            let second: i32 = b.parse().ok()?;
             canonical(a, first.to_string())?;
             canonical(b, second.to_string())?;
             Some(AdvisoryKey::Two(first, second))

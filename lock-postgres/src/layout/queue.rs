@@ -152,10 +152,8 @@ pub(crate) fn for_turn(sql: &str, turn: Turn, name: &str, served: &str, is_exclu
         Turn::Newcomer => (&*has_entry, "false", ""),
         Turn::Admitted => (&*is_evicted, "true", DEQUEUE),
     };
-    let tells_successor = match is_exclusive {
-        true => format!("$3 < {}", (Contention::ENTRY_TTL / 2).as_micros()),
-        false => "true".to_owned(),
-    };
+    let tells_successor =
+        if is_exclusive { format!("$3 < {}", (Contention::ENTRY_TTL / 2).as_micros()) } else { "true".to_owned() };
     let dequeue = dequeue.replace("{served}", served).replace("{tells_successor}", &tells_successor);
     let sql = sql.replace("{is_reserved}", is_reserved).replace("{is_awaited}", is_awaited);
     sql.replace("{dequeue}", &dequeue.replace("{notify}", NOTIFY_DEPARTURE))

@@ -70,7 +70,7 @@ impl Row {
         let description = self.info.as_ref().and_then(|info| serde_json::from_str::<Description>(info).ok());
         if let Some(description) = description {
             by.share = description.share;
-            by.value = description.value().filter(|_| !self.vacant);
+            by.value = if self.vacant { None } else { description.value() };
             by.info = Some(description.info);
         }
         by

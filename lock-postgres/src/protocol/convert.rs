@@ -17,12 +17,11 @@ const MAX_ATTEMPTS: u64 = 8;
 pub(super) async fn convert(cx: &Context, claim: &Claim, token: u64, to: Share) -> Result<Option<Lease>> {
     let description = Description::with(claim, to, claim.value().as_deref());
     let mut values = vec![Value::text(claim.name()), claim.holder().into(), description.into(), token.into()];
-    let statement = match to.is_exclusive() {
-        true => &cx.statements.upgrade,
-        false => {
-            values.extend([Value::Number(to.limit().into()), Value::text(READERS)]);
-            &cx.statements.downgrade
-        }
+    let statement = if to.is_exclusive() {
+        &cx.statements.upgrade
+    } else {
+        values.extend([Value::Number(to.limit().into()), Value::text(READERS)]);
+        &cx.statements.downgrade
     };
     for tried in 0..MAX_ATTEMPTS {
         sleep(Duration::from_millis(tried.saturating_sub(1))).await;

@@ -13,7 +13,8 @@ use crate::protocol::{Context, locked_row_pauses};
 /// Renews leases in one table. Those whose rows are locked are retried after a pause.
 pub(super) async fn renew<'a>(cx: &Context, round: &mut Round<'a>, entries: &[Entry<'a>]) -> Result<()> {
     let statement = if round.home == Home::Name { &cx.statements.renew } else { &cx.statements.renew_shares };
-    let (mut entries, mut pauses) = (entries.to_vec(), locked_row_pauses());
+    let mut entries = entries.to_vec();
+    let mut pauses = locked_row_pauses();
     loop {
         let [names, holders] = lease_keys(entries.iter().map(|(_, claim)| *claim));
         let ttls = Value::Numbers(entries.iter().map(|(_, claim)| to_micros(claim.ttl())).collect());

@@ -30,8 +30,10 @@ pub(super) async fn wait<F: Future<Output = Result<Vec<HeldBy>>>>(
     obstacle: Obstacle,
     holders: impl Fn() -> F,
 ) -> Result<()> {
-    let holder = held.by.holder.filter(|_| obstacle != Obstacle::Unannounced);
-    let Some(holder) = holder else { return std::future::pending().await };
+    if obstacle == Obstacle::Unannounced {
+        return std::future::pending().await;
+    }
+    let Some(holder) = held.by.holder else { return std::future::pending().await };
     let name = row_name_of(claim);
     let mut subscription = cx.wakeups.subscribe(Topic::Releases(name.clone()));
     if !listen(cx).await {

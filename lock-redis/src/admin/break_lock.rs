@@ -22,8 +22,10 @@ pub(crate) async fn break_lock(
     if seen.waiting {
         return evict_waiter(cx, name, seen).await;
     }
-    let (space, slot) = (seen.share.space(), cx.keys.lock_slot(name));
-    let (key, shares) = (cx.keys.of_name(space, name), cx.keys.shares(space, name));
+    let space = seen.share.space();
+    let slot = cx.keys.lock_slot(name);
+    let key = cx.keys.of_name(space, name);
+    let shares = cx.keys.shares(space, name);
     let Some(holder) = seen.holder else {
         let text = format!(
             "\"{name}\" is held by another program and cannot be broken from here; if it is no longer needed, \

@@ -21,7 +21,8 @@ pub(crate) async fn diagnose(cx: &Context, declared: &Guarantees) -> Result<Vec<
     // The check of privileges needs the realm key, which reading the realm creates.
     let of_data = async { (realm_finding(cx).await, Access::probe(cx).await) };
     let (answers, (realm, access), sentinels) = join3(answers, of_data, sentinels_finding(&cx.config)).await;
-    let (mut servers, mut findings) = (Vec::new(), Vec::new());
+    let mut servers = Vec::new();
+    let mut findings = Vec::new();
     let is_any_up = answers.iter().any(Result::is_ok);
     for (node, answer) in nodes.iter().zip(answers) {
         match answer {
@@ -164,7 +165,10 @@ impl ServerInfo {
     /// Converts a fact to a finding. The severity of the `replicas` finding also depends on `wait`.
     fn fact_finding(&self, fact: &Fact, wait: u32) -> Finding {
         let mut finding = fact.finding();
-        match self.replicas.filter(|_| fact.code == REPLICAS && wait > 0) {
+        if fact.code != REPLICAS || wait == 0 {
+            return finding;
+        }
+        match self.replicas {
             Some(replicas) if replicas < wait => {
                 finding.severity = Severity::Error;
                 finding.text =

@@ -172,7 +172,8 @@ impl ServerInfo {
         const DECLARE: &str = "or declare durable=true if the service makes every write durable";
         let names = ["appendonly", "appendfsync", "no-appendfsync-on-rewrite"];
         let known: Vec<_> = names.iter().filter_map(|name| Some(format!("{name} {}", self.setting(name)?))).collect();
-        let (seen, lost) = (known.join(", "), CRASH_AND_POWER_LOSS - self.durability());
+        let seen = known.join(", ");
+        let lost = CRASH_AND_POWER_LOSS - self.durability();
         let fact = if lost.is_empty() {
             Fact::confirmed(CODE, seen)
         } else if known.len() < names.len() && self.setting("appendonly") != Some("no") {

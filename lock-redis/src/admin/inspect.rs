@@ -37,7 +37,8 @@ pub(crate) async fn waiters(cx: &Context, space: Space, name: &LockName) -> Resu
     })?;
     let waiters = entries.into_iter().zip(holders..).map(|((entry, age, remaining), ahead)| {
         let mut by = waiter(space, &entry);
-        (by.held_for, by.remaining) = (Some(Duration::from_millis(age)), Some(Duration::from_millis(remaining)));
+        by.held_for = Some(Duration::from_millis(age));
+        by.remaining = Some(Duration::from_millis(remaining));
         by.ahead = Some(ahead);
         by
     });
@@ -87,9 +88,10 @@ async fn holders_by_script(cx: &Context, space: Space, names: &[LockName]) -> Re
     let mut holders = Vec::new();
     for (name, value, remaining) in erased::try_join_all(reads).await?.into_iter().flatten() {
         holders.push(async move {
-            let holders = match value.is_text {
-                true => vec![value.into_held_by(&cx.tokens.realm(), share_with_limit(space, 1), remaining)],
-                false => sharers(cx, space, name, remaining).await?,
+            let holders = if value.is_text {
+                vec![value.into_held_by(&cx.tokens.realm(), share_with_limit(space, 1), remaining)]
+            } else {
+                sharers(cx, space, name, remaining).await?
             };
             Ok::<_, Error>((name.clone(), holders))
         });

@@ -24,7 +24,8 @@ pub(crate) async fn changed(cx: &Context, name: &LockName, seen: &[HeldBy]) -> R
     // Releases are announced on the channel of the lock, and new values on that of its shares.
     let [releases, values] = [cx.keys.lock(name), cx.keys.shares(Space::Locks, name)];
     let node = cx.client()?.node(cx.keys.lock_slot(name)).await?;
-    let (releases, values) = (node.subscribe(&releases).await?, node.subscribe(&values).await?);
+    let releases = node.subscribe(&releases).await?;
+    let values = node.subscribe(&values).await?;
     // Read before inspecting, so that no later change is missed.
     let version = current_version();
     if !differs(&inspect(cx, Space::Locks, name).await?, seen) {

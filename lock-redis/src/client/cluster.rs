@@ -25,8 +25,14 @@ pub(crate) struct Cluster {
     servers: Arc<Servers>,
     seeds: Vec<(String, u16)>,
     state: Mutex<Members>,
-    /// Held while the slot map is read. Contains the start time and outcome of the last read.
-    refreshing: tokio::sync::Mutex<Option<(Instant, Result<()>)>>,
+    /// Held while the slot map is read. Contains the last read.
+    refreshing: tokio::sync::Mutex<Option<Refresh>>,
+}
+
+/// One read of the slot map.
+struct Refresh {
+    started: Instant,
+    outcome: Result<()>,
 }
 
 #[derive(Default)]
@@ -83,7 +89,7 @@ impl Cluster {
     pub(crate) async fn node(self: &Arc<Self>, slot: u16) -> Result<Arc<Node>> {
         let known = {
             let state = self.state();
-            state.owner(slot).filter(|_| !state.stale)
+            if state.stale { None } else { state.owner(slot) }
         };
         if let Some(node) = known {
             return Ok(node);
@@ -105,7 +111,9 @@ impl Cluster {
         let deadline = Instant::now() + self.connector.config.response_timeout;
         let mut backoff = Backoff::new(MIN_RETRY_PAUSE, MAX_RETRY_PAUSE);
         loop {
-            let (mut node, mut asking, mut redirections) = (self.node(call.slot).await?, false, 0);
+            let mut node = self.node(call.slot).await?;
+            let mut asking = false;
+            let mut redirections = 0;
             let failure = loop {
                 let failure = match node.run_bounded(call, asking, started).await {
                     Ok(reply) => return Ok(Some(reply)),
@@ -145,15 +153,18 @@ impl Cluster {
 
     /// Reads the slot map. Callers that arrive before a poll begins share its outcome.
     async fn refresh(self: &Arc<Self>) -> Result<()> {
-        let (cluster, called) = (self.clone(), Instant::now());
+        let cluster = self.clone();
+        let called = Instant::now();
         run_detached("reading the slot map", None, async move {
             let mut last = cluster.refreshing.lock().await;
-            if let Some((_, outcome)) = last.as_ref().filter(|(started, _)| *started > called) {
-                return outcome.clone();
+            if let Some(refresh) = &*last
+                && refresh.started > called
+            {
+                return refresh.outcome.clone();
             }
             let started = Instant::now();
             let outcome = cluster.poll_members().await.map(|(map, source)| cluster.install(map, &source));
-            *last = Some((started, outcome.clone()));
+            *last = Some(Refresh { started, outcome: outcome.clone() });
             outcome
         })
         .await
@@ -174,7 +185,8 @@ impl Cluster {
     /// half of the connect timeout.
     async fn poll_members(&self) -> Result<(SlotMap, Arc<Node>)> {
         let known = self.known_nodes();
-        let (count, straggler_timeout) = (known.len(), tokio::time::sleep(self.connector.config.connect_timeout / 2));
+        let count = known.len();
+        let straggler_timeout = tokio::time::sleep(self.connector.config.connect_timeout / 2);
         let mut queries = TaskSet::default();
         for node in known {
             queries.spawn(async move { SlotMap::query(&node).await.map(|map| (map, node)) });

@@ -57,7 +57,8 @@ impl Connector {
             }
             Topology::OwnConnection => Endpoint::Own,
         };
-        let (tls, primary) = (TlsSettings::load(&config)?, (!config.is_cluster()).then(Arc::default));
+        let tls = TlsSettings::load(&config)?;
+        let primary = (!config.is_cluster()).then(Arc::default);
         let is_own = config.topology == Topology::OwnConnection;
         let first = Arc::new(FirstConnection::new(is_own || config.has_explicit_connect_timeout()));
         Ok(Connector {
@@ -161,8 +162,9 @@ impl Connector {
         login: &RedisConnectionInfo,
         subscriptions: Arc<Subscriptions>,
     ) -> Result<Multiplexed> {
-        let mut passwords = self.config.env_passwords.iter().filter(|_| login.password().is_none());
-        let mut from_env = login.username().and_then(|_| passwords.next());
+        let candidates: &[EnvPassword] = if login.password().is_none() { &self.config.env_passwords } else { &[] };
+        let mut passwords = candidates.iter();
+        let mut from_env = if login.username().is_some() { passwords.next() } else { None };
         loop {
             let login = from_env.map_or_else(|| login.clone(), |env| login.clone().set_password(&env.password));
             // Boxed, because the nested futures would exceed the compiler's recursion limit.
@@ -220,7 +222,7 @@ impl Connector {
             });
         // No Nagle delay for small messages; keepalive notices a host that vanished.
         let keepalive = TcpKeepalive::new().with_time(Duration::from_secs(5)).with_interval(Duration::from_secs(2));
-        let tls = self.tls.as_ref().filter(|_| matches!(address, ConnectionAddr::TcpTls { .. }));
+        let tls = if matches!(address, ConnectionAddr::TcpTls { .. }) { self.tls.as_ref() } else { None };
         if let (Some(connector), ConnectionAddr::TcpTls { host, port, .. }) = (connector, &address) {
             let stream = tls::connect(connector, host, *port, &keepalive).await?;
             return Multiplexed::over(Box::pin(stream), login, settings).await;
@@ -266,7 +268,8 @@ impl Connector {
         let mut failures = ServerFailures::default();
         let mut queries = TaskSet::default();
         for (host, port) in sentinels {
-            let (sentinel, service) = (self.for_address(host, *port), service.to_owned());
+            let sentinel = self.for_address(host, *port);
+            let service = service.to_owned();
             queries.spawn(async move { sentinel.ask_sentinel::<Option<(String, u16)>>(&master_query(&service)).await });
         }
         let mut votes: HashMap<(String, u16), usize> = HashMap::new();

@@ -121,9 +121,14 @@ pub(crate) struct Connection {
     pub(super) is_stalled: AtomicBool,
     /// The server's retention, if it has any, and when that was read. Reading it once is enough, because a restart
     /// ends the connection.
-    pub(super) retention: OnceLock<(Retention, Instant)>,
+    pub(super) retention: OnceLock<KnownRetention>,
     /// Set if it has sent the connector's opening queries.
     pub(crate) opening_replies: Mutex<Option<OpeningReplies>>,
+}
+
+pub(super) struct KnownRetention {
+    pub(super) retention: Retention,
+    pub(super) read_at: Instant,
 }
 
 /// What a store's first connection has learnt.
@@ -136,10 +141,10 @@ pub(crate) struct OpeningReplies {
 impl Connection {
     /// The server's retention for a call that was sent on this connection at `sent`.
     pub(crate) fn retention_at(&self, sent: Instant) -> Retention {
-        match self.retention.get() {
-            Some((Retention::Complete, _)) => Retention::Complete,
-            Some((Retention::Since(time), known)) => Retention::Since(*time + sent.saturating_duration_since(*known)),
-            None => Retention::Since(Duration::ZERO),
+        let Some(known) = self.retention.get() else { return Retention::Since(Duration::ZERO) };
+        match known.retention {
+            Retention::Complete => Retention::Complete,
+            Retention::Since(time) => Retention::Since(time + sent.saturating_duration_since(known.read_at)),
         }
     }
 

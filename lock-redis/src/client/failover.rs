@@ -25,7 +25,9 @@ pub(crate) fn watch_sentinels(connector: &Connector) -> Result<JoinSet<()>> {
     let mut tasks = JoinSet::new();
     let Endpoint::Master { sentinels, service } = &connector.endpoint else { return Ok(tasks) };
     for (host, port) in sentinels {
-        let (sentinel, service, mut named) = (connector.for_address(host, *port), service.clone(), None);
+        let sentinel = connector.for_address(host, *port);
+        let service = service.clone();
+        let mut named = None;
         let watching = async move {
             loop {
                 listen(&sentinel, &service, &mut named).await;
@@ -39,7 +41,8 @@ pub(crate) fn watch_sentinels(connector: &Connector) -> Result<JoinSet<()>> {
 
 /// Announces each change of the master that this sentinel has `named`, until the connection fails.
 async fn listen(sentinel: &Connector, service: &str, named: &mut Option<(String, u16)>) -> Option<Infallible> {
-    let (subscriptions, limit) = (Arc::new(Subscriptions::default()), sentinel.config.connect_timeout);
+    let subscriptions = Arc::new(Subscriptions::default());
+    let limit = sentinel.config.connect_timeout;
     let switches = subscriptions.add(CHANNEL);
     let mut connection = timeout(limit, sentinel.open_sentinel(subscriptions)).await.ok()?.ok()?;
     // A user who may not subscribe still polls.
@@ -48,7 +51,9 @@ async fn listen(sentinel: &Connector, service: &str, named: &mut Option<(String,
     loop {
         let seen = current_version();
         let master: Option<(String, u16)> = timeout(limit, query.query_async(&mut *connection)).await.ok()?.ok()?;
-        if let Some((host, port)) = master.clone().filter(|_| master != *named) {
+        if master != *named
+            && let Some((host, port)) = master.clone()
+        {
             sentinel.primary.as_ref()?.announce(&Endpoint::Address(host, port));
         }
         *named = master;

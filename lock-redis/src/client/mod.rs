@@ -103,7 +103,8 @@ impl Client {
 
     /// Runs a call in its own task, so that a caller that is not polled holds no permit.
     async fn dispatch(&self, call: Call, may_split: bool) -> Result<Option<Reply>> {
-        let (nodes, started) = (self.nodes.clone(), Arc::new(AtomicBool::new(false)));
+        let nodes = self.nodes.clone();
+        let started = Arc::new(AtomicBool::new(false));
         run_detached(call.script.action, Some(started.clone()), async move {
             match nodes {
                 Nodes::Single(node) => single_outcome(&node, &call, node.run_bounded(&call, false, &started).await),
@@ -126,7 +127,9 @@ impl Client {
                 let page = redis::from_redis_value(page.map_err(|failure| node.error(ACTION, failure))?);
                 let (next, keys): (u64, Vec<Vec<u8>>) =
                     page.map_err(|_| error::unexpected_reply(&node.name, ACTION))?;
-                keys.iter().for_each(|key| visit(key));
+                for key in &keys {
+                    visit(key);
+                }
                 cursor = (next != 0).then_some(next);
             }
         }

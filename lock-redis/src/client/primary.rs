@@ -16,17 +16,27 @@ pub(crate) struct Primary(Mutex<State>);
 
 #[derive(Debug, Default)]
 struct State {
-    /// The address, and the `run_id` that tells servers behind one address apart.
-    server: (String, Option<String>),
+    server: ServerId,
     connections: Vec<Weak<Subscriptions>>,
     /// The address that a sentinel announced last.
     announced: String,
     announcements: u64,
 }
 
+#[derive(Debug, Default, PartialEq)]
+struct ServerId {
+    address: String,
+    /// Tells servers behind one address apart.
+    run_id: Option<String>,
+}
+
 impl State {
     fn close_all(&mut self) {
-        self.connections.drain(..).filter_map(|connection| connection.upgrade()).for_each(|open| open.close());
+        for connection in self.connections.drain(..) {
+            if let Some(open) = connection.upgrade() {
+                open.close();
+            }
+        }
     }
 
     fn add(&mut self, connection: &Arc<Subscriptions>) {
@@ -50,8 +60,9 @@ impl Primary {
         run_id: Option<String>,
         connection: &Arc<Subscriptions>,
     ) -> bool {
-        let (mut state, server) = (locked(&self.0), (endpoint.to_string(), run_id));
-        if state.announcements != announcements && state.announced != server.0 {
+        let mut state = locked(&self.0);
+        let server = ServerId { address: endpoint.to_string(), run_id };
+        if state.announcements != announcements && state.announced != server.address {
             return false;
         }
         if state.server != server {
@@ -72,7 +83,7 @@ impl Primary {
         let mut state = locked(&self.0);
         state.announced = master.to_string();
         state.announcements += 1;
-        if state.announced != state.server.0 {
+        if state.announced != state.server.address {
             state.close_all();
         }
     }

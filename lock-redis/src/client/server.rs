@@ -13,7 +13,7 @@ use lock_core::{Error, ErrorKind, Result, Retention};
 use redis::{Pipeline, Value};
 
 use super::connect::Connector;
-use super::connection::{Connection, OpeningReplies, Role};
+use super::connection::{Connection, KnownRetention, OpeningReplies, Role};
 use super::watch::Subscriptions;
 use crate::error;
 use crate::layout::script::AT_CONNECT;
@@ -60,9 +60,14 @@ pub(super) struct Server {
     traffic: Traffic,
     main: Mutex<Option<Arc<Connection>>>,
     /// Held while connecting, and keeps the last failure with its time. `SingleFlight` would forget that failure.
-    connecting: tokio::sync::Mutex<Option<(Instant, Error)>>,
+    connecting: tokio::sync::Mutex<Option<FailedAttempt>>,
     /// The connections of busy runtimes.
     extras: Mutex<Vec<Weak<Connection>>>,
+}
+
+struct FailedAttempt {
+    ended_at: Instant,
+    error: Error,
 }
 
 impl Server {
@@ -118,8 +123,10 @@ impl Server {
             if let Some(connection) = server.open_main() {
                 return Ok(connection);
             }
-            if let Some((_, error)) = last_failure.as_ref().filter(|(when, _)| *when > arrived_at) {
-                return Err(error.clone());
+            if let Some(failure) = &*last_failure
+                && failure.ended_at > arrived_at
+            {
+                return Err(failure.error.clone());
             }
             let connected = match server.unclosed_main() {
                 Some(stalled) => server.recover_or_replace(stalled).await,
@@ -130,7 +137,7 @@ impl Server {
                     *locked(&server.main) = Some(connection.clone());
                     *last_failure = None;
                 }
-                Err(error) => *last_failure = Some((Instant::now(), error.clone())),
+                Err(error) => *last_failure = Some(FailedAttempt { ended_at: Instant::now(), error: error.clone() }),
             }
             connected
         };
@@ -244,7 +251,7 @@ impl Server {
         // The application's connection can reconnect unnoticed, so the server's uptime proves nothing there.
         let is_known = |retention: &Retention| self.connector.own.is_none() || *retention == Retention::Complete;
         if let Some(retention) = server.retention(config.durable).filter(is_known) {
-            let _ = connection.retention.set((retention, Instant::now()));
+            let _ = connection.retention.set(KnownRetention { retention, read_at: Instant::now() });
         }
         Ok(server)
     }

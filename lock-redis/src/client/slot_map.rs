@@ -42,9 +42,12 @@ impl SlotMap {
         queries.cmd("CLUSTER").arg("SLOTS").cmd("CLUSTER").arg("INFO");
         let mut answers = node.commands(ACTION, &queries).await?.into_iter();
         let slots = answers.next().unwrap_or(Value::Nil).extract_error();
-        let slots = slots.map_err(|failure| match error::is_cluster_disabled(&failure) {
-            true => Error::invalid_config(format!("{} is not a cluster node; use redis://", node.name)),
-            false => error::classify(&node.name, ACTION, failure),
+        let slots = slots.map_err(|failure| {
+            if error::is_cluster_disabled(&failure) {
+                Error::invalid_config(format!("{} is not a cluster node; use redis://", node.name))
+            } else {
+                error::classify(&node.name, ACTION, failure)
+            }
         })?;
         let ranges = parse_ranges(slots).ok_or_else(|| error::unexpected_reply(&node.name, ACTION))?;
         Ok(SlotMap { ranges, epoch: answers.next().and_then(parse_epoch).unwrap_or(0) })

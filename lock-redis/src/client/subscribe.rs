@@ -58,13 +58,20 @@ impl Connection {
         const ACTION: &str = "subscribing";
         let subscribed: Vec<_> = channels.iter().map(|channel| self.subscriptions.add(channel)).collect();
         // In this order, so that an idle channel that is wanted again ends up subscribed.
-        let both = async { join(self.unsubscribe(idle), self.subscribe(channels)).await.1 };
+        let both = async {
+            let (_unsubscribed, confirmed) = join(self.unsubscribe(idle), self.subscribe(channels)).await;
+            confirmed
+        };
         if let Err(failure) = self.within(ACTION, self.response_timeout, both).await {
-            channels.iter().for_each(|channel| self.subscriptions.remove(channel));
+            for channel in channels {
+                self.subscriptions.remove(channel);
+            }
             return Err(failure.classify(&self.server, ACTION));
         }
         // A release may have been published before the subscription, so earlier waiters must retry.
-        subscribed.iter().for_each(|channel| channel.notify());
+        for channel in &subscribed {
+            channel.notify();
+        }
         Ok(subscribed)
     }
 }
@@ -81,6 +88,8 @@ impl BatchExecutor for Connection {
         let (channels, replies): (Vec<_>, Vec<_>) =
             batch.into_iter().map(|pending| (pending.op, pending.reply)).unzip();
         let answers = self.subscribe_batch(&channels).await.unwrap_or_else(|error| vec![Err(error); channels.len()]);
-        replies.into_iter().zip(answers).for_each(|(reply, answer)| reply.send(answer));
+        for (reply, answer) in replies.into_iter().zip(answers) {
+            reply.send(answer);
+        }
     }
 }

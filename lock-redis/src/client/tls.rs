@@ -116,7 +116,8 @@ fn client_config(files: &TlsFiles, verifies_certificate: bool, verifies_hostname
         config.enable_sni = false;
         return Ok(config);
     }
-    let (roots, algorithms) = (files.roots()?, Tls::provider()?.signature_verification_algorithms.all);
+    let roots = files.roots()?;
+    let algorithms = Tls::provider()?.signature_verification_algorithms.all;
     files.client_config_with(DEFAULT_VERSIONS, move |own, intermediates, _, now| {
         let own = ParsedCertificate::try_from(own)?;
         verify_server_cert_signed_by_trust_anchor(&own, &roots, intermediates, now, algorithms)

@@ -33,9 +33,15 @@ pub(crate) struct Channel {
 /// recipient starts to wait.
 #[derive(Debug, Default)]
 struct Recipients {
-    all: HashMap<Vec<u8>, (watch::Sender<u64>, Instant)>,
+    all: HashMap<Vec<u8>, Recipient>,
     /// The size at which unused ones are next removed.
     prune_at: usize,
+}
+
+#[derive(Debug)]
+struct Recipient {
+    version: watch::Sender<u64>,
+    last_used: Instant,
 }
 
 /// How long a message is kept for a recipient that is not waiting.
@@ -118,7 +124,9 @@ impl Subscriptions {
     pub(crate) fn close(&self) {
         let mut state = locked(&self.0);
         state.closed = true;
-        state.channels.drain().for_each(|(_, channel)| channel.notify());
+        for (_, channel) in state.channels.drain() {
+            channel.notify();
+        }
     }
 
     /// Prepares for another attempt to connect, after a refusal that may have closed the connection.
@@ -135,12 +143,13 @@ impl Recipients {
     fn get(&mut self, recipient: &[u8]) -> &watch::Sender<u64> {
         let now = Instant::now();
         if self.all.len() >= self.prune_at {
-            self.all.retain(|_, (version, used)| version.receiver_count() > 0 || now - *used < MESSAGE_TTL);
+            self.all.retain(|_, known| known.version.receiver_count() > 0 || now - known.last_used < MESSAGE_TTL);
             self.prune_at = 2 * self.all.len() + 64;
         }
-        let (version, used) = self.all.entry(recipient.to_owned()).or_insert_with(|| (watch::Sender::new(0), now));
-        *used = now;
-        version
+        let new = || Recipient { version: watch::Sender::new(0), last_used: now };
+        let known = self.all.entry(recipient.to_owned()).or_insert_with(new);
+        known.last_used = now;
+        &known.version
     }
 }
 

@@ -159,7 +159,8 @@ impl RedisConfig {
                 Error::invalid_config(format!("wait={wait} is too large; use at most the number of replicas"))
             })?;
         }
-        (config.durable, config.failover) = (url.flag("durable")?, FailOver::from_url(url)?);
+        config.durable = url.flag("durable")?;
+        config.failover = FailOver::from_url(url)?;
         config.check()?;
         Ok(config)
     }
@@ -179,8 +180,10 @@ impl RedisConfig {
     }
 
     fn set_tls(&mut self, url: &StoreUrl) -> Result<()> {
-        let (certificate, hostname) = (url.flag("verify_certificate")?, url.flag("verify_hostname")?);
-        (self.verify_certificate, self.verify_hostname) = (certificate.unwrap_or(true), hostname.unwrap_or(true));
+        let certificate = url.flag("verify_certificate")?;
+        let hostname = url.flag("verify_hostname")?;
+        self.verify_certificate = certificate.unwrap_or(true);
+        self.verify_hostname = hostname.unwrap_or(true);
         let is_tls = match (url.scheme(), url.flag("tls")?) {
             ("rediss", Some(false)) => return Err(Error::invalid_config("tls=false contradicts rediss:; use redis:")),
             ("redis+unix", Some(true)) => {
@@ -190,7 +193,7 @@ impl RedisConfig {
         };
         let file = Tls::KEYS.into_iter().find(|key| url.value(key).is_some());
         let verification = [certificate, hostname].contains(&Some(true)).then_some("verifying the server");
-        if let Some(setting) = file.or(verification).filter(|_| !is_tls) {
+        if !is_tls && let Some(setting) = file.or(verification) {
             return Err(Error::invalid_config(format!("{setting} requires TLS; use rediss:// or add tls=true")));
         }
         self.tls = is_tls.then(|| Tls::from_url(url)).transpose()?;

@@ -154,7 +154,8 @@ fn with_login(url: StoreUrl) -> Result<StoreUrl> {
         ))),
         (one, other) => Ok(one.or(other).map(str::to_owned)),
     };
-    let (user, password) = (merge("user", user)?, merge("password", password)?);
+    let user = merge("user", user)?;
+    let password = merge("password", password)?;
     if password.is_some() && url.password().is_none() && url.credentials().is_some() {
         return Err(Error::invalid_config("the URL has a password beside a credentials provider; remove one of them"));
     }

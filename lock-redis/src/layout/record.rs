@@ -151,9 +151,13 @@ impl LockValue {
         let (token, info) = rest.split_once('.').unwrap_or((rest, ""));
         // `!` marks a lease that was revoked, or released before its minimum hold time.
         let (vacant, info) = info.strip_prefix('!').map_or((false, info), |info| (true, info));
+        // `parse` would also accept a sign.
+        if !token.bytes().all(|byte| byte.is_ascii_digit()) {
+            return None;
+        }
         Some(LockValue {
             holder: Some(holder.parse().ok()?),
-            token: token.parse().ok().filter(|_| token.bytes().all(|byte| byte.is_ascii_digit()))?,
+            token: token.parse().ok()?,
             since: if vacant { None } else { since_in(info) },
             value: if vacant { None } else { published(info) },
             info: serde_json::from_str(info).ok().filter(|info| *info != HolderInfo::default()),
@@ -223,7 +227,8 @@ mod tests {
     #[test]
     fn suffix_cache_follows_changed_info() {
         let cache = InfoSuffixCache::default();
-        let (one, other) = (HolderInfo::new("h", 7, "one"), HolderInfo::new("h", 7, "other"));
+        let one = HolderInfo::new("h", 7, "one");
+        let other = HolderInfo::new("h", 7, "other");
         for info in [&one, &one, &other, &HolderInfo::default(), &one] {
             for since in [Some(1), Some(2), None] {
                 assert_eq!(*cache.get(info, since), with_since(info_suffix(info), since));

@@ -63,7 +63,9 @@ impl Batchers {
     pub(super) async fn submit(&self, slot: u16, op: Op, claim: &Claim) -> Result<Submission<SlotBatcher>> {
         let new = || {
             let batcher = Batcher::new("redis", MAX_BATCH).with_in_flight(TARGET_IN_FLIGHT, MAX_IN_FLIGHT);
-            let (client, keys, tokens) = (self.client.clone(), self.keys.clone(), self.tokens.clone());
+            let client = self.client.clone();
+            let keys = self.keys.clone();
+            let tokens = self.tokens.clone();
             Arc::new(SlotBatcher { slot, client, keys, tokens, queue: self.queue.clone(), batcher })
         };
         let batcher = locked(&self.by_slot).entry(slot).or_insert_with(new).clone();
@@ -82,8 +84,16 @@ impl BatchExecutor for SlotBatcher {
     async fn execute(self: Arc<Self>, mut batch: Vec<Pending>) {
         batch.sort_by_key(|pending| pending.op.0);
         match self.send(&batch).await {
-            Ok(replies) => batch.into_iter().zip(replies).for_each(|(pending, reply)| pending.reply.send(Ok(reply))),
-            Err(error) => batch.into_iter().for_each(|pending| pending.reply.send(Err(error.clone()))),
+            Ok(replies) => {
+                for (pending, reply) in batch.into_iter().zip(replies) {
+                    pending.reply.send(Ok(reply));
+                }
+            }
+            Err(error) => {
+                for pending in batch {
+                    pending.reply.send(Err(error.clone()));
+                }
+            }
         }
     }
 }

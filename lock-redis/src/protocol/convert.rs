@@ -12,8 +12,10 @@ use crate::layout::reply::Outcome;
 use crate::layout::script::{self, Call};
 
 pub(crate) async fn convert(cx: &Context, claim: &Claim, token: u64, to: Share) -> Result<Option<Lease>> {
-    let (key, slot) = (cx.keys.of_claim(claim), cx.keys.lock_slot(claim.name()));
-    let (shares, holder) = (cx.keys.shares(to.space(), claim.name()), String::from(claim.holder()));
+    let key = cx.keys.of_claim(claim);
+    let slot = cx.keys.lock_slot(claim.name());
+    let shares = cx.keys.shares(to.space(), claim.name());
+    let holder = String::from(claim.holder());
     let call = |counter: &Counter| {
         let arguments = (&holder, to.limit(), counter.known, counter.may_be_new, millis(claim.ttl()), token);
         Call::new(&script::CONVERT, slot, &[&key, &counter.key, &shares, &cx.keys.queue_of(claim)], arguments)

@@ -59,12 +59,16 @@ pub(crate) struct Context {
 impl Context {
     pub(crate) fn new(connector: &Connector) -> Result<Context> {
         let config = connector.config.clone();
-        let (keys, tokens) = (Keys::new(&config.prefix, config.is_cluster())?, Arc::new(Tokens::default()));
+        let keys = Keys::new(&config.prefix, config.is_cluster())?;
+        let tokens = Arc::new(Tokens::default());
         let queue = Arc::new(Queue::new(&keys, config.topology != Topology::OwnConnection));
         let servers = Arc::new(Servers::default());
         let batchers = {
             let servers = servers.clone();
-            let (connector, keys, tokens, queue) = (connector.clone(), keys.clone(), tokens.clone(), queue.clone());
+            let connector = connector.clone();
+            let keys = keys.clone();
+            let tokens = tokens.clone();
+            let queue = queue.clone();
             PerRuntime::new(move || {
                 Batchers::new(Client::new(&connector, &servers), keys.clone(), tokens.clone(), queue.clone())
             })

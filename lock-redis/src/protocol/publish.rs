@@ -7,7 +7,8 @@ use crate::layout::record::information;
 use crate::layout::script::{self, Call};
 
 pub(crate) async fn publish(cx: &Context, claim: &Claim, value: &[u8]) -> Result<bool> {
-    let (key, shares) = (cx.keys.of_claim(claim), cx.keys.shares(claim.share().space(), claim.name()));
+    let key = cx.keys.of_claim(claim);
+    let shares = cx.keys.shares(claim.share().space(), claim.name());
     let arguments = (String::from(claim.holder()), information(claim.info(), Some(value)), &shares);
     // A migrating slot refuses a call that names an absent key.
     let keys = &[&key, &shares][..if claim.may_be_shared() { 2 } else { 1 }];

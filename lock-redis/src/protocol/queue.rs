@@ -21,7 +21,8 @@ pub(crate) struct Queue {
 impl Queue {
     pub(super) fn new(keys: &Keys, is_notified: bool) -> Queue {
         let id = if is_notified { random::hex128() } else { String::new() };
-        let (lock_place, writer_place) = (place(Share::Lock, &id), place(Share::Write, &id));
+        let lock_place = place(Share::Lock, &id);
+        let writer_place = place(Share::Write, &id);
         Queue { inbox: keys.inbox(&id), lock_place, writer_place, id, is_enabled: AtomicBool::new(false) }
     }
 

@@ -16,7 +16,8 @@ pub(crate) async fn raise(cx: &Context, claim: &Claim, number: u64) -> Result<Ra
     if number >= MAX_COUNTER {
         return Err(Error::refused(ErrorKind::Protocol, format!("token {number} is too large for the Redis counter")));
     }
-    let (key, slot) = (cx.keys.of_claim(claim), cx.keys.lock_slot(claim.name()));
+    let key = cx.keys.of_claim(claim);
+    let slot = cx.keys.lock_slot(claim.name());
     let shares = cx.keys.shares(claim.share().space(), claim.name());
     let call = |counter: &Counter| {
         let keys = &[&key, &counter.key, &shares][..if claim.may_be_shared() { 3 } else { 2 }];
@@ -47,7 +48,8 @@ pub(crate) async fn record(cx: &Context, change: Option<(&str, &str, &str)>) -> 
         let text = plain_read::get(cx, &cx.keys.quorum_record()).await?;
         return Ok(StoredRecord { realm, text: text.filter(|text| !text.is_empty()) });
     }
-    let (realm, record) = (cx.keys.realm(), cx.keys.quorum_record());
+    let realm = cx.keys.realm();
+    let record = cx.keys.quorum_record();
     let call = Call::new(&script::RECORD, cx.keys.slot(&realm), &[&realm, &record], (random::hex128(), change));
     let reply = cx.client()?.run(call).await?;
     match change {

@@ -124,7 +124,8 @@ pub(crate) async fn start_new(cx: &Context) -> Result<Realm> {
 
 /// Renames the counters of the old realm, so that they continue in the new one and running processes notice.
 async fn move_counters(cx: &Context, old: &str, new: &str) -> Result<()> {
-    let (client, mut slots) = (&cx.client()?, BTreeSet::new());
+    let client = &cx.client()?;
+    let mut slots = BTreeSet::new();
     let scanned = if cx.config.is_cluster() {
         let mut visit = |key: &[u8]| slots.extend(std::str::from_utf8(key).map(|key| cx.keys.slot(key)));
         client.scan(&cx.keys.counters(old), &mut visit).await

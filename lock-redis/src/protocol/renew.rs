@@ -35,7 +35,8 @@ async fn renew_group(cx: &Context, slot: u16, shared: bool, entries: Vec<Entry<'
         join_all(entries.into_iter().map(|entry| Box::pin(renew_group(cx, slot, shared, vec![entry]))))
     };
     let Some(reply) = reply else { return renew_each(entries).await.into_iter().collect() };
-    let (mut renewed, mut failed) = (Vec::with_capacity(entries.len()), Vec::new());
+    let mut renewed = Vec::with_capacity(entries.len());
+    let mut failed = Vec::new();
     for (&(entry, claim), answer) in entries.iter().zip(reply.elements(entries.len())?) {
         match answer {
             Value::Int(0) => entry.answer(RenewalOutcome::NotHeld),
@@ -63,7 +64,8 @@ async fn renew_in_migration(cx: &Context, slot: u16, entry: &[Entry<'_>]) -> Res
 }
 
 fn call(cx: &Context, slot: u16, shared: bool, entries: &[Entry<'_>]) -> Call {
-    let (mut keys, mut arguments) = (Vec::new(), Vec::new());
+    let mut keys = Vec::new();
+    let mut arguments = Vec::new();
     for (_, claim) in entries {
         keys.push(cx.keys.of_claim(claim));
         keys.extend(shared.then(|| cx.keys.shares(claim.share().space(), claim.name())));

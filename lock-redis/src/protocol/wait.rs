@@ -29,7 +29,8 @@ pub(crate) async fn wait(cx: &Context, claim: &Claim, held: &Contention) -> Resu
         releases.await?.changed_since(held.version).await;
         return Ok(());
     }
-    let (holder, is_first) = (String::from(claim.holder()), state(claim).is_first);
+    let holder = String::from(claim.holder());
+    let is_first = state(claim).is_first;
     if is_first {
         // The holder may not know the queue, and then announces its release only on the name's channel.
         let (releases, inbox) = try_join(releases, node.subscribe(&cx.queue.inbox)).await?;

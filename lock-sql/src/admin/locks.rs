@@ -48,7 +48,9 @@ pub async fn waiters<D: Dialect>(dialect: &D, name: &LockName, space: Space) -> 
     let mut waiters = waiters.ok_or_else(|| reply.unexpected())?;
     if !waiters.is_empty() {
         let holders = read_position(dialect, &statements.look, &values, Share::Lock).await?.holders;
-        waiters.iter_mut().zip(holders..).for_each(|(by, ahead)| by.ahead = u32::try_from(ahead).ok());
+        for (by, ahead) in waiters.iter_mut().zip(holders..) {
+            by.ahead = u32::try_from(ahead).ok();
+        }
     }
     Ok(waiters)
 }
@@ -101,14 +103,19 @@ pub async fn break_lock<D: Dialect>(
         };
         let reply = dialect.run(statement, &values).await?;
         // The lease can end between the statement's read and its change.
-        let was_changed = reply.changed()?;
-        let Some(row) = reply.rows().next().filter(|_| was_changed) else { continue };
+        if !reply.changed()? {
+            continue;
+        }
+        let Some(row) = reply.rows().next() else { continue };
         let by = dialect.held_by(&reply, row).ok_or_else(|| reply.unexpected())?;
         let used = by.token.as_ref().map(|token| {
             let number = reply.number(row, "used").map_or(token.number() + 1, i64::unsigned_abs);
             FencingToken::new(token.realm().clone(), number)
         });
-        let free_in = by.remaining.filter(|_| how == BreakMode::Revoke).unwrap_or_default();
+        let free_in = match how {
+            BreakMode::Revoke => by.remaining.unwrap_or_default(),
+            BreakMode::Now => Duration::ZERO,
+        };
         return Ok(Some(Eviction::new(by, used, free_in)));
     }
     Ok(None)
@@ -118,7 +125,8 @@ pub async fn break_lock<D: Dialect>(
 pub async fn prune<D: Dialect>(dialect: &D, idle: Duration) -> Result<u64> {
     let (last, earlier) = dialect.statements().prune.split_last().expect("BUG: a dialect has a statement for pruning");
     prune_entries(dialect, idle).await?;
-    let (mut after, mut removed) = (String::new(), 0);
+    let mut after = String::new();
+    let mut removed = 0;
     loop {
         let values = [to_micros(idle).into(), D::PRUNE_ROWS.into(), after.into()];
         for statement in earlier {

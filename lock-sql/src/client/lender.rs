@@ -24,7 +24,8 @@ impl<DB: sqlx::Database> Lender<DB> {
     /// Reserves connections of the pool for `connector`. Stores with equal `settings` share them.
     pub async fn reserve<C: Connector>(&self, settings: impl fmt::Debug, connector: C) -> Result<Pools<C>> {
         let options = self.pool.options();
-        let (pool, max_connections) = (std::ptr::from_ref(options).addr(), options.get_max_connections());
+        let pool = std::ptr::from_ref(options).addr();
+        let max_connections = options.get_max_connections();
         let loan = Loan { pool, max_connections, settings: format!("{settings:?}") };
         Pools::borrowed(loan, connector, self.pool.close_event()).await
     }

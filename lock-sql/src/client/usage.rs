@@ -27,7 +27,8 @@ impl Usage {
     /// Starts the task that keeps a connection of `pool` open. It ends with the pool.
     pub fn new<C: Connector>(pool: &Arc<ConnectionPool<C>>) -> Result<Usage> {
         let usage = Usage { users: Arc::default(), waiting: Arc::default() };
-        let (pool, users) = (Arc::downgrade(pool), Arc::downgrade(&usage.users));
+        let pool = Arc::downgrade(pool);
+        let users = Arc::downgrade(&usage.users);
         background()?.spawn(async move {
             loop {
                 tokio::time::sleep(KEEP_ALIVE_INTERVAL).await;

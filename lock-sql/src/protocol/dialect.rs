@@ -193,10 +193,12 @@ pub struct Round<'a> {
 impl<'a> Round<'a> {
     /// Reports whether the table had the lease, and so renewed it.
     pub fn report(&mut self, (renewal, claim): Entry<'a>, is_renewed: bool) {
-        match is_renewed {
-            true => renewal.answer(RenewalOutcome::HeldFor(claim.ttl())),
-            false if Home::of(claim).len() > self.position + 1 => self.elsewhere.push((renewal, claim)),
-            false => renewal.answer(RenewalOutcome::NotHeld),
+        if is_renewed {
+            renewal.answer(RenewalOutcome::HeldFor(claim.ttl()));
+        } else if Home::of(claim).len() > self.position + 1 {
+            self.elsewhere.push((renewal, claim));
+        } else {
+            renewal.answer(RenewalOutcome::NotHeld);
         }
     }
 }

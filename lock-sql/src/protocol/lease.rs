@@ -15,16 +15,17 @@ use crate::protocol::queue::leave;
 /// Renews each lease in whichever table has it.
 pub async fn renew<D: Leases>(dialect: &D, batch: &RenewalBatch) -> Result<()> {
     let mut entries: Vec<_> = batch.leases().collect();
-    let (mut position, mut outcome) = (0, Ok(()));
+    let mut position = 0;
+    let mut outcome = Ok(());
     while !entries.is_empty() {
         let (names, shares): (Vec<_>, Vec<_>) =
             entries.into_iter().partition(|(_, claim)| Home::of(claim)[position] == Home::Name);
         let [mut of_names, mut of_shares] =
             [Home::Name, Home::Share].map(|home| Round { home, position, elsewhere: Vec::new() });
         // Neither table waits for the other.
-        let renewed =
+        let (names_renewed, shares_renewed) =
             tokio::join!(renew_in(dialect, &mut of_names, &names), renew_in(dialect, &mut of_shares, &shares));
-        outcome = renewed.1.and(renewed.0).and(outcome);
+        outcome = shares_renewed.and(names_renewed).and(outcome);
         entries = [of_names.elsewhere, of_shares.elsewhere].concat();
         position += 1;
     }
@@ -42,8 +43,10 @@ pub async fn release<D: Leases>(dialect: &D, claim: &Claim, linger: Duration) ->
         was_held = match home {
             Home::Name if linger.is_zero() => dialect.release_name(claim).await?,
             Home::Name => {
-                let (name, token) = (row_name_of(claim), claim.token().unwrap_or(u64::MAX));
-                let (time, placeholder) = (to_micros(linger), Holder::fresh());
+                let name = row_name_of(claim);
+                let token = claim.token().unwrap_or(u64::MAX);
+                let time = to_micros(linger);
+                let placeholder = Holder::fresh();
                 let values = [name.into(), claim.holder().into(), token.into(), time.into(), placeholder.into()];
                 dialect.run(&dialect.statements().release_lingering, &values).await?.changed()?
             }

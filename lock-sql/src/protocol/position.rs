@@ -36,7 +36,9 @@ impl QueuePosition {
     /// Decodes the reply to `look` or `enter`.
     pub(crate) fn read<D: Dialect>(dialect: &D, reply: &D::Reply, share: Share) -> Option<QueuePosition> {
         let number = |column| reply.rows().find_map(|row| reply.number(row, column)).map(|n| n.max(0).unsigned_abs());
-        let (holders, ahead, least_held) = (number("holders").unwrap_or(0), number("ahead")?, number("least_held"));
+        let holders = number("holders").unwrap_or(0);
+        let ahead = number("ahead")?;
+        let least_held = number("least_held");
         let is_behind_waiters = ahead > 0 && holders < least_held.unwrap_or(u64::MAX).min(share.limit().into());
         let by = match reply.rows().find(|row| reply.number(row, "holders").is_some()) {
             _ if is_behind_waiters => reply.rows().find_map(|row| read_waiter(reply, row)).unwrap_or(unknown_waiter()),
@@ -99,7 +101,8 @@ pub(crate) fn read_waiter<R: Response>(reply: &R, row: &R::Row) -> Option<HeldBy
     by.held_for = reply.number(row, "waited").map(|micros| Duration::from_micros(micros.max(0).unsigned_abs()));
     let description = reply.text(row, "waiter_info").and_then(|info| serde_json::from_str::<Description>(info).ok());
     if let Some(description) = description {
-        (by.share, by.info) = (description.share, Some(description.info));
+        by.share = description.share;
+        by.info = Some(description.info);
     }
     Some(by)
 }
@@ -110,7 +113,8 @@ mod tests {
 
     #[test]
     fn smallest_limit_decides_admission() {
-        let (readers, two) = (Some(u64::from(u32::MAX)), Share::Permit(2.try_into().unwrap()));
+        let readers = Some(u64::from(u32::MAX));
+        let two = Share::Permit(2.try_into().unwrap());
         for (holders, least_held, ahead, least_ahead, share, is_admitted, is_at_front) in [
             (0, None, 0, None, Share::Lock, true, true),
             (0, None, 1, Some(1), Share::Lock, false, false),

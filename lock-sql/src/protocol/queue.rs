@@ -68,15 +68,15 @@ pub(crate) async fn enter<D: Waits>(dialect: &D, claim: &Claim, ttl: Duration) -
     ];
     let statements = &dialect.queue().statements;
     let found = read_position(dialect, &statements.enter, &values, claim.share()).await?;
-    match (found.is_evicted, is_new && reuses_holder(claim)) {
-        (false, _) => Ok(found),
-        (true, false) => Err(evicted_waiter(claim.name())),
-        // The marker was meant for an earlier wait of the same holder.
-        (true, true) => {
-            dialect.run(&statements.leave, &values[..2]).await?;
-            read_position(dialect, &statements.enter, &values, claim.share()).await
-        }
+    if !found.is_evicted {
+        return Ok(found);
     }
+    if is_new && reuses_holder(claim) {
+        // The marker was meant for an earlier wait of the same holder.
+        dialect.run(&statements.leave, &values[..2]).await?;
+        return read_position(dialect, &statements.enter, &values, claim.share()).await;
+    }
+    Err(evicted_waiter(claim.name()))
 }
 
 /// Extends the entry of a claim whose last position was `before`. Returns false if the queue has to be read.
@@ -86,9 +86,13 @@ pub(crate) async fn extend<D: Waits>(
     before: &QueuePosition,
     ttl: Duration,
 ) -> Result<bool> {
-    let Some(holder) = before.by.holder.filter(|_| !before.by.waiting) else { return Ok(false) };
+    if before.by.waiting {
+        return Ok(false);
+    }
+    let Some(holder) = before.by.holder else { return Ok(false) };
     dialect.watch_departures(claim);
-    let (name, predecessor) = (row_name_of(claim), before.predecessor.clone().unwrap_or_default());
+    let name = row_name_of(claim);
+    let predecessor = before.predecessor.clone().unwrap_or_default();
     let values = [name.into(), claim.holder().into(), to_micros(ttl).into(), predecessor.into(), holder.into()];
     dialect.run(&dialect.queue().statements.extend, &values).await?.changed()
 }

@@ -63,7 +63,8 @@ impl<S> Queue<S> {
 
     /// Counts a claim as entering until the result is dropped.
     pub(crate) fn start_entering(&self, claim: &Claim, limit: usize) -> Entering<'_> {
-        let (name, mut entering) = (row_name_of(claim), locked(&self.entering));
+        let name = row_name_of(claim);
+        let mut entering = locked(&self.entering);
         let is_busy = entering.len() > MAX_ENTERING_NAMES;
         let count = entering.entry(name.clone()).or_default();
         *count += 1;

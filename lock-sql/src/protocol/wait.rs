@@ -72,16 +72,19 @@ async fn wait_at<D: Waits>(dialect: &D, claim: &Claim, held: &Contention, positi
         dialect.departure(claim, position.predecessor.as_deref().unwrap_or_default(), position.ahead).await
     };
     let mut state = state::<D>(claim);
-    (state.last_wait, state.far_behind) =
-        (if matches!(has_turn, Ok(true)) { WaitOutcome::TurnReached } else { WaitOutcome::Unknown }, None);
+    state.last_wait = if matches!(has_turn, Ok(true)) { WaitOutcome::TurnReached } else { WaitOutcome::Unknown };
+    state.far_behind = None;
     has_turn.map(drop)
 }
 
 /// Polls until the queue admits the claim, or until the holders may have let it in at the front. It only reads.
 async fn poll<D: Waits>(dialect: &D, claim: &Claim, held: &Contention, first: &QueuePosition) -> Result<()> {
-    let (queue, share) = (dialect.queue(), claim.share());
+    let queue = dialect.queue();
+    let share = claim.share();
     let interval = PollInterval::new(SHORTEST_PAUSE, queue.poll_interval);
-    let (mut ahead, mut is_at_front, mut permit) = (first.ahead, first.is_at_front(share), None);
+    let mut ahead = first.ahead;
+    let mut is_at_front = first.is_at_front(share);
+    let mut permit = None;
     loop {
         let rank = if is_at_front { 0 } else { u32::try_from(ahead).unwrap_or(u32::MAX) };
         let pause = state::<D>(claim).poll.next_pause(rank, interval);
@@ -106,9 +109,12 @@ async fn poll<D: Waits>(dialect: &D, claim: &Claim, held: &Contention, first: &Q
         if position.admits(share) || position.is_evicted {
             return Ok(());
         }
-        (ahead, is_at_front) = (position.ahead, position.is_at_front(share));
+        ahead = position.ahead;
+        is_at_front = position.is_at_front(share);
         let mut state = state::<D>(claim);
-        state.far_behind.take_if(|_| !position.is_distant(share));
+        if !position.is_distant(share) {
+            state.far_behind = None;
+        }
         state.last_wait = if ahead == first.ahead { WaitOutcome::Unchanged } else { WaitOutcome::Unknown };
     }
 }

@@ -44,7 +44,8 @@ where
     };
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
     // Any local user can reach the port, so our client proves itself with a secret in place of the database.
-    let (options, secret) = (endpoint.options.clone(), random::hex128());
+    let options = endpoint.options.clone();
+    let secret = random::hex128();
     let database = options.get_database().unwrap_or(options.get_username()).to_owned();
     let options = options.host("127.0.0.1").port(listener.local_addr()?.port());
     let options = options.ssl_mode(PgSslMode::Disable).database(&secret);
@@ -66,7 +67,8 @@ where
 
 /// Returns `None` if neither the server nor sqlx has TLS, and the mode allows that. sqlx can then connect directly.
 async fn connect_to_server(endpoint: &Endpoint, files: &TlsFiles) -> sqlx::Result<Option<Box<dyn Stream>>> {
-    let (host, mode) = (endpoint.options.get_host(), endpoint.options.get_ssl_mode());
+    let host = endpoint.options.get_host();
+    let mode = endpoint.options.get_ssl_mode();
     let mut stream = match endpoint.address {
         Some(address) => TcpStream::connect(address).await?,
         None => TcpStream::connect((host, endpoint.options.get_port())).await?,

@@ -13,9 +13,11 @@ pub(super) fn client_config(mode: PgSslMode, files: &TlsFiles, needs_tls13: bool
     if files.ca.is_none() && !matches!(mode, PgSslMode::VerifyCa | PgSslMode::VerifyFull) {
         return files.client_config_with(versions, |_, _, _, _| Ok(()));
     }
-    let (trusted, algorithms) = (files.authorities(), Tls::provider()?.signature_verification_algorithms.all);
+    let trusted = files.authorities();
+    let algorithms = Tls::provider()?.signature_verification_algorithms.all;
     files.client_config_with(versions, move |own, intermediates, name, now| {
-        let (parsed, mut roots) = (ParsedCertificate::try_from(own)?, RootCertStore::empty());
+        let parsed = ParsedCertificate::try_from(own)?;
+        let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(trusted.iter().cloned());
         let is_named = trusted.iter().any(|certificate| certificate.as_ref() == own.as_ref());
         match verify_server_cert_signed_by_trust_anchor(&parsed, &roots, intermediates, now, algorithms) {

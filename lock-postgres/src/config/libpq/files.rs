@@ -17,9 +17,10 @@ pub(super) const SOCKET_DIRECTORIES: [&str; 3] = ["/var/run/postgresql", "/priva
 
 /// One of the user's files, if it exists: `unix` in the home directory, or `windows` in `%APPDATA%\postgresql`.
 pub(super) fn user_file(unix: &str, windows: &str) -> Option<PathBuf> {
-    let path = match cfg!(windows) {
-        true => Path::new(&env::var_os("APPDATA")?).join("postgresql").join(windows),
-        false => env::home_dir()?.join(unix),
+    let path = if cfg!(windows) {
+        Path::new(&env::var_os("APPDATA")?).join("postgresql").join(windows)
+    } else {
+        env::home_dir()?.join(unix)
     };
     path.exists().then_some(path)
 }
@@ -59,7 +60,8 @@ fn password_in(mut line: &str, wanted: [&str; 4]) -> Option<String> {
 
 /// The first field without its escapes, and what follows its colon.
 fn split_field(line: &str) -> (String, Option<&str>) {
-    let (mut field, mut letters) = (String::new(), line.chars());
+    let mut field = String::new();
+    let mut letters = line.chars();
     while let Some(letter) = letters.next() {
         match letter {
             ':' => return (field, Some(letters.as_str())),

@@ -145,7 +145,8 @@ pub(crate) fn with_own_keys(url: &StoreUrl) -> Result<StoreUrl> {
 
 /// Reads libpq's `connect_timeout`. No limit, which is zero or less, becomes our longest.
 pub(super) fn seconds(text: &str) -> Option<u64> {
-    let (seconds, longest) = (text.trim().parse::<i64>().ok()?, TIMEOUT_RANGE.end().as_secs());
+    let seconds = text.trim().parse::<i64>().ok()?;
+    let longest = TIMEOUT_RANGE.end().as_secs();
     Some(if seconds > 0 { seconds.unsigned_abs().min(longest) } else { longest })
 }
 

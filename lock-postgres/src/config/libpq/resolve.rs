@@ -40,7 +40,7 @@ pub(crate) fn resolve(config: &PostgresConfig) -> Result<PostgresConfig> {
             return Err(refuse(&given, key, &format!("is not supported; {remedy}")));
         }
     }
-    if let Some(text) = given.get("connect_timeout").filter(|_| !has_timeout) {
+    if !has_timeout && let Some(text) = given.get("connect_timeout") {
         let invalid = || refuse(&given, "connect_timeout", "is invalid: expected a number of seconds");
         config.connect_timeout = Duration::from_secs(seconds(text).ok_or_else(invalid)?);
     }
@@ -68,7 +68,8 @@ fn with_defaults(explicit: &Parameters) -> Result<(Parameters, Option<Service>)>
         parameters.fill(|_, variable| env::var(variable).ok());
         parameters
     };
-    let (mut parameters, first) = (explicit.clone(), from_environment(explicit.clone()));
+    let mut parameters = explicit.clone();
+    let first = from_environment(explicit.clone());
     let service = first.get("service").map(|name| files::service(name, first.get("servicefile"))).transpose()?;
     if let Some(service) = &service {
         parameters.fill(|key, _| service.parameters.get(key).cloned());
@@ -94,7 +95,8 @@ fn hosts(mut hosts: Vec<(String, Option<u16>)>, given: &Parameters) -> Result<Ve
     if addresses.iter().any(is_invalid) || ![0, hosts.len()].contains(&addresses.len()) {
         return Err(refuse(given, "hostaddr", "is invalid: expected one IP address for each host"));
     }
-    let ports = given.get("port").filter(|_| hosts.iter().any(|(_, port)| port.is_none()));
+    let lacks_port = hosts.iter().any(|(_, port)| port.is_none());
+    let ports = if lacks_port { given.get("port") } else { None };
     let ports = for_each_host(ports.map(parse_ports).transpose()?.unwrap_or_default(), hosts.len())?;
     for (position, ((name, port), default)) in hosts.iter_mut().zip(ports).enumerate() {
         let port = *port.get_or_insert(default.unwrap_or(DEFAULT_PORT));
@@ -115,19 +117,23 @@ fn resolve_tls(config: &mut PostgresConfig, given: &Parameters) -> Result<()> {
         return Ok(());
     }
     let default = |name: &str| user_file(&format!(".postgresql/{name}"), name);
-    let (tls, is_optional) = (&mut config.tls, matches!(mode, TlsMode::Allow | TlsMode::Prefer));
+    let tls = &mut config.tls;
+    let is_optional = matches!(mode, TlsMode::Allow | TlsMode::Prefer);
     tls.ca = tls.ca.take().or_else(|| match given.get("sslrootcert") {
         Some("system") => None,
         Some(path) => Some(path.into()),
         // Where TLS is optional, libpq connects also if this file does not fit the server.
-        None => default("root.crt").filter(|_| !is_optional),
+        None if is_optional => None,
+        None => default("root.crt"),
     });
     if given.get("sslcertmode").is_some_and(|mode| mode.eq_ignore_ascii_case("disable")) {
-        (tls.certificate, tls.key) = (None, None);
+        tls.certificate = None;
+        tls.key = None;
     } else if tls.certificate.is_none() {
         let key = given.get("sslkey").map(PathBuf::from).or_else(|| default("postgresql.key"));
         if let Some(certificate) = given.get("sslcert") {
-            (tls.certificate, tls.key) = (Some(certificate.into()), key);
+            tls.certificate = Some(certificate.into());
+            tls.key = key;
         } else if let Some((certificate, key)) = default("postgresql.crt").zip(key) {
             // This certificate is only a default, and the server may need none.
             match Tls::default().identity(&certificate, &key).load_files() {
