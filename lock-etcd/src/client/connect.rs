@@ -1,4 +1,7 @@
 //! Opening a connection to a member, with TLS and logins.
+//!
+//! A login is etcd's most expensive call. So it is sent only after the member has answered on that connection, and it
+//! continues when its caller gives up.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -7,8 +10,7 @@ use std::time::Duration;
 use etcd_client::{Client as Etcd, ConnectOptions};
 use lock_core::internal::{FirstConnection, LastAccepted, Reloading, SharedConnection};
 use lock_core::kit::SingleFlight;
-use lock_core::{CredentialsProvider, Error, Result, Tls};
-use tokio::sync::Mutex;
+use lock_core::{CredentialsProvider, Error, ErrorKind, Result, Tls};
 use tokio::time::timeout;
 
 use crate::config::EtcdConfig;
@@ -39,18 +41,18 @@ pub(crate) enum CallKind {
 pub(super) struct Dialer {
     /// They follow the TLS files.
     options: Reloading<Arc<ConnectOptions>>,
+    /// The configured user and password, unless `credentials` replaces them.
+    login: Option<(String, String)>,
     /// Called for each login.
     credentials: Option<CredentialsProvider>,
     accepted: LastAccepted<Option<(String, String)>>,
     has_tls: bool,
-    has_login: bool,
     response_timeout: Duration,
 }
 
 /// A new client.
-struct Dialed {
+pub(super) struct Dialed {
     etcd: Arc<Etcd>,
-    /// Without the provider's login.
     options: Arc<ConnectOptions>,
 }
 
@@ -65,69 +67,103 @@ pub(super) struct Connection {
     is_open: AtomicBool,
     /// The number of renewed logins.
     login_generation: AtomicU64,
-    login_mutex: Mutex<()>,
+    logging_in: SingleFlight<Result<(), Failure>>,
 }
 
 impl Dialer {
     pub(super) fn new(config: &EtcdConfig) -> Result<Dialer> {
         Ok(Dialer {
             options: options(config)?,
+            login: config.login.clone(),
             credentials: config.credentials.clone(),
             accepted: LastAccepted::default(),
             has_tls: config.tls.is_some(),
-            has_login: config.login.is_some() || config.credentials.is_some(),
             response_timeout: config.response_timeout,
         })
     }
 
-    /// The user and password from the credentials provider, if there is one.
+    /// The current user and password, if there are any.
     async fn login(&self) -> Result<Option<(String, String)>> {
-        let Some(provider) = &self.credentials else { return Ok(None) };
+        let Some(provider) = &self.credentials else { return Ok(self.login.clone()) };
         let credentials = provider.credentials(self.response_timeout).await?;
         let missing = || Error::invalid_config("the credentials provider returned no user name, which etcd requires");
         Ok(Some((credentials.user().ok_or_else(missing)?.to_owned(), credentials.password().to_owned())))
     }
 
-    /// Creates a client on the current runtime, with the current credentials or else those that worked last. Without a
-    /// login or TLS, it connects only at its first call.
-    async fn dial(&self, endpoint: &str) -> Result<Dialed, Failure> {
-        let login = self.login().await?;
-        let with_files = |options: Arc<ConnectOptions>| {
-            self.accepted.log_in(endpoint, login.clone(), move |login| self.dial_as(endpoint, options.clone(), login))
-        };
-        self.options.log_in(endpoint, with_files).await
+    /// The timeout of a first reply or a login. Callers time out sooner, and the step continues for their next attempt.
+    fn step_timeout(&self) -> Duration {
+        self.response_timeout.max(FirstConnection::TIMEOUT)
     }
 
-    async fn dial_as(
+    /// Creates a client on the current runtime. Without a login or TLS, it connects only at its first call.
+    async fn dial(&self, endpoint: &str) -> Result<Dialed, Failure> {
+        let login = self.login().await?;
+        if login.is_none() && !self.has_tls {
+            return Dialed::new(endpoint, self.options.current().await).await;
+        }
+        let reached = self.reach(endpoint).await?;
+        self.log_in(&reached.etcd, login, "connecting", endpoint).await?;
+        Ok(reached)
+    }
+
+    /// Connects without a login, and waits for a reply. It uses the current TLS files, or else those that worked last.
+    pub(super) async fn reach(&self, endpoint: &str) -> Result<Dialed, Failure> {
+        self.options.log_in(endpoint, |options| self.reach_with(endpoint, options)).await
+    }
+
+    async fn reach_with(&self, endpoint: &str, options: Arc<ConnectOptions>) -> Result<Dialed, Failure> {
+        let dialed = Dialed::new(endpoint, options).await?;
+        match ping(&dialed.etcd, "connecting", endpoint, self.step_timeout()).await {
+            Ok(()) => Ok(dialed),
+            // A gateway may deny an anonymous call in its own words. Unlike a refused certificate, that is a reply.
+            Err(failure) if failure.error.kind() == ErrorKind::Denied && !failure.fail_over => Ok(dialed),
+            Err(failure) => Err(failure),
+        }
+    }
+
+    /// Logs in with these credentials, or else with those that worked last.
+    async fn log_in(
         &self,
-        endpoint: &str,
-        options: Arc<ConnectOptions>,
+        etcd: &Etcd,
         login: Option<(String, String)>,
-    ) -> Result<Dialed, Failure> {
-        let mut with_login = ConnectOptions::clone(&options);
-        if let Some((user, password)) = login {
-            with_login = with_login.with_user(user, password);
-        }
-        // Callers time out sooner. The login continues for their next attempt.
-        let limit = self.response_timeout.max(FirstConnection::TIMEOUT);
-        let etcd = match timeout(limit, Etcd::connect([endpoint], Some(with_login))).await {
-            Ok(Ok(etcd)) => Arc::new(etcd),
-            Ok(Err(failure)) => return Err(classify("connecting", endpoint, &failure)),
-            Err(_) => return Err(no_answer("connecting", endpoint, limit)),
+        action: &str,
+        endpoint: &str,
+    ) -> Result<(), Failure> {
+        let limit = self.step_timeout();
+        let attempt = |login| async move {
+            match timeout(limit, authenticate(etcd, login)).await {
+                Ok(Ok(())) => Ok(()),
+                Ok(Err(failure)) => Err(classify(action, endpoint, &failure)),
+                Err(_) => Err(no_answer(action, endpoint, limit)),
+            }
         };
-        // Only a reply shows that the TLS files work.
-        if self.has_tls && !self.has_login {
-            ping(&etcd, "connecting", endpoint, limit).await?;
-        }
-        Ok(Dialed { etcd, options })
+        self.accepted.log_in(endpoint, login, attempt).await
     }
 
     /// Opens a connection on the current runtime, and returns it once the member has replied on it.
     pub(super) async fn open(self: Arc<Self>, endpoint: String) -> Result<Arc<Connection>> {
-        let Dialed { etcd, options } = self.dial(&endpoint).await?;
+        let reached = self.reach(&endpoint).await?;
+        self.finish_opening(reached, &endpoint).await
+    }
+
+    /// Logs in on a client that has [reached](Dialer::reach) its member.
+    pub(super) async fn finish_opening(&self, reached: Dialed, endpoint: &str) -> Result<Arc<Connection>> {
+        let Dialed { etcd, options } = reached;
+        let login = self.login().await?;
+        self.log_in(&etcd, login, "connecting", endpoint).await?;
         let connection = Connection { options: OnceLock::from(options), ..Connection::of(etcd) };
-        connection.ping(&endpoint, self.response_timeout.max(FirstConnection::TIMEOUT)).await?;
+        connection.set_open(true);
         Ok(Arc::new(connection))
+    }
+}
+
+impl Dialed {
+    /// Creates a client, which sends nothing yet.
+    async fn new(endpoint: &str, options: Arc<ConnectOptions>) -> Result<Dialed, Failure> {
+        match Etcd::connect([endpoint], Some(ConnectOptions::clone(&options))).await {
+            Ok(etcd) => Ok(Dialed { etcd: Arc::new(etcd), options }),
+            Err(failure) => Err(classify("connecting", endpoint, &failure)),
+        }
     }
 }
 
@@ -197,28 +233,43 @@ impl Connection {
 
     /// Logs in again, unless another call has done so since `generation` was found to have expired.
     pub(super) async fn log_in_again(
-        &self,
-        dialer: &Dialer,
-        etcd: &Etcd,
+        self: &Arc<Self>,
+        dialer: &Arc<Dialer>,
+        etcd: &Arc<Etcd>,
         generation: u64,
-        action: &str,
         endpoint: &str,
     ) -> Result<(), Failure> {
-        let _guard = self.login_mutex.lock().await;
         if self.login_generation() != generation {
             return Ok(());
         }
-        let attempt = |login| async move {
-            let logged_in = match login {
-                None => etcd.refresh_token().await,
-                // Clones share their login.
-                login => etcd.clone().update_user(login).await,
-            };
-            logged_in.map_err(|failure| classify(action, endpoint, &failure))
+        let log_in = || {
+            let connection = self.clone();
+            let dialer = dialer.clone();
+            let etcd = etcd.clone();
+            let endpoint = endpoint.to_owned();
+            async move {
+                // Another login may have just finished.
+                if connection.login_generation() != generation {
+                    return Ok(Ok(()));
+                }
+                let login = dialer.login().await?;
+                let logged_in = dialer.log_in(&etcd, login, "logging in", &endpoint).await;
+                if logged_in.is_ok() {
+                    connection.login_generation.fetch_add(1, Ordering::AcqRel);
+                }
+                Ok(logged_in)
+            }
         };
-        dialer.accepted.log_in(endpoint, dialer.login().await?, attempt).await?;
-        self.login_generation.fetch_add(1, Ordering::AcqRel);
-        Ok(())
+        self.logging_in.run(log_in).await?
+    }
+}
+
+async fn authenticate(etcd: &Etcd, login: Option<(String, String)>) -> Result<(), etcd_client::Error> {
+    match login {
+        // The application's client may have its own login. Any other client sends nothing.
+        None => etcd.refresh_token().await,
+        // Clones share their login.
+        login => etcd.clone().update_user(login).await,
     }
 }
 
@@ -235,15 +286,12 @@ async fn ping(etcd: &Etcd, action: &str, endpoint: &str, limit: Duration) -> Res
 fn options(config: &EtcdConfig) -> Result<Reloading<Arc<ConnectOptions>>> {
     // The client's call timeout is not set, because each call has its own. Neither is its automatic token refresh,
     // which recognizes only one of the errors for an expired login.
-    let mut options = ConnectOptions::new()
+    let options = ConnectOptions::new()
         .with_connect_timeout(config.connect_timeout)
         .with_keep_alive(PING_INTERVAL, config.response_timeout)
         .with_keep_alive_while_idle(false)
         .with_tcp_keepalive(PING_INTERVAL)
         .with_require_leader(true);
-    if let Some((user, password)) = &config.login {
-        options = options.with_user(user, password);
-    }
     match &config.tls {
         Some(tls) => with_tls(options, tls),
         None => Ok(Reloading::fixed(Arc::new(options))),

@@ -10,6 +10,7 @@ use lock_core::internal::{ExtraConnection, SharedConnection as _};
 use lock_core::kit::{ConcurrencyLimit, locked};
 
 use super::connect::{CallKind, Connection, Dialer, MAX_IN_FLIGHT};
+use super::race::ConnectionRace;
 
 /// The maximum number of requests in flight for the waiters of one queue. Each may make etcd read the whole queue, and
 /// etcd finishes a read that has timed out. With too many at once, all time out, and their retries keep it overloaded.
@@ -26,6 +27,7 @@ pub(super) struct Member {
     dialer: Arc<Dialer>,
     main: Mutex<Arc<Connection>>,
     for_heartbeats: ExtraConnection<Connection>,
+    heartbeat_race: Arc<ConnectionRace>,
     /// The main connection is the application's client, beside which no other can be opened.
     is_borrowed: bool,
 }
@@ -70,6 +72,7 @@ impl Member {
             is_borrowed: borrowed.is_some(),
             main: Mutex::new(Arc::new(borrowed.map(Connection::of).unwrap_or_default())),
             for_heartbeats: ExtraConnection::for_renewals(),
+            heartbeat_race: Arc::default(),
         }
     }
 
@@ -91,7 +94,7 @@ impl Member {
         if self.is_borrowed {
             return main;
         }
-        self.for_heartbeats.get_or_start(|| self.open()).unwrap_or(main)
+        self.for_heartbeats.get_or_start(|| self.open_for_heartbeats()).unwrap_or(main)
     }
 
     /// Replaces a closed main connection if the TLS files have changed. Returns the connection to use instead.
@@ -115,7 +118,7 @@ impl Member {
         }
         while Arc::ptr_eq(silent, &self.heartbeat_connection()) {
             // This paces the attempts of all callers.
-            self.for_heartbeats.replace(|| self.open());
+            self.for_heartbeats.replace(|| self.open_for_heartbeats());
             tokio::time::sleep(REPLACEMENT_CHECK_INTERVAL).await;
         }
     }
@@ -142,5 +145,9 @@ impl Member {
 
     fn open(&self) -> impl Future<Output = Result<Arc<Connection>>> + use<> {
         self.dialer.clone().open(self.endpoint.clone())
+    }
+
+    fn open_for_heartbeats(&self) -> impl Future<Output = Result<Arc<Connection>>> + use<> {
+        self.heartbeat_race.clone().open(self.dialer.clone(), self.endpoint.clone())
     }
 }

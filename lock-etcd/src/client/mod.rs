@@ -17,6 +17,7 @@ pub(crate) mod identity;
 mod member;
 pub(crate) mod metrics;
 mod permit;
+mod race;
 pub(crate) mod session;
 pub(crate) mod txn;
 pub(crate) mod watch;
@@ -413,7 +414,7 @@ impl Client {
                 return Err(Failure { error, fail_over: true, ..failure });
             }
             logins += 1;
-            Box::pin(connection.log_in_again(&self.dialer, &etcd, generation, action, endpoint)).await?;
+            Box::pin(connection.log_in_again(&self.dialer, &etcd, generation, endpoint)).await?;
         }
     }
 

@@ -1,0 +1,43 @@
+//! [`ConnectionRace`]: many attempts to connect, but only one login.
+
+use std::sync::Arc;
+
+use lock_core::{Error, ErrorKind, Result};
+use tokio::sync::{Mutex, Notify};
+
+use super::connect::{Connection, Dialer};
+
+/// The overlapping attempts to open a connection for renewals at one address.
+///
+/// A silent address gets a new attempt about every second, because it may lead to another server by then. A member
+/// that was only stalled answers them all, and each login would cost it a password hash and a Raft write. So the first
+/// attempt that is answered ends the others, and none starts while it logs in.
+#[derive(Default)]
+pub(super) struct ConnectionRace {
+    answered: Notify,
+    /// Held by the winner.
+    logging_in: Mutex<()>,
+}
+
+impl ConnectionRace {
+    /// Makes one attempt. It fails if another one wins.
+    pub(super) async fn open(self: Arc<Self>, dialer: Arc<Dialer>, endpoint: String) -> Result<Arc<Connection>> {
+        // Registered before the check, so that no winner is missed.
+        let other_is_answered = self.answered.notified();
+        if self.logging_in.try_lock().is_err() {
+            return Err(superseded());
+        }
+        let reached = tokio::select! {
+            biased;
+            () = other_is_answered => return Err(superseded()),
+            reached = dialer.reach(&endpoint) => reached?,
+        };
+        let Ok(_logging_in) = self.logging_in.try_lock() else { return Err(superseded()) };
+        self.answered.notify_waiters();
+        dialer.finish_opening(reached, &endpoint).await
+    }
+}
+
+fn superseded() -> Error {
+    Error::refused(ErrorKind::Unavailable, "etcd has answered another connection first")
+}
