@@ -130,6 +130,10 @@ impl LockStore for ConsulStore {
         list::list_all(&self.cx, timeout).await
     }
 
+    fn bounds_scans(&self) -> bool {
+        true
+    }
+
     async fn break_lock(&self, name: &LockName, seen: &HeldBy, mode: BreakMode) -> Result<Option<Eviction>> {
         if seen.waiting {
             return waiters::evict(&self.cx, name, seen).await;

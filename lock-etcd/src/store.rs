@@ -214,6 +214,10 @@ impl LockStore for EtcdStore {
         list::list_all(&self.cx, timeout).await
     }
 
+    fn bounds_scans(&self) -> bool {
+        true
+    }
+
     async fn break_lock(&self, name: &LockName, seen: &HeldBy, mode: BreakMode) -> Result<Option<Eviction>> {
         if seen.waiting {
             return break_lock::evict_waiter(&self.cx, name, seen).await;
@@ -266,7 +270,7 @@ impl RunStore for EtcdStore {
     }
 
     async fn list_runs(&self, after: Option<&LockName>, limit: usize) -> Result<Vec<LockName>> {
-        runs::list(&self.cx, after, limit).await
+        runs::list(&self.cx, after, limit, self.cx.client.scan_request_timeout()).await
     }
 }
 

@@ -22,7 +22,7 @@ pub(crate) async fn list(
     let keys = cx.client.list_all_keys(&cx.keys.prefix).await?;
     let mut names = names_in(cx, space, &keys);
     names.retain(|name| Some(name) > after);
-    // The core limits the whole call.
+    // The client limits each request.
     read_held(cx, space, &names, limit, Duration::MAX).await
 }
 

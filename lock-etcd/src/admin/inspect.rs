@@ -4,6 +4,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
+use lock_core::internal::listing_step;
 use lock_core::{HeldBy, Holder, LockName, Result, Space};
 
 use crate::client::Client;
@@ -17,7 +18,8 @@ use crate::protocol::holders::{describe, read_holders, read_queue};
 
 pub(crate) async fn inspect(cx: &Context, space: Space, name: &LockName) -> Result<Vec<HeldBy>> {
     let (_, keys) = read_holders(cx, space, name).await?;
-    Ok(describe_with_times(cx, &[(name, keys)]).await?.concat())
+    // The core limits the whole call.
+    Ok(describe_with_times(cx, &[(name, keys)], Duration::MAX).await?.concat())
 }
 
 /// The claims that wait for a name, in queue order.
@@ -61,16 +63,23 @@ pub(crate) async fn fence_condition(cx: &Context, name: &LockName, holder: Holde
 }
 
 /// Describes the holders of each name. Each lease is read once, since all locks of a process may share one.
-pub(super) async fn describe_with_times(cx: &Context, names: &[(&LockName, Vec<LockKey>)]) -> Result<Vec<Vec<HeldBy>>> {
+/// `timeout` applies to each read.
+pub(super) async fn describe_with_times(
+    cx: &Context,
+    names: &[(&LockName, Vec<LockKey>)],
+    timeout: Duration,
+) -> Result<Vec<Vec<HeldBy>>> {
     let leases: BTreeSet<_> = names.iter().flat_map(|(_, keys)| keys).map(|key| key.lease_id).collect();
-    let times = try_join_all(leases.iter().map(|lease_id| lease_times(&cx.client, *lease_id))).await?;
+    let reads = leases.iter().map(|lease_id| lease_times(&cx.client, *lease_id));
+    let times = listing_step(timeout, try_join_all(reads)).await?;
     let times: HashMap<_, _> = leases.into_iter().zip(times).collect();
     let with_remaining = |(mut by, key): (HeldBy, &LockKey)| {
         // A holder whose lease has just ended is left out.
         by.remaining = Some(times.get(&key.lease_id)?.as_ref()?.0);
         Some(by)
     };
-    let holders = try_join_all(names.iter().map(|(name, keys)| describe(cx, name, keys))).await?.into_iter().zip(names);
+    let reads = names.iter().map(|(name, keys)| describe(cx, name, keys));
+    let holders = listing_step(timeout, try_join_all(reads)).await?.into_iter().zip(names);
     Ok(holders.map(|(by, (_, keys))| by.into_iter().zip(keys).filter_map(with_remaining).collect()).collect())
 }
 

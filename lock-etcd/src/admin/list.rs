@@ -11,11 +11,8 @@ use lock_core::{Error, HeldBy, Listing, LockName, Result, Space};
 use super::inspect::describe_with_times;
 use crate::client::connect::MAX_IN_FLIGHT;
 use crate::layout::queue::is_entry;
-use crate::protocol::holders::{read_admitted, scan};
+use crate::protocol::holders::{MAX_KEYS_PER_PAGE, read_admitted, scan};
 use crate::protocol::{Context, runs};
-
-/// The maximum number of keys without values in one page.
-const MAX_KEYS_PER_PAGE: i64 = 1_000;
 
 pub(crate) async fn list(
     cx: &Context,
@@ -26,9 +23,9 @@ pub(crate) async fn list(
     // etcd sorts by encoded key, not by name.
     let mut names = BTreeSet::new();
     let visit = |key: &[u8]| names.extend(cx.keys.name_of(space, key).filter(|name| Some(name) > after));
-    scan_keys(cx, &cx.keys.prefix_of(space), visit).await?;
-    // The core limits the whole call.
-    read_held(cx, space, names, limit, Duration::MAX).await
+    let timeout = cx.client.scan_request_timeout();
+    scan_keys(cx, &cx.keys.prefix_of(space), timeout, visit).await?;
+    read_held(cx, space, names, limit, timeout).await
 }
 
 pub(crate) async fn list_all(cx: &Context, timeout: Duration) -> Result<Listing> {
@@ -38,22 +35,22 @@ pub(crate) async fn list_all(cx: &Context, timeout: Duration) -> Result<Listing>
         locks.extend(cx.keys.name_of(Space::Locks, key));
         permits.extend(cx.keys.name_of(Space::Permits, key));
     };
-    listing_step(timeout, scan_keys(cx, cx.keys.prefix(), visit)).await?;
+    scan_keys(cx, cx.keys.prefix(), timeout, visit).await?;
     let locks = read_held(cx, Space::Locks, locks, usize::MAX, timeout).await?;
     let permits = read_held(cx, Space::Permits, permits, usize::MAX, timeout).await?;
     // Unlike the scan, this read checks the realm, so that lost data is not taken for a store without jobs.
-    let records = listing_step(timeout, runs::list(cx, None, usize::MAX)).await;
+    let records = runs::list(cx, None, usize::MAX, timeout).await;
     Ok(Listing::new(locks, permits, records))
 }
 
 /// Visits the keys with this prefix. From etcd 3.7, a reply without values has no leases either.
-async fn scan_keys(cx: &Context, prefix: &str, mut visit: impl FnMut(&[u8])) -> Result<()> {
+async fn scan_keys(cx: &Context, prefix: &str, timeout: Duration, mut visit: impl FnMut(&[u8])) -> Result<()> {
     let on_page = |page: &GetResponse| page.kvs().iter().for_each(|kv| visit(kv.key()));
-    let options = GetOptions::new().with_keys_only().with_limit(MAX_KEYS_PER_PAGE);
-    scan(&cx.client, prefix.as_bytes(), options, on_page).await
+    let options = GetOptions::new().with_keys_only().with_limit(MAX_KEYS_PER_PAGE as i64);
+    scan(&cx.client, prefix.as_bytes(), options, timeout, on_page).await
 }
 
-/// The first `limit` of these names that are held, with their holders. `timeout` applies to each batch of reads.
+/// The first `limit` of these names that are held, with their holders. `timeout` applies to each read.
 async fn read_held(
     cx: &Context,
     space: Space,
@@ -64,7 +61,7 @@ async fn read_held(
     let names: Vec<_> = names.into_iter().collect();
     let mut held = Vec::new();
     for names in names.chunks(MAX_IN_FLIGHT) {
-        let holders = listing_step(timeout, read_holders(cx, space, names)).await?;
+        let holders = read_holders(cx, space, names, timeout).await?;
         held.extend(names.iter().cloned().zip(holders).filter(|(_, holders)| !holders.is_empty()));
         if held.len() >= limit {
             break;
@@ -75,12 +72,12 @@ async fn read_held(
 }
 
 /// The holders of each name.
-async fn read_holders(cx: &Context, space: Space, names: &[LockName]) -> Result<Vec<Vec<HeldBy>>> {
+async fn read_holders(cx: &Context, space: Space, names: &[LockName], timeout: Duration) -> Result<Vec<Vec<HeldBy>>> {
     let entries = names.iter().map(|name| async move {
         let range = cx.keys.range(space, name);
-        let (_, mut keys) = read_admitted(&cx.client, &range).await?;
+        let (_, mut keys) = listing_step(timeout, read_admitted(&cx.client, &range)).await?;
         keys.retain(|key| is_entry(&range, key));
         Ok::<_, Error>((name, keys))
     });
-    describe_with_times(cx, &try_join_all(entries).await?).await
+    describe_with_times(cx, &try_join_all(entries).await?, timeout).await
 }

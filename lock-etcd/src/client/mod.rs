@@ -277,6 +277,12 @@ impl Client {
         self.timeout * ((self.endpoints.len() * TIMEOUTS_PER_MEMBER) as u32).max(MIN_CALL_TIMEOUTS)
     }
 
+    /// The timeout of each request of a call that the core does not limit. A request normally fails sooner, with an
+    /// error that names the member.
+    pub(crate) fn scan_request_timeout(&self) -> Duration {
+        self.call_timeout() + self.timeout
+    }
+
     /// Waits for a permit, and makes a call.
     pub(crate) async fn call<T: Reply, F: Rpc<T>>(
         &self,

@@ -1,6 +1,9 @@
 //! Reading the holders of a name.
 
+use std::time::Duration;
+
 use etcd_client::{GetOptions, GetResponse};
+use lock_core::internal::listing_step;
 use lock_core::{HeldBy, LockName, Result, Space};
 
 use super::{Context, leader};
@@ -12,6 +15,9 @@ use crate::layout::record::held_by;
 
 /// The maximum number of keys with values in one page. etcd's clients take messages of up to four megabytes.
 const MAX_ENTRIES_PER_PAGE: i64 = 250;
+
+/// The maximum number of keys without values in one page.
+pub(crate) const MAX_KEYS_PER_PAGE: usize = 1_000;
 
 /// Describes the keys of all holders of a name, with the epoch of a leader.
 pub(crate) async fn describe(cx: &Context, name: &LockName, keys: &[LockKey]) -> Result<Vec<HeldBy>> {
@@ -54,21 +60,22 @@ pub(crate) async fn read_queue(client: &Client, range: &[u8]) -> Result<(i64, Qu
         }
         keys.extend(page.kvs().iter().filter(|kv| kv.create_revision() <= revision).map(LockKey::of));
     };
-    scan(client, range, GetOptions::new().with_limit(MAX_ENTRIES_PER_PAGE), on_page).await?;
+    scan(client, range, GetOptions::new().with_limit(MAX_ENTRIES_PER_PAGE), Duration::MAX, on_page).await?;
     Ok((revision, Queue::new(range, keys)))
 }
 
-/// Reads all keys with this prefix, in pages of the limit in `options`.
+/// Reads all keys with this prefix, in pages of the limit in `options`. `timeout` applies to each page.
 pub(crate) async fn scan(
     client: &Client,
     prefix: &[u8],
     options: GetOptions,
+    timeout: Duration,
     mut on_page: impl FnMut(&GetResponse),
 ) -> Result<()> {
     let options = options.with_range(range_end(prefix));
     let mut from = if prefix.is_empty() { vec![0] } else { prefix.to_vec() };
     loop {
-        let page = client.get("inspecting", &from, Some(options.clone())).await?;
+        let page = listing_step(timeout, client.get("inspecting", &from, Some(options.clone()))).await?;
         on_page(&page);
         let Some(last) = page.kvs().last().filter(|_| page.more()) else { return Ok(()) };
         from = [last.key(), &[0]].concat();

@@ -1,7 +1,7 @@
 //! The realm's mark in etcd.
 
 use etcd_client::{Compare, TxnOp, TxnOpResponse};
-use lock_core::{Error, Realm, Result, random};
+use lock_core::{Effect, Error, Realm, Result, random};
 
 use crate::client::Client;
 use crate::client::connect::CallKind;
@@ -30,7 +30,12 @@ pub(crate) async fn load_or_create(client: &Client, keys: &Keys, must_exist: boo
 /// Begins a new realm of the same data, by replacing the `current` mark.
 pub(crate) async fn begin(client: &Client, keys: &Keys, current: &RealmMark) -> Result<RealmMark> {
     let (action, key, mark) = ("starting a new realm", keys.realm_key(), random::hex128().into_bytes());
-    if put(client, action, &key, &mark, current.is_unchanged.clone()).await? != mark {
+    let limit = client.scan_request_timeout();
+    let write = put(client, action, &key, &mark, current.is_unchanged.clone());
+    let Ok(stored) = tokio::time::timeout(limit, write).await else {
+        return Err(Error::no_answer(action, limit, Effect::Unknown));
+    };
+    if stored? != mark {
         let text =
             format!("{action} failed: the realm is no longer {}; another client started a new one", current.realm);
         return Err(Error::invalid_config(text));

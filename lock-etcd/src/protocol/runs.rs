@@ -1,10 +1,14 @@
 //! The run records of jobs: one key per name, without a lease.
 
+use std::time::Duration;
+
 use etcd_client::{Compare, GetOptions, TxnOp, TxnOpResponse};
+use lock_core::internal::listing_step;
 use lock_core::{Claim, Error, LockName, Result, Space, StoredRuns};
 
 use super::Context;
 use super::claim::ClaimState;
+use super::holders::MAX_KEYS_PER_PAGE;
 use crate::client::connect::CallKind;
 use crate::client::txn::{delete, modified_at, txn};
 use crate::error::unexpected_results;
@@ -47,13 +51,19 @@ pub(crate) async fn replace(
     Ok(reply.succeeded)
 }
 
-pub(crate) async fn list(cx: &Context, after: Option<&LockName>, limit: usize) -> Result<Vec<LockName>> {
+/// Lists the names that have run records. `timeout` applies to each request.
+pub(crate) async fn list(
+    cx: &Context,
+    after: Option<&LockName>,
+    limit: usize,
+    timeout: Duration,
+) -> Result<Vec<LockName>> {
     let prefix = cx.keys.runs_prefix();
     let (mut last, mut names) = (after.map_or(prefix.clone(), |name| cx.keys.runs_key(name)), vec![]);
     while names.len() < limit {
-        let count = i64::from(u16::try_from(limit - names.len()).unwrap_or(u16::MAX));
-        let page = GetOptions::new().with_range(range_end(&prefix)).with_keys_only().with_limit(count);
-        let page = read_in_realm(cx, [&last[..], &[0]].concat(), page).await?;
+        let count = (limit - names.len()).min(MAX_KEYS_PER_PAGE);
+        let page = GetOptions::new().with_range(range_end(&prefix)).with_keys_only().with_limit(count as i64);
+        let page = listing_step(timeout, read_in_realm(cx, [&last[..], &[0]].concat(), page)).await?;
         let name_of = |key: &LockKey| LockName::new(str::from_utf8(key.key.strip_prefix(&prefix[..])?).ok()?).ok();
         names.extend(page.iter().filter_map(name_of));
         let Some(key) = page.last() else { break };
