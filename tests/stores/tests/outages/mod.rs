@@ -6,3 +6,4 @@ mod logins;
 mod passing_states;
 mod reconnecting;
 mod secured;
+mod stalls;
