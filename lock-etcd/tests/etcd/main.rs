@@ -17,6 +17,7 @@ mod go;
 mod grpc_proxy;
 mod interop;
 mod key_loss;
+mod listing;
 mod logins;
 mod long_ttl;
 mod maintenance;

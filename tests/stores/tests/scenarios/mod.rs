@@ -35,6 +35,7 @@ mod fence_sql;
 mod fence_trial;
 mod fencing;
 mod holders;
+mod listing;
 mod manual;
 mod opening;
 mod permits;
