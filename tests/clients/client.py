@@ -1,6 +1,6 @@
 """Takes a lock with redis-py or kazoo; see README.md.
 
-usage: client.py KIND ADDRESS NAME
+usage: client.py KIND ADDRESS NAME [TTL_SECONDS]
 """
 
 import sys
@@ -10,9 +10,9 @@ from kazoo.client import KazooClient
 from redis import Redis
 
 
-def create_lock(kind: str, address: str, name: str) -> Any:
+def create_lock(kind: str, address: str, name: str, ttl_seconds: str = "600") -> Any:
     if kind == "redis-py":
-        return Redis.from_url(f"redis://{address}").lock(name, timeout=600)
+        return Redis.from_url(f"redis://{address}").lock(name, timeout=int(ttl_seconds))
     client = KazooClient(hosts=address, timeout=60)
     client.start(timeout=60)
     patterns = {"kazoo": [], "kazoo-patterns": ["lock-", "__WRIT__", "__READ__"]}

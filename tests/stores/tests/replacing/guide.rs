@@ -1,4 +1,4 @@
-//! Reads the guide's tables.
+//! Reads the guide's tables and its example.
 
 pub(crate) const PAGE: &str = include_str!("../../../../docs/guides/replacing-your-lock.md");
 
@@ -50,4 +50,18 @@ pub(crate) fn rows() -> Vec<Row> {
     let tables: Vec<_> = PAGE.split("\n\n").filter(|block| block.starts_with("| Your client |")).collect();
     assert_eq!(tables.len(), 2, "the guide's tables have changed");
     tables.iter().flat_map(|table| table.lines().skip(2)).map(Row::parse).collect()
+}
+
+/// The order in which a host takes both locks.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Order {
+    LeaseholdFirst,
+    OldLockFirst,
+}
+
+/// The order in the guide's command line with both locks.
+pub(crate) fn order() -> Order {
+    let has_both = |line: &&str| line.contains("etcdctl lock ") && line.contains("leasehold --store ");
+    let line = PAGE.lines().find(has_both).expect("the guide's example has changed");
+    if line.starts_with("leasehold ") { Order::LeaseholdFirst } else { Order::OldLockFirst }
 }

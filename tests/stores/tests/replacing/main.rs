@@ -4,6 +4,7 @@
 
 mod by_id;
 mod clients;
+mod crash;
 mod exclusion;
 mod guide;
 mod programs;
@@ -19,6 +20,7 @@ fn main() -> ExitCode {
         Trial::test("late_unlock_by_id_spares_the_next_holder", || Ok(by_id::check()?)),
         Trial::test("redis_fleet_rolls_out_and_back_on_a_shared_key", || Ok(rollout::on_a_shared_key()?)),
         Trial::test("redis_fleet_rolls_out_and_back_with_both_locks", || Ok(rollout::with_both_locks()?)),
+        Trial::test("both_locks_exclude_redis_py_after_a_crash", || Ok(crash::check()?)),
     ];
     for row in guide::rows() {
         let name = format!("{} {} beside {} on {}", row.url, row.arguments, row.client, row.lock);

@@ -38,21 +38,28 @@ impl Host {
 
     async fn work(&mut self) -> Result {
         for _ in 0..INCREMENTS_PER_STEP {
-            if self.version != Version::New {
-                self.take_old_lock().await?;
-            }
-            if self.version == Version::Old {
-                self.increment().await?;
-            } else {
-                let guard = self.locks.lock("report").acquire().await?;
-                self.increment().await?;
-                guard.release().await?;
-            }
-            if self.version != Version::New {
-                let owner: String = self.redis.get_del(OLD_KEY).await?;
-                assert_eq!(owner, "old");
+            match self.version {
+                Version::Old => self.increment_under_old_lock().await?,
+                Version::Both => {
+                    let guard = self.locks.lock("report").acquire().await?;
+                    self.increment_under_old_lock().await?;
+                    guard.release().await?;
+                }
+                Version::New => {
+                    let guard = self.locks.lock("report").acquire().await?;
+                    self.increment().await?;
+                    guard.release().await?;
+                }
             }
         }
+        Ok(())
+    }
+
+    async fn increment_under_old_lock(&mut self) -> Result {
+        self.take_old_lock().await?;
+        self.increment().await?;
+        let owner: String = self.redis.get_del(OLD_KEY).await?;
+        assert_eq!(owner, "old");
         Ok(())
     }
 
