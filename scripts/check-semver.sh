@@ -4,7 +4,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 # Newest first, because older ones have fewer crates.
-releases=(7f04ea4 d0b672a a936a44 c64a118 13a0f63)
+releases=(1a4237d 7f04ea4 d0b672a a936a44 c64a118 13a0f63)
 # Must read the rustdoc JSON format of the toolchain in use.
 tool_version=0.51.0
 first_crates=(leasehold lock-core lock-conformance lock-consul lock-etcd lock-fence lock-mysql lock-postgres lock-redis

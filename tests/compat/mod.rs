@@ -1,4 +1,5 @@
-//! Programs, URLs and metric names of the released commits `df70faf`, `13a0f63`, `c64a118`, `a936a44`, `d0b672a` and `7f04ea4`.
+//! Programs, URLs and metric names of the released commits `df70faf`, `13a0f63`, `c64a118`, `a936a44`, `d0b672a`,
+//! `7f04ea4` and `1a4237d`.
 //!
 //! The modules are frozen. If one stops compiling or fails, the library broke a user's program: restore the old item in
 //! that crate's `compat` module, and leave the test as it is. None of them needs a server.
@@ -18,6 +19,7 @@ mod names_c64a118;
 #[rustfmt::skip]
 mod names_d0b672a;
 mod programs_13a0f63;
+mod programs_1a4237d;
 mod programs_7f04ea4;
 mod programs_a936a44;
 mod programs_c64a118;

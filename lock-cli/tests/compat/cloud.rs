@@ -15,7 +15,7 @@ mod kubernetes {
     use lock_testkit::Kubernetes;
     use serde_json::{Value, json};
 
-    use crate::compat::program::{FIFTH, FOURTH, SIXTH, THIRD};
+    use crate::compat::program::{FIFTH, FOURTH, SEVENTH, SIXTH, THIRD};
     use crate::compat::stored::{Store, store_tests};
     use crate::compat::text::{GUID, replace};
 
@@ -75,14 +75,14 @@ mod kubernetes {
         }
     }
 
-    store_tests!(Kubernetes, &[THIRD, FOURTH, FIFTH, SIXTH], #[ignore = "full tier"]);
+    store_tests!(Kubernetes, &[THIRD, FOURTH, FIFTH, SIXTH, SEVENTH], #[ignore = "full tier"]);
 }
 
 #[cfg(feature = "s3")]
 mod s3 {
     use lock_testkit::Minio;
 
-    use crate::compat::program::{FIFTH, FOURTH, SIXTH, THIRD};
+    use crate::compat::program::{FIFTH, FOURTH, SEVENTH, SIXTH, THIRD};
     use crate::compat::stored::{Store, store_tests};
 
     fn call(server: &Minio, method: &str, path: &str, body: &str) -> String {
@@ -128,7 +128,7 @@ mod s3 {
         }
     }
 
-    store_tests!(Minio, &[THIRD, FOURTH, FIFTH, SIXTH], #[ignore = "full tier"]);
+    store_tests!(Minio, &[THIRD, FOURTH, FIFTH, SIXTH, SEVENTH], #[ignore = "full tier"]);
 }
 
 #[cfg(feature = "azure")]
@@ -137,7 +137,7 @@ mod azure {
 
     use lock_testkit::Azurite;
 
-    use crate::compat::program::{FIFTH, FOURTH, SIXTH, stdout};
+    use crate::compat::program::{FIFTH, FOURTH, SEVENTH, SIXTH, stdout};
     use crate::compat::stored::{Store, store_tests};
 
     /// Sends a request for the container `locks`. `target` is the path and query below it, up to the signature.
@@ -154,6 +154,7 @@ mod azure {
 
     impl Store for Azurite {
         const NAME: &str = "azure";
+        const LAST_RECORDS_FIXTURE: &str = SIXTH;
         const QUEUE_SINCE: Option<&str> = Some(FOURTH);
         const LISTS_WAITERS_SINCE: &str = FIFTH;
 
@@ -185,5 +186,5 @@ mod azure {
         }
     }
 
-    store_tests!(Azurite, &[FOURTH, FIFTH, SIXTH], #[ignore = "full tier"]);
+    store_tests!(Azurite, &[FOURTH, FIFTH, SIXTH, SEVENTH], #[ignore = "full tier"]);
 }

@@ -5,7 +5,7 @@
 
 use serde_json::Value;
 
-use crate::compat::program::{FIFTH, FOURTH, Program, SECOND, SIXTH, THIRD, output};
+use crate::compat::program::{FIFTH, FOURTH, Program, SECOND, SEVENTH, SIXTH, THIRD, output};
 use crate::compat::text::{fixture, replace, without_ids};
 
 fn masked(text: &str) -> String {
@@ -67,6 +67,7 @@ fn command_lines_give_the_same_results() {
     replay(FOURTH, Program::today);
     replay(FIFTH, Program::today);
     replay(SIXTH, Program::today);
+    replay(SEVENTH, Program::today);
 }
 
 #[test]
@@ -81,7 +82,7 @@ fn the_options_of_torture_are_accepted() {
 #[test]
 #[ignore = "full tier"]
 fn the_transcripts_are_what_the_releases_print() {
-    for release in [SIXTH, FIFTH, FOURTH, THIRD, SECOND] {
+    for release in [SEVENTH, SIXTH, FIFTH, FOURTH, THIRD, SECOND] {
         replay(release, |store| Program::released(release, store));
     }
 }

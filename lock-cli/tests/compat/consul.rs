@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use lock_testkit::Consul;
 use serde_json::{Value, json};
 
-use crate::compat::program::{FIFTH, FOURTH, SECOND, SIXTH, THIRD};
+use crate::compat::program::{FIFTH, FOURTH, SECOND, SEVENTH, SIXTH, THIRD};
 use crate::compat::stored::{Store, assert_taken, store_tests};
 use crate::compat::text::{pinned, replace};
 
@@ -21,6 +21,7 @@ fn get(consul: &Consul, path: &str) -> Vec<Value> {
 
 impl Store for Consul {
     const NAME: &str = "consul";
+    const LAST_RECORDS_FIXTURE: &str = SIXTH;
     const HAS_READERS: bool = false;
     const QUEUE_SINCE: Option<&str> = Some(FOURTH);
 
@@ -74,7 +75,7 @@ impl Store for Consul {
     }
 }
 
-store_tests!(Consul, &[SECOND, THIRD, FOURTH, FIFTH, SIXTH]);
+store_tests!(Consul, &[SECOND, THIRD, FOURTH, FIFTH, SIXTH, SEVENTH]);
 
 #[test]
 fn an_unknown_kind_of_key_holds_the_name() {

@@ -3,7 +3,7 @@
 use lock_testkit::Etcd;
 use serde_json::{Value, json};
 
-use crate::compat::program::{FIFTH, FIRST, FOURTH, SECOND, SIXTH, THIRD, stdout};
+use crate::compat::program::{FIFTH, FIRST, FOURTH, SECOND, SEVENTH, SIXTH, THIRD, stdout};
 use crate::compat::side_by_side::{
     after_first_release, exclude_each_other, fences_adopt_the_new_realm, new_kinds_exclude,
 };
@@ -66,7 +66,7 @@ impl Store for Etcd {
     }
 }
 
-store_tests!(Etcd, &[FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH]);
+store_tests!(Etcd, &[FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH, SEVENTH]);
 
 #[test]
 fn an_unknown_kind_of_key_holds_the_name() {

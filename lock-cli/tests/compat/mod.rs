@@ -1,4 +1,4 @@
-//! Compatibility with the released commits, df70faf, 13a0f63, c64a118, a936a44, d0b672a and 7f04ea4.
+//! Compatibility with the released commits, df70faf, 13a0f63, c64a118, a936a44, d0b672a, 7f04ea4 and 1a4237d.
 //!
 //! The files in `fixtures` were written by those commits. Never edit one to make a test pass: a new
 //! format gets a new version and a new fixture.

@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use lock_testkit::MariaDb;
 
-use crate::compat::program::{FIFTH, FOURTH, Program, SECOND, SIXTH, THIRD, stdout};
+use crate::compat::program::{FIFTH, FOURTH, Program, SECOND, SEVENTH, SIXTH, THIRD, stdout};
 use crate::compat::side_by_side::exclude_each_other;
 use crate::compat::stored::{Store, assert_taken, load, store_tests};
 use crate::compat::text::fixture;
@@ -67,7 +67,7 @@ impl Store for MySql {
     }
 }
 
-store_tests!(MySql, &[SECOND, THIRD, FOURTH, FIFTH, SIXTH]);
+store_tests!(MySql, &[SECOND, THIRD, FOURTH, FIFTH, SIXTH, SEVENTH]);
 
 #[test]
 fn an_unknown_state_holds_the_name() {
@@ -102,7 +102,7 @@ fn fence_marks_are_kept() {
 fn advisory_locks_of_the_releases_and_this_version_exclude_each_other() {
     let store = MySql::start();
     let url = format!("{}&mode=advisory", store.url());
-    for release in [SIXTH, FIFTH, FOURTH, THIRD, SECOND] {
+    for release in [SEVENTH, SIXTH, FIFTH, FOURTH, THIRD, SECOND] {
         let old = Program::released(release, &url);
         store.init(&old);
         exclude_each_other(&old, &Program::today(&url), &[("", "")]);

@@ -5,7 +5,7 @@ use jiff::Timestamp;
 use lock_testkit::Nats;
 use serde_json::{Value, json};
 
-use crate::compat::program::SIXTH;
+use crate::compat::program::{SEVENTH, SIXTH};
 use crate::compat::stored::{Store, store_tests};
 
 fn call(server: &Nats, operation: &str, request: &Value) -> Value {
@@ -63,4 +63,4 @@ impl Store for Nats {
     }
 }
 
-store_tests!(Nats, &[SIXTH]);
+store_tests!(Nats, &[SIXTH, SEVENTH]);

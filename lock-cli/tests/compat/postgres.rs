@@ -5,7 +5,7 @@ use std::process::Command;
 
 use lock_testkit::PostgresServer;
 
-use crate::compat::program::{FIFTH, FIRST, FOURTH, Program, SECOND, SIXTH, THIRD, stdout};
+use crate::compat::program::{FIFTH, FIRST, FOURTH, Program, SECOND, SEVENTH, SIXTH, THIRD, stdout};
 use crate::compat::side_by_side::{after_first_release, exclude_each_other};
 use crate::compat::stored::{Store, assert_taken, load, store_tests};
 use crate::compat::text::fixture;
@@ -72,7 +72,7 @@ impl Store for Postgres {
     }
 }
 
-store_tests!(Postgres, &[FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH]);
+store_tests!(Postgres, &[FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH, SEVENTH]);
 
 #[test]
 fn an_unknown_kind_of_lease_holds_the_name() {
@@ -102,7 +102,7 @@ fn fence_marks_are_kept() {
 #[ignore = "full tier"]
 fn advisory_locks_of_the_releases_and_this_version_exclude_each_other() {
     let store = Postgres::with_mode("advisory&key_form=sqlx");
-    for release in [SIXTH, FIFTH, FOURTH, THIRD, SECOND] {
+    for release in [SEVENTH, SIXTH, FIFTH, FOURTH, THIRD, SECOND] {
         let old = Program::released(release, &store.url());
         store.init(&old);
         exclude_each_other(&old, &Program::today(&store.url()), &[("", "")]);

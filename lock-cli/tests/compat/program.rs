@@ -10,9 +10,10 @@ pub(crate) const THIRD: &str = "c64a118";
 pub(crate) const FOURTH: &str = "a936a44";
 pub(crate) const FIFTH: &str = "d0b672a";
 pub(crate) const SIXTH: &str = "7f04ea4";
+pub(crate) const SEVENTH: &str = "1a4237d";
 
 /// All releases, oldest first.
-const ALL: [&str; 6] = [FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH];
+const ALL: [&str; 7] = [FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH, SEVENTH];
 
 /// The releases whose fences cannot follow a move.
 pub(crate) const RELEASES: [&str; 4] = [FIRST, SECOND, THIRD, FOURTH];

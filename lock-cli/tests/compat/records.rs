@@ -1,5 +1,5 @@
-//! Run records and wait queues, which c64a118 added; the schedules, abandonment marks and tickets of a936a44; and the
-//! pauses and queue records of d0b672a, and the schedule definitions of 7f04ea4.
+//! Run records and wait queues, which c64a118 added; the schedules, abandonment marks and tickets of a936a44; the
+//! pauses and queue records of d0b672a; the schedule definitions of 7f04ea4; and their histories, from 1a4237d.
 //!
 //! Later versions may add fields to them. So the fixtures are only read, and the released command checks what today's
 //! version writes.
@@ -9,7 +9,7 @@ use std::fs;
 use lock_testkit::until;
 use serde_json::Value;
 
-use crate::compat::program::{FIFTH, FOURTH, Held, Program, SIXTH, THIRD, is_at_least};
+use crate::compat::program::{FIFTH, FOURTH, Held, Program, SEVENTH, SIXTH, THIRD, is_at_least};
 use crate::compat::stored::Store;
 use crate::compat::text::{fixture, fixture_path, pinned};
 
@@ -35,9 +35,10 @@ fn fixture_name<S: Store>(release: &str) -> String {
     format!("{}-records-{release}.txt", S::NAME)
 }
 
-/// Those of `releases` that have run records, newest first.
-fn with_records<'a>(releases: &[&'a str]) -> Vec<&'a str> {
-    releases.iter().rev().copied().filter(|release| is_at_least(release, THIRD)).collect()
+/// Those of `releases` that have a fixture of run records, newest first.
+fn with_records<'a, S: Store>(releases: &[&'a str]) -> Vec<&'a str> {
+    let has_fixture = |release: &&str| is_at_least(release, THIRD) && is_at_least(S::LAST_RECORDS_FIXTURE, release);
+    releases.iter().rev().copied().filter(has_fixture).collect()
 }
 
 /// Lets a release write its fixture.
@@ -60,6 +61,10 @@ fn record<S: Store>(store: &S, release: &str) -> String {
     if is_at_least(release, SIXTH) {
         program.ok("jobs declare edited --schedule 1h --time-zone Europe/Berlin");
         program.ok(&format!("jobs declare edited {SCHEDULE} --replaces 1h"));
+    }
+    if is_at_least(release, SEVENTH) {
+        program.expect(1, "run --schedule 50y --time-zone Europe/Berlin inherited -- false");
+        program.ok(&format!("jobs declare inherited {SCHEDULE} --replaces 50y"));
     }
     let waiter = S::has_queue(release).then(|| enqueue(&program, &program, "busy", "fixture", "true"));
     let dump = pinned(&(store.dump() + &store.dump_queue()));
@@ -99,6 +104,13 @@ fn check_reader<S: Store>(store: &S, program: &Program, release: &str) {
         assert_eq!(shown(program, "edited", "jobs", "time_zone"), ["Europe/Berlin"]);
         assert_eq!(program.ok("run --schedule 1h --time-zone Europe/Berlin edited -- echo ran"), "");
     }
+    if is_at_least(release, SEVENTH) {
+        // The replaced schedule's failure stands until its successor repeats the run.
+        program.expect(1, "jobs --check inherited");
+        assert_eq!(program.ok(&format!("run {SCHEDULE} inherited -- echo ran")), "");
+        program.ok(&format!("run {SCHEDULE} --at 2000-01-01 --again inherited -- true"));
+        program.ok("jobs --check inherited");
+    }
 }
 
 /// Checks that `program` sees the waiter in the fixture that [`check_reader`] has loaded.
@@ -126,7 +138,7 @@ fn check_mark(program: &Program, name: &str) {
 /// Today's version reads the fixtures of these releases.
 pub(crate) fn fixtures_are_read<S: Store>(releases: &[&str]) {
     let store = S::start();
-    for release in with_records(releases) {
+    for release in with_records::<S>(releases) {
         let today = Program::today(&store.url());
         check_reader(&store, &today, release);
         if is_at_least(release, S::LISTS_WAITERS_SINCE) {
@@ -138,7 +150,7 @@ pub(crate) fn fixtures_are_read<S: Store>(releases: &[&str]) {
 /// Each release reads its fixture as today's version must. A missing fixture is recorded.
 pub(crate) fn fixtures_are_genuine<S: Store>(releases: &[&str]) {
     let store = S::start();
-    for release in with_records(releases) {
+    for release in with_records::<S>(releases) {
         let path = fixture_path(&fixture_name::<S>(release));
         if S::HAS_RUNS && !path.exists() {
             fs::write(path, record(&store, release)).unwrap();

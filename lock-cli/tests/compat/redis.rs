@@ -3,7 +3,7 @@
 use lock_testkit::RedisServer;
 use serde_json::json;
 
-use crate::compat::program::{FIFTH, FIRST, FOURTH, SECOND, SIXTH, THIRD};
+use crate::compat::program::{FIFTH, FIRST, FOURTH, SECOND, SEVENTH, SIXTH, THIRD};
 use crate::compat::side_by_side::{after_first_release, exclude_each_other, new_kinds_exclude};
 use crate::compat::stored::{Store, assert_taken, store_tests};
 use crate::compat::text::{fixture, pinned, replace};
@@ -70,7 +70,7 @@ impl Store for Redis {
     }
 }
 
-store_tests!(Redis, &[FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH]);
+store_tests!(Redis, &[FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH, SEVENTH]);
 
 #[test]
 fn an_unknown_kind_of_value_holds_the_name() {

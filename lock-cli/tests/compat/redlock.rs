@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::compat::program::{FIFTH, FIRST, FOURTH, SECOND, SIXTH, THIRD};
+use crate::compat::program::{FIFTH, FIRST, FOURTH, SECOND, SEVENTH, SIXTH, THIRD};
 use crate::compat::redis::Redis;
 use crate::compat::side_by_side::{
     after_first_release, exclude_each_other, fences_adopt_the_new_realm, new_kinds_exclude,
@@ -50,7 +50,7 @@ impl Store for Redlock {
     }
 }
 
-store_tests!(Redlock, &[FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH]);
+store_tests!(Redlock, &[FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH, SEVENTH]);
 
 #[test]
 fn an_unknown_kind_of_value_holds_the_name() {

@@ -4,7 +4,7 @@ use std::process::Command;
 
 use lock_testkit::{Process, free_port, wait_until};
 
-use crate::compat::program::{FIFTH, FOURTH, Program, SIXTH, output};
+use crate::compat::program::{FIFTH, FOURTH, Program, SEVENTH, SIXTH, output};
 
 const SERIES: &str = r#"
 leasehold_job_last_duration_seconds{name="job"}
@@ -79,4 +79,5 @@ fn paths_and_metrics_are_those_of_the_release() {
     check(&[SERIES], |store| Program::released(FOURTH, store));
     check(&[SERIES, SERIES_OF_FIFTH], |store| Program::released(FIFTH, store));
     check(&[SERIES, SERIES_OF_FIFTH, SERIES_OF_SIXTH], |store| Program::released(SIXTH, store));
+    check(&[SERIES, SERIES_OF_FIFTH, SERIES_OF_SIXTH], |store| Program::released(SEVENTH, store));
 }

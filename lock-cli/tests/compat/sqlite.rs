@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use rusqlite::Connection;
 use rusqlite::types::Value;
 
-use crate::compat::program::{FIFTH, FIRST, FOURTH, Program, SECOND, SIXTH, THIRD};
+use crate::compat::program::{FIFTH, FIRST, FOURTH, Program, SECOND, SEVENTH, SIXTH, THIRD};
 use crate::compat::side_by_side::after_first_release;
 use crate::compat::stored::{Store, assert_taken, load, store_tests};
 
@@ -97,7 +97,7 @@ impl Store for Sqlite {
     }
 }
 
-store_tests!(Sqlite, &[FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH]);
+store_tests!(Sqlite, &[FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH, SEVENTH]);
 
 #[test]
 fn read_only_commands_show_layout_1_and_leave_it_unchanged() {

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use crate::compat::program::{FIRST, FOURTH, Program, THIRD, is_at_least};
+use crate::compat::program::{FIRST, FOURTH, Program, SEVENTH, THIRD, is_at_least};
 use crate::compat::text::{fixture, fixture_path, pinned, without_ids};
 
 /// A store whose data can be dumped as text and loaded again.
@@ -17,6 +17,8 @@ pub(crate) trait Store {
     const QUEUE_SINCE: Option<&str> = Some(THIRD);
     /// The first release that keeps its waiters where today's version lists them.
     const LISTS_WAITERS_SINCE: &str = THIRD;
+    /// The last release with a fixture of run records. 1a4237d changed only their text, which no store interprets.
+    const LAST_RECORDS_FIXTURE: &str = SEVENTH;
     /// Options for the locks in a fixture.
     const TTL: &str = "--ttl 10m";
 

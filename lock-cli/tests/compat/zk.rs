@@ -5,7 +5,7 @@ use serde_json::json;
 use tokio::runtime::Runtime;
 use zookeeper_client::{Acls, Client, CreateMode, Stat};
 
-use crate::compat::program::{FIFTH, FIRST, FOURTH, Program, SECOND, SIXTH, THIRD};
+use crate::compat::program::{FIFTH, FIRST, FOURTH, Program, SECOND, SEVENTH, SIXTH, THIRD};
 use crate::compat::side_by_side::{after_first_release, exclude_each_other};
 use crate::compat::stored::{Store, assert_taken, store_tests};
 use crate::compat::text::pinned;
@@ -84,7 +84,7 @@ impl Store for Zk {
     }
 }
 
-store_tests!(Zk, &[FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH]);
+store_tests!(Zk, &[FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH, SEVENTH]);
 
 #[test]
 fn an_unknown_kind_of_node_holds_the_name() {
