@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
-use futures_util::future::join;
+use futures_util::future::{BoxFuture, join};
 use lock_core::internal::{is_interruption, opening_error};
 use lock_core::kit::{locked, suggest_certificate};
 use lock_core::{
@@ -106,18 +106,20 @@ impl EtcdStore {
         EtcdStore::open(Client::new(&config, Some(client))?, &config, clock).await
     }
 
-    async fn open(client: Client, config: &EtcdConfig, clock: &Clock) -> Result<EtcdStore> {
-        let keys = Keys::new(&config.prefix);
-        // A connection that is being opened outlives an attempt, so a slow one needs no longer timeout.
-        let attempt = |_| {
-            join(realm::load_or_create(&client, &keys, config.must_exist), client.count_voters()).map(first_replies)
-        };
-        let replies = Box::pin(client.first.connect(config.connect_timeout, attempt)).await;
-        let FirstReplies { mark, voters } = replies.map_err(opening_error)?;
-        let cx = Arc::new(Context::new(client, keys, mark, clock));
-        cx.client.check_one_cluster().await?;
-        let facts = ClusterFacts::new(voters, [guarantees::sync(None, config.durable)]);
-        Ok(EtcdStore { cx, guarantees: facts.guarantees(), facts: facts.facts, durable: config.durable })
+    fn open<'a>(client: Client, config: &'a EtcdConfig, clock: &'a Clock) -> BoxFuture<'a, Result<EtcdStore>> {
+        Box::pin(async move {
+            let keys = Keys::new(&config.prefix);
+            // A connection that is being opened outlives an attempt, so a slow one needs no longer timeout.
+            let attempt = |_| {
+                join(realm::load_or_create(&client, &keys, config.must_exist), client.count_voters()).map(first_replies)
+            };
+            let replies = client.first.connect(config.connect_timeout, attempt).await;
+            let FirstReplies { mark, voters } = replies.map_err(opening_error)?;
+            let cx = Arc::new(Context::new(client, keys, mark, clock));
+            cx.client.check_one_cluster().await?;
+            let facts = ClusterFacts::new(voters, [guarantees::sync(None, config.durable)]);
+            Ok(EtcdStore { cx, guarantees: facts.guarantees(), facts: facts.facts, durable: config.durable })
+        })
     }
 
     /// Returns the condition that fences this holder's writes inside etcd, or `None` if it does not hold the

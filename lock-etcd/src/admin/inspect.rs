@@ -1,9 +1,10 @@
 //! The holders and waiters of one name, and the [`FenceCondition`] of a holder.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 use std::time::Duration;
 
-use futures_util::future::try_join_all;
+use futures_util::future::BoxFuture;
+use lock_core::internal::erased::{sort_by, try_join_all};
 use lock_core::internal::listing_step;
 use lock_core::{HeldBy, Holder, LockName, Result, Space};
 
@@ -64,23 +65,27 @@ pub(crate) async fn fence_condition(cx: &Context, name: &LockName, holder: Holde
 
 /// Describes the holders of each name. Each lease is read once, since all locks of a process may share one.
 /// `timeout` applies to each read.
-pub(super) async fn describe_with_times(
-    cx: &Context,
-    names: &[(&LockName, Vec<LockKey>)],
+pub(super) fn describe_with_times<'a>(
+    cx: &'a Context,
+    names: &'a [(&'a LockName, Vec<LockKey>)],
     timeout: Duration,
-) -> Result<Vec<Vec<HeldBy>>> {
-    let leases: BTreeSet<_> = names.iter().flat_map(|(_, keys)| keys).map(|key| key.lease_id).collect();
-    let reads = leases.iter().map(|lease_id| lease_times(&cx.client, *lease_id));
-    let times = listing_step(timeout, try_join_all(reads)).await?;
-    let times: HashMap<_, _> = leases.into_iter().zip(times).collect();
-    let with_remaining = |(mut by, key): (HeldBy, &LockKey)| {
-        // A holder whose lease has just ended is left out.
-        by.remaining = Some(times.get(&key.lease_id)?.as_ref()?.0);
-        Some(by)
-    };
-    let reads = names.iter().map(|(name, keys)| describe(cx, name, keys));
-    let holders = listing_step(timeout, try_join_all(reads)).await?.into_iter().zip(names);
-    Ok(holders.map(|(by, (_, keys))| by.into_iter().zip(keys).filter_map(with_remaining).collect()).collect())
+) -> BoxFuture<'a, Result<Vec<Vec<HeldBy>>>> {
+    Box::pin(async move {
+        let mut leases: Vec<_> = names.iter().flat_map(|(_, keys)| keys).map(|key| key.lease_id).collect();
+        sort_by(&mut leases, Ord::cmp);
+        leases.dedup();
+        let reads = leases.iter().map(|lease_id| lease_times(&cx.client, *lease_id));
+        let times = listing_step(timeout, try_join_all(reads)).await?;
+        let times: HashMap<_, _> = leases.into_iter().zip(times).collect();
+        let with_remaining = |(mut by, key): (HeldBy, &LockKey)| {
+            // A holder whose lease has just ended is left out.
+            by.remaining = Some(times.get(&key.lease_id)?.as_ref()?.0);
+            Some(by)
+        };
+        let reads = names.iter().map(|(name, keys)| describe(cx, name, keys));
+        let holders = listing_step(timeout, try_join_all(reads)).await?.into_iter().zip(names);
+        Ok(holders.map(|(by, (_, keys))| by.into_iter().zip(keys).filter_map(with_remaining).collect()).collect())
+    })
 }
 
 /// An upper bound of a lease's remaining time, and its granted TTL; `None` if there is no such lease.

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use etcd_client::{GetOptions, GetResponse};
-use futures_util::future::try_join_all;
+use lock_core::internal::erased::try_join_all;
 use lock_core::internal::listing_step;
 use lock_core::{Error, HeldBy, Listing, LockName, Result, Space};
 
@@ -44,10 +44,10 @@ pub(crate) async fn list_all(cx: &Context, timeout: Duration) -> Result<Listing>
 }
 
 /// Visits the keys with this prefix. From etcd 3.7, a reply without values has no leases either.
-async fn scan_keys(cx: &Context, prefix: &str, timeout: Duration, mut visit: impl FnMut(&[u8])) -> Result<()> {
-    let on_page = |page: &GetResponse| page.kvs().iter().for_each(|kv| visit(kv.key()));
+async fn scan_keys(cx: &Context, prefix: &str, timeout: Duration, mut visit: impl FnMut(&[u8]) + Send) -> Result<()> {
+    let mut on_page = |page: &GetResponse| page.kvs().iter().for_each(|kv| visit(kv.key()));
     let options = GetOptions::new().with_keys_only().with_limit(MAX_KEYS_PER_PAGE as i64);
-    scan(&cx.client, prefix.as_bytes(), options, timeout, on_page).await
+    scan(&cx.client, prefix.as_bytes(), options, timeout, &mut on_page).await
 }
 
 /// The first `limit` of these names that are held, with their holders. `timeout` applies to each read.

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use etcd_client::{Txn, TxnOp};
-use futures_util::future::join_all;
+use futures_util::future::BoxFuture;
+use lock_core::internal::erased::join_all;
 use lock_core::kit::{BatchExecutor, Batcher, PendingOp, Submission};
 
 use super::Client;
@@ -53,26 +54,28 @@ impl TxnSender {
 
     /// Sends a transaction that is safe to repeat. All keys that it writes belong to the name with
     /// this range. With a `mark` it runs only in that realm.
-    pub(crate) async fn send(
-        self: &Arc<Self>,
-        action: &str,
-        range: &[u8],
+    pub(crate) fn send<'a>(
+        self: &'a Arc<Self>,
+        action: &'a str,
+        range: &'a [u8],
         mut mark: Option<Arc<RealmMark>>,
         mut txn: Txn,
-    ) -> Outcome {
-        let batched = || NameTxn { range: range.to_vec(), mark: mark.take(), txn: std::mem::take(&mut txn) };
-        match Batcher::submit(self, batched).await? {
-            Submission::Alone(_permit) => self.send_alone(action, range, mark.as_deref(), &txn).await,
-            Submission::Batched(outcome) => outcome,
-        }
+    ) -> BoxFuture<'a, Outcome> {
+        Box::pin(async move {
+            let batched = || NameTxn { range: range.to_vec(), mark: mark.take(), txn: std::mem::take(&mut txn) };
+            match Batcher::submit(self, batched).await? {
+                Submission::Alone(_permit) => self.send_alone(action, range, mark.as_deref(), &txn).await,
+                Submission::Batched(outcome) => outcome,
+            }
+        })
     }
 
     async fn send_alone(&self, action: &str, range: &[u8], mark: Option<&RealmMark>, own: &Txn) -> Outcome {
         // The batcher limits the calls in flight.
         let permit = self.client.unlimited_permit(CallKind::Request)?;
-        let Some(mark) = mark else { return self.client.transact(&permit, action, || own.clone()).await };
+        let Some(mark) = mark else { return self.client.transact(&permit, action, &|| own.clone()).await };
         let in_realm = || txn([mark.is_unchanged.clone()], [TxnOp::txn(own.clone())], [require_write(range)]);
-        let reply = self.client.transact(&permit, action, in_realm).await?;
+        let reply = self.client.transact(&permit, action, &in_realm).await?;
         if !reply.succeeded {
             return Err(self.client.refuse_other_realm(mark));
         }
@@ -88,7 +91,7 @@ impl TxnSender {
         let permissions = || batch.iter().map(|pending| require_write(&pending.op.range)).collect::<Vec<_>>();
         let txn = || txn(conditions(), batch.iter().map(nested).collect::<Vec<_>>(), permissions());
         let outcome = match self.client.unlimited_permit(CallKind::Request) {
-            Ok(permit) => self.client.transact(&permit, "acquiring and releasing locks", txn).await,
+            Ok(permit) => self.client.transact(&permit, "acquiring and releasing locks", &txn).await,
             Err(error) => Err(error.into()),
         };
         // One transaction can fail the whole batch, if its realm differs, its lease is gone or its key is not writable.
@@ -104,7 +107,7 @@ impl TxnSender {
             }
             Err(failed) => failed.error.may_have_taken_effect(),
         };
-        let send_alone = async |PendingTxn { op, reply, .. }| {
+        let send_alone = |PendingTxn { op, reply, .. }| async move {
             let action = "acquiring or releasing a lock";
             let outcome = self.send_alone(action, &op.range, op.mark.as_deref(), &op.txn).await;
             reply.send(Ok(match outcome {

@@ -8,6 +8,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use etcd_client::{Client as Etcd, ConnectOptions};
+use futures_util::future::BoxFuture;
 use lock_core::internal::{FirstConnection, LastAccepted, Reloading, SharedConnection};
 use lock_core::kit::SingleFlight;
 use lock_core::{CredentialsProvider, Error, ErrorKind, Result, Tls};
@@ -122,22 +123,24 @@ impl Dialer {
     }
 
     /// Logs in with these credentials, or else with those that worked last.
-    async fn log_in(
-        &self,
-        etcd: &Etcd,
+    fn log_in<'a>(
+        &'a self,
+        etcd: &'a Etcd,
         login: Option<(String, String)>,
-        action: &str,
-        endpoint: &str,
-    ) -> Result<(), Failure> {
-        let limit = self.step_timeout();
-        let attempt = |login| async move {
-            match timeout(limit, authenticate(etcd, login)).await {
-                Ok(Ok(())) => Ok(()),
-                Ok(Err(failure)) => Err(classify(action, endpoint, &failure)),
-                Err(_) => Err(no_answer(action, endpoint, limit)),
-            }
-        };
-        self.accepted.log_in(endpoint, login, attempt).await
+        action: &'a str,
+        endpoint: &'a str,
+    ) -> BoxFuture<'a, Result<(), Failure>> {
+        Box::pin(async move {
+            let limit = self.step_timeout();
+            let attempt = |login| async move {
+                match timeout(limit, authenticate(etcd, login)).await {
+                    Ok(Ok(())) => Ok(()),
+                    Ok(Err(failure)) => Err(classify(action, endpoint, &failure)),
+                    Err(_) => Err(no_answer(action, endpoint, limit)),
+                }
+            };
+            self.accepted.log_in(endpoint, login, attempt).await
+        })
     }
 
     /// Opens a connection on the current runtime, and returns it once the member has replied on it.
@@ -274,13 +277,15 @@ async fn authenticate(etcd: &Etcd, login: Option<(String, String)>) -> Result<()
 }
 
 /// Makes a cheap call. It fails only if the member does not reply.
-async fn ping(etcd: &Etcd, action: &str, endpoint: &str, limit: Duration) -> Result<(), Failure> {
-    let failure = match timeout(limit, etcd.cluster_client().member_list()).await {
-        Ok(Ok(_)) => return Ok(()),
-        Ok(Err(failure)) => classify(action, endpoint, &failure),
-        Err(_) => no_answer(action, endpoint, limit),
-    };
-    if failure.is_reply { Ok(()) } else { Err(failure) }
+fn ping<'a>(etcd: &'a Etcd, action: &'a str, endpoint: &'a str, limit: Duration) -> BoxFuture<'a, Result<(), Failure>> {
+    Box::pin(async move {
+        let failure = match timeout(limit, etcd.cluster_client().member_list()).await {
+            Ok(Ok(_)) => return Ok(()),
+            Ok(Err(failure)) => classify(action, endpoint, &failure),
+            Err(_) => no_answer(action, endpoint, limit),
+        };
+        if failure.is_reply { Ok(()) } else { Err(failure) }
+    })
 }
 
 fn options(config: &EtcdConfig) -> Result<Reloading<Arc<ConnectOptions>>> {

@@ -1,5 +1,6 @@
 //! [`ClusterIdentity`]: the cluster that a handle belongs to, and its greatest known revision.
 
+use std::any::Any;
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Mutex, OnceLock};
@@ -12,11 +13,19 @@ use lock_core::kit::locked;
 use lock_core::{Claim, Clock, Effect, Error, ErrorKind, Holder, LossReason, Realm, RenewalBatch, Result, Session};
 
 /// A reply to a call.
-pub(crate) trait Reply: Send {
+pub(crate) trait Reply: Any + Send {
     /// The reply reflects every write that etcd had acknowledged before the call was sent.
-    const LINEARIZABLE: bool = false;
+    fn is_linearizable(&self) -> bool {
+        false
+    }
+
     /// etcd answers this call with "permission denied" if the login has expired.
-    const DENIES_EXPIRED_LOGINS: bool = false;
+    fn denies_expired_logins() -> bool
+    where
+        Self: Sized,
+    {
+        false
+    }
 
     /// The header with the cluster ID and revision, or `None` for a value that the client generated.
     fn header(&self) -> Option<&ResponseHeader>;
@@ -25,7 +34,9 @@ pub(crate) trait Reply: Send {
 macro_rules! impl_reply {
     ($linearizable:literal: $($reply:ty),+) => {
         $(impl Reply for $reply {
-            const LINEARIZABLE: bool = $linearizable;
+            fn is_linearizable(&self) -> bool {
+                $linearizable
+            }
 
             fn header(&self) -> Option<&ResponseHeader> {
                 self.header()
@@ -101,13 +112,13 @@ impl ClusterIdentity {
     }
 
     /// Checks a reply from `member` against the known cluster. `known_revision` must be read before the call is sent.
-    pub(crate) fn check<T: Reply>(&self, member: &str, reply: &T, known_revision: i64) -> Result<()> {
+    pub(crate) fn check(&self, member: &str, reply: &dyn Reply, known_revision: i64) -> Result<()> {
         let header = match reply.header() {
             Some(header) => header,
-            None if T::LINEARIZABLE => return Err(Error::unexpected_reply("an etcd response has no header")),
+            None if reply.is_linearizable() => return Err(Error::unexpected_reply("an etcd response has no header")),
             None => return self.check_not_refused(),
         };
-        let least = if T::LINEARIZABLE { known_revision } else { 0 };
+        let least = if reply.is_linearizable() { known_revision } else { 0 };
         let (cluster_id, revision) = (header.cluster_id(), header.revision());
         let known = *self.id.get_or_init(|| cluster_id);
         if cluster_id != known {

@@ -11,6 +11,7 @@
 //! At each member, `attempt` connects if necessary, sends the call, and repeats it after renewing an expired login.
 
 pub(crate) mod batch;
+mod call;
 pub(crate) mod connect;
 mod failover;
 pub(crate) mod identity;
@@ -28,12 +29,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use etcd_client::{Client as Etcd, GetOptions, GetResponse, MemberListResponse, Txn, TxnOp};
-use futures_util::future::{join_all, try_join_all};
+use futures_util::future::BoxFuture;
+use lock_core::internal::erased::{join_all, try_join_all};
 use lock_core::internal::{FirstConnection, KeepAlive, SharedConnection as _};
 use lock_core::runtime::PerRuntime;
 use lock_core::{Error, ErrorKind, Result};
 use tokio::time::{Instant, sleep_until, timeout};
 
+use self::call::{AnyReply, Call, downcast};
 use self::connect::{CallKind, Connection, Dialer};
 use self::failover::{Answer, AttemptFuture, Limits, RETRY_INTERVAL_DIVISOR, TIMEOUTS_PER_MEMBER, fail_over};
 use self::identity::{ClusterIdentity, RealmMark, Reply, Serializable};
@@ -122,51 +125,71 @@ impl Client {
         })
     }
 
-    pub(crate) async fn get(&self, action: &str, key: &[u8], options: Option<GetOptions>) -> Result<GetResponse> {
-        let read = |etcd: Arc<Etcd>| {
-            let options = options.clone();
-            async move { etcd.kv_client().get(key, options).await }
-        };
-        Ok(self.call(CallKind::Request, action, read).await?.value)
+    pub(crate) fn get<'a>(
+        &'a self,
+        action: &'a str,
+        key: &'a [u8],
+        options: Option<GetOptions>,
+    ) -> BoxFuture<'a, Result<GetResponse>> {
+        Box::pin(async move {
+            let read = |etcd: Arc<Etcd>| {
+                let options = options.clone();
+                async move { etcd.kv_client().get(key, options).await }
+            };
+            Ok(self.call(CallKind::Request, action, read).await?.value)
+        })
     }
 
     /// Reads these keys. The results are in the same order.
-    pub(crate) async fn read_keys(&self, kind: CallKind, keys: &[&[u8]]) -> Result<Vec<Option<LockKey>>> {
-        let read = |keys: &[&[u8]]| {
-            let reads = Txn::new().and_then(keys.iter().map(|key| txn::get(key)).collect::<Vec<_>>());
-            async move {
-                let reply = self.execute(kind, "reading keys", reads).await?;
-                Ok::<Vec<_>, Error>((0..reply.ops.len()).map(|index| reply.key(index)).collect())
-            }
-        };
-        let found = match try_join_all(keys.chunks(MAX_KEYS_PER_READ).map(read)).await {
-            Err(error) if !error.is_retryable() && keys.len() > MIN_KEYS_PER_READ => {
-                try_join_all(keys.chunks(MIN_KEYS_PER_READ).map(read)).await?
-            }
-            found => found?,
-        };
-        Some(found.concat()).filter(|found| found.len() == keys.len()).ok_or_else(unexpected_results)
+    pub(crate) fn read_keys<'a>(
+        &'a self,
+        kind: CallKind,
+        keys: &'a [&'a [u8]],
+    ) -> BoxFuture<'a, Result<Vec<Option<LockKey>>>> {
+        Box::pin(async move {
+            let read = |keys: &[&[u8]]| {
+                let reads = Txn::new().and_then(keys.iter().map(|key| txn::get(key)).collect::<Vec<_>>());
+                async move {
+                    let reply = self.execute(kind, "reading keys", reads).await?;
+                    Ok::<Vec<_>, Error>((0..reply.ops.len()).map(|index| reply.key(index)).collect())
+                }
+            };
+            let found = match try_join_all(keys.chunks(MAX_KEYS_PER_READ).map(read)).await {
+                Err(error) if !error.is_retryable() && keys.len() > MIN_KEYS_PER_READ => {
+                    try_join_all(keys.chunks(MIN_KEYS_PER_READ).map(read)).await?
+                }
+                found => found?,
+            };
+            Some(found.concat()).filter(|found| found.len() == keys.len()).ok_or_else(unexpected_results)
+        })
     }
 
     /// Waits for a permit, and runs a transaction.
-    pub(crate) async fn execute(&self, kind: CallKind, action: &str, txn: Txn) -> Result<TxnReply, Failure> {
-        self.transact(&self.permit(kind, action).await?, action, || txn.clone()).await
+    pub(crate) fn execute<'a>(
+        &'a self,
+        kind: CallKind,
+        action: &'a str,
+        txn: Txn,
+    ) -> BoxFuture<'a, Result<TxnReply, Failure>> {
+        Box::pin(async move { self.transact(&self.permit(kind, action).await?, action, &|| txn.clone()).await })
     }
 
     /// Runs a transaction, which `txn` builds for each attempt.
-    pub(crate) async fn transact(
-        &self,
-        permit: &Permit,
-        action: &str,
-        txn: impl Fn() -> Txn + Sync,
-    ) -> Result<TxnReply, Failure> {
-        let call = |etcd: Arc<Etcd>| {
-            let txn = txn();
-            // The reply to many nested transactions can exceed the default limit.
-            async move { etcd.kv_client().max_decoding_message_size(usize::MAX).txn(txn).await }
-        };
-        let Answer { value, in_doubt, .. } = self.call_with(permit, action, call).await?;
-        Ok(TxnReply::new(&value, value.header().map_or(0, |header| header.revision()), in_doubt))
+    pub(crate) fn transact<'a>(
+        &'a self,
+        permit: &'a Permit,
+        action: &'a str,
+        txn: &'a (dyn Fn() -> Txn + Sync),
+    ) -> BoxFuture<'a, Result<TxnReply, Failure>> {
+        Box::pin(async move {
+            let call = |etcd: Arc<Etcd>| {
+                let txn = txn();
+                // The reply to many nested transactions can exceed the default limit.
+                async move { etcd.kv_client().max_decoding_message_size(usize::MAX).txn(txn).await }
+            };
+            let Answer { value, in_doubt, .. } = self.call_with(permit, action, call).await?;
+            Ok(TxnReply::new(&value, value.header().map_or(0, |header| header.revision()), in_doubt))
+        })
     }
 
     /// Runs a transaction of serializable reads, which a member answers from its own data. That may be of any age.
@@ -191,9 +214,9 @@ impl Client {
         permit: &Permit,
         action: &str,
         mark: &RealmMark,
-        ops: impl Fn() -> Vec<TxnOp> + Sync,
+        ops: &(dyn Fn() -> Vec<TxnOp> + Sync),
     ) -> Result<TxnReply, Failure> {
-        let reply = self.transact(permit, action, || txn::txn([mark.is_unchanged.clone()], ops(), [])).await?;
+        let reply = self.transact(permit, action, &|| txn::txn([mark.is_unchanged.clone()], ops(), [])).await?;
         if !reply.succeeded {
             return Err(self.refuse_other_realm(mark));
         }
@@ -210,12 +233,14 @@ impl Client {
         self.is_proxied.load(Ordering::Relaxed)
     }
 
-    pub(crate) async fn count_voters(&self) -> Result<usize> {
-        let listed = self.call(CallKind::Request, "listing the members", |etcd| self.list(etcd)).await?.value;
-        if listed.header().is_none() {
-            return Err(Error::invalid_config("the endpoint is a grpc-proxy, which lists only proxies"));
-        }
-        Ok(listed.members().iter().filter(|member| !member.is_learner()).count())
+    pub(crate) fn count_voters(&self) -> BoxFuture<'_, Result<usize>> {
+        Box::pin(async move {
+            let listed = self.call(CallKind::Request, "listing the members", |etcd| self.list(etcd)).await?.value;
+            if listed.header().is_none() {
+                return Err(Error::invalid_config("the endpoint is a grpc-proxy, which lists only proxies"));
+            }
+            Ok(listed.members().iter().filter(|member| !member.is_learner()).count())
+        })
     }
 
     async fn list(&self, etcd: Arc<Etcd>) -> Result<MemberListResponse, etcd_client::Error> {
@@ -242,10 +267,12 @@ impl Client {
     }
 
     /// Waits for a permit, first come, first served.
-    pub(crate) async fn permit(&self, kind: CallKind, action: &str) -> Result<Permit> {
-        let mut permit = self.unlimited_permit(kind)?;
-        permit.take_slot(self.slot_timeouts(), action).await?;
-        Ok(permit)
+    pub(crate) fn permit<'a>(&'a self, kind: CallKind, action: &'a str) -> BoxFuture<'a, Result<Permit>> {
+        Box::pin(async move {
+            let mut permit = self.unlimited_permit(kind)?;
+            permit.take_slot(self.slot_timeouts(), action).await?;
+            Ok(permit)
+        })
     }
 
     /// Waits for a permit for a request of a waiter in the queue with this key range.
@@ -300,71 +327,78 @@ impl Client {
         action: &str,
         call: impl Fn(Arc<Etcd>) -> F + Sync,
     ) -> Result<Answer<T>, Failure> {
-        if permit.kind == CallKind::Heartbeat {
-            // Boxed, to keep the future of the other calls small.
-            return Box::pin(self.call_for_renewal(permit, action, &call)).await;
-        }
-        self.call_members(permit, action, &call).await
+        let answer = if permit.kind == CallKind::Heartbeat {
+            self.call_for_renewal(permit, action, &call)
+        } else {
+            self.call_members(permit, action, &call)
+        };
+        let Answer { value, in_doubt, member } = answer.await?;
+        Ok(Answer { value: downcast(value), in_doubt, member })
     }
 
     /// Makes a call on which leases depend. If it is slow, it is also sent on a new connection to the preferred member,
     /// whose address may lead to another server by now.
-    async fn call_for_renewal<T: Reply, F: Rpc<T>>(
-        &self,
-        permit: &Permit,
-        action: &str,
-        call: &(impl Fn(Arc<Etcd>) -> F + Sync),
-    ) -> Result<Answer<T>, Failure> {
-        let member = self.preferred();
-        let connection = self.members[member].heartbeat_connection();
-        let overdue_at = Instant::now() + self.timeout;
-        let on_new_connection = async {
-            sleep_until(overdue_at).await;
-            self.members[member].replace_for_heartbeats(&connection).await;
-            self.attempt(permit, member, action, call).await
-        };
-        tokio::select! {
-            biased;
-            answer = self.call_members(permit, action, call) => answer,
-            Ok(value) = on_new_connection => Ok(Answer { value, in_doubt: true, member }),
-        }
+    fn call_for_renewal<'a>(
+        &'a self,
+        permit: &'a Permit,
+        action: &'a str,
+        call: &'a dyn Call,
+    ) -> BoxFuture<'a, Result<Answer<AnyReply>, Failure>> {
+        Box::pin(async move {
+            let member = self.preferred();
+            let connection = self.members[member].heartbeat_connection();
+            let overdue_at = Instant::now() + self.timeout;
+            let on_new_connection = async {
+                sleep_until(overdue_at).await;
+                self.members[member].replace_for_heartbeats(&connection).await;
+                self.attempt(permit, member, action, call).await
+            };
+            tokio::select! {
+                biased;
+                answer = self.call_members(permit, action, call) => answer,
+                Ok(value) = on_new_connection => Ok(Answer { value, in_doubt: true, member }),
+            }
+        })
     }
 
     /// Makes a call at the preferred member, and then at the others.
-    async fn call_members<T: Reply, F: Rpc<T>>(
-        &self,
-        permit: &Permit,
-        action: &str,
-        call: &(impl Fn(Arc<Etcd>) -> F + Sync),
-    ) -> Result<Answer<T>, Failure> {
-        let first = self.preferred();
-        let attempt = |index| async move { (index, self.attempt(permit, index, action, call).await) };
-        let mut pending = std::pin::pin!(attempt(first));
-        let first_attempt = match timeout(self.timeout, &mut pending).await {
-            Ok((member, Ok(value))) => return Ok(Answer { value, in_doubt: false, member }),
-            Ok((_, Err(failure))) if failure.fail_over => FirstAttempt::Failed(failure),
-            Ok((_, Err(failure))) => return Err(failure),
-            Err(_) => FirstAttempt::Unanswered,
-        };
+    fn call_members<'a>(
+        &'a self,
+        permit: &'a Permit,
+        action: &'a str,
+        call: &'a dyn Call,
+    ) -> BoxFuture<'a, Result<Answer<AnyReply>, Failure>> {
+        Box::pin(async move {
+            let first = self.preferred();
+            let attempt = |index| async move { (index, self.attempt(permit, index, action, call).await) };
+            let mut pending = std::pin::pin!(attempt(first));
+            let first_attempt = match timeout(self.timeout, &mut pending).await {
+                Ok((member, Ok(value))) => return Ok(Answer { value, in_doubt: false, member }),
+                Ok((_, Err(failure))) if failure.fail_over => FirstAttempt::Failed(failure),
+                Ok((_, Err(failure))) => return Err(failure),
+                Err(_) => FirstAttempt::Unanswered,
+            };
 
-        let mut in_flight: Option<AttemptFuture<'_, T>> = None;
-        let failure = match first_attempt {
-            FirstAttempt::Failed(failure) => failure,
-            FirstAttempt::Unanswered => {
-                in_flight = Some(Box::pin(pending));
-                no_answer(action, &self.endpoints[first], self.timeout)
-            }
-        };
-        let limits = Limits {
-            members: self.endpoints.len(),
-            member_timeout: self.timeout,
-            deadline: permit.since + self.call_timeout(),
-            timed_out: no_answer(action, &self.endpoints[first], self.call_timeout()),
-        };
-        // Boxed, so that the future of a call that succeeds at once stays small.
-        let answer = Box::pin(fail_over(limits, first, failure, in_flight, |index| Box::pin(attempt(index)))).await?;
-        self.preferred.send_replace(answer.member);
-        Ok(answer)
+            let mut in_flight: Option<AttemptFuture<'_, AnyReply>> = None;
+            let failure = match first_attempt {
+                FirstAttempt::Failed(failure) => failure,
+                FirstAttempt::Unanswered => {
+                    in_flight = Some(Box::pin(pending));
+                    no_answer(action, &self.endpoints[first], self.timeout)
+                }
+            };
+            let limits = Limits {
+                members: self.endpoints.len(),
+                member_timeout: self.timeout,
+                deadline: permit.since + self.call_timeout(),
+                timed_out: no_answer(action, &self.endpoints[first], self.call_timeout()),
+            };
+            // Boxed, so that the future of a call that succeeds at once stays small.
+            let answer =
+                Box::pin(fail_over(limits, first, failure, in_flight, |index| Box::pin(attempt(index)))).await?;
+            self.preferred.send_replace(answer.member);
+            Ok(answer)
+        })
     }
 
     /// Makes a call at one member, without failover.
@@ -377,55 +411,61 @@ impl Client {
         // Not refused after a change of identity, so that a diagnosis still reaches every member.
         let permit = Permit::without_slots(self.runtimes.get()?, CallKind::Request);
         let reply = timeout(self.timeout, self.attempt(&permit, index, action, &call)).await;
-        reply.unwrap_or_else(|_| Err(no_answer(action, &self.endpoints[index], self.timeout)))
+        match reply {
+            Ok(reply) => reply.map(downcast),
+            Err(_) => Err(no_answer(action, &self.endpoints[index], self.timeout)),
+        }
     }
 
     /// Makes a call at one member. If the login has expired, it logs in again and repeats the call.
-    async fn attempt<T: Reply, F: Rpc<T>>(
-        &self,
-        permit: &Permit,
+    fn attempt<'a>(
+        &'a self,
+        permit: &'a Permit,
         index: usize,
-        action: &str,
-        call: &(impl Fn(Arc<Etcd>) -> F + Sync),
-    ) -> Result<T, Failure> {
-        let endpoint = &self.endpoints[index];
-        let mut connection = self.members[index].connection(permit.kind, permit.runtime.extra(index));
-        if !connection.is_open() {
-            connection = Box::pin(self.members[index].replace_if_outdated(connection)).await;
-        }
-        let etcd = match connection.etcd() {
-            Some(etcd) => etcd.clone(),
-            None => Box::pin(connection.dial(&self.dialer, endpoint)).await?,
-        };
-        let mut logins = 0;
-        loop {
-            // Both are read before the call, because concurrent calls advance them.
-            let generation = connection.login_generation();
-            let revision = self.identity.revision();
-            let failure = match call(etcd.clone()).await {
-                Ok(reply) => {
-                    self.note_outcome(&connection, true);
-                    self.identity.check(endpoint, &reply, revision)?;
-                    return Ok(reply);
-                }
-                Err(failure) => classify(action, endpoint, &failure),
+        action: &'a str,
+        call: &'a dyn Call,
+    ) -> BoxFuture<'a, Result<AnyReply, Failure>> {
+        Box::pin(async move {
+            let endpoint = &self.endpoints[index];
+            let mut connection = self.members[index].connection(permit.kind, permit.runtime.extra(index));
+            if !connection.is_open() {
+                connection = Box::pin(self.members[index].replace_if_outdated(connection)).await;
+            }
+            let etcd = match connection.etcd() {
+                Some(etcd) => etcd.clone(),
+                None => Box::pin(connection.dial(&self.dialer, endpoint)).await?,
             };
-            self.note_outcome(&connection, failure.is_reply);
-            if !self.needs_new_login::<T>(&failure, logins) {
-                return Err(failure);
+            let mut logins = 0;
+            loop {
+                // Both are read before the call, because concurrent calls advance them.
+                let generation = connection.login_generation();
+                let revision = self.identity.revision();
+                let failure = match call.send(etcd.clone()).await {
+                    Ok(reply) => {
+                        self.note_outcome(&connection, true);
+                        self.identity.check(endpoint, &*reply, revision)?;
+                        return Ok(reply);
+                    }
+                    Err(failure) => classify(action, endpoint, &failure),
+                };
+                self.note_outcome(&connection, failure.is_reply);
+                if !self.needs_new_login(call, &failure, logins) {
+                    return Err(failure);
+                }
+                if logins == MAX_LOGINS {
+                    let text =
+                        format!("{action} failed at etcd member {endpoint}: each new login was rejected as expired");
+                    let error = Error::refused(ErrorKind::Unavailable, text);
+                    return Err(Failure { error, fail_over: true, ..failure });
+                }
+                logins += 1;
+                Box::pin(connection.log_in_again(&self.dialer, &etcd, generation, endpoint)).await?;
             }
-            if logins == MAX_LOGINS {
-                let text = format!("{action} failed at etcd member {endpoint}: each new login was rejected as expired");
-                let error = Error::refused(ErrorKind::Unavailable, text);
-                return Err(Failure { error, fail_over: true, ..failure });
-            }
-            logins += 1;
-            Box::pin(connection.log_in_again(&self.dialer, &etcd, generation, endpoint)).await?;
-        }
+        })
     }
 
     /// Returns true if a call that has renewed its login this many times may have failed because that has expired.
-    fn needs_new_login<T: Reply>(&self, failure: &Failure, logins: usize) -> bool {
+    fn needs_new_login(&self, call: &dyn Call, failure: &Failure, logins: usize) -> bool {
         if !self.has_login {
             return false;
         }
@@ -433,7 +473,7 @@ impl Client {
             return true;
         }
         // Some calls report an expired login as a denial. After a new login, the denial is real.
-        T::DENIES_EXPIRED_LOGINS && logins == 0 && failure.error.kind() == ErrorKind::Denied
+        call.denies_expired_logins() && logins == 0 && failure.error.kind() == ErrorKind::Denied
     }
 
     fn note_outcome(&self, connection: &Connection, has_reply: bool) {

@@ -8,6 +8,7 @@ use etcd_client::{
     Client as Etcd, LeaseKeepAliveResponse, LeaseKeepAliveStream, LeaseKeeper, LeaseTimeToLiveOptions,
     LeaseTimeToLiveResponse, ResponseHeader,
 };
+use futures_util::future::BoxFuture;
 use lock_core::kit::locked;
 use lock_core::{Clock, Effect, Error, ErrorKind, Moment, Result};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -19,11 +20,13 @@ use super::identity::Reply;
 /// Grants an etcd lease, and returns its ID and TTL. etcd uses whole seconds and enforces a minimum TTL.
 ///
 /// If the reply is lost, the lease has no keys and simply expires.
-pub(crate) async fn grant(client: &Client, ttl: Duration) -> Result<(i64, Duration)> {
-    let wanted = i64::try_from(whole_seconds(ttl)).unwrap_or(i64::MAX);
-    let grant = |etcd: Arc<Etcd>| async move { etcd.lease_client().grant(wanted, None).await };
-    let granted = client.call(CallKind::Request, "opening a session", grant).await?.value;
-    Ok((granted.id(), Duration::from_secs(u64::try_from(granted.ttl()).unwrap_or(0))))
+pub(crate) fn grant(client: &Client, ttl: Duration) -> BoxFuture<'_, Result<(i64, Duration)>> {
+    Box::pin(async move {
+        let wanted = i64::try_from(whole_seconds(ttl)).unwrap_or(i64::MAX);
+        let grant = |etcd: Arc<Etcd>| async move { etcd.lease_client().grant(wanted, None).await };
+        let granted = client.call(CallKind::Request, "opening a session", grant).await?.value;
+        Ok((granted.id(), Duration::from_secs(u64::try_from(granted.ttl()).unwrap_or(0))))
+    })
 }
 
 /// Behind a proxy, a renewal is confirmed by the lease's remaining time, which etcd rounds down to whole seconds.
@@ -44,25 +47,28 @@ pub(crate) fn whole_seconds(ttl: Duration) -> u64 {
 }
 
 /// Revokes a lease that is no longer used. If this fails, the lease expires.
-pub(crate) async fn revoke(client: &Client, lease_id: i64) {
-    let revoke = |etcd: Arc<Etcd>| async move { etcd.lease_client().revoke(lease_id).await };
-    // Boxed, to keep the futures of requests and releases small.
-    if let Err(failed) = Box::pin(client.call(CallKind::Release, "revoking a lease", revoke)).await {
-        tracing::debug!(error = %failed.error, "could not revoke an unused lease; it will expire");
-    }
+pub(crate) fn revoke(client: &Client, lease_id: i64) -> BoxFuture<'_, ()> {
+    Box::pin(async move {
+        let revoke = |etcd: Arc<Etcd>| async move { etcd.lease_client().revoke(lease_id).await };
+        if let Err(failed) = client.call(CallKind::Release, "revoking a lease", revoke).await {
+            tracing::debug!(error = %failed.error, "could not revoke an unused lease; it will expire");
+        }
+    })
 }
 
 /// Reads a lease. etcd rounds the remaining time down, and reports -1 for a missing lease.
-pub(crate) async fn time_to_live(
-    client: &Client,
+pub(crate) fn time_to_live<'a>(
+    client: &'a Client,
     kind: CallKind,
-    action: &str,
+    action: &'a str,
     lease_id: i64,
     with_keys: bool,
-) -> Result<LeaseTimeToLiveResponse> {
-    let options = || with_keys.then(|| LeaseTimeToLiveOptions::new().with_keys());
-    let read = |etcd: Arc<Etcd>| async move { etcd.lease_client().time_to_live(lease_id, options()).await };
-    Ok(client.call(kind, action, read).await?.value)
+) -> BoxFuture<'a, Result<LeaseTimeToLiveResponse>> {
+    Box::pin(async move {
+        let options = || with_keys.then(|| LeaseTimeToLiveOptions::new().with_keys());
+        let read = |etcd: Arc<Etcd>| async move { etcd.lease_client().time_to_live(lease_id, options()).await };
+        Ok(client.call(kind, action, read).await?.value)
+    })
 }
 
 /// Renewals of etcd leases.
@@ -122,29 +128,31 @@ impl Heartbeat {
 
     /// Sends one heartbeat on the stream in `slot`, or on a new stream that is then stored there. Returns from when and
     /// for how long the lease is valid, or `None` if it is gone.
-    pub(crate) async fn send(
-        &self,
-        clock: &Clock,
+    pub(crate) fn send<'a>(
+        &'a self,
+        clock: &'a Clock,
         lease_id: i64,
-        slot: &Mutex<Option<KeepAliveStream>>,
-    ) -> Result<Option<(Moment, Duration)>> {
-        let since = clock.now();
-        let read = self.read().await?;
-        let ttl = match self.keep_alive(lease_id, slot).await? {
-            Opened::Gone => None,
-            Opened::Unconfirmed => self.lasts(clock, since, lease_id, &read).await?,
-            Opened::Confirmed(_, reply) if reply.ttl() <= 0 => None,
-            Opened::Confirmed(mut stream, reply) => {
-                check_term(reply.header(), &read)?;
-                stream.permit = stream.permit.take().or_else(|| self.idle_streams.clone().try_acquire_owned().ok());
-                *locked(slot) = stream.permit.is_some().then_some(*stream);
-                Some(Duration::from_secs(reply.ttl().unsigned_abs()))
+        slot: &'a Mutex<Option<KeepAliveStream>>,
+    ) -> BoxFuture<'a, Result<Option<(Moment, Duration)>>> {
+        Box::pin(async move {
+            let since = clock.now();
+            let read = self.read().await?;
+            let ttl = match self.keep_alive(lease_id, slot).await? {
+                Opened::Gone => None,
+                Opened::Unconfirmed => self.lasts(clock, since, lease_id, &read).await?,
+                Opened::Confirmed(_, reply) if reply.ttl() <= 0 => None,
+                Opened::Confirmed(mut stream, reply) => {
+                    check_term(reply.header(), &read)?;
+                    stream.permit = stream.permit.take().or_else(|| self.idle_streams.clone().try_acquire_owned().ok());
+                    *locked(slot) = stream.permit.is_some().then_some(*stream);
+                    Some(Duration::from_secs(reply.ttl().unsigned_abs()))
+                }
+            };
+            if let Some(ttl) = ttl {
+                self.client.keep_alive.extend(ttl);
             }
-        };
-        if let Some(ttl) = ttl {
-            self.client.keep_alive.extend(ttl);
-        }
-        Ok(ttl.map(|ttl| (since, ttl)))
+            Ok(ttl.map(|ttl| (since, ttl)))
+        })
     }
 
     /// The header of a linearizable read.

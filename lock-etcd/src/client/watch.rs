@@ -69,11 +69,12 @@ impl<S: Sink> SharedStream<S> {
         };
         if let Some(first) = unsent {
             let (client, (sender, later)) = (self.client.clone(), unbounded_channel());
-            lock_core::runtime::background()?.spawn(async move {
+            let task = async move {
                 if let Err(error) = follow(&client, first, later).await {
                     tracing::debug!(%error, "the etcd watch stream ended");
                 }
-            });
+            };
+            lock_core::runtime::background()?.spawn(task.boxed());
             *requests = Some(sender);
         }
         Ok(())
@@ -158,7 +159,9 @@ impl<S: Sink> Routes<S> {
 }
 
 impl Reply for OpenedStream {
-    const DENIES_EXPIRED_LOGINS: bool = true;
+    fn denies_expired_logins() -> bool {
+        true
+    }
 
     fn header(&self) -> Option<&ResponseHeader> {
         self.created.header()

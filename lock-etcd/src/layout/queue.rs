@@ -1,5 +1,6 @@
 //! The queue of one name: which keys belong to it, and which of them are admitted.
 
+use lock_core::internal::erased::sort_by_key;
 use lock_core::{Error, Result, Share};
 
 use super::keys::{LockKey, candidate_record, limit_of_dir};
@@ -20,7 +21,7 @@ pub(crate) struct Queue {
 impl Queue {
     /// Builds the queue from the keys of one range.
     pub(crate) fn new(range: &[u8], mut keys: Vec<LockKey>) -> Queue {
-        keys.sort_by_key(|key| key.create_revision);
+        sort_by_key(&mut keys, |key| key.create_revision);
         let (mut queue, mut limit) = (Queue::default(), u32::MAX);
         for (ahead, key) in (0..).zip(keys) {
             limit = limit.min(limit_of(range, &key));

@@ -1,6 +1,7 @@
 //! Conversions between read and write locks, by changing the holder's key.
 
 use etcd_client::{Txn, TxnOp};
+use futures_util::future::BoxFuture;
 use lock_core::{Claim, Effect, Error, ErrorKind, Lease, Result, Share, Space};
 
 use super::Context;
@@ -59,46 +60,48 @@ pub(crate) async fn convert(cx: &Context, claim: &Claim, expected: u64, to: Shar
 ///
 /// The condition is the key's last revision, so that a late duplicate of an earlier call changes nothing. After a lost
 /// reply, the change is recognized by its value.
-pub(super) async fn change_key(
-    cx: &Context,
-    state: &ClaimState,
-    entry: &Entry,
-    change: &KeyChange,
-) -> Result<Option<i64>> {
-    let mut known = entry.rewrite.as_ref().map_or(entry.create_revision, |rewrite| rewrite.mod_revision);
-    let is_moved = change.key != entry.key;
-    let other_key = is_moved.then(|| change.key.clone()).or_else(|| entry.rewrite.as_ref()?.other_key.clone());
-    let pending = Rewrite { value: entry.value().to_vec(), mod_revision: known, share: entry.share(), other_key };
-    state.update(&entry.key, |stored| stored.rewrite = Some(Box::new(pending)));
-    for _ in 0..MAX_TRIES {
-        let reply = cx.run_in_realm("changing a lease", TxnOp::txn(change.transaction(entry, known))).await?;
-        let own = |index| reply.key(index).filter(|key| key.lease_id == entry.lease.id);
-        let (created, modified) = match (own(0), own(1)) {
-            _ if reply.succeeded => (reply.revision, reply.revision),
-            (_, Some(moved)) => (moved.create_revision, moved.mod_revision),
-            (None, _) => return Ok(None),
-            (Some(current), _) if current.mod_revision == known => return Ok(None),
-            (Some(current), _) if current.value == change.value && !is_moved => {
-                (current.create_revision, current.mod_revision)
-            }
-            (Some(current), _) => {
-                known = current.mod_revision;
-                continue;
-            }
-        };
-        state.update(&entry.key, |stored| {
-            let other_key = stored.rewrite.take().and_then(|rewrite| rewrite.other_key);
-            let other_key = if is_moved { Some(entry.key.clone()) } else { other_key };
-            let (value, share) = (change.value.clone(), change.share);
-            stored.rewrite = Some(Box::new(Rewrite { value, mod_revision: modified, share, other_key }));
-            if is_moved {
-                (stored.key, stored.dir, stored.create_revision) = (change.key.clone(), Share::Lock, created);
-            }
-        });
-        return Ok(Some(modified));
-    }
-    let text = "earlier calls whose responses were lost may still be changing this lease";
-    Err(Error::new(ErrorKind::Unavailable, Effect::Unknown, text))
+pub(super) fn change_key<'a>(
+    cx: &'a Context,
+    state: &'a ClaimState,
+    entry: &'a Entry,
+    change: &'a KeyChange,
+) -> BoxFuture<'a, Result<Option<i64>>> {
+    Box::pin(async move {
+        let mut known = entry.rewrite.as_ref().map_or(entry.create_revision, |rewrite| rewrite.mod_revision);
+        let is_moved = change.key != entry.key;
+        let other_key = is_moved.then(|| change.key.clone()).or_else(|| entry.rewrite.as_ref()?.other_key.clone());
+        let pending = Rewrite { value: entry.value().to_vec(), mod_revision: known, share: entry.share(), other_key };
+        state.update(&entry.key, |stored| stored.rewrite = Some(Box::new(pending)));
+        for _ in 0..MAX_TRIES {
+            let reply = cx.run_in_realm("changing a lease", TxnOp::txn(change.transaction(entry, known))).await?;
+            let own = |index| reply.key(index).filter(|key| key.lease_id == entry.lease.id);
+            let (created, modified) = match (own(0), own(1)) {
+                _ if reply.succeeded => (reply.revision, reply.revision),
+                (_, Some(moved)) => (moved.create_revision, moved.mod_revision),
+                (None, _) => return Ok(None),
+                (Some(current), _) if current.mod_revision == known => return Ok(None),
+                (Some(current), _) if current.value == change.value && !is_moved => {
+                    (current.create_revision, current.mod_revision)
+                }
+                (Some(current), _) => {
+                    known = current.mod_revision;
+                    continue;
+                }
+            };
+            state.update(&entry.key, |stored| {
+                let other_key = stored.rewrite.take().and_then(|rewrite| rewrite.other_key);
+                let other_key = if is_moved { Some(entry.key.clone()) } else { other_key };
+                let (value, share) = (change.value.clone(), change.share);
+                stored.rewrite = Some(Box::new(Rewrite { value, mod_revision: modified, share, other_key }));
+                if is_moved {
+                    (stored.key, stored.dir, stored.create_revision) = (change.key.clone(), Share::Lock, created);
+                }
+            });
+            return Ok(Some(modified));
+        }
+        let text = "earlier calls whose responses were lost may still be changing this lease";
+        Err(Error::new(ErrorKind::Unavailable, Effect::Unknown, text))
+    })
 }
 
 impl KeyChange {

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use etcd_client::{GetOptions, GetResponse};
+use futures_util::future::BoxFuture;
 use lock_core::internal::listing_step;
 use lock_core::{HeldBy, LockName, Result, Space};
 
@@ -32,10 +33,16 @@ pub(crate) async fn describe(cx: &Context, name: &LockName, keys: &[LockKey]) ->
 }
 
 /// The keys of the holders of a name, and the revision at which they were read. Fails if one is not a lock's.
-pub(crate) async fn read_holders(cx: &Context, space: Space, name: &LockName) -> Result<(i64, Vec<LockKey>)> {
-    let range = cx.keys.range(space, name);
-    let (revision, keys) = read_admitted(&cx.client, &range).await?;
-    check_entries(&range, &keys).map(|()| (revision, keys))
+pub(crate) fn read_holders<'a>(
+    cx: &'a Context,
+    space: Space,
+    name: &'a LockName,
+) -> BoxFuture<'a, Result<(i64, Vec<LockKey>)>> {
+    Box::pin(async move {
+        let range = cx.keys.range(space, name);
+        let (revision, keys) = read_admitted(&cx.client, &range).await?;
+        check_entries(&range, &keys).map(|()| (revision, keys))
+    })
 }
 
 /// The admitted keys of a range. For an exclusive lock, only the head is read.
@@ -52,32 +59,36 @@ pub(crate) async fn read_admitted(client: &Client, range: &[u8]) -> Result<(i64,
 /// The keys that a range had at the revision of the first page, without those that left before their page.
 ///
 /// Later pages are not read at that revision, because a compaction can remove it.
-pub(crate) async fn read_queue(client: &Client, range: &[u8]) -> Result<(i64, Queue)> {
-    let (mut revision, mut keys) = (0, Vec::new());
-    let on_page = |page: &GetResponse| {
-        if revision == 0 {
-            revision = page.header().map_or(0, |header| header.revision());
-        }
-        keys.extend(page.kvs().iter().filter(|kv| kv.create_revision() <= revision).map(LockKey::of));
-    };
-    scan(client, range, GetOptions::new().with_limit(MAX_ENTRIES_PER_PAGE), Duration::MAX, on_page).await?;
-    Ok((revision, Queue::new(range, keys)))
+pub(crate) fn read_queue<'a>(client: &'a Client, range: &'a [u8]) -> BoxFuture<'a, Result<(i64, Queue)>> {
+    Box::pin(async move {
+        let (mut revision, mut keys) = (0, Vec::new());
+        let mut on_page = |page: &GetResponse| {
+            if revision == 0 {
+                revision = page.header().map_or(0, |header| header.revision());
+            }
+            keys.extend(page.kvs().iter().filter(|kv| kv.create_revision() <= revision).map(LockKey::of));
+        };
+        scan(client, range, GetOptions::new().with_limit(MAX_ENTRIES_PER_PAGE), Duration::MAX, &mut on_page).await?;
+        Ok((revision, Queue::new(range, keys)))
+    })
 }
 
 /// Reads all keys with this prefix, in pages of the limit in `options`. `timeout` applies to each page.
-pub(crate) async fn scan(
-    client: &Client,
-    prefix: &[u8],
+pub(crate) fn scan<'a>(
+    client: &'a Client,
+    prefix: &'a [u8],
     options: GetOptions,
     timeout: Duration,
-    mut on_page: impl FnMut(&GetResponse),
-) -> Result<()> {
-    let options = options.with_range(range_end(prefix));
-    let mut from = if prefix.is_empty() { vec![0] } else { prefix.to_vec() };
-    loop {
-        let page = listing_step(timeout, client.get("inspecting", &from, Some(options.clone()))).await?;
-        on_page(&page);
-        let Some(last) = page.kvs().last().filter(|_| page.more()) else { return Ok(()) };
-        from = [last.key(), &[0]].concat();
-    }
+    on_page: &'a mut (dyn FnMut(&GetResponse) + Send),
+) -> BoxFuture<'a, Result<()>> {
+    Box::pin(async move {
+        let options = options.with_range(range_end(prefix));
+        let mut from = if prefix.is_empty() { vec![0] } else { prefix.to_vec() };
+        loop {
+            let page = listing_step(timeout, client.get("inspecting", &from, Some(options.clone()))).await?;
+            on_page(&page);
+            let Some(last) = page.kvs().last().filter(|_| page.more()) else { return Ok(()) };
+            from = [last.key(), &[0]].concat();
+        }
+    })
 }

@@ -17,6 +17,7 @@ pub(crate) mod wait;
 use std::sync::{Arc, Mutex};
 
 use etcd_client::{Txn, TxnOp};
+use futures_util::future::BoxFuture;
 use lock_core::kit::{Sessions, locked};
 use lock_core::runtime::PerRuntime;
 use lock_core::{Claim, Clock, Moment, Realm, Result};
@@ -75,14 +76,16 @@ impl Context {
     }
 
     /// An etcd lease of the claim's TTL. Only a fixed claim gets a dedicated one.
-    async fn lease_for(&self, claim: &Claim) -> Result<EtcdLease> {
-        if claim.is_fixed() {
-            let (id, ttl) = Box::pin(grant_renewable(&self.client, claim.ttl(), claim.queues())).await?;
-            self.client.identity.register_claim(claim);
-            return Ok(EtcdLease { id, ttl, shared: None });
-        }
-        let shared = self.sessions.for_claim(&self.renewer, claim).await?;
-        Ok(EtcdLease { id: shared.id, ttl: shared.session.ttl(), shared: Some(shared) })
+    fn lease_for<'a>(&'a self, claim: &'a Claim) -> BoxFuture<'a, Result<EtcdLease>> {
+        Box::pin(async move {
+            if claim.is_fixed() {
+                let (id, ttl) = grant_renewable(&self.client, claim.ttl(), claim.queues()).await?;
+                self.client.identity.register_claim(claim);
+                return Ok(EtcdLease { id, ttl, shared: None });
+            }
+            let shared = self.sessions.for_claim(&self.renewer, claim).await?;
+            Ok(EtcdLease { id: shared.id, ttl: shared.session.ttl(), shared: Some(shared) })
+        })
     }
 
     /// Runs a batched transaction that may create the claim's key, in this handle's realm only.
@@ -100,12 +103,14 @@ impl Context {
 
     /// Reads a part of a queue, in this handle's realm only.
     async fn read_queue(&self, permit: &Permit, ops: impl Fn() -> Vec<TxnOp> + Sync) -> Result<TxnReply, Failure> {
-        self.client.transact_in_realm(permit, "inspecting a lock", &self.mark(), ops).await
+        self.client.transact_in_realm(permit, "inspecting a lock", &self.mark(), &ops).await
     }
 
     /// Runs one operation without batching, in this handle's realm only.
-    async fn run_in_realm(&self, action: &str, op: TxnOp) -> Result<TxnReply, Failure> {
-        let permit = self.client.permit(CallKind::Request, action).await?;
-        Ok(self.client.transact_in_realm(&permit, action, &self.mark(), || vec![op.clone()]).await?.flatten())
+    fn run_in_realm<'a>(&'a self, action: &'a str, op: TxnOp) -> BoxFuture<'a, Result<TxnReply, Failure>> {
+        Box::pin(async move {
+            let permit = self.client.permit(CallKind::Request, action).await?;
+            Ok(self.client.transact_in_realm(&permit, action, &self.mark(), &|| vec![op.clone()]).await?.flatten())
+        })
     }
 }

@@ -19,6 +19,7 @@
 use std::time::Duration;
 
 use etcd_client::{Compare, Txn, TxnOp, TxnOpResponse};
+use futures_util::future::BoxFuture;
 use lock_core::{Claim, Effect, Error, ErrorKind, ReleaseOutcome, Result};
 
 use super::claim::{ClaimState, Entry};
@@ -46,20 +47,22 @@ pub(crate) async fn release(cx: &Context, claim: &Claim, linger: Duration) -> Re
 }
 
 /// Withdraws and forgets an entry that the claim does not continue with.
-pub(super) async fn discard(cx: &Context, claim: &Claim) -> Result<()> {
-    let state = ClaimState::of(claim);
-    let Some(entry) = state.entry() else { return Ok(()) };
-    let may_have_key = entry.create_revision != 0 || is_in_doubt(claim);
-    if may_have_key {
-        withdraw(cx, claim, &entry, tombstone(cx, claim, &entry).as_ref()).await?;
-    } else {
-        // If the claim was ever granted, `break` may have moved its key to another lease, where it still exists.
-        entry.pooled_key.set_reusable(claim.token().is_none());
-        revoke_if_dedicated(cx, &entry).await;
-    }
-    cx.client.identity.unregister_claim(claim);
-    state.clear_entry();
-    Ok(())
+pub(super) fn discard<'a>(cx: &'a Context, claim: &'a Claim) -> BoxFuture<'a, Result<()>> {
+    Box::pin(async move {
+        let state = ClaimState::of(claim);
+        let Some(entry) = state.entry() else { return Ok(()) };
+        let may_have_key = entry.create_revision != 0 || is_in_doubt(claim);
+        if may_have_key {
+            withdraw(cx, claim, &entry, tombstone(cx, claim, &entry).as_ref()).await?;
+        } else {
+            // If the claim was ever granted, `break` may have moved its key to another lease, where it still exists.
+            entry.pooled_key.set_reusable(claim.token().is_none());
+            revoke_if_dedicated(cx, &entry).await;
+        }
+        cx.client.identity.unregister_claim(claim);
+        state.clear_entry();
+        Ok(())
+    })
 }
 
 /// True if a request of this claim may still be applied.
@@ -113,56 +116,58 @@ async fn vacate(cx: &Context, entry: &Entry, linger: Duration, tombstone: Option
 /// Deletes the key of an entry that is leaving the short lease, if it is still there. A late move then changes nothing.
 pub(super) async fn abandon_promotion(cx: &Context, entry: &Entry) -> Result<(), Failure> {
     let Some(not_moved) = entry.is_not_moved() else { return Ok(()) };
-    Box::pin(cx.send_release(entry, txn(not_moved, [delete(&entry.key)], []))).await?;
+    cx.send_release(entry, txn(not_moved, [delete(&entry.key)], [])).await?;
     Ok(())
 }
 
 /// Deletes the entry's key, and writes the `tombstone`.
-pub(super) async fn withdraw(
-    cx: &Context,
-    claim: &Claim,
-    entry: &Entry,
-    tombstone: Option<&TxnOp>,
-) -> Result<ReleaseOutcome> {
-    cx.watches.remove_entry(entry);
-    abandon_promotion(cx, entry).await?;
-    let deletion = cx.watches.start_deletion(entry);
-    let hands_over = deletion.is_some();
-    let reply = match cx.send_release(entry, delete_own(entry, tombstone, hands_over)).await {
-        // The lease has ended with all its keys, and no request can create another on it.
-        Err(failed) if failed.lease_is_gone => {
-            entry.pooled_key.set_reusable(true);
-            return Ok(ReleaseOutcome::NotHeld);
+pub(super) fn withdraw<'a>(
+    cx: &'a Context,
+    claim: &'a Claim,
+    entry: &'a Entry,
+    tombstone: Option<&'a TxnOp>,
+) -> BoxFuture<'a, Result<ReleaseOutcome>> {
+    Box::pin(async move {
+        cx.watches.remove_entry(entry);
+        abandon_promotion(cx, entry).await?;
+        let deletion = cx.watches.start_deletion(entry);
+        let hands_over = deletion.is_some();
+        let reply = match cx.send_release(entry, delete_own(entry, tombstone, hands_over)).await {
+            // The lease has ended with all its keys, and no request can create another on it.
+            Err(failed) if failed.lease_is_gone => {
+                entry.pooled_key.set_reusable(true);
+                return Ok(ReleaseOutcome::NotHeld);
+            }
+            reply => reply?.flatten(),
+        };
+        let deleted_at = reply.ops.iter().position(|op| matches!(op, TxnOpResponse::Delete(_)));
+        // Bind `deletion` first: even if nothing was deleted, it must be dropped here, which wakes the local waiters.
+        if let Some(deletion) = deletion
+            && let Some(index) = deleted_at
+        {
+            let new_head = reply.key(index + 1);
+            deletion.finish(reply.revision, new_head);
         }
-        reply => reply?.flatten(),
-    };
-    let deleted_at = reply.ops.iter().position(|op| matches!(op, TxnOpResponse::Delete(_)));
-    // Bind `deletion` first: even if nothing was deleted, it must be dropped here, which wakes the local waiters.
-    if let Some(deletion) = deletion
-        && let Some(index) = deleted_at
-    {
-        let new_head = reply.key(index + 1);
-        deletion.finish(reply.revision, new_head);
-    }
-    revoke_if_dedicated(cx, entry).await;
-    if !reply.succeeded
-        && !reply.in_doubt
-        && let Some(moved) = entry.moved()
-    {
-        // An upgrade may have moved the claim to the other directory.
-        return Box::pin(withdraw(cx, claim, &moved, tombstone)).await;
-    }
-    // A known key that was not found may be on another lease, where an operator has put it.
-    let is_known = entry.create_revision != 0 || entry.rewrite.is_some();
-    let is_gone = reply.succeeded || !is_known;
-    entry.pooled_key.set_reusable(is_gone && !is_in_doubt(claim));
-    if !reply.succeeded && reply.in_doubt && entry.token.is_some() {
-        // An earlier attempt, whose reply was lost, may have deleted it.
-        let text = format!("\"{}\" is released; whether it was held until now is unknown", claim.name());
-        return Err(Error::new(ErrorKind::TimedOut, Effect::Unknown, text));
-    }
-    let was_head = entry.token.is_some() || reply.key(0).is_some_and(|head| head.key == entry.key);
-    Ok(if reply.succeeded && was_head { ReleaseOutcome::Held } else { ReleaseOutcome::NotHeld })
+        revoke_if_dedicated(cx, entry).await;
+        if !reply.succeeded
+            && !reply.in_doubt
+            && let Some(moved) = entry.moved()
+        {
+            // An upgrade may have moved the claim to the other directory.
+            return withdraw(cx, claim, &moved, tombstone).await;
+        }
+        // A known key that was not found may be on another lease, where an operator has put it.
+        let is_known = entry.create_revision != 0 || entry.rewrite.is_some();
+        let is_gone = reply.succeeded || !is_known;
+        entry.pooled_key.set_reusable(is_gone && !is_in_doubt(claim));
+        if !reply.succeeded && reply.in_doubt && entry.token.is_some() {
+            // An earlier attempt, whose reply was lost, may have deleted it.
+            let text = format!("\"{}\" is released; whether it was held until now is unknown", claim.name());
+            return Err(Error::new(ErrorKind::TimedOut, Effect::Unknown, text));
+        }
+        let was_head = entry.token.is_some() || reply.key(0).is_some_and(|head| head.key == entry.key);
+        Ok(if reply.succeeded && was_head { ReleaseOutcome::Held } else { ReleaseOutcome::NotHeld })
+    })
 }
 
 /// Deletes the key if it is still the claim's. If it `hands_over`, it then reads the new head of the queue.

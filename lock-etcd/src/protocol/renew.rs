@@ -5,7 +5,8 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use futures_util::future::try_join_all;
+use futures_util::TryFutureExt as _;
+use lock_core::internal::erased::try_join_all;
 use lock_core::kit::{Heartbeat, SessionBackend, locked};
 use lock_core::{Claim, Clock, RenewalOutcome, Result, Session, async_trait};
 
@@ -150,7 +151,7 @@ impl SessionBackend for Renewer {
                 continue;
             }
             let if_unchanged = txn([modified_at(&key.key, key.mod_revision)], [delete(&key.key)], []);
-            deletions.push(self.client.execute(CallKind::Release, "deleting an orphaned key", if_unchanged));
+            deletions.push(self.client.execute(CallKind::Release, "deleting an orphaned key", if_unchanged).err_into());
         }
         try_join_all(deletions).await?;
         Ok(())

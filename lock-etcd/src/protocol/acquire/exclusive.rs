@@ -146,7 +146,7 @@ pub(super) async fn read_position(cx: &Context, permit: &Permit, entry: &mut Ent
         // The holder and the number of keys ahead are only for display.
         let read_ahead = || older(oldest(MAX_COUNTED_AHEAD).with_keys_only());
         let read = || txn([], [get_prefix(&entry.range, oldest(1)), read_ahead()], []);
-        let reply = cx.client.transact(permit, "inspecting a lock", read).await?;
+        let reply = cx.client.transact(permit, "inspecting a lock", &read).await?;
         if let Some(head) = reply.key(0)
             && let [_, Get(keys_ahead)] = &reply.ops[..]
             && let Some(ahead) = count(keys_ahead)

@@ -103,7 +103,7 @@ async fn try_entries(cx: &Context, claim: &Claim) -> Result<Attempt> {
         match advance(cx, claim, &mut entry).await {
             Ok(Some(view)) => return answer(cx, claim, &entry, view).await,
             Ok(None) => {
-                Box::pin(discard(cx, claim)).await?;
+                discard(cx, claim).await?;
                 must_queue = true;
             }
             // The server has ended the lease with all its keys. The next entry gets a new one.
@@ -127,7 +127,7 @@ async fn resume_entry(cx: &Context, claim: &Claim, mut entry: Entry) -> Result<O
         Some(lease) if lease.session.is_valid() => lease.session.carry(claim),
         // The session has ended locally, but its key may still exist on the server.
         Some(_) => {
-            Box::pin(withdraw(cx, claim, &entry, None)).await?;
+            withdraw(cx, claim, &entry, None).await?;
             return Ok(None);
         }
         None => match cx.renewer.heartbeat.send(&cx.clock, entry.lease.id, &Mutex::default()).await? {
@@ -153,7 +153,7 @@ async fn new_entry(cx: &Context, claim: &Claim, must_queue: bool) -> Result<Entr
     let is_watched = || cx.watches.is_watched(&cx.keys.range(claim.share().space(), claim.name()));
     let needs_short_lease = queues_on_short_lease(claim) && (must_queue || is_watched());
     let lease = if needs_short_lease {
-        Box::pin(cx.lease_for(&Claim::new(claim.name().clone(), QUEUE_TTL))).await?
+        cx.lease_for(&Claim::new(claim.name().clone(), QUEUE_TTL)).await?
     } else {
         cx.lease_for(claim).await?
     };
@@ -262,7 +262,7 @@ async fn answer(cx: &Context, claim: &Claim, entry: &Entry, mut view: View) -> R
     // This read is only for display, and only semaphores with mixed limits need it.
     if !is_granted
         && view.has_smaller_limit
-        && let Ok((_, queue)) = Box::pin(read_queue(&cx.client, &entry.range)).await
+        && let Ok((_, queue)) = read_queue(&cx.client, &entry.range).await
     {
         let waiter = queue.blocking_waiter(&entry.range, claim.share().limit());
         view.blocking_waiter = waiter.filter(|waiter| waiter.key != entry.key).cloned();
@@ -273,7 +273,7 @@ async fn answer(cx: &Context, claim: &Claim, entry: &Entry, mut view: View) -> R
     // The core withdraws neither a rejected request nor a failed try. A dedicated lease would stay for its whole TTL.
     let has_unused_lease = !is_granted && !claim.queues() && entry.lease.shared.is_none();
     if checked.is_err() || has_unused_lease {
-        Box::pin(discard(cx, claim)).await?;
+        discard(cx, claim).await?;
     }
     checked?;
     Ok(attempt)
