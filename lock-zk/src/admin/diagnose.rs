@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use futures_util::future::{join, join_all, join4};
+use futures_util::future::{BoxFuture, join, join4};
+use lock_core::internal::erased::join_all;
 use lock_core::kit::ask_plainly;
 use lock_core::{Effect, Error, Evidence, Fact, Finding, Realm, Result, Severity};
 use zookeeper_client::Acls;
@@ -116,18 +117,22 @@ async fn ensemble_findings(cx: &Context, known: &Ensemble) -> Result<[Finding; 5
     ])
 }
 
-async fn access_finding(cx: &Context) -> Result<Finding> {
-    let base = cx.layout.base().to_owned();
-    let is_open = cx.client.read(|client| is_open_to_all(client, base)).await?;
-    let fact = match (cx.acls == Acls::anyone_all(), is_open) {
-        (true, _) | (_, Some(true)) => {
-            let remedy = "log in, and restrict the ACLs of their parent nodes";
-            Fact::refuted("access", "any client can delete the locks", remedy)
-        }
-        (false, None) => Fact::unknown("access", "cannot read the ACL of the prefix", "grant this user READ on it"),
-        (false, Some(false)) => Fact::confirmed("access", "only the users in the prefix's ACL may delete the locks"),
-    };
-    Ok(fact.finding())
+fn access_finding(cx: &Context) -> BoxFuture<'_, Result<Finding>> {
+    Box::pin(async move {
+        let base = cx.layout.base().to_owned();
+        let is_open = cx.client.read(|client| is_open_to_all(client, base)).await?;
+        let fact = match (cx.acls == Acls::anyone_all(), is_open) {
+            (true, _) | (_, Some(true)) => {
+                let remedy = "log in, and restrict the ACLs of their parent nodes";
+                Fact::refuted("access", "any client can delete the locks", remedy)
+            }
+            (false, None) => Fact::unknown("access", "cannot read the ACL of the prefix", "grant this user READ on it"),
+            (false, Some(false)) => {
+                Fact::confirmed("access", "only the users in the prefix's ACL may delete the locks")
+            }
+        };
+        Ok(fact.finding())
+    })
 }
 
 /// The time limit for one probe. It is below the limit for opening a session, so that one unresponsive server does not
@@ -138,10 +143,16 @@ fn probe_timeout(config: &ZkConfig) -> Duration {
 
 /// Runs a read-only probe with a time limit. It is retried while the connection is lost, because one dead server says
 /// nothing about the ensemble.
-async fn limited<T, F: Future<Output = Result<T>>>(config: &ZkConfig, probe: impl Fn() -> F) -> Result<T> {
+fn limited<'a, T: Send + 'static>(
+    config: &ZkConfig,
+    probe: impl Fn() -> BoxFuture<'a, Result<T>> + Send + 'a,
+) -> BoxFuture<'a, Result<T>> {
     let limit = probe_timeout(config);
-    let answer = tokio::time::timeout(limit, retry_unavailable(limit, probe)).await;
-    answer.unwrap_or_else(|_| Err(Error::no_answer("the ensemble", limit, Effect::None)))
+    let retrying = retry_unavailable(limit, probe);
+    Box::pin(async move {
+        let answer = tokio::time::timeout(limit, retrying).await;
+        answer.unwrap_or_else(|_| Err(Error::no_answer("the ensemble", limit, Effect::None)))
+    })
 }
 
 fn realm_finding(known: &Realm, now: Result<Option<Realm>>) -> Finding {

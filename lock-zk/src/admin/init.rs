@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Mutex};
 
-use futures_util::future::try_join;
+use futures_util::future::{BoxFuture, try_join};
 use lock_core::internal::opening_error;
 use lock_core::kit::{Sessions, locked};
 use lock_core::{Clock, Error, ErrorKind, Result};
@@ -64,39 +64,41 @@ async fn prepare_on(first: FirstSession, client: &Arc<Client>, realm: &Arc<Realm
     Ok(Prepared { members, acls, server: None })
 }
 
-pub(crate) async fn connect(config: ZkConfig, clock: &Clock) -> Result<(Context, Ensemble)> {
-    let layout = Layout::new(&config.prefix)?;
-    let realm = Arc::new(RealmNode::new(&layout));
-    let client = Client::new(config, clock, realm.clone())?;
-    let first = match client.open_first().await {
-        Ok(first) => first,
-        Err(error) => return Err(tls::explain(error, client.config()).await),
-    };
-    let longest_session = first.ttl;
-    let reads = prepare_on(first, &client, &realm, layout.base());
-    let limit = client.first_session_limit();
-    let Ok(answers) = tokio::time::timeout(limit, reads).await else {
-        let text = format!("ZooKeeper opened a session, but did not answer on it within {limit:?}");
-        return Err(Error::refused(ErrorKind::Unavailable, text));
-    };
-    let Prepared { members, acls, server } = answers?;
-    // Each session is closed before the next is opened, so that one free connection per server is enough.
-    client.close_reader().await;
-    let short_session = realm.check_one_ensemble(&client, server.as_deref()).await?;
-    let ensemble = Ensemble::probe(&client, members, longest_session, short_session).await?;
-    let context = Context {
-        client,
-        clock: clock.clone(),
-        layout,
-        realm,
-        acls,
-        tick: ensemble.tick,
-        sessions: Sessions::new(),
-        server_time: ServerTime::default(),
-        lacks_ttl_nodes: Arc::default(),
-        latest_zxid: Arc::default(),
-    };
-    Ok((context, ensemble))
+pub(crate) fn connect(config: ZkConfig, clock: &Clock) -> BoxFuture<'_, Result<(Context, Ensemble)>> {
+    Box::pin(async move {
+        let layout = Layout::new(&config.prefix)?;
+        let realm = Arc::new(RealmNode::new(&layout));
+        let client = Client::new(config, clock, realm.clone())?;
+        let first = match client.open_first().await {
+            Ok(first) => first,
+            Err(error) => return Err(tls::explain(error, client.config()).await),
+        };
+        let longest_session = first.ttl;
+        let reads = prepare_on(first, &client, &realm, layout.base());
+        let limit = client.first_session_limit();
+        let Ok(answers) = tokio::time::timeout(limit, reads).await else {
+            let text = format!("ZooKeeper opened a session, but did not answer on it within {limit:?}");
+            return Err(Error::refused(ErrorKind::Unavailable, text));
+        };
+        let Prepared { members, acls, server } = answers?;
+        // Each session is closed before the next is opened, so that one free connection per server is enough.
+        client.close_reader().await;
+        let short_session = realm.check_one_ensemble(&client, server.as_deref()).await?;
+        let ensemble = Ensemble::probe(&client, members, longest_session, short_session).await?;
+        let context = Context {
+            client,
+            clock: clock.clone(),
+            layout,
+            realm,
+            acls,
+            tick: ensemble.tick,
+            sessions: Sessions::new(),
+            server_time: ServerTime::default(),
+            lacks_ttl_nodes: Arc::default(),
+            latest_zxid: Arc::default(),
+        };
+        Ok((context, ensemble))
+    })
 }
 
 /// Returns the ACL for new nodes: the connection's user and the readers of the prefix if it is authenticated, and

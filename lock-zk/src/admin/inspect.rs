@@ -1,5 +1,6 @@
 //! The holders and waiters of one name, and the [`FenceCondition`] of a holder.
 
+use futures_util::future::BoxFuture;
 use lock_core::{Error, ErrorKind, HeldBy, Holder, LockName, Result, Space};
 
 use crate::layout::record::ListedEntry;
@@ -11,26 +12,32 @@ use crate::protocol::vacancy::{local_millis, observed_queue};
 const MAX_HOLDER_READS: usize = 5;
 
 /// Returns the entries that hold a name or keep it blocked.
-pub(super) async fn holders(cx: &Context, name: &LockName, space: Space) -> Result<Vec<ListedEntry>> {
-    let dir = cx.layout.dir(name, space);
-    for _ in 0..MAX_HOLDER_READS {
-        let queue = observed_queue(cx, &dir).await?;
-        if queue.holders().is_empty() {
-            return Ok(Vec::new());
-        }
-        let holders = read_entries(&cx.client, &dir, queue.holders().to_vec(), false).await?;
-        if holders.iter().any(ListedEntry::is_vacant) {
-            // Its remaining time is computed from this reading, which takes a write.
-            match cx.server_now().await {
-                Err(error) if error.kind() != ErrorKind::Denied => return Err(error),
-                _ => {}
+pub(super) fn holders<'a>(
+    cx: &'a Context,
+    name: &'a LockName,
+    space: Space,
+) -> BoxFuture<'a, Result<Vec<ListedEntry>>> {
+    Box::pin(async move {
+        let dir = cx.layout.dir(name, space);
+        for _ in 0..MAX_HOLDER_READS {
+            let queue = observed_queue(cx, &dir).await?;
+            if queue.holders().is_empty() {
+                return Ok(Vec::new());
+            }
+            let holders = read_entries(&cx.client, &dir, queue.holders().to_vec(), false).await?;
+            if holders.iter().any(ListedEntry::is_vacant) {
+                // Its remaining time is computed from this reading, which takes a write.
+                match cx.server_now().await {
+                    Err(error) if error.kind() != ErrorKind::Denied => return Err(error),
+                    _ => {}
+                }
+            }
+            if !holders.is_empty() {
+                return Ok(holders);
             }
         }
-        if !holders.is_empty() {
-            return Ok(holders);
-        }
-    }
-    Err(Error::refused(ErrorKind::Unavailable, "the lock's holder changed too quickly to be read; try again"))
+        Err(Error::refused(ErrorKind::Unavailable, "the lock's holder changed too quickly to be read; try again"))
+    })
 }
 
 pub(crate) async fn inspect(cx: &Context, name: &LockName, space: Space) -> Result<Vec<HeldBy>> {

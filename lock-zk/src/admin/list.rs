@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use lock_core::internal::erased::join_all;
 use lock_core::internal::listing_step;
 use lock_core::{HeldBy, Listing, LockName, Result, Space};
 use zookeeper_client::Client as ZkClient;

@@ -7,7 +7,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use futures_util::future::join_all;
+use futures_util::future::BoxFuture;
+use lock_core::internal::erased::join_all;
 use lock_core::kit::{BatchExecutor, Batcher, PendingOp, Priority, Submission};
 use zookeeper_client::{
     Acls, Client as ZkClient, CreateMode, Error as ZkError, MultiWriteError, MultiWriteResult, MultiWriter,
@@ -104,17 +105,21 @@ impl WriteSender {
         Ok(self.send(Write::Create(node)).await?.and_then(|new| new.ok_or_else(no_node)))
     }
 
-    pub(crate) async fn send(self: &Arc<Self>, write: Write) -> CallResult<Written> {
-        let submitted = match write.operations() {
-            1 => Batcher::submit(self, || write.clone()).await,
-            _ => Batcher::run(self, write.clone(), Priority::Normal).await.map(Submission::Batched),
-        };
-        // A write that was not sent because the session has ended is retried on another one.
-        let failed = |error| CallError { error, session_is_gone: !self.client.may_be_alive() };
-        match submitted.map_err(failed)? {
-            Submission::Alone(_permit) => self.client.call(|client| async move { Ok(write.send(&client).await) }).await,
-            Submission::Batched(written) => Ok(written),
-        }
+    pub(crate) fn send(self: &Arc<Self>, write: Write) -> BoxFuture<'_, CallResult<Written>> {
+        Box::pin(async move {
+            let submitted = match write.operations() {
+                1 => Batcher::submit(self, || write.clone()).await,
+                _ => Batcher::run(self, write.clone(), Priority::Normal).await.map(Submission::Batched),
+            };
+            // A write that was not sent because the session has ended is retried on another one.
+            let failed = |error| CallError { error, session_is_gone: !self.client.may_be_alive() };
+            match submitted.map_err(failed)? {
+                Submission::Alone(_permit) => {
+                    self.client.call(|client| async move { Ok(write.send(&client).await) }).await
+                }
+                Submission::Batched(written) => Ok(written),
+            }
+        })
     }
 
     /// Sends writes in one transaction, and answers each.
@@ -146,7 +151,7 @@ impl WriteSender {
                 }
             }
         }
-        let send = async |PendingWrite { op, reply, .. }: PendingWrite| {
+        let send = |PendingWrite { op, reply, .. }: PendingWrite| async move {
             if reply.is_wanted() {
                 reply.send(Ok(op.send(client).await));
             }

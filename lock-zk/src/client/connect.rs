@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use futures_util::future::BoxFuture;
 use lock_core::internal::{Backoff, LastAccepted, Reloading};
 use lock_core::{Clock, Credentials, Error, ErrorKind, PendingSession, Result, Session, async_trait};
 use zookeeper_client::{Client as ZkClient, Connector, Error as ZkError, SaslOptions};
@@ -81,26 +82,28 @@ impl Dialer {
     /// Opens a session with the current credentials, or else with those that worked last.
     ///
     /// The check is part of the login, because a server accepts any digest password and only then denies access.
-    pub(super) async fn open(
-        &self,
-        ttl: impl Fn(u32) -> Duration + Copy + Send + Sync,
+    pub(super) fn open<'a>(
+        &'a self,
+        ttl: &'a (dyn Fn(u32) -> Duration + Sync),
         kind: SessionKind,
-        check: Option<&dyn SessionCheck>,
-    ) -> CallResult<OpenedSession> {
-        let credentials = self.credentials().await?;
-        let with_files = |connector: Connector| {
-            self.accepted.log_in(ANY_SERVER, credentials.clone(), move |credentials| {
-                let connector = with_login(connector.clone(), self.config.login_with(credentials.as_ref()));
-                async move {
-                    let opened = self.open_with(&connector, ttl, kind).await?;
-                    if let Some(check) = check {
-                        check.check(&opened.client).await?;
+        check: Option<&'a dyn SessionCheck>,
+    ) -> BoxFuture<'a, CallResult<OpenedSession>> {
+        Box::pin(async move {
+            let credentials = self.credentials().await?;
+            let with_files = |connector: Connector| {
+                self.accepted.log_in(ANY_SERVER, credentials.clone(), move |credentials| {
+                    let connector = with_login(connector.clone(), self.config.login_with(credentials.as_ref()));
+                    async move {
+                        let opened = self.open_with(&connector, ttl, kind).await?;
+                        if let Some(check) = check {
+                            check.check(&opened.client).await?;
+                        }
+                        Ok(opened)
                     }
-                    Ok(opened)
-                }
-            })
-        };
-        self.connector.log_in(ANY_SERVER, with_files).await
+                })
+            };
+            self.connector.log_in(ANY_SERVER, with_files).await
+        })
     }
 
     async fn credentials(&self) -> Result<Option<Credentials>> {
@@ -113,7 +116,7 @@ impl Dialer {
     async fn open_with(
         &self,
         connector: &Connector,
-        ttl: impl Fn(u32) -> Duration,
+        ttl: &(dyn Fn(u32) -> Duration + Sync),
         kind: SessionKind,
     ) -> CallResult<OpenedSession> {
         let mut timeouts = 0;

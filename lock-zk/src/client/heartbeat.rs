@@ -9,6 +9,7 @@
 
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use lock_core::{Clock, Moment};
 use tokio::sync::Mutex;
 use zookeeper_client::{Acls, CreateMode, Error as ZkError};
@@ -58,18 +59,24 @@ impl Heartbeat {
     /// Returns the moment from which the session lasts for its TTL, or `None` if it has ended.
     ///
     /// One write is enough if the last was answered less than a tick ago and not sent before `not_before`.
-    pub(crate) async fn confirm(&self, clock: &Clock, not_before: Option<Moment>) -> CallResult<Option<Moment>> {
-        let confirming = async {
-            let mut last = self.last.lock().await;
-            let earlier = match last.filter(|last| Some(last.sent) >= not_before) {
-                Some(last) if clock.now().since(last.answered) < self.tick => last,
-                _ => *last.insert(self.write(clock).await?),
+    pub(crate) fn confirm<'a>(
+        &'a self,
+        clock: &'a Clock,
+        not_before: Option<Moment>,
+    ) -> BoxFuture<'a, CallResult<Option<Moment>>> {
+        Box::pin(async move {
+            let confirming = async {
+                let mut last = self.last.lock().await;
+                let earlier = match last.filter(|last| Some(last.sent) >= not_before) {
+                    Some(last) if clock.now().since(last.answered) < self.tick => last,
+                    _ => *last.insert(self.write(clock).await?),
+                };
+                clock.sleep_until(earlier.answered.after(self.tick)).await;
+                *last = Some(self.write(clock).await?);
+                Ok(earlier.sent)
             };
-            clock.sleep_until(earlier.answered.after(self.tick)).await;
-            *last = Some(self.write(clock).await?);
-            Ok(earlier.sent)
-        };
-        unless_session_gone(confirming.await)
+            unless_session_gone(confirming.await)
+        })
     }
 
     async fn write(&self, clock: &Clock) -> CallResult<AnsweredWrite> {

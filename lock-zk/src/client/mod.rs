@@ -1,6 +1,7 @@
 //! Sessions, connections and node operations. Nothing here knows about locks.
 
 pub(crate) mod batch;
+mod call;
 pub(crate) mod connect;
 pub(crate) mod heartbeat;
 pub(crate) mod nodes;
@@ -14,21 +15,22 @@ mod target;
 #[cfg_attr(not(feature = "tls-aws-lc-rs"), path = "no_tls.rs")]
 pub(crate) mod tls;
 
-use std::future::ready;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use futures_util::future::BoxFuture;
 use lock_core::internal::{Backoff, FirstConnection};
 use lock_core::kit::SingleFlight;
 use lock_core::{Clock, ErrorKind, Result};
 use tokio::sync::{RwLock, Semaphore};
 use zookeeper_client::{Client as ZkClient, StateWatcher};
 
+use self::call::{AnyCall, AnyReply, AnyWork, Call, erase, erase_call, restore};
 pub(crate) use self::connect::SessionCheck;
 use self::connect::{Dialer, MAX_SESSION_TTL, OpenedSession, READ_SESSION_TTL, SessionKind};
 use self::reader::ReadSession;
-use self::session::{Call, SessionClient, run_limited};
+use self::session::{SessionClient, run_limited};
 use crate::config::ZkConfig;
 use crate::error::CallResult;
 
@@ -92,7 +94,7 @@ impl Client {
 
     async fn open_checked(&self, ttl: Duration, is_detached: bool) -> CallResult<OpenedSession> {
         let kind = if is_detached { SessionKind::Detached } else { SessionKind::Ordinary };
-        self.dialer.open(|_| ttl, kind, Some(&*self.check)).await
+        self.dialer.open(&|_| ttl, kind, Some(&*self.check)).await
     }
 
     /// Opens a session for leases and runs `establish` on it, both within `connect_timeout`. The session replaces a
@@ -134,7 +136,7 @@ impl Client {
         let limit =
             if config.has_explicit_connect_timeout() { config.connect_timeout } else { FirstConnection::TIMEOUT };
         let this = self.clone();
-        let opening = async move { this.dialer.open(|_| MAX_SESSION_TTL, SessionKind::Pinned, None).await };
+        let opening = async move { this.dialer.open(&|_| MAX_SESSION_TTL, SessionKind::Pinned, None).await };
         let OpenedSession { client, ttl, server, .. } = self.run_opening(limit, opening).await?;
         let server = server.expect("BUG: a pinned session has a server");
         let states = client.state_watcher();
@@ -155,14 +157,16 @@ impl Client {
     }
 
     /// Waits briefly for the end of a session whose client was dropped, so that the next can have its connection.
-    async fn until_closed(&self, mut states: StateWatcher) {
-        let closed = async {
-            while !states.peek_state().is_terminated() {
-                states.changed().await;
-            }
-        };
-        // Without an answer the session expires, so there is nothing to report.
-        _ = tokio::time::timeout(MAX_CLOSE_WAIT.min(self.config().connect_timeout / 4), closed).await;
+    fn until_closed(&self, mut states: StateWatcher) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let closed = async {
+                while !states.peek_state().is_terminated() {
+                    states.changed().await;
+                }
+            };
+            // Without an answer the session expires, so there is nothing to report.
+            _ = tokio::time::timeout(MAX_CLOSE_WAIT.min(self.config().connect_timeout / 4), closed).await;
+        })
     }
 
     /// Makes a call on a temporary, unchecked session with one server.
@@ -183,89 +187,118 @@ impl Client {
         Ok(answer)
     }
 
-    async fn run_opening<T: Send + 'static>(self: &Arc<Self>, limit: Duration, work: impl Call<T>) -> Result<T> {
-        let this = self.clone();
-        let timed_out = move |_| Err(this.dialer.cannot_open("no server responded", &[]));
-        let work = async move { tokio::time::timeout(limit, work).await.unwrap_or_else(timed_out) };
-        Ok(run_limited(self.open_permits.clone(), work, ready).await?)
+    fn run_opening<T: Send + 'static>(
+        self: &Arc<Self>,
+        limit: Duration,
+        work: impl Call<T>,
+    ) -> BoxFuture<'_, Result<T>> {
+        restore(self.run_opening_erased(limit, erase(Box::pin(work))))
+    }
+
+    fn run_opening_erased(self: &Arc<Self>, limit: Duration, work: AnyWork) -> BoxFuture<'_, Result<AnyReply>> {
+        Box::pin(async move {
+            let this = self.clone();
+            let timed_out = move |_| Err(this.dialer.cannot_open("no server responded", &[]));
+            let work = async move { tokio::time::timeout(limit, work).await.unwrap_or_else(timed_out) };
+            Ok(run_limited(self.open_permits.clone(), Box::pin(work), None).await?)
+        })
     }
 
     /// Returns the shortest session timeout of at least `least` that the servers grant, or a longer one if they are slow.
-    pub(crate) async fn shortest_session(self: &Arc<Self>, least: Duration) -> Result<Duration> {
-        // The client waits for a server for only a part of the timeout that it requests.
-        let ttl = move |timeouts: u32| least * 2_u32.saturating_pow(timeouts.saturating_sub(1));
-        let this = self.clone();
-        let probe = async move {
-            let opened = this.dialer.open(ttl, SessionKind::Ordinary, None).await?;
-            Ok((opened.ttl, opened.client.state_watcher()))
-        };
-        let (shortest, states) = self.run_opening(self.config().connect_timeout, probe).await?;
-        self.until_closed(states).await;
-        Ok(shortest)
+    pub(crate) fn shortest_session(self: &Arc<Self>, least: Duration) -> BoxFuture<'_, Result<Duration>> {
+        Box::pin(async move {
+            // The client waits for a server for only a part of the timeout that it requests.
+            let ttl = move |timeouts: u32| least * 2_u32.saturating_pow(timeouts.saturating_sub(1));
+            let this = self.clone();
+            let probe = async move {
+                let opened = this.dialer.open(&ttl, SessionKind::Ordinary, None).await?;
+                Ok((opened.ttl, opened.client.state_watcher()))
+            };
+            let (shortest, states) = self.run_opening(self.config().connect_timeout, probe).await?;
+            self.until_closed(states).await;
+            Ok(shortest)
+        })
     }
 
-    pub(crate) async fn longest_session(self: &Arc<Self>) -> Result<Duration> {
-        Ok(self.open(MAX_SESSION_TTL, false).await?.ttl)
+    pub(crate) fn longest_session(self: &Arc<Self>) -> BoxFuture<'_, Result<Duration>> {
+        Box::pin(async move { Ok(self.open(MAX_SESSION_TTL, false).await?.ttl) })
     }
 
     /// Returns the read session. If there is none or it has ended, opens a dedicated one.
-    pub(crate) async fn reader(self: &Arc<Self>) -> Result<SessionClient> {
-        if let Some(reader) = self.reader.current() {
-            return Ok(reader);
-        }
-        let this = self.clone();
-        let opening = async move {
-            let _opening = this.opening.write().await;
-            // Another opening may have just completed.
-            if let Some(reader) = this.reader.current() {
+    pub(crate) fn reader(self: &Arc<Self>) -> BoxFuture<'_, Result<SessionClient>> {
+        Box::pin(async move {
+            if let Some(reader) = self.reader.current() {
                 return Ok(reader);
             }
-            let reader = SessionClient::new(this.open_checked(READ_SESSION_TTL, false).await?.client);
-            this.reader.set_dedicated(reader.clone());
-            Ok(reader)
-        };
-        let this = self.clone();
-        let open = move || async move { this.run_opening(this.config().connect_timeout, opening).await };
-        Box::pin(self.opening_reader.run(open)).await
+            let this = self.clone();
+            let opening = async move {
+                let _opening = this.opening.write().await;
+                // Another opening may have just completed.
+                if let Some(reader) = this.reader.current() {
+                    return Ok(reader);
+                }
+                let reader = SessionClient::new(this.open_checked(READ_SESSION_TTL, false).await?.client);
+                this.reader.set_dedicated(reader.clone());
+                Ok(reader)
+            };
+            let this = self.clone();
+            let open = move || async move { this.run_opening(this.config().connect_timeout, opening).await };
+            self.opening_reader.run(open).await
+        })
     }
 
     /// Makes a call on the read session, and repeats it on a new one if that has ended.
-    pub(crate) async fn read<T: Send + 'static, F: Call<T>>(
+    pub(crate) fn read<T: Send + 'static, F: Call<T>>(
         self: &Arc<Self>,
         call: impl FnOnce(ZkClient) -> F + Clone + Send + 'static,
-    ) -> Result<T> {
-        for _ in 1..MAX_READ_SESSIONS {
-            let reader = self.reader().await?;
-            match reader.call(call.clone()).await {
-                Err(failed) if failed.session_is_gone => self.reader.forget(&reader),
-                answer => return Ok(answer?),
+    ) -> BoxFuture<'_, Result<T>> {
+        restore(self.read_erased(Box::new(move || erase_call(call.clone()))))
+    }
+
+    fn read_erased(self: &Arc<Self>, new_call: Box<dyn Fn() -> AnyCall + Send>) -> BoxFuture<'_, Result<AnyReply>> {
+        Box::pin(async move {
+            for _ in 1..MAX_READ_SESSIONS {
+                let reader = self.reader().await?;
+                match reader.call_erased(new_call()).await {
+                    Err(failed) if failed.session_is_gone => self.reader.forget(&reader),
+                    answer => return Ok(answer?),
+                }
             }
-        }
-        Ok(self.reader().await?.call(call).await?)
+            Ok(self.reader().await?.call_erased(new_call()).await?)
+        })
     }
 
     /// Like [`read`](Client::read), but retries for up to `connect_timeout` while the connection is lost.
-    pub(crate) async fn read_retrying<T: Send + 'static, F: Call<T>>(
+    pub(crate) fn read_retrying<T: Send + 'static, F: Call<T>>(
         self: &Arc<Self>,
         call: impl FnOnce(ZkClient) -> F + Clone + Send + 'static,
-    ) -> Result<T> {
-        retry_unavailable(self.config().connect_timeout, move || self.read(call.clone())).await
+    ) -> BoxFuture<'_, Result<T>> {
+        retry_unavailable(self.config().connect_timeout, move || self.read(call.clone()))
     }
 }
 
 /// Repeats a read while the connection is lost. No attempt starts after `limit`.
-pub(crate) async fn retry_unavailable<T, F: Future<Output = Result<T>>>(
+pub(crate) fn retry_unavailable<'a, T: Send + 'static>(
     limit: Duration,
-    read: impl Fn() -> F,
-) -> Result<T> {
-    let began = Instant::now();
-    let mut backoff = Backoff::new(RETRY_INTERVAL, MAX_RETRY_INTERVAL);
-    loop {
-        match read().await {
-            Err(error) if error.kind() == ErrorKind::Unavailable && began.elapsed() + RETRY_INTERVAL < limit => {}
-            answer => return answer,
+    read: impl Fn() -> BoxFuture<'a, Result<T>> + Send + 'a,
+) -> BoxFuture<'a, Result<T>> {
+    restore(retry_erased(limit, Box::new(move || erase(read()))))
+}
+
+fn retry_erased<'a>(
+    limit: Duration,
+    read: Box<dyn Fn() -> BoxFuture<'a, Result<AnyReply>> + Send + 'a>,
+) -> BoxFuture<'a, Result<AnyReply>> {
+    Box::pin(async move {
+        let began = Instant::now();
+        let mut backoff = Backoff::new(RETRY_INTERVAL, MAX_RETRY_INTERVAL);
+        loop {
+            match read().await {
+                Err(error) if error.kind() == ErrorKind::Unavailable && began.elapsed() + RETRY_INTERVAL < limit => {}
+                answer => return answer,
+            }
+            let time_left = limit.saturating_sub(began.elapsed() + RETRY_INTERVAL / 2);
+            tokio::time::sleep(backoff.next_jittered().min(time_left)).await;
         }
-        let time_left = limit.saturating_sub(began.elapsed() + RETRY_INTERVAL / 2);
-        tokio::time::sleep(backoff.next_jittered().min(time_left)).await;
-    }
+    })
 }

@@ -1,5 +1,6 @@
 //! Operations on single nodes.
 
+use futures_util::future::BoxFuture;
 use lock_core::{Error, ErrorKind};
 use zookeeper_client::{
     Acl, Acls, Client as ZkClient, CreateMode, CreateOptions, Error as ZkError, MultiWriteError, Permission,
@@ -16,8 +17,14 @@ pub(crate) fn session_node(client: &ZkClient, parent: &str) -> String {
 }
 
 /// Creates this node and its missing parents as containers, which the servers delete once they are empty.
-pub(crate) async fn make_container(client: &ZkClient, path: &str, acls: Acls<'static>) -> CallResult<()> {
-    client.mkdir(path, &CreateMode::Container.with_acls(acls)).await.map_err(|failure| cannot_create(path, failure))
+pub(crate) fn make_container<'a>(
+    client: &'a ZkClient,
+    path: &'a str,
+    acls: Acls<'static>,
+) -> BoxFuture<'a, CallResult<()>> {
+    Box::pin(async move {
+        client.mkdir(path, &CreateMode::Container.with_acls(acls)).await.map_err(|failure| cannot_create(path, failure))
+    })
 }
 
 /// Creates the missing nodes of a prefix, as containers.
@@ -56,21 +63,23 @@ pub(crate) fn cannot_create(path: &str, failure: ZkError) -> CallError {
 }
 
 /// Deletes one node and creates another in one transaction. Returns `false` if there was none to delete.
-pub(crate) async fn replace_node(
-    client: &ZkClient,
-    old: &str,
-    new: &str,
-    data: &[u8],
-    mode: &CreateOptions<'_>,
-) -> Result<bool, ZkError> {
-    let mut writer = client.new_multi_writer();
-    writer.add_delete(old, None)?;
-    writer.add_create(new, data, mode)?;
-    match writer.commit().await {
-        Ok(_) => Ok(true),
-        Err(MultiWriteError::OperationFailed { source: ZkError::NoNode, .. }) => Ok(false),
-        Err(failure) => Err(failure.into()),
-    }
+pub(crate) fn replace_node<'a>(
+    client: &'a ZkClient,
+    old: &'a str,
+    new: &'a str,
+    data: &'a [u8],
+    mode: &'a CreateOptions<'_>,
+) -> BoxFuture<'a, Result<bool, ZkError>> {
+    Box::pin(async move {
+        let mut writer = client.new_multi_writer();
+        writer.add_delete(old, None)?;
+        writer.add_create(new, data, mode)?;
+        match writer.commit().await {
+            Ok(_) => Ok(true),
+            Err(MultiWriteError::OperationFailed { source: ZkError::NoNode, .. }) => Ok(false),
+            Err(failure) => Err(failure.into()),
+        }
+    })
 }
 
 pub(crate) async fn node_exists(client: ZkClient, path: String, action: &'static str) -> CallResult<bool> {
@@ -78,8 +87,12 @@ pub(crate) async fn node_exists(client: ZkClient, path: String, action: &'static
 }
 
 /// Deletes a node. Returns `false` if there was none.
-pub(crate) async fn delete_node(client: ZkClient, path: String, action: &'static str) -> CallResult<bool> {
-    Ok(client.delete(&path, None).await.or_missing().writing(action)?.is_some())
+pub(crate) fn delete_node(
+    client: ZkClient,
+    path: String,
+    action: &'static str,
+) -> BoxFuture<'static, CallResult<bool>> {
+    Box::pin(async move { Ok(client.delete(&path, None).await.or_missing().writing(action)?.is_some()) })
 }
 
 /// Reads a node's data as a quorum knows it, in one round trip.

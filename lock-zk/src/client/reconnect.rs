@@ -13,6 +13,8 @@ use std::pin::pin;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
 use lock_core::internal::Backoff;
 use lock_core::kit::locked;
 use tokio::sync::Notify;
@@ -89,7 +91,7 @@ impl ServerFinder {
             outcome = target.open_from(servers[0], is_detached) => outcome?,
             session = self.open_elsewhere(&target, is_detached), if servers.len() > 1 => session,
         };
-        tokio::spawn(self.clone().run_session(target, tasks, client.state_watcher(), client.session_timeout()));
+        tokio::spawn(self.clone().run_session(target, tasks, client.state_watcher(), client.session_timeout()).boxed());
         Ok(client)
     }
 
@@ -121,7 +123,7 @@ impl ServerFinder {
             // Probing. The client still runs, because its server may only be slow.
             // A single address may be a proxy for several servers, so it is asked twice per round.
             let max_pause = PROBE_ROUND.div_f64(target.servers().len().max(2) as f64);
-            let mut finding = Box::pin(self.find_serving(&target, Backoff::new(FIRST_PROBE_PAUSE, max_pause)));
+            let mut finding = self.find_serving(&target, Backoff::new(FIRST_PROBE_PAUSE, max_pause));
             tokio::select! {
                 biased;
                 () = &mut running => return,
@@ -144,26 +146,28 @@ impl ServerFinder {
     }
 
     /// Waits until a server answers a probe, which may be another caller's, and returns that server.
-    async fn find_serving(&self, target: &Target, pauses: Backoff) -> String {
-        let began = Instant::now();
-        let _probing = self.probing.lock().await;
-        if let Some(answer) = self.last_answer()
-            && answer.at > began
-        {
-            return answer.server;
-        }
-        let mut servers = self.ordered(target);
-        // The caller is probably waiting for the first, or has just lost it.
-        servers.rotate_left(1);
-        let mut rotation = Rotation::new(servers, pauses);
-        loop {
-            let (server, is_serving) = rotation.next(|server| probe(target, server)).await;
-            if is_serving {
-                self.note_answer(server);
-                return server.to_owned();
+    fn find_serving<'a>(&'a self, target: &'a Target, pauses: Backoff) -> BoxFuture<'a, String> {
+        Box::pin(async move {
+            let began = Instant::now();
+            let _probing = self.probing.lock().await;
+            if let Some(answer) = self.last_answer()
+                && answer.at > began
+            {
+                return answer.server;
             }
-            self.probe_failed.notify_waiters();
-        }
+            let mut servers = self.ordered(target);
+            // The caller is probably waiting for the first, or has just lost it.
+            servers.rotate_left(1);
+            let mut rotation = Rotation::new(servers, pauses);
+            loop {
+                let (server, is_serving) = rotation.next(|server| probe(target, server)).await;
+                if is_serving {
+                    self.note_answer(server);
+                    return server.to_owned();
+                }
+                self.probe_failed.notify_waiters();
+            }
+        })
     }
 
     /// Returns the server that answered last, and then the others in random order, which spreads the processes.

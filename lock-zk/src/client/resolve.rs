@@ -9,8 +9,9 @@ use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::future::BoxFuture;
 use lock_core::Result;
+use lock_core::internal::erased::join_all;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
@@ -41,11 +42,14 @@ impl ServerResolver {
     }
 
     /// An address has `timeout` to respond, and a lookup twice as long.
-    pub(super) async fn resolve(&self, servers: &[String], timeout: Duration) -> Resolved {
-        let resolved = join_all(servers.iter().map(|server| self.resolve_one(server, timeout))).await;
-        let endpoints = resolved.iter().zip(servers).map(|(found, server)| found.as_ref().unwrap_or(server).as_str());
-        let connect_string = endpoints.collect::<Vec<_>>().join(",");
-        Resolved { connect_string, failures: resolved.into_iter().filter_map(Result::err).collect() }
+    pub(super) fn resolve<'a>(&'a self, servers: &'a [String], timeout: Duration) -> BoxFuture<'a, Resolved> {
+        Box::pin(async move {
+            let resolved = join_all(servers.iter().map(|server| self.resolve_one(server, timeout))).await;
+            let endpoints =
+                resolved.iter().zip(servers).map(|(found, server)| found.as_ref().unwrap_or(server).as_str());
+            let connect_string = endpoints.collect::<Vec<_>>().join(",");
+            Resolved { connect_string, failures: resolved.into_iter().filter_map(Result::err).collect() }
+        })
     }
 
     /// Returns the server's part of the connect string.

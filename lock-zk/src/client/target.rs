@@ -3,7 +3,9 @@
 use std::cell::RefCell;
 use std::future::poll_fn;
 
-use futures_util::future::join_all;
+use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
+use lock_core::internal::erased::join_all;
 use lock_core::random;
 use spawns_core::{Spawn, Task};
 use zookeeper_client::{Client as ZkClient, Connector, Error as ZkError};
@@ -46,7 +48,7 @@ impl Tasks {
 impl Unstarted {
     /// Runs the session on the current runtime, and leaves reconnecting to the client.
     pub(super) fn start(self) -> ZkClient {
-        tokio::spawn(self.tasks.run());
+        tokio::spawn(self.tasks.run().boxed());
         self.client
     }
 }
@@ -71,26 +73,33 @@ impl Target {
         self.attempt(connector, &self.connect_string, seed).await
     }
 
-    async fn attempt(&self, connector: Connector, servers: &str, mut seed: Option<u64>) -> Result<Unstarted, ZkError> {
-        let mut connecting = Box::pin(async {
-            #[cfg(feature = "tls-aws-lc-rs")]
-            if self.is_secure {
-                return connector.secure_connect(servers).await;
-            }
-            connector.connect(servers).await
-        });
-        let mut tasks = Tasks::default();
-        let collector = &mut tasks;
-        let collecting = poll_fn(move |context| {
-            // The client shuffles the servers when it is first polled. The seed is itself random, so it can stay.
-            if let Some(seed) = seed.take() {
-                fastrand::seed(seed);
-            }
-            let _scope = spawns_core::enter(&*collector);
-            connecting.as_mut().poll(context)
-        });
-        let client = collecting.await?;
-        Ok(Unstarted { client, tasks })
+    fn attempt<'a>(
+        &'a self,
+        connector: Connector,
+        servers: &'a str,
+        mut seed: Option<u64>,
+    ) -> BoxFuture<'a, Result<Unstarted, ZkError>> {
+        Box::pin(async move {
+            let mut connecting = Box::pin(async {
+                #[cfg(feature = "tls-aws-lc-rs")]
+                if self.is_secure {
+                    return connector.secure_connect(servers).await;
+                }
+                connector.connect(servers).await
+            });
+            let mut tasks = Tasks::default();
+            let collector = &mut tasks;
+            let collecting = poll_fn(move |context| {
+                // The client shuffles the servers when it is first polled. The seed is itself random, so it can stay.
+                if let Some(seed) = seed.take() {
+                    fastrand::seed(seed);
+                }
+                let _scope = spawns_core::enter(&*collector);
+                connecting.as_mut().poll(context)
+            });
+            let client = collecting.await?;
+            Ok(Unstarted { client, tasks })
+        })
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use lock_core::internal::erased::sort_by_key;
 use lock_core::{Holder, Share, Space};
 
 use super::entry_name::{EntryName, Form, holder_prefix};
@@ -89,7 +90,7 @@ impl Queue {
         let limit_of =
             |entry: &EntryName| if matches!(entry.form, Form::Upgrade(_)) { u32::MAX } else { entry.share.limit() };
         let mut ahead: Vec<_> = self.entries[..position].iter().rev().filter(|it| it.form != Form::Vacancy).collect();
-        ahead.sort_by_key(|entry| limit_of(entry));
+        sort_by_key(&mut ahead, |entry| limit_of(entry));
         let limit = limit_of(ahead.first()?).min(self.entries[position].share.limit());
         ahead.get(..limit as usize).map(<[_]>::to_vec)
     }

@@ -164,13 +164,13 @@ impl QueueEntry {
     /// Reads a node of this entry's queue on its session.
     pub(super) async fn read_node(&self, name: &EntryName) -> CallResult<Option<ListedEntry>> {
         let (dir, name) = (self.dir.clone(), name.clone());
-        Box::pin(self.session.client.call(|client| async move { read_entry(&client, &dir, &name).await })).await
+        self.session.client.call(|client| async move { read_entry(&client, &dir, &name).await }).await
     }
 
     /// Deletes a node of this entry's queue during an acquire.
     pub(super) async fn delete_node(&self, name: &str) -> CallResult<bool> {
         let path = self.dir.node_path(name);
-        Box::pin(self.session.client.call(|client| delete_node(client, path, "acquiring a lock"))).await
+        self.session.client.call(|client| delete_node(client, path, "acquiring a lock")).await
     }
 
     /// Tells the session's next entry that this one is gone.

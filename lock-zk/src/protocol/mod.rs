@@ -19,6 +19,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use lock_core::kit::Sessions;
 use lock_core::{Claim, Clock, Error, FencingToken, HeldBy, Lease, Result, Retention};
 use zookeeper_client::Acls;
@@ -56,8 +57,10 @@ impl Context {
     }
 
     /// Returns the servers' time in milliseconds.
-    pub(crate) async fn server_now(&self) -> Result<i64> {
-        self.server_time.now(&self.client, &self.clock, self.layout.sessions_path(), self.acls).await
+    pub(crate) fn server_now(&self) -> BoxFuture<'_, Result<i64>> {
+        Box::pin(async move {
+            self.server_time.now(&self.client, &self.clock, self.layout.sessions_path(), self.acls).await
+        })
     }
 
     pub(crate) fn token(&self, zxid: i64) -> FencingToken {
@@ -99,45 +102,50 @@ impl Context {
     }
 
     /// Returns a new entry on a session for the claim's TTL. Nothing is written yet.
-    async fn new_entry(self: &Arc<Self>, claim: &Claim) -> Result<QueueEntry> {
-        let dir = self.layout.dir(claim.name(), claim.share().space());
-        loop {
-            let session = match claim.is_fixed() {
-                true => Box::pin(self.open_session(claim.ttl().max(self.min_ttl()), true)).await?,
-                false => self.sessions.for_claim(self, claim).await?,
-            };
-            // All claims that waited for a session get it at once, and may fill it. The rest open the next one.
-            if let Some(entry) = QueueEntry::new(dir.clone(), session) {
-                return Ok(entry);
+    fn new_entry<'a>(self: &'a Arc<Self>, claim: &'a Claim) -> BoxFuture<'a, Result<QueueEntry>> {
+        Box::pin(async move {
+            let dir = self.layout.dir(claim.name(), claim.share().space());
+            loop {
+                let session = match claim.is_fixed() {
+                    true => self.open_session(claim.ttl().max(self.min_ttl()), true).await?,
+                    false => self.sessions.for_claim(self, claim).await?,
+                };
+                // All claims that waited for a session get it at once, and may fill it. The rest open the next one.
+                if let Some(entry) = QueueEntry::new(dir.clone(), session) {
+                    return Ok(entry);
+                }
             }
-        }
+        })
     }
 
     /// Opens a session for renewed leases, or for one fixed lease.
-    async fn open_session(&self, ttl: Duration, is_fixed: bool) -> Result<Arc<ZkSession>> {
-        let (clock, parent, latest_zxid) = (self.clock.clone(), self.layout.sessions_path(), self.latest_zxid.clone());
-        let (tick, min_ttl, acls) = (self.tick, self.min_ttl(), self.acls);
-        let establish = move |opened: OpenedSession| async move {
-            if opened.ttl < min_ttl {
-                let text = format!(
-                    "ZooKeeper granted a session timeout of {:?}, but a lease needs {min_ttl:?} (four ticks); raise \
+    fn open_session(&self, ttl: Duration, is_fixed: bool) -> BoxFuture<'_, Result<Arc<ZkSession>>> {
+        Box::pin(async move {
+            let (clock, parent, latest_zxid) =
+                (self.clock.clone(), self.layout.sessions_path(), self.latest_zxid.clone());
+            let (tick, min_ttl, acls) = (self.tick, self.min_ttl(), self.acls);
+            let establish = move |opened: OpenedSession| async move {
+                if opened.ttl < min_ttl {
+                    let text = format!(
+                        "ZooKeeper granted a session timeout of {:?}, but a lease needs {min_ttl:?} (four ticks); raise \
                      maxSessionTimeout, or correct tick= in the URL",
-                    opened.ttl
-                );
-                return Err(Error::invalid_config(text).into());
-            }
-            let session = ZkSession::start(opened, is_fixed, &clock, &parent, tick)?;
-            // A new transaction follows all that were seen before it was sent, unless the data was rolled back.
-            let before = latest_zxid.load(Ordering::Acquire);
-            let created = session.heartbeat.create_node(&clock, &parent, acls).await?;
-            if created <= before {
-                session.end();
-                return Err(realm::stale_data().into());
-            }
-            latest_zxid.fetch_max(created, Ordering::AcqRel);
-            let client = session.client.clone();
-            Ok((session, client))
-        };
-        self.client.open_for_leases(ttl, is_fixed, establish).await
+                        opened.ttl
+                    );
+                    return Err(Error::invalid_config(text).into());
+                }
+                let session = ZkSession::start(opened, is_fixed, &clock, &parent, tick)?;
+                // A new transaction follows all that were seen before it was sent, unless the data was rolled back.
+                let before = latest_zxid.load(Ordering::Acquire);
+                let created = session.heartbeat.create_node(&clock, &parent, acls).await?;
+                if created <= before {
+                    session.end();
+                    return Err(realm::stale_data().into());
+                }
+                latest_zxid.fetch_max(created, Ordering::AcqRel);
+                let client = session.client.clone();
+                Ok((session, client))
+            };
+            self.client.open_for_leases(ttl, is_fixed, establish).await
+        })
     }
 }

@@ -3,7 +3,8 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 
-use futures_util::future::{BoxFuture, FutureExt as _, OptionFuture, Shared, join, try_join_all};
+use futures_util::future::{BoxFuture, FutureExt as _, OptionFuture, Shared, join};
+use lock_core::internal::erased::join_all;
 use lock_core::kit::locked;
 use lock_core::{Result, Space};
 use tokio::sync::Semaphore;
@@ -32,49 +33,60 @@ pub(crate) async fn read_queue(client: &ZkClient, dir: &QueueDir, sync: bool) ->
 ///
 /// With `sync`, the server first catches up with the quorum. A session that has just written needs none: its
 /// server knows that write and all earlier ones.
-pub(super) async fn read_existing_queue(
-    client: &ZkClient,
-    dir: &QueueDir,
+pub(super) fn read_existing_queue<'a>(
+    client: &'a ZkClient,
+    dir: &'a QueueDir,
     sync: bool,
-) -> CallResult<Option<Arc<Queue>>> {
-    const ACTION: &str = "inspecting a lock";
-    // The requests are pipelined in this order. A permit becomes a vacancy atomically, so it is in at least one list.
-    let sync = sync.then(|| client.sync(&dir.path));
-    let list = client.list_children(&dir.path);
-    let siblings = (dir.space == Space::Permits).then(|| client.list_children(dir.vacancies_path()));
-    OptionFuture::from(sync).await.transpose().reading(ACTION)?;
-    let (nodes, siblings) = join(list, OptionFuture::from(siblings)).await;
-    let mut nodes = nodes.or_missing().reading(ACTION)?;
-    for node in siblings.transpose().or_missing().reading(ACTION)?.flatten().unwrap_or_default() {
-        if let Some(vacancy) = EntryName::parse(node, dir.space).filter(|entry| entry.form == Form::Vacancy) {
-            nodes.get_or_insert_default().push(vacancy.node);
+) -> BoxFuture<'a, CallResult<Option<Arc<Queue>>>> {
+    Box::pin(async move {
+        const ACTION: &str = "inspecting a lock";
+        // The requests are pipelined in this order. A permit becomes a vacancy atomically, so it is in at least one list.
+        let sync = sync.then(|| client.sync(&dir.path));
+        let list = client.list_children(&dir.path);
+        let siblings = (dir.space == Space::Permits).then(|| client.list_children(dir.vacancies_path()));
+        OptionFuture::from(sync).await.transpose().reading(ACTION)?;
+        let (nodes, siblings) = join(list, OptionFuture::from(siblings)).await;
+        let mut nodes = nodes.or_missing().reading(ACTION)?;
+        for node in siblings.transpose().or_missing().reading(ACTION)?.flatten().unwrap_or_default() {
+            if let Some(vacancy) = EntryName::parse(node, dir.space).filter(|entry| entry.form == Form::Vacancy) {
+                nodes.get_or_insert_default().push(vacancy.node);
+            }
         }
-    }
-    Ok(nodes.map(|nodes| Arc::new(Queue::of(nodes, dir.space))))
+        Ok(nodes.map(|nodes| Arc::new(Queue::of(nodes, dir.space))))
+    })
 }
 
 /// Reads an entry's node. Returns `None` if it has just gone.
-pub(super) async fn read_entry(client: &ZkClient, dir: &QueueDir, name: &EntryName) -> CallResult<Option<ListedEntry>> {
-    let path = dir.entry_path(name);
-    let read = client.get_data(&path).await.or_missing().reading("inspecting")?;
-    Ok(read.map(|(data, stat)| ListedEntry::new(path, name, data, stat)))
+pub(super) fn read_entry<'a>(
+    client: &'a ZkClient,
+    dir: &'a QueueDir,
+    name: &'a EntryName,
+) -> BoxFuture<'a, CallResult<Option<ListedEntry>>> {
+    Box::pin(async move {
+        let path = dir.entry_path(name);
+        let read = client.get_data(&path).await.or_missing().reading("inspecting")?;
+        Ok(read.map(|(data, stat)| ListedEntry::new(path, name, data, stat)))
+    })
 }
 
 /// Reads the nodes of these entries on the read session, skipping those that have just gone.
-pub(crate) async fn read_entries(
-    client: &Arc<Client>,
-    dir: &QueueDir,
+pub(crate) fn read_entries<'a>(
+    client: &'a Arc<Client>,
+    dir: &'a QueueDir,
     names: Vec<EntryName>,
     sync: bool,
-) -> Result<Vec<ListedEntry>> {
-    let dir = dir.clone();
-    let read = move |client: ZkClient| async move {
-        if sync {
-            client.sync(&dir.path).await.reading("inspecting a lock")?;
-        }
-        try_join_all(names.iter().map(|name| read_entry(&client, &dir, name))).await
-    };
-    Ok(client.read(read).await?.into_iter().flatten().collect())
+) -> BoxFuture<'a, Result<Vec<ListedEntry>>> {
+    Box::pin(async move {
+        let dir = dir.clone();
+        let read = move |client: ZkClient| async move {
+            if sync {
+                client.sync(&dir.path).await.reading("inspecting a lock")?;
+            }
+            let entries = join_all(names.iter().map(|name| read_entry(&client, &dir, name))).await;
+            entries.into_iter().collect::<CallResult<Vec<_>>>()
+        };
+        Ok(client.read(read).await?.into_iter().flatten().collect())
+    })
 }
 
 /// Lets the callers on one session share the next unsent read of a queue, so that a thousand waiters cost a few
@@ -97,16 +109,23 @@ pub(super) struct Interest(QueueReader, ReadKey);
 
 impl QueueReader {
     /// Returns the queue as it is at some time after this call began.
-    pub(super) async fn read(&self, client: &SessionClient, dir: &QueueDir, sync: bool) -> CallResult<Arc<Queue>> {
-        let (interest, _) = self.register(dir, sync);
-        let read = {
-            let mut all = locked(&self.0);
-            let pending = all.get_mut(&interest.1).expect("BUG: a caller's interest keeps the entry");
-            pending.unsent.take_if(|read| read.peek().is_some());
-            let start = || self.clone().send(client.clone(), pending.permits.clone(), interest.1.clone());
-            pending.unsent.get_or_insert_with(|| start().boxed().shared()).clone()
-        };
-        read.await
+    pub(super) fn read<'a>(
+        &'a self,
+        client: &'a SessionClient,
+        dir: &'a QueueDir,
+        sync: bool,
+    ) -> BoxFuture<'a, CallResult<Arc<Queue>>> {
+        Box::pin(async move {
+            let (interest, _) = self.register(dir, sync);
+            let read = {
+                let mut all = locked(&self.0);
+                let pending = all.get_mut(&interest.1).expect("BUG: a caller's interest keeps the entry");
+                pending.unsent.take_if(|read| read.peek().is_some());
+                let start = || self.clone().send(client.clone(), pending.permits.clone(), interest.1.clone());
+                pending.unsent.get_or_insert_with(|| start().boxed().shared()).clone()
+            };
+            read.await
+        })
     }
 
     async fn send(self, client: SessionClient, permits: Arc<Semaphore>, key: ReadKey) -> CallResult<Arc<Queue>> {

@@ -3,7 +3,8 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::future::BoxFuture;
+use lock_core::internal::erased::join_all;
 use lock_core::kit::locked;
 use lock_core::{Error, ErrorKind, Realm, Result, async_trait};
 use zookeeper_client::{Acls, Client as ZkClient, CreateMode, Error as ZkError};
@@ -81,10 +82,14 @@ impl RealmNode {
     }
 
     /// Reads the realm as a quorum knows it; `None` if there is no node.
-    pub(crate) async fn read(&self, client: &ZkClient) -> CallResult<Option<Realm>> {
-        let Some(data) = read_synced(client, &self.path).await.reading("reading the realm")? else { return Ok(None) };
-        let invalid = |_| Error::unexpected_reply("the realm node in ZooKeeper is not valid UTF-8");
-        Ok(Some(Realm::new(String::from_utf8(data).map_err(invalid)?)))
+    pub(crate) fn read<'a>(&'a self, client: &'a ZkClient) -> BoxFuture<'a, CallResult<Option<Realm>>> {
+        Box::pin(async move {
+            let Some(data) = read_synced(client, &self.path).await.reading("reading the realm")? else {
+                return Ok(None);
+            };
+            let invalid = |_| Error::unexpected_reply("the realm node in ZooKeeper is not valid UTF-8");
+            Ok(Some(Realm::new(String::from_utf8(data).map_err(invalid)?)))
+        })
     }
 
     /// Checks that all reachable servers belong to one ensemble. Processes that reached different ones would

@@ -17,6 +17,7 @@
 
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use lock_core::{Claim, Holder, ReleaseOutcome, Result};
 use zookeeper_client::Client as ZkClient;
 
@@ -53,43 +54,45 @@ pub(crate) async fn release(cx: &Context, claim: &Claim, linger: Duration) -> Re
 }
 
 /// Deletes the nodes that the claim may have, or replaces them with `vacancy`. Returns `true` if one held the name.
-pub(super) async fn withdraw(
-    cx: &Context,
-    claim: &Claim,
-    entry: &QueueEntry,
+pub(super) fn withdraw<'a>(
+    cx: &'a Context,
+    claim: &'a Claim,
+    entry: &'a QueueEntry,
     vacancy: Option<Vacancy>,
-) -> CallResult<bool> {
-    let session = &entry.session;
-    let path = entry.node_path();
-    let is_alive = session.client.may_be_alive();
-    let was_held = if let Some(path) = path
-        && is_alive
-        && has_one_node(claim, entry)
-        && vacancy.is_none()
-    {
-        let reply = session.writes.send(Write::Delete(path)).await?;
-        let found = reply.or_missing().writing("releasing")?.is_some();
-        if found && let Some(sole) = entry.sole {
-            session.uncontended.deleted(&entry.dir.path, sole);
-        }
-        found && entry.granted
-    } else {
-        let dir = entry.dir.clone();
-        let holder = claim.holder();
-        let granted = entry.granted;
-        let delete = move |client| delete_all(client, dir, holder, granted, vacancy);
-        if is_alive {
-            Box::pin(session.client.call(delete)).await?
+) -> BoxFuture<'a, CallResult<bool>> {
+    Box::pin(async move {
+        let session = &entry.session;
+        let path = entry.node_path();
+        let is_alive = session.client.may_be_alive();
+        let was_held = if let Some(path) = path
+            && is_alive
+            && has_one_node(claim, entry)
+            && vacancy.is_none()
+        {
+            let reply = session.writes.send(Write::Delete(path)).await?;
+            let found = reply.or_missing().writing("releasing")?.is_some();
+            if found && let Some(sole) = entry.sole {
+                session.uncontended.deleted(&entry.dir.path, sole);
+            }
+            found && entry.granted
         } else {
-            // Any other session may delete the nodes of one that has ended locally.
-            Box::pin(cx.client.read(delete)).await?
+            let dir = entry.dir.clone();
+            let holder = claim.holder();
+            let granted = entry.granted;
+            let delete = move |client| delete_all(client, dir, holder, granted, vacancy);
+            if is_alive {
+                session.client.call(delete).await?
+            } else {
+                // Any other session may delete the nodes of one that has ended locally.
+                cx.client.read(delete).await?
+            }
+        };
+        // A fixed lease has a dedicated session, which is no longer needed.
+        if session.shared.is_none() {
+            session.end();
         }
-    };
-    // A fixed lease has a dedicated session, which is no longer needed.
-    if session.shared.is_none() {
-        session.end();
-    }
-    Ok(was_held)
+        Ok(was_held)
+    })
 }
 
 /// Returns `true` if no request of the claim went unanswered, so that it has only the known node.

@@ -4,7 +4,7 @@
 //! a random version, which starts the node's data and names its only child. Every write deletes that child,
 //! and therefore fails if the text has changed.
 
-use futures_util::future::try_join_all;
+use lock_core::internal::erased::join_all;
 use lock_core::{Claim, Error, ErrorKind, LockName, Result, Space, StoredRuns, random};
 use zookeeper_client::{Acls, Client as ZkClient, CreateMode, Error as ZkError, MultiWriteError};
 
@@ -59,7 +59,11 @@ pub(crate) async fn list(cx: &Context, after: Option<&LockName>, limit: usize) -
     let list = |client: ZkClient| async move {
         let buckets = children(client.clone(), path.clone(), true, READING).await?;
         let list = |bucket: String| children(client.clone(), format!("{path}/{bucket}"), false, READING);
-        Ok(try_join_all(buckets.into_iter().map(list)).await?.concat())
+        let mut nodes = Vec::new();
+        for bucket in join_all(buckets.into_iter().map(list)).await {
+            nodes.extend(bucket?);
+        }
+        Ok(nodes)
     };
     let nodes = cx.client.read(list).await?;
     Ok(cx.layout.names_after(&nodes, after).into_iter().take(limit).collect())

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use lock_core::kit::{SessionHandle, SingleFlight, locked};
 use lock_core::{Claim, Clock, LossReason, Moment, Result, Session, runtime};
 use tokio::sync::RwLock;
@@ -103,7 +104,7 @@ impl ZkSession {
             queue_reader: QueueReader::default(),
             dir_watcher: DirWatcher::default(),
         });
-        runtime::background()?.spawn(end_on_expiry(Arc::downgrade(&session), states));
+        runtime::background()?.spawn(end_on_expiry(Arc::downgrade(&session), states).boxed());
         Ok(session)
     }
 

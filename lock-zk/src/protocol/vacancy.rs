@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime};
 
+use futures_util::future::BoxFuture;
 use lock_core::{Claim, ErrorKind, Holder, Result};
 use zookeeper_client::{Acls, Client as ZkClient, CreateMode, Error as ZkError};
 
@@ -42,27 +43,36 @@ impl Vacancy {
     }
 
     /// Atomically replaces an entry with this vacancy. Returns `false` if there was no such entry.
-    pub(super) async fn replace(&self, client: &ZkClient, dir: &QueueDir, name: &EntryName) -> CallResult<bool> {
-        let (old, new) = (dir.entry_path(name), format!("{}/{}", dir.vacancies_path(), name.vacancy(self.nobody)));
-        let mode = CreateMode::Persistent.with_acls(self.acls);
-        if !self.lacks_ttl_nodes.load(Ordering::Relaxed) {
-            match replace_node(client, &old, &new, &self.data, &mode.clone().with_ttl(self.time)).await {
-                // TTL nodes need `extendedTypesEnabled`.
-                Err(ZkError::Unimplemented) => self.lacks_ttl_nodes.store(true, Ordering::Relaxed),
-                replaced => return replaced.writing("releasing"),
+    pub(super) fn replace<'a>(
+        &'a self,
+        client: &'a ZkClient,
+        dir: &'a QueueDir,
+        name: &'a EntryName,
+    ) -> BoxFuture<'a, CallResult<bool>> {
+        Box::pin(async move {
+            let (old, new) = (dir.entry_path(name), format!("{}/{}", dir.vacancies_path(), name.vacancy(self.nobody)));
+            let mode = CreateMode::Persistent.with_acls(self.acls);
+            if !self.lacks_ttl_nodes.load(Ordering::Relaxed) {
+                match replace_node(client, &old, &new, &self.data, &mode.clone().with_ttl(self.time)).await {
+                    // TTL nodes need `extendedTypesEnabled`.
+                    Err(ZkError::Unimplemented) => self.lacks_ttl_nodes.store(true, Ordering::Relaxed),
+                    replaced => return replaced.writing("releasing"),
+                }
             }
-        }
-        replace_node(client, &old, &new, &self.data, &mode).await.writing("releasing")
+            replace_node(client, &old, &new, &self.data, &mode).await.writing("releasing")
+        })
     }
 }
 
 /// Reads a queue as a quorum knows it, and deletes its ended vacancies. Also returns whether there were any.
-pub(crate) async fn current_queue(cx: &Context, dir: &QueueDir) -> Result<(Arc<Queue>, bool)> {
-    let own = dir.clone();
-    let read = cx.client.read(|client| async move { read_queue(&client, &own, true).await }).await?;
-    let left = without_ended(cx, dir, read.clone()).await?;
-    let had_ended = left.entries.len() < read.entries.len();
-    Ok((left, had_ended))
+pub(crate) fn current_queue<'a>(cx: &'a Context, dir: &'a QueueDir) -> BoxFuture<'a, Result<(Arc<Queue>, bool)>> {
+    Box::pin(async move {
+        let own = dir.clone();
+        let read = cx.client.read(|client| async move { read_queue(&client, &own, true).await }).await?;
+        let left = without_ended(cx, dir, read.clone()).await?;
+        let had_ended = left.entries.len() < read.entries.len();
+        Ok((left, had_ended))
+    })
 }
 
 /// Like [`current_queue`], but also for a read-only user, who can neither delete vacancies nor read the servers' clock.
@@ -91,33 +101,36 @@ pub(super) async fn without_ended(cx: &Context, dir: &QueueDir, queue: Arc<Queue
     if queue.vacancies().next().is_none() {
         return Ok(queue);
     }
-    Ok(Arc::new(Box::pin(delete_ended(cx, dir, &queue)).await?))
+    Ok(Arc::new(delete_ended(cx, dir, &queue).await?))
 }
 
-async fn delete_ended(cx: &Context, dir: &QueueDir, queue: &Queue) -> Result<Queue> {
-    const ACTION: &str = "inspecting a lock";
-    // Another session has seen them, and the read session's server may be behind.
-    let found = read_entries(&cx.client, dir, queue.vacancies().cloned().collect(), true).await?;
-    let now = cx.server_now().await?;
-    let (mut left, mut vacant_for) = (Vec::new(), None);
-    for vacancy in found {
-        let (is_data, remaining) = (vacancy.is_data(), vacancy.vacant_for(now));
-        let ListedEntry { path, entry_name, data, stat, .. } = vacancy;
-        if is_data {
-            left.push(entry_name);
-        } else if remaining.is_zero() {
-            cx.client.read(|client| delete_node(client, path, ACTION)).await?;
-        } else {
-            if stat.mtime - now > MIN_CLOCK_STEP_MILLIS {
-                // The clock was set back, so the time restarts.
-                let restamp =
-                    |zk: ZkClient| async move { zk.set_data(&path, &data, None).await.or_missing().reading(ACTION) };
-                cx.client.read(restamp).await?;
+fn delete_ended<'a>(cx: &'a Context, dir: &'a QueueDir, queue: &'a Queue) -> BoxFuture<'a, Result<Queue>> {
+    Box::pin(async move {
+        const ACTION: &str = "inspecting a lock";
+        // Another session has seen them, and the read session's server may be behind.
+        let found = read_entries(&cx.client, dir, queue.vacancies().cloned().collect(), true).await?;
+        let now = cx.server_now().await?;
+        let (mut left, mut vacant_for) = (Vec::new(), None);
+        for vacancy in found {
+            let (is_data, remaining) = (vacancy.is_data(), vacancy.vacant_for(now));
+            let ListedEntry { path, entry_name, data, stat, .. } = vacancy;
+            if is_data {
+                left.push(entry_name);
+            } else if remaining.is_zero() {
+                cx.client.read(|client| delete_node(client, path, ACTION)).await?;
+            } else {
+                if stat.mtime - now > MIN_CLOCK_STEP_MILLIS {
+                    // The clock was set back, so the time restarts.
+                    let restamp = |zk: ZkClient| async move {
+                        zk.set_data(&path, &data, None).await.or_missing().reading(ACTION)
+                    };
+                    cx.client.read(restamp).await?;
+                }
+                left.push(entry_name);
+                vacant_for = Some(remaining.min(vacant_for.unwrap_or(remaining)));
             }
-            left.push(entry_name);
-            vacant_for = Some(remaining.min(vacant_for.unwrap_or(remaining)));
         }
-    }
-    let stays = |entry: &&EntryName| entry.form != Form::Vacancy || left.contains(entry);
-    Ok(Queue { entries: queue.entries.iter().filter(stays).cloned().collect(), vacant_for })
+        let stays = |entry: &&EntryName| entry.form != Form::Vacancy || left.contains(entry);
+        Ok(Queue { entries: queue.entries.iter().filter(stays).cloned().collect(), vacant_for })
+    })
 }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use lock_core::kit::unix_seconds;
 use lock_core::{Attempt, Claim, Contention, HeldBy, Share};
 
@@ -19,38 +20,40 @@ use crate::protocol::session::ZkSession;
 pub(super) const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Answers a claim whose entry is at `position`. A grant stands even while an earlier reader tries to upgrade.
-pub(super) async fn answer(
-    cx: &Arc<Context>,
-    claim: &Claim,
-    entry: &QueueEntry,
-    queue: &Queue,
+pub(super) fn answer<'a>(
+    cx: &'a Arc<Context>,
+    claim: &'a Claim,
+    entry: &'a QueueEntry,
+    queue: &'a Queue,
     position: usize,
-) -> CallResult<Attempt> {
-    // A writer that has become a reader is exclusive again only by an upgrade.
-    let is_downgraded = claim.share().is_exclusive() && queue.entries[position].share == Share::Read;
-    if let Some(node) = &entry.node
-        && !is_downgraded
-        && (entry.granted || queue.is_admitted(position))
-    {
-        return admit(cx, claim, entry, node).await;
-    }
-    let session = &entry.session;
-    let dir = &entry.dir;
-    let predecessor = queue.predecessor(position);
-    let awaited = predecessor.map(|name| Predecessor { path: dir.entry_path(name), end: None, is_adjacent: false });
-    entry.update(claim, |entry| entry.predecessor = awaited);
-    let (obstacle, is_waiter) = queue.obstacle(claim.share()).expect("BUG: the queue has this entry");
-    let mut by = cx.obstacle(entry.read_node(obstacle).await?, is_waiter)?;
-    if !is_waiter {
-        session.last_entries.set_holder(&dir.path, by.clone());
-    }
-    by.ahead = if claim.queues() { Some(u32::try_from(position).unwrap_or(u32::MAX)) } else { None };
-    let mut held = contention(claim, session, by).with_version(queue.entries_before(position) as u64);
-    if predecessor.is_some_and(|name| name.form == Form::Vacancy) {
-        // An expired vacancy may remain until a client reads it.
-        held.retry_after = queue.vacant_for.unwrap_or_default().min(held.retry_after);
-    }
-    Ok(Attempt::Held(held))
+) -> BoxFuture<'a, CallResult<Attempt>> {
+    Box::pin(async move {
+        // A writer that has become a reader is exclusive again only by an upgrade.
+        let is_downgraded = claim.share().is_exclusive() && queue.entries[position].share == Share::Read;
+        if let Some(node) = &entry.node
+            && !is_downgraded
+            && (entry.granted || queue.is_admitted(position))
+        {
+            return admit(cx, claim, entry, node).await;
+        }
+        let session = &entry.session;
+        let dir = &entry.dir;
+        let predecessor = queue.predecessor(position);
+        let awaited = predecessor.map(|name| Predecessor { path: dir.entry_path(name), end: None, is_adjacent: false });
+        entry.update(claim, |entry| entry.predecessor = awaited);
+        let (obstacle, is_waiter) = queue.obstacle(claim.share()).expect("BUG: the queue has this entry");
+        let mut by = cx.obstacle(entry.read_node(obstacle).await?, is_waiter)?;
+        if !is_waiter {
+            session.last_entries.set_holder(&dir.path, by.clone());
+        }
+        by.ahead = if claim.queues() { Some(u32::try_from(position).unwrap_or(u32::MAX)) } else { None };
+        let mut held = contention(claim, session, by).with_version(queue.entries_before(position) as u64);
+        if predecessor.is_some_and(|name| name.form == Form::Vacancy) {
+            // An expired vacancy may remain until a client reads it.
+            held.retry_after = queue.vacant_for.unwrap_or_default().min(held.retry_after);
+        }
+        Ok(Attempt::Held(held))
+    })
 }
 
 pub(super) fn contention(claim: &Claim, session: &ZkSession, by: HeldBy) -> Contention {
@@ -71,7 +74,7 @@ pub(super) async fn admit(
     if !entry.is_placeholder {
         return Ok(grant(cx, claim, entry, node));
     }
-    let (entry, node) = Box::pin(placeholder::replace(cx, claim, entry, node)).await?;
+    let (entry, node) = placeholder::replace(cx, claim, entry, node).await?;
     Ok(grant(cx, claim, &entry, &node))
 }
 

@@ -56,7 +56,7 @@ pub(super) async fn enter(
         }
         match created {
             Some((new, node)) if overflow::is_overflowed(new.number) => {
-                if let Some(attempt) = Box::pin(overflow::leave(cx, claim, entry, &node)).await? {
+                if let Some(attempt) = overflow::leave(cx, claim, entry, &node).await? {
                     return Ok(attempt);
                 }
             }
@@ -69,7 +69,7 @@ pub(super) async fn enter(
                 let path = dir.path.clone();
                 let acls = cx.acls;
                 let make = move |client| async move { make_container(&client, &path, acls).await };
-                Box::pin(session.client.call(make)).await?;
+                session.client.call(make).await?;
             }
             None => {}
         }
@@ -199,7 +199,7 @@ async fn settle(
         None if new.has_new_dir || session.uncontended.is_sole(&dir.path, new.number) => {
             Ok(Arc::new(Queue::of(vec![new.name.clone()], dir.space)))
         }
-        None => Box::pin(session.queue_reader.read(&session.client, dir, false)).await,
+        None => session.queue_reader.read(&session.client, dir, false).await,
     };
     // The node exists, so a failed read is reported with an unknown effect, and the core withdraws the claim.
     let queue = queue.map_err(with_unknown_effect)?;

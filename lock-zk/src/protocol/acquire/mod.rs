@@ -61,7 +61,7 @@ pub(crate) async fn request(cx: &Arc<Context>, claim: &Claim) -> Result<Attempt>
             if let Some(entry) = QueueEntry::of(claim) {
                 entry.session.end();
                 if entry.in_doubt || entry.node.is_some() {
-                    Box::pin(withdraw(cx, claim, &entry, None)).await?;
+                    withdraw(cx, claim, &entry, None).await?;
                 }
                 state.forget_entry();
             }
@@ -102,7 +102,7 @@ async fn resume_or_enter(cx: &Arc<Context>, claim: &Claim, sent: Moment) -> Call
         let is_session_usable = entry.session.is_valid() && entry.session.client.may_be_alive();
         if !is_session_usable {
             // The node can outlast the session's local validity.
-            Box::pin(withdraw(cx, claim, &entry, None)).await?;
+            withdraw(cx, claim, &entry, None).await?;
             ClaimState::of(claim).forget_entry();
         } else if entry.is_abandoned {
             return Box::pin(enter_with_placeholder(cx, claim, &entry)).await;
@@ -221,7 +221,7 @@ async fn resume(cx: &Arc<Context>, claim: &Claim, mut entry: QueueEntry) -> Call
 
     entry.update(claim, |entry| entry.created(&node));
     if !entry.granted && overflow::is_overflowed(queue.entries[position].sequence.into()) {
-        return Box::pin(overflow::leave(cx, claim, &entry, &node)).await;
+        return overflow::leave(cx, claim, &entry, &node).await;
     }
     // `update` changed the stored entry, but not this snapshot.
     entry.created(&node);

@@ -6,6 +6,7 @@
 
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use lock_core::{Attempt, Claim, Contention, Error, ErrorKind};
 use zookeeper_client::{Client as ZkClient, Error as ZkError};
 
@@ -24,29 +25,31 @@ pub(super) fn is_overflowed(number: i64) -> bool {
 
 /// Deletes an overflowed entry, and the lock node if that is then empty. Returns `None` if the claim
 /// should enter a new lock node.
-pub(super) async fn leave(
-    cx: &Context,
-    claim: &Claim,
-    entry: &QueueEntry,
-    node: &EntryNode,
-) -> CallResult<Option<Attempt>> {
-    entry.delete_node(&node.name).await.map_err(with_unknown_effect)?;
-    entry.update(claim, QueueEntry::lost);
-    let client = &entry.session.client;
-    let dir = entry.dir.clone();
-    let path = entry.dir.path.clone();
-    let queue = client.call(|client| async move { read_queue(&client, &dir, false).await }).await?;
-    let queue = vacancy::without_ended(cx, &entry.dir, queue).await?;
-    match queue.entries.first() {
-        Some(first) => {
-            let by = cx.obstacle(entry.read_node(first).await?, false)?;
-            Ok(Some(Attempt::Held(Contention::new(by, DRAIN_INTERVAL))))
+pub(super) fn leave<'a>(
+    cx: &'a Context,
+    claim: &'a Claim,
+    entry: &'a QueueEntry,
+    node: &'a EntryNode,
+) -> BoxFuture<'a, CallResult<Option<Attempt>>> {
+    Box::pin(async move {
+        entry.delete_node(&node.name).await.map_err(with_unknown_effect)?;
+        entry.update(claim, QueueEntry::lost);
+        let client = &entry.session.client;
+        let dir = entry.dir.clone();
+        let path = entry.dir.path.clone();
+        let queue = client.call(|client| async move { read_queue(&client, &dir, false).await }).await?;
+        let queue = vacancy::without_ended(cx, &entry.dir, queue).await?;
+        match queue.entries.first() {
+            Some(first) => {
+                let by = cx.obstacle(entry.read_node(first).await?, false)?;
+                Ok(Some(Attempt::Held(Contention::new(by, DRAIN_INTERVAL))))
+            }
+            None => {
+                client.call(|client| delete_unused(client, path)).await?;
+                Ok(None)
+            }
         }
-        None => {
-            client.call(|client| delete_unused(client, path)).await?;
-            Ok(None)
-        }
-    }
+    })
 }
 
 /// Deletes a lock node, unless it has data or children.

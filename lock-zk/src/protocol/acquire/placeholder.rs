@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use lock_core::kit::unix_seconds;
 use lock_core::{Claim, Error, ErrorKind, Session};
 use zookeeper_client::CreateMode;
@@ -52,43 +53,45 @@ pub(super) async fn substitute(cx: &Arc<Context>, claim: &Claim, entry: &QueueEn
 
 /// Replaces an admitted placeholder by a node on a session of the claim's TTL, with the same place and
 /// token. After an interruption, the next request finds whichever node exists by its holder.
-pub(super) async fn replace(
-    cx: &Arc<Context>,
-    claim: &Claim,
-    placeholder: &QueueEntry,
-    node: &EntryNode,
-) -> CallResult<(QueueEntry, EntryNode)> {
-    let dir = &placeholder.dir;
-    let token = node.token;
-    let old_name = EntryName::parse(node.name.clone(), dir.space);
-    let old_name = old_name.ok_or_else(|| Error::unexpected_reply("invalid node name"))?;
-    let mut entry = cx.new_entry(claim).await?;
+pub(super) fn replace<'a>(
+    cx: &'a Arc<Context>,
+    claim: &'a Claim,
+    placeholder: &'a QueueEntry,
+    node: &'a EntryNode,
+) -> BoxFuture<'a, CallResult<(QueueEntry, EntryNode)>> {
+    Box::pin(async move {
+        let dir = &placeholder.dir;
+        let token = node.token;
+        let old_name = EntryName::parse(node.name.clone(), dir.space);
+        let old_name = old_name.ok_or_else(|| Error::unexpected_reply("invalid node name"))?;
+        let mut entry = cx.new_entry(claim).await?;
 
-    let _move_guard = placeholder.session.moves.read().await;
-    entry.creating();
-    entry.attach(claim);
-    if entry.session.shared.is_none() {
-        // Takes the claim off the short session, whose end would be reported as the loss of this lease.
-        Session::start(&cx.clock).established(0, entry.session.ttl).carry(claim);
-    }
-    placeholder.end.begin();
-    placeholder.announce_end(false);
+        let _move_guard = placeholder.session.moves.read().await;
+        entry.creating();
+        entry.attach(claim);
+        if entry.session.shared.is_none() {
+            // Takes the claim off the short session, whose end would be reported as the loss of this lease.
+            Session::start(&cx.clock).established(0, entry.session.ttl).carry(claim);
+        }
+        placeholder.end.begin();
+        placeholder.announce_end(false);
 
-    let name = old_name.converted(claim.holder(), claim.share(), Form::Held);
-    let old_path = dir.entry_path(&old_name);
-    let new_path = dir.node_path(&name);
-    let mode = CreateMode::Ephemeral.with_acls(cx.acls);
-    let data = claim_record(claim, entry.session.ttl, unix_seconds(), Some(token)).encode();
-    let replace =
-        |zk| async move { replace_node(&zk, &old_path, &new_path, &data, &mode).await.writing("acquiring a lock") };
-    let was_there = entry.session.client.call(replace).await?;
-    placeholder.reservation.set_may_have_node(false);
-    if !was_there {
-        entry.update(claim, QueueEntry::lost);
-        let text = format!("the queue entry for \"{}\" was deleted; try again", claim.name());
-        return Err(Error::refused(ErrorKind::Unavailable, text).into());
-    }
-    let node = EntryNode { name, token };
-    entry.update(claim, |entry| entry.created(&node));
-    Ok((entry, node))
+        let name = old_name.converted(claim.holder(), claim.share(), Form::Held);
+        let old_path = dir.entry_path(&old_name);
+        let new_path = dir.node_path(&name);
+        let mode = CreateMode::Ephemeral.with_acls(cx.acls);
+        let data = claim_record(claim, entry.session.ttl, unix_seconds(), Some(token)).encode();
+        let replace =
+            |zk| async move { replace_node(&zk, &old_path, &new_path, &data, &mode).await.writing("acquiring a lock") };
+        let was_there = entry.session.client.call(replace).await?;
+        placeholder.reservation.set_may_have_node(false);
+        if !was_there {
+            entry.update(claim, QueueEntry::lost);
+            let text = format!("the queue entry for \"{}\" was deleted; try again", claim.name());
+            return Err(Error::refused(ErrorKind::Unavailable, text).into());
+        }
+        let node = EntryNode { name, token };
+        entry.update(claim, |entry| entry.created(&node));
+        Ok((entry, node))
+    })
 }
