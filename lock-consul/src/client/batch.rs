@@ -6,7 +6,8 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use futures_util::future::join_all;
+use futures_util::future::BoxFuture;
+use lock_core::internal::erased::join_all;
 use lock_core::kit::{BatchExecutor, Batcher, PendingOp, Submission};
 use lock_core::runtime::PerRuntime;
 use lock_core::{Error, ErrorKind, Result};
@@ -42,12 +43,14 @@ impl Batches {
         }))
     }
 
-    pub(crate) async fn transact(&self, ops: &[KvOp]) -> Result<TxnOutcome> {
-        let sender = self.0.get()?;
-        match Batcher::submit(&sender, || ops.to_vec()).await? {
-            Submission::Alone(_permit) => sender.transact(ops).await,
-            Submission::Batched(outcome) => Ok(outcome),
-        }
+    pub(crate) fn transact<'a>(&'a self, ops: &'a [KvOp]) -> BoxFuture<'a, Result<TxnOutcome>> {
+        Box::pin(async move {
+            let sender = self.0.get()?;
+            match Batcher::submit(&sender, || ops.to_vec()).await? {
+                Submission::Alone(_permit) => sender.transact(ops).await,
+                Submission::Batched(outcome) => Ok(outcome),
+            }
+        })
     }
 }
 

@@ -15,6 +15,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
 use http_body_util::Full;
 use hyper::body::Bytes;
 use hyper::header::{CONTENT_TYPE, HOST, HeaderValue};
@@ -99,7 +101,7 @@ impl Client {
         let start = || {
             // A connection belongs to a runtime, and renewals run on this one.
             if let Ok(background) = runtime::background() {
-                background.spawn(Client::ping_while_needed(Arc::downgrade(self)));
+                background.spawn(Client::ping_while_needed(Arc::downgrade(self)).boxed());
             }
             Arc::default()
         };
@@ -133,31 +135,34 @@ impl Client {
 
     /// Tries the agents in turn, starting with the one that answered last. A call whose reply was lost goes to
     /// another agent only if it is repeatable.
-    async fn call(&self, call: &Call) -> Result<Response<Bytes>> {
-        let _permit = self.acquire_permit(call).await?;
-        let (mut index, mut left) = (self.preferred.load(Ordering::Relaxed), self.agents.len());
-        let mut is_lost = false;
-        let mut failures = ServerFailures::default();
-        let outcome = loop {
-            let Failure { error, fail_over } = match self.call_agent(index, call, self.config.response_timeout).await {
-                Ok(reply) => break Ok(reply),
-                Err(failure) => failure,
+    fn call<'a>(&'a self, call: &'a Call) -> BoxFuture<'a, Result<Response<Bytes>>> {
+        Box::pin(async move {
+            let _permit = self.acquire_permit(call).await?;
+            let (mut index, mut left) = (self.preferred.load(Ordering::Relaxed), self.agents.len());
+            let mut is_lost = false;
+            let mut failures = ServerFailures::default();
+            let outcome = loop {
+                let Failure { error, fail_over } =
+                    match self.call_agent(index, call, self.config.response_timeout).await {
+                        Ok(reply) => break Ok(reply),
+                        Err(failure) => failure,
+                    };
+                if error.may_have_taken_effect() {
+                    is_lost = true;
+                    self.lost_calls.fetch_add(1, Ordering::AcqRel);
+                }
+                (index, left) = ((index + usize::from(fail_over)) % self.agents.len(), left - 1);
+                if !fail_over {
+                    break Err(with_effect(error, is_lost));
+                }
+                failures.add(error.clone());
+                if (is_lost && !call.is_repeatable) || left == 0 {
+                    break Err(with_effect(failures.into_error().unwrap_or(error), is_lost));
+                }
             };
-            if error.may_have_taken_effect() {
-                is_lost = true;
-                self.lost_calls.fetch_add(1, Ordering::AcqRel);
-            }
-            (index, left) = ((index + usize::from(fail_over)) % self.agents.len(), left - 1);
-            if !fail_over {
-                break Err(with_effect(error, is_lost));
-            }
-            failures.add(error.clone());
-            if (is_lost && !call.is_repeatable) || left == 0 {
-                break Err(with_effect(failures.into_error().unwrap_or(error), is_lost));
-            }
-        };
-        self.preferred.store(index, Ordering::Relaxed);
-        outcome
+            self.preferred.store(index, Ordering::Relaxed);
+            outcome
+        })
     }
 
     async fn acquire_permit(&self, call: &Call) -> Result<ConcurrencyPermit> {
@@ -184,39 +189,41 @@ impl Client {
     }
 
     /// Sends a call to one agent.
-    pub(crate) async fn call_agent(
-        &self,
+    pub(crate) fn call_agent<'a>(
+        &'a self,
         index: usize,
-        call: &Call,
+        call: &'a Call,
         timeout: Duration,
-    ) -> Result<Response<Bytes>, Failure> {
-        let agent = &self.agents[index];
-        let send = async {
-            let reply = if call.kind == CallKind::Heartbeat && call.is_repeatable {
-                Box::pin(self.send_renewal(agent, call, timeout)).await
-            } else {
-                self.send(agent, call).await
+    ) -> BoxFuture<'a, Result<Response<Bytes>, Failure>> {
+        Box::pin(async move {
+            let agent = &self.agents[index];
+            let send = async {
+                let reply = if call.kind == CallKind::Heartbeat && call.is_repeatable {
+                    Box::pin(self.send_renewal(agent, call, timeout)).await
+                } else {
+                    self.send(agent, call).await
+                };
+                let is_refused = reply.as_ref().map_or_else(Failure::is_refused_connection, is_full);
+                // A blocking query would keep the connection from renewals.
+                if !is_refused || call.kind == CallKind::Wait {
+                    return reply;
+                }
+                Box::pin(self.send_borrowed(agent, call, timeout)).await.unwrap_or(reply)
             };
-            let is_refused = reply.as_ref().map_or_else(Failure::is_refused_connection, is_full);
-            // A blocking query would keep the connection from renewals.
-            if !is_refused || call.kind == CallKind::Wait {
-                return reply;
+            let reply = tokio::time::timeout(timeout, send).await.unwrap_or_else(|_| {
+                let what = format_args!("the Consul agent {}: {}", agent.address, call.action);
+                Err(Failure { error: Error::no_answer(what, timeout, Effect::Unknown), fail_over: true })
+            })?;
+            let Some(mut failure) = classify_reply(call.action, &agent.address, &reply) else {
+                self.has_worked.store(true, Ordering::Relaxed);
+                return Ok(reply);
+            };
+            if self.has_worked.load(Ordering::Relaxed) {
+                let is_for_holder = matches!(call.kind, CallKind::Heartbeat | CallKind::Release);
+                failure = after_success(failure, reply.status(), is_for_holder);
             }
-            Box::pin(self.send_borrowed(agent, call, timeout)).await.unwrap_or(reply)
-        };
-        let reply = tokio::time::timeout(timeout, send).await.unwrap_or_else(|_| {
-            let what = format_args!("the Consul agent {}: {}", agent.address, call.action);
-            Err(Failure { error: Error::no_answer(what, timeout, Effect::Unknown), fail_over: true })
-        })?;
-        let Some(mut failure) = classify_reply(call.action, &agent.address, &reply) else {
-            self.has_worked.store(true, Ordering::Relaxed);
-            return Ok(reply);
-        };
-        if self.has_worked.load(Ordering::Relaxed) {
-            let is_for_holder = matches!(call.kind, CallKind::Heartbeat | CallKind::Release);
-            failure = after_success(failure, reply.status(), is_for_holder);
-        }
-        Err(Failure { error: self.explain_denial(failure.error), ..failure })
+            Err(Failure { error: self.explain_denial(failure.error), ..failure })
+        })
     }
 
     /// Like [`send`](Client::send), but does not depend on a new connection, which may open and then stay silent.

@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use hyper::StatusCode;
 use lock_core::internal::Cause;
 use lock_core::{Error, ErrorKind, Result};
@@ -56,11 +57,16 @@ pub(crate) struct SessionInfo {
 
 impl Client {
     /// Registers [`NODE`] unless it exists.
-    pub(crate) async fn ensure_node(&self) -> Result<()> {
-        match self.get(Call::get(CallKind::Request, "reading the catalog", format!("/v1/catalog/node/{NODE}"))).await {
-            Ok(Some(Some(IgnoredAny))) => Ok(()),
-            _ => self.register_node().await,
-        }
+    pub(crate) fn ensure_node(&self) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async move {
+            match self
+                .get(Call::get(CallKind::Request, "reading the catalog", format!("/v1/catalog/node/{NODE}")))
+                .await
+            {
+                Ok(Some(Some(IgnoredAny))) => Ok(()),
+                _ => self.register_node().await,
+            }
+        })
     }
 
     /// With `SkipNodeUpdate`, this needs no privilege if the node exists.
@@ -75,18 +81,20 @@ impl Client {
     }
 
     /// Like [`create_session`](Client::create_session), but registers [`NODE`] again if it is missing.
-    pub(crate) async fn open_session(&self, kind: CallKind, session: &NewSession) -> Result<String> {
-        match self.create_session(kind, session).await {
-            Err(error) if error.has_cause(Cause::MissingNode) => {
-                if session.node.is_none() {
-                    let text = format!("{error}; if the agent is in another datacenter, {REMEDY}");
-                    return Err(Error::refused(ErrorKind::Unavailable, text));
+    pub(crate) fn open_session<'a>(&'a self, kind: CallKind, session: &'a NewSession) -> BoxFuture<'a, Result<String>> {
+        Box::pin(async move {
+            match self.create_session(kind, session).await {
+                Err(error) if error.has_cause(Cause::MissingNode) => {
+                    if session.node.is_none() {
+                        let text = format!("{error}; if the agent is in another datacenter, {REMEDY}");
+                        return Err(Error::refused(ErrorKind::Unavailable, text));
+                    }
+                    self.register_node().await?;
+                    self.create_session(kind, session).await
                 }
-                self.register_node().await?;
-                self.create_session(kind, session).await
+                opened => opened,
             }
-            opened => opened,
-        }
+        })
     }
 
     /// Returns the new session's ID. If the reply is lost, the session has no keys and expires.
@@ -97,28 +105,40 @@ impl Client {
     }
 
     /// Returns false if the session has ended.
-    pub(crate) async fn renew_session(&self, id: &str) -> Result<bool> {
-        let call = Call::put(CallKind::Heartbeat, "renewing a session", format!("/v1/session/renew/{id}"), Vec::new());
-        let is_renewed = self.call(&call).await?.status() != StatusCode::NOT_FOUND;
-        // A loss is final, and a newly elected leader may not know the session yet.
-        if !is_renewed && self.session_info(CallKind::Heartbeat, id).await?.is_some() {
-            let text = "renewing a session failed: the Consul leader was just elected";
-            return Err(Error::refused(ErrorKind::Unavailable, text));
-        }
-        Ok(is_renewed)
+    pub(crate) fn renew_session<'a>(&'a self, id: &'a str) -> BoxFuture<'a, Result<bool>> {
+        Box::pin(async move {
+            let call =
+                Call::put(CallKind::Heartbeat, "renewing a session", format!("/v1/session/renew/{id}"), Vec::new());
+            let is_renewed = self.call(&call).await?.status() != StatusCode::NOT_FOUND;
+            // A loss is final, and a newly elected leader may not know the session yet.
+            if !is_renewed && self.session_info(CallKind::Heartbeat, id).await?.is_some() {
+                let text = "renewing a session failed: the Consul leader was just elected";
+                return Err(Error::refused(ErrorKind::Unavailable, text));
+            }
+            Ok(is_renewed)
+        })
     }
 
-    pub(crate) async fn destroy_session(&self, id: &str) {
-        let call = Call::put(CallKind::Release, "ending a session", format!("/v1/session/destroy/{id}"), Vec::new());
-        if let Err(error) = self.call(&call).await {
-            tracing::debug!(%error, "could not destroy an unused session; it will expire");
-        }
+    pub(crate) fn destroy_session<'a>(&'a self, id: &'a str) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            let call =
+                Call::put(CallKind::Release, "ending a session", format!("/v1/session/destroy/{id}"), Vec::new());
+            if let Err(error) = self.call(&call).await {
+                tracing::debug!(%error, "could not destroy an unused session; it will expire");
+            }
+        })
     }
 
     /// Returns `None` if the session has ended or the token may not read it.
-    pub(crate) async fn session_info(&self, kind: CallKind, id: &str) -> Result<Option<SessionInfo>> {
-        let call = Call::get(kind, "reading a session", format!("/v1/session/info/{id}?consistent"));
-        Ok(self.get::<Vec<_>>(call).await?.unwrap_or_default().pop())
+    pub(crate) fn session_info<'a>(
+        &'a self,
+        kind: CallKind,
+        id: &'a str,
+    ) -> BoxFuture<'a, Result<Option<SessionInfo>>> {
+        Box::pin(async move {
+            let call = Call::get(kind, "reading a session", format!("/v1/session/info/{id}?consistent"));
+            Ok(self.get::<Vec<_>>(call).await?.unwrap_or_default().pop())
+        })
     }
 
     /// Returns all sessions that the token may read.

@@ -7,6 +7,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
 use hyper::body::Bytes;
 use hyper::{Response, StatusCode};
 use lock_core::kit::locked;
@@ -48,26 +50,29 @@ impl Client {
 
     /// Waits until a key may differ from how it was `seen`. Returns early rather than start a second query that could
     /// outlast the caller's `wait_limit`.
-    pub(crate) async fn wait_for_change(self: &Arc<Self>, seen: SeenKey, wait_limit: Duration) -> Result<()> {
-        let (started, time) = (Instant::now(), if wait_limit > QUERY_TIME { QUERY_TIME } else { SHORT_QUERY_TIME });
-        loop {
-            match self.query(&seen, time).await {
-                Some(Ok(index)) if index == seen.query_index && started.elapsed() + QUERY_TIME * 2 < wait_limit => {}
-                Some(Ok(_)) => return Ok(()),
-                Some(Err(error)) if error.is_retryable() => return Err(error),
-                Some(Err(_)) | None => break,
+    pub(crate) fn wait_for_change(self: &Arc<Self>, seen: SeenKey, wait_limit: Duration) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async move {
+            let (started, time) = (Instant::now(), if wait_limit > QUERY_TIME { QUERY_TIME } else { SHORT_QUERY_TIME });
+            loop {
+                match self.query(&seen, time).await {
+                    Some(Ok(index)) if index == seen.query_index && started.elapsed() + QUERY_TIME * 2 < wait_limit => {
+                    }
+                    Some(Ok(_)) => return Ok(()),
+                    Some(Err(error)) if error.is_retryable() => return Err(error),
+                    Some(Err(_)) | None => break,
+                }
             }
-        }
-        let mut index = {
-            let (background, mut polled) = (runtime::background()?, locked(&self.polled));
-            if polled.is_empty() {
-                background.spawn(self.clone().poll());
-            }
-            polled.entry(seen.key).or_default().subscribe()
-        };
-        // Only later polls count: the last one may be older than `seen`.
-        while index.changed().await.is_ok() && *index.borrow() == seen.modify_index {}
-        Ok(())
+            let mut index = {
+                let (background, mut polled) = (runtime::background()?, locked(&self.polled));
+                if polled.is_empty() {
+                    background.spawn(self.clone().poll().boxed());
+                }
+                polled.entry(seen.key).or_default().subscribe()
+            };
+            // Only later polls count: the last one may be older than `seen`.
+            while index.changed().await.is_ok() && *index.borrow() == seen.modify_index {}
+            Ok(())
+        })
     }
 
     /// Runs a blocking query and returns the key's index; `None` if too many are running.

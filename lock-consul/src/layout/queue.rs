@@ -6,6 +6,7 @@
 use std::num::NonZeroU32;
 use std::time::Duration;
 
+use lock_core::internal::erased::sort_by_key;
 use lock_core::kit::{HolderRecord, unix_seconds};
 use lock_core::{Claim, HeldBy, Holder, Share, Space};
 use serde::{Deserialize, Serialize};
@@ -155,7 +156,7 @@ impl Queue {
         let flag_key = flag_key(&prefix);
         let flag = pairs.iter().position(|pair| pair.key == flag_key).map(|at| pairs.swap_remove(at));
         let mut tickets: Vec<_> = pairs.into_iter().filter_map(Ticket::parse).collect();
-        tickets.sort_by_key(|ticket| ticket.position.place);
+        sort_by_key(&mut tickets, |ticket| ticket.position.place);
         Queue { prefix, tickets, flag }
     }
 

@@ -5,6 +5,8 @@
 
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
 use lock_core::{Claim, Error, ErrorKind, Result, runtime};
 
 use super::Context;
@@ -19,17 +21,19 @@ fn timer_name(blocker: &str) -> String {
 }
 
 /// Opens a session that blocks a name for at least `time`.
-pub(crate) async fn open_blocker(cx: &Context, time: Duration, hold: Option<Hold>) -> Result<Blocker> {
-    // It has no holder, so only Consul limits its TTL.
-    let ttl = TtlRange { longest: LONGEST, ..cx.ttl_range }.fit(time);
-    // A session for a zero `time` is destroyed at once, which must free the name.
-    let delay = cx.needed_delay(if time.is_zero() { time } else { ttl });
-    let mut session = cx.new_session("leasehold: blocked after a release".to_owned(), ttl, delay);
-    if hold.is_some() && !cx.has_node {
-        // The session ends with its agent, so the record must outlive it.
-        session.behavior = "release";
-    }
-    Ok(Blocker { id: cx.client.open_session(CallKind::Release, &session).await?, ttl, hold })
+pub(crate) fn open_blocker(cx: &Context, time: Duration, hold: Option<Hold>) -> BoxFuture<'_, Result<Blocker>> {
+    Box::pin(async move {
+        // It has no holder, so only Consul limits its TTL.
+        let ttl = TtlRange { longest: LONGEST, ..cx.ttl_range }.fit(time);
+        // A session for a zero `time` is destroyed at once, which must free the name.
+        let delay = cx.needed_delay(if time.is_zero() { time } else { ttl });
+        let mut session = cx.new_session("leasehold: blocked after a release".to_owned(), ttl, delay);
+        if hold.is_some() && !cx.has_node {
+            // The session ends with its agent, so the record must outlive it.
+            session.behavior = "release";
+        }
+        Ok(Blocker { id: cx.client.open_session(CallKind::Release, &session).await?, ttl, hold })
+    })
 }
 
 /// Opens the blocker for a minimum hold, and starts its timer.
@@ -62,30 +66,33 @@ async fn start_timer(cx: &Context, blocker: &str, time: Duration) -> Result<Time
 }
 
 /// Ends the holds among these keys that are over. Returns true if the keys must be read again.
-pub(super) async fn end_holds(cx: &Context, pairs: Vec<&Pair>) -> Result<bool> {
-    let is_due = |hold: &Hold| hold.timer != Timer::None && hold.remaining().is_none();
-    let due: Vec<_> = pairs.into_iter().filter_map(|pair| Some((pair, hold_in(pair).filter(is_due)?.timer))).collect();
-    let has_session_timer = due.iter().any(|(_, timer)| *timer == Timer::Session);
-    let sessions = if has_session_timer { cx.client.list_sessions().await? } else { Vec::new() };
-    for &(pair, timer) in &due {
-        let mut ops = vec![KvOp::check_index(&pair.key, pair.modify_index), KvOp::delete(&pair.key)];
-        if timer == Timer::LockDelay {
-            let key = cx.keys.timer_key(&pair.session);
-            ops.extend([KvOp::lock(&key, &pair.session, b"", 0), KvOp::delete(&key)]);
-        } else {
-            // A token that cannot see the blocker cannot see its timer either.
-            let (name, is_visible) = (timer_name(&pair.session), sessions.iter().any(|s| s.id == pair.session));
-            if !is_visible || sessions.iter().any(|session| session.name == name) {
-                continue;
+pub(super) fn end_holds<'a>(cx: &'a Context, pairs: Vec<&'a Pair>) -> BoxFuture<'a, Result<bool>> {
+    Box::pin(async move {
+        let is_due = |hold: &Hold| hold.timer != Timer::None && hold.remaining().is_none();
+        let due: Vec<_> =
+            pairs.into_iter().filter_map(|pair| Some((pair, hold_in(pair).filter(is_due)?.timer))).collect();
+        let has_session_timer = due.iter().any(|(_, timer)| *timer == Timer::Session);
+        let sessions = if has_session_timer { cx.client.list_sessions().await? } else { Vec::new() };
+        for &(pair, timer) in &due {
+            let mut ops = vec![KvOp::check_index(&pair.key, pair.modify_index), KvOp::delete(&pair.key)];
+            if timer == Timer::LockDelay {
+                let key = cx.keys.timer_key(&pair.session);
+                ops.extend([KvOp::lock(&key, &pair.session, b"", 0), KvOp::delete(&key)]);
+            } else {
+                // A token that cannot see the blocker cannot see its timer either.
+                let (name, is_visible) = (timer_name(&pair.session), sessions.iter().any(|s| s.id == pair.session));
+                if !is_visible || sessions.iter().any(|session| session.name == name) {
+                    continue;
+                }
+            }
+            match cx.client.transact(CallKind::Request, "ending a hold", &ops, true).await {
+                Ok(Ok(_)) => cx.client.destroy_session(&pair.session).await,
+                Err(error) if error.kind() != ErrorKind::Denied => return Err(error),
+                _ => {}
             }
         }
-        match cx.client.transact(CallKind::Request, "ending a hold", &ops, true).await {
-            Ok(Ok(_)) => cx.client.destroy_session(&pair.session).await,
-            Err(error) if error.kind() != ErrorKind::Denied => return Err(error),
-            _ => {}
-        }
-    }
-    Ok(!due.is_empty())
+        Ok(!due.is_empty())
+    })
 }
 
 /// Ends a hold after `time` if this process still runs, which also frees the name for other programs.
@@ -102,7 +109,7 @@ pub(super) fn end_later(cx: &Context, claim: &Claim, blocker: Blocker, time: Dur
         client.destroy_session(&blocker.id).await;
     };
     match runtime::background() {
-        Ok(background) => drop(background.spawn(end)),
+        Ok(background) => drop(background.spawn(end.boxed())),
         Err(error) => tracing::debug!(%error, "the next client will end the hold"),
     }
 }

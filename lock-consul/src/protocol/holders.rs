@@ -2,6 +2,7 @@
 
 use std::num::NonZeroU32;
 
+use futures_util::future::BoxFuture;
 use lock_core::{HeldBy, HolderInfo, LockName, Result, Share, Space};
 
 use super::Context;
@@ -35,24 +36,26 @@ impl<'a> Holders<'a> {
 
     /// Completes the snapshot from its main key. The keys of permits are read after the document, so a missing one
     /// belongs to a holder that has ended.
-    pub(crate) async fn of(
+    pub(crate) fn of(
         cx: &'a Context,
         kind: CallKind,
         name: &'a LockName,
         space: Space,
         main: Pair,
-    ) -> Result<Self> {
-        let mut semaphore = if space == Space::Permits { Semaphore::parse(&main)? } else { Semaphore::default() };
-        for sessions in semaphore.sessions().chunks(MAX_TXN_OPS) {
-            let keys: Vec<_> = sessions.iter().map(|session| cx.keys.permit_key(name, session)).collect();
-            let pairs = cx.client.read(kind, &keys).await?.into_iter().map(with_lasting_hold);
-            semaphore.holders.extend(sessions.iter().cloned().zip(pairs));
-        }
-        Ok(Holders { cx, name, space, main: with_lasting_hold(main), semaphore })
+    ) -> BoxFuture<'a, Result<Self>> {
+        Box::pin(async move {
+            let mut semaphore = if space == Space::Permits { Semaphore::parse(&main)? } else { Semaphore::default() };
+            for sessions in semaphore.sessions().chunks(MAX_TXN_OPS) {
+                let keys: Vec<_> = sessions.iter().map(|session| cx.keys.permit_key(name, session)).collect();
+                let pairs = cx.client.read(kind, &keys).await?.into_iter().map(with_lasting_hold);
+                semaphore.holders.extend(sessions.iter().cloned().zip(pairs));
+            }
+            Ok(Holders { cx, name, space, main: with_lasting_hold(main), semaphore })
+        })
     }
 
     pub(crate) async fn without_ended_holds(self) -> Result<Self> {
-        match Box::pin(end_holds(self.cx, self.keys())).await? {
+        match end_holds(self.cx, self.keys()).await? {
             true => Holders::read(self.cx, CallKind::Request, self.name, self.space).await,
             false => Ok(self),
         }
@@ -87,34 +90,42 @@ impl<'a> Holders<'a> {
         Ok(holders)
     }
 
-    pub(crate) async fn describe(&self, pair: &Pair) -> Result<HeldBy> {
-        let mut by = match record_in(pair) {
-            Some(record) => held_by(record, &self.cx.realm(), pair.create_index),
-            None => describe_by_session(self.cx, pair).await?,
-        };
-        if self.space == Space::Permits {
-            by.share = Share::Permit(NonZeroU32::new(self.semaphore.limit_of(pair)).unwrap_or(NonZeroU32::MIN));
-        }
-        Ok(by)
+    pub(crate) fn describe<'b>(&'b self, pair: &'b Pair) -> BoxFuture<'b, Result<HeldBy>> {
+        Box::pin(async move {
+            let mut by = match record_in(pair) {
+                Some(record) => held_by(record, &self.cx.realm(), pair.create_index),
+                None => describe_by_session(self.cx, pair).await?,
+            };
+            if self.space == Space::Permits {
+                by.share = Share::Permit(NonZeroU32::new(self.semaphore.limit_of(pair)).unwrap_or(NonZeroU32::MIN));
+            }
+            Ok(by)
+        })
     }
 
     /// Atomically removes a holder, and puts the blocker in its place if there is one. Returns the highest index
     /// that was written, or `None` if the keys have changed since the snapshot.
-    pub(crate) async fn replace(&self, holder: &Pair, blocker: Option<&Blocker>) -> Result<Option<u64>> {
-        let (action, flags) = match self.space {
-            Space::Locks => ("blocking a name", LOCK_FLAGS),
-            Space::Permits => ("releasing a permit", SEMAPHORE_FLAGS),
-        };
-        let mut ops = vec![KvOp::check_index(&holder.key, holder.modify_index), KvOp::delete(&holder.key)];
-        if let Some(blocker) = blocker {
-            let key = self.cx.keys.holder_key(self.name, self.space, &blocker.id);
-            ops.push(KvOp::lock(&key, &blocker.id, &encode_vacant(record_in(holder).as_ref(), blocker), flags));
-        }
-        if self.space == Space::Permits {
-            ops.extend(self.semaphore.replace(&holder.session, blocker.map(|blocker| blocker.id.as_str())));
-        }
-        let outcome = self.cx.client.transact(CallKind::Release, action, &ops, false).await?;
-        Ok(outcome.ok().and_then(|pairs| pairs.iter().map(|pair| pair.modify_index).max()))
+    pub(crate) fn replace<'b>(
+        &'b self,
+        holder: &'b Pair,
+        blocker: Option<&'b Blocker>,
+    ) -> BoxFuture<'b, Result<Option<u64>>> {
+        Box::pin(async move {
+            let (action, flags) = match self.space {
+                Space::Locks => ("blocking a name", LOCK_FLAGS),
+                Space::Permits => ("releasing a permit", SEMAPHORE_FLAGS),
+            };
+            let mut ops = vec![KvOp::check_index(&holder.key, holder.modify_index), KvOp::delete(&holder.key)];
+            if let Some(blocker) = blocker {
+                let key = self.cx.keys.holder_key(self.name, self.space, &blocker.id);
+                ops.push(KvOp::lock(&key, &blocker.id, &encode_vacant(record_in(holder).as_ref(), blocker), flags));
+            }
+            if self.space == Space::Permits {
+                ops.extend(self.semaphore.replace(&holder.session, blocker.map(|blocker| blocker.id.as_str())));
+            }
+            let outcome = self.cx.client.transact(CallKind::Release, action, &ops, false).await?;
+            Ok(outcome.ok().and_then(|pairs| pairs.iter().map(|pair| pair.modify_index).max()))
+        })
     }
 }
 

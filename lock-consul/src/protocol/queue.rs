@@ -6,6 +6,7 @@
 
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use lock_core::internal::{QueuePoll, evicted_waiter};
 use lock_core::{Claim, Contention, ErrorKind, PollInterval, Result, Space};
 use tokio::time::Instant;
@@ -46,11 +47,17 @@ pub(super) fn flag(cx: &Context, claim: &Claim) -> Option<String> {
 }
 
 /// Reads a name's queue in the same transaction as its main key.
-pub(super) async fn read<'a>(cx: &'a Context, kind: CallKind, claim: &'a Claim) -> Result<(Holders<'a>, Queue)> {
-    let (name, space, prefix) = (claim.name(), claim.share().space(), prefix(cx, claim));
-    let (main, pairs) = cx.client.read_with_tree(kind, &cx.keys.main_key(name, space), &prefix).await?;
-    let queue = if state(claim).ignores_queue { Queue::default() } else { Queue::parse(prefix, pairs) };
-    Ok((Holders::of(cx, kind, name, space, main).await?, queue))
+pub(super) fn read<'a>(
+    cx: &'a Context,
+    kind: CallKind,
+    claim: &'a Claim,
+) -> BoxFuture<'a, Result<(Holders<'a>, Queue)>> {
+    Box::pin(async move {
+        let (name, space, prefix) = (claim.name(), claim.share().space(), prefix(cx, claim));
+        let (main, pairs) = cx.client.read_with_tree(kind, &cx.keys.main_key(name, space), &prefix).await?;
+        let queue = if state(claim).ignores_queue { Queue::default() } else { Queue::parse(prefix, pairs) };
+        Ok((Holders::of(cx, kind, name, space, main).await?, queue))
+    })
 }
 
 /// True if the claim may be granted. The waiters ahead count as holders, so it never takes what one of them needs.
@@ -73,60 +80,64 @@ fn position(claim: &Claim, queue: &Queue) -> Option<Position> {
 
 /// Completes the answer to a refused claim, and gives it a ticket if it waits. Returns `None` after a sweep, when the
 /// caller should read again.
-pub(super) async fn refuse(
-    cx: &Context,
-    claim: &Claim,
-    holders: &Holders<'_>,
-    queue: &Queue,
+pub(super) fn refuse<'a>(
+    cx: &'a Context,
+    claim: &'a Claim,
+    holders: &'a Holders<'a>,
+    queue: &'a Queue,
     mut held: Contention,
-) -> Result<Option<Contention>> {
-    let position = position(claim, queue);
-    let (ahead, own) = (queue.ahead_of(position), queue.ticket_of(claim.holder()));
-    let is_blocked_only_by_waiters = holders.admit(&[claim.share().limit()]);
-    if is_blocked_only_by_waiters && let Some(obstacle) = ahead.iter().min_by_key(|ticket| ticket.limit()) {
-        held.by = obstacle.describe();
-    }
-    let mut must_write = own.is_none_or(Ticket::needs_rewrite);
-    let has_turn = ahead.first().is_some_and(|first| holders.admit(&[first.limit()]));
-    // Any call can end in a sweep, so every waiter follows it.
-    let stalled =
-        ahead.first().copied().filter(|first| has_turn || is_blocked_only_by_waiters || first.called_for().is_some());
-    let call_delay = if has_turn { HANDOVER_TIME } else { BLOCKED_CALL_DELAY };
-    let answer_delay = if has_turn { HANDOVER_TIME } else { BLOCKED_ANSWER_DELAY };
-    if let Some((first, time)) = stalled.zip(note_stall(claim, stalled)) {
-        let (is_called, grace) = (first.called_for().is_some(), Contention::entry_ttl(claim.name()));
-        if is_called && time >= grace {
-            _ = write(cx, "passing waiters", &queue.sweep(first, claim.holder())).await?;
-            return Ok(None);
+) -> BoxFuture<'a, Result<Option<Contention>>> {
+    Box::pin(async move {
+        let position = position(claim, queue);
+        let (ahead, own) = (queue.ahead_of(position), queue.ticket_of(claim.holder()));
+        let is_blocked_only_by_waiters = holders.admit(&[claim.share().limit()]);
+        if is_blocked_only_by_waiters && let Some(obstacle) = ahead.iter().min_by_key(|ticket| ticket.limit()) {
+            held.by = obstacle.describe();
         }
-        if is_called {
-            must_write |= time >= answer_delay && own.is_some_and(|own| own.index < first.index);
-        } else if time >= call_delay || !claim.queues() {
-            _ = write(cx, "calling a waiter", &[first.call()]).await?;
+        let mut must_write = own.is_none_or(Ticket::needs_rewrite);
+        let has_turn = ahead.first().is_some_and(|first| holders.admit(&[first.limit()]));
+        // Any call can end in a sweep, so every waiter follows it.
+        let stalled = ahead
+            .first()
+            .copied()
+            .filter(|first| has_turn || is_blocked_only_by_waiters || first.called_for().is_some());
+        let call_delay = if has_turn { HANDOVER_TIME } else { BLOCKED_CALL_DELAY };
+        let answer_delay = if has_turn { HANDOVER_TIME } else { BLOCKED_ANSWER_DELAY };
+        if let Some((first, time)) = stalled.zip(note_stall(claim, stalled)) {
+            let (is_called, grace) = (first.called_for().is_some(), Contention::entry_ttl(claim.name()));
+            if is_called && time >= grace {
+                _ = write(cx, "passing waiters", &queue.sweep(first, claim.holder())).await?;
+                return Ok(None);
+            }
+            if is_called {
+                must_write |= time >= answer_delay && own.is_some_and(|own| own.index < first.index);
+            } else if time >= call_delay || !claim.queues() {
+                _ = write(cx, "calling a waiter", &[first.call()]).await?;
+            }
+            // Polling waiters see many ordinary handovers, and must not retry early for each.
+            if is_called || time >= call_delay || ahead.len() <= MAX_FOLLOWERS {
+                let next_step = if !is_called {
+                    call_delay
+                } else if time < answer_delay {
+                    answer_delay
+                } else {
+                    grace
+                };
+                held.retry_after = held.retry_after.min(next_step.saturating_sub(time));
+            }
         }
-        // Polling waiters see many ordinary handovers, and must not retry early for each.
-        if is_called || time >= call_delay || ahead.len() <= MAX_FOLLOWERS {
-            let next_step = if !is_called {
-                call_delay
-            } else if time < answer_delay {
-                answer_delay
-            } else {
-                grace
-            };
-            held.retry_after = held.retry_after.min(next_step.saturating_sub(time));
+        if !claim.queues() {
+            return Ok(Some(held));
         }
-    }
-    if !claim.queues() {
-        return Ok(Some(held));
-    }
-    plan_wait(claim, &ahead, &mut held);
-    if !state(claim).ignores_queue {
-        held.by.ahead = u32::try_from(holders.keys().len() + ahead.len()).ok();
-        if must_write && !write_ticket(cx, claim, queue, position).await? {
-            held.retry_after = held.retry_after.min(RETRY_INTERVAL);
+        plan_wait(claim, &ahead, &mut held);
+        if !state(claim).ignores_queue {
+            held.by.ahead = u32::try_from(holders.keys().len() + ahead.len()).ok();
+            if must_write && !write_ticket(cx, claim, queue, position).await? {
+                held.retry_after = held.retry_after.min(RETRY_INTERVAL);
+            }
         }
-    }
-    Ok(Some(held))
+        Ok(Some(held))
+    })
 }
 
 /// Returns how long the `stalled` ticket has been stalled, or how long ago it was called.

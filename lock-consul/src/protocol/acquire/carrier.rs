@@ -22,7 +22,7 @@ pub(super) async fn open(cx: &Arc<Context>, claim: &Claim) -> Result<Option<Carr
     let carrier = match carrier_of(claim) {
         Some(Carrier::Shared(shared)) if shared.session.is_valid() => Carrier::Shared(shared),
         Some(Carrier::Dedicated(id)) => {
-            let is_alive = Box::pin(cx.client.renew_session(&id)).await?;
+            let is_alive = cx.client.renew_session(&id).await?;
             if !is_alive {
                 return Ok(None);
             }
