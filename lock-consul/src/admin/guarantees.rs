@@ -178,35 +178,30 @@ impl Probes<'_> {
         Ok(shortest.map_or(TtlRange::DEFAULT, |shortest| TtlRange { shortest, longest: LONGEST }))
     }
 
+    /// Finds out whether sessions can belong to the dedicated node, and which TTLs they can have.
     async fn sessions(self) -> (Fact, Result<TtlRange>) {
-        const CODE: &str = "leaving";
-        let (usable, range) = match self.limited(self.ttl_range(Some(NODE))).await {
-            Ok(range) => (self.retried(|| self.client.ensure_node()).await, Ok(range)),
-            Err(error) if error.kind() == ErrorKind::Denied => match self.limited(self.ttl_range(None)).await {
-                // A read-only token opens no sessions, so the fact describes those of the other clients.
-                Err(denial) if denial.kind() == ErrorKind::Denied => {
-                    (self.retried(|| self.client.ensure_node()).await, Err(denial))
-                }
-                // The token is limited to the sessions of its agent.
-                range => (Err(error), range),
-            },
-            Err(error) => (Err(error.clone()), Err(error)),
+        let error_on_node = match self.limited(self.ttl_range(Some(NODE))).await {
+            Ok(range) => return (self.probe_node().await, Ok(range)),
+            Err(error) => error,
         };
-        let fact = match usable {
-            Ok(()) => Fact::confirmed(CODE, format!("sessions belong to the node {NODE}, and outlive every agent")),
-            Err(error) => {
-                let reason = format!(
-                    "sessions end when their agent leaves or is removed, so TTLs and minimum hold times are limited \
-                     to the 60s that a lock-delay can cover ({error})"
-                );
-                match error.kind() {
-                    ErrorKind::Denied => Fact::refuted(CODE, reason, REMEDY),
-                    _ => Fact::unknown(CODE, reason, REMEDY),
-                }
-            }
+        if error_on_node.kind() != ErrorKind::Denied {
+            return (leaving_fact(Err(error_on_node.clone())), Err(error_on_node));
+        }
+
+        let range_on_agent = self.limited(self.ttl_range(None)).await;
+        let is_read_only = range_on_agent.as_ref().is_err_and(|error| error.kind() == ErrorKind::Denied);
+        let fact = if is_read_only {
+            // This token opens no sessions, so the fact describes those of the other clients.
+            self.probe_node().await
+        } else {
+            // The token is limited to the sessions of its agent.
+            leaving_fact(Err(error_on_node))
         };
-        let faults = Faults::of(&[Fault::Crash, Fault::PowerLoss, Fault::FailOver, Fault::MinorityLoss]);
-        (fact.protects_records(faults), range)
+        (fact, range_on_agent)
+    }
+
+    async fn probe_node(self) -> Fact {
+        leaving_fact(self.retried(|| self.client.ensure_node()).await)
     }
 
     async fn voters(self) -> Result<usize> {
@@ -259,4 +254,24 @@ impl Probes<'_> {
         let peers = self.peers().await;
         !peers.is_empty() && peers.iter().all(|peer| expecting.contains(peer))
     }
+}
+
+/// Whether sessions outlive their agent, which they do if the dedicated node is `usable`.
+fn leaving_fact(usable: Result<()>) -> Fact {
+    const CODE: &str = "leaving";
+    let fact = match usable {
+        Ok(()) => Fact::confirmed(CODE, format!("sessions belong to the node {NODE}, and outlive every agent")),
+        Err(error) => {
+            let reason = format!(
+                "sessions end when their agent leaves or is removed, so TTLs and minimum hold times are limited \
+                 to the 60s that a lock-delay can cover ({error})"
+            );
+            match error.kind() {
+                ErrorKind::Denied => Fact::refuted(CODE, reason, REMEDY),
+                _ => Fact::unknown(CODE, reason, REMEDY),
+            }
+        }
+    };
+    let faults = Faults::of(&[Fault::Crash, Fault::PowerLoss, Fault::FailOver, Fault::MinorityLoss]);
+    fact.protects_records(faults)
 }

@@ -59,28 +59,33 @@ pub(crate) fn with_published(value: &[u8], published: &[u8]) -> Option<Vec<u8>> 
 
 /// Encodes the record that keeps a name blocked without a holder, while the lease of its key lasts.
 pub(crate) fn encode_vacant(former: &LockKey) -> Vec<u8> {
-    let former = decode_key(former).0;
+    let former = decode_key(former).record;
     let share = former.as_ref().map(|record| record.extra.share).unwrap_or_default();
     HolderRecord::blocker(Holder::fresh(), former.as_ref(), Extra { queued: false, share, value: None }).encode()
 }
 
-/// The key's record, if this store wrote it, and the published value.
-fn decode_key(key: &LockKey) -> (Option<HolderRecord>, Option<Vec<u8>>) {
+/// What a key says about its owner.
+struct KeyContents {
+    /// `None` if another program wrote the key.
+    record: Option<HolderRecord>,
+    /// The published value.
+    value: Option<Vec<u8>>,
+}
+
+fn decode_key(key: &LockKey) -> KeyContents {
     let written = HolderRecord::decode(&key.value);
-    match candidate_record(&key.key).and_then(HolderRecord::decode) {
-        // Only the record of a vacancy replaces the value of a candidate.
-        Some(candidate) if !written.as_ref().is_some_and(|record| record.revoked) => {
-            (Some(candidate), Some(key.value.clone()))
-        }
-        _ => match written {
-            Some(mut record) => {
-                let value = record.extra.value.take();
-                (Some(record), value)
-            }
-            // Another program's key: a mutex leaves the value empty, but an election does not.
-            None => (None, Some(key.value.clone()).filter(|value| !value.is_empty())),
-        },
+    // Only the record of a vacancy replaces the value of a candidate.
+    let is_vacancy = written.as_ref().is_some_and(|record| record.revoked);
+    if !is_vacancy && let Some(candidate) = candidate_record(&key.key).and_then(HolderRecord::decode) {
+        return KeyContents { record: Some(candidate), value: Some(key.value.clone()) };
     }
+    if let Some(mut record) = written {
+        let value = record.extra.value.take();
+        return KeyContents { record: Some(record), value };
+    }
+    // Another program's key: a mutex leaves the value empty, but an election does not.
+    let value = if key.value.is_empty() { None } else { Some(key.value.clone()) };
+    KeyContents { record: None, value }
 }
 
 /// Returns `true` if the key's record is a reader's. A downgraded writer's key is not in the readers'
@@ -92,7 +97,7 @@ pub(crate) fn is_reader(key: &LockKey) -> bool {
 
 /// Describes the holder or waiter that owns a key.
 pub(crate) fn held_by(key: &LockKey, realm: &Realm) -> HeldBy {
-    let (record, value) = decode_key(key);
+    let KeyContents { record, value } = decode_key(key);
     let Some(record) = record else {
         let mut by = HeldBy::default();
         (by.info, by.value) = (Some(foreign_holder(key)), value);

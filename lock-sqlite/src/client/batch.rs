@@ -191,14 +191,10 @@ impl<'c> Worker<'c> {
         self.tx.begin_read()?;
         let mut at = 0;
         while let Some(op) = self.batch.get_mut(at) {
-            let can_read = op.kind == OpKind::Read || op.kind.is_request();
-            self.tx.needs_sync = false;
-            if can_read && is_due(op) && op.call.run(&mut self.tx)? {
+            let is_answered = is_due(op) && run_without_writing(op, &mut self.tx)?;
+            if is_answered {
                 self.batch.remove(at).call.finish();
             } else {
-                if op.kind.is_request() && is_due(op) {
-                    op.kind = if self.tx.needs_sync { OpKind::Request } else { OpKind::UnsyncedRequest };
-                }
                 at += 1;
             }
         }
@@ -331,6 +327,25 @@ impl<'c> Worker<'c> {
             }
         }
     }
+}
+
+/// Tries an operation in a read transaction. Returns false if it needs a write transaction.
+fn run_without_writing(op: &mut Op, tx: &mut Transaction<'_>) -> rusqlite::Result<bool> {
+    if op.kind == OpKind::Read {
+        return op.call.run(tx);
+    }
+    if !op.kind.is_request() {
+        return Ok(false);
+    }
+    // The flag is shared by the whole transaction. Cleared first, it shows whether this request would be granted.
+    tx.needs_sync = false;
+    if op.call.run(tx)? {
+        return Ok(true);
+    }
+    let would_be_granted = tx.needs_sync;
+    // The write transaction takes its sync level from the kinds. A grant needs a sync, and a queue entry does not.
+    op.kind = if would_be_granted { OpKind::Request } else { OpKind::UnsyncedRequest };
+    Ok(false)
 }
 
 /// Gives the requests among `ops` the kind that predicts `needs_sync`. Returns true if that changed any.
