@@ -81,9 +81,10 @@ pub(crate) fn classify_reply(action: &str, agent: &str, reply: &Response<Bytes>)
         return None;
     }
     let body = String::from_utf8_lossy(reply.body());
-    let message = match is_full(reply) {
-        true => &format!("{SERVER_FULL}; raise limits.http_max_conns_per_client"),
-        false => body.trim().lines().next().unwrap_or_default(),
+    let message = if is_full(reply) {
+        &format!("{SERVER_FULL}; raise limits.http_max_conns_per_client")
+    } else {
+        body.trim().lines().next().unwrap_or_default()
     };
     let unquoted = without_quoted(&body);
     let known = SERVER_ERRORS.iter().find(|(pattern, ..)| unquoted.contains(pattern));

@@ -42,7 +42,8 @@ impl Driver for EtcdDriver {
 /// The variables may be meant for another cluster, so they must not break a URL that works or change its user.
 async fn connect(url: &StoreUrl, clock: &Clock) -> Result<EtcdStore> {
     let alone = EtcdConfig::from_url(&with_password(url))?;
-    let (mut config, mut used) = (alone.clone(), Vec::new());
+    let mut config = alone.clone();
+    let mut used = Vec::new();
     add_tls_files(&mut config, &mut used);
     let has_files = !used.is_empty();
     if config.login.is_none()

@@ -237,9 +237,10 @@ fn message(causes: &[String]) -> String {
     // The client puts the innermost cause first, so its generic "transport error" may come last.
     let specific = causes.iter().rfind(|cause| *cause != "transport error");
     let Some(last) = specific.or(causes.last()) else { return "no reason given".to_owned() };
-    match causes.iter().any(|cause| cause.contains("dns error")) {
-        true => format!("cannot resolve the host name: {last}"),
-        false => last.clone(),
+    if causes.iter().any(|cause| cause.contains("dns error")) {
+        format!("cannot resolve the host name: {last}")
+    } else {
+        last.clone()
     }
 }
 

@@ -107,8 +107,10 @@ pub(crate) fn cas_config(config: &KubernetesConfig) -> CasConfig {
     let mut cas = CasConfig::new("kubernetes");
     let durability = Fact::documented("durability", "a write is acknowledged after etcd has committed it");
     cas.facts.push(durability.protects(SURVIVES).declared_durable(config.durable));
-    (cas.probes_writes, cas.is_notified) = (false, true);
-    (cas.response_timeout, cas.clock_skew) = (config.response_timeout, config.clock_skew);
+    cas.probes_writes = false;
+    cas.is_notified = true;
+    cas.response_timeout = config.response_timeout;
+    cas.clock_skew = config.clock_skew;
     cas
 }
 

@@ -117,7 +117,8 @@ impl S3Config {
             return Err(Error::invalid_config(text));
         };
         let text = |key: &str| url.value(key).map(str::to_owned);
-        let (login, session_token) = (url.login()?, text("session_token"));
+        let login = url.login()?;
+        let session_token = text("session_token");
         let provided_key = url.credentials().map(|provider| ProvidedKey {
             provider: provider.clone(),
             key_id: url.user().unwrap_or_default().to_owned(),
@@ -145,7 +146,8 @@ impl S3Config {
     }
 
     pub(crate) fn check(&self) -> Result<()> {
-        let (bucket, is_valid) = (&self.bucket, |byte: u8| byte.is_ascii_alphanumeric() || b"-._".contains(&byte));
+        let bucket = &self.bucket;
+        let is_valid = |byte: u8| byte.is_ascii_alphanumeric() || b"-._".contains(&byte);
         if !bucket.starts_with(char::is_alphanumeric) || !bucket.bytes().all(is_valid) {
             return Err(Error::invalid_config(format!(
                 "invalid bucket {bucket:?}; use letters, digits, dots and hyphens"

@@ -43,9 +43,11 @@ pub async fn connect(config: S3Config, clock: &Clock) -> Result<S3Store> {
 
 pub(crate) async fn backend(config: S3Config) -> Result<(Bucket, CasConfig)> {
     config.check()?;
-    let (client, mut cas) = (Client::s3(&config).await?, CasConfig::new("s3"));
+    let client = Client::s3(&config).await?;
+    let mut cas = CasConfig::new("s3");
     cas.facts.push(durability(&client, "Amazon S3 acknowledges a write after storing it redundantly", config.durable));
-    (cas.response_timeout, cas.clock_skew) = (config.response_timeout, config.clock_skew);
+    cas.response_timeout = config.response_timeout;
+    cas.clock_skew = config.clock_skew;
     Ok(Bucket::configure(client, cas))
 }
 
@@ -57,13 +59,14 @@ impl Bucket {
 }
 
 pub(crate) fn durability(client: &Client, vendor_promise: &str, declared: Option<bool>) -> Fact {
-    let fact = match client.is_vendor {
-        true => Fact::documented("durability", vendor_promise),
-        false => Fact::unknown(
+    let fact = if client.is_vendor {
+        Fact::documented("durability", vendor_promise)
+    } else {
+        Fact::unknown(
             "durability",
             "the storage behind a custom endpoint cannot be checked",
             "add durable=true if an acknowledged write survives a crash, a power loss and a failover",
-        ),
+        )
     };
     fact.protects(SURVIVES).declared_durable(declared)
 }

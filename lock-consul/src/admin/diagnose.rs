@@ -125,12 +125,11 @@ fn agent_findings(facts: &AgentFacts) -> [Finding; 2] {
     let role = if facts.config.server { "a server" } else { "a client agent" };
     [
         Finding::info("endpoint", format!("reachable, running as {role}")),
-        match is_too_old(&facts.config.version) {
-            false => Finding::info("version", facts.config.version.clone()),
-            true => {
-                let text = format!("{:?} lacks features that locks need; use 1.14 or later", facts.config.version);
-                Finding::error("version", text)
-            }
+        if is_too_old(&facts.config.version) {
+            let text = format!("{:?} lacks features that locks need; use 1.14 or later", facts.config.version);
+            Finding::error("version", text)
+        } else {
+            Finding::info("version", facts.config.version.clone())
         },
     ]
 }

@@ -88,7 +88,10 @@ impl AgentFacts {
 
     /// True for a server in development mode. `None` if the agent is not a server, or does not say.
     pub(super) fn is_in_memory(&self) -> Option<bool> {
-        self.debug_config["DevMode"].as_bool().filter(|_| self.config.server)
+        if !self.config.server {
+            return None;
+        }
+        self.debug_config["DevMode"].as_bool()
     }
 }
 
@@ -225,7 +228,9 @@ impl Probes<'_> {
         let agent = self.get::<AgentFacts>(AgentFacts::ACTION, AgentFacts::PATH).await.ok();
         let datacenters = agent.as_ref().zip(self.client.config.datacenter.as_ref());
         let is_remote = datacenters.is_some_and(|(agent, name)| !agent.config.datacenter.eq_ignore_ascii_case(name));
-        let fact = match agent.filter(|_| !is_remote).and_then(|agent| agent.is_in_memory()) {
+        // An agent says nothing about the servers of another datacenter.
+        let is_in_memory = if is_remote { None } else { agent.and_then(|agent| agent.is_in_memory()) };
+        let fact = match is_in_memory {
             Some(true) => Fact::refuted(
                 CODE,
                 "development mode loses all locks and tokens when the servers stop",

@@ -16,7 +16,8 @@ use crate::protocol::realm::RealmMark;
 
 pub(crate) fn connect<'a>(config: &'a ConsulConfig, clock: &'a Clock) -> BoxFuture<'a, Result<(Context, Facts)>> {
     Box::pin(async move {
-        let (client, keys) = (Arc::new(Client::new(config)?), Keys::new(&config.prefix));
+        let client = Arc::new(Client::new(config)?);
+        let keys = Keys::new(&config.prefix);
         let stored = async {
             let mark = RealmMark::load_or_create(&client, &keys.realm_key()).await?;
             // A token for single names may not write withdrawal keys. This check needs the same privilege.

@@ -70,7 +70,12 @@ impl Sender {
                     let alone = |one: Pending| async move { one.reply.send(self.transact(&one.op).await) };
                     return drop(join_all(batch.into_iter().map(alone)).await);
                 }
-                Err(error) => return batch.into_iter().for_each(|pending| pending.reply.send(Err(error.clone()))),
+                Err(error) => {
+                    for pending in batch {
+                        pending.reply.send(Err(error.clone()));
+                    }
+                    return;
+                }
             }
         }
     }
@@ -91,13 +96,18 @@ impl BatchExecutor for Sender {
 
 /// Splits a batch into parts that Consul accepts as one transaction.
 fn split<T>(batch: Vec<T>, ops_of: impl Fn(&T) -> &[KvOp]) -> Vec<Vec<T>> {
-    let (mut parts, mut ops, mut bytes) = (Vec::new(), 0, 0);
+    let mut parts = Vec::new();
+    let mut ops = 0;
+    let mut bytes = 0;
     for entry in batch {
-        let (own_ops, own_bytes) = (ops_of(&entry).len(), ops_of(&entry).iter().map(KvOp::max_bytes).sum::<usize>());
-        (ops, bytes) = (ops + own_ops, bytes + own_bytes);
+        let own_ops = ops_of(&entry).len();
+        let own_bytes = ops_of(&entry).iter().map(KvOp::max_bytes).sum::<usize>();
+        ops += own_ops;
+        bytes += own_bytes;
         if parts.is_empty() || ops > MAX_TXN_OPS || bytes > MAX_TXN_BYTES {
             parts.push(Vec::new());
-            (ops, bytes) = (own_ops, own_bytes);
+            ops = own_ops;
+            bytes = own_bytes;
         }
         parts.last_mut().expect("BUG: there is a part").push(entry);
     }
@@ -114,18 +124,19 @@ fn answer_applied(batch: Vec<Pending>, pairs: &[Pair]) {
 
 /// Answers the transactions with operations that cannot be applied, and returns the others.
 fn answer_refused(batch: Vec<Pending>, errors: &[TxnError]) -> Vec<Pending> {
-    let (mut others, mut first, count) = (Vec::new(), 0, batch.len());
+    let mut others = Vec::new();
+    let mut first = 0;
+    let count = batch.len();
     for pending in batch {
         let own = errors_in(errors, first, pending.op.len());
         first += pending.op.len();
-        match own.is_empty() {
-            true => others.push(pending),
-            false => pending.reply.send(Ok(Err(own))),
-        }
+        if own.is_empty() { others.push(pending) } else { pending.reply.send(Ok(Err(own))) }
     }
     if others.len() == count {
         let error = Error::unexpected_reply("Consul rejected a transaction without naming a failed operation");
-        others.drain(..).for_each(|pending| pending.reply.send(Err(error.clone())));
+        for pending in others.drain(..) {
+            pending.reply.send(Err(error.clone()));
+        }
     }
     others
 }

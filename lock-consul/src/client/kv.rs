@@ -81,7 +81,8 @@ impl Client {
     /// rejection of the first key is an error.
     pub(crate) fn read_permitted<'a>(&'a self, kind: CallKind, keys: &'a [String]) -> BoxFuture<'a, Result<Vec<Pair>>> {
         Box::pin(async move {
-            let (mut pairs, mut parts) = (Vec::new(), vec![keys]);
+            let mut pairs = Vec::new();
+            let mut parts = vec![keys];
             while let Some(part) = parts.pop() {
                 let ops: Vec<_> = part.iter().map(|key| KvOp::get(key)).collect();
                 match self.read_ops(kind, "reading keys", &ops).await {
@@ -128,7 +129,8 @@ impl Client {
 
     fn visible_keys<'a>(&'a self, prefix: &'a str) -> BoxFuture<'a, Result<VisibleKeys>> {
         Box::pin(async move {
-            let (kind, action) = (CallKind::Request, "listing keys");
+            let kind = CallKind::Request;
+            let action = "listing keys";
             let call = Call::get(kind, action, format!("/v1/kv/{}?keys&consistent", encode(prefix)));
             let reply = match self.call(&call).await {
                 // Agents accept fewer keys in a path than in a transaction, which reads the values too.

@@ -112,7 +112,10 @@ impl Client {
         let ping = Call::ping(CallKind::Heartbeat, "keeping a connection open");
         while let Some(client) = client.upgrade() {
             if locked(&client.kept_alive).take_if(|handle| Arc::strong_count(handle) == 1).is_some() {
-                return client.agents.iter().for_each(|agent| agent.pool.close_renewal_connections());
+                for agent in &client.agents {
+                    agent.pool.close_renewal_connections();
+                }
+                return;
             }
             // Renewals report failures. A retry comes before an idle connection that it could borrow is closed.
             let is_answered = client.call_preferred(&ping, Duration::ZERO).await.is_ok();
@@ -124,7 +127,9 @@ impl Client {
 
     /// Closes all idle connections but one per agent, apart from those for renewals.
     pub(crate) fn close_spare_connections(&self) {
-        self.agents.iter().for_each(|agent| agent.pool.close_spare_connections());
+        for agent in &self.agents {
+            agent.pool.close_spare_connections();
+        }
     }
 
     /// Reads and parses a resource; `None` if it does not exist.
@@ -138,7 +143,8 @@ impl Client {
     fn call<'a>(&'a self, call: &'a Call) -> BoxFuture<'a, Result<Response<Bytes>>> {
         Box::pin(async move {
             let _permit = self.acquire_permit(call).await?;
-            let (mut index, mut left) = (self.preferred.load(Ordering::Relaxed), self.agents.len());
+            let mut index = self.preferred.load(Ordering::Relaxed);
+            let mut left = self.agents.len();
             let mut is_lost = false;
             let mut failures = ServerFailures::default();
             let outcome = loop {
@@ -151,7 +157,8 @@ impl Client {
                     is_lost = true;
                     self.lost_calls.fetch_add(1, Ordering::AcqRel);
                 }
-                (index, left) = ((index + usize::from(fail_over)) % self.agents.len(), left - 1);
+                index = (index + usize::from(fail_over)) % self.agents.len();
+                left -= 1;
                 if !fail_over {
                     break Err(with_effect(error, is_lost));
                 }
@@ -184,7 +191,8 @@ impl Client {
 
     /// Sends a call without failover, and extends the response timeout by `extra`.
     async fn call_preferred(&self, call: &Call, extra: Duration) -> Result<Response<Bytes>> {
-        let (index, timeout) = (self.preferred.load(Ordering::Relaxed), self.config.response_timeout + extra);
+        let index = self.preferred.load(Ordering::Relaxed);
+        let timeout = self.config.response_timeout + extra;
         self.call_agent(index, call, timeout).await.map_err(|failure| failure.error)
     }
 
@@ -335,7 +343,10 @@ impl Agent {
             let host = host.trim_start_matches('[').trim_end_matches(']').to_owned();
             let port = port.parse().ok()?;
             let address = host_and_port(&host, port);
-            HeaderValue::from_str(&address).ok().filter(|_| !host.is_empty())?;
+            if host.is_empty() {
+                return None;
+            }
+            HeaderValue::from_str(&address).ok()?;
             Some(Agent { host, port, address, pool: Arc::new(Pool::new()) })
         };
         parse().ok_or_else(|| Error::invalid_config(format!("invalid address {address}: expected host:port")))

@@ -77,7 +77,9 @@ impl Pool {
     }
 
     pub(super) fn close_renewal_connections(&self) {
-        self.idle.all().iter().for_each(|idle| idle.renewals.clear());
+        for idle in self.idle.all() {
+            idle.renewals.clear();
+        }
     }
 
     /// Closes all but one, apart from those for renewals.

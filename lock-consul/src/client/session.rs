@@ -39,7 +39,8 @@ pub(crate) struct NewSession {
 
 impl NewSession {
     pub(crate) fn new(name: String, node: Option<&'static str>, ttl: Duration, lock_delay: Duration) -> NewSession {
-        let (ttl, lock_delay) = (format!("{}ms", ttl.as_millis()), format!("{}ms", lock_delay.as_millis()));
+        let ttl = format!("{}ms", ttl.as_millis());
+        let lock_delay = format!("{}ms", lock_delay.as_millis());
         NewSession { name, node, ttl, lock_delay, behavior: "delete", node_checks: [] }
     }
 }
@@ -71,7 +72,8 @@ impl Client {
 
     /// With `SkipNodeUpdate`, this needs no privilege if the node exists.
     async fn register_node(&self) -> Result<()> {
-        let (action, datacenter) = ("registering the node for sessions", self.config.datacenter.as_deref());
+        let action = "registering the node for sessions";
+        let datacenter = self.config.datacenter.as_deref();
         let body = json!({ "Node": NODE, "Datacenter": datacenter.unwrap_or_default(), "SkipNodeUpdate": true });
         let call = Call::put(CallKind::Request, action, "/v1/catalog/register", body.to_string().into());
         match self.call(&call).await?.status() {

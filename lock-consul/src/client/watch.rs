@@ -52,7 +52,8 @@ impl Client {
     /// outlast the caller's `wait_limit`.
     pub(crate) fn wait_for_change(self: &Arc<Self>, seen: SeenKey, wait_limit: Duration) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move {
-            let (started, time) = (Instant::now(), if wait_limit > QUERY_TIME { QUERY_TIME } else { SHORT_QUERY_TIME });
+            let started = Instant::now();
+            let time = if wait_limit > QUERY_TIME { QUERY_TIME } else { SHORT_QUERY_TIME };
             loop {
                 match self.query(&seen, time).await {
                     Some(Ok(index)) if index == seen.query_index && started.elapsed() + QUERY_TIME * 2 < wait_limit => {
@@ -63,7 +64,8 @@ impl Client {
                 }
             }
             let mut index = {
-                let (background, mut polled) = (runtime::background()?, locked(&self.polled));
+                let background = runtime::background()?;
+                let mut polled = locked(&self.polled);
                 if polled.is_empty() {
                     background.spawn(self.clone().poll().boxed());
                 }
@@ -77,11 +79,13 @@ impl Client {
 
     /// Runs a blocking query and returns the key's index; `None` if too many are running.
     async fn query(self: &Arc<Self>, seen: &SeenKey, time: Duration) -> Option<Result<u64>> {
-        let (client, permit) = (self.clone(), self.limits[CallKind::Wait as usize].try_acquire()?);
+        let client = self.clone();
+        let permit = self.limits[CallKind::Wait as usize].try_acquire()?;
         let path = format!("/v1/kv/{}?index={}&wait={}ms", encode(&seen.key), seen.query_index, time.as_millis());
         // The task keeps the permit for as long as the server runs the query, even if the caller gives up.
         let query = async move {
-            let (_permit, call) = (permit, Call::get(CallKind::Wait, "waiting for a change", path));
+            let _permit = permit;
+            let call = Call::get(CallKind::Wait, "waiting for a change", path);
             // Consul adds up to a sixteenth as jitter.
             index_of(&client.call_preferred(&call, time + time / 8).await?)
         };

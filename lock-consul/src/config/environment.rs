@@ -108,26 +108,27 @@ impl<F: Fn(&str) -> Option<String>> Environment<F> {
 
     /// True if the variables may have caused this failure, so that the URL alone may work.
     pub(crate) fn may_have_caused(&self, error: &Error) -> bool {
-        match self.used.contains(&SSL) {
+        if self.used.contains(&SSL) {
             // An agent that got as far as a denial speaks TLS, and must not be sent a token in plain text.
-            true => error.kind() != ErrorKind::Denied,
-            false => !self.used.is_empty() && !error.is_retryable(),
+            error.kind() != ErrorKind::Denied
+        } else {
+            !self.used.is_empty() && !error.is_retryable()
         }
     }
 
     /// Adds the names of the applied variables to an error.
     pub(crate) fn explain(&self, error: Error) -> Error {
-        match self.used.is_empty() {
-            true => error,
-            false => {
-                Error::refused(error.kind(), format!("{error} (using {})", self.used.join(", "))).with_causes_of(&error)
-            }
+        if self.used.is_empty() {
+            error
+        } else {
+            Error::refused(error.kind(), format!("{error} (using {})", self.used.join(", "))).with_causes_of(&error)
         }
     }
 
     /// Reports that the URL connected only without the variables.
     pub(crate) fn warn_unused(&self, error: &Error) {
-        let (names, plain) = (self.used.join(", "), if self.used.contains(&SSL) { " and WITHOUT TLS" } else { "" });
+        let names = self.used.join(", ");
+        let plain = if self.used.contains(&SSL) { " and WITHOUT TLS" } else { "" };
         tracing::warn!(
             target: MISTAKE_TARGET,
             "connected to Consul without {names}{plain}; correct or unset the variables, or enforce the settings in \

@@ -86,7 +86,8 @@ fn encode(name: &LockName) -> Cow<'_, str> {
     let text = name.as_str();
     let is_plain = |at: usize, c: char| match c {
         '/' => {
-            let (before, after) = (&text[..at], &text[at + 1..]);
+            let before = &text[..at];
+            let after = &text[at + 1..];
             !before.is_empty() && !after.is_empty() && !before.ends_with('/') && !after.starts_with('/')
         }
         '.' => {

@@ -46,7 +46,8 @@ impl KvOp {
     }
 
     fn with_value(mut self, value: &[u8], flags: u64) -> KvOp {
-        (self.value, self.flags) = (Some(STANDARD.encode(value)), Some(flags));
+        self.value = Some(STANDARD.encode(value));
+        self.flags = Some(flags);
         self
     }
 

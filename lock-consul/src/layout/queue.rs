@@ -121,7 +121,9 @@ impl Ticket {
     pub(crate) fn describe(&self) -> HeldBy {
         let mut by = HeldBy::holder(self.holder());
         by.share = self.record.extra.limit.map_or(Share::Lock, Share::Permit);
-        (by.info, by.held_for, by.waiting) = (Some(self.record.info.clone()), self.record.held_for(), true);
+        by.info = Some(self.record.info.clone());
+        by.held_for = self.record.held_for();
+        by.waiting = true;
         by
     }
 
@@ -177,7 +179,8 @@ impl Queue {
 
     /// Creates or rewrites the claim's ticket, unless that has changed since the snapshot.
     pub(crate) fn write(&self, claim: &Claim, position: Option<Position>) -> Vec<KvOp> {
-        let (holder, at) = (claim.holder(), now());
+        let holder = claim.holder();
+        let at = now();
         let limit = if let Share::Permit(permits) = claim.share() { Some(permits) } else { None };
         let fields = Fields { limit, at, place: position.map(|position| position.place), called: None, evicted: false };
         let record = HolderRecord::of(claim, position.map_or_else(unix_seconds, |position| position.since), fields);
@@ -204,7 +207,9 @@ impl Queue {
         let expired = self.tickets.iter().filter(|ticket| ticket.is_expired() && ticket.holder() != holder);
         let removed = self.ticket_of(holder).into_iter().chain(expired.take(MAX_REMOVED));
         let mut ops: Vec<_> = removed.map(|ticket| KvOp::delete_if(&ticket.key, ticket.index)).collect();
-        if let Some(flag) = self.flag.as_ref().filter(|_| ops.len() == self.tickets.len()) {
+        if ops.len() == self.tickets.len()
+            && let Some(flag) = self.flag.as_ref()
+        {
             ops.push(KvOp::delete_if(&flag.key, flag.modify_index));
         }
         ops

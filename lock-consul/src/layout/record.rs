@@ -56,7 +56,10 @@ pub(crate) fn hold_in(pair: &Pair) -> Option<Hold> {
 }
 
 fn hold_of(record: &HolderRecord) -> Option<Hold> {
-    Hold::decode(record.holder, &record.extra.session).filter(|_| record.revoked)
+    if !record.revoked {
+        return None;
+    }
+    Hold::decode(record.holder, &record.extra.session)
 }
 
 /// Shows a key as still locked if its hold has outlived a session that ended with its agent.
@@ -128,7 +131,8 @@ impl Hold {
 
     /// `None` for a random ID, as after a break or a release by an earlier version.
     pub(crate) fn decode(holder: Holder, session: &str) -> Option<Hold> {
-        let (marker, low) = ((holder.as_u128() >> 64) as u64, holder.as_u128() as u64);
+        let marker = (holder.as_u128() >> 64) as u64;
+        let low = holder.as_u128() as u64;
         let timer = [Timer::LockDelay, Timer::Session].into_iter().find(|timer| *timer as u64 == low >> TIME_BITS);
         let hold = Hold { timer: timer.unwrap_or(Timer::None), until: low & MAX_TIME };
         (marker == session_number(session)).then_some(hold)

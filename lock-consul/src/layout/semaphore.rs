@@ -41,16 +41,16 @@ pub(crate) struct Addition {
 impl Semaphore {
     /// Parses the document. The caller adds the keys of its [`sessions`](Semaphore::sessions).
     pub(crate) fn parse(pair: &Pair) -> Result<Semaphore> {
-        let document = match pair.exists() {
-            false => Document { limit: u32::MAX, holders: BTreeMap::new() },
-            true if pair.flags != SEMAPHORE_FLAGS => {
-                let text = format!("the Consul key {} is in use for something other than a semaphore", pair.key);
-                return Err(Error::invalid_config(text));
-            }
-            true => serde_json::from_slice(&pair.value).map_err(|error| {
+        let document = if !pair.exists() {
+            Document { limit: u32::MAX, holders: BTreeMap::new() }
+        } else if pair.flags != SEMAPHORE_FLAGS {
+            let text = format!("the Consul key {} is in use for something other than a semaphore", pair.key);
+            return Err(Error::invalid_config(text));
+        } else {
+            serde_json::from_slice(&pair.value).map_err(|error| {
                 Error::unexpected_reply(format!("the Consul key {} does not contain a valid semaphore", pair.key))
                     .with_source(error)
-            })?,
+            })?
         };
         Ok(Semaphore { key: pair.key.clone(), index: pair.modify_index, document, holders: BTreeMap::new() })
     }
@@ -86,7 +86,8 @@ impl Semaphore {
     /// An ended holder stays in the document while there is room. Otherwise its key is locked and deleted. Consul
     /// refuses that during the lock-delay, when a holder whose session ended early may still be using its permit.
     pub(crate) fn add(&self, session: &str, permits: u32) -> Addition {
-        let (mut document, mut ops) = (self.document.clone(), Vec::new());
+        let mut document = self.document.clone();
+        let mut ops = Vec::new();
         let has_room = |document: &Document| {
             document.holders.is_empty() || document.holders.len() < permits.min(document.limit) as usize
         };
@@ -110,7 +111,10 @@ impl Semaphore {
         let mut document = self.document.clone();
         document.holders.remove(session);
         // A blocker inherits the limit of the holder that it replaces.
-        let own = self.holders.get(session).filter(|_| by.is_some()).map_or(u32::MAX, |pair| self.limit_of(pair));
+        let own = match self.holders.get(session) {
+            Some(pair) if by.is_some() => self.limit_of(pair),
+            _ => u32::MAX,
+        };
         document.limit = self.limit(&document, own);
         document.holders.extend(by.map(|session| (session.to_owned(), true)));
         if document.holders.is_empty() {

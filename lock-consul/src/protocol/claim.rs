@@ -92,7 +92,8 @@ pub(super) fn holding(claim: &Claim) -> Option<(Carrier, u64)> {
 
 impl ClaimState {
     pub(super) fn forget_key(&mut self) {
-        (self.held, self.kept_alive) = (None, None);
+        self.held = None;
+        self.kept_alive = None;
     }
 }
 

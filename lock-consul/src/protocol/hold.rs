@@ -52,7 +52,8 @@ pub(super) async fn open_hold(cx: &Context, time: Duration) -> Result<Blocker> {
 
 async fn start_timer(cx: &Context, blocker: &str, time: Duration) -> Result<Timer> {
     // Sessions take whole milliseconds.
-    let (name, time) = (timer_name(blocker), time + Duration::from_millis(2));
+    let name = timer_name(blocker);
+    let time = time + Duration::from_millis(2);
     // Consul doubles a TTL. If it ever stops doing so, the wall clock still keeps the hold.
     if time / 2 >= cx.ttl_range.shortest || time > MAX_LOCK_DELAY {
         cx.client.open_session(CallKind::Release, &cx.new_session(name, time / 2, Duration::ZERO)).await?;
@@ -80,7 +81,8 @@ pub(super) fn end_holds<'a>(cx: &'a Context, pairs: Vec<&'a Pair>) -> BoxFuture<
                 ops.extend([KvOp::lock(&key, &pair.session, b"", 0), KvOp::delete(&key)]);
             } else {
                 // A token that cannot see the blocker cannot see its timer either.
-                let (name, is_visible) = (timer_name(&pair.session), sessions.iter().any(|s| s.id == pair.session));
+                let name = timer_name(&pair.session);
+                let is_visible = sessions.iter().any(|s| s.id == pair.session);
                 if !is_visible || sessions.iter().any(|session| session.name == name) {
                     continue;
                 }
@@ -97,7 +99,9 @@ pub(super) fn end_holds<'a>(cx: &'a Context, pairs: Vec<&'a Pair>) -> BoxFuture<
 
 /// Ends a hold after `time` if this process still runs, which also frees the name for other programs.
 pub(super) fn end_later(cx: &Context, claim: &Claim, blocker: Blocker, time: Duration) {
-    let (client, clock, has_delay) = (cx.client.clone(), cx.clock.clone(), !cx.has_node);
+    let client = cx.client.clone();
+    let clock = cx.clock.clone();
+    let has_delay = !cx.has_node;
     let key = cx.keys.holder_key(claim.name(), claim.share().space(), &blocker.id);
     let end = async move {
         clock.sleep_until(clock.now().after(time)).await;

@@ -55,9 +55,10 @@ impl<'a> Holders<'a> {
     }
 
     pub(crate) async fn without_ended_holds(self) -> Result<Self> {
-        match end_holds(self.cx, self.keys()).await? {
-            true => Holders::read(self.cx, CallKind::Request, self.name, self.space).await,
-            false => Ok(self),
+        if end_holds(self.cx, self.keys()).await? {
+            Holders::read(self.cx, CallKind::Request, self.name, self.space).await
+        } else {
+            Ok(self)
         }
     }
 

@@ -53,7 +53,9 @@ pub(super) fn read<'a>(
     claim: &'a Claim,
 ) -> BoxFuture<'a, Result<(Holders<'a>, Queue)>> {
     Box::pin(async move {
-        let (name, space, prefix) = (claim.name(), claim.share().space(), prefix(cx, claim));
+        let name = claim.name();
+        let space = claim.share().space();
+        let prefix = prefix(cx, claim);
         let (main, pairs) = cx.client.read_with_tree(kind, &cx.keys.main_key(name, space), &prefix).await?;
         let queue = if state(claim).ignores_queue { Queue::default() } else { Queue::parse(prefix, pairs) };
         Ok((Holders::of(cx, kind, name, space, main).await?, queue))
@@ -89,7 +91,8 @@ pub(super) fn refuse<'a>(
 ) -> BoxFuture<'a, Result<Option<Contention>>> {
     Box::pin(async move {
         let position = position(claim, queue);
-        let (ahead, own) = (queue.ahead_of(position), queue.ticket_of(claim.holder()));
+        let ahead = queue.ahead_of(position);
+        let own = queue.ticket_of(claim.holder());
         let is_blocked_only_by_waiters = holders.admit(&[claim.share().limit()]);
         if is_blocked_only_by_waiters && let Some(obstacle) = ahead.iter().min_by_key(|ticket| ticket.limit()) {
             held.by = obstacle.describe();
@@ -104,7 +107,8 @@ pub(super) fn refuse<'a>(
         let call_delay = if has_turn { HANDOVER_TIME } else { BLOCKED_CALL_DELAY };
         let answer_delay = if has_turn { HANDOVER_TIME } else { BLOCKED_ANSWER_DELAY };
         if let Some((first, time)) = stalled.zip(note_stall(claim, stalled)) {
-            let (is_called, grace) = (first.called_for().is_some(), Contention::entry_ttl(claim.name()));
+            let is_called = first.called_for().is_some();
+            let grace = Contention::entry_ttl(claim.name());
             if is_called && time >= grace {
                 _ = write(cx, "passing waiters", &queue.sweep(first, claim.holder())).await?;
                 return Ok(None);
@@ -172,7 +176,8 @@ fn plan_wait(claim: &Claim, ahead: &[&Ticket], held: &mut Contention) {
             pause.min(if ahead.len() < FAR_BACK { RETRY_INTERVAL } else { RETRY_INTERVAL * 2 })
         }
     };
-    (held.retry_after, held.has_leased_entry) = (held.retry_after.min(retry_after), true);
+    held.retry_after = held.retry_after.min(retry_after);
+    held.has_leased_entry = true;
 }
 
 /// Returns false if the ticket may not have been written. The claim then waits without it until its next request.
@@ -206,12 +211,16 @@ pub(super) fn note_grant(claim: &Claim) {
     if std::mem::take(&mut state.may_have_ticket) {
         state.served_at = Some(Instant::now());
     }
-    (state.position, state.stall, state.follows, state.poll) = (None, None, None, QueuePoll::default());
+    state.position = None;
+    state.stall = None;
+    state.follows = None;
+    state.poll = QueuePoll::default();
 }
 
 /// Removes the claim's ticket. Fails only if a retry may help; a ticket that stays is swept when its turn comes.
 pub(super) async fn leave(cx: &Context, claim: &Claim) -> Result<()> {
-    let (prefix, stall) = (prefix(cx, claim), state(claim).stall.take());
+    let prefix = prefix(cx, claim);
+    let stall = state(claim).stall.take();
     let transact = async |ops: &[KvOp]| cx.client.transact(CallKind::Release, "leaving a queue", ops, true).await;
     let ops = [KvOp::delete(&ticket_key(&prefix, claim.holder())), KvOp::get_tree(&prefix)];
     let pairs = match transact(&ops).await {
@@ -228,7 +237,8 @@ pub(super) async fn leave(cx: &Context, claim: &Claim) -> Result<()> {
         drop(transact(&ops).await);
     }
     let mut state = state(claim);
-    (state.may_have_ticket, state.position) = (false, None);
+    state.may_have_ticket = false;
+    state.position = None;
     Ok(())
 }
 

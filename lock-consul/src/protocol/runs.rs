@@ -9,7 +9,8 @@ use crate::client::CallKind;
 use crate::layout::kv::KvOp;
 
 pub(crate) async fn read(cx: &Context, name: &LockName) -> Result<Option<StoredRuns>> {
-    let (mark, key) = (cx.mark(), cx.keys.runs().lock_key(name));
+    let mark = cx.mark();
+    let key = cx.keys.runs().lock_key(name);
     let mut pairs = cx.client.read(CallKind::Request, &[mark.key.clone(), key]).await?;
     if !pairs.first().is_some_and(|pair| mark.is_in(pair)) {
         return Err(cx.lose_realm(&mark));
@@ -29,7 +30,8 @@ pub(crate) async fn replace(
     text: Option<&str>,
 ) -> Result<bool> {
     const ACTION: &str = "writing a run record";
-    let (mark, key) = (cx.mark(), cx.keys.runs().lock_key(name));
+    let mark = cx.mark();
+    let key = cx.keys.runs().lock_key(name);
     let mut ops = vec![mark.is_unchanged()];
     if let Some(claim) = holder {
         let Some((carrier, index)) = holding(claim) else { return Ok(false) };

@@ -102,10 +102,14 @@ mod tests {
     fn key_added_during_orphan_check_is_retained() {
         let session = Session::start(&Clock::system()).established(1, Duration::from_secs(10));
         let shared = SharedSession::new(session, "5ca1ab1e".to_owned());
-        ["released", "taken again", "wanted"].iter().for_each(|key| shared.add_key(key));
+        for key in ["released", "taken again", "wanted"] {
+            shared.add_key(key);
+        }
         let additions = shared.additions();
         // The orphan check has not seen the claims of these keys.
-        ["taken again", "new"].iter().for_each(|key| shared.add_key(key));
+        for key in ["taken again", "new"] {
+            shared.add_key(key);
+        }
         shared.retain_keys(additions, |key| key == "wanted");
         let mut keys = shared.keys();
         keys.sort();

@@ -80,7 +80,8 @@ pub(crate) async fn evict_waiter(cx: &Context, name: &LockName, seen: &HeldBy) -
         |why: &str| Error::invalid_config(format!("cannot evict a waiter for \"{name}\": {why}; stop its process"));
     // Go's election does not check its own key after a wait, and would lead beside the next holder.
     let holder = seen.holder.ok_or_else(|| refuse("it is another program"))?;
-    let (range, marker) = (cx.keys.range(seen.share.space(), name), cx.keys.eviction_marker(holder));
+    let range = cx.keys.range(seen.share.space(), name);
+    let marker = cx.keys.eviction_marker(holder);
     for _ in 0..MAX_EVICTION_ATTEMPTS {
         let (_, queue) = read_queue(&cx.client, &range).await?;
         let mut waiters = queue.waiting.iter().map(|(_, key)| (held_by(key, &cx.realm()), key));

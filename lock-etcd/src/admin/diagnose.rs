@@ -47,7 +47,8 @@ pub(crate) async fn findings(cx: &Context, promised: &Guarantees, durable: Optio
     if endpoints.iter().all(|endpoint| endpoint.as_ref().is_err_and(is_silent)) {
         return Err(endpoints.into_iter().find_map(Result::err).expect("BUG: there is an endpoint").error);
     }
-    let (mut findings, mut syncs) = (Vec::new(), Vec::new());
+    let mut findings = Vec::new();
+    let mut syncs = Vec::new();
     for (index, endpoint) in endpoints.into_iter().enumerate() {
         let is_synced = LogSyncs::is_synced(before[index], after[index]);
         syncs.push(guarantees::sync(is_synced, durable));
@@ -147,19 +148,19 @@ fn role_finding(status: &StatusResponse) -> Finding {
 }
 
 fn size_finding(status: &StatusResponse) -> Finding {
-    let (size, quota) = (status.db_size(), status.db_size_quota());
+    let size = status.db_size();
+    let quota = status.db_size_quota();
     // Servers before 3.6 do not report their quota.
     if quota <= 0 {
         return Finding::info("database-size", format!("{size} bytes"));
     }
     let text = format!("{size} of {quota} bytes");
-    match size / (quota / 100).max(1) >= NEARLY_FULL_PERCENT {
-        true => {
-            let text =
-                format!("{text}: writes fail when the database is full; compact and defragment it, or raise the quota");
-            Finding::warning("database-size", text)
-        }
-        false => Finding::info("database-size", text),
+    if size / (quota / 100).max(1) >= NEARLY_FULL_PERCENT {
+        let text =
+            format!("{text}: writes fail when the database is full; compact and defragment it, or raise the quota");
+        Finding::warning("database-size", text)
+    } else {
+        Finding::info("database-size", text)
     }
 }
 

@@ -29,7 +29,8 @@ pub(crate) async fn waiters(cx: &Context, space: Space, name: &LockName) -> Resu
     let (_, queue) = read_queue(&cx.client, &range).await?;
     let waiter = |(ahead, key): &(u32, LockKey)| {
         let mut by = held_by(key, &cx.realm());
-        (by.ahead, by.waiting) = (Some(*ahead), true);
+        by.ahead = Some(*ahead);
+        by.waiting = true;
         by
     };
     Ok(queue.waiting.iter().filter(|(_, key)| is_entry(&range, key)).map(waiter).collect())

@@ -45,7 +45,11 @@ pub(crate) async fn list_all(cx: &Context, timeout: Duration) -> Result<Listing>
 
 /// Visits the keys with this prefix. From etcd 3.7, a reply without values has no leases either.
 async fn scan_keys(cx: &Context, prefix: &str, timeout: Duration, mut visit: impl FnMut(&[u8]) + Send) -> Result<()> {
-    let mut on_page = |page: &GetResponse| page.kvs().iter().for_each(|kv| visit(kv.key()));
+    let mut on_page = |page: &GetResponse| {
+        for kv in page.kvs() {
+            visit(kv.key());
+        }
+    };
     let options = GetOptions::new().with_keys_only().with_limit(MAX_KEYS_PER_PAGE as i64);
     scan(&cx.client, prefix.as_bytes(), options, timeout, &mut on_page).await
 }

@@ -99,11 +99,17 @@ impl TxnSender {
         let in_doubt = match outcome {
             Ok(reply) if reply.succeeded => {
                 let nested = |index| reply.nested(index).map_err(Failure::from);
-                return batch.into_iter().zip(0..).for_each(|(pending, index)| pending.reply.send(Ok(nested(index))));
+                for (index, pending) in batch.into_iter().enumerate() {
+                    pending.reply.send(Ok(nested(index)));
+                }
+                return;
             }
             Ok(reply) => reply.in_doubt,
             Err(failed) if batch.len() == 1 || failed.error.is_retryable() => {
-                return batch.into_iter().for_each(|pending| pending.reply.send(Ok(Err(failed.clone()))));
+                for pending in batch {
+                    pending.reply.send(Ok(Err(failed.clone())));
+                }
+                return;
             }
             Err(failed) => failed.error.may_have_taken_effect(),
         };

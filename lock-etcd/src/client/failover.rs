@@ -60,8 +60,11 @@ pub(super) async fn fail_over<'a, T>(
     let mut errors = vec![None; members];
     errors[first] = Some(failure.error.clone());
     let mut attempts: FuturesUnordered<_> = in_flight.into_iter().collect();
-    let (mut in_doubt, mut reached) = (failure.error.may_have_taken_effect(), failure.reached);
-    let (mut started, mut next, mut next_at) = (1, first + 1, Instant::now());
+    let mut in_doubt = failure.error.may_have_taken_effect();
+    let mut reached = failure.reached;
+    let mut started = 1;
+    let mut next = first + 1;
+    let mut next_at = Instant::now();
     loop {
         // Until a member is reached, there is no election to wait for.
         let may_start = if reached { Instant::now() < deadline } else { started < members * TIMEOUTS_PER_MEMBER };
@@ -79,16 +82,18 @@ pub(super) async fn fail_over<'a, T>(
         }
         let idle = (next..next + members).map(|index| index % members).find(|index| !busy[*index]);
         let (member, result) = tokio::select! {
-            Some(ended) = attempts.next(), if !attempts.is_empty() => ended,
-            () = sleep_until(next_at), if may_start && idle.is_some() => {
-                let index = idle.unwrap_or(first);
-                busy[index] = true;
-                attempts.push(attempt(index));
-                (started, next, next_at) = (started + 1, index + 1, Instant::now() + interval);
-                continue;
-            }
-            () = sleep_until(deadline), if reached => continue,
-        };
+                    Some(ended) = attempts.next(), if !attempts.is_empty() => ended,
+                    () = sleep_until(next_at), if may_start && idle.is_some() => {
+                        let index = idle.unwrap_or(first);
+                        busy[index] = true;
+                        attempts.push(attempt(index));
+        started += 1;
+        next = index + 1;
+        next_at = Instant::now() + interval;
+                        continue;
+                    }
+                    () = sleep_until(deadline), if reached => continue,
+                };
         failure = match result {
             Ok(value) => return Ok(Answer { value, in_doubt: in_doubt || !attempts.is_empty(), member }),
             Err(failure) => failure,
@@ -129,7 +134,8 @@ mod tests {
     /// Makes a call to two members whose attempts fail with these messages. Any further attempt succeeds.
     async fn call(failures: &[&str]) -> Result<(), ErrorKind> {
         let failed = |text: &&str| classify("asking", "m", &etcd_client::Error::Internal((*text).to_owned()));
-        let (member_timeout, call_timeout) = (Duration::from_secs(1), Duration::from_secs(600));
+        let member_timeout = Duration::from_secs(1);
+        let call_timeout = Duration::from_secs(600);
         let deadline = Instant::now() + call_timeout;
         let limits = Limits { members: 2, member_timeout, deadline, timed_out: no_answer("asking", "m", call_timeout) };
         let later = std::cell::RefCell::new(failures[1..].iter().map(failed));

@@ -119,7 +119,8 @@ impl ClusterIdentity {
             None => return self.check_not_refused(),
         };
         let least = if reply.is_linearizable() { known_revision } else { 0 };
-        let (cluster_id, revision) = (header.cluster_id(), header.revision());
+        let cluster_id = header.cluster_id();
+        let revision = header.revision();
         let known = *self.id.get_or_init(|| cluster_id);
         if cluster_id != known {
             let reason =
@@ -143,9 +144,13 @@ impl ClusterIdentity {
             refused
         });
         let dependents = std::mem::take(&mut *locked(&self.dependents));
-        dependents.sessions.iter().for_each(|session| session.end(LossReason::SessionEnded));
+        for session in &dependents.sessions {
+            session.end(LossReason::SessionEnded);
+        }
         let claims = RenewalBatch::new(&Clock::system(), dependents.claims.into_values());
-        claims.leases().for_each(|(renewal, claim)| renewal.not_held(claim));
+        for (renewal, claim) in claims.leases() {
+            renewal.not_held(claim);
+        }
         refusal.clone()
     }
 

@@ -105,7 +105,8 @@ impl Client {
         if endpoints.is_empty() {
             return Err(Error::invalid_config("etcd needs at least one endpoint"));
         }
-        let (count, own) = (endpoints.len(), own.map(Arc::new));
+        let count = endpoints.len();
+        let own = own.map(Arc::new);
         let dialer = Arc::new(Dialer::new(config)?);
         let members: Arc<[Member]> =
             endpoints.iter().map(|endpoint| Member::new(endpoint.clone(), dialer.clone(), own.clone())).collect();
@@ -257,7 +258,8 @@ impl Client {
             let reply = self.call_member(index, "connecting", |etcd| self.list(etcd));
             drop(timeout(self.timeout / RETRY_INTERVAL_DIVISOR, reply).await);
             self.identity.check_not_refused().map_err(|_| {
-                let (first, other) = (&self.endpoints[first], &self.endpoints[index]);
+                let first = &self.endpoints[first];
+                let other = &self.endpoints[index];
                 Error::invalid_config(format!(
                     "{first} and {other} belong to different etcd clusters; list members of one cluster only"
                 ))

@@ -233,7 +233,8 @@ impl Heartbeat {
 
 /// Fails if the reply has an older raft term than the preceding read.
 fn check_term(reply: Option<&ResponseHeader>, read: &ResponseHeader) -> Result<()> {
-    let (term, current) = (reply.map_or(0, ResponseHeader::raft_term), read.raft_term());
+    let term = reply.map_or(0, ResponseHeader::raft_term);
+    let current = read.raft_term();
     if term < current {
         let text = format!("a stale etcd leader (term {term}, now {current}) responded to a renewal");
         return Err(Error::new(ErrorKind::Unavailable, Effect::Unknown, text));

@@ -68,7 +68,8 @@ impl<S: Sink> SharedStream<S> {
             None => Some(request),
         };
         if let Some(first) = unsent {
-            let (client, (sender, later)) = (self.client.clone(), unbounded_channel());
+            let client = self.client.clone();
+            let (sender, later) = unbounded_channel();
             let task = async move {
                 if let Err(error) = follow(&client, first, later).await {
                     tracing::debug!(%error, "the etcd watch stream ended");
@@ -84,7 +85,8 @@ impl<S: Sink> SharedStream<S> {
 /// Opens a stream, and routes its responses until it fails or has no watches.
 async fn follow<S: Sink>(client: &Client, first: S, mut later: UnboundedReceiver<S>) -> Result<()> {
     let opened = client.call(CallKind::Request, "watching", |etcd| open_stream(etcd, &first)).await?;
-    let (OpenedStream { mut stream, created }, member) = (opened.value, opened.member);
+    let OpenedStream { mut stream, created } = opened.value;
+    let member = opened.member;
     let endpoint = &client.endpoints[member];
     let mut preferred = client.preferred.subscribe();
     let failed = |failure: etcd_client::Error| classify("watching", endpoint, &failure).error;
@@ -133,7 +135,8 @@ async fn follow<S: Sink>(client: &Client, first: S, mut later: UnboundedReceiver
 impl<S: Sink> Routes<S> {
     /// Passes a response to its watch. Returns the id of a watch that is to be cancelled.
     fn deliver(&mut self, response: WatchResponse) -> Result<Option<i64>> {
-        let (id, is_ended) = (response.watch_id(), response.canceled() || response.compact_revision() != 0);
+        let id = response.watch_id();
+        let is_ended = response.canceled() || response.compact_revision() != 0;
         if response.created() {
             if is_ended {
                 // The stream's login may have expired; a new stream gets a new one.
@@ -172,9 +175,10 @@ async fn open_stream(etcd: Arc<Etcd>, sink: &impl Sink) -> Result<OpenedStream, 
     let (key, options) = sink.request();
     let mut stream = etcd.watch_client().watch(key, Some(options)).await?;
     let created = next(&mut stream).await?;
-    match created.canceled() {
-        true => Err(etcd_client::Error::WatchError(created.cancel_reason().to_owned())),
-        false => Ok(OpenedStream { stream, created }),
+    if created.canceled() {
+        Err(etcd_client::Error::WatchError(created.cancel_reason().to_owned()))
+    } else {
+        Ok(OpenedStream { stream, created })
     }
 }
 

@@ -17,7 +17,8 @@ fn variable(name: &str) -> Option<String> {
 
 /// The user and password. As in `etcdctl`, the user is split at a colon only if there is no separate password.
 pub(crate) fn login() -> Option<(String, Option<String>)> {
-    let (user, password) = (variable(USER)?, variable(PASSWORD));
+    let user = variable(USER)?;
+    let password = variable(PASSWORD);
     match user.split_once(':') {
         Some((user, own)) if password.is_none() => Some((user.to_owned(), Some(own.to_owned()))),
         _ => Some((user, password)),
@@ -29,7 +30,8 @@ pub(crate) fn with_password(url: &StoreUrl) -> StoreUrl {
     let lacks_password = url.password().is_none() && url.credentials().is_none();
     let Some(user) = url.user().filter(|user| lacks_password && !user.is_empty()) else { return url.clone() };
     let password = match login() {
-        Some((owner, password)) => password.filter(|_| owner == user),
+        Some((owner, password)) if owner == user => password,
+        Some(_) => None,
         None => variable(PASSWORD),
     };
     url.clone().with_user(user, password)
@@ -42,7 +44,8 @@ pub(crate) fn add_tls_files(config: &mut EtcdConfig, used: &mut Vec<&'static str
         tls.ca = file("ETCDCTL_CACERT");
     }
     if tls.certificate.is_none() {
-        (tls.certificate, tls.key) = (file(CERTIFICATE), file("ETCDCTL_KEY"));
+        tls.certificate = file(CERTIFICATE);
+        tls.key = file("ETCDCTL_KEY");
     }
 }
 

@@ -214,7 +214,7 @@ mod tests {
                 assert_eq!(names.name_of(share.space(), &key), Some(name(text)), "{text}");
                 let other = if share.space() == Space::Locks { Space::Permits } else { Space::Locks };
                 assert_eq!(names.name_of(other, &key), None, "{text}");
-                assert_eq!(limit_of_dir(&range, &key), Some(share.limit()).filter(|_| share != Share::Lock));
+                assert_eq!(limit_of_dir(&range, &key), if share != Share::Lock { Some(share.limit()) } else { None });
             }
             let range = names.range(Space::Locks, &name(text));
             for other in &texts[i + 1..] {

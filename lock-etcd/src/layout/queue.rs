@@ -22,13 +22,11 @@ impl Queue {
     /// Builds the queue from the keys of one range.
     pub(crate) fn new(range: &[u8], mut keys: Vec<LockKey>) -> Queue {
         sort_by_key(&mut keys, |key| key.create_revision);
-        let (mut queue, mut limit) = (Queue::default(), u32::MAX);
+        let mut queue = Queue::default();
+        let mut limit = u32::MAX;
         for (ahead, key) in (0..).zip(keys) {
             limit = limit.min(limit_of(range, &key));
-            match ahead < limit {
-                true => queue.admitted.push(key),
-                false => queue.waiting.push((ahead, key)),
-            }
+            if ahead < limit { queue.admitted.push(key) } else { queue.waiting.push((ahead, key)) }
         }
         queue
     }
@@ -46,7 +44,10 @@ impl Queue {
     /// The first waiter, if the holders alone would admit a share with this limit.
     pub(crate) fn blocking_waiter(&self, range: &[u8], limit: u32) -> Option<&LockKey> {
         let limit = self.admitted.iter().map(|key| limit_of(range, key)).fold(limit, u32::min);
-        self.waiting.first().map(|(_, key)| key).filter(|_| self.admitted.len() < limit as usize)
+        if self.admitted.len() >= limit as usize {
+            return None;
+        }
+        self.waiting.first().map(|(_, key)| key)
     }
 }
 
@@ -82,7 +83,8 @@ fn is_of_later_version(value: &[u8]) -> bool {
 /// Fails if one of these keys is not an entry: no release would ever remove it.
 pub(crate) fn check_entries<'a>(range: &[u8], keys: impl IntoIterator<Item = &'a LockKey>) -> Result<()> {
     let Some(key) = keys.into_iter().find(|key| !is_entry(range, key)) else { return Ok(()) };
-    let (range, key) = (String::from_utf8_lossy(range), String::from_utf8_lossy(&key.key));
+    let range = String::from_utf8_lossy(range);
+    let key = String::from_utf8_lossy(&key.key);
     Err(Error::invalid_config(format!(
         "the etcd key {key:?} is not a lock, but lies among the lock's keys below {range:?}; use another lock name, \
          or a prefix that holds nothing else"
@@ -107,7 +109,8 @@ mod tests {
             let waiting: Vec<_> = queue.waiting.iter().map(|(ahead, _)| *ahead).collect();
             (queue.admitted.len(), waiting)
         };
-        let (three, two) = ("0000000003/", "0000000002/");
+        let three = "0000000003/";
+        let two = "0000000002/";
         for (keys, admitted, waiting) in [
             (vec!["7b", "read/1", "read/2"], 1, vec![1, 2]),
             (vec!["read/1", "read/2", "7b", "read/3"], 2, vec![2, 3]),

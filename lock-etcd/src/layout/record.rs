@@ -46,7 +46,8 @@ pub(crate) fn encode_candidate(claim: &Claim) -> Vec<u8> {
 /// of the grant.
 pub(crate) fn with_share(value: &[u8], share: Share, queued: bool) -> Option<Vec<u8>> {
     let mut record = HolderRecord::decode(value)?;
-    (record.extra.share, record.extra.queued) = (share, queued);
+    record.extra.share = share;
+    record.extra.queued = queued;
     Some(record.encode())
 }
 
@@ -100,11 +101,13 @@ pub(crate) fn held_by(key: &LockKey, realm: &Realm) -> HeldBy {
     let KeyContents { record, value } = decode_key(key);
     let Some(record) = record else {
         let mut by = HeldBy::default();
-        (by.info, by.value) = (Some(foreign_holder(key)), value);
+        by.info = Some(foreign_holder(key));
+        by.value = value;
         return by;
     };
     let mut by = HeldBy::holder(record.holder);
-    (by.share, by.value) = (record.extra.share, value);
+    by.share = record.extra.share;
+    by.value = value;
     by.held_for = record.held_for();
     by.vacant = record.revoked;
     // A holder that had to queue was granted the lock at a revision that its key does not show.
@@ -151,7 +154,8 @@ mod tests {
 
     #[test]
     fn candidate_value_is_never_parsed_as_a_record() {
-        let (realm, name) = (Realm::new("r"), LockName::new("job").unwrap());
+        let realm = Realm::new("r");
+        let name = LockName::new("job").unwrap();
         let claim = Claim::new(name, std::time::Duration::from_secs(9)).with_value(&b"10.0.0.7"[..]);
         let looks_like_one =
             encode_claim(&Claim::new(claim.name().clone(), claim.ttl()).with_share(Share::Read), false);

@@ -163,7 +163,7 @@ impl Entry {
         let pooled_key = pool.take(&range);
         let share = claim.share();
         // etcd's own elections have the layout of its mutex, with the leader's value.
-        let candidate = claim.value().filter(|_| share.is_exclusive() && share.space() == Space::Locks);
+        let candidate = if share.is_exclusive() && share.space() == Space::Locks { claim.value() } else { None };
         let (key, value_if_free, value_if_queued) = match &candidate {
             Some(value) => (candidate_key(&range, &encode_candidate(claim)), value.to_vec(), value.to_vec()),
             None => (pooled_key.key_in(&dir(share)), encode_claim(claim, false), encode_claim(claim, true)),
@@ -202,7 +202,9 @@ impl Entry {
 
     /// Forgets a key that is gone, and with it the place in the queue.
     pub(crate) fn reset(&mut self) {
-        (self.create_revision, self.token, self.rewrite) = (0, None, None);
+        self.create_revision = 0;
+        self.token = None;
+        self.rewrite = None;
     }
 
     /// Returns `true` if the claim owns this key. Revoking a lock moves its key to another lease.
@@ -264,7 +266,8 @@ impl Entry {
 
     /// The entry's key with this value, created at `revision` and unchanged since.
     pub(crate) fn key_with(&self, value: &[u8], revision: i64) -> LockKey {
-        let (key, value) = (self.key.clone(), value.to_vec());
+        let key = self.key.clone();
+        let value = value.to_vec();
         LockKey { key, create_revision: revision, mod_revision: revision, lease_id: self.lease.id, value }
     }
 

@@ -91,10 +91,13 @@ pub(super) fn change_key<'a>(
             state.update(&entry.key, |stored| {
                 let other_key = stored.rewrite.take().and_then(|rewrite| rewrite.other_key);
                 let other_key = if is_moved { Some(entry.key.clone()) } else { other_key };
-                let (value, share) = (change.value.clone(), change.share);
+                let value = change.value.clone();
+                let share = change.share;
                 stored.rewrite = Some(Box::new(Rewrite { value, mod_revision: modified, share, other_key }));
                 if is_moved {
-                    (stored.key, stored.dir, stored.create_revision) = (change.key.clone(), Share::Lock, created);
+                    stored.key = change.key.clone();
+                    stored.dir = Share::Lock;
+                    stored.create_revision = created;
                 }
             });
             return Ok(Some(modified));
@@ -112,9 +115,10 @@ impl KeyChange {
             unchanged.push(absent(&[&entry.key[..], &[0]].concat()).with_range(range_end(&entry.range)));
         }
         let write = put(&self.key, &self.value, entry.lease.id);
-        match self.key == entry.key {
-            true => txn(unchanged, [write], [get(&entry.key)]),
-            false => txn(unchanged, [write, delete(&entry.key)], [get(&entry.key), get(&self.key)]),
+        if self.key == entry.key {
+            txn(unchanged, [write], [get(&entry.key)])
+        } else {
+            txn(unchanged, [write, delete(&entry.key)], [get(&entry.key), get(&self.key)])
         }
     }
 }

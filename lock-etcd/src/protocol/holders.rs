@@ -61,7 +61,8 @@ pub(crate) async fn read_admitted(client: &Client, range: &[u8]) -> Result<(i64,
 /// Later pages are not read at that revision, because a compaction can remove it.
 pub(crate) fn read_queue<'a>(client: &'a Client, range: &'a [u8]) -> BoxFuture<'a, Result<(i64, Queue)>> {
     Box::pin(async move {
-        let (mut revision, mut keys) = (0, Vec::new());
+        let mut revision = 0;
+        let mut keys = Vec::new();
         let mut on_page = |page: &GetResponse| {
             if revision == 0 {
                 revision = page.header().map_or(0, |header| header.revision());
@@ -87,7 +88,10 @@ pub(crate) fn scan<'a>(
         loop {
             let page = listing_step(timeout, client.get("inspecting", &from, Some(options.clone()))).await?;
             on_page(&page);
-            let Some(last) = page.kvs().last().filter(|_| page.more()) else { return Ok(()) };
+            if !page.more() {
+                return Ok(());
+            }
+            let Some(last) = page.kvs().last() else { return Ok(()) };
             from = [last.key(), &[0]].concat();
         }
     })

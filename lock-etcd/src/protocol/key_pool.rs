@@ -99,7 +99,8 @@ mod tests {
     #[test]
     fn key_is_reused_only_after_confirmed_deletion() {
         let pool = KeyPool::new();
-        let (first, second) = (pool.take(b"a/"), pool.take(b"a/"));
+        let first = pool.take(b"a/");
+        let second = pool.take(b"a/");
         let key = first.key_in("");
         assert_ne!(key, second.key_in(""));
         first.set_reusable(true);

@@ -32,7 +32,8 @@ pub(crate) async fn wait_for_change(cx: &Context, name: &LockName, seen: &[HeldB
     if has_news(&holders, seen) {
         return Ok(());
     }
-    let (range, record) = (cx.keys.range(Space::Locks, name), cx.keys.leader_key(name));
+    let range = cx.keys.range(Space::Locks, name);
+    let record = cx.keys.leader_key(name);
     tokio::select! {
         changed = cx.watches.wait_for_any_change(&range, revision) => changed,
         // A leader that had to wait records its epoch a moment later.

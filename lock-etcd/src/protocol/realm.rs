@@ -23,13 +23,16 @@ pub(crate) async fn load_or_create(client: &Client, keys: &Keys, must_exist: boo
     if must_exist {
         return Err(Error::unused_store());
     }
-    let (key, mark) = (keys.realm_key(), random::hex128().into_bytes());
+    let key = keys.realm_key();
+    let mark = random::hex128().into_bytes();
     parse(client, &key, &put(client, "creating the realm", &key, &mark, absent(&key)).await?)
 }
 
 /// Begins a new realm of the same data, by replacing the `current` mark.
 pub(crate) async fn begin(client: &Client, keys: &Keys, current: &RealmMark) -> Result<RealmMark> {
-    let (action, key, mark) = ("starting a new realm", keys.realm_key(), random::hex128().into_bytes());
+    let action = "starting a new realm";
+    let key = keys.realm_key();
+    let mark = random::hex128().into_bytes();
     let limit = client.scan_request_timeout();
     let write = put(client, action, &key, &mark, current.is_unchanged.clone());
     let Ok(stored) = tokio::time::timeout(limit, write).await else {

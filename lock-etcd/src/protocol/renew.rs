@@ -55,8 +55,14 @@ impl SessionBackend for Renewer {
         let (id, granted) = grant_renewable(&self.client, ttl, false).await?;
         let session = pending.established(id as u64, granted);
         self.client.identity.register_session(&session);
-        let (stream, key_bytes, departing, renewals) = Default::default();
-        Ok(Arc::new(SharedLease { session, id, stream, key_bytes, departing, renewals }))
+        Ok(Arc::new(SharedLease {
+            session,
+            id,
+            stream: Mutex::default(),
+            key_bytes: Default::default(),
+            departing: Mutex::default(),
+            renewals: Default::default(),
+        }))
     }
 
     fn granted_entry(&self, lease: &Arc<SharedLease>, claim: &Claim) -> Option<Vec<u8>> {

@@ -59,7 +59,8 @@ pub(crate) async fn list(
     timeout: Duration,
 ) -> Result<Vec<LockName>> {
     let prefix = cx.keys.runs_prefix();
-    let (mut last, mut names) = (after.map_or(prefix.clone(), |name| cx.keys.runs_key(name)), vec![]);
+    let mut last = after.map_or(prefix.clone(), |name| cx.keys.runs_key(name));
+    let mut names = vec![];
     while names.len() < limit {
         let count = (limit - names.len()).min(MAX_KEYS_PER_PAGE);
         let page = GetOptions::new().with_range(range_end(&prefix)).with_keys_only().with_limit(count as i64);
@@ -77,7 +78,10 @@ pub(crate) async fn list(
 /// A key that has reached the head of its queue stays there for as long as it is the claim's own.
 fn holds(claim: &Claim, name: &LockName) -> Option<Vec<Compare>> {
     let entry = ClaimState::of(claim).entry().filter(|entry| entry.token.is_some() && entry.share().is_exclusive())?;
-    entry.is_unchanged().filter(|_| claim.name() == name && claim.share().space() == Space::Locks)
+    if claim.name() != name || claim.share().space() != Space::Locks {
+        return None;
+    }
+    entry.is_unchanged()
 }
 
 /// Reads linearizably, and fails in another realm.

@@ -34,7 +34,7 @@ impl ClusterSource {
         let named_server = cluster.cluster_url.clone();
         let server = match &config.server {
             Some(server) => {
-                let parsed = server.parse::<Uri>().ok().filter(|_| server.starts_with("https://"));
+                let parsed = if server.starts_with("https://") { server.parse::<Uri>().ok() } else { None };
                 parsed.ok_or_else(|| Error::invalid_config("invalid server=; use https://HOST:PORT"))?
             }
             None => named_server.clone(),

@@ -39,7 +39,8 @@ impl Client {
             accepted: LastAccepted::default(),
             pools: Mutex::default(),
         });
-        let (first, resetting) = (session.clone(), session.clone());
+        let first = session.clone();
+        let resetting = session.clone();
         on_background(async move { first.pool(first.login.credentials().await?.connection).await }).await?;
         let transport = Transport::new(session, Session::send).with_reset(move || locked(&resetting.pools).clear());
         Ok(Client::new(transport, server, config.namespace.clone()))

@@ -67,10 +67,12 @@ impl Client {
 
     /// Updates the Lease on its UID and version, or creates it if it has none. Returns `None` after a conflict.
     pub(crate) async fn put(&self, name: &str, mut lease: Lease) -> Result<Option<(Lease, Option<SystemTime>)>> {
-        let (path, is_new) = (format!("{}/{name}", self.leases), lease.metadata.uid.is_none());
-        let mut reply = match is_new {
-            true => self.call(Method::POST, &self.leases, json!(lease)).await?,
-            false => self.call(Method::PUT, &path, json!(lease)).await?,
+        let path = format!("{}/{name}", self.leases);
+        let is_new = lease.metadata.uid.is_none();
+        let mut reply = if is_new {
+            self.call(Method::POST, &self.leases, json!(lease)).await?
+        } else {
+            self.call(Method::PUT, &path, json!(lease)).await?
         };
         if is_new && reply.status == StatusCode::FORBIDDEN {
             // A Role with `resourceNames` allows no POST. A PUT on a version that no Lease has can only create.

@@ -40,7 +40,8 @@ pub(crate) fn of_client(server: &str, error: &kube_client::Error, effect: Effect
 
 /// The innermost cause, after the error itself if `with_context`.
 fn root_cause(error: &dyn std::error::Error, with_context: bool) -> String {
-    let (outer, mut cause) = (error.to_string(), error);
+    let outer = error.to_string();
+    let mut cause = error;
     while let Some(source) = cause.source() {
         cause = source;
     }

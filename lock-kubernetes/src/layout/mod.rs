@@ -24,10 +24,14 @@ pub(crate) fn decode<V>(lease: Lease, version: impl FnOnce(Lease) -> V) -> Store
     let spec = lease.spec.as_ref();
     let holder = spec.and_then(|spec| spec.holder_identity.as_deref()).unwrap_or_default();
     let is_superseded = holder != annotation(HOLDER).unwrap_or_default();
-    let rival = spec.filter(|_| is_superseded && !holder.is_empty()).map(|spec| rival(&lease, spec, holder));
-    let (body, id) = (annotation(RECORD), lease.metadata.uid.clone());
+    let has_rival = is_superseded && !holder.is_empty();
+    let rival = if has_rival { spec.map(|spec| rival(&lease, spec, holder)) } else { None };
+    let body = annotation(RECORD);
+    let id = lease.metadata.uid.clone();
     let mut stored = Stored::new(version(lease), body);
-    (stored.id, stored.is_superseded, stored.rival) = (id, is_superseded, rival);
+    stored.id = id;
+    stored.is_superseded = is_superseded;
+    stored.rival = rival;
     stored
 }
 
@@ -59,7 +63,8 @@ pub(crate) fn encode(name: &str, before: Option<&Lease>, update: &Update) -> Lea
             identity
         }
     };
-    (lease.api_version, lease.kind) = ("coordination.k8s.io/v1".to_owned(), "Lease".to_owned());
+    lease.api_version = "coordination.k8s.io/v1".to_owned();
+    lease.kind = "Lease".to_owned();
     let metadata = &mut lease.metadata;
     metadata.name = Some(name.to_owned());
     metadata.labels.get_or_insert_default().insert(LABEL.to_owned(), "true".to_owned());
@@ -86,7 +91,8 @@ fn hold(spec: &mut LeaseSpec, identity: &str, remaining: Duration, now: Timestam
         spec.lease_transitions = Some(spec.lease_transitions.and_then(|count| count.checked_add(1)).unwrap_or(0));
     }
     if is_new {
-        (spec.holder_identity, spec.acquire_time) = (Some(identity.to_owned()), Some(Time(now)));
+        spec.holder_identity = Some(identity.to_owned());
+        spec.acquire_time = Some(Time(now));
     }
     spec.renew_time = Some(Time(now));
     spec.lease_duration_seconds = Some(i32::try_from(remaining.as_secs().saturating_add(1)).unwrap_or(i32::MAX));
@@ -126,7 +132,8 @@ mod tests {
 
     #[test]
     fn every_renewal_is_visible_in_whole_seconds() {
-        let (mut spec, mut seen) = (LeaseSpec::default(), std::collections::HashSet::new());
+        let mut spec = LeaseSpec::default();
+        let mut seen = std::collections::HashSet::new();
         for millis in [5_000, 5_400, 9_000, 5_000, 9_000] {
             hold(&mut spec, "a", Duration::from_secs(10), Timestamp::from_millisecond(millis).unwrap());
             assert!(seen.insert((spec.renew_time.clone().unwrap().0.as_second(), spec.lease_transitions)));

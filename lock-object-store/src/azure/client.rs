@@ -24,7 +24,8 @@ const AZURE_HOSTS: [&str; 4] = [
 ];
 
 pub(super) async fn build(config: &AzureConfig) -> Result<Client> {
-    let (directory, mut values) = (settings::directory(&config.prefix)?, account::settings(config)?);
+    let directory = settings::directory(&config.prefix)?;
+    let mut values = account::settings(config)?;
     let account = values.get(&Key::AccountName).ok_or_else(|| {
         Error::invalid_config(
             "no storage account is named; set account=, AZURE_STORAGE_ACCOUNT or AZURE_STORAGE_CONNECTION_STRING",
@@ -68,7 +69,10 @@ pub(super) async fn build(config: &AzureConfig) -> Result<Client> {
 }
 
 fn key_provider(config: &AzureConfig) -> Option<&CredentialsProvider> {
-    config.key_provider.as_ref().filter(|_| config.credentials.is_none())
+    if config.credentials.is_some() {
+        return None;
+    }
+    config.key_provider.as_ref()
 }
 
 fn account_key(answer: lock_core::Credentials) -> Result<AzureCredential> {

@@ -63,7 +63,9 @@ impl AzureConfig {
     pub fn new(container: impl Into<String>) -> AzureConfig {
         let S3Config { bucket: container, prefix, ca, durable, connect_timeout, response_timeout, clock_skew, .. } =
             S3Config::new(container);
-        let (account, endpoint, credentials) = (None, None, None);
+        let account = None;
+        let endpoint = None;
+        let credentials = None;
         AzureConfig {
             container,
             prefix,
@@ -89,7 +91,8 @@ impl AzureConfig {
         let [(container, None)] = url.hosts() else {
             return Err(Error::invalid_config(format!("{url} is not of the form az://CONTAINER/PREFIX")));
         };
-        let (mut config, text) = (AzureConfig::new(container), |key: &str| url.value(key).map(str::to_owned));
+        let mut config = AzureConfig::new(container);
+        let text = |key: &str| url.value(key).map(str::to_owned);
         (config.account, config.credentials) = match (url.login()?, text("account"), text("sas_token")) {
             (None, account, sas) => (account, sas.map(AzureCredentials::Sas)),
             (Some((account, key)), None, None) => (Some(account), Some(AzureCredentials::Key(key))),
@@ -107,7 +110,8 @@ impl AzureConfig {
             config.key_provider = Some(provider.clone());
         }
         config.prefix = prefix(url).unwrap_or(config.prefix);
-        (config.endpoint, config.ca) = (text("endpoint"), url.value("ca").map(PathBuf::from));
+        config.endpoint = text("endpoint");
+        config.ca = url.value("ca").map(PathBuf::from);
         config.durable = url.flag("durable")?;
         config.connect_timeout = url.duration("connect_timeout")?.unwrap_or(config.connect_timeout);
         config.response_timeout = url.duration("response_timeout")?.unwrap_or(config.response_timeout);
@@ -116,7 +120,8 @@ impl AzureConfig {
     }
 
     pub(super) fn check(&self) -> Result<()> {
-        let (name, is_valid) = (&self.container, |byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-'));
+        let name = &self.container;
+        let is_valid = |byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-');
         if !(3..=63).contains(&name.len()) || !name.bytes().all(is_valid) {
             let text = format!("invalid container {name:?}; use 3 to 63 lowercase letters, digits and hyphens");
             return Err(Error::invalid_config(text));

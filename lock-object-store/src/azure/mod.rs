@@ -34,10 +34,12 @@ pub async fn connect(config: AzureConfig, clock: &Clock) -> Result<AzureStore> {
 
 async fn backend(config: AzureConfig) -> Result<(Bucket, CasConfig)> {
     config.check()?;
-    let (client, mut cas) = (client::build(&config).await?, CasConfig::new("azure"));
+    let client = client::build(&config).await?;
+    let mut cas = CasConfig::new("azure");
     let promise = "Azure acknowledges a write after storing it redundantly in the primary region";
     cas.facts.push(durability(&client, promise, config.durable));
-    (cas.response_timeout, cas.clock_skew) = (config.response_timeout, config.clock_skew);
+    cas.response_timeout = config.response_timeout;
+    cas.clock_skew = config.clock_skew;
     Ok(Bucket::configure(client, cas))
 }
 

@@ -92,7 +92,8 @@ impl Service {
         timeout: Duration,
     ) -> Result<Login<Arc<C>>> {
         let fetch = move |_| {
-            let (service, provider) = (self.clone(), provider.clone());
+            let service = self.clone();
+            let provider = provider.clone();
             async move {
                 // Some providers block, on a file or on the Azure CLI.
                 let fetch = async move { tokio::time::timeout(timeout, provider.get_credential()).await };

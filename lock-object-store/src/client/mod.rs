@@ -51,7 +51,8 @@ impl Client {
     }
 
     async fn send_get(&self, name: &str) -> Result<(Option<Object>, SystemTime)> {
-        let (path, (trace, extensions)) = (self.directory.clone().join(name), traced());
+        let path = self.directory.clone().join(name);
+        let (trace, extensions) = traced();
         let object = match self.objects.get_opts(&path, GetOptions { extensions, ..GetOptions::default() }).await {
             Ok(found) => {
                 let e_tag = self.e_tag(found.meta.e_tag.clone())?;
@@ -80,7 +81,8 @@ impl Client {
             304 | 409 | 412 => (self.is_conflict)(&reply.code),
             _ => is_missing_object(reply),
         };
-        let (path, (trace, extensions)) = (self.directory.clone().join(name), traced());
+        let path = self.directory.clone().join(name);
+        let (trace, extensions) = traced();
         let mode =
             if e_tag.is_some() { PutMode::Update(UpdateVersion { e_tag, version: None }) } else { PutMode::Create };
         match self.objects.put_opts(&path, text.into(), PutOptions { mode, extensions, ..PutOptions::default() }).await
@@ -162,7 +164,8 @@ impl Client {
 }
 
 fn traced() -> (Arc<Trace>, Extensions) {
-    let (trace, mut extensions) = (Arc::new(Trace::default()), Extensions::new());
+    let trace = Arc::new(Trace::default());
+    let mut extensions = Extensions::new();
     extensions.insert(trace.clone());
     (trace, extensions)
 }

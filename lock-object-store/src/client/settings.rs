@@ -43,16 +43,16 @@ pub(crate) fn is_header_safe(value: &str) -> bool {
 
 pub(crate) fn check_endpoint(endpoint: &str) -> Result<()> {
     let is_valid = |uri: http::Uri| {
-        let (host, authority) = (uri.host().unwrap_or_default(), uri.authority().map_or("", |it| it.as_str()));
+        let host = uri.host().unwrap_or_default();
+        let authority = uri.authority().map_or("", |it| it.as_str());
         let is_host = !host.is_empty() && (authority == host || uri.port().is_some());
         matches!(uri.scheme_str(), Some("http" | "https")) && is_host && !endpoint.contains(['@', '?', '#'])
     };
-    match endpoint.parse().is_ok_and(is_valid) {
-        true => Ok(()),
-        false => {
-            let shown = endpoint.rsplit('@').next().and_then(|rest| rest.split('?').next()).unwrap_or_default();
-            Err(Error::invalid_config(format!("invalid endpoint {shown:?}; use https://HOST:PORT, without a login")))
-        }
+    if endpoint.parse().is_ok_and(is_valid) {
+        Ok(())
+    } else {
+        let shown = endpoint.rsplit('@').next().and_then(|rest| rest.split('?').next()).unwrap_or_default();
+        Err(Error::invalid_config(format!("invalid endpoint {shown:?}; use https://HOST:PORT, without a login")))
     }
 }
 

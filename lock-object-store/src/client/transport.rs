@@ -132,7 +132,8 @@ impl<C: connect::Connect + Clone + fmt::Debug + Send + Sync + 'static> HttpServi
     async fn call(&self, mut request: HttpRequest) -> Result<HttpResponse, HttpError> {
         let trace = request.extensions().get::<Arc<Trace>>().cloned().unwrap_or_default();
         let _ = trace.sent.set(());
-        let (is_write, connection) = (request.method() == Method::PUT, connect::capture_connection(&mut request));
+        let is_write = request.method() == Method::PUT;
+        let connection = connect::capture_connection(&mut request);
         let trial = self.trial_pool();
         let pool = trial.clone().unwrap_or_else(|| self.pool());
         let response = pool.request(request).await.map_err(|error| HttpError::new(HttpErrorKind::Unknown, error))?;
@@ -144,7 +145,10 @@ impl<C: connect::Connect + Clone + fmt::Debug + Send + Sync + 'static> HttpServi
         // MinIO closes the connection after a refused write, without announcing it.
         let is_minio = head.headers.get(header::SERVER).is_some_and(|server| server.as_bytes().starts_with(b"MinIO"));
         if is_minio && is_write && !head.status.is_success() {
-            connection.connection_metadata().iter().for_each(connect::Connected::poison);
+            let metadata = connection.connection_metadata();
+            if let Some(connected) = metadata.as_ref() {
+                connected.poison();
+            }
         }
         let body = Limited::new(body, MAX_RESPONSE_BYTES).collect().await;
         let body = body.map_err(|error| HttpError::new_boxed(HttpErrorKind::Interrupted, error))?.to_bytes();

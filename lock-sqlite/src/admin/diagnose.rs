@@ -22,7 +22,8 @@ const COUNT_HELD: &str = "select (select count(*) from lease where holder is not
 
 /// Reads the findings, even while another process writes. Then waits up to `busy_timeout` for the write lock.
 pub(crate) async fn diagnose(client: &Client, facts: &[Fact; 2]) -> Result<Vec<Finding>> {
-    let (path, facts) = (client.path.clone(), facts.clone());
+    let path = client.path.clone();
+    let facts = facts.clone();
     let mut findings = match client.run(OpKind::Read, move |tx| read_findings(tx, &path, &facts)).await {
         Err(error) if client.shared.gone().is_some() => return Ok(vec![Finding::error("file", error.to_string())]),
         findings => findings?,
@@ -66,12 +67,11 @@ fn file_finding(path: &Path) -> Finding {
 fn log_finding(path: &Path) -> Finding {
     // A missing log counts as empty.
     let size = path.canonicalize().and_then(|real| with_suffix(&real, "-wal").metadata()).map_or(0, |log| log.len());
-    match size > MAX_LOG_BYTES {
-        true => {
-            let text = format!("{size} bytes: checkpoints are blocked, for example by a long-running reader");
-            Finding::warning("log", text)
-        }
-        false => Finding::info("log", format!("{size} bytes")),
+    if size > MAX_LOG_BYTES {
+        let text = format!("{size} bytes: checkpoints are blocked, for example by a long-running reader");
+        Finding::warning("log", text)
+    } else {
+        Finding::info("log", format!("{size} bytes"))
     }
 }
 
@@ -101,12 +101,13 @@ fn journal_finding(mode: &str) -> Finding {
 }
 
 fn queue_finding(is_usable: bool) -> Finding {
-    match is_usable {
-        true => Finding::info("queue", "waiters are served in order"),
-        false => Finding::warning(
+    if is_usable {
+        Finding::info("queue", "waiters are served in order")
+    } else {
+        Finding::warning(
             "queue",
             "waiters are not served in order, because another program created \"queue\" in the file; drop or rename it",
-        ),
+        )
     }
 }
 

@@ -21,8 +21,11 @@ pub(crate) async fn inspect(client: &Client, name: &LockName, space: Space) -> R
 pub(crate) async fn waiters(client: &Client, name: &LockName, space: Space) -> Result<Vec<HeldBy>> {
     let key = Key { space, name: name.clone() };
     let waiters = client.run(OpKind::Read, move |tx| {
-        let (holders, mut waiters) = (find_holders(tx, &key)?.len(), queue::waiters(tx, &key, 0..=i64::MAX)?);
-        waiters.iter_mut().zip(holders..).for_each(|(by, ahead)| by.ahead = u32::try_from(ahead).ok());
+        let holders = find_holders(tx, &key)?.len();
+        let mut waiters = queue::waiters(tx, &key, 0..=i64::MAX)?;
+        for (by, ahead) in waiters.iter_mut().zip(holders..) {
+            by.ahead = u32::try_from(ahead).ok();
+        }
         Ok(waiters)
     });
     waiters.await

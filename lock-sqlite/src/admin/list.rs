@@ -12,7 +12,8 @@ use crate::layout::statements::Sql;
 type Page = Vec<(LockName, Vec<HeldBy>)>;
 
 pub(crate) async fn list(client: &Client, space: Space, after: Option<&LockName>, limit: usize) -> Result<Page> {
-    let (after, limit) = (after.map_or("", LockName::as_str).to_owned(), i64::try_from(limit).unwrap_or(i64::MAX));
+    let after = after.map_or("", LockName::as_str).to_owned();
+    let limit = i64::try_from(limit).unwrap_or(i64::MAX);
     let list = client.run(OpKind::Read, move |tx| {
         let now = tx.now();
         let rows = tx.statement(Sql::List)?.query_and_then((&after, space_number(space), now, limit), |row| {

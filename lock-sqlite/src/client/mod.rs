@@ -47,7 +47,9 @@ impl Client {
         config: SqliteConfig,
         probe: impl FnOnce(&OpenFile) -> T + Send + 'static,
     ) -> Result<(Client, T)> {
-        let (path, poll_interval, shared) = (config.path.clone(), config.poll_interval(), Arc::new(Shared::new()));
+        let path = config.path.clone();
+        let poll_interval = config.poll_interval();
+        let shared = Arc::new(Shared::new());
         let busy_timeout = config.busy_timeout;
         let (worker, inbox) = mpsc::channel();
         let (opened, opening) = oneshot::channel();

@@ -32,7 +32,8 @@ pub(super) fn check_version(version: i32) -> Result<()> {
 
 /// Returns a warning for a library that can lose a commit.
 pub(crate) fn version_finding(version: i32) -> Option<Finding> {
-    let (found, fixed) = (dotted(version), dotted(WAL_RESET_FIX));
+    let found = dotted(version);
+    let fixed = dotted(WAL_RESET_FIX);
     let text = format!("unless patched, SQLite {found} can lose a commit in a rare race; use {fixed} or later");
     (version < WAL_RESET_FIX).then(|| Finding::warning("library", text))
 }

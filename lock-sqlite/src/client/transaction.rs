@@ -97,7 +97,8 @@ impl<'c> Transaction<'c> {
             return self.begin(writes);
         }
         let (realm, is_this_boot) = self.statements[Sql::Meta as usize].query_row([], |row| {
-            let (realm, boot) = (row.get_ref(0)?.as_str()?, row.get_ref(1)?.as_str()?);
+            let realm = row.get_ref(0)?.as_str()?;
+            let boot = row.get_ref(1)?.as_str()?;
             Ok(((realm != self.realm.as_str()).then(|| Realm::new(realm)), boot == self.open.machine.boot))
         })?;
         // Layout 1 has a boot ID in each row.
@@ -108,7 +109,9 @@ impl<'c> Transaction<'c> {
         if let Some(realm) = realm {
             self.realm = realm;
         }
-        (self.now, self.writes, self.needs_sync) = (boot_time(), writes, false);
+        self.now = boot_time();
+        self.writes = writes;
+        self.needs_sync = false;
         self.changes.clear();
         Ok(())
     }

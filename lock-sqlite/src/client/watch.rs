@@ -33,8 +33,7 @@ pub(super) struct Watch {
     key: Key,
     check: Check,
     reply: ReplySender<()>,
-    /// The last result, with the time and [`Transaction::generation`] of its check.
-    last: Option<(Unmet, Instant, u64)>,
+    last: Option<LastCheck>,
     /// This connection's changes to the name since then.
     changes: u32,
     poll: QueuePoll,
@@ -42,10 +41,21 @@ pub(super) struct Watch {
     interval: Duration,
 }
 
+/// The latest check of a condition that does not hold yet.
+#[derive(Clone, Copy)]
+struct LastCheck {
+    unmet: Unmet,
+    at: Instant,
+    /// The [`Transaction::generation`] that it saw.
+    generation: u64,
+}
+
 impl Watch {
     pub(super) fn new(key: Key, check: Check) -> (Watch, ReplyReceiver<()>) {
-        let ((reply, outcome), poll) = (reply_channel(), QueuePoll::default());
-        let (polled_at, interval) = (Instant::now(), Duration::ZERO);
+        let (reply, outcome) = reply_channel();
+        let poll = QueuePoll::default();
+        let polled_at = Instant::now();
+        let interval = Duration::ZERO;
         (Watch { key, check, reply, last: None, changes: 0, poll, polled_at, interval }, outcome)
     }
 
@@ -54,7 +64,7 @@ impl Watch {
     }
 
     fn is_outdated(&self, generation: u64, now: Instant) -> bool {
-        self.last.is_none_or(|(unmet, at, seen)| seen != generation || now - at >= unmet.valid_for)
+        self.last.is_none_or(|last| last.generation != generation || now - last.at >= last.unmet.valid_for)
     }
 
     /// Returns true if the condition holds.
@@ -63,18 +73,20 @@ impl Watch {
             tx.begin_read()?;
         }
         let Some(unmet) = (self.check)(tx, &self.key)? else { return Ok(true) };
-        if self.last.is_some_and(|(last, ..)| last.turns == 0 && last.progress != unmet.progress) {
+        if self.last.is_some_and(|last| last.unmet.turns == 0 && last.unmet.progress != unmet.progress) {
             self.poll = QueuePoll::default();
         }
-        (self.last, self.changes) = (Some((unmet, now, tx.generation)), 0);
+        self.last = Some(LastCheck { unmet, at: now, generation: tx.generation });
+        self.changes = 0;
         Ok(false)
     }
 
     fn schedule(&mut self, now: Instant, longest: Duration) {
-        let turns = self.last.map_or(0, |(unmet, ..)| unmet.turns);
+        let turns = self.last.map_or(0, |last| last.unmet.turns);
         // The time per turn has a lower cap, because a slow queue can become fast.
         let interval = PollInterval::new(MIN_INTERVAL, longest / turns.clamp(1, 4));
-        (self.polled_at, self.interval) = (now, self.poll.next_pause(turns, interval));
+        self.polled_at = now;
+        self.interval = self.poll.next_pause(turns, interval);
     }
 }
 
@@ -96,7 +108,7 @@ impl Watches {
     pub(super) fn note_commit(&mut self, tx: &Transaction<'_>) {
         for watch in &mut self.0 {
             watch.changes = watch.changes.saturating_add(tx.changes.get(&watch.key).copied().unwrap_or(0));
-            if watch.last.is_some_and(|(unmet, ..)| watch.changes > unmet.turns) {
+            if watch.last.is_some_and(|last| watch.changes > last.unmet.turns) {
                 watch.interval = Duration::ZERO;
             }
         }
@@ -106,7 +118,8 @@ impl Watches {
     pub(super) fn poll(&mut self, tx: &mut Transaction<'_>, longest: Duration) {
         // Before the snapshot, so that a commit in between is noticed by the next poll.
         let is_known = tx.poll_changes().is_ok();
-        let (now, mut checks) = (Instant::now(), 0);
+        let now = Instant::now();
+        let mut checks = 0;
         self.0.sort_by_key(|watch| watch.interval);
         for mut watch in std::mem::take(&mut self.0) {
             // Those that are due soon are included, so that the thread wakes less often.
@@ -135,6 +148,8 @@ impl Watches {
     }
 
     pub(super) fn fail(&mut self, error: &Error) {
-        self.0.drain(..).for_each(|watch| watch.finish(Err(error.clone())));
+        for watch in self.0.drain(..) {
+            watch.finish(Err(error.clone()));
+        }
     }
 }

@@ -58,7 +58,7 @@ impl Entry {
 /// The `info` of an entry. Earlier releases ignore the extra field, and quoting keeps a user's text from imitating it.
 pub(crate) fn entry_info(info: &HolderInfo, has_heartbeat: bool) -> String {
     let mut json = serde_json::to_value(info).unwrap_or_default();
-    if let Some(fields) = json.as_object_mut().filter(|_| has_heartbeat) {
+    if has_heartbeat && let Some(fields) = json.as_object_mut() {
         fields.insert("heartbeat".to_owned(), true.into());
     }
     json.to_string()
@@ -78,7 +78,8 @@ pub(crate) fn is_usable(db: &Connection) -> rusqlite::Result<bool> {
 /// Describes the waiter of an entry. `held_for` is how long it has waited.
 pub(crate) fn read_waiter(row: &Columns<'_>, entry: &Entry, space: Space, now: i64) -> OpResult<HeldBy> {
     let mut by = HeldBy::holder(entry.holder);
-    let (most, writes): (u32, bool) = (entry.limit, row.get(5)?);
+    let most = entry.limit;
+    let writes: bool = row.get(5)?;
     by.share = match space {
         Space::Permits => Share::Permit(NonZeroU32::new(most).unwrap_or(NonZeroU32::MIN)),
         Space::Locks if most > 1 => Share::Read,

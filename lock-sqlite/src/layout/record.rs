@@ -106,7 +106,8 @@ impl Mark {
     /// Describes the waiting claim, for the claims that it blocks while the name is free.
     pub(crate) fn held_by(&self, now: i64) -> HeldBy {
         let mut by = HeldBy::holder(self.holder);
-        (by.remaining, by.waiting) = (Some(elapsed(now, self.until)), true);
+        by.remaining = Some(elapsed(now, self.until));
+        by.waiting = true;
         by
     }
 }

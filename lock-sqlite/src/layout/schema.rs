@@ -121,7 +121,8 @@ pub(crate) enum FileKind {
 /// Identifies the file, inside a transaction. It only reads, because the file may belong to another program.
 pub(crate) fn kind(path: &Path, db: &Connection) -> OpResult<FileKind> {
     let number = |select: &str| db.query_row(select, [], |row| row.get::<_, i64>(0));
-    let (application, version) = (number("pragma application_id")?, number("pragma user_version")?);
+    let application = number("pragma application_id")?;
+    let version = number("pragma user_version")?;
     let mismatch = if application == APPLICATION_ID && version == SCHEMA_VERSION {
         let Some(table) = db.query_row(MISSING_TABLE, [], |row| row.get::<_, String>(0)).optional()? else {
             return Ok(FileKind::Ours);

@@ -13,9 +13,14 @@ use crate::layout::statements::Sql;
 pub(crate) async fn convert(client: &Client, claim: &Claim, token: u64, to: Share) -> Result<Option<Lease>> {
     // A greater token was never granted.
     let token = i64::try_from(token).unwrap_or(i64::MAX);
-    let (key, holder, ttl) = (Key::of(claim), claim.holder(), claim.ttl());
+    let key = Key::of(claim);
+    let holder = claim.holder();
+    let ttl = claim.ttl();
     let conversion = client.run(OpKind::Write, move |tx| {
-        let held = leases::find_held(tx, &key, holder)?.filter(|_| to.space() == key.space);
+        let held = leases::find_held(tx, &key, holder)?;
+        if to.space() != key.space {
+            return Ok(None);
+        }
         let Some((row, lease)) = held else { return Ok(None) };
         let token = if lease.is_sharer != to.is_exclusive() {
             // The lease already has the requested mode.
@@ -32,7 +37,8 @@ pub(crate) async fn convert(client: &Client, claim: &Claim, token: u64, to: Shar
         } else if leases::sharer(tx, Sql::FirstOtherSharer, &key, holder)?.is_some() {
             return Ok(None);
         } else {
-            let (token, flags) = (row.next_token()?, Row::exclusive_flags(Some(&row), holder, Share::Write));
+            let token = row.next_token()?;
+            let flags = Row::exclusive_flags(Some(&row), holder, Share::Write);
             tx.execute(Sql::Upgrade, &key, params![bytes_of(holder), token, tx.after(ttl), flags])?;
             tx.execute(Sql::DeleteSharer, &key, params![bytes_of(holder)])?;
             leases::clear_sharers(tx, &key, &row, holder)?;
@@ -49,7 +55,8 @@ pub(crate) async fn raise(client: &Client, claim: &Claim, number: u64) -> Result
         let text = format!("{}: token {number} is too large for a lock file", client.path.display());
         Error::refused(ErrorKind::Protocol, text)
     })?;
-    let (key, holder) = (Key::of(claim), claim.holder());
+    let key = Key::of(claim);
+    let holder = claim.holder();
     let raise = client.run(OpKind::Write, move |tx| {
         // The lease's own token is compared, because other sharers raise the name's last token too.
         let held = leases::find_held(tx, &key, holder)?.filter(|(_, lease)| lease.token <= number);

@@ -63,7 +63,8 @@ pub(crate) fn end(
     token: i64,
     until: Option<i64>,
 ) -> OpResult<()> {
-    let (holder, nobody) = (bytes_of(lease.holder), || bytes_of(Holder::fresh()));
+    let holder = bytes_of(lease.holder);
+    let nobody = || bytes_of(Holder::fresh());
     match (lease.is_sharer, until) {
         (false, None) => tx.execute(Sql::Free, key, params![token])?,
         (false, Some(until)) => tx.execute(Sql::Vacate, key, params![token, nobody(), until])?,

@@ -9,7 +9,9 @@ use crate::layout::record::bytes_of;
 use crate::layout::statements::Sql;
 
 pub(crate) async fn publish(client: &Client, claim: &Claim, value: &[u8]) -> Result<bool> {
-    let (key, holder, value) = (Key::of(claim), bytes_of(claim.holder()), value.to_vec());
+    let key = Key::of(claim);
+    let holder = bytes_of(claim.holder());
+    let value = value.to_vec();
     let publish = client.run(OpKind::Write, move |tx| {
         let values = params![holder, value, tx.now()];
         Ok(tx.execute(Sql::Publish, &key, values)? || tx.execute(Sql::PublishSharer, &key, values)?)

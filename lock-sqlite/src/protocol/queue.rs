@@ -64,7 +64,8 @@ pub(super) fn ahead(
     limit: i64,
     checked: i64,
 ) -> OpResult<Option<Ahead>> {
-    let (inode, now) = (tx.open.file.inode, tx.now());
+    let inode = tx.open.file.inode;
+    let now = tx.now();
     let mut ahead = Ahead { count: 0, least: i64::MAX, strictest: 0, turns: 0, lapse_in: Duration::MAX };
     tx.scan(Sql::Entries, key, params![now, 0, position.unwrap_or(i64::MAX) - 1], |row| {
         let entry = Entry::read(row)?;
@@ -74,7 +75,8 @@ pub(super) fn ahead(
             ahead.turns += u32::from(entry.limit < Share::Read.limit());
             ahead.lapse_in = ahead.lapse_in.min(left);
             if i64::from(entry.limit) < ahead.least && ahead.count <= checked {
-                (ahead.least, ahead.strictest) = (entry.limit.into(), entry.position);
+                ahead.least = entry.limit.into();
+                ahead.strictest = entry.position;
             }
         }
         Ok(ahead.count < limit)
@@ -87,7 +89,8 @@ pub(crate) fn waiters(tx: &mut Transaction<'_>, key: &Key, positions: RangeInclu
     if !queue::exists(tx.db)? {
         return Ok(Vec::new());
     }
-    let (inode, now) = (tx.open.file.inode, tx.now());
+    let inode = tx.open.file.inode;
+    let now = tx.now();
     let mut waiters = tx.query(Sql::Entries, key, params![now, positions.start(), positions.end()], |row| {
         let entry = Entry::read(row)?;
         let mut by = queue::read_waiter(row, &entry, key.space, now)?;
@@ -117,9 +120,12 @@ pub(super) fn enter(tx: &mut Transaction<'_>, key: &Key, claim: &Claim, has_hear
         tx.db.execute_batch(queue::CREATE)?;
     }
     let ttl = Contention::entry_ttl(claim.name());
-    let (now, until) = (tx.now(), tx.after(if has_heartbeat { ttl.max(STORED_TTL) } else { ttl }));
+    let now = tx.now();
+    let until = tx.after(if has_heartbeat { ttl.max(STORED_TTL) } else { ttl });
     let info = queue::entry_info(claim.info(), has_heartbeat);
-    let (holder, most, writes) = (bytes_of(claim.holder()), claim.share().limit(), claim.share() == Share::Write);
+    let holder = bytes_of(claim.holder());
+    let most = claim.share().limit();
+    let writes = claim.share() == Share::Write;
     if !tx.execute(Sql::ExtendEntry, key, params![holder, most, writes, until, info])? {
         tx.execute(Sql::InsertEntry, key, params![holder, most, writes, until, info, now])?;
     }
@@ -133,7 +139,8 @@ pub(super) fn enter(tx: &mut Transaction<'_>, key: &Key, claim: &Claim, has_hear
 /// Deletes the entry of a holder that is granted, and the lapsed ones that it overtakes. The table must exist.
 pub(super) fn serve(tx: &mut Transaction<'_>, key: &Key, holder: Holder) -> OpResult<()> {
     let position = find(tx, key, holder)?.map_or(i64::MAX, |entry| entry.position);
-    let (inode, now) = (tx.open.file.inode, tx.now());
+    let inode = tx.open.file.inode;
+    let now = tx.now();
     for entry in tx.query(Sql::Entries, key, params![now, 0, position - 1], Entry::read)? {
         if remaining(inode, key, &entry, now).is_zero() {
             tx.execute(Sql::DeleteEntry, key, params![bytes_of(entry.holder)])?;

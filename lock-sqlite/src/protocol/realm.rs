@@ -40,7 +40,8 @@ pub(super) fn check_for_lost_rows(tx: &mut Transaction<'_>, expected: i64) -> Op
     }
     if lost > 0 {
         tx.db.execute_batch(END_ORPHANS)?;
-        let (realm, path) = (start(tx)?, tx.open.file.path.display());
+        let realm = start(tx)?;
+        let path = tx.open.file.path.display();
         tracing::warn!(%path, lost, %realm, "rows were deleted from the lock file; starting a new realm, which fences must adopt");
     }
     Ok(())

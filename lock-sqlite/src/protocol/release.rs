@@ -11,7 +11,9 @@ use crate::layout::statements::Sql;
 
 /// Needs no sync: a power loss ends all leases, and the name's token was synced with the grant.
 pub(crate) async fn release(client: &Client, claim: &Claim, linger: Duration) -> Result<ReleaseOutcome> {
-    let (key, holder, token) = (Key::of(claim), claim.holder(), claim.token());
+    let key = Key::of(claim);
+    let holder = claim.holder();
+    let token = claim.token();
     if claim.queues() && matches!(token, None | Some(0)) {
         Heartbeat::of(client.inode, &key, holder).stop();
     }

@@ -24,9 +24,13 @@ pub(crate) async fn renew(client: &Client, batch: &RenewalBatch) -> Result<()> {
     let outcomes: Vec<_> = renewal.await.inspect_err(|error| {
         // Other processes find a different file at the path, in which these leases do not exist.
         if client.shared.gone().is_some() {
-            entries.iter().for_each(|entry| entry.lost(error.clone()));
+            for entry in &entries {
+                entry.lost(error.clone());
+            }
         }
     })?;
-    entries.iter().zip(outcomes).for_each(|(entry, outcome)| entry.answer(outcome));
+    for (entry, outcome) in entries.iter().zip(outcomes) {
+        entry.answer(outcome);
+    }
     Ok(())
 }

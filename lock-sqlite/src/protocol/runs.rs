@@ -29,8 +29,10 @@ pub(crate) async fn replace(
     before: Option<&StoredRuns>,
     text: Option<&str>,
 ) -> Result<bool> {
-    let (key, holder) = (Key { space: Space::Locks, name: name.clone() }, holder.map(Claim::holder));
-    let (before, text) = (before.map(|before| before.text.clone()), text.map(str::to_owned));
+    let key = Key { space: Space::Locks, name: name.clone() };
+    let holder = holder.map(Claim::holder);
+    let before = before.map(|before| before.text.clone());
+    let text = text.map(str::to_owned);
     let replace = client.run(OpKind::Write, move |tx| {
         let holds = match holder {
             Some(holder) => leases::find(tx, &key)?.is_some_and(|row| row.lease_of(holder).is_some()),
@@ -50,7 +52,8 @@ pub(crate) async fn replace(
 }
 
 pub(crate) async fn list(client: &Client, after: Option<&LockName>, limit: usize) -> Result<Vec<LockName>> {
-    let (after, limit) = (after.map_or("", LockName::as_str).to_owned(), i64::try_from(limit).unwrap_or(i64::MAX));
+    let after = after.map_or("", LockName::as_str).to_owned();
+    let limit = i64::try_from(limit).unwrap_or(i64::MAX);
     let list = client.run(OpKind::Read, move |tx| {
         if !has_column(tx.db, "runs", "*")? {
             return Ok(Vec::new());

@@ -10,7 +10,9 @@ use crate::client::{Client, Unmet};
 use crate::layout::keys::Key;
 
 pub(crate) async fn wait(client: &Client, claim: &Claim, held: &Contention) -> Result<()> {
-    let (state, claim, retry_at) = (claim.store_state_if_any::<acquire::IsBlocked>(), claim.clone(), held.version);
+    let state = claim.store_state_if_any::<acquire::IsBlocked>();
+    let claim = claim.clone();
+    let retry_at = held.version;
     let waited = client.watch(Key::of(&claim), move |tx, key| {
         let row = leases::find(tx, key)?;
         let Admission::Blocked(blocked) = evaluate(tx, key, row.as_ref(), &claim)? else { return Ok(None) };

@@ -97,7 +97,8 @@ pub(crate) async fn evict_waiter(cx: &Context, name: &LockName, seen: &HeldBy) -
         |why: &str| Error::invalid_config(format!("cannot evict a waiter for \"{name}\": {why}; stop its process"));
     // Another program may not check its own node after a wait.
     let holder = seen.holder.ok_or_else(|| refuse("it is another program"))?;
-    let (dir, marker) = (cx.layout.dir(name, seen.share.space()), cx.layout.eviction_marker(holder));
+    let dir = cx.layout.dir(name, seen.share.space());
+    let marker = cx.layout.eviction_marker(holder);
     // The marker ends with this session, which sends no heartbeats once it is dropped.
     let session = cx.client.open(EVICTION_MARKER_TTL, true).await?;
     for _ in 0..MAX_EVICTION_ATTEMPTS {
@@ -123,7 +124,8 @@ pub(crate) async fn evict_waiter(cx: &Context, name: &LockName, seen: &HeldBy) -
             deleted => {
                 deleted.writing(EVICTING)?;
                 let mut evicted = cx.held_by(&entry);
-                (evicted.token, evicted.waiting) = (None, true);
+                evicted.token = None;
+                evicted.waiting = true;
                 return Ok(Some(Eviction::new(evicted, None, Duration::ZERO)));
             }
         }

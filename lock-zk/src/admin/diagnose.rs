@@ -93,7 +93,8 @@ async fn server_findings(config: &ZkConfig, server: &str) -> Result<Vec<Finding>
 }
 
 async fn ensemble_findings(cx: &Context, known: &Ensemble) -> Result<[Finding; 5]> {
-    let (config, node) = (cx.client.config(), cx.realm.clone());
+    let config = cx.client.config();
+    let node = cx.realm.clone();
     let read_realm = |client| async move { node.read(&client).await };
     let (access, voters, now, longest) = join4(
         limited(config, || access_finding(cx)),
@@ -173,9 +174,10 @@ fn status_findings(answer: &str) -> [Finding; 2] {
         let first_line = answer.lines().next().unwrap_or("an empty response");
         let unknown = Finding::info("version", "unknown: no response to the four-letter command srvr");
         // A server that has lost its quorum.
-        let server = match first_line.contains("not currently serving") {
-            true => Finding::warning("server", format!("not serving clients: {first_line}")),
-            false => Finding::info("server", format!("reachable, but does not report its state: {first_line}")),
+        let server = if first_line.contains("not currently serving") {
+            Finding::warning("server", format!("not serving clients: {first_line}"))
+        } else {
+            Finding::info("server", format!("reachable, but does not report its state: {first_line}"))
         };
         return [server, unknown];
     };

@@ -41,10 +41,17 @@ impl Members {
     /// A refused probe leaves its part unknown, and an interrupted one fails.
     pub(super) async fn probe(client: &Arc<Client>) -> Result<Members> {
         let (voters, standalone) = join(client.read_retrying(read_voters), client.read_retrying(is_standalone)).await;
-        Ok(Members {
-            voters: unless_interrupted(voters)?.unwrap_or_else(Err),
-            is_standalone: unless_interrupted(standalone)?.unwrap_or(false),
-        })
+        let voters = match voters {
+            Ok(voters) => voters,
+            Err(error) if is_interruption(&error) => return Err(error),
+            Err(refusal) => Err(refusal.to_string()),
+        };
+        let is_standalone = match standalone {
+            Ok(is_standalone) => is_standalone,
+            Err(error) if is_interruption(&error) => return Err(error),
+            Err(_) => false,
+        };
+        Ok(Members { voters, is_standalone })
     }
 }
 
@@ -99,15 +106,6 @@ impl Ensemble {
     }
 }
 
-/// Returns a probe's answer or the reason for its refusal. Fails if it was interrupted.
-fn unless_interrupted<T>(outcome: Result<T>) -> Result<Result<T, String>> {
-    match outcome {
-        Ok(answer) => Ok(Ok(answer)),
-        Err(error) if is_interruption(&error) => Err(error),
-        Err(error) => Ok(Err(error.to_string())),
-    }
-}
-
 /// Returns `minSessionTimeout`. It opens a session only if `short` does not show that.
 async fn probe_shortest_session(
     client: &Arc<Client>,
@@ -126,7 +124,8 @@ async fn probe_shortest_session(
 }
 
 fn choose_tick(shortest: Duration, longest: Option<Duration>, is_standalone: bool) -> Duration {
-    let (tick, standalone) = (estimate_tick(shortest, longest), estimate_standalone_tick(shortest, longest));
+    let tick = estimate_tick(shortest, longest);
+    let standalone = estimate_standalone_tick(shortest, longest);
     if tick != standalone && is_standalone {
         return standalone;
     }

@@ -59,7 +59,8 @@ pub(crate) async fn waiters(cx: &Context, name: &LockName, space: Space) -> Resu
     let describe = |waiter: &ListedEntry| {
         let mut by = cx.held_by(waiter);
         by.ahead = queue.position_of(&waiter.entry_name.node).and_then(|ahead| u32::try_from(ahead).ok());
-        (by.token, by.waiting) = (None, true);
+        by.token = None;
+        by.waiting = true;
         by
     };
     Ok(waiters.iter().map(describe).collect())

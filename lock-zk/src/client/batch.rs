@@ -96,7 +96,8 @@ impl BatchExecutor for WriteSender {
 impl WriteSender {
     pub(crate) fn new(client: SessionClient, session_id: i64, session_node: String) -> Arc<WriteSender> {
         let batcher = Batcher::new("zookeeper", MAX_BATCH_WRITES).with_in_flight(TARGET_IN_FLIGHT, MAX_IN_FLIGHT);
-        let (batcher, has_session_node) = (batcher.in_background(), AtomicBool::new(true));
+        let batcher = batcher.in_background();
+        let has_session_node = AtomicBool::new(true);
         Arc::new(WriteSender { client, session_id, session_node, has_session_node, batcher })
     }
 
@@ -142,7 +143,10 @@ impl WriteSender {
                 }
                 Err(MultiWriteError::RequestFailed { source }) => {
                     let all = alone.into_iter().chain(batch);
-                    return all.for_each(|pending| pending.reply.send(Ok(Err(source.clone()))));
+                    for pending in all {
+                        pending.reply.send(Ok(Err(source.clone())));
+                    }
+                    return;
                 }
                 // One operation failed, so none was applied.
                 Err(MultiWriteError::OperationFailed { index, .. }) => {

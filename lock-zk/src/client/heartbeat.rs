@@ -45,7 +45,9 @@ impl Heartbeat {
 
     /// Creates the node under `parent`, which counts as the first write. Returns its transaction id.
     pub(crate) async fn create_node(&self, clock: &Clock, parent: &str, acls: Acls<'static>) -> CallResult<i64> {
-        let (client, mode, sent) = (self.client.unlimited()?, CreateMode::Ephemeral.with_acls(acls), clock.now());
+        let client = self.client.unlimited()?;
+        let mode = CreateMode::Ephemeral.with_acls(acls);
+        let sent = clock.now();
         let mut created = client.create(&self.node, b"", &mode).await;
         if created == Err(ZkError::NoNode) {
             make_container(&client, parent, acls).await?;
@@ -80,7 +82,8 @@ impl Heartbeat {
     }
 
     async fn write(&self, clock: &Clock) -> CallResult<AnsweredWrite> {
-        let (client, sent) = (self.client.unlimited()?, clock.now());
+        let client = self.client.unlimited()?;
+        let sent = clock.now();
         // If the node was deleted, a quorum has still agreed on that reply.
         client.set_data(&self.node, b"", None).await.or_missing().writing("renewing")?;
         Ok(AnsweredWrite { sent, answered: clock.now() })

@@ -176,7 +176,8 @@ impl Client {
         limit: Duration,
         call: impl FnOnce(ZkClient) -> F + Send + 'static,
     ) -> Result<T> {
-        let (this, server) = (self.clone(), server.to_owned());
+        let this = self.clone();
+        let server = server.to_owned();
         let calling = async move {
             let client = this.dialer.connect_to(server, limit).await?;
             let states = client.state_watcher();

@@ -97,7 +97,8 @@ pub(crate) fn delete_node(
 
 /// Reads a node's data as a quorum knows it, in one round trip.
 pub(crate) async fn read_synced(client: &ZkClient, path: &str) -> Result<Option<Vec<u8>>, ZkError> {
-    let (synced, read) = (client.sync(path), client.get_data(path));
+    let synced = client.sync(path);
+    let read = client.get_data(path);
     synced.await?;
     read.await.map(|(data, _)| data).or_missing()
 }

@@ -40,7 +40,8 @@ impl ServerTime {
         if let Some(stamp) = recent {
             return Ok(extrapolate(stamp, clock));
         }
-        let (client, own) = (client.clone(), clock.clone());
+        let client = client.clone();
+        let own = clock.clone();
         let read = async move { Ok((client.read(move |zk| stamp_node(zk, parent, acls)).await?, own.now())) };
         let stamp = self.in_flight.run(|| read).await?;
         *locked(&self.latest) = Some(stamp);
@@ -54,7 +55,8 @@ fn extrapolate((time, answered): (i64, Moment), clock: &Clock) -> i64 {
 
 async fn stamp_node(client: ZkClient, parent: String, acls: Acls<'static>) -> CallResult<i64> {
     const ACTION: &str = "reading the servers' clock";
-    let (node, mode) = (session_node(&client, &parent), CreateMode::Ephemeral.with_acls(acls));
+    let node = session_node(&client, &parent);
+    let mode = CreateMode::Ephemeral.with_acls(acls);
     for _ in 0..MAX_CREATE_ATTEMPTS {
         let written = match client.set_data(&node, b"", None).await {
             Err(ZkError::NoNode) => client.create(&node, b"", &mode).await.map(|(stat, _)| stat),

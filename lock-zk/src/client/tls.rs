@@ -38,8 +38,11 @@ fn with_files(connector: Connector, files: &TlsFiles) -> Result<Connector> {
 
 /// Replaces a connection error with a certificate error, if a certificate is refused at every server.
 pub(crate) async fn explain(error: Error, config: &ZkConfig) -> Error {
-    let tls = config.tls.as_ref().filter(|_| error.kind() == ErrorKind::Unavailable).and_then(client_config);
-    let (Some(tls), Ok(background)) = (tls, runtime::background()) else { return error };
+    if error.kind() != ErrorKind::Unavailable {
+        return error;
+    }
+    let Some(tls) = config.tls.as_ref().and_then(client_config) else { return error };
+    let Ok(background) = runtime::background() else { return error };
     let attempts = config.servers.iter().map(|server| background.spawn(refusal(server.clone(), tls.clone())));
     let refusals: Option<Vec<_>> = join_all(attempts).await.into_iter().map(|found| found.ok().flatten()).collect();
     let Some(why) = refusals.and_then(|mut refusals| refusals.pop()) else { return error };

@@ -236,7 +236,11 @@ fn parse_form(start: &str) -> Option<(Form, Option<Share>)> {
 /// Formats the holder as a Curator GUID.
 fn guid(holder: Holder) -> String {
     let digits = holder.to_string();
-    let (a, b, c, d, e) = (&digits[..8], &digits[8..12], &digits[12..16], &digits[16..20], &digits[20..]);
+    let a = &digits[..8];
+    let b = &digits[8..12];
+    let c = &digits[12..16];
+    let d = &digits[16..20];
+    let e = &digits[20..];
     format!("{a}-{b}-{c}-{d}-{e}")
 }
 

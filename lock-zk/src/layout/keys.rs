@@ -114,7 +114,10 @@ impl Layout {
     pub(crate) fn entry_node<'a>(&self, path: &'a str) -> Option<&'a str> {
         let (lock_node, entry) = path.strip_prefix(&self.base)?.strip_prefix('/')?.split_once('/')?;
         let entry = entry.strip_prefix(LEASES_NODE).and_then(|rest| rest.strip_prefix('/')).unwrap_or(entry);
-        self.name_of(lock_node).filter(|_| !entry.contains('/')).map(|_| entry)
+        if entry.contains('/') {
+            return None;
+        }
+        self.name_of(lock_node).map(|_| entry)
     }
 }
 

@@ -77,8 +77,13 @@ impl Queue {
     /// holders alone would admit the share, and otherwise the first holder.
     pub(crate) fn obstacle(&self, share: Share) -> Option<(&EntryName, bool)> {
         let held = self.holders().len();
-        let waiter = self.entries.get(held).filter(|_| self.admits(held, share));
-        waiter.map(|waiter| (waiter, true)).or_else(|| Some((self.entries.first()?, false)))
+        if let Some(waiter) = self.entries.get(held)
+            && self.admits(held, share)
+        {
+            return Some((waiter, true));
+        }
+        let holder = self.entries.first()?;
+        Some((holder, false))
     }
 
     /// The fewest entries whose existence proves that the one at this position was never admitted; `None` if there

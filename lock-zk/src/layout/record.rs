@@ -107,11 +107,14 @@ impl ListedEntry {
     /// A description of a holder that is another program.
     pub(crate) fn foreign_info(&self) -> Option<HolderInfo> {
         let node = &self.entry_name.node;
-        let text = match self.data == CURATOR_REVOKE {
-            true => format!("asked to give it back (__REVOKE__), node {node}"),
-            false if self.is_own_value() => return None,
-            false if self.is_data() => format!("not a lock: persistent node {node}"),
-            false => format!("another program, node {node}"),
+        let text = if self.data == CURATOR_REVOKE {
+            format!("asked to give it back (__REVOKE__), node {node}")
+        } else if self.is_own_value() {
+            return None;
+        } else if self.is_data() {
+            format!("not a lock: persistent node {node}")
+        } else {
+            format!("another program, node {node}")
         };
         Some(HolderInfo::new("", 0, &text))
     }

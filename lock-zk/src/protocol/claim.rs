@@ -154,7 +154,9 @@ impl QueueEntry {
 
     /// Returns the name of the claim's node. After an unanswered write, it is looked up by its holder.
     pub(super) async fn find_node(&self, client: &ZkClient, holder: Holder) -> CallResult<Option<EntryName>> {
-        if let Some(node) = self.node.as_ref().filter(|_| !self.in_doubt) {
+        if !self.in_doubt
+            && let Some(node) = self.node.as_ref()
+        {
             return Ok(EntryName::parse(node.name.clone(), self.dir.space));
         }
         let queue = read_queue(client, &self.dir, true).await?;
@@ -163,7 +165,8 @@ impl QueueEntry {
 
     /// Reads a node of this entry's queue on its session.
     pub(super) async fn read_node(&self, name: &EntryName) -> CallResult<Option<ListedEntry>> {
-        let (dir, name) = (self.dir.clone(), name.clone());
+        let dir = self.dir.clone();
+        let name = name.clone();
         self.session.client.call(|client| async move { read_entry(&client, &dir, &name).await }).await
     }
 
@@ -181,12 +184,17 @@ impl QueueEntry {
     /// Records that a node may exist from now on.
     pub(super) fn creating(&mut self) {
         self.reservation.set_may_have_node(true);
-        (self.end, self.predecessor) = (Arc::default(), None);
-        (self.node, self.in_doubt, self.granted, self.sole) = (None, true, false, None);
+        self.end = Arc::default();
+        self.predecessor = None;
+        self.node = None;
+        self.in_doubt = true;
+        self.granted = false;
+        self.sole = None;
     }
 
     pub(super) fn created(&mut self, node: &EntryNode) {
-        (self.node, self.in_doubt) = (Some(node.clone()), false);
+        self.node = Some(node.clone());
+        self.in_doubt = false;
     }
 
     /// Records that no node exists, and that none can appear.
@@ -197,7 +205,8 @@ impl QueueEntry {
 
     /// Records that the node was deleted. A doubt remains, because an abandoned request may still create another.
     pub(super) fn deleted(&mut self) {
-        (self.node, self.granted) = (None, false);
+        self.node = None;
+        self.granted = false;
         self.reservation.set_may_have_node(self.in_doubt);
     }
 }

@@ -31,7 +31,9 @@ async fn try_convert(cx: &Context, claim: &Claim, token: u64, to: Share) -> Resu
     let change = ClaimState::of(claim).begin_change().await;
     let is_convertible = |entry: &QueueEntry| entry.granted && entry.dir.space == to.space();
     let Some(entry) = QueueEntry::of(claim).filter(is_convertible) else { return Ok(None) };
-    let (session, claim, acls) = (entry.session.clone(), claim.clone(), cx.acls);
+    let session = entry.session.clone();
+    let claim = claim.clone();
+    let acls = cx.acls;
     // Once begun, it completes even if this future is dropped: a reader must not remain half a writer.
     let convert = move |client| async move {
         let _change = change;
@@ -95,7 +97,8 @@ impl Conversion {
     fn finish(&self, name: EntryName, token: i64) -> i64 {
         self.entry.update(&self.claim, |entry| {
             entry.created(&EntryNode { name: name.node, token });
-            (entry.sole, entry.lacks_since) = (None, false);
+            entry.sole = None;
+            entry.lacks_since = false;
         });
         token
     }
@@ -105,7 +108,8 @@ impl Conversion {
     /// Later arrivals have seen a writer, and wait. An earlier one may hold the name, or waits with a smaller
     /// token and must be served first.
     async fn token_if_alone(&self, writer: &EntryName) -> CallResult<Option<i64>> {
-        let (client, dir) = (&self.client, &self.entry.dir);
+        let client = &self.client;
+        let dir = &self.entry.dir;
         for _ in 0..MAX_NEIGHBOUR_READS {
             let queue = read_queue(client, dir, false).await?;
             if queue.position_of(&writer.node) != Some(0) {
@@ -133,7 +137,8 @@ impl Conversion {
         token: Option<i64>,
     ) -> CallResult<Option<EntryName>> {
         let QueueEntry { dir, session, since, .. } = &self.entry;
-        let (old, new) = (dir.entry_path(old), old.converted(self.claim.holder(), to, form));
+        let new = old.converted(self.claim.holder(), to, form);
+        let old = dir.entry_path(old);
         let data = claim_record(&self.claim, session.ttl, *since, token).encode();
         let mode = CreateMode::Ephemeral.with_acls(self.acls);
         if !replace_node(&self.client, &old, &dir.node_path(&new), &data, &mode).await.writing("converting a lease")? {

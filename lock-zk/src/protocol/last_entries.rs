@@ -65,7 +65,8 @@ impl LastEntries {
 
     /// Adds a new entry. Returns the one directly ahead of it, if that belongs to this session too.
     pub(super) fn add(&self, dir: &str, mut entry: LastEntry) -> Option<LastEntry> {
-        let (mut all, number) = (locked(&self.0), entry.number);
+        let mut all = locked(&self.0);
+        let number = entry.number;
         match all.get(dir) {
             // Replies may be processed out of order.
             Some(last) if last.number > number => return None,
@@ -116,7 +117,8 @@ mod tests {
     #[test]
     fn ended_entry_is_not_followed() {
         let all = LastEntries::default();
-        let (first, second) = (entry(1), entry(2));
+        let first = entry(1);
+        let second = entry(2);
         all.add("/a", first.clone());
         all.add("/a", second.clone());
         all.end("/a", &first.end, true);

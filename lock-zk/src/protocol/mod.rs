@@ -71,7 +71,9 @@ impl Context {
     pub(crate) fn held_by(&self, entry: &ListedEntry) -> HeldBy {
         let record = entry.record.as_ref();
         let mut by = HeldBy::default();
-        (by.holder, by.share, by.value) = (entry.holder(), entry.entry_name.share, entry.value());
+        by.holder = entry.holder();
+        by.share = entry.entry_name.share;
+        by.value = entry.value();
         by.held_for = record.and_then(HolderRecord::held_for);
         by.vacant = entry.is_vacant();
         by.info = record.map_or_else(|| entry.foreign_info(), |record| Some(record.info.clone()));
@@ -87,7 +89,10 @@ impl Context {
     fn obstacle(&self, entry: Option<ListedEntry>, is_waiter: bool) -> Result<HeldBy> {
         entry.as_ref().map(ListedEntry::refuse_data).transpose()?;
         let mut by = entry.map(|entry| self.held_by(&entry)).unwrap_or_default();
-        (by.waiting, by.token) = (is_waiter, by.token.take().filter(|_| !is_waiter));
+        by.waiting = is_waiter;
+        if is_waiter {
+            by.token = None;
+        }
         Ok(by)
     }
 
@@ -106,9 +111,10 @@ impl Context {
         Box::pin(async move {
             let dir = self.layout.dir(claim.name(), claim.share().space());
             loop {
-                let session = match claim.is_fixed() {
-                    true => self.open_session(claim.ttl().max(self.min_ttl()), true).await?,
-                    false => self.sessions.for_claim(self, claim).await?,
+                let session = if claim.is_fixed() {
+                    self.open_session(claim.ttl().max(self.min_ttl()), true).await?
+                } else {
+                    self.sessions.for_claim(self, claim).await?
                 };
                 // All claims that waited for a session get it at once, and may fill it. The rest open the next one.
                 if let Some(entry) = QueueEntry::new(dir.clone(), session) {
@@ -121,9 +127,12 @@ impl Context {
     /// Opens a session for renewed leases, or for one fixed lease.
     fn open_session(&self, ttl: Duration, is_fixed: bool) -> BoxFuture<'_, Result<Arc<ZkSession>>> {
         Box::pin(async move {
-            let (clock, parent, latest_zxid) =
-                (self.clock.clone(), self.layout.sessions_path(), self.latest_zxid.clone());
-            let (tick, min_ttl, acls) = (self.tick, self.min_ttl(), self.acls);
+            let clock = self.clock.clone();
+            let parent = self.layout.sessions_path();
+            let latest_zxid = self.latest_zxid.clone();
+            let tick = self.tick;
+            let min_ttl = self.min_ttl();
+            let acls = self.acls;
             let establish = move |opened: OpenedSession| async move {
                 if opened.ttl < min_ttl {
                     let text = format!(

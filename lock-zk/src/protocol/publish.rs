@@ -19,7 +19,9 @@ use crate::layout::record::{ListedEntry, claim_record};
 pub(crate) async fn publish(claim: &Claim, value: &[u8]) -> Result<bool> {
     let change = ClaimState::of(claim).begin_change().await;
     let Some(entry) = QueueEntry::of(claim).filter(|entry| entry.granted) else { return Ok(false) };
-    let (session, holder, mut data) = (entry.session.clone(), claim.holder(), value.to_vec());
+    let session = entry.session.clone();
+    let holder = claim.holder();
+    let mut data = value.to_vec();
     let fresh = claim_record(claim, session.ttl, entry.since, None);
     let publish = move |client: ZkClient| async move {
         let _change = change;
@@ -56,7 +58,8 @@ pub(crate) async fn changed(cx: &Context, name: &LockName, seen: &[HeldBy]) -> R
 async fn watch_holders(client: ZkClient, dir: QueueDir) -> CallResult<Option<(Vec<ListedEntry>, Vec<OneshotWatcher>)>> {
     const ACTION: &str = "observing";
     let mut queue = read_queue(&client, &dir, true).await?;
-    let (mut holders, mut watchers) = (Vec::new(), Vec::new());
+    let mut holders = Vec::new();
+    let mut watchers = Vec::new();
     if queue.entries.first().is_none_or(|first| !first.share.is_exclusive()) {
         let Some((nodes, watcher)) = client.list_and_watch_children(&dir.path).await.or_missing().reading(ACTION)?
         else {

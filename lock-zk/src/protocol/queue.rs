@@ -145,7 +145,8 @@ impl QueueReader {
 
     /// Counts a caller, and returns the number of others.
     pub(super) fn register(&self, dir: &QueueDir, sync: bool) -> (Interest, usize) {
-        let (key, mut all) = ((dir.clone(), sync), locked(&self.0));
+        let key = (dir.clone(), sync);
+        let mut all = locked(&self.0);
         let permits = || Arc::new(Semaphore::new(MAX_READS_IN_FLIGHT));
         let pending =
             all.entry(key.clone()).or_insert_with(|| PendingReads { permits: permits(), unsent: None, interested: 0 });
@@ -187,7 +188,8 @@ impl DirWatcher {
             return watch.clone();
         }
         watches.retain(|_, watch| is_armed(watch));
-        let (client, QueueDir { path, space }) = (client.clone(), dir.clone());
+        let client = client.clone();
+        let QueueDir { path, space } = dir.clone();
         let set = move |client: ZkClient| async move {
             let (nodes, watcher) = client.list_and_watch_children(&path).await.reading("waiting")?;
             Ok((Arc::new(Queue::of(nodes, space)), watcher.changed().map(drop).boxed().shared()))

@@ -137,7 +137,8 @@ impl RealmNode {
 
     /// Starts a new realm, which this handle's tokens have from now on.
     pub(crate) async fn replace(self: &Arc<Self>, client: &Arc<Client>) -> Result<Realm> {
-        let (node, fresh) = (self.clone(), Realm::fresh("zk"));
+        let node = self.clone();
+        let fresh = Realm::fresh("zk");
         let write = |client: ZkClient| async move {
             // A session that is opened meanwhile may find either realm.
             locked(&node.known).pending = Some(fresh.clone());

@@ -43,7 +43,8 @@ pub(crate) async fn replace(
     let is_of_lock = claim.name() == name && claim.share().space() == Space::Locks;
     let is_held = |entry: &QueueEntry| is_of_lock && entry.granted && entry.session.client.may_be_alive();
     let Some(entry) = QueueEntry::of(claim).filter(is_held) else { return Ok(false) };
-    let (session, holder) = (entry.session.clone(), claim.holder());
+    let session = entry.session.clone();
+    let holder = claim.holder();
     let commit = move |client: ZkClient| async move {
         match entry.find_node(&client, holder).await?.filter(|own| own.share.is_exclusive()) {
             // A node that was granted holds the lock for as long as it exists.
@@ -102,7 +103,8 @@ impl RecordWrite {
     }
 
     async fn send(&self, client: &ZkClient, required: Option<&str>) -> Result<(), MultiWriteError> {
-        let (mut writer, mode) = (client.new_multi_writer(), CreateMode::Persistent.with_acls(self.acls));
+        let mut writer = client.new_multi_writer();
+        let mode = CreateMode::Persistent.with_acls(self.acls);
         let child = |version: u64| format!("{}/{version:016x}", self.path);
         if let Some(required) = required {
             writer.add_check_version(required, -1)?;

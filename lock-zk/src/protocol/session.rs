@@ -82,8 +82,11 @@ impl ZkSession {
         tick: Duration,
     ) -> Result<Arc<ZkSession>> {
         let OpenedSession { client, pending, ttl, .. } = opened;
-        let (id, node, states) = (client.session_id().0, session_node(&client, parent), client.state_watcher());
-        let (client, core) = (SessionClient::new(client), pending.established(id as u64, ttl));
+        let id = client.session_id().0;
+        let node = session_node(&client, parent);
+        let states = client.state_watcher();
+        let client = SessionClient::new(client);
+        let core = pending.established(id as u64, ttl);
         // An outage can undo a heartbeat that has run for a tick, and the next one takes another.
         core.renew_earlier_by(2 * tick);
         let session = Arc::new(ZkSession {

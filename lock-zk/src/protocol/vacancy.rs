@@ -37,7 +37,8 @@ pub(super) struct Vacancy {
 
 impl Vacancy {
     pub(super) fn after(cx: &Context, claim: &Claim, time: Duration) -> Vacancy {
-        let (nobody, time) = (Holder::fresh(), time.clamp(Duration::from_millis(1), MAX_NODE_TTL));
+        let nobody = Holder::fresh();
+        let time = time.clamp(Duration::from_millis(1), MAX_NODE_TTL);
         let data = encode_vacancy(nobody, Some(&claim_record(claim, time, None, None)), time);
         Vacancy { nobody, data, time, acls: cx.acls, lacks_ttl_nodes: cx.lacks_ttl_nodes.clone() }
     }
@@ -50,7 +51,8 @@ impl Vacancy {
         name: &'a EntryName,
     ) -> BoxFuture<'a, CallResult<bool>> {
         Box::pin(async move {
-            let (old, new) = (dir.entry_path(name), format!("{}/{}", dir.vacancies_path(), name.vacancy(self.nobody)));
+            let old = dir.entry_path(name);
+            let new = format!("{}/{}", dir.vacancies_path(), name.vacancy(self.nobody));
             let mode = CreateMode::Persistent.with_acls(self.acls);
             if !self.lacks_ttl_nodes.load(Ordering::Relaxed) {
                 match replace_node(client, &old, &new, &self.data, &mode.clone().with_ttl(self.time)).await {
@@ -110,9 +112,11 @@ fn delete_ended<'a>(cx: &'a Context, dir: &'a QueueDir, queue: &'a Queue) -> Box
         // Another session has seen them, and the read session's server may be behind.
         let found = read_entries(&cx.client, dir, queue.vacancies().cloned().collect(), true).await?;
         let now = cx.server_now().await?;
-        let (mut left, mut vacant_for) = (Vec::new(), None);
+        let mut left = Vec::new();
+        let mut vacant_for = None;
         for vacancy in found {
-            let (is_data, remaining) = (vacancy.is_data(), vacancy.vacant_for(now));
+            let is_data = vacancy.is_data();
+            let remaining = vacancy.vacant_for(now);
             let ListedEntry { path, entry_name, data, stat, .. } = vacancy;
             if is_data {
                 left.push(entry_name);

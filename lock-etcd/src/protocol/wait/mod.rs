@@ -74,7 +74,7 @@ impl Watches {
         state.update(&entry.key, |stored| {
             stored.predecessor = None;
             stored.handed_over_at =
-                handover.map(|it| it.revision).filter(|_| stored.create_revision == entry.create_revision);
+                if stored.create_revision == entry.create_revision { handover.map(|it| it.revision) } else { None };
             stored.expects_grant = expects_grant && stored.handed_over_at.is_none();
         });
         Ok(())
@@ -108,8 +108,10 @@ impl Watches {
     pub(super) fn last_of_long_queue(&self, range: &[u8]) -> Option<(Vec<u8>, i64, HeldBy)> {
         let watch = self.find(range)?;
         let state = locked(&watch.state);
-        let last = state.queue.last_key_value().filter(|_| state.queue.len() > MAX_SHORT_QUEUE as usize);
-        let (create_revision, key) = last?;
+        if state.queue.len() <= MAX_SHORT_QUEUE as usize {
+            return None;
+        }
+        let (create_revision, key) = state.queue.last_key_value()?;
         Some((key.clone(), *create_revision, state.known_holder.clone()))
     }
 

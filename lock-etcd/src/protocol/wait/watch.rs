@@ -157,7 +157,9 @@ impl Watch {
         let mut state = locked(&self.state);
         if !state.is_over() {
             state.phase = phase;
-            state.subscribers.values().for_each(|subscribers| subscribers.send_replace(()));
+            for subscribers in state.subscribers.values() {
+                subscribers.send_replace(());
+            }
         }
     }
 

@@ -123,7 +123,8 @@ impl Source {
         builder: &AmazonS3Builder,
         transport: &Transport,
     ) -> Result<Arc<Credentials<AwsCredential>>> {
-        let (login_timeout, timeout) = (config.login_timeout, config.response_timeout);
+        let login_timeout = config.login_timeout;
+        let timeout = config.response_timeout;
         let login = match self {
             Source::Key(key) => return Ok(Arc::new(Credentials::Fixed(Arc::new(key)))),
             Source::Provider(ProvidedKey { provider, key_id, session_token }) => {

@@ -101,11 +101,15 @@ fn merge(name: &str, config: &str, credentials: &str) -> Option<Settings> {
 /// The settings of the matching sections. INI libraries would mix nested settings, such as those under `s3 =`, with
 /// the profile's own.
 fn section(text: &str, matches: impl Fn(&str) -> bool) -> Option<Settings> {
-    let (mut found, mut is_inside, mut indent) = (None::<Settings>, false, usize::MAX);
+    let mut found = None::<Settings>;
+    let mut is_inside = false;
+    let mut indent = usize::MAX;
     for line in text.trim_start_matches('\u{feff}').split(['\r', '\n']) {
-        let (content, depth) = (line.trim(), line.len() - line.trim_start().len());
+        let content = line.trim();
+        let depth = line.len() - line.trim_start().len();
         if let Some((header, _)) = content.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
-            (is_inside, indent) = (matches(header.trim()), usize::MAX);
+            is_inside = matches(header.trim());
+            indent = usize::MAX;
             if is_inside {
                 found.get_or_insert_default();
             }
@@ -117,7 +121,10 @@ fn section(text: &str, matches: impl Fn(&str) -> bool) -> Option<Settings> {
             indent = depth;
             let key = key.trim().to_ascii_lowercase();
             let comment = [" #", " ;", "\t#", "\t;"].iter().filter_map(|start| value.find(start)).min();
-            let end = comment.filter(|_| key != "credential_process").unwrap_or(value.len());
+            let end = match comment {
+                Some(start) if key != "credential_process" => start,
+                _ => value.len(),
+            };
             found.get_or_insert_default().insert(key, value[..end].trim().to_owned());
         }
     }
@@ -151,7 +158,8 @@ mod tests {
 
     #[test]
     fn process_ranks_between_the_keys_of_the_two_files() {
-        let (key, process) = ("[default]\naws_access_key_id = id\n", "[default]\ncredential_process = get\n");
+        let key = "[default]\naws_access_key_id = id\n";
+        let process = "[default]\ncredential_process = get\n";
         assert_eq!(settings("default", &format!("{key}{process}"), "").unwrap(), ["credential_process=get"]);
         assert_eq!(settings("default", key, process).unwrap(), ["credential_process=get"]);
         assert_eq!(settings("default", process, key).unwrap(), ["aws_access_key_id=id", "credential_process=get"]);

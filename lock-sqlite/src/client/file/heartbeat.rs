@@ -35,9 +35,12 @@ impl Heartbeat {
 
     /// Extends the heartbeat `until` this time on the boot-time clock. Returns false if the system cannot do that.
     pub(crate) fn extend(self, until: i64) -> bool {
+        if !Owner::HAS_LARGE_OFFSETS {
+            return false;
+        }
         let byte = self.first_byte + (until / TICK_NANOS).rem_euclid(RANGE_BYTES);
         let mut uses = locked(&IN_USE);
-        let Some(file_use) = uses.get_mut(&self.inode).filter(|_| Owner::HAS_LARGE_OFFSETS) else { return false };
+        let Some(file_use) = uses.get_mut(&self.inode) else { return false };
         if file_use.owner.lock_shared(&file_use.file, byte).is_err() {
             return false;
         }
@@ -58,8 +61,11 @@ impl Heartbeat {
 
     /// The heartbeat's remaining time at `now`, if it was last extended by `ttl`; `None` if the system cannot tell.
     pub(crate) fn remaining(self, now: i64, ttl: Duration) -> Option<Duration> {
+        if !Owner::HAS_LARGE_OFFSETS {
+            return None;
+        }
         let uses = locked(&IN_USE);
-        let file_use = uses.get(&self.inode).filter(|_| Owner::HAS_LARGE_OFFSETS)?;
+        let file_use = uses.get(&self.inode)?;
         let byte = match file_use.heartbeats.get(&self.first_byte) {
             Some(byte) => Some(*byte),
             None => file_use.owner.find(&file_use.file, self.first_byte, self.first_byte + RANGE_BYTES).ok()?,

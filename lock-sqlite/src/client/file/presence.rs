@@ -99,7 +99,8 @@ impl Presence {
     /// another one. Two processes with different logs always see each other, since each announces
     /// its own before it checks.
     pub(crate) fn announce(&mut self, file: &LockFile, own_log: &WalFiles) -> Result<bool> {
-        let (mut uses, byte) = (locked(&IN_USE), byte(own_log));
+        let mut uses = locked(&IN_USE);
+        let byte = byte(own_log);
         let Some(file_use) = uses.get_mut(&self.inode) else { return Ok(false) };
         let announced = file_use.announce(byte).map_err(|failed| unknown_users(file, &failed))?;
         self.announced |= announced;
@@ -254,7 +255,8 @@ mod tests {
     #[test]
     fn process_locks_last_until_the_last_store_closes() {
         let (_directory, file, other) = setup();
-        let (first, second) = (join(&file).unwrap(), join(&file).unwrap());
+        let first = join(&file).unwrap();
+        let second = join(&file).unwrap();
         let byte = first.byte;
         drop(first);
         assert!(sees(&other, byte));

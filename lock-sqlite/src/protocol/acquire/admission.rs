@@ -40,7 +40,8 @@ pub(crate) struct Blocked {
 }
 
 pub(crate) fn evaluate(tx: &mut Transaction<'_>, key: &Key, row: Option<&Row>, claim: &Claim) -> OpResult<Admission> {
-    let (holder, share) = (claim.holder(), claim.share());
+    let holder = claim.holder();
+    let share = claim.share();
     let lease = row.map_or(Ok(None), |row| own_or_blocking_lease(tx, key, row, claim))?;
     let queues = claim.queues() && lease.as_ref().is_none_or(|lease| lease.holder != holder);
     let mut by = match lease {
@@ -76,7 +77,8 @@ pub(crate) fn evaluate(tx: &mut Transaction<'_>, key: &Key, row: Option<&Row>, c
         let is_exclusive = row.is_some_and(|row| row.held.is_some());
         let holders = if is_exclusive { 1 } else { count_sharers(tx, key, claim, MAX_COUNTED)?.0 };
         let (waiters, turns) = ahead.map_or((0, 0), |ahead| (ahead.count, ahead.turns));
-        blocked.by.ahead = u32::try_from(holders + waiters).ok().filter(|_| holders.max(waiters) < MAX_COUNTED);
+        let are_all_counted = holders.max(waiters) < MAX_COUNTED;
+        blocked.by.ahead = if are_all_counted { u32::try_from(holders + waiters).ok() } else { None };
         blocked.turns = turns;
     }
     Ok(Admission::Blocked(blocked))

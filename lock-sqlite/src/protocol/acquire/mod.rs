@@ -25,7 +25,9 @@ pub(crate) async fn request(client: &Client, claim: &Claim) -> Result<Attempt> {
     let is_blocked =
         claim.store_state_if_any::<IsBlocked>().is_some_and(|state| state.0.swap(false, Ordering::Relaxed));
     let kind = if is_blocked { OpKind::UnsyncedRequest } else { OpKind::Request };
-    let (key, owned, gives_up_at) = (Key::of(claim), claim.clone(), Instant::now() + client.busy_timeout / 2);
+    let key = Key::of(claim);
+    let owned = claim.clone();
+    let gives_up_at = Instant::now() + client.busy_timeout / 2;
     Ok(match client.try_run(kind, move |tx| attempt(tx, &key, &owned, gives_up_at)).await? {
         Attempt::Held(held) => {
             claim.store_state(|| IsBlocked(AtomicBool::new(true))).0.store(true, Ordering::Relaxed);
@@ -132,7 +134,8 @@ pub(super) fn grant(
         Some(row) => (row.next_token()?, None),
         None => new_row::count(tx)?,
     };
-    let (holder, now) = (claim.holder(), tx.now());
+    let holder = claim.holder();
+    let now = tx.now();
     let (sql, flags_or_limit) = if whole {
         (if row.is_some() { Sql::Grant } else { Sql::Insert }, Row::exclusive_flags(row, holder, claim.share()))
     } else {
@@ -140,7 +143,8 @@ pub(super) fn grant(
         tx.execute(Sql::DeleteEndedSharers, key, params![now])?;
         (Sql::InsertSharer, claim.share().limit().into())
     };
-    let (info, value) = (serde_json::to_string(claim.info()).unwrap_or_default(), claim.value());
+    let info = serde_json::to_string(claim.info()).unwrap_or_default();
+    let value = claim.value();
     let until = tx.after(claim.ttl());
     tx.execute(sql, key, params![token, bytes_of(holder), until, now, info, value.as_deref(), flags_or_limit])?;
     if let Some(row) = row.filter(|row| whole && row.is_shared) {

@@ -25,12 +25,16 @@ pub(super) fn count(tx: &mut Transaction<'_>) -> OpResult<(i64, Option<String>)>
 /// Deletes the free rows among the next few, and raises the floor to their tokens so that these keep increasing.
 pub(super) fn sweep(tx: &mut Transaction<'_>, from: &str) -> OpResult<()> {
     let now = tx.now();
-    let (mut visited, mut last, mut highest, mut free) = (0, String::new(), 0, Vec::new());
+    let mut visited = 0;
+    let mut last = String::new();
+    let mut highest = 0;
+    let mut free = Vec::new();
     let mut rows = tx.statement(Sql::Sweep)?.query(params![from, SWEEP_ROWS, now])?;
     while let Some(found) = rows.next()? {
         visited += 1;
         last = found.get(0)?;
-        let (space, is_shared): (i64, bool) = (found.get(1)?, found.get(2)?);
+        let space: i64 = found.get(1)?;
+        let is_shared: bool = found.get(2)?;
         match Row::read(found, 3, Space::Locks, now) {
             Ok(Row { token, held: None, .. }) if !is_shared => {
                 highest = highest.max(token);
