@@ -59,6 +59,15 @@ impl Contender {
         figures.map(|figures| Answer { at, figures }).map_err(|error| format!("its answer is no number: {error}"))
     }
 
+    /// Fails if the worker has replied or exited.
+    pub(crate) fn check_silent(&mut self) -> Result<(), Reason> {
+        match self.answers.try_recv() {
+            Ok((_, line)) => Err(format!("a worker stopped waiting: {line}")),
+            Err(mpsc::TryRecvError::Empty) => Ok(()),
+            Err(mpsc::TryRecvError::Disconnected) => Err(self.last_error()),
+        }
+    }
+
     /// Kills the worker, and returns the time of the kill.
     pub(crate) fn kill(mut self) -> Instant {
         let killed = Instant::now();

@@ -6,7 +6,7 @@ use std::net::TcpStream;
 use std::time::Duration;
 
 use lock_testkit::{
-    Consul, Etcd, Kubernetes, MariaDb, Minio, Nats, PostgresServer, RedisServer, Server as _, ZooKeeper,
+    Consul, Etcd, Kubernetes, MariaDb, Minio, Nats, PooledPostgres, PostgresServer, RedisServer, Server as _, ZooKeeper,
 };
 use sqlx::{MySqlPool, PgPool};
 use tokio::runtime::Runtime;
@@ -182,6 +182,15 @@ pub(crate) fn redis() -> Deployment {
         .asking_version("Redis", "INFO server\r\nQUIT\r\n", "redis_version:")
 }
 
+/// Three members, with the counter of the first.
+pub(crate) fn redlock() -> Deployment {
+    let mut members = [redis(), redis(), redis()];
+    let hosts = members.each_ref().map(|member| member.endpoint.address.as_str()).join(",");
+    let counter = members[0].counter.take();
+    let version = members[0].version.take();
+    Deployment { counter, version, ..Deployment::new(format!("redlock://{hosts}"), hosts, None, members) }
+}
+
 pub(crate) fn etcd() -> Deployment {
     const METRIC: &str = "grpc_server_msg_received_total";
     let server = Etcd::start(1);
@@ -206,6 +215,13 @@ pub(crate) fn postgres() -> Deployment {
 
 pub(crate) fn advisory() -> Deployment {
     postgres_with("?mode=advisory&key_form=sqlx", "leasehold_advisory")
+}
+
+/// It has no counter, because `pg_stat_statements` would count each setting of a transaction as a call.
+pub(crate) fn pgbouncer() -> Deployment {
+    let server = PooledPostgres::start();
+    create_tables(&server.url());
+    Deployment::new(server.url(), server.url(), server.ports().pop(), server)
 }
 
 fn postgres_with(parameters: &str, table: &str) -> Deployment {

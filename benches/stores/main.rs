@@ -1,10 +1,11 @@
 //! Benchmarks of every store beside its bare client and other lock libraries.
 //!
-//! `scripts/compare.sh` runs this and generates `docs/reference/performance.md`, which describes the method. Every
-//! client runs in worker processes, with the protocol of `benches/peers/README.md`. No figure is asserted.
+//! `scripts/compare.sh` runs this and generates `docs/reference/performance.md` and `docs/internals/benchmarks.md`,
+//! which describes the method. Every client runs in worker processes, with the protocol of `benches/peers/README.md`.
+//! No figure is asserted.
 //!
-//! To add a store, add an entry to `STORES` in `store.rs`, a function that starts it in `deployment.rs`, and its bare
-//! client in `clients/`.
+//! To add a store, add an entry to `STORES` in `store.rs` and `idle.rs`, a function that starts it in `deployment.rs`,
+//! and its bare client in `clients/`.
 
 mod clients;
 mod command;
@@ -17,6 +18,7 @@ mod deployment;
 mod field;
 mod fleet;
 mod held;
+mod idle;
 mod options;
 mod overload;
 mod results;
@@ -56,6 +58,10 @@ fn main() -> ExitCode {
 fn measure(options: &Options) -> Result<()> {
     let schedule = Schedule::start(options.is_trial, options.time_limit);
     let mut results = Results::new(options.data.clone(), schedule);
+    if options.is_idle {
+        measure_idle_costs(options, &mut results)?;
+        return Ok(results.finish()?);
+    }
     for store in &options.stores {
         if let Err(reason) = isolated(|| measure_store(store, options, schedule, &mut results)) {
             results.add_failure(store, None, &reason)?;
@@ -102,6 +108,24 @@ fn measure_part(field: &mut Field, part: Part, results: &mut Results) -> Result<
         Part::Crash => unreachable!("takeovers are measured last"),
     };
     Ok(report(field, None, outcomes)?)
+}
+
+/// Idle processes use little CPU, so several stores are measured at once.
+fn measure_idle_costs(options: &Options, results: &mut Results) -> Result<()> {
+    const STORES_AT_ONCE: usize = 6;
+    let is_trial = options.is_trial;
+    for stores in options.stores.chunks(STORES_AT_ONCE) {
+        let runs: Vec<_> = stores.iter().map(|&store| std::thread::spawn(move || idle::run(store, is_trial))).collect();
+        let outcomes: Vec<_> = runs.into_iter().map(|run| run.join()).collect();
+        for (store, outcome) in stores.iter().zip(outcomes) {
+            match outcome {
+                Ok(Ok(costs)) => results.add_idle(store, costs)?,
+                Ok(Err(reason)) => results.add_failure(store, None, &reason)?,
+                Err(_) => results.add_failure(store, None, "its server or the benchmark panicked")?,
+            }
+        }
+    }
+    Ok(())
 }
 
 /// A takeover only waits for a lease to expire, so all stores are measured at once, on new servers.

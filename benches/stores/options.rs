@@ -3,14 +3,17 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use crate::idle;
 use crate::store::{Part, STORES, Store};
 
 const BASELINE: &str = "LEASEHOLD_BENCH_BASELINE";
-const USAGE: &str = "give --store STORE,..., --only PART,..., --peers, --trial, --minutes LIMIT or --data FILE";
+const USAGE: &str = "give --store STORE,..., --only PART,..., --idle, --peers, --trial, --minutes LIMIT or --data FILE";
 
 pub(crate) struct Options {
     pub(crate) stores: Vec<&'static Store>,
     pub(crate) parts: Vec<Part>,
+    /// Whether to measure the idle costs instead of the `parts`.
+    pub(crate) is_idle: bool,
     /// Whether to measure the peers that `benches/peers/build` has built.
     pub(crate) peers: bool,
     /// One turn with little warm-up, to show that everything works.
@@ -27,11 +30,13 @@ impl Options {
     pub(crate) fn parse(arguments: &[String]) -> Result<Options, String> {
         let (mut stores, mut parts, mut data) = (Vec::new(), Vec::new(), None);
         let (mut peers, mut is_trial, mut time_limit) = (false, false, Duration::from_secs(40 * 60));
+        let mut is_idle = false;
         let mut arguments = arguments.iter();
         while let Some(argument) = arguments.next() {
             let mut value = || arguments.next().ok_or_else(|| format!("{argument} needs a value"));
             match &**argument {
                 "--bench" => {}
+                "--idle" => is_idle = true,
                 "--peers" => peers = true,
                 "--trial" => is_trial = true,
                 "--minutes" => time_limit = minutes(value()?)?,
@@ -48,9 +53,10 @@ impl Options {
                 "{BASELINE} is {path:?}, which is not a file; give the absolute path of an executable"
             ));
         }
-        let stores = chosen(STORES, &stores, |store| store.name)?;
+        let known_stores = if is_idle { idle::STORES } else { STORES };
+        let stores = chosen(known_stores, &stores, |store| store.name)?;
         let parts = chosen(Part::ALL, &parts, |part| part.name())?.into_iter().copied().collect();
-        Ok(Options { stores, parts, peers, is_trial, time_limit, data, baseline })
+        Ok(Options { stores, parts, is_idle, peers, is_trial, time_limit, data, baseline })
     }
 }
 

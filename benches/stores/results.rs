@@ -2,10 +2,12 @@
 
 use std::io;
 use std::path::PathBuf;
+use std::process::Command;
 
 use serde_json::{Value, json};
 
 use crate::field::Field;
+use crate::idle::IdleCosts;
 use crate::store::{LEASEHOLD, Part, Store};
 use crate::turns::{Outcome, Schedule, Turn};
 
@@ -27,7 +29,9 @@ impl Results {
             "format": 2,
             "file_system": file_system(),
             "started": crate::worker::now() as u64,
-            "trial": schedule.is_trial || cfg!(debug_assertions),
+            "commit": commit(),
+            "trial": schedule.is_trial,
+            "debug": cfg!(debug_assertions),
             "finished": false,
         });
         Results { file, schedule, run, rows: Vec::new() }
@@ -90,6 +94,23 @@ impl Results {
         self.save()
     }
 
+    pub(crate) fn add_idle(&mut self, store: &Store, mut costs: IdleCosts) -> io::Result<()> {
+        for figure in costs.figures.values_mut() {
+            *figure = rounded(*figure);
+        }
+        let turns = [costs.figures];
+        println!("[{:4} s] {} idle: {}", self.schedule.started.elapsed().as_secs(), store.name, medians(&turns));
+        self.rows.push(json!({
+            "store": store.name,
+            "store_title": store.title,
+            "part": "idle",
+            "server": costs.server,
+            "counter": costs.counter,
+            "turns": turns,
+        }));
+        self.save()
+    }
+
     /// Records that a workload, or all of a store, was not measured.
     pub(crate) fn add_failure(&mut self, store: &Store, part: Option<Part>, reason: &str) -> io::Result<()> {
         let reason = part.map_or_else(|| reason.to_owned(), |part| format!("{}: {reason}", part.name()));
@@ -110,6 +131,13 @@ impl Results {
         let rows: Vec<_> = self.rows.iter().map(Value::to_string).collect();
         std::fs::write(file, format!("{{\"run\":{},\"rows\":[\n{}\n]}}\n", self.run, rows.join(",\n")))
     }
+}
+
+/// The commit that is checked out.
+fn commit() -> Option<String> {
+    let arguments = ["-C", env!("CARGO_MANIFEST_DIR"), "rev-parse", "--short", "HEAD"];
+    let output = Command::new("git").args(arguments).output().ok()?;
+    output.status.success().then(|| String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }
 
 /// The type of the file system that has the servers' data.

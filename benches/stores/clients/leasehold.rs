@@ -3,12 +3,29 @@
 use std::time::Duration;
 
 use leasehold::LockGuard;
+use leasehold::guarantees::Offer;
 
 use crate::worker::{Lock, Result, serve};
 
 pub(super) async fn work(url: &str, ttl: Duration) -> Result<()> {
     let locks = leasehold::connect(url).ttl(ttl).await?;
     serve(env!("CARGO_PKG_VERSION"), |name| locks.lock(name)).await
+}
+
+/// Observes the lock of the idle workload until the input ends, if the store has elections.
+pub(super) async fn observe(url: &str) -> Result<()> {
+    let locks = leasehold::connect(url).await?;
+    if !locks.guarantees().offers.contains(Offer::Publish.into()) {
+        println!("ready unsupported");
+        return Ok(());
+    }
+    let leader = locks.election("idle-0").observe().await?;
+    if leader.borrow().is_none() {
+        return Err("the observer sees no holder".into());
+    }
+    println!("ready observing");
+    std::io::stdin().read_line(&mut String::new())?;
+    Ok(())
 }
 
 impl Lock for leasehold::Lock {

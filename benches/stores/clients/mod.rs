@@ -24,6 +24,7 @@ pub(crate) async fn work(arguments: &[String]) -> Result<()> {
     let ttl = Duration::from_secs(ttl.parse()?);
     match &**client {
         "leasehold" => leasehold::work(address, ttl).await,
+        "observer" => leasehold::observe(address).await,
         "bare-consul" => consul::work(address, ttl).await,
         "bare-etcd" => etcd::work_bare(address).await,
         "lock-rpc" => etcd::work_rpc(address).await,
