@@ -1,14 +1,16 @@
 #!/usr/bin/env bash
-# Benchmarks every store beside its bare client and other locks, and generates docs/reference/performance.md.
+# Benchmarks every store beside its bare client and other locks, and generates docs/reference/performance.md
+# and docs/internals/benchmarks.md.
 #
-#   scripts/compare.sh                      everything; about 20 minutes on a quiet machine, after the build
+#   scripts/compare.sh                      all rates; about 20 minutes on a quiet machine, after the build
+#   scripts/compare.sh --idle               the calls of idle processes instead; about 10 minutes
 #   scripts/compare.sh --minutes 60         allow more than 40; what has not started by the limit is left out
-#   scripts/compare.sh --page               only regenerate the page from docs/performance/figures.json
+#   scripts/compare.sh --page               only regenerate the pages from the figures in docs/performance
 #   scripts/compare.sh --store redis,etcd   only these stores
 #   scripts/compare.sh --only serial,fleet  only these workloads, of serial, names, fleet, command, overload, held and crash
 #   scripts/compare.sh --trial              one short turn with little warm-up, to check that everything works
 #
-# The published page comes from one whole run, so the last three write to target/performance instead.
+# The published pages come from whole runs, so the last three write to target/performance instead.
 #
 # `cargo bench -p store-benches --all-features --no-run` prints the path of a benchmark executable.
 #
@@ -27,18 +29,20 @@ cd "$(dirname "$0")/.."
 
 out=docs
 measures=1
+figures=figures.json
 options=()
 for option in "$@"; do
   case $option in
-    -h | --help) sed -n '2,18s/^# \?//p' scripts/compare.sh && exit ;;
+    -h | --help) sed -n '2,20s/^# \?//p' scripts/compare.sh && exit ;;
     --page) measures=0 && continue ;;
+    --idle) figures=idle.json ;;
     --minutes | [0-9]*) ;;
     *) out=target/performance ;;
   esac
   options+=("$option")
 done
-mkdir -p "$out/performance" "$out/reference"
-data=$PWD/$out/performance/figures.json
+mkdir -p "$out/performance" "$out/reference" "$out/internals"
+data=$PWD/$out/performance/$figures
 
 status=0
 if [ "$measures" = 1 ]; then
@@ -64,5 +68,5 @@ if [ "$measures" = 1 ]; then
   # A run that failed halfway still gets its page, but an earlier run's figures do not.
   [ "$data" -nt "$started" ] || exit "$status"
 fi
-python3 -B scripts/performance/page.py "$data" "$out/reference/performance.md"
+python3 -B scripts/performance/page.py "$out"
 exit "$status"

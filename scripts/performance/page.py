@@ -1,6 +1,8 @@
-"""Generates the performance page and its chart from the figures of one benchmark run, and prints a summary.
+"""Generates the performance and benchmark pages and the chart, and prints a summary.
 
-usage: page.py FIGURES PAGE
+usage: page.py DIRECTORY
+
+DIRECTORY has the layout of docs, with figures.json and idle.json in its subdirectory performance.
 """
 
 import datetime
@@ -30,8 +32,12 @@ from figures import (
     with_range,
 )
 
+PUBLISHED = Path(__file__).resolve().parents[2] / "docs"
+PAGES = {"page.md.in": "reference/performance.md", "benchmarks.md.in": "internals/benchmarks.md"}
 FORMAT = 2
 CYCLES = {"1 task": "serial", "64 tasks on 64 names": "names"}
+# Ends the name of a store that the idle workload runs with `poll_interval=1s`.
+SLOW_POLLS = "-1s"
 NOT_MEASURED = "This run did not measure it."
 # The library whose version a client reports, if that is not the client's title. `None` if it reports no library's.
 LIBRARIES = {
@@ -66,27 +72,47 @@ def by_client(rows: list[Row]) -> Iterable[tuple[list[str], list[Row]]]:
             yield [store if index == 0 else "", "**leasehold**" if client == "leasehold" else client], own
 
 
-def ratio_table(rows: list[Row], columns: dict[str, dict[str, object]]) -> str:
-    """leasehold's rate divided by each other client's. `columns` has the fields that select each column's row."""
+def joined(figures: list[str]) -> str:
+    return MISSING if set(figures) == {MISSING} else " / ".join(figures)
+
+
+def rate_table(rows: list[Row]) -> str:
+    """leasehold's own rates, in fleets and without contention."""
     lines = []
-    for store, of_store in grouped((row for row in rows if values(row, "speedup")), "store_title").items():
-        for index, (client, own) in enumerate(grouped(of_store, "client_title").items()):
-            cells = [with_range(find(own, **fields), "speedup", hundredths) for fields in columns.values()]
-            lines.append([store if index == 0 else "", f"leasehold ÷ {client}", *cells])
-    return table(["Store", "Ratio of rates", *columns], lines)
+    for store, own in grouped(select(rows, client="leasehold"), "store_title").items():
+        columns = [find(own, processes=size) for size in SIZES] + [find(own, part=part) for part in CYCLES.values()]
+        lines.append([store, *(median(row, "rate", count) for row in columns)])
+    return table(["Store", *(f"{size} processes" for size in SIZES), *CYCLES], lines)
+
+
+def idle_table(rows: list[Row]) -> str:
+    def calls(row: Row | None, figure: str) -> str:
+        # A difference of two rates can be slightly negative.
+        return median(row, figure, lambda rate: tenths(max(0.0, rate)))
+
+    lines = []
+    for row in rows:
+        if row["store"].endswith(SLOW_POLLS):
+            continue
+        slow = find(rows, store=row["store"] + SLOW_POLLS)
+        cells = [row["store_title"], calls(row, "handle"), calls(row, "holder"), calls(row, "observer")]
+        for figure in ["only_standby", "each_standby"]:
+            cells.append(calls(row, figure) + (f" ({calls(slow, figure)})" if slow else ""))
+        lines.append(cells)
+    return table(["Store", "Open handle", "Holder", "Observer", "One standby", "Each of 20 standbys"], lines)
 
 
 def fleet_table(rows: list[Row]) -> str:
     columns: dict[str, Callable[[Row], str]] = {
         "Grants per second": lambda row: with_range(row, "rate", count),
+        "Ratio": lambda row: with_range(row, "speedup", hundredths),
         "Calls per grant": lambda row: median(row, "calls", tenths),
         "Server CPU per grant, ms": lambda row: with_range(row, "server_cpu_ms", tenths),
         "Longest wait": longest_wait,
     }
 
     def cell(show: Callable[[Row], str], own: list[Row]) -> str:
-        shown = [show(row) for size in SIZES for row in select(own, processes=size)]
-        return MISSING if set(shown) == {MISSING} else " / ".join(shown)
+        return joined([show(row) for size in SIZES for row in select(own, processes=size)])
 
     lines = (names + [cell(show, own) for show in columns.values()] for names, own in by_client(rows))
     text = table(["Store", "Client", *columns], lines)
@@ -99,11 +125,13 @@ def fleet_table(rows: list[Row]) -> str:
 
 
 def cycle_table(rows: list[Row]) -> str:
-    lines = (
-        names + [with_range(find(own, part=part), "rate", count) for part in CYCLES.values()]
-        for names, own in by_client(rows)
-    )
-    return table(["Store", "Client", *CYCLES], lines)
+    lines = []
+    for names, own in by_client(rows):
+        measured = [row for part in CYCLES.values() for row in select(own, part=part)]
+        rates = joined([with_range(row, "rate", count) for row in measured])
+        ratios = joined([with_range(row, "speedup", hundredths) for row in measured])
+        lines.append([*names, rates, ratios])
+    return table(["Store", "Client", "Cycles per second", "Ratio"], lines)
 
 
 def command_table(rows: list[Row]) -> str:
@@ -150,7 +178,7 @@ def cost_table(rows: list[Row]) -> str:
 
 def warnings(run: dict[str, Any]) -> str:
     found = {
-        "This is a trial run. Its figures are meaningless.": run["trial"],
+        "This is a trial run. Its figures are meaningless.": run["trial"] or run.get("debug"),
         "This run was interrupted.": not run["finished"],
         "The servers' data was in memory, so syncs cost nothing.": run["file_system"] in ("tmpfs", "ramfs"),
     }
@@ -189,43 +217,68 @@ def library_versions(rows: list[Row]) -> str:
     return ", ".join(sorted(libraries, key=str.lower))
 
 
-def render(run: dict[str, Any], rows: list[Row]) -> str:
+def machine(run: dict[str, Any]) -> str:
+    return f"{run['cores']} cores ({run['cpu']})"
+
+
+def speed_fields(run: dict[str, Any], rows: list[Row]) -> dict[str, str]:
     fleets = select(rows, part="fleet")
     cycles = [row for row in rows if row.get("part") in CYCLES.values()]
     counters = {row["counter"]: row["store_title"] for row in reversed(fleets) if row["counter"]}
-    template = string.Template(Path(__file__).with_name("page.md.in").read_text(encoding="utf-8"))
-    return template.substitute(
-        warnings=warnings(run),
-        date=datetime.datetime.fromtimestamp(run["started"], datetime.timezone.utc).date(),
-        machine=f"{run['cores']} cores ({run['cpu']})",
-        file_system=run["file_system"] or "an unknown file system",
-        fleets=fleet_table(fleets),
-        fleet_ratios=ratio_table(fleets, {f"{size} processes": {"processes": size} for size in SIZES}),
-        fleet_turns=turns(fleets),
-        delay=span([row["round_trip_ms"] for row in rows if row.get("round_trip_ms")], hundredths, "ms"),
-        cycles=cycle_table(cycles),
-        cycle_ratios=ratio_table(cycles, {title: {"part": part} for title, part in CYCLES.items()}),
-        cycle_turns=turns(cycles),
-        command=command_table(select(rows, part="command")),
-        overload=overload_table(select(rows, part="overload")),
-        costs=cost_table([row for row in rows if row.get("part") in ("held", "crash")]),
-        counters="; ".join(f"{store}: {counter}" for counter, store in reversed(counters.items())) or MISSING,
-        servers=server_versions(rows),
-        libraries=library_versions(rows),
-        failures=failures(rows),
-    )
+    return {
+        "warnings": warnings(run),
+        "commit": run.get("commit") or "unknown",
+        "date": str(datetime.datetime.fromtimestamp(run["started"], datetime.timezone.utc).date()),
+        "machine": machine(run),
+        "file_system": run["file_system"] or "an unknown file system",
+        "rates": rate_table(rows),
+        "fleets": fleet_table(fleets),
+        "fleet_turns": turns(fleets),
+        "delay": span([row["round_trip_ms"] for row in rows if row.get("round_trip_ms")], hundredths, "ms"),
+        "cycles": cycle_table(cycles),
+        "cycle_turns": turns(cycles),
+        "command": command_table(select(rows, part="command")),
+        "overload": overload_table(select(rows, part="overload")),
+        "costs": cost_table([row for row in rows if row.get("part") in ("held", "crash")]),
+        "counters": "; ".join(f"{store}: {counter}" for counter, store in reversed(counters.items())) or MISSING,
+        "servers": server_versions(rows),
+        "libraries": library_versions(rows),
+        "failures": failures(rows),
+    }
 
 
-def main() -> None:
-    figures, page = map(Path, sys.argv[1:])
+def idle_fields(run: dict[str, Any], rows: list[Row]) -> dict[str, str]:
+    is_valid = run["finished"] and not run["trial"]
+    return {
+        "idle_warnings": "" if is_valid else "**These counts are from a trial, or an interrupted run.**\n\n",
+        "idle": (idle_table(rows) + "\n" + failures(rows)).rstrip(),
+        "idle_commit": run["commit"] or "unknown",
+        "idle_build": "debug" if run["debug"] else "release",
+        "idle_machine": machine(run),
+        "idle_load": span([load for row in rows for load in values(row, "load")], count, "").rstrip(),
+    }
+
+
+def read_run(directory: Path, name: str) -> tuple[dict[str, Any], list[Row]]:
+    """A partial run measures either speed or idle costs, and takes the other from the published figures."""
+    figures = directory / "performance" / name
+    if not figures.exists():
+        figures = PUBLISHED / "performance" / name
     data = json.loads(figures.read_text(encoding="utf-8")) if figures.exists() else {}
     if data.get("run", {}).get("format") != FORMAT:
         sys.exit(f"{figures} has no run of this benchmark; run scripts/compare.sh without --page")
-    rows = [row for row in data["rows"] if row.get("client") != "baseline"]
-    picture = figures.with_name("fleets.svg")
-    page.write_text(render(data["run"], rows), encoding="utf-8")
-    picture.write_text(chart.render(select(rows, part="fleet")), encoding="utf-8")
-    print(f"\n{summary.render(rows)}\n\nwrote {page} and {picture}")
+    return data["run"], [row for row in data["rows"] if row.get("client") != "baseline"]
+
+
+def main() -> None:
+    (directory,) = map(Path, sys.argv[1:])
+    run, rows = read_run(directory, "figures.json")
+    fields = speed_fields(run, rows) | idle_fields(*read_run(directory, "idle.json"))
+    for source, page in PAGES.items():
+        template = string.Template(Path(__file__).with_name(source).read_text(encoding="utf-8"))
+        (directory / page).write_text(template.substitute(fields), encoding="utf-8")
+    (directory / "performance/fleets.svg").write_text(chart.render(select(rows, part="fleet")), encoding="utf-8")
+    print(f"\n{summary.render(rows)}\n\nwrote {' and '.join(PAGES.values())} in {directory}")
 
 
 if __name__ == "__main__":
