@@ -135,3 +135,20 @@ async fn password_rotation_loses_no_lock() {
     })
     .await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn login_outlives_a_caller_that_gives_up() {
+    const ROUND_TRIP: Duration = Duration::from_millis(500);
+    let etcd = Etcd::start_with(1, &["--bcrypt-cost", "4"]);
+    enable(&etcd);
+    let url = format!("etcd://app:s3cret@{}/app", etcd.proxy_endpoints()[0]);
+    let store = Registry::new().with(EtcdDriver).open(&url.parse().unwrap(), &Clock::system()).await.unwrap();
+    // Each call ends after it has found its login expired, but before the next login is answered.
+    let locks = Locks::builder_of(store).call_timeout(ROUND_TRIP * 3 / 2).build();
+    for line in ["user delete app", "user add app:s3cret", "user grant-role app app"] {
+        ctl(&etcd, &format!("--user root:r00t {line}"));
+    }
+    etcd.member(0).proxy().delay(ROUND_TRIP / 2);
+    assert_eq!(locks.inspect("job").await.unwrap_err().kind(), ErrorKind::TimedOut);
+    eventually("a call with the new login", async || locks.inspect("job").await).await;
+}
