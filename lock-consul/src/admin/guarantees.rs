@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use futures_util::future::join;
+use futures_util::future::{BoxFuture, join};
 use lock_core::internal::{Cause, is_interruption};
 use lock_core::kit::host_and_port;
 use lock_core::{Error, ErrorKind, Fact, Fault, Faults, Guarantees, LeaseLimits, Offer, Offers, Result, WaitStyle};
@@ -118,18 +118,23 @@ pub(crate) struct Probes<'a> {
     pub(crate) interruption: &'a OnceLock<Error>,
 }
 
-impl Probes<'_> {
+impl<'a> Probes<'a> {
     /// Runs all probes. The second result is an error if no session can be opened.
-    pub(crate) async fn run(self) -> (Facts, Result<TtlRange>) {
-        let durable = self.client.config.durable;
-        // Each concurrent probe takes a connection, and many processes of a host may start together.
-        let servers = async { (self.persistence().await.declared_durable(durable), self.voters().await) };
-        let ((leaving, ttl_range), (persistence, voters)) = join(self.sessions(), servers).await;
-        let quorum = match &voters {
-            Ok(voters) => Fact::confirmed("quorum", format!("voting servers: {voters}")),
-            Err(error) => Fact::unknown("quorum", error.to_string(), "grant operator:read"),
-        };
-        (Facts { leaving, persistence, quorum: quorum.protects(Fault::MinorityLoss), voters: voters.ok() }, ttl_range)
+    pub(crate) fn run(self) -> BoxFuture<'a, (Facts, Result<TtlRange>)> {
+        Box::pin(async move {
+            let durable = self.client.config.durable;
+            // Each concurrent probe takes a connection, and many processes of a host may start together.
+            let servers = async { (self.persistence().await.declared_durable(durable), self.voters().await) };
+            let ((leaving, ttl_range), (persistence, voters)) = join(self.sessions(), servers).await;
+            let quorum = match &voters {
+                Ok(voters) => Fact::confirmed("quorum", format!("voting servers: {voters}")),
+                Err(error) => Fact::unknown("quorum", error.to_string(), "grant operator:read"),
+            };
+            (
+                Facts { leaving, persistence, quorum: quorum.protects(Fault::MinorityLoss), voters: voters.ok() },
+                ttl_range,
+            )
+        })
     }
 
     pub(crate) async fn limited<T>(self, query: impl Future<Output = Result<T>>) -> Result<T> {

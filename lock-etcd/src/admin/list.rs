@@ -1,10 +1,10 @@
 //! Listing the names that are held.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use etcd_client::{GetOptions, GetResponse};
-use lock_core::internal::erased::try_join_all;
+use futures_util::future::BoxFuture;
+use lock_core::internal::erased::{sort_by, try_join_all};
 use lock_core::internal::listing_step;
 use lock_core::{Error, HeldBy, Listing, LockName, Result, Space};
 
@@ -20,8 +20,7 @@ pub(crate) async fn list(
     after: Option<&LockName>,
     limit: usize,
 ) -> Result<Vec<(LockName, Vec<HeldBy>)>> {
-    // etcd sorts by encoded key, not by name.
-    let mut names = BTreeSet::new();
+    let mut names = Vec::new();
     let visit = |key: &[u8]| names.extend(cx.keys.name_of(space, key).filter(|name| Some(name) > after));
     let timeout = cx.client.scan_request_timeout();
     scan_keys(cx, &cx.keys.prefix_of(space), timeout, visit).await?;
@@ -29,8 +28,8 @@ pub(crate) async fn list(
 }
 
 pub(crate) async fn list_all(cx: &Context, timeout: Duration) -> Result<Listing> {
-    let mut locks = BTreeSet::new();
-    let mut permits = BTreeSet::new();
+    let mut locks = Vec::new();
+    let mut permits = Vec::new();
     let visit = |key: &[u8]| {
         locks.extend(cx.keys.name_of(Space::Locks, key));
         permits.extend(cx.keys.name_of(Space::Permits, key));
@@ -55,24 +54,28 @@ async fn scan_keys(cx: &Context, prefix: &str, timeout: Duration, mut visit: imp
 }
 
 /// The first `limit` of these names that are held, with their holders. `timeout` applies to each read.
-async fn read_held(
+fn read_held(
     cx: &Context,
     space: Space,
-    names: BTreeSet<LockName>,
+    mut names: Vec<LockName>,
     limit: usize,
     timeout: Duration,
-) -> Result<Vec<(LockName, Vec<HeldBy>)>> {
-    let names: Vec<_> = names.into_iter().collect();
-    let mut held = Vec::new();
-    for names in names.chunks(MAX_IN_FLIGHT) {
-        let holders = read_holders(cx, space, names, timeout).await?;
-        held.extend(names.iter().cloned().zip(holders).filter(|(_, holders)| !holders.is_empty()));
-        if held.len() >= limit {
-            break;
+) -> BoxFuture<'_, Result<Vec<(LockName, Vec<HeldBy>)>>> {
+    Box::pin(async move {
+        // etcd sorts by encoded key, not by name, and a name can have many keys.
+        sort_by(&mut names, Ord::cmp);
+        names.dedup();
+        let mut held = Vec::new();
+        for names in names.chunks(MAX_IN_FLIGHT) {
+            let holders = read_holders(cx, space, names, timeout).await?;
+            held.extend(names.iter().cloned().zip(holders).filter(|(_, holders)| !holders.is_empty()));
+            if held.len() >= limit {
+                break;
+            }
         }
-    }
-    held.truncate(limit);
-    Ok(held)
+        held.truncate(limit);
+        Ok(held)
+    })
 }
 
 /// The holders of each name.

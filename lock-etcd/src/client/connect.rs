@@ -150,13 +150,19 @@ impl Dialer {
     }
 
     /// Logs in on a client that has [reached](Dialer::reach) its member.
-    pub(super) async fn finish_opening(&self, reached: Dialed, endpoint: &str) -> Result<Arc<Connection>> {
-        let Dialed { etcd, options } = reached;
-        let login = self.login().await?;
-        self.log_in(&etcd, login, "connecting", endpoint).await?;
-        let connection = Connection { options: OnceLock::from(options), ..Connection::of(etcd) };
-        connection.set_open(true);
-        Ok(Arc::new(connection))
+    pub(super) fn finish_opening<'a>(
+        &'a self,
+        reached: Dialed,
+        endpoint: &'a str,
+    ) -> BoxFuture<'a, Result<Arc<Connection>>> {
+        Box::pin(async move {
+            let Dialed { etcd, options } = reached;
+            let login = self.login().await?;
+            self.log_in(&etcd, login, "connecting", endpoint).await?;
+            let connection = Connection { options: OnceLock::from(options), ..Connection::of(etcd) };
+            connection.set_open(true);
+            Ok(Arc::new(connection))
+        })
     }
 }
 

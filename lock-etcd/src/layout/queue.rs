@@ -35,7 +35,7 @@ impl Queue {
     pub(crate) fn blockers(&self, range: &[u8], waiter: &LockKey) -> Vec<&LockKey> {
         let keys = self.admitted.iter().chain(self.waiting.iter().map(|(_, key)| key));
         let mut ahead: Vec<_> = keys.filter(|key| key.create_revision < waiter.create_revision).rev().collect();
-        ahead.sort_by_cached_key(|key| limit_of(range, key));
+        sort_by_key(&mut ahead, |key| limit_of(range, key));
         let limit = ahead.first().map_or(0, |key| limit_of(range, key)).min(limit_of(range, waiter));
         ahead.truncate(limit as usize);
         ahead

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use etcd_client::{Compare, GetOptions, TxnOp, TxnOpResponse};
+use futures_util::future::BoxFuture;
 use lock_core::internal::listing_step;
 use lock_core::{Claim, Error, LockName, Result, Space, StoredRuns};
 
@@ -52,25 +53,27 @@ pub(crate) async fn replace(
 }
 
 /// Lists the names that have run records. `timeout` applies to each request.
-pub(crate) async fn list(
-    cx: &Context,
-    after: Option<&LockName>,
+pub(crate) fn list<'a>(
+    cx: &'a Context,
+    after: Option<&'a LockName>,
     limit: usize,
     timeout: Duration,
-) -> Result<Vec<LockName>> {
-    let prefix = cx.keys.runs_prefix();
-    let mut last = after.map_or(prefix.clone(), |name| cx.keys.runs_key(name));
-    let mut names = vec![];
-    while names.len() < limit {
-        let count = (limit - names.len()).min(MAX_KEYS_PER_PAGE);
-        let page = GetOptions::new().with_range(range_end(&prefix)).with_keys_only().with_limit(count as i64);
-        let page = listing_step(timeout, read_in_realm(cx, [&last[..], &[0]].concat(), page)).await?;
-        let name_of = |key: &LockKey| LockName::new(str::from_utf8(key.key.strip_prefix(&prefix[..])?).ok()?).ok();
-        names.extend(page.iter().filter_map(name_of));
-        let Some(key) = page.last() else { break };
-        last.clone_from(&key.key);
-    }
-    Ok(names)
+) -> BoxFuture<'a, Result<Vec<LockName>>> {
+    Box::pin(async move {
+        let prefix = cx.keys.runs_prefix();
+        let mut last = after.map_or(prefix.clone(), |name| cx.keys.runs_key(name));
+        let mut names = vec![];
+        while names.len() < limit {
+            let count = (limit - names.len()).min(MAX_KEYS_PER_PAGE);
+            let page = GetOptions::new().with_range(range_end(&prefix)).with_keys_only().with_limit(count as i64);
+            let page = listing_step(timeout, read_in_realm(cx, [&last[..], &[0]].concat(), page)).await?;
+            let name_of = |key: &LockKey| LockName::new(str::from_utf8(key.key.strip_prefix(&prefix[..])?).ok()?).ok();
+            names.extend(page.iter().filter_map(name_of));
+            let Some(key) = page.last() else { break };
+            last.clone_from(&key.key);
+        }
+        Ok(names)
+    })
 }
 
 /// The conditions that the claim still holds `name` exclusively; `None` if it is known not to.
