@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use futures_util::{StreamExt as _, stream};
+use futures_util::future::join_all;
 use leasehold::LockName;
 use store_tests::fixture::{Fixture, Needs, answered};
 
@@ -14,10 +14,11 @@ async fn thousands_of_jobs_fit_in_one_page(store: &str) {
     let store = deployment.open().await;
     let runs = store.run_store().unwrap();
     let names: Vec<_> = (0..2_100).map(|number| LockName::new(format!("tenant/{number:04}")).unwrap()).collect();
-    let create = async |name: &LockName| {
-        answered(async || runs.replace_runs(name, None, None, Some("{}")).await).await;
-    };
-    stream::iter(&names).for_each_concurrent(16, |name| create(name)).await;
+    for batch in names.chunks(16) {
+        let writes =
+            batch.iter().map(|name| answered(async move || runs.replace_runs(name, None, None, Some("{}")).await));
+        join_all(writes).await;
+    }
 
     for limit in [100_000, usize::MAX] {
         assert_eq!(runs.list_runs(None, limit).await.unwrap(), names);
