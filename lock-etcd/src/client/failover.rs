@@ -82,18 +82,18 @@ pub(super) async fn fail_over<'a, T>(
         }
         let idle = (next..next + members).map(|index| index % members).find(|index| !busy[*index]);
         let (member, result) = tokio::select! {
-                    Some(ended) = attempts.next(), if !attempts.is_empty() => ended,
-                    () = sleep_until(next_at), if may_start && idle.is_some() => {
-                        let index = idle.unwrap_or(first);
-                        busy[index] = true;
-                        attempts.push(attempt(index));
-        started += 1;
-        next = index + 1;
-        next_at = Instant::now() + interval;
-                        continue;
-                    }
-                    () = sleep_until(deadline), if reached => continue,
-                };
+            Some(ended) = attempts.next(), if !attempts.is_empty() => ended,
+            () = sleep_until(next_at), if may_start && idle.is_some() => {
+                let index = idle.unwrap_or(first);
+                busy[index] = true;
+                attempts.push(attempt(index));
+                started += 1;
+                next = index + 1;
+                next_at = Instant::now() + interval;
+                continue;
+            }
+            () = sleep_until(deadline), if reached => continue,
+        };
         failure = match result {
             Ok(value) => return Ok(Answer { value, in_doubt: in_doubt || !attempts.is_empty(), member }),
             Err(failure) => failure,

@@ -1,6 +1,7 @@
 //! Calls whose types are erased, so that spawning, limits and retries are compiled once.
 //!
-//! A generic method only erases its argument, passes it to a function that is not generic, and restores the reply's type.
+//! A generic method only erases its argument, passes it to a function that is not generic, and restores the
+//! reply's type.
 
 use std::any::Any;
 

@@ -136,8 +136,8 @@ impl Context {
             let establish = move |opened: OpenedSession| async move {
                 if opened.ttl < min_ttl {
                     let text = format!(
-                        "ZooKeeper granted a session timeout of {:?}, but a lease needs {min_ttl:?} (four ticks); raise \
-                     maxSessionTimeout, or correct tick= in the URL",
+                        "ZooKeeper granted a session timeout of {:?}, but a lease needs {min_ttl:?} (four ticks); \
+                         raise maxSessionTimeout, or correct tick= in the URL",
                         opened.ttl
                     );
                     return Err(Error::invalid_config(text).into());

@@ -40,7 +40,8 @@ pub(super) fn read_existing_queue<'a>(
 ) -> BoxFuture<'a, CallResult<Option<Arc<Queue>>>> {
     Box::pin(async move {
         const ACTION: &str = "inspecting a lock";
-        // The requests are pipelined in this order. A permit becomes a vacancy atomically, so it is in at least one list.
+        // The requests are pipelined in this order. A permit becomes a vacancy atomically, so it is in at least
+        // one list.
         let sync = sync.then(|| client.sync(&dir.path));
         let list = client.list_children(&dir.path);
         let siblings = (dir.space == Space::Permits).then(|| client.list_children(dir.vacancies_path()));
