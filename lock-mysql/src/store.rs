@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use lock_core::internal::opening_error;
 use lock_core::{Error, Fact, Fault, Finding, Guarantees, LockStore as _, Realm, Result};
-use lock_sql::KnownRealm;
+use lock_sql::{BoxFuture, KnownRealm};
 
 use crate::admin::guarantees::ServerStatus;
 use crate::admin::{diagnose, init};
@@ -97,15 +97,23 @@ impl MySqlStore {
         MySqlStore::over(Client::borrow(config, pool).await?).await
     }
 
-    pub(crate) async fn over(client: Arc<Client>) -> Result<MySqlStore> {
-        let realm = KnownRealm::new(init::read(&client).await.map_err(opening_error)?);
-        let server = ServerStatus::read(&client).await?;
-        lock_sql::log_warnings("mysql", &server.findings(&[]));
-        let guarantees = server.guarantees();
-        let decoder = RowDecoder { realm, retains_all: guarantees.records_survive.contains(Fault::PowerLoss.into()) };
-        let context = dialect::context(&client, decoder, &server.variables, server.has_queue);
-        init::mark_as_used(&context).await;
-        Ok(MySqlStore { context, guarantees, facts: server.facts().into(), has_one_writer: server.has_one_writer() })
+    pub(crate) fn over(client: Arc<Client>) -> BoxFuture<'static, Result<MySqlStore>> {
+        Box::pin(async move {
+            let realm = KnownRealm::new(init::read(&client).await.map_err(opening_error)?);
+            let server = ServerStatus::read(&client).await?;
+            lock_sql::log_warnings("mysql", &server.findings(&[]));
+            let guarantees = server.guarantees();
+            let decoder =
+                RowDecoder { realm, retains_all: guarantees.records_survive.contains(Fault::PowerLoss.into()) };
+            let context = dialect::context(&client, decoder, &server.variables, server.has_queue);
+            init::mark_as_used(&context).await;
+            Ok(MySqlStore {
+                context,
+                guarantees,
+                facts: server.facts().into(),
+                has_one_writer: server.has_one_writer(),
+            })
+        })
     }
 
     async fn start_realm(&self) -> Result<Realm> {

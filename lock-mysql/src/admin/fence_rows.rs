@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use lock_core::Result;
+use lock_sql::BoxFuture;
 
 use crate::client::Client;
 use crate::layout::record::{bytes, number};
@@ -28,25 +29,29 @@ pub(crate) async fn are_consistent(client: &Arc<Client>) -> Result<bool> {
 }
 
 /// Deletes stale fence rows and inserts missing ones. It writes nothing if there are none.
-pub(crate) async fn repair(client: &Arc<Client>) -> Result<()> {
-    for (leases, fence) in TABLES {
-        let delete = format!("delete from {fence}");
-        let insert =
-            format!("insert ignore into {fence} (name, token, holder) select name, token, holder from {leases}");
-        for (table, other, change) in [(fence, leases, delete), (leases, fence, insert)] {
-            loop {
-                let keys = unmatched(client, table, other).await?;
-                let key =
-                    |first: usize| format!("name = ${first} and token = ${} and holder = ${}", first + 1, first + 2);
-                let rows: Vec<_> = (1..=keys.len()).step_by(3).map(key).collect();
-                let statement = Statement::new("repairing the fence", format!("{change} where {}", rows.join(" or ")));
-                if keys.is_empty() || !client.run(statement.with(&keys)).await?.changed() {
-                    break;
+pub(crate) fn repair(client: &Arc<Client>) -> BoxFuture<'_, Result<()>> {
+    Box::pin(async move {
+        for (leases, fence) in TABLES {
+            let delete = format!("delete from {fence}");
+            let insert =
+                format!("insert ignore into {fence} (name, token, holder) select name, token, holder from {leases}");
+            for (table, other, change) in [(fence, leases, delete), (leases, fence, insert)] {
+                loop {
+                    let keys = unmatched(client, table, other).await?;
+                    let key = |first: usize| {
+                        format!("name = ${first} and token = ${} and holder = ${}", first + 1, first + 2)
+                    };
+                    let rows: Vec<_> = (1..=keys.len()).step_by(3).map(key).collect();
+                    let statement =
+                        Statement::new("repairing the fence", format!("{change} where {}", rows.join(" or ")));
+                    if keys.is_empty() || !client.run(statement.with(&keys)).await?.changed() {
+                        break;
+                    }
                 }
             }
         }
-    }
-    Ok(())
+        Ok(())
+    })
 }
 
 /// The name, token and holder of some rows of `table` that `other` lacks. It reads a snapshot, and so does not

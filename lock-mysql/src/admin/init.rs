@@ -6,6 +6,7 @@ use std::time::Duration;
 use lock_core::internal::{Cause, opening_error};
 use lock_core::kit::Connector as _;
 use lock_core::{Effect, Error, ErrorKind, Realm, Result};
+use lock_sql::BoxFuture;
 use tokio::time::{sleep, timeout};
 
 use crate::admin::fence_rows;
@@ -35,27 +36,30 @@ const META: &str = "select version, realm, (
     from {m} where id = 1";
 
 /// Checks that the tables exist and are compatible, and returns the realm.
-pub(crate) async fn read(client: &Arc<Client>) -> Result<Realm> {
-    let table = &client.config().table;
-    let statement = Statement::new("inspecting the tables", META);
-    let values: Vec<_> = std::iter::once(Value::text(table.database())).chain(table.names().map(Value::text)).collect();
-    let reply = client.run(statement.with(&values)).await?;
-    let refuse = |text: String| Error::invalid_config(format!("{}: {text}", reply.server));
-    let Some(row) = reply.rows().next() else {
-        return Err(refuse(format!("the table {table} is not fully initialized; run `leasehold init URL`")));
-    };
-    let unexpected = || reply.unexpected();
-    schema::check_version(table, number(row, "version").ok_or_else(unexpected)?)?;
-    let transactional: usize = number(row, "transactional").ok_or_else(unexpected)?;
-    if transactional < table.names().len() {
-        return Err(refuse(format!(
-            "some of the tables {table}, _shares, _fence, _shares_fence and _meta are missing, not InnoDB, or not \
-             accessible to this user; run `leasehold init URL`, and grant the privileges select, insert, \
-             update and delete on them"
-        ))
-        .with_cause(Cause::UnusedStore));
-    }
-    Ok(Realm::new(text(row, "realm").flatten().ok_or_else(unexpected)?))
+pub(crate) fn read(client: &Arc<Client>) -> BoxFuture<'_, Result<Realm>> {
+    Box::pin(async move {
+        let table = &client.config().table;
+        let statement = Statement::new("inspecting the tables", META);
+        let values: Vec<_> =
+            std::iter::once(Value::text(table.database())).chain(table.names().map(Value::text)).collect();
+        let reply = client.run(statement.with(&values)).await?;
+        let refuse = |text: String| Error::invalid_config(format!("{}: {text}", reply.server));
+        let Some(row) = reply.rows().next() else {
+            return Err(refuse(format!("the table {table} is not fully initialized; run `leasehold init URL`")));
+        };
+        let unexpected = || reply.unexpected();
+        schema::check_version(table, number(row, "version").ok_or_else(unexpected)?)?;
+        let transactional: usize = number(row, "transactional").ok_or_else(unexpected)?;
+        if transactional < table.names().len() {
+            return Err(refuse(format!(
+                "some of the tables {table}, _shares, _fence, _shares_fence and _meta are missing, not InnoDB, or not \
+                 accessible to this user; run `leasehold init URL`, and grant the privileges select, insert, \
+                 update and delete on them"
+            ))
+            .with_cause(Cause::UnusedStore));
+        }
+        Ok(Realm::new(text(row, "realm").flatten().ok_or_else(unexpected)?))
+    })
 }
 
 /// Records that the lease table has rows, if an earlier release wrote them. A read-only user cannot.

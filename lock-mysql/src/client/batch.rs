@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use lock_core::{Effect, Error, Result};
+use lock_sql::BoxFuture;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::client::connection::{Connection, Replies};
@@ -38,55 +39,61 @@ const SWITCHOVER_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Sends steps in one message, and returns their outcomes in order. The server runs them sequentially. After a failed
 /// step, the remaining ones are sent again.
-pub(crate) async fn send(pooled: &mut PooledConnection, config: &MySqlConfig, steps: &[&Step]) -> Vec<Result<Outcome>> {
-    let mut outcomes: Vec<Result<Outcome>> = Vec::with_capacity(steps.len());
-    let started = Instant::now();
-    let mut conflicts = 0;
-    let mut is_switching = false;
-    // The error of an earlier attempt of the current step that may have taken effect.
-    let mut doubt: Option<Error> = None;
-    while outcomes.len() < steps.len() {
-        let done = outcomes.len();
-        let failure = match pooled.take().await {
-            Ok(connection) => send_once(pooled, config, connection, &steps[done..], &mut outcomes).await,
-            Err(error) if is_switching && error.is_retryable() => Some(Failure::NotPrimary(error)),
-            Err(error) => Some(Failure::Unanswered(error)),
-        };
-        if outcomes.len() > done {
-            conflicts = 0;
-            doubt = None;
-        }
-        match failure {
-            None => {}
-            Some(Failure::Conflict(error)) if conflicts < MAX_CONFLICT_RETRIES => {
-                doubt = doubt.or(Some(error).filter(Error::may_have_taken_effect));
-                // Let the conflicting transaction finish first.
-                sleep(Duration::from_millis(conflicts as u64)).await;
-                conflicts += 1;
+pub(crate) fn send<'a>(
+    pooled: &'a mut PooledConnection,
+    config: &'a MySqlConfig,
+    steps: &'a [&'a Step],
+) -> BoxFuture<'a, Vec<Result<Outcome>>> {
+    Box::pin(async move {
+        let mut outcomes: Vec<Result<Outcome>> = Vec::with_capacity(steps.len());
+        let started = Instant::now();
+        let mut conflicts = 0;
+        let mut is_switching = false;
+        // The error of an earlier attempt of the current step that may have taken effect.
+        let mut doubt: Option<Error> = None;
+        while outcomes.len() < steps.len() {
+            let done = outcomes.len();
+            let failure = match pooled.take().await {
+                Ok(connection) => send_once(pooled, config, connection, &steps[done..], &mut outcomes).await,
+                Err(error) if is_switching && error.is_retryable() => Some(Failure::NotPrimary(error)),
+                Err(error) => Some(Failure::Unanswered(error)),
+            };
+            if outcomes.len() > done {
+                conflicts = 0;
+                doubt = None;
             }
-            Some(Failure::NotPrimary(_)) if started.elapsed() < SWITCHOVER_TIMEOUT => {
-                if is_switching {
-                    sleep(SWITCHOVER_INTERVAL).await;
+            match failure {
+                None => {}
+                Some(Failure::Conflict(error)) if conflicts < MAX_CONFLICT_RETRIES => {
+                    doubt = doubt.or(Some(error).filter(Error::may_have_taken_effect));
+                    // Let the conflicting transaction finish first.
+                    sleep(Duration::from_millis(conflicts as u64)).await;
+                    conflicts += 1;
                 }
-                is_switching = true;
-            }
-            Some(Failure::Conflict(error) | Failure::Refused(error)) => {
-                outcomes.push(Err(doubt.take().unwrap_or(error)))
-            }
-            Some(Failure::RowLocked(error)) => {
-                outcomes.push(doubt.take().map_or_else(|| Ok(Outcome::RowLocked(error.clone())), Err));
-                // Behind a locked table, each remaining step would wait just as long, after its caller has timed out.
-                if started.elapsed() >= config.response_timeout {
+                Some(Failure::NotPrimary(_)) if started.elapsed() < SWITCHOVER_TIMEOUT => {
+                    if is_switching {
+                        sleep(SWITCHOVER_INTERVAL).await;
+                    }
+                    is_switching = true;
+                }
+                Some(Failure::Conflict(error) | Failure::Refused(error)) => {
+                    outcomes.push(Err(doubt.take().unwrap_or(error)))
+                }
+                Some(Failure::RowLocked(error)) => {
+                    outcomes.push(doubt.take().map_or_else(|| Ok(Outcome::RowLocked(error.clone())), Err));
+                    // Behind a locked table, each remaining step would wait as long, after its caller has timed out.
+                    if started.elapsed() >= config.response_timeout {
+                        outcomes.resize_with(steps.len(), || Err(error.clone()));
+                    }
+                }
+                Some(Failure::NotPrimary(error) | Failure::Unanswered(error)) => {
+                    outcomes.extend(doubt.take().map(Err));
                     outcomes.resize_with(steps.len(), || Err(error.clone()));
                 }
             }
-            Some(Failure::NotPrimary(error) | Failure::Unanswered(error)) => {
-                outcomes.extend(doubt.take().map(Err));
-                outcomes.resize_with(steps.len(), || Err(error.clone()));
-            }
         }
-    }
-    outcomes
+        outcomes
+    })
 }
 
 /// Why a message did not complete.

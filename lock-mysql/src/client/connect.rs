@@ -5,13 +5,15 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use lock_core::internal::erased::join_all;
 use lock_core::internal::{Cause, LastAccepted, Reloading, ServerFailures};
 use lock_core::kit::host_and_port;
 use lock_core::kit::sql::TlsMode;
 use lock_core::{Credentials, Effect, Error, ErrorKind, Result, TlsFiles, random};
+use lock_sql::BoxFuture;
 use sqlx::mysql::{MySqlConnectOptions, MySqlSslMode};
-use sqlx::{ConnectOptions as _, Connection as _, MySqlConnection};
+use sqlx::pool::PoolConnection;
+use sqlx::{ConnectOptions as _, Connection as _, MySql, MySqlConnection, MySqlPool};
 use tokio::time::timeout;
 
 use crate::client::connection::{Connection, RawConnection, run};
@@ -78,21 +80,24 @@ impl Dialer {
     }
 
     /// Connects to the primary. Each server gets the full `limit`. A read-only session is the last choice.
-    pub(super) async fn connect_within(&self, limit: Duration) -> Result<Connection> {
-        let credentials = self.credentials(limit).await?;
-        let mut failures = ServerFailures::default();
-        let mut read_only = None;
-        for address in addresses(&self.config) {
-            let connected = timeout(limit, self.connect_to(address, credentials.as_ref())).await;
-            let late = || Error::no_answer(format_args!("{address}: connecting"), limit, Effect::None);
-            match connected.unwrap_or_else(|_| Err(late())) {
-                Ok(connection) if connection.is_read_only => read_only = read_only.or(Some(connection)),
-                Ok(connection) => return Ok(connection),
-                Err(error) if is_read_only_server(&error) => failures.add_standby(error),
-                Err(error) => failures.add(error),
+    pub(super) fn connect_within(&self, limit: Duration) -> BoxFuture<'_, Result<Connection>> {
+        Box::pin(async move {
+            let credentials = self.credentials(limit).await?;
+            let mut failures = ServerFailures::default();
+            let mut read_only = None;
+            for address in addresses(&self.config) {
+                let connected = timeout(limit, self.connect_to(address, credentials.as_ref())).await;
+                let late = || Error::no_answer(format_args!("{address}: connecting"), limit, Effect::None);
+                match connected.unwrap_or_else(|_| Err(late())) {
+                    Ok(connection) if connection.is_read_only => read_only = read_only.or(Some(connection)),
+                    Ok(connection) => return Ok(connection),
+                    Err(error) if is_read_only_server(&error) => failures.add_standby(error),
+                    Err(error) => failures.add(error),
+                }
             }
-        }
-        read_only.ok_or_else(|| failures.into_error().unwrap_or_else(|| Error::invalid_config("no host is configured")))
+            read_only
+                .ok_or_else(|| failures.into_error().unwrap_or_else(|| Error::invalid_config("no host is configured")))
+        })
     }
 
     /// Returns the configured servers that answer, but are outside their cluster or have no majority.
@@ -112,18 +117,34 @@ impl Dialer {
     }
 
     /// Connects with the `current` credentials and TLS files, or else with those that worked last.
-    async fn connect_to(&self, address: Address<'_>, current: Option<&Credentials>) -> Result<Connection> {
-        let server = address.to_string();
-        let with_files = |files: Arc<TlsFiles>| {
-            self.accepted.log_in(&server, current.cloned(), move |credentials| {
-                let config = self.config.logged_in(credentials.as_ref());
-                let files = files.clone();
-                async move { log_in(&config, address, &files).await }
-            })
-        };
-        let client = self.files.log_in(&server, with_files).await?;
-        open_session(RawConnection::Own(client), server, &self.config).await
+    fn connect_to<'a>(
+        &'a self,
+        address: Address<'a>,
+        current: Option<&'a Credentials>,
+    ) -> BoxFuture<'a, Result<Connection>> {
+        Box::pin(async move {
+            let server = address.to_string();
+            let with_files = |files: Arc<TlsFiles>| {
+                self.accepted.log_in(&server, current.cloned(), move |credentials| {
+                    let config = self.config.logged_in(credentials.as_ref());
+                    let files = files.clone();
+                    async move { log_in(&config, address, &files).await }
+                })
+            };
+            let client = self.files.log_in(&server, with_files).await?;
+            open_session(RawConnection::Own(client), server, &self.config).await
+        })
     }
+}
+
+/// Logs in. This and [`acquire_from`] contain sqlx's whole login, and share its code because they are in one module.
+pub(super) fn open_client(options: &MySqlConnectOptions) -> BoxFuture<'_, sqlx::Result<MySqlConnection>> {
+    Box::pin(MySqlConnection::connect_with(options))
+}
+
+/// Takes a connection of the application's pool.
+pub(super) fn acquire_from(pool: &MySqlPool) -> BoxFuture<'_, sqlx::Result<PoolConnection<MySql>>> {
+    Box::pin(pool.acquire())
 }
 
 async fn log_in(config: &MySqlConfig, address: Address<'_>, files: &TlsFiles) -> Result<MySqlConnection> {
@@ -134,10 +155,10 @@ async fn log_in(config: &MySqlConfig, address: Address<'_>, files: &TlsFiles) ->
     let mut refusal = None;
     for (user, password) in logins.all() {
         let options = password.into_iter().fold(options.clone().username(user), MySqlConnectOptions::password);
-        let mut client = MySqlConnection::connect_with(&options).await;
+        let mut client = open_client(&options).await;
         if is_plain_socket && client.as_ref().err().and_then(error::number) == Some(1045) {
             // On a socket MySQL expects an uncached password in clear text, which sqlx sends only over TLS.
-            client = MySqlConnection::connect_with(&options.ssl_mode(MySqlSslMode::Preferred)).await;
+            client = open_client(&options.ssl_mode(MySqlSslMode::Preferred)).await;
         }
         match client {
             Ok(client) => return Ok(client),
@@ -150,55 +171,57 @@ async fn log_in(config: &MySqlConfig, address: Address<'_>, files: &TlsFiles) ->
 }
 
 /// Applies the session settings to a new connection, and checks that they persist and that the server is writable.
-pub(crate) async fn open_session(
+pub(crate) fn open_session(
     mut client: RawConnection,
     server: String,
     config: &MySqlConfig,
-) -> Result<Connection> {
-    let failure = |failure: sqlx::Error| error::classify_connect(&server, &failure);
-    let mark = random::hex128();
-    let limit = config.response_timeout.as_secs_f64();
-    let settings = SETTINGS.replace("{mark}", &mark).replace("{limit}", &limit.to_string());
-    let table_limit = config.response_timeout.as_secs().saturating_sub(1).max(1);
-    let settings = settings.replace("{table_limit}", &table_limit.to_string());
-    run(&mut client, settings, &mut Vec::new()).await.map_err(failure)?;
-    // A separate message, to detect a proxy that routes it to another session.
-    let names = named(&[&CHECKED[..], &READ_ONLY, &CLUSTER_VARIABLES].concat());
-    // Replicas filter logged statements by the selected database.
-    let check = format!(
-        "select @leasehold as mark; show session variables {names}; show global variables {}; use {{database}}",
-        named(&READ_ONLY)
-    );
-    let mut results = Vec::new();
-    match run(&mut client, config.table.with_names(&check), &mut results).await {
-        // The database may not exist yet. The first statement that needs it reports that.
-        Err(failed) if matches!(error::number(&failed), Some(1044 | 1049)) => {}
-        checked => checked.map_err(failure)?,
-    }
-    let unexpected = || error::unexpected_reply(&server, "inspecting the server");
-    let [marked, session, global, ..] = &results[..] else { return Err(unexpected()) };
-    let seen = marked.rows.first().and_then(|row| text(row, "mark")).ok_or_else(unexpected)?;
-    let is_read_only = check_writable(&server, &Variables::read(&session.rows)).is_err();
-    // Only the global values tell whether this is the primary, so they replace the session's.
-    let variables = Variables::read(session.rows.iter().chain(&global.rows));
-    check_membership(&mut client, &server, &variables).await?;
-    check_group_mode(&server, &variables, config.failover)?;
-    check_session(&server, seen == Some(&*mark), &variables)?;
-    let logs_statements = variables.logs_statements();
-    if logs_statements {
-        run(&mut client, STATEMENT_LOG_ISOLATION.to_owned(), &mut Vec::new()).await.map_err(failure)?;
-    }
-    let max_allowed_packet = variables.get("max_allowed_packet").parse().unwrap_or(usize::MAX);
-    let server = Arc::from(server);
-    let primary_check = PrimaryCheck::new(&variables);
-    Ok(Connection {
-        client,
-        server,
-        logs_statements,
-        is_read_only,
-        primary_check,
-        max_allowed_packet,
-        may_prepare: true,
+) -> BoxFuture<'_, Result<Connection>> {
+    Box::pin(async move {
+        let failure = |failure: sqlx::Error| error::classify_connect(&server, &failure);
+        let mark = random::hex128();
+        let limit = config.response_timeout.as_secs_f64();
+        let settings = SETTINGS.replace("{mark}", &mark).replace("{limit}", &limit.to_string());
+        let table_limit = config.response_timeout.as_secs().saturating_sub(1).max(1);
+        let settings = settings.replace("{table_limit}", &table_limit.to_string());
+        run(&mut client, settings, &mut Vec::new()).await.map_err(failure)?;
+        // A separate message, to detect a proxy that routes it to another session.
+        let names = named(&[&CHECKED[..], &READ_ONLY, &CLUSTER_VARIABLES].concat());
+        // Replicas filter logged statements by the selected database.
+        let check = format!(
+            "select @leasehold as mark; show session variables {names}; show global variables {}; use {{database}}",
+            named(&READ_ONLY)
+        );
+        let mut results = Vec::new();
+        match run(&mut client, config.table.with_names(&check), &mut results).await {
+            // The database may not exist yet. The first statement that needs it reports that.
+            Err(failed) if matches!(error::number(&failed), Some(1044 | 1049)) => {}
+            checked => checked.map_err(failure)?,
+        }
+        let unexpected = || error::unexpected_reply(&server, "inspecting the server");
+        let [marked, session, global, ..] = &results[..] else { return Err(unexpected()) };
+        let seen = marked.rows.first().and_then(|row| text(row, "mark")).ok_or_else(unexpected)?;
+        let is_read_only = check_writable(&server, &Variables::read(&session.rows)).is_err();
+        // Only the global values tell whether this is the primary, so they replace the session's.
+        let variables = Variables::read(session.rows.iter().chain(&global.rows));
+        check_membership(&mut client, &server, &variables).await?;
+        check_group_mode(&server, &variables, config.failover)?;
+        check_session(&server, seen == Some(&*mark), &variables)?;
+        let logs_statements = variables.logs_statements();
+        if logs_statements {
+            run(&mut client, STATEMENT_LOG_ISOLATION.to_owned(), &mut Vec::new()).await.map_err(failure)?;
+        }
+        let max_allowed_packet = variables.get("max_allowed_packet").parse().unwrap_or(usize::MAX);
+        let server = Arc::from(server);
+        let primary_check = PrimaryCheck::new(&variables);
+        Ok(Connection {
+            client,
+            server,
+            logs_statements,
+            is_read_only,
+            primary_check,
+            max_allowed_packet,
+            may_prepare: true,
+        })
     })
 }
 

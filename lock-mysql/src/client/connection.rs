@@ -5,6 +5,7 @@ use std::sync::Arc;
 use futures_util::StreamExt as _;
 use lock_core::kit::sql;
 use lock_core::{Error, Result};
+use lock_sql::BoxFuture;
 use sqlx::pool::PoolConnection;
 use sqlx::{AssertSqlSafe, Either, MySql, MySqlConnection};
 
@@ -151,18 +152,20 @@ impl Connection {
 }
 
 /// As [`Connection::run`].
-pub(crate) async fn run(
-    client: &mut MySqlConnection,
+pub(crate) fn run<'a>(
+    client: &'a mut MySqlConnection,
     sql: String,
-    results: &mut Vec<StatementResult>,
-) -> Result<(), sqlx::Error> {
-    let mut rows = Vec::new();
-    let mut replies = sqlx::raw_sql(AssertSqlSafe(sql)).fetch_many(client);
-    while let Some(reply) = replies.next().await {
-        match reply? {
-            Either::Right(row) => rows.push(row),
-            Either::Left(done) => results.push(StatementResult::new(std::mem::take(&mut rows), &done)),
+    results: &'a mut Vec<StatementResult>,
+) -> BoxFuture<'a, Result<(), sqlx::Error>> {
+    Box::pin(async move {
+        let mut rows = Vec::new();
+        let mut replies = sqlx::raw_sql(AssertSqlSafe(sql)).fetch_many(client);
+        while let Some(reply) = replies.next().await {
+            match reply? {
+                Either::Right(row) => rows.push(row),
+                Either::Left(done) => results.push(StatementResult::new(std::mem::take(&mut rows), &done)),
+            }
         }
-    }
-    Ok(())
+        Ok(())
+    })
 }

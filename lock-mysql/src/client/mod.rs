@@ -16,10 +16,10 @@ use lock_core::Result;
 use lock_core::internal::shared_pools;
 use lock_core::kit::sql::Pools;
 use lock_core::kit::{BatchExecutor, Batcher, ConnectionPool, PendingOp, Priority, host_and_port};
-use lock_sql::{Lender, Usage};
+use lock_sql::{BoxFuture, Lender, Usage};
 
 use crate::client::batch::{Outcome, send};
-use crate::client::connect::Dialer;
+use crate::client::connect::{Dialer, acquire_from};
 use crate::client::pool::PrimaryConnector;
 use crate::client::reply::Reply;
 use crate::config::MySqlConfig;
@@ -55,7 +55,7 @@ impl Client {
         let options = pool.connect_options();
         let server = format!("mysql {}", host_and_port(options.get_host(), options.get_port()));
         let config = Arc::new(config);
-        let lender = Arc::new(Lender { pool, server, classify: error::classify_connect });
+        let lender = Arc::new(Lender { pool, acquire: acquire_from, server, classify: error::classify_connect });
         let settings = (config.table.database(), config.failover, config.connect_timeout, config.response_timeout);
         let pools = lender.reserve(settings, PrimaryConnector::new(config.clone(), Some(lender.clone()))?).await?;
         Client::new(pools, config)
@@ -81,38 +81,41 @@ impl Client {
     }
 
     /// Runs one step. A row that stays locked for too long is an error.
-    pub(crate) async fn run(self: &Arc<Self>, step: Step) -> Result<Reply> {
-        self.try_run(step).await?.done()
+    pub(crate) fn run(self: &Arc<Self>, step: Step) -> BoxFuture<'_, Result<Reply>> {
+        Box::pin(async move { self.try_run(step).await?.done() })
     }
 
     /// Runs one step.
-    pub(crate) async fn try_run(self: &Arc<Self>, step: Step) -> Result<Outcome> {
-        Batcher::run(self, step, Priority::Normal).await
+    pub(crate) fn try_run(self: &Arc<Self>, step: Step) -> BoxFuture<'_, Result<Outcome>> {
+        Box::pin(Batcher::run(self, step, Priority::Normal))
     }
 
     /// Runs a statement whose refusal only makes a fact unknown. Fails if it was interrupted, which says nothing about
     /// the server.
-    pub(crate) async fn probe(self: &Arc<Self>, sql: &str) -> Result<Option<Reply>> {
-        match self.run(Statement::new("inspecting the server", sql).with(&[])).await {
-            Ok(reply) => Ok(Some(reply)),
-            Err(error) if error::is_refusal(&error) => {
-                tracing::debug!(target: "leasehold", store = "mysql", %error, "a probe was refused");
-                Ok(None)
+    pub(crate) fn probe<'a>(self: &'a Arc<Self>, sql: &'a str) -> BoxFuture<'a, Result<Option<Reply>>> {
+        Box::pin(async move {
+            match self.run(Statement::new("inspecting the server", sql).with(&[])).await {
+                Ok(reply) => Ok(Some(reply)),
+                Err(error) if error::is_refusal(&error) => {
+                    tracing::debug!(target: "leasehold", store = "mysql", %error, "a probe was refused");
+                    Ok(None)
+                }
+                Err(error) => Err(error),
             }
-            Err(error) => Err(error),
-        }
+        })
     }
 
     /// Runs a step that renews leases, ahead of all steps that wait for a connection.
-    pub(crate) async fn renew(&self, step: Step) -> Result<Outcome> {
-        let config = self.config.clone();
-        let pool = self.pool.clone();
-        let renewal = async move {
-            let mut connection = pool.acquire_urgent().await?;
-            send(&mut connection, &config, &[&step]).await.pop().expect("BUG: each step has an outcome")
-        };
-        // Boxed, because this future is nested too deeply for the compiler's default recursion limit.
-        self.pools.run(Box::pin(renewal)).await?
+    pub(crate) fn renew(&self, step: Step) -> BoxFuture<'_, Result<Outcome>> {
+        Box::pin(async move {
+            let config = self.config.clone();
+            let pool = self.pool.clone();
+            let renewal: BoxFuture<'static, Result<Outcome>> = Box::pin(async move {
+                let mut connection = pool.acquire_urgent().await?;
+                send(&mut connection, &config, &[&step]).await.pop().expect("BUG: each step has an outcome")
+            });
+            self.pools.run(renewal).await?
+        })
     }
 }
 

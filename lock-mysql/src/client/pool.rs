@@ -3,17 +3,16 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use futures_util::FutureExt as _;
 use lock_core::Result;
 use lock_core::internal::FirstConnection;
 use lock_core::kit::sql::Lent;
 use lock_core::kit::{self, Connector};
-use lock_sql::Lender;
+use lock_sql::{BoxFuture, Lender};
+use sqlx::Connection as _;
 use sqlx::pool::PoolConnection;
-use sqlx::{Connection as _, MySqlConnection};
 use tokio::time::timeout;
 
-use crate::client::connect::{Dialer, open_session};
+use crate::client::connect::{Dialer, open_client, open_session};
 use crate::client::connection::{Connection, RawConnection, run};
 use crate::config::MySqlConfig;
 
@@ -37,20 +36,22 @@ impl PrimaryConnector {
     }
 
     async fn open_dedicated(&self) -> Result<Connection> {
-        let attempt = |limit| self.dialer.connect_within(limit).boxed();
+        let attempt = |limit| self.dialer.connect_within(limit);
         self.first.connect(self.config.connect_timeout, attempt).await
     }
 
-    async fn open(&self) -> Result<Connection> {
-        let Some(lender) = &self.lender else { return self.open_dedicated().await };
-        let open = |mut slot: PoolConnection<sqlx::MySql>| async move {
-            let failure = |failed| lender.error(&failed);
-            *slot = MySqlConnection::connect_with(&lender.pool.connect_options()).await.map_err(failure)?;
-            let mut client = RawConnection::Lent(Lent::new(slot));
-            run(&mut client, "set names utf8mb4".to_owned(), &mut Vec::new()).await.map_err(failure)?;
-            open_session(client, lender.server.clone(), &self.config).await
-        };
-        lender.lend(self.config.connect_timeout, open).await
+    fn open(&self) -> BoxFuture<'_, Result<Connection>> {
+        Box::pin(async move {
+            let Some(lender) = &self.lender else { return self.open_dedicated().await };
+            let open = |mut slot: PoolConnection<sqlx::MySql>| async move {
+                let failure = |failed| lender.error(&failed);
+                *slot = open_client(&lender.pool.connect_options()).await.map_err(failure)?;
+                let mut client = RawConnection::Lent(Lent::new(slot));
+                run(&mut client, "set names utf8mb4".to_owned(), &mut Vec::new()).await.map_err(failure)?;
+                open_session(client, lender.server.clone(), &self.config).await
+            };
+            lender.lend(self.config.connect_timeout, open).await
+        })
     }
 }
 
@@ -64,6 +65,10 @@ impl Connector for PrimaryConnector {
     }
 
     async fn is_alive(&self, connection: &mut Connection) -> bool {
-        matches!(timeout(self.config.response_timeout, connection.client.ping()).await, Ok(Ok(())))
+        matches!(timeout(self.config.response_timeout, ping(connection)).await, Ok(Ok(())))
     }
+}
+
+fn ping(connection: &mut Connection) -> BoxFuture<'_, sqlx::Result<()>> {
+    Box::pin(connection.client.ping())
 }

@@ -17,10 +17,9 @@ pub(crate) mod wait;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, Weak};
 
-use futures_util::future::BoxFuture;
 use lock_core::kit::{BatchExecutor, Batcher, PendingOp};
 use lock_core::{Claim, LockName};
-use lock_sql::{Answer, Pruner, Queue, Turn};
+use lock_sql::{Answer, BoxFuture, Pruner, Queue, Turn};
 
 use crate::client::Client;
 use crate::layout::statement::Statement;

@@ -5,8 +5,8 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use lock_core::runtime::background;
 use lock_core::{Claim, Effect, Error, ErrorKind, Holder, Result};
+use lock_sql::{in_background, spawn};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
 
@@ -91,11 +91,11 @@ impl NamedLocks {
         let locks = self.clone();
         let name = claim.name().to_string();
         let wanted = HeldLock { holder: claim.holder(), token, ttl: claim.ttl(), granted_at: Instant::now() };
-        let acquired = background()?.spawn(async move {
+        let acquiring = Box::pin(async move {
             let mut state = locks.state.lock().await;
             if !state.has_keeper {
                 state.has_keeper = true;
-                drop(tokio::spawn(locks.clone().keep()));
+                spawn(Box::pin(locks.clone().keep()));
             }
             let is_granted = match state.held.get(&name) {
                 Some(held) => held.holder == wanted.holder,
@@ -109,7 +109,7 @@ impl NamedLocks {
             }
             Ok(is_granted)
         });
-        acquired.await.unwrap_or_else(|_| Err(error::runtime_ended()))
+        in_background(acquiring)?.await.unwrap_or_else(|_| Err(error::runtime_ended()))
     }
 
     /// Releases the lock of this claim, unless it belongs to a newer lease.
@@ -118,11 +118,11 @@ impl NamedLocks {
         let name = claim.name().to_string();
         let holder = claim.holder();
         let token = claim.token().unwrap_or(u64::MAX);
-        let released = background()?.spawn(async move {
+        let releasing = Box::pin(async move {
             let is_own = |one: &str, held: &HeldLock| one == name && held.holder == holder && held.token <= token;
             locks.state.lock().await.unlock(locks.client.dialer(), is_own).await
         });
-        released.await.unwrap_or_else(|_| Err(error::runtime_ended()))
+        in_background(releasing)?.await.unwrap_or_else(|_| Err(error::runtime_ended()))
     }
 
     /// Keeps the connection, and releases the locks whose leases have ended, as long as there are any.

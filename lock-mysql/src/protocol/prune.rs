@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 use lock_core::Claim;
 use lock_core::kit::sql::row_name_of;
 use lock_core::runtime::background;
+use lock_sql::spawn_on;
 
 use crate::layout::statement::Value;
 use crate::protocol::Context;
@@ -25,10 +26,11 @@ pub(super) fn prune_shares(cx: &Context, claim: &Claim) {
         let client = cx.client.clone();
         let is_removing = cx.is_removing_shares.clone();
         let step = cx.statements.remove_ended.with(&[row_name_of(claim).into()]);
-        background.spawn(async move {
+        let removing = Box::pin(async move {
             // After a failure, the next grant tries again.
             drop(client.try_run(step).await);
             is_removing.store(false, Ordering::Relaxed);
         });
+        spawn_on(&background, removing);
     }
 }

@@ -7,6 +7,7 @@ use lock_core::kit::locked;
 use lock_core::kit::sql::{Home, row_name_of};
 use lock_core::runtime::background;
 use lock_core::{Claim, Holder, Result};
+use lock_sql::spawn_on;
 use tokio::sync::oneshot;
 
 use crate::client::Client;
@@ -82,7 +83,7 @@ impl Poller {
         let name = row_name_of(claim).into_bytes();
         let background = background()?;
         if !locked(&self.waiters).add(name, waiter) {
-            background.spawn(poll(self.client.clone(), self.waiters.clone()));
+            spawn_on(&background, Box::pin(poll(self.client.clone(), self.waiters.clone())));
         }
         hinted.await.unwrap_or_else(|_| Err(error::runtime_ended()))
     }

@@ -3,6 +3,7 @@
 use lock_core::internal::{is_interruption, opening_error};
 use lock_core::kit::sql::connections_finding;
 use lock_core::{Finding, Guarantees, Realm, Result};
+use lock_sql::BoxFuture;
 use sqlx::Row as _;
 
 use crate::admin::guarantees::{Probes, ServerStatus, probe};
@@ -27,10 +28,12 @@ pub(crate) const FINDING_CODES: &[&str] = &[
 ];
 
 /// Checks the tables and the server for a new store, and logs warnings.
-pub(crate) async fn check(client: &Client) -> Result<(TableInfo, ServerStatus)> {
-    let (table, server) = inspect(client).await.map_err(opening_error)?;
-    lock_sql::log_warnings("postgres", &server.findings());
-    Ok((table, server))
+pub(crate) fn check(client: &Client) -> BoxFuture<'_, Result<(TableInfo, ServerStatus)>> {
+    Box::pin(async move {
+        let (table, server) = inspect(client).await.map_err(opening_error)?;
+        lock_sql::log_warnings("postgres", &server.findings());
+        Ok((table, server))
+    })
 }
 
 async fn inspect(client: &Client) -> Result<(TableInfo, ServerStatus)> {
@@ -45,22 +48,28 @@ async fn inspect(client: &Client) -> Result<(TableInfo, ServerStatus)> {
 }
 
 /// Probes the server and the tables again, and compares them with the store's `promised` guarantees and `known` realm.
-pub(crate) async fn findings(client: &Client, promised: &Guarantees, known: &Realm) -> Result<Vec<Finding>> {
-    let table = match init::read(client).await {
-        Err(error) if is_interruption(&error) => return Err(error),
-        table => table,
-    };
-    let server = ServerStatus::assess(client, Probes::run(client).await?, table.as_ref().ok()).await?;
-    let mut findings = server.findings();
-    findings.push(match client.config().mode {
-        Mode::Rows => lock_sql::queue_finding(server.has_queue),
-        Mode::Advisory(_) => Finding::info("queue", "waiters for advisory locks poll, and are served in no order"),
-    });
-    findings.push(commit_finding(client).await.about(&*server.server));
-    findings.push(access_finding(client).await?.about(&*server.server));
-    findings.push(connections_finding(client.config().connections, client.is_borrowed()));
-    findings.push(Finding::guarantees(promised, &server.guarantees(client.config().mode)));
-    Ok(lock_sql::complete_diagnosis(findings, FINDING_CODES, table.map(|table| table.realm), known))
+pub(crate) fn findings<'a>(
+    client: &'a Client,
+    promised: &'a Guarantees,
+    known: &'a Realm,
+) -> BoxFuture<'a, Result<Vec<Finding>>> {
+    Box::pin(async move {
+        let table = match init::read(client).await {
+            Err(error) if is_interruption(&error) => return Err(error),
+            table => table,
+        };
+        let server = ServerStatus::assess(client, Probes::run(client).await?, table.as_ref().ok()).await?;
+        let mut findings = server.findings();
+        findings.push(match client.config().mode {
+            Mode::Rows => lock_sql::queue_finding(server.has_queue),
+            Mode::Advisory(_) => Finding::info("queue", "waiters for advisory locks poll, and are served in no order"),
+        });
+        findings.push(commit_finding(client).await.about(&*server.server));
+        findings.push(access_finding(client).await?.about(&*server.server));
+        findings.push(connections_finding(client.config().connections, client.is_borrowed()));
+        findings.push(Finding::guarantees(promised, &server.guarantees(client.config().mode)));
+        Ok(lock_sql::complete_diagnosis(findings, FINDING_CODES, table.map(|table| table.realm), known))
+    })
 }
 
 /// Reports the default `synchronous_commit`, which applies to the application's transactions. The store's transactions

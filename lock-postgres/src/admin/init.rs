@@ -2,6 +2,7 @@
 
 use lock_core::internal::Cause;
 use lock_core::{Error, ErrorKind, Realm, Result};
+use lock_sql::BoxFuture;
 use sqlx::Row as _;
 
 use crate::admin::row_security;
@@ -113,12 +114,14 @@ pub(crate) async fn adopt(client: &Client, table: TableInfo) -> Result<TableInfo
 }
 
 /// Starts a new realm.
-pub(crate) async fn new_realm(client: &Client, cache: &RealmCache) -> Result<Realm> {
-    let table = read(client).await?;
-    match table.replace_id(client, "").await? {
-        Some(id) => Ok(cache.update(&table.system, &id)),
-        None => Err(error::unexpected_reply(&client.config().location(), NEW_REALM_ACTION)),
-    }
+pub(crate) fn new_realm<'a>(client: &'a Client, cache: &'a RealmCache) -> BoxFuture<'a, Result<Realm>> {
+    Box::pin(async move {
+        let table = read(client).await?;
+        match table.replace_id(client, "").await? {
+            Some(id) => Ok(cache.update(&table.system, &id)),
+            None => Err(error::unexpected_reply(&client.config().location(), NEW_REALM_ACTION)),
+        }
+    })
 }
 
 /// The state of the shares table.
@@ -148,46 +151,47 @@ pub(crate) fn query(config: &PostgresConfig) -> String {
 }
 
 /// The second half of [`read`].
-pub(crate) async fn decode(client: &Client, reply: Reply) -> Result<TableInfo> {
-    let table = &client.config().table;
-    let mode = client.config().mode;
-    let refuse = |text: String| Error::invalid_config(format!("{}: {text}", reply.server));
-    let row = reply.first()?;
-    if reply.get(row, "has_row_security")? {
-        row_security::check(client).await?;
-    }
-    let Some(version) = reply.get::<Option<i32>>(row, "version")? else {
-        return Err(refuse(format!("the table {table} is not fully initialized; run `leasehold init URL`")));
-    };
-    let text = |column: &str| reply.get::<String>(row, column);
-    if let Some(mismatch) = schema::mismatch(table, mode, version, &text("mode")?) {
-        return Err(refuse(mismatch));
-    }
-    let persistence: Option<String> = reply.get(row, "persistence")?;
-    let Some(persistence) = persistence else {
-        return Err(
-            refuse(format!("the table {table} is missing; run `leasehold init URL`")).with_cause(Cause::UnusedStore)
-        );
-    };
-    let origin = row.try_get::<i64, _>("origin").ok().and_then(|origin| u32::try_from(origin).ok());
-    let id = text("realm")?;
-    let origin = origin.ok_or_else(|| reply.unexpected())?;
-    Ok(TableInfo {
-        realm: Realm::new(RealmId::realm_text(&id, &reply.system, origin)),
-        id,
-        system: reply.system.to_string(),
-        origin,
-        may_queue: reply.get(row, "may_queue")?,
-        may_read_shares: reply.get(row, "may_read_shares")?,
-        is_read_only: reply.get(row, "is_read_only")?,
-        has_queue_table: reply.get(row, "has_queue_table")?,
-        has_seen_standby: reply.get(row, "standby_seen")?,
-        is_logged: persistence == "p" && reply.get(row, "shares_logged")?,
-        shares: match (mode, reply.get::<Option<bool>>(row, "may_share")?) {
-            (Mode::Advisory(_), _) | (Mode::Rows, Some(true)) => SharesTable::Ready,
-            (Mode::Rows, Some(false)) => SharesTable::Denied,
-            (Mode::Rows, None) => SharesTable::Missing,
-        },
+pub(crate) fn decode(client: &Client, reply: Reply) -> BoxFuture<'_, Result<TableInfo>> {
+    Box::pin(async move {
+        let table = &client.config().table;
+        let mode = client.config().mode;
+        let refuse = |text: String| Error::invalid_config(format!("{}: {text}", reply.server));
+        let row = reply.first()?;
+        if reply.get(row, "has_row_security")? {
+            row_security::check(client).await?;
+        }
+        let Some(version) = reply.get::<Option<i32>>(row, "version")? else {
+            return Err(refuse(format!("the table {table} is not fully initialized; run `leasehold init URL`")));
+        };
+        let text = |column: &str| reply.get::<String>(row, column);
+        if let Some(mismatch) = schema::mismatch(table, mode, version, &text("mode")?) {
+            return Err(refuse(mismatch));
+        }
+        let persistence: Option<String> = reply.get(row, "persistence")?;
+        let Some(persistence) = persistence else {
+            return Err(refuse(format!("the table {table} is missing; run `leasehold init URL`"))
+                .with_cause(Cause::UnusedStore));
+        };
+        let origin = row.try_get::<i64, _>("origin").ok().and_then(|origin| u32::try_from(origin).ok());
+        let id = text("realm")?;
+        let origin = origin.ok_or_else(|| reply.unexpected())?;
+        Ok(TableInfo {
+            realm: Realm::new(RealmId::realm_text(&id, &reply.system, origin)),
+            id,
+            system: reply.system.to_string(),
+            origin,
+            may_queue: reply.get(row, "may_queue")?,
+            may_read_shares: reply.get(row, "may_read_shares")?,
+            is_read_only: reply.get(row, "is_read_only")?,
+            has_queue_table: reply.get(row, "has_queue_table")?,
+            has_seen_standby: reply.get(row, "standby_seen")?,
+            is_logged: persistence == "p" && reply.get(row, "shares_logged")?,
+            shares: match (mode, reply.get::<Option<bool>>(row, "may_share")?) {
+                (Mode::Advisory(_), _) | (Mode::Rows, Some(true)) => SharesTable::Ready,
+                (Mode::Rows, Some(false)) => SharesTable::Denied,
+                (Mode::Rows, None) => SharesTable::Missing,
+            },
+        })
     })
 }
 

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use lock_core::{Claim, Error, ErrorKind, LossReason, Result, Session};
+use lock_sql::spawn;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::advisory::command::{Acquisition, Command, HeldHere, LockId, PendingAcquire, PendingRead, PendingRelease};
@@ -41,11 +42,12 @@ impl LockConnection {
         let locks = HeldLocks::new(connection, statements, limit);
         let task = Task::new(locks, session.clone(), ends_with_session);
         // This runs on the background runtime, which opened the connection.
-        tokio::spawn(async move {
+        let running = Box::pin(async move {
             // Also dropped if the runtime shuts down.
             let _end_session = end_session;
             task.run(inbox).await;
         });
+        spawn(running);
         LockConnection { session, commands }
     }
 

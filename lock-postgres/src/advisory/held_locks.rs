@@ -22,7 +22,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use lock_core::{Claim, Effect, Error, ErrorKind, Holder, Result, Share};
-use lock_sql::Description;
+use lock_sql::{BoxFuture, Description};
 use sqlx::postgres::PgRow;
 use tokio::time::{Instant, timeout_at};
 
@@ -248,35 +248,37 @@ impl HeldLocks {
     }
 
     /// Runs one statement, with a time limit.
-    async fn run(&mut self, statement: &Statement, values: &[Value]) -> Result<Reply, StepError> {
-        let server = self.connection.server.clone();
-        let deadline = Instant::now() + self.limit;
-        let connection = &mut self.connection;
-        let running = async {
-            if connection.is_primary().await? {
-                connection.run(ConnectionKind::Direct, statement, values).await.map(Some)
-            } else {
-                Ok(None)
+    fn run<'a>(&'a mut self, statement: &'a Statement, values: &'a [Value]) -> BoxFuture<'a, Result<Reply, StepError>> {
+        Box::pin(async move {
+            let server = self.connection.server.clone();
+            let deadline = Instant::now() + self.limit;
+            let connection = &mut self.connection;
+            let running = async {
+                if connection.is_primary().await? {
+                    connection.run(ConnectionKind::Direct, statement, values).await.map(Some)
+                } else {
+                    Ok(None)
+                }
+            };
+            match timeout_at(deadline, running).await {
+                // Without rows nothing was granted, and an unknown outcome would end all other locks.
+                Ok(Ok(Some(rows))) if rows.is_empty() => Ok(Reply::new(&self.connection, statement, rows)),
+                Ok(Ok(Some(rows))) => {
+                    confirm_commit(&mut self.connection, ConnectionKind::Direct, statement, deadline).await?;
+                    Ok(Reply::new(&self.connection, statement, rows))
+                }
+                // This error closes the connection, whose locks exclude nobody on the new primary.
+                Ok(Ok(None)) => {
+                    let text = format!("{server}: the server is no longer the primary");
+                    Err(StepError::from(Error::new(ErrorKind::Unavailable, Effect::Unknown, text)))
+                }
+                Ok(Err(failed)) => Err(StepError::classify(&server, statement.action, failed)),
+                Err(_) => {
+                    let what = format_args!("{server}: {}", statement.action);
+                    Err(StepError::from(Error::no_answer(what, self.limit, Effect::Unknown)))
+                }
             }
-        };
-        match timeout_at(deadline, running).await {
-            // Without rows nothing was granted, and an unknown outcome would end all other locks.
-            Ok(Ok(Some(rows))) if rows.is_empty() => Ok(Reply::new(&self.connection, statement, rows)),
-            Ok(Ok(Some(rows))) => {
-                confirm_commit(&mut self.connection, ConnectionKind::Direct, statement, deadline).await?;
-                Ok(Reply::new(&self.connection, statement, rows))
-            }
-            // This error closes the connection, whose locks exclude nobody on the new primary.
-            Ok(Ok(None)) => {
-                let text = format!("{server}: the server is no longer the primary");
-                Err(StepError::from(Error::new(ErrorKind::Unavailable, Effect::Unknown, text)))
-            }
-            Ok(Err(failed)) => Err(StepError::classify(&server, statement.action, failed)),
-            Err(_) => {
-                let what = format_args!("{server}: {}", statement.action);
-                Err(StepError::from(Error::no_answer(what, self.limit, Effect::Unknown)))
-            }
-        }
+        })
     }
 }
 

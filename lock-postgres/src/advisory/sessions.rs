@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use lock_core::kit::{Heartbeat, SessionBackend, SessionHandle};
-use lock_core::runtime::background;
 use lock_core::{Claim, Clock, Holder, RenewalOutcome, Result, Session, async_trait};
+use lock_sql::in_background;
 
 use crate::advisory::claim::ClaimState;
 use crate::advisory::connection::{LockConnection, is_connection_lost};
@@ -35,7 +35,7 @@ impl LockConnections {
     /// It is opened on the background runtime, so that it does not depend on the caller's.
     pub(super) async fn open_single(self: &Arc<Self>, ttl: Duration) -> Result<LockConnection> {
         let connections = self.clone();
-        let opening = background()?.spawn(async move { connections.connect(ttl, false).await });
+        let opening = in_background(Box::pin(async move { connections.connect(ttl, false).await }))?;
         opening.await.unwrap_or_else(|_| Err(error::runtime_ended()))
     }
 

@@ -1,10 +1,10 @@
 //! [`Batches`]: sends concurrent operations of one kind together.
 
-use std::pin::Pin;
 use std::sync::{Arc, Weak};
 
 use lock_core::Result;
 use lock_core::kit::{BatchExecutor, Batcher, PendingOp, Priority};
+use lock_sql::BoxFuture;
 
 /// Batches the concurrent operations of one kind.
 ///
@@ -17,7 +17,7 @@ pub(crate) struct Batches<Op, Reply> {
 }
 
 type Execute<Op, Reply> = Box<dyn Fn(Vec<PendingOp<Op, Reply>>) -> Option<Execution> + Send + Sync>;
-type Execution = Pin<Box<dyn Future<Output = ()> + Send>>;
+type Execution = BoxFuture<'static, ()>;
 
 impl<Op: Send + 'static, Reply: Send + 'static> Batches<Op, Reply> {
     /// Creates batches of up to `max_ops`, which `execute` sends. With one in flight, the next gathers the most.

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use lock_core::internal::Backoff;
 use lock_core::{Effect, Error, ErrorKind, Result};
+use lock_sql::BoxFuture;
 use sqlx::Row as _;
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -38,7 +39,7 @@ pub(crate) async fn confirm_commit(
         return Ok(());
     }
     let Some(barrier) = &statement.barrier else { return Ok(()) };
-    let confirmed = timeout_at(deadline, Box::pin(wait_for_standbys(connection, kind, barrier))).await;
+    let confirmed = timeout_at(deadline, wait_for_standbys(connection, kind, barrier)).await;
     let unconfirmed = |kind| {
         let text = "the synchronous standby did not confirm the commit; the outcome is unknown";
         Error::new(kind, Effect::Unknown, format!("{}: {}: {text}", connection.server, statement.action))
@@ -50,32 +51,38 @@ pub(crate) async fn confirm_commit(
     }
 }
 
-async fn wait_for_standbys(connection: &mut Connection, kind: ConnectionKind, barrier: &Arc<str>) -> sqlx::Result<()> {
-    const ACTION: &str = "confirming a commit";
-    let progress = Statement::new(ACTION, READ_PROGRESS);
-    let mut target = String::new();
-    let mut backoff: Option<Backoff> = None;
-    loop {
-        let rows = match connection.run(kind, &progress, &[Value::Text(target)]).await {
-            Err(failed) if error::sqlstate(&failed).as_deref() == Some("42501") => break,
-            rows => rows?,
-        };
-        let row = rows.first().ok_or(sqlx::Error::RowNotFound)?;
-        let required = SynchronousSetting::parse(row.try_get("setting")?).required;
-        if row.try_get::<i64, _>("flushed")? >= required {
-            return Ok(());
+fn wait_for_standbys<'a>(
+    connection: &'a mut Connection,
+    kind: ConnectionKind,
+    barrier: &'a Arc<str>,
+) -> BoxFuture<'a, sqlx::Result<()>> {
+    Box::pin(async move {
+        const ACTION: &str = "confirming a commit";
+        let progress = Statement::new(ACTION, READ_PROGRESS);
+        let mut target = String::new();
+        let mut backoff: Option<Backoff> = None;
+        loop {
+            let rows = match connection.run(kind, &progress, &[Value::Text(target)]).await {
+                Err(failed) if error::sqlstate(&failed).as_deref() == Some("42501") => break,
+                rows => rows?,
+            };
+            let row = rows.first().ok_or(sqlx::Error::RowNotFound)?;
+            let required = SynchronousSetting::parse(row.try_get("setting")?).required;
+            if row.try_get::<i64, _>("flushed")? >= required {
+                return Ok(());
+            }
+            if row.try_get::<i64, _>("hidden")? >= required {
+                break;
+            }
+            target = row.try_get("target")?;
+            match &mut backoff {
+                Some(backoff) => sleep(backoff.next_delay()).await,
+                None => backoff = Some(Backoff::new(Duration::from_millis(1), MAX_PAUSE)),
+            }
         }
-        if row.try_get::<i64, _>("hidden")? >= required {
-            break;
-        }
-        target = row.try_get("target")?;
-        match &mut backoff {
-            Some(backoff) => sleep(backoff.next_delay()).await,
-            None => backoff = Some(Backoff::new(Duration::from_millis(1), MAX_PAUSE)),
-        }
-    }
-    // This role cannot see the standbys' progress. A later commit waits for everything before it.
-    connection.run(kind, &Statement::new(ACTION, barrier.clone()), &[]).await.map(drop)
+        // This role cannot see the standbys' progress. A later commit waits for everything before it.
+        connection.run(kind, &Statement::new(ACTION, barrier.clone()), &[]).await.map(drop)
+    })
 }
 
 /// The numbers in `synchronous_standby_names`, which is `[FIRST | ANY] n (names)`, `names` or empty.

@@ -2,21 +2,22 @@
 
 use std::cmp::Reverse;
 use std::net::SocketAddr;
-use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use lock_core::internal::{Cause, FirstConnection, ServerFailures};
 use lock_core::kit::sql::TlsMode;
 use lock_core::{Effect, Error, ErrorKind, Result, random};
+use lock_sql::BoxFuture;
 use sqlx::postgres::{PgConnectOptions, PgRow, PgSslMode};
-use sqlx::{ConnectOptions as _, Connection as _, PgConnection, Row as _};
+use sqlx::{ConnectOptions as _, PgConnection, Row as _};
 use tokio::time::{Instant, timeout};
 
 use crate::client::connection::{Backend, Connection, ConnectionKind, SEARCH_PATH, SETTINGS, set_local, set_session};
 use crate::client::failover::{CurrentPrimary, PrimaryCheck, ReadOnlySession, STARTED, ServerState};
 use crate::client::login::{Login, Logins};
 use crate::client::socket::{RawConnection, Socket};
+use crate::client::sqlx_calls;
 use crate::client::tls::Endpoint;
 use crate::config::{DEFAULT_PORT, PostgresConfig};
 use crate::error;
@@ -50,42 +51,45 @@ pub(crate) async fn connect(
     connect_to_hosts(Attempt { config, kind, logins, first: None }, primary).await
 }
 
-async fn connect_to_hosts(attempt: Attempt<'_>, primary: &Arc<CurrentPrimary>) -> Result<Connection> {
-    let config = &*attempt.config.logged_in().await?;
-    let attempt = Attempt { config, ..attempt };
-    let detects_pooler = config.pooler.is_none() && !primary.was_reached();
-    let mut failures = ServerFailures::default();
-    let known = primary.host();
-    let mut hosts: Vec<_> = (0..config.hosts.len()).map(|position| (position, Host::at(config, position))).collect();
-    hosts.sort_by_key(|(position, _)| *position != known);
-    let mut read_only = Vec::new();
-    let mut pooler = None;
-    for (position, host) in hosts {
-        let connected = match connect_to_host(attempt, host).await {
-            Ok(connection) if connection.read_only_timeline().is_some() => {
-                read_only.push((connection, position));
-                continue;
+fn connect_to_hosts<'a>(attempt: Attempt<'a>, primary: &'a Arc<CurrentPrimary>) -> BoxFuture<'a, Result<Connection>> {
+    Box::pin(async move {
+        let config = &*attempt.config.logged_in().await?;
+        let attempt = Attempt { config, ..attempt };
+        let detects_pooler = config.pooler.is_none() && !primary.was_reached();
+        let mut failures = ServerFailures::default();
+        let known = primary.host();
+        let mut hosts: Vec<_> =
+            (0..config.hosts.len()).map(|position| (position, Host::at(config, position))).collect();
+        hosts.sort_by_key(|(position, _)| *position != known);
+        let mut read_only = Vec::new();
+        let mut pooler = None;
+        for (position, host) in hosts {
+            let connected = match connect_to_host(attempt, host).await {
+                Ok(connection) if connection.read_only_timeline().is_some() => {
+                    read_only.push((connection, position));
+                    continue;
+                }
+                Ok(connection) => register(config, connection, primary, position).await,
+                Err(error) => Err(error),
+            };
+            match connected {
+                Ok(connection) => return Ok(connection),
+                Err(error) if error::is_read_only_server(&error) => failures.add_standby(error),
+                Err(error) if detects_pooler && error.kind() == ErrorKind::TooWeak => pooler = Some(error),
+                Err(error) => failures.add(error),
             }
-            Ok(connection) => register(config, connection, primary, position).await,
-            Err(error) => Err(error),
-        };
-        match connected {
-            Ok(connection) => return Ok(connection),
-            Err(error) if error::is_read_only_server(&error) => failures.add_standby(error),
-            Err(error) if detects_pooler && error.kind() == ErrorKind::TooWeak => pooler = Some(error),
-            Err(error) => failures.add(error),
         }
-    }
-    if let Some(error) = pooler {
-        return Err(error);
-    }
-    match read_only.into_iter().min_by_key(|(connection, _)| Reverse(connection.read_only_timeline())) {
-        // The host that refused the login may be the primary.
-        Some((connection, position)) if !failures.has_refusal() => {
-            register(config, connection, primary, position).await
+        if let Some(error) = pooler {
+            return Err(error);
         }
-        _ => Err(failures.into_error().unwrap_or_else(|| Error::invalid_config("no host is configured"))),
-    }
+        match read_only.into_iter().min_by_key(|(connection, _)| Reverse(connection.read_only_timeline())) {
+            // The host that refused the login may be the primary.
+            Some((connection, position)) if !failures.has_refusal() => {
+                register(config, connection, primary, position).await
+            }
+            _ => Err(failures.into_error().unwrap_or_else(|| Error::invalid_config("no host is configured"))),
+        }
+    })
 }
 
 async fn register(
@@ -106,36 +110,35 @@ pub(crate) async fn connect_first(
     primary: &Arc<CurrentPrimary>,
 ) -> Result<(ConnectionKind, Connection)> {
     let first = Arc::new(FirstConnection::new(config.has_explicit_connect_timeout()));
-    // Boxed, to keep the future small: it has room for three attempts.
     let attempt = |connect_timeout| {
         let config = PostgresConfig { connect_timeout, ..config.clone() };
-        let primary = primary.clone();
-        let detecting: Pin<Box<dyn Future<Output = _> + Send>> =
-            Box::pin(detect_pooler(config, logins.clone(), primary, first.clone()));
-        detecting
+        detect_pooler(config, logins.clone(), primary.clone(), first.clone())
     };
     first.connect(config.connect_timeout, attempt).await
 }
 
-async fn detect_pooler(
+fn detect_pooler(
     config: PostgresConfig,
     logins: Arc<Logins>,
     primary: Arc<CurrentPrimary>,
     first: Arc<FirstConnection>,
-) -> Result<(ConnectionKind, Connection)> {
-    // With several hosts, the wait would delay the search for a new primary.
-    let may_queue = config.hosts.len() == 1 && config.pooler != Some(false) && !config.has_explicit_connect_timeout();
-    let first = if may_queue { Some(&*first) } else { None };
-    let attempt = Attempt { config: &config, kind: ConnectionKind::Direct, logins: &logins, first };
-    if config.pooler != Some(true) {
-        match connect_to_hosts(attempt, &primary).await {
-            Ok(connection) => return Ok((ConnectionKind::Direct, connection)),
-            Err(error) if error.kind() == ErrorKind::TooWeak && config.pooler.is_none() => {}
-            Err(error) => return Err(error),
+) -> BoxFuture<'static, Result<(ConnectionKind, Connection)>> {
+    Box::pin(async move {
+        // With several hosts, the wait would delay the search for a new primary.
+        let may_queue =
+            config.hosts.len() == 1 && config.pooler != Some(false) && !config.has_explicit_connect_timeout();
+        let first = if may_queue { Some(&*first) } else { None };
+        let attempt = Attempt { config: &config, kind: ConnectionKind::Direct, logins: &logins, first };
+        if config.pooler != Some(true) {
+            match connect_to_hosts(attempt, &primary).await {
+                Ok(connection) => return Ok((ConnectionKind::Direct, connection)),
+                Err(error) if error.kind() == ErrorKind::TooWeak && config.pooler.is_none() => {}
+                Err(error) => return Err(error),
+            }
         }
-    }
-    let attempt = Attempt { kind: ConnectionKind::Pooled, ..attempt };
-    Ok((ConnectionKind::Pooled, connect_to_hosts(attempt, &primary).await?))
+        let attempt = Attempt { kind: ConnectionKind::Pooled, ..attempt };
+        Ok((ConnectionKind::Pooled, connect_to_hosts(attempt, &primary).await?))
+    })
 }
 
 fn location(config: &PostgresConfig, host: Host<'_>) -> String {
@@ -265,52 +268,55 @@ fn silent_after_login(attempt: Attempt<'_>, server: &str) -> Error {
 
 /// Connects as `sslmode` demands. With `allow` and `prefer`, libpq tries the other kind of connection if
 /// `pg_hba.conf` rejects the first, which sqlx does not.
-async fn connect_by_ssl_mode(
-    attempt: Attempt<'_>,
-    host: Host<'_>,
+fn connect_by_ssl_mode<'a>(
+    attempt: Attempt<'a>,
+    host: Host<'a>,
     mut endpoint: Endpoint,
-) -> Result<(PgConnection, Endpoint)> {
-    let Attempt { config, kind, .. } = attempt;
-    let server = location(config, host);
-    let mut client = open_client(&endpoint).await;
-    if let Err(failure) = &client
-        && error::sqlstate(failure).as_deref() == Some("28000")
-    {
-        let is_tls_rejected = failure.to_string().contains("SSL") && config.tls.ca.is_none();
-        match endpoint.options.get_ssl_mode() {
-            PgSslMode::Allow => {
-                endpoint = endpoint.with_ssl_mode(PgSslMode::Require);
-                client = open_client(&endpoint).await;
-            }
-            PgSslMode::Prefer if is_tls_rejected => {
-                endpoint = endpoint.with_ssl_mode(PgSslMode::Disable);
-                client = open_client(&endpoint).await;
-            }
-            _ => {}
-        }
-    }
-    match client {
-        Ok(client) => Ok((client, endpoint)),
-        // A pooler refuses settings that it does not pass on.
-        Err(failure) if kind == ConnectionKind::Direct && error::is_unknown_setting(&failure) => {
-            Err(pooler_error(&server))
-        }
-        Err(failure)
-            if error::sqlstate(&failure).as_deref() == Some("28P01")
-                && config.password_for(host.name, host.port).is_none() =>
+) -> BoxFuture<'a, Result<(PgConnection, Endpoint)>> {
+    Box::pin(async move {
+        let Attempt { config, kind, .. } = attempt;
+        let server = location(config, host);
+        let mut client = open_client(&endpoint).await;
+        if let Err(failure) = &client
+            && error::sqlstate(failure).as_deref() == Some("28000")
         {
-            let text = format!(
-                "{server}: no password for the user {:?}; set it in the URL, PGPASSWORD or a matching line of ~/.pgpass",
-                endpoint.options.get_username()
-            );
-            Err(Error::refused(ErrorKind::Denied, text))
+            let is_tls_rejected = failure.to_string().contains("SSL") && config.tls.ca.is_none();
+            match endpoint.options.get_ssl_mode() {
+                PgSslMode::Allow => {
+                    endpoint = endpoint.with_ssl_mode(PgSslMode::Require);
+                    client = open_client(&endpoint).await;
+                }
+                PgSslMode::Prefer if is_tls_rejected => {
+                    endpoint = endpoint.with_ssl_mode(PgSslMode::Disable);
+                    client = open_client(&endpoint).await;
+                }
+                _ => {}
+            }
         }
-        Err(failure) => Err(error::classify_connect(&server, &failure)),
-    }
+        match client {
+            Ok(client) => Ok((client, endpoint)),
+            // A pooler refuses settings that it does not pass on.
+            Err(failure) if kind == ConnectionKind::Direct && error::is_unknown_setting(&failure) => {
+                Err(pooler_error(&server))
+            }
+            Err(failure)
+                if error::sqlstate(&failure).as_deref() == Some("28P01")
+                    && config.password_for(host.name, host.port).is_none() =>
+            {
+                let text = format!(
+                    "{server}: no password for the user {:?}; set it in the URL, PGPASSWORD or a matching line of \
+                     ~/.pgpass",
+                    endpoint.options.get_username()
+                );
+                Err(Error::refused(ErrorKind::Denied, text))
+            }
+            Err(failure) => Err(error::classify_connect(&server, &failure)),
+        }
+    })
 }
 
 async fn open_client(endpoint: &Endpoint) -> sqlx::Result<PgConnection> {
-    endpoint.open(|options| async move { PgConnection::connect_with(&options).await }).await
+    endpoint.open(sqlx_calls::connect).await
 }
 
 /// The reply to a connection's first message.
@@ -339,70 +345,72 @@ async fn ask_server(client: &mut Socket) -> sqlx::Result<FirstReply> {
 }
 
 /// Checks that a new connection leads to the primary, and is of the expected kind.
-pub(crate) async fn check_server(
-    config: &PostgresConfig,
+pub(crate) fn check_server<'a>(
+    config: &'a PostgresConfig,
     mut client: Socket,
     endpoint: Endpoint,
-    server: &str,
+    server: &'a str,
     kind: ConnectionKind,
-    mark: &str,
-) -> Result<Connection> {
-    let failure = |failure: sqlx::Error| error::classify_connect(server, &failure);
-    let unexpected = |_: sqlx::Error| error::unexpected_reply(server, "inspecting the server");
-    let FirstReply { row, state_row } = ask_server(&mut client).await.map_err(failure)?;
-    let seen: Option<String> = row.try_get("mark").map_err(unexpected)?;
-    let isolation: String = row.try_get("isolation").map_err(unexpected)?;
-    if kind == ConnectionKind::Direct && (seen.as_deref() != Some(mark) || isolation != "read committed") {
-        return Err(pooler_error(server));
-    }
-    let encoding: String = row.try_get("encoding").map_err(unexpected)?;
-    if encoding != "UTF8" {
-        let text = format!("{server}: the database encoding is {encoding}, but lock names need UTF8");
-        return Err(Error::invalid_config(text));
-    }
-    let may = |column: &str| row.try_get::<bool, _>(column).map_err(unexpected);
-    let may_read_defaults = may("may_read_defaults")?;
-    let with_search_path = |query: String| match kind {
-        // The mark came with the session's search path.
-        ConnectionKind::Direct => query,
-        ConnectionKind::Pooled => format!("{}; {query}", set_local(SEARCH_PATH)),
-    };
-    let sql = with_search_path(ServerState::query(may_read_defaults));
-    let found = match state_row {
-        Some(found) => found,
-        None => {
-            let system = if may("may_ask")? { SYSTEM_IDENTIFIER } else { "''" };
-            client.fetch_one(format!("{sql}, {system} as system").into()).await.map_err(failure)?
+    mark: &'a str,
+) -> BoxFuture<'a, Result<Connection>> {
+    Box::pin(async move {
+        let failure = |failure: sqlx::Error| error::classify_connect(server, &failure);
+        let unexpected = |_: sqlx::Error| error::unexpected_reply(server, "inspecting the server");
+        let FirstReply { row, state_row } = ask_server(&mut client).await.map_err(failure)?;
+        let seen: Option<String> = row.try_get("mark").map_err(unexpected)?;
+        let isolation: String = row.try_get("isolation").map_err(unexpected)?;
+        if kind == ConnectionKind::Direct && (seen.as_deref() != Some(mark) || isolation != "read committed") {
+            return Err(pooler_error(server));
         }
-    };
-    let state = ServerState::decode(&found).map_err(unexpected)?;
-    let mut read_only = None;
-    if state.is_read_only {
-        let query = with_search_path(ReadOnlySession::query(may_read_defaults));
-        let session = client.fetch_one(query.into()).await.and_then(|row| ReadOnlySession::decode(&row));
-        read_only = Some(session.map_err(|_| error::read_only_server(server))?);
-    }
-    let system: String = found.try_get("system").map_err(unexpected)?;
-    let pid: i32 = row.try_get("pid").map_err(unexpected)?;
-    let clock: i64 = row.try_get("clock").map_err(unexpected)?;
-    let tag = format!("/* leasehold {mark} */");
-    let condition = match kind {
-        // The times rule out a reused process ID.
-        ConnectionKind::Direct => {
-            format!("pid = {pid} and backend_start <= to_timestamp({clock}) and {STARTED} = {}", state.started)
+        let encoding: String = row.try_get("encoding").map_err(unexpected)?;
+        if encoding != "UTF8" {
+            let text = format!("{server}: the database encoding is {encoding}, but lock names need UTF8");
+            return Err(Error::invalid_config(text));
         }
-        ConnectionKind::Pooled => format!("starts_with(query, '{tag}')"),
-    };
-    let guard = Arc::from(state.guard(may_read_defaults));
-    let check = PrimaryCheck { primary: Arc::default(), sql: Arc::from(sql), guard, state, read_only };
-    let backend = Backend::new(check, format!("{tag} {}", pooled_settings(config)), condition, config.mode);
-    Ok(Connection {
-        client,
-        system: Arc::from(system),
-        server: Arc::from(server),
-        endpoint,
-        mark: mark.to_owned(),
-        backend,
+        let may = |column: &str| row.try_get::<bool, _>(column).map_err(unexpected);
+        let may_read_defaults = may("may_read_defaults")?;
+        let with_search_path = |query: String| match kind {
+            // The mark came with the session's search path.
+            ConnectionKind::Direct => query,
+            ConnectionKind::Pooled => format!("{}; {query}", set_local(SEARCH_PATH)),
+        };
+        let sql = with_search_path(ServerState::query(may_read_defaults));
+        let found = match state_row {
+            Some(found) => found,
+            None => {
+                let system = if may("may_ask")? { SYSTEM_IDENTIFIER } else { "''" };
+                client.fetch_one(format!("{sql}, {system} as system").into()).await.map_err(failure)?
+            }
+        };
+        let state = ServerState::decode(&found).map_err(unexpected)?;
+        let mut read_only = None;
+        if state.is_read_only {
+            let query = with_search_path(ReadOnlySession::query(may_read_defaults));
+            let session = client.fetch_one(query.into()).await.and_then(|row| ReadOnlySession::decode(&row));
+            read_only = Some(session.map_err(|_| error::read_only_server(server))?);
+        }
+        let system: String = found.try_get("system").map_err(unexpected)?;
+        let pid: i32 = row.try_get("pid").map_err(unexpected)?;
+        let clock: i64 = row.try_get("clock").map_err(unexpected)?;
+        let tag = format!("/* leasehold {mark} */");
+        let condition = match kind {
+            // The times rule out a reused process ID.
+            ConnectionKind::Direct => {
+                format!("pid = {pid} and backend_start <= to_timestamp({clock}) and {STARTED} = {}", state.started)
+            }
+            ConnectionKind::Pooled => format!("starts_with(query, '{tag}')"),
+        };
+        let guard = Arc::from(state.guard(may_read_defaults));
+        let check = PrimaryCheck { primary: Arc::default(), sql: Arc::from(sql), guard, state, read_only };
+        let backend = Backend::new(check, format!("{tag} {}", pooled_settings(config)), condition, config.mode);
+        Ok(Connection {
+            client,
+            system: Arc::from(system),
+            server: Arc::from(server),
+            endpoint,
+            mark: mark.to_owned(),
+            backend,
+        })
     })
 }
 

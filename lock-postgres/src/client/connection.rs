@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use lock_core::Error;
+use lock_sql::BoxFuture;
 use sqlx::postgres::PgRow;
 use tokio::time::Instant;
 
@@ -121,41 +122,50 @@ impl Connection {
 
     /// Makes the server of this new connection the store's primary, and terminates the backends that earlier
     /// connections abandoned. It refuses a read-only session for a store that could write before.
-    pub(crate) async fn register(&mut self, primary: &Arc<CurrentPrimary>, host: usize) -> Result<(), Error> {
-        if self.backend.check.state.is_read_only && primary.was_writable() {
-            return Err(error::read_only_server(&self.server));
-        }
-        self.backend.check.primary = primary.clone();
-        let abandoned = primary.reached(host, self.backend.check.state);
-        if abandoned.is_empty() {
-            return Ok(());
-        }
-        let sql = format!(
-            "{}; select pg_terminate_backend(pid) from pg_stat_activity where state = 'active' and ({})",
-            set_local(SEARCH_PATH),
-            abandoned.join(" or ")
-        );
-        if let Err(error) = self.client.send(sql.into(), None).await {
-            tracing::debug!(target: "leasehold", store = "postgres", %error, "could not terminate abandoned backends");
-        }
-        Ok(())
+    pub(crate) fn register<'a>(
+        &'a mut self,
+        primary: &'a Arc<CurrentPrimary>,
+        host: usize,
+    ) -> BoxFuture<'a, Result<(), Error>> {
+        Box::pin(async move {
+            if self.backend.check.state.is_read_only && primary.was_writable() {
+                return Err(error::read_only_server(&self.server));
+            }
+            self.backend.check.primary = primary.clone();
+            let abandoned = primary.reached(host, self.backend.check.state);
+            if abandoned.is_empty() {
+                return Ok(());
+            }
+            let sql = format!(
+                "{}; select pg_terminate_backend(pid) from pg_stat_activity where state = 'active' and ({})",
+                set_local(SEARCH_PATH),
+                abandoned.join(" or ")
+            );
+            if let Err(error) = self.client.send(sql.into(), None).await {
+                tracing::debug!(target: "leasehold", store = "postgres", %error,
+                    "could not terminate abandoned backends");
+            }
+            Ok(())
+        })
     }
 
     /// Returns whether the server is still the writable primary. It has no time limit.
-    pub(crate) async fn is_primary(&mut self) -> Result<bool, sqlx::Error> {
-        if self.client.is_closed() {
-            return Ok(false);
-        }
-        let Backend { check, checked, .. } = &mut self.backend;
-        if !check.is_current() || checked.elapsed() < PRIMARY_CHECK_INTERVAL {
-            return Ok(check.is_current());
-        }
-        let row = self.client.fetch_one(check.sql.clone()).await?;
-        let is_primary = check.update(&row)?;
-        if is_primary {
-            *checked = Instant::now();
-        }
-        Ok(is_primary)
+    pub(crate) fn is_primary(&mut self) -> BoxFuture<'_, Result<bool, sqlx::Error>> {
+        Box::pin(async move {
+            if self.client.is_closed() {
+                return Ok(false);
+            }
+            let Backend { check, checked, .. } = &mut self.backend;
+            if !check.is_current() || checked.elapsed() < PRIMARY_CHECK_INTERVAL {
+                return Ok(check.is_current());
+            }
+            let row = self.client.fetch_one(check.sql.clone()).await?;
+            let is_primary = check.update(&row)?;
+            if is_primary {
+                *checked = Instant::now();
+            }
+            Ok(is_primary)
+        })
     }
 
     /// Returns true if [`run`](Connection::run) makes a check that is due, so that none has to precede it.
@@ -191,27 +201,29 @@ impl Connection {
     }
 
     /// Runs one statement, without a time limit.
-    pub(crate) async fn run(
-        &mut self,
+    pub(crate) fn run<'a>(
+        &'a mut self,
         kind: ConnectionKind,
-        statement: &Statement,
-        values: &[Value],
-    ) -> Result<Vec<PgRow>, sqlx::Error> {
-        self.backend.is_busy = true;
-        let rows = match kind {
-            _ if self.checks_with(statement, values) => Box::pin(self.run_guarded(kind, statement, values)).await,
-            ConnectionKind::Direct if self.backend.should_prepare(statement, values) => {
-                self.client.send(statement.sql.clone(), Some(values)).await
-            }
-            ConnectionKind::Direct => self.client.send(statement.inlined(values).into(), None).await,
-            ConnectionKind::Pooled => {
-                // One message is one transaction, and one transaction is on one server connection.
-                // The settings are local to it.
-                let text = format!("{}; {}", self.backend.preamble, statement.inlined(values));
-                self.client.send(text.into(), None).await
-            }
-        };
-        self.backend.is_busy = false;
-        rows
+        statement: &'a Statement,
+        values: &'a [Value],
+    ) -> BoxFuture<'a, Result<Vec<PgRow>, sqlx::Error>> {
+        Box::pin(async move {
+            self.backend.is_busy = true;
+            let rows = match kind {
+                _ if self.checks_with(statement, values) => self.run_guarded(kind, statement, values).await,
+                ConnectionKind::Direct if self.backend.should_prepare(statement, values) => {
+                    self.client.send(statement.sql.clone(), Some(values)).await
+                }
+                ConnectionKind::Direct => self.client.send(statement.inlined(values).into(), None).await,
+                ConnectionKind::Pooled => {
+                    // One message is one transaction, and one transaction is on one server connection.
+                    // The settings are local to it.
+                    let text = format!("{}; {}", self.backend.preamble, statement.inlined(values));
+                    self.client.send(text.into(), None).await
+                }
+            };
+            self.backend.is_busy = false;
+            rows
+        })
     }
 }

@@ -5,16 +5,17 @@ use std::time::Duration;
 
 use lock_core::kit::sql::Lent;
 use lock_core::{Effect, Error, Result, random};
-use lock_sql::Lender;
+use lock_sql::{BoxFuture, Lender};
 use sqlx::pool::PoolConnection;
 use sqlx::postgres::PgConnectOptions;
-use sqlx::{AssertSqlSafe, Connection as _, PgConnection, Row as _};
+use sqlx::{AssertSqlSafe, Connection as _, Row as _};
 use tokio::time::timeout;
 
 use crate::client::connect::{MARK_SETTING, check_server, direct_settings};
 use crate::client::connection::{Connection, ConnectionKind};
 use crate::client::failover::CurrentPrimary;
 use crate::client::socket::{RawConnection, Socket};
+use crate::client::sqlx_calls;
 use crate::client::tls::Endpoint;
 use crate::config::PostgresConfig;
 use crate::error;
@@ -32,7 +33,7 @@ pub(super) fn new(pool: sqlx::PgPool) -> PgLender {
     let host = options.get_host();
     let port = options.get_port();
     let server = format!("postgres {host}:{port}/{}", options.get_database().unwrap_or_default());
-    Lender { pool, server, classify: error::classify_connect }
+    Lender { pool, acquire: sqlx_calls::acquire, server, classify: error::classify_connect }
 }
 
 /// The options of the pool's next connection, including the current login.
@@ -41,17 +42,17 @@ pub(super) fn options(lender: &PgLender) -> PgConnectOptions {
 }
 
 /// Takes a slot of the pool, and fills it with a new connection to the primary, made with the pool's options and hooks.
-pub(super) async fn lend(
-    lender: &PgLender,
-    config: &PostgresConfig,
+pub(super) fn lend<'a>(
+    lender: &'a PgLender,
+    config: &'a PostgresConfig,
     kind: ConnectionKind,
-    primary: &Arc<CurrentPrimary>,
-) -> Result<Connection> {
-    let open = |mut slot: PoolConnection<sqlx::Postgres>| async move {
+    primary: &'a Arc<CurrentPrimary>,
+) -> BoxFuture<'a, Result<Connection>> {
+    let open = move |mut slot: PoolConnection<sqlx::Postgres>| async move {
         let failure = |failed| lender.error(&failed);
         let opener = lender.pool.options().clone().max_connections(1).min_connections(0);
         let opener = opener.idle_timeout(None).max_lifetime(None).connect_lazy_with(options(lender));
-        let new = opener.acquire().await.map_err(failure)?.detach();
+        let new = sqlx_calls::acquire(&opener).await.map_err(failure)?.detach();
         drop(timeout(CLOSE_TIMEOUT, std::mem::replace(&mut *slot, new).close()).await);
         let mut client = RawConnection::Lent(Lent::new(slot));
         let is_idle = sqlx::raw_sql(IS_IDLE).fetch_one(&mut *client).await.and_then(|row| row.try_get::<bool, _>(0));
@@ -71,7 +72,7 @@ pub(super) async fn lend(
         connection.register(primary, 0).await?;
         Ok(connection)
     };
-    lender.lend(config.connect_timeout, open).await
+    Box::pin(lender.lend(config.connect_timeout, open))
 }
 
 /// Returns true if the pool connects through a transaction pooler. The probe uses a temporary connection outside the
@@ -80,7 +81,7 @@ pub(crate) async fn has_pooler(lender: &PgLender, config: &PostgresConfig) -> Re
     let mark = random::hex128();
     let options = options(lender).application_name(&config.application_name()).options([(MARK_SETTING, &mark)]);
     let detecting = async {
-        let mut client = match PgConnection::connect_with(&options).await {
+        let mut client = match sqlx_calls::connect(options).await {
             Err(failed) if error::is_unknown_setting(&failed) => return Ok(true),
             client => client?,
         };

@@ -10,6 +10,7 @@ mod login;
 pub(crate) mod pool;
 pub(crate) mod reply;
 pub(crate) mod socket;
+mod sqlx_calls;
 pub(crate) mod subscribers;
 pub(crate) mod tls;
 pub(crate) mod watch;
@@ -18,11 +19,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use lock_core::internal::{opening_error, shared_pools};
-use lock_core::kit::Connector as _;
 use lock_core::kit::sql::{Pools, check_pool_size};
+use lock_core::kit::{Connector as _, PendingOp};
 use lock_core::runtime::background;
 use lock_core::{Effect, Error, Result};
-use lock_sql::Usage;
+use lock_sql::{BoxFuture, Usage, in_background, spawn_on};
 use sqlx::Row as _;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
@@ -30,11 +31,13 @@ use tokio::time::timeout;
 use crate::client::connect::connect_first;
 use crate::client::connection::{Connection, ConnectionKind};
 use crate::client::login::Logins;
-use crate::client::pool::{Pool, PrimaryConnector, RunStatement as _, take_primary};
+use crate::client::pool::{Pool, PooledConnection, PrimaryConnector, RunStatement as _, take_primary};
 use crate::client::reply::Reply;
 use crate::config::{PostgresConfig, libpq};
 use crate::error::{self, StepError};
 use crate::layout::statement::{Statement, Value};
+
+type Batch<Op, R> = Vec<PendingOp<Op, R>>;
 
 /// The connections to the primary, which all runtimes share. Only tasks on the background runtime use them. Renewals
 /// take priority over other statements.
@@ -48,19 +51,21 @@ pub(crate) struct Client {
 impl Client {
     /// Opens a first connection, and detects a pooler unless the configuration says whether there
     /// is one.
-    pub(crate) async fn open(config: &PostgresConfig) -> Result<Client> {
-        let config = Arc::new(libpq::resolve(config)?);
-        let opening = async move {
-            let primary = Arc::default();
-            let logins = Arc::new(Logins::new(&config)?);
-            let (kind, first) = connect_first(&config, &logins, &primary).await?;
-            let size = config.connections;
-            let connector = PrimaryConnector { config, kind, logins, primary, lender: None };
-            let client = Client::new(&shared_pools(connector.clone(), size), connector)?;
-            client.pool.add(first);
-            Ok(client)
-        };
-        in_background(opening).await
+    pub(crate) fn open(config: &PostgresConfig) -> BoxFuture<'_, Result<Client>> {
+        Box::pin(async move {
+            let config = Arc::new(libpq::resolve(config)?);
+            let opening = async move {
+                let primary = Arc::default();
+                let logins = Arc::new(Logins::new(&config)?);
+                let (kind, first) = connect_first(&config, &logins, &primary).await?;
+                let size = config.connections;
+                let connector = PrimaryConnector { config, kind, logins, primary, lender: None };
+                let client = Client::new(&shared_pools(connector.clone(), size), connector)?;
+                client.pool.add(first);
+                Ok(client)
+            };
+            in_background(Box::pin(opening))?.await.unwrap_or_else(|_| Err(error::runtime_ended()))
+        })
     }
 
     fn new(pools: &Pools<PrimaryConnector>, connector: PrimaryConnector) -> Result<Client> {
@@ -100,20 +105,44 @@ impl Client {
         self.connector.lender.is_some()
     }
 
+    /// Like [`Pool::acquire`]. Call it, and its variants below, on the background runtime.
+    pub(crate) fn acquire(&self) -> BoxFuture<'_, Result<PooledConnection>> {
+        Box::pin(self.pool.acquire())
+    }
+
+    pub(crate) fn acquire_unchecked(&self) -> BoxFuture<'_, Result<PooledConnection>> {
+        Box::pin(self.pool.acquire_unchecked())
+    }
+
+    pub(crate) fn acquire_for<Op: Send + 'static, R: Send + 'static>(
+        &self,
+        batch: Batch<Op, R>,
+    ) -> BoxFuture<'_, Option<(PooledConnection, Batch<Op, R>)>> {
+        Box::pin(self.pool.acquire_for(batch))
+    }
+
     /// Permanently removes a connection from the pool. Call it on the background runtime.
-    pub(crate) async fn detach(&self) -> Result<Connection> {
-        Ok(take_primary(&mut self.pool.acquire().await?).await?.0)
+    pub(crate) fn detach(&self) -> BoxFuture<'_, Result<Connection>> {
+        Box::pin(async move { Ok(take_primary(&mut self.acquire().await?).await?.0) })
     }
 
     /// Runs one statement in a task, so that an unpolled caller cannot keep what may be the only connection. The
     /// statement is not sent if the caller is cancelled first.
-    pub(crate) async fn run(&self, statement: &Statement, values: &[Value]) -> Result<Reply, StepError> {
-        self.run_in_task(statement, values, false).await
+    pub(crate) fn run<'a>(
+        &'a self,
+        statement: &'a Statement,
+        values: &'a [Value],
+    ) -> BoxFuture<'a, Result<Reply, StepError>> {
+        Box::pin(self.run_in_task(statement, values, false))
     }
 
     /// Runs a renewal, ahead of all statements that wait for a connection.
-    pub(crate) async fn renew(&self, statement: &Statement, values: &[Value]) -> Result<Reply, StepError> {
-        self.run_in_task(statement, values, true).await
+    pub(crate) fn renew<'a>(
+        &'a self,
+        statement: &'a Statement,
+        values: &'a [Value],
+    ) -> BoxFuture<'a, Result<Reply, StepError>> {
+        Box::pin(self.run_in_task(statement, values, true))
     }
 
     async fn run_in_task(&self, statement: &Statement, values: &[Value], is_urgent: bool) -> Result<Reply, StepError> {
@@ -121,7 +150,7 @@ impl Client {
         let statement = statement.clone();
         let values = values.to_vec();
         let (reply, outcome) = oneshot::channel();
-        background()?.spawn(async move {
+        let task = Box::pin(async move {
             let acquired = if is_urgent { pool.acquire_urgent().await } else { pool.acquire().await };
             let outcome = match acquired {
                 Ok(_) if reply.is_closed() => return,
@@ -130,36 +159,41 @@ impl Client {
             };
             drop(reply.send(outcome));
         });
+        spawn_on(&background()?, task);
         outcome.await.unwrap_or_else(|_| Err(StepError::from(error::runtime_ended())))
     }
 
     /// Runs statements without values, as one message. They may wait for `queue` on top of the response timeout.
-    pub(crate) async fn script(&self, action: &str, sql: &str, queue: Duration) -> Result<()> {
-        let mut connection = self.connector.connect().await?;
-        let limit = self.config().response_timeout + queue;
-        // Behind a pooler the default level applies, whose snapshot could be from before the wait.
-        let sql = format!("set transaction isolation level read committed; {sql}");
-        match timeout(limit, connection.client.send(sql.into(), None)).await {
-            Ok(Ok(_)) => Ok(()),
-            Ok(Err(failed)) => Err(opening_error(error::classify(&connection.server, action, failed))),
-            Err(_) => Err(Error::no_answer(format_args!("{}: {action}", connection.server), limit, Effect::Unknown)),
-        }
+    pub(crate) fn script<'a>(&'a self, action: &'a str, sql: &'a str, queue: Duration) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            let mut connection = self.connector.connect().await?;
+            let limit = self.config().response_timeout + queue;
+            // Behind a pooler the default level applies, whose snapshot could be from before the wait.
+            let sql = format!("set transaction isolation level read committed; {sql}");
+            match timeout(limit, connection.client.send(sql.into(), None)).await {
+                Ok(Ok(_)) => Ok(()),
+                Ok(Err(failed)) => Err(opening_error(error::classify(&connection.server, action, failed))),
+                Err(_) => {
+                    Err(Error::no_answer(format_args!("{}: {action}", connection.server), limit, Effect::Unknown))
+                }
+            }
+        })
     }
 
     /// Returns a setting's default value for this user and database.
-    pub(crate) async fn default_setting(&self, name: &str) -> Result<String> {
-        let action = "reading a setting";
-        let limit = self.config().response_timeout;
-        // A pooled connection sets nothing at startup, so it shows the defaults.
-        let connector = PrimaryConnector { kind: ConnectionKind::Pooled, ..self.connector.clone() };
-        let mut connection = connector.connect().await?;
-        match timeout(limit, connection.client.fetch_one(format!("show {name}").into())).await {
-            Ok(row) => row.and_then(|row| row.try_get(0)).map_err(|e| error::classify(&connection.server, action, e)),
-            Err(_) => Err(Error::no_answer(format_args!("{}: {action}", connection.server), limit, Effect::None)),
-        }
+    pub(crate) fn default_setting<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<String>> {
+        Box::pin(async move {
+            let action = "reading a setting";
+            let limit = self.config().response_timeout;
+            // A pooled connection sets nothing at startup, so it shows the defaults.
+            let connector = PrimaryConnector { kind: ConnectionKind::Pooled, ..self.connector.clone() };
+            let mut connection = connector.connect().await?;
+            match timeout(limit, connection.client.fetch_one(format!("show {name}").into())).await {
+                Ok(row) => {
+                    row.and_then(|row| row.try_get(0)).map_err(|e| error::classify(&connection.server, action, e))
+                }
+                Err(_) => Err(Error::no_answer(format_args!("{}: {action}", connection.server), limit, Effect::None)),
+            }
+        })
     }
-}
-
-async fn in_background<T: Send + 'static>(work: impl Future<Output = Result<T>> + Send + 'static) -> Result<T> {
-    background()?.spawn(work).await.unwrap_or_else(|_| Err(error::runtime_ended()))
 }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use lock_core::kit::{self, ConnectionPool, Connector};
 use lock_core::{Effect, Error, Result};
+use lock_sql::BoxFuture;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::client::commit::confirm_commit;
@@ -77,55 +78,63 @@ const MAX_CONFLICT_RETRIES: usize = 5;
 pub(crate) trait RunStatement {
     /// Runs a statement. It is sent again if it conflicted with another transaction and was rolled
     /// back, if the server has become read-only, or if it had ended the connection while it was idle.
-    async fn run(&mut self, statement: &Statement, values: &[Value]) -> Result<Reply, StepError>;
+    fn run<'a>(&'a mut self, statement: &'a Statement, values: &'a [Value]) -> BoxFuture<'a, Result<Reply, StepError>>;
 }
 
 impl RunStatement for PooledConnection {
-    async fn run(&mut self, statement: &Statement, values: &[Value]) -> Result<Reply, StepError> {
-        let mut conflicts = 0;
-        let mut termination = None;
-        let mut has_moved = false;
-        loop {
-            // This future now owns the connection, so dropping it closes the connection.
-            let (mut connection, was_idle) = match take_for(self, statement, values).await {
-                Ok(taken) => taken,
-                // The statement that was sent before may have been executed.
-                Err(error) => return Err(termination.unwrap_or_else(|| StepError::from(error))),
-            };
-            let PrimaryConnector { config, kind, .. } = self.connector();
-            let kind = *kind;
-            let limit = config.response_timeout;
-            let deadline = Instant::now() + limit;
-            // A release skips the ping that would have revealed a crash, after which the server sends no notice.
-            let is_unchecked = statement.form == Form::Release && connection.checks_with(statement, values);
-            let has_ended = |failed: &sqlx::Error| {
-                error::is_termination_notice(failed) || (is_unchecked && matches!(failed, sqlx::Error::Io(_)))
-            };
-            match timeout_at(deadline, connection.run(kind, statement, values)).await {
-                Ok(Ok(rows)) => {
-                    confirm_commit(&mut connection, kind, statement, deadline).await?;
-                    let reply = Reply { was_resent: termination.is_some(), ..Reply::new(&connection, statement, rows) };
-                    self.put_back(connection);
-                    return Ok(reply);
-                }
-                Ok(Err(failed)) if error::is_serialization_conflict(&failed) && conflicts < MAX_CONFLICT_RETRIES => {
-                    conflicts += 1;
-                    self.put_back(connection);
-                }
-                Ok(Err(failed)) if error::is_read_only(&failed) && !has_moved => {
-                    has_moved = true;
-                    connection.backend.check.demote();
-                    self.close_idle();
-                }
-                Ok(Err(failed)) if was_idle && has_ended(&failed) => {
-                    termination = Some(StepError::classify(&connection.server, statement.action, failed));
-                    self.close_idle();
-                }
-                Ok(Err(failed)) => return Err(fail(self, connection, statement, failed)),
-                Err(_) => {
-                    let what = format_args!("{}: {}", connection.server, statement.action);
-                    return Err(StepError::from(Error::no_answer(what, limit, Effect::Unknown)));
-                }
+    fn run<'a>(&'a mut self, statement: &'a Statement, values: &'a [Value]) -> BoxFuture<'a, Result<Reply, StepError>> {
+        Box::pin(run_with_retries(self, statement, values))
+    }
+}
+
+async fn run_with_retries(
+    pooled: &mut PooledConnection,
+    statement: &Statement,
+    values: &[Value],
+) -> Result<Reply, StepError> {
+    let mut conflicts = 0;
+    let mut termination = None;
+    let mut has_moved = false;
+    loop {
+        // This future now owns the connection, so dropping it closes the connection.
+        let (mut connection, was_idle) = match take_for(pooled, statement, values).await {
+            Ok(taken) => taken,
+            // The statement that was sent before may have been executed.
+            Err(error) => return Err(termination.unwrap_or_else(|| StepError::from(error))),
+        };
+        let PrimaryConnector { config, kind, .. } = pooled.connector();
+        let kind = *kind;
+        let limit = config.response_timeout;
+        let deadline = Instant::now() + limit;
+        // A release skips the ping that would have revealed a crash, after which the server sends no notice.
+        let is_unchecked = statement.form == Form::Release && connection.checks_with(statement, values);
+        let has_ended = |failed: &sqlx::Error| {
+            error::is_termination_notice(failed) || (is_unchecked && matches!(failed, sqlx::Error::Io(_)))
+        };
+        match timeout_at(deadline, connection.run(kind, statement, values)).await {
+            Ok(Ok(rows)) => {
+                confirm_commit(&mut connection, kind, statement, deadline).await?;
+                let reply = Reply { was_resent: termination.is_some(), ..Reply::new(&connection, statement, rows) };
+                pooled.put_back(connection);
+                return Ok(reply);
+            }
+            Ok(Err(failed)) if error::is_serialization_conflict(&failed) && conflicts < MAX_CONFLICT_RETRIES => {
+                conflicts += 1;
+                pooled.put_back(connection);
+            }
+            Ok(Err(failed)) if error::is_read_only(&failed) && !has_moved => {
+                has_moved = true;
+                connection.backend.check.demote();
+                pooled.close_idle();
+            }
+            Ok(Err(failed)) if was_idle && has_ended(&failed) => {
+                termination = Some(StepError::classify(&connection.server, statement.action, failed));
+                pooled.close_idle();
+            }
+            Ok(Err(failed)) => return Err(fail(pooled, connection, statement, failed)),
+            Err(_) => {
+                let what = format_args!("{}: {}", connection.server, statement.action);
+                return Err(StepError::from(Error::no_answer(what, limit, Effect::Unknown)));
             }
         }
     }
@@ -147,10 +156,12 @@ async fn take_for(
 
 /// Takes the connection out, or replaces it if its server is no longer the primary. Also returns whether it
 /// was idle.
-pub(crate) async fn take_primary(pooled: &mut PooledConnection) -> Result<(Connection, bool)> {
-    let was_idle = pooled.is_reused();
-    let connection = pooled.take().await?;
-    check_or_replace(pooled, connection, was_idle).await
+pub(crate) fn take_primary(pooled: &mut PooledConnection) -> BoxFuture<'_, Result<(Connection, bool)>> {
+    Box::pin(async move {
+        let was_idle = pooled.is_reused();
+        let connection = pooled.take().await?;
+        check_or_replace(pooled, connection, was_idle).await
+    })
 }
 
 async fn check_or_replace(

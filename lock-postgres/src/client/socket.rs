@@ -4,12 +4,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock};
 
 use lock_core::kit::sql;
+use lock_sql::BoxFuture;
 use sqlx::pool::PoolConnection;
 use sqlx::postgres::{PgListener, PgRow};
 use sqlx::{Acquire as _, AssertSqlSafe, PgConnection, Postgres};
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::{Mutex, watch};
 
+use crate::client::sqlx_calls;
 use crate::layout::statement::Value;
 
 /// The client's side of a connection that does not listen.
@@ -23,11 +25,17 @@ pub(crate) enum Socket {
 
 impl Socket {
     /// Runs a prepared statement with `values`, or else sends `sql` as one simple message.
-    pub(crate) async fn send(&mut self, sql: Arc<str>, values: Option<&[Value]>) -> sqlx::Result<Vec<PgRow>> {
-        match self {
-            Socket::Plain(connection) => send(connection, sql, values).await,
-            Socket::Listening(listener) => listener.send(sql, values).await,
-        }
+    pub(crate) fn send<'a>(
+        &'a mut self,
+        sql: Arc<str>,
+        values: Option<&'a [Value]>,
+    ) -> BoxFuture<'a, sqlx::Result<Vec<PgRow>>> {
+        Box::pin(async move {
+            match self {
+                Socket::Plain(connection) => send(connection, sql, values).await,
+                Socket::Listening(listener) => listener.send(sql, values).await,
+            }
+        })
     }
 
     /// Sends a simple message that returns a row.
@@ -81,22 +89,28 @@ impl SharedListener {
     }
 
     /// As [`Socket::send`]. Dropping the future closes the connection, once the statement was sent.
-    pub(crate) async fn send(&self, sql: Arc<str>, values: Option<&[Value]>) -> sqlx::Result<Vec<PgRow>> {
-        let _demand = Demand::new(&self.demand);
-        let mut slot = self.listener.lock().await;
-        let closed = || sqlx::Error::Io(std::io::ErrorKind::ConnectionAborted.into());
-        let mut taken = slot.take().ok_or_else(closed)?;
-        if self.is_closed() {
-            return Err(closed());
-        }
-        let listener = taken.0.as_mut().ok_or_else(closed)?;
-        let rows = send((&mut *listener).acquire().await?, sql, values).await;
-        // The receiving task gets no turn while statements follow each other.
-        while let Some(notification) = listener.next_buffered() {
-            (self.deliver)(notification.payload());
-        }
-        *slot = Some(taken);
-        rows
+    pub(crate) fn send<'a>(
+        &'a self,
+        sql: Arc<str>,
+        values: Option<&'a [Value]>,
+    ) -> BoxFuture<'a, sqlx::Result<Vec<PgRow>>> {
+        Box::pin(async move {
+            let _demand = Demand::new(&self.demand);
+            let mut slot = self.listener.lock().await;
+            let closed = || sqlx::Error::Io(std::io::ErrorKind::ConnectionAborted.into());
+            let mut taken = slot.take().ok_or_else(closed)?;
+            if self.is_closed() {
+                return Err(closed());
+            }
+            let listener = taken.0.as_mut().ok_or_else(closed)?;
+            let rows = send((&mut *listener).acquire().await?, sql, values).await;
+            // The receiving task gets no turn while statements follow each other.
+            while let Some(notification) = listener.next_buffered() {
+                (self.deliver)(notification.payload());
+            }
+            *slot = Some(taken);
+            rows
+        })
     }
 
     /// Delivers one notification, or yields to a statement. Returns false once the connection has ended.
@@ -113,7 +127,7 @@ impl SharedListener {
             return false;
         }
         let received = tokio::select! {
-            received = listener.try_recv() => received,
+            received = sqlx_calls::try_recv(listener) => received,
             () = async { drop(demand.wait_for(|count| *count > 0 || self.is_closed()).await) } => return true,
         };
         match received {

@@ -6,6 +6,7 @@ use std::time::Duration;
 use lock_core::kit::locked;
 use lock_core::runtime::background;
 use lock_core::{Effect, Error, Result};
+use lock_sql::{BoxFuture, spawn_on};
 use sqlx::postgres::{PgListener, PgPoolOptions};
 use tokio::sync::{Notify, watch};
 use tokio::task::AbortHandle;
@@ -17,6 +18,7 @@ use crate::client::connection::{ConnectionKind, SEARCH_PATH, set_local};
 use crate::client::failover::PrimaryCheck;
 use crate::client::pool::{Pool, take_primary};
 use crate::client::socket::{SharedListener, Socket};
+use crate::client::sqlx_calls;
 use crate::client::subscribers::{Subscribers, Subscription, Topic};
 use crate::client::tls::Endpoint;
 use crate::error;
@@ -106,18 +108,20 @@ impl Wakeups {
     /// # Cancel safety
     ///
     /// The connection attempt continues for other waiters.
-    pub(crate) async fn ensure_listening(&self) -> Result<()> {
-        let mut state = self.state()?;
-        loop {
-            match &*state.borrow_and_update() {
-                ListenerState::Connecting => {}
-                ListenerState::Paused => self.requests.resume.notify_one(),
-                // If it ended just now, this subscription was notified.
-                ListenerState::Listening | ListenerState::Ended => return Ok(()),
-                ListenerState::Failed(error, _) => return Err(error.clone()),
+    pub(crate) fn ensure_listening(&self) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async move {
+            let mut state = self.state()?;
+            loop {
+                match &*state.borrow_and_update() {
+                    ListenerState::Connecting => {}
+                    ListenerState::Paused => self.requests.resume.notify_one(),
+                    // If it ended just now, this subscription was notified.
+                    ListenerState::Listening | ListenerState::Ended => return Ok(()),
+                    ListenerState::Failed(error, _) => return Err(error.clone()),
+                }
+                state.changed().await.map_err(|_| error::runtime_ended())?;
             }
-            state.changed().await.map_err(|_| error::runtime_ended())?;
-        }
+        })
     }
 
     /// Returns the listener task's state, and starts the task if necessary.
@@ -130,7 +134,7 @@ impl Wakeups {
         }
         let (sender, state) = watch::channel(ListenerState::Connecting);
         let task = listen(self.client.clone(), self.subscribers.clone(), self.requests.clone(), sender);
-        let task = background()?.spawn(task).abort_handle();
+        let task = spawn_on(&background()?, Box::pin(task)).abort_handle();
         *listener = Some(Listener { state: state.clone(), task });
         Ok(state)
     }
@@ -225,7 +229,7 @@ async fn open_listener(
 ) -> Result<(Arc<SharedListener>, PrimaryCheck)> {
     let config = client.config();
     let connector = client.pool.connector();
-    let mut pooled = client.pool.acquire().await?;
+    let mut pooled = client.acquire().await?;
     let (model, _) = take_primary(&mut pooled).await?;
     let endpoint = model.endpoint.clone();
     let check = model.backend.check.clone();
@@ -237,7 +241,7 @@ async fn open_listener(
     let mut listener = connector.log_in(&server, &endpoint, attempt).await?;
     // A proxy may accept `listen` and forward nothing, so only a received notification proves that it works.
     client.run(&Statement::new(ACTION, "select pg_notify($1, '')"), &[Value::text(channel)]).await?;
-    if !matches!(listener.try_recv().await, Ok(Some(_))) {
+    if !matches!(sqlx_calls::try_recv(&mut listener).await, Ok(Some(_))) {
         return Err(Error::no_answer(format_args!("{server}: {ACTION}"), config.connect_timeout, Effect::None));
     }
     let subscribers = subscribers.clone();
@@ -246,21 +250,25 @@ async fn open_listener(
         let socket = Socket::Listening(listener.clone());
         let mut connection = check_server(config, socket, endpoint, &server, ConnectionKind::Direct, &mark).await?;
         connection.register(&check.primary, check.primary.host()).await?;
-        client.pool.acquire().await?.put_back(connection);
+        client.acquire().await?.put_back(connection);
     }
     Ok((listener, check))
 }
 
-async fn listen_at(endpoint: Endpoint, server: &str, channel: &str, limit: Duration) -> Result<PgListener> {
-    let failure = |failed| error::classify_connect(server, &failed);
-    // sqlx can only listen on a pooled connection.
-    let pool = PgPoolOptions::new().max_connections(1).max_lifetime(None).idle_timeout(None);
-    let pool = pool.test_before_acquire(false).acquire_timeout(limit);
-    let pool = endpoint.open(|options| pool.connect_with(options)).await.map_err(failure)?;
-    let mut listener = PgListener::connect_with(&pool).await.map_err(failure)?;
-    listener.eager_reconnect(false);
-    listener.listen(channel).await.map_err(failure)?;
-    Ok(listener)
+fn listen_at<'a>(
+    endpoint: Endpoint,
+    server: &'a str,
+    channel: &'a str,
+    limit: Duration,
+) -> BoxFuture<'a, Result<PgListener>> {
+    Box::pin(async move {
+        let failure = |failed| error::classify_connect(server, &failed);
+        // sqlx can only listen on a pooled connection.
+        let pool = PgPoolOptions::new().max_connections(1).max_lifetime(None).idle_timeout(None);
+        let pool = pool.test_before_acquire(false).acquire_timeout(limit);
+        let pool = endpoint.open(|options| sqlx_calls::open_pool(pool, options)).await.map_err(failure)?;
+        sqlx_calls::listen(&pool, channel).await.map_err(failure)
+    })
 }
 
 impl Drop for Wakeups {

@@ -22,6 +22,7 @@ use std::time::Duration;
 use lock_core::kit::PendingOp;
 use lock_core::kit::sql::Home;
 use lock_core::{Claim, Holder, Result};
+use lock_sql::spawn;
 use tokio::time::sleep;
 
 use crate::client::pool::{PooledConnection, RunStatement as _};
@@ -76,7 +77,7 @@ fn may_skip_sync(claim: &Claim) -> bool {
 /// Releases leases in one table. A task retries those whose rows are locked.
 pub(super) async fn execute(cx: Arc<Context>, home: Home, mut releases: Vec<Release>) {
     // Skip the pool's check, which would delay the next holder. The release checks the connection itself.
-    let mut connection = match cx.client.pool.acquire_unchecked().await {
+    let mut connection = match cx.client.acquire_unchecked().await {
         Ok(connection) => connection,
         Err(error) => return PendingOp::reject_all(releases, &error),
     };
@@ -87,7 +88,7 @@ pub(super) async fn execute(cx: Arc<Context>, home: Home, mut releases: Vec<Rele
     let form = if home == Home::Name && releases.len() == 1 { Form::Single } else { Form::Batch };
     let rest = release(&cx, &mut connection, home, form, releases).await;
     if !rest.is_empty() {
-        tokio::spawn(retry(cx, home, rest));
+        spawn(Box::pin(retry(cx, home, rest)));
     }
 }
 
@@ -103,7 +104,7 @@ async fn retry(cx: Arc<Context>, home: Home, mut rest: Vec<Release>) {
     };
     for pause in pauses {
         sleep(pause).await;
-        let Some((mut connection, releases)) = cx.client.pool.acquire_for(rest).await else { return };
+        let Some((mut connection, releases)) = cx.client.acquire_for(rest).await else { return };
         rest = release(&cx, &mut connection, home, Form::Batch, releases).await;
         if rest.is_empty() {
             return;

@@ -9,11 +9,17 @@ use lock_core::{Effect, Error, Result};
 use sqlx::pool::PoolConnection;
 use tokio::time::timeout;
 
+use crate::client::task::BoxFuture;
+
+type Acquire<DB> = fn(&sqlx::Pool<DB>) -> BoxFuture<'_, sqlx::Result<PoolConnection<DB>>>;
+
 /// The application's pool, from which a store borrows connections.
 #[derive(Debug)]
 pub struct Lender<DB: sqlx::Database> {
     /// The pool.
     pub pool: sqlx::Pool<DB>,
+    /// Calls [`sqlx::Pool::acquire`], which is compiled together with the database's other logins.
+    pub acquire: Acquire<DB>,
     /// The server, for messages.
     pub server: String,
     /// Classifies the error of a connection attempt.
@@ -42,7 +48,7 @@ impl<DB: sqlx::Database> Lender<DB> {
             // `acquire` pings an idle connection, which hangs if its runtime is idle.
             let mut slot = match self.pool.try_acquire() {
                 Some(slot) => slot,
-                None => self.pool.acquire().await.map_err(|failed| self.error(&failed))?,
+                None => (self.acquire)(&self.pool).await.map_err(|failed| self.error(&failed))?,
             };
             slot.close_on_drop();
             open(slot).await

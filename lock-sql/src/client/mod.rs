@@ -1,6 +1,7 @@
-//! Replies, borrowed pools, and keeping a connection open.
+//! Replies, borrowed pools, tasks, and keeping a connection open.
 
 pub(crate) mod lender;
+pub(crate) mod task;
 pub(crate) mod usage;
 
 use lock_core::{Error, Result};

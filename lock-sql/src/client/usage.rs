@@ -8,6 +8,8 @@ use lock_core::Result;
 use lock_core::kit::{ConnectionPool, Connector};
 use lock_core::runtime::background;
 
+use crate::client::task::spawn_on;
+
 /// Well below the pool's idle timeout.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(20);
 
@@ -29,7 +31,7 @@ impl Usage {
         let usage = Usage { users: Arc::default(), waiting: Arc::default() };
         let pool = Arc::downgrade(pool);
         let users = Arc::downgrade(&usage.users);
-        background()?.spawn(async move {
+        let keeping = Box::pin(async move {
             loop {
                 tokio::time::sleep(KEEP_ALIVE_INTERVAL).await;
                 let Some(pool) = pool.upgrade() else { return };
@@ -39,6 +41,7 @@ impl Usage {
                 }
             }
         });
+        spawn_on(&background()?, keeping);
         Ok(usage)
     }
 

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use lock_core::Claim;
 use lock_core::kit::PendingOp;
 use lock_core::kit::sql::row_name_of;
-use lock_sql::{Answer, Turn};
+use lock_sql::{Answer, Turn, spawn};
 
 use crate::client::pool::PooledConnection;
 use crate::layout::record::Row;
@@ -51,7 +51,7 @@ pub(crate) async fn execute(cx: Arc<Context>, batch: Vec<Request>) {
     let still_missing = request(&cx, &mut connection, missing).await;
     send_alone(still_missing);
     // Pruning runs in a task, so that it does not delay the next batch.
-    tokio::spawn(async move { maybe_prune(&cx, added).await });
+    spawn(Box::pin(async move { maybe_prune(&cx, added).await }));
 }
 
 /// Answers the callers, and returns those whose names have no row.

@@ -10,13 +10,14 @@ use std::io;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
+use lock_core::internal::erased::TaskSet;
 use lock_core::{TlsFiles, random};
+use lock_sql::{BoxFuture, spawn};
 use rustls::pki_types::ServerName;
 use sqlx::postgres::{PgConnectOptions, PgSslMode};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::oneshot;
-use tokio::task::JoinSet;
 use tokio_rustls::TlsConnector;
 
 use crate::client::tls::Endpoint;
@@ -52,7 +53,7 @@ where
     let (report, mut failure) = oneshot::channel();
     let relaying = async move {
         let (near, startup) = accept(listener, &secret, &database).await?;
-        tokio::spawn(relay(near, far, startup, report));
+        spawn(relay(near, far, startup, report));
         std::future::pending::<io::Result<T>>().await
     };
     tokio::select! {
@@ -66,47 +67,66 @@ where
 }
 
 /// Returns `None` if neither the server nor sqlx has TLS, and the mode allows that. sqlx can then connect directly.
-async fn connect_to_server(endpoint: &Endpoint, files: &TlsFiles) -> sqlx::Result<Option<Box<dyn Stream>>> {
-    let host = endpoint.options.get_host();
-    let mode = endpoint.options.get_ssl_mode();
-    let mut stream = match endpoint.address {
-        Some(address) => TcpStream::connect(address).await?,
-        None => TcpStream::connect((host, endpoint.options.get_port())).await?,
-    };
-    stream.set_nodelay(true)?;
-    stream.write_all(&SSL_REQUEST).await?;
-    match stream.read_u8().await? {
-        b'S' => {}
-        b'N' if matches!(mode, PgSslMode::Prefer) => {
-            if files.ca.is_some() {
-                let text = "offers no TLS, so the CA file is not used; set sslmode=verify-full to require it";
-                tracing::warn!(target: lock_core::kit::MISTAKE_TARGET, store = "postgres", "{host} {text}");
+fn connect_to_server<'a>(
+    endpoint: &'a Endpoint,
+    files: &'a TlsFiles,
+) -> BoxFuture<'a, sqlx::Result<Option<Box<dyn Stream>>>> {
+    Box::pin(async move {
+        let host = endpoint.options.get_host();
+        let mode = endpoint.options.get_ssl_mode();
+        let mut stream = match endpoint.address {
+            Some(address) => TcpStream::connect(address).await?,
+            None => TcpStream::connect((host, endpoint.options.get_port())).await?,
+        };
+        stream.set_nodelay(true)?;
+        stream.write_all(&SSL_REQUEST).await?;
+        match stream.read_u8().await? {
+            b'S' => {}
+            b'N' if matches!(mode, PgSslMode::Prefer) => {
+                if files.ca.is_some() {
+                    let text = "offers no TLS, so the CA file is not used; set sslmode=verify-full to require it";
+                    tracing::warn!(target: lock_core::kit::MISTAKE_TARGET, store = "postgres", "{host} {text}");
+                }
+                return Ok(if sqlx_core::net::tls::available() {
+                    Some(Box::new(stream) as Box<dyn Stream>)
+                } else {
+                    None
+                });
             }
-            return Ok(if sqlx_core::net::tls::available() { Some(Box::new(stream)) } else { None });
+            b'N' => return Err(sqlx::Error::Tls("server does not support TLS".into())),
+            _ => return Err(sqlx::Error::Protocol("unexpected response to the request for TLS".to_owned())),
         }
-        b'N' => return Err(sqlx::Error::Tls("server does not support TLS".into())),
-        _ => return Err(sqlx::Error::Protocol("unexpected response to the request for TLS".to_owned())),
-    }
-    let config = client_config(mode, files, endpoint.needs_tls13).map_err(|error| sqlx::Error::Tls(error.into()))?;
-    let name = ServerName::try_from(host.to_owned()).map_err(|error| sqlx::Error::Tls(error.into()))?;
-    Ok(Some(Box::new(TlsConnector::from(Arc::new(config)).connect(name, stream).await?)))
+        let config =
+            client_config(mode, files, endpoint.needs_tls13).map_err(|error| sqlx::Error::Tls(error.into()))?;
+        let name = ServerName::try_from(host.to_owned()).map_err(|error| sqlx::Error::Tls(error.into()))?;
+        let encrypted = TlsConnector::from(Arc::new(config)).connect(name, stream).await?;
+        Ok(Some(Box::new(encrypted) as Box<dyn Stream>))
+    })
 }
 
 /// Waits for the client that knows `secret`, and returns it with its startup message for `database`.
-async fn accept(listener: TcpListener, secret: &str, database: &str) -> io::Result<(TcpStream, Vec<u8>)> {
-    let mut clients = JoinSet::new();
-    loop {
-        tokio::select! {
-            accepted = listener.accept() => drop(clients.spawn(read_startup(accepted?.0))),
-            Some(read) = clients.join_next() => {
-                let Ok(Ok((client, body))) = read else { continue };
-                let Some(at) = body.windows(secret.len()).position(|part| part == secret.as_bytes()) else { continue };
-                let body = [&body[..at], database.as_bytes(), &body[at + secret.len()..]].concat();
-                let length = u32::try_from(body.len() + 4).map_err(io::Error::other)?;
-                return Ok((client, [&length.to_be_bytes()[..], &body[..]].concat()));
+fn accept<'a>(
+    listener: TcpListener,
+    secret: &'a str,
+    database: &'a str,
+) -> BoxFuture<'a, io::Result<(TcpStream, Vec<u8>)>> {
+    Box::pin(async move {
+        let mut clients = TaskSet::default();
+        loop {
+            tokio::select! {
+                accepted = listener.accept() => clients.spawn(read_startup(accepted?.0)),
+                Some(read) = clients.join_next() => {
+                    let Ok(Ok((client, body))) = read else { continue };
+                    let Some(at) = body.windows(secret.len()).position(|part| part == secret.as_bytes()) else {
+                        continue;
+                    };
+                    let body = [&body[..at], database.as_bytes(), &body[at + secret.len()..]].concat();
+                    let length = u32::try_from(body.len() + 4).map_err(io::Error::other)?;
+                    return Ok((client, [&length.to_be_bytes()[..], &body[..]].concat()));
+                }
             }
         }
-    }
+    })
 }
 
 async fn read_startup(mut client: TcpStream) -> io::Result<(TcpStream, Vec<u8>)> {
@@ -118,25 +138,32 @@ async fn read_startup(mut client: TcpStream) -> io::Result<(TcpStream, Vec<u8>)>
 }
 
 /// Copies in both directions until one side ends. An error is reported before the client's socket closes.
-async fn relay(mut near: TcpStream, far: Box<dyn Stream>, startup: Vec<u8>, report: oneshot::Sender<io::Error>) {
-    let (from_near, mut to_near) = near.split();
-    let (mut from_far, mut to_far) = tokio::io::split(far);
-    let mut from_near = startup.as_slice().chain(from_near);
-    let sending = async {
-        // After a failed write, the server's last message says why.
-        if tokio::io::copy(&mut from_near, &mut to_far).await.is_err() {
-            tokio::time::sleep(std::time::Duration::from_millis(100)).await;
-        }
-    };
-    tokio::select! {
-        biased;
-        received = tokio::io::copy(&mut from_far, &mut to_near) => {
-            if let Err(error) = received {
-                drop(report.send(error));
+fn relay(
+    mut near: TcpStream,
+    far: Box<dyn Stream>,
+    startup: Vec<u8>,
+    report: oneshot::Sender<io::Error>,
+) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let (from_near, mut to_near) = near.split();
+        let (mut from_far, mut to_far) = tokio::io::split(far);
+        let mut from_near = startup.as_slice().chain(from_near);
+        let sending = async {
+            // After a failed write, the server's last message says why.
+            if tokio::io::copy(&mut from_near, &mut to_far).await.is_err() {
+                tokio::time::sleep(std::time::Duration::from_millis(100)).await;
             }
+        };
+        tokio::select! {
+            biased;
+            received = tokio::io::copy(&mut from_far, &mut to_near) => {
+                if let Err(error) = received {
+                    drop(report.send(error));
+                }
+            }
+            () = sending => {}
         }
-        () = sending => {}
-    }
+    })
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use lock_core::kit::PendingOp;
 use lock_core::{Claim, Result};
-use lock_sql::{Answer, Description, Turn};
+use lock_sql::{Answer, Description, Turn, spawn};
 
 use crate::client::pool::{PooledConnection, RunStatement as _};
 use crate::error::StepError;
@@ -36,7 +36,7 @@ const MAX_BATCHED_VALUE_BYTES: usize = 64 * 1024;
 
 /// Requests these locks, and inserts the missing rows.
 pub(crate) async fn execute(cx: Arc<Context>, batch: Vec<Request>) {
-    let Some((mut connection, requests)) = cx.client.pool.acquire_for(batch).await else { return };
+    let Some((mut connection, requests)) = cx.client.acquire_for(batch).await else { return };
     let (newcomers, others): (Vec<_>, Vec<_>) = requests.into_iter().partition(is_newcomer);
     let mut missing = Vec::new();
     for (turn, requests) in [(Turn::Newcomer, newcomers), (Turn::Unqueued, others)] {
@@ -57,7 +57,7 @@ pub(crate) async fn execute(cx: Arc<Context>, batch: Vec<Request>) {
         pending.reply.send(Ok(Answer::Busy));
     }
     // Pruning runs in a task, so that it does not delay the next batch.
-    tokio::spawn(async move { maybe_prune(&cx, &mut connection, added).await });
+    spawn(Box::pin(async move { maybe_prune(&cx, &mut connection, added).await }));
 }
 
 /// Groups requests by `key`, in the order of their arrival.

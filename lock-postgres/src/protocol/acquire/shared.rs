@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use lock_core::internal::erased::TaskSet;
 use lock_core::kit::PendingOp;
 use lock_core::kit::sql::row_name_of;
 use lock_core::{Claim, Contention, HeldBy, Result, Space};
-use lock_sql::{Answer, Description, Obstacle, Turn};
-use tokio::task::JoinSet;
+use lock_sql::{Answer, BoxFuture, Description, Obstacle, Turn};
 
 use crate::client::pool::{PooledConnection, RunStatement as _};
 use crate::client::reply::Reply;
@@ -28,7 +28,7 @@ const WRITER_MARK_ENTRY: i64 = -2;
 
 /// Sends one statement for each group of equal shares of one name. None of them waits for a row.
 pub(crate) async fn execute(cx: Arc<Context>, batch: Vec<Request>) {
-    let mut requests = JoinSet::new();
+    let mut requests = TaskSet::default();
     for equal in group_by(batch, |(claim, turn)| (row_name_of(claim), claim.share().limit(), *turn)) {
         // A statement cannot write a row twice, so a repeated request gets a separate statement.
         for distinct in PendingOp::split_by_key(equal, |(claim, _)| Some(claim.holder())) {
@@ -38,19 +38,21 @@ pub(crate) async fn execute(cx: Arc<Context>, batch: Vec<Request>) {
     while requests.join_next().await.is_some() {}
 }
 
-async fn request(cx: Arc<Context>, requests: Vec<Request>) {
-    // The semaphore is never closed.
-    let _permit = cx.share_slots.acquire().await;
-    let Some((mut connection, requests)) = cx.client.pool.acquire_for(requests).await else { return };
-    match grant(&cx, &mut connection, &requests).await {
-        Ok(observed) => {
-            for (position, PendingOp { op, reply, .. }) in requests.into_iter().enumerate() {
-                let (claim, _) = &op;
-                reply.send(Ok(observed.answer(&cx.decoder, position, claim)));
+fn request(cx: Arc<Context>, requests: Vec<Request>) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        // The semaphore is never closed.
+        let _permit = cx.share_slots.acquire().await;
+        let Some((mut connection, requests)) = cx.client.acquire_for(requests).await else { return };
+        match grant(&cx, &mut connection, &requests).await {
+            Ok(observed) => {
+                for (position, PendingOp { op, reply, .. }) in requests.into_iter().enumerate() {
+                    let (claim, _) = &op;
+                    reply.send(Ok(observed.answer(&cx.decoder, position, claim)));
+                }
             }
+            Err(error) => PendingOp::reject_all(requests, &error),
         }
-        Err(error) => PendingOp::reject_all(requests, &error),
-    }
+    })
 }
 
 /// Requests equal shares of one name. If the name has no row, it inserts one and requests them again.
