@@ -5,6 +5,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use lock_core::internal::{KeepAlive, is_interruption, opening_error};
 use lock_core::{
     Attempt, BreakMode, Claim, Contention, Converter, ErrorKind, Eviction, Fact, Finding, Guarantees, HandOver, HeldBy,
@@ -119,40 +120,42 @@ impl RedisStore {
         RedisStore::open(connection.into().into_connector(config)?).await.map_err(opening_error)
     }
 
-    async fn open(connector: Connector) -> Result<RedisStore> {
-        if let Some(tls) = &connector.tls {
-            tls.warn();
-        }
-        let mut cx = Context::new(&connector)?;
-        let Opening { servers, known } = opening::probe(&cx, &connector).await?;
-        let _sentinel_watch = watch_sentinels(&connector)?;
-        for finding in servers.iter().flat_map(|server| server.warnings(&cx.config)) {
-            tracing::warn!(target: "leasehold", store = "redis", "{finding}");
-        }
-        let access = if let Some((realm_id, access)) = known {
-            cx.tokens.adopt(&realm_id);
-            Ok(access)
-        } else {
-            let mut realm_id = realm::read(&cx).await;
-            if realm_id.as_ref().is_err_and(|error| error.kind() == ErrorKind::Denied) {
-                cx.rights_at_connect = Rights::ReadWithoutScripts;
-                realm_id = realm::read(&cx).await;
+    fn open(connector: Connector) -> BoxFuture<'static, Result<RedisStore>> {
+        Box::pin(async move {
+            if let Some(tls) = &connector.tls {
+                tls.warn();
             }
-            cx.tokens.adopt(&realm_id?);
-            guarantees::Access::probe(&cx).await
-        };
-        if cx.rights() == Rights::Write && access.as_ref().is_ok_and(|access| access.is_read_only) {
-            cx.rights_at_connect = Rights::Read;
-        }
-        // A transient failure must not disable the queue permanently. The scripts skip the queue if they are denied.
-        let has_queue = access.map_or_else(|error| is_interruption(&error), |access| access.allows_queue());
-        let idle_timeouts = servers.iter().filter_map(|server| server.idle_timeout());
-        let ping_interval = idle_timeouts.map(|timeout| timeout / 2).fold(KeepAlive::INTERVAL, Duration::min);
-        let pinged = cx.servers.clone();
-        let keep_alive = KeepAlive::start(ping_interval, move || pinged.clone().ping())?;
-        cx.queue.set_enabled(has_queue);
-        let (facts, guarantees) = guarantees::assess(&servers, &cx.config, has_queue);
-        Ok(RedisStore { cx, guarantees, facts, keep_alive, _sentinel_watch })
+            let mut cx = Context::new(&connector)?;
+            let Opening { servers, known } = opening::probe(&cx, &connector).await?;
+            let _sentinel_watch = watch_sentinels(&connector)?;
+            for finding in servers.iter().flat_map(|server| server.warnings(&cx.config)) {
+                tracing::warn!(target: "leasehold", store = "redis", "{finding}");
+            }
+            let access = if let Some((realm_id, access)) = known {
+                cx.tokens.adopt(&realm_id);
+                Ok(access)
+            } else {
+                let mut realm_id = realm::read(&cx).await;
+                if realm_id.as_ref().is_err_and(|error| error.kind() == ErrorKind::Denied) {
+                    cx.rights_at_connect = Rights::ReadWithoutScripts;
+                    realm_id = realm::read(&cx).await;
+                }
+                cx.tokens.adopt(&realm_id?);
+                guarantees::Access::probe(&cx).await
+            };
+            if cx.rights() == Rights::Write && access.as_ref().is_ok_and(|access| access.is_read_only) {
+                cx.rights_at_connect = Rights::Read;
+            }
+            // A transient failure must not disable the queue permanently. The scripts skip it if they are denied.
+            let has_queue = access.map_or_else(|error| is_interruption(&error), |access| access.allows_queue());
+            let idle_timeouts = servers.iter().filter_map(|server| server.idle_timeout());
+            let ping_interval = idle_timeouts.map(|timeout| timeout / 2).fold(KeepAlive::INTERVAL, Duration::min);
+            let pinged = cx.servers.clone();
+            let keep_alive = KeepAlive::start(ping_interval, move || pinged.clone().ping())?;
+            cx.queue.set_enabled(has_queue);
+            let (facts, guarantees) = guarantees::assess(&servers, &cx.config, has_queue);
+            Ok(RedisStore { cx, guarantees, facts, keep_alive, _sentinel_watch })
+        })
     }
 
     // From the first release. Calls of `LockStore::diagnose` resolve to it too, so it is not deprecated.

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use lock_core::internal::erased;
 use lock_core::{Error, ErrorKind, HeldBy, LockName, Result, Share, Space};
 use redis::Value;
@@ -13,6 +14,8 @@ use crate::layout::record::{LockValue, share_with_limit};
 use crate::layout::reply::{parsed, remaining_from_pttl};
 use crate::layout::script::{self, Call, NO_ARGUMENTS};
 use crate::protocol::{Context, Rights};
+
+type HeldName = (LockName, Vec<HeldBy>);
 
 /// The most keys that one call reads.
 const MAX_BATCH: usize = 256;
@@ -64,19 +67,26 @@ async fn read_queue(cx: &Context, space: Space, name: &LockName) -> Result<(u32,
 }
 
 /// The held names among `names` with their holders, sorted by name.
-pub(super) async fn holders_of(cx: &Context, space: Space, names: &[LockName]) -> Result<Vec<(LockName, Vec<HeldBy>)>> {
-    let mut holders = if cx.rights() == Rights::ReadWithoutScripts {
-        let holders = erased::try_join_all(names.iter().map(|name| without_scripts::holders(cx, space, name))).await?;
-        names.iter().cloned().zip(holders).collect()
-    } else {
-        holders_by_script(cx, space, names).await?
-    };
-    holders.retain(|(_, holders)| !holders.is_empty());
-    erased::sort_by(&mut holders, |(a, _), (b, _)| a.cmp(b));
-    Ok(holders)
+pub(super) fn holders_of<'a>(
+    cx: &'a Context,
+    space: Space,
+    names: &'a [LockName],
+) -> BoxFuture<'a, Result<Vec<HeldName>>> {
+    Box::pin(async move {
+        let mut holders = if cx.rights() == Rights::ReadWithoutScripts {
+            let holders =
+                erased::try_join_all(names.iter().map(|name| without_scripts::holders(cx, space, name))).await?;
+            names.iter().cloned().zip(holders).collect()
+        } else {
+            holders_by_script(cx, space, names).await?
+        };
+        holders.retain(|(_, holders)| !holders.is_empty());
+        erased::sort_by(&mut holders, |(a, _), (b, _)| a.cmp(b));
+        Ok(holders)
+    })
 }
 
-async fn holders_by_script(cx: &Context, space: Space, names: &[LockName]) -> Result<Vec<(LockName, Vec<HeldBy>)>> {
+async fn holders_by_script(cx: &Context, space: Space, names: &[LockName]) -> Result<Vec<HeldName>> {
     let mut by_slot: BTreeMap<u16, Vec<&LockName>> = BTreeMap::new();
     for name in names {
         by_slot.entry(cx.keys.lock_slot(name)).or_default().push(name);

@@ -5,6 +5,7 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use futures_util::future::try_join;
 use lock_core::internal::erased;
 use lock_core::{ErrorKind, HeldBy, LockName, Result, Share, Space};
@@ -19,29 +20,31 @@ const MAX_READS: usize = 3;
 /// The reply of `PTTL` for a key that does not exist.
 const NO_KEY: i64 = -2;
 
-pub(super) async fn holders(cx: &Context, space: Space, name: &LockName) -> Result<Vec<HeldBy>> {
-    let key = cx.keys.of_name(space, name);
-    let slot = cx.keys.lock_slot(name);
-    let mut remaining = None;
-    for _ in 0..MAX_READS {
-        // Unlike `GET`, this does not fail on a key of another type.
-        let (mut values, pttl): (Vec<Option<Vec<u8>>>, i64) =
-            try_join(send(cx, slot, redis::cmd("MGET").arg(&key)), send(cx, slot, redis::cmd("PTTL").arg(&key)))
-                .await?;
-        if pttl == NO_KEY {
-            return Ok(Vec::new());
+pub(super) fn holders<'a>(cx: &'a Context, space: Space, name: &'a LockName) -> BoxFuture<'a, Result<Vec<HeldBy>>> {
+    Box::pin(async move {
+        let key = cx.keys.of_name(space, name);
+        let slot = cx.keys.lock_slot(name);
+        let mut remaining = None;
+        for _ in 0..MAX_READS {
+            // Unlike `GET`, this does not fail on a key of another type.
+            let (mut values, pttl): (Vec<Option<Vec<u8>>>, i64) =
+                try_join(send(cx, slot, redis::cmd("MGET").arg(&key)), send(cx, slot, redis::cmd("PTTL").arg(&key)))
+                    .await?;
+            if pttl == NO_KEY {
+                return Ok(Vec::new());
+            }
+            remaining = remaining_from_pttl(pttl);
+            if let Some(value) = values.pop().flatten() {
+                let share = share_with_limit(space, 1);
+                return Ok(vec![LockValue::parse(&value).into_held_by(&cx.tokens.realm(), share, remaining)]);
+            }
+            if let Some(sharers) = sharers(cx, space, name).await? {
+                return Ok(sharers);
+            }
         }
-        remaining = remaining_from_pttl(pttl);
-        if let Some(value) = values.pop().flatten() {
-            let share = share_with_limit(space, 1);
-            return Ok(vec![LockValue::parse(&value).into_held_by(&cx.tokens.realm(), share, remaining)]);
-        }
-        if let Some(sharers) = sharers(cx, space, name).await? {
-            return Ok(sharers);
-        }
-    }
-    // The key belongs to another program.
-    Ok(vec![LockValue::default().into_held_by(&cx.tokens.realm(), Share::Lock, remaining)])
+        // The key belongs to another program.
+        Ok(vec![LockValue::default().into_held_by(&cx.tokens.realm(), Share::Lock, remaining)])
+    })
 }
 
 /// The sharers of a name, sorted by token. `None` if its key does not hold sharers, or no longer does.

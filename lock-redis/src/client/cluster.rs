@@ -5,6 +5,7 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
+use futures_util::future::BoxFuture;
 use lock_core::internal::erased::{self, TaskSet};
 use lock_core::internal::{Backoff, ServerFailures};
 use lock_core::kit::locked;
@@ -152,22 +153,24 @@ impl Cluster {
     }
 
     /// Reads the slot map. Callers that arrive before a poll begins share its outcome.
-    async fn refresh(self: &Arc<Self>) -> Result<()> {
-        let cluster = self.clone();
-        let called = Instant::now();
-        run_detached("reading the slot map", None, async move {
-            let mut last = cluster.refreshing.lock().await;
-            if let Some(refresh) = &*last
-                && refresh.started > called
-            {
-                return refresh.outcome.clone();
-            }
-            let started = Instant::now();
-            let outcome = cluster.poll_members().await.map(|(map, source)| cluster.install(map, &source));
-            *last = Some(Refresh { started, outcome: outcome.clone() });
-            outcome
+    fn refresh(self: &Arc<Self>) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async move {
+            let cluster = self.clone();
+            let called = Instant::now();
+            let reading = Box::pin(async move {
+                let mut last = cluster.refreshing.lock().await;
+                if let Some(refresh) = &*last
+                    && refresh.started > called
+                {
+                    return refresh.outcome.clone();
+                }
+                let started = Instant::now();
+                let outcome = cluster.poll_members().await.map(|(map, source)| cluster.install(map, &source));
+                *last = Some(Refresh { started, outcome: outcome.clone() });
+                outcome
+            });
+            run_detached("reading the slot map", None, reading).await
         })
-        .await
     }
 
     /// The nodes that own slots, and the seeds.

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
 use lock_core::internal::erased::TaskSet;
 use lock_core::internal::{FirstConnection, LastAccepted, ServerFailures};
 use lock_core::{Credentials, Effect, Error, ErrorKind, Result};
@@ -140,47 +140,50 @@ impl Connector {
     }
 
     /// Connects with the current TLS files, if there are any, or else with those that worked last.
-    async fn open(
+    fn open(
         &self,
         address: ConnectionAddr,
         login: RedisConnectionInfo,
         subscriptions: Arc<Subscriptions>,
-    ) -> Result<Multiplexed> {
-        let attempt = |connector| self.open_over(connector, address.clone(), &login, subscriptions.clone());
-        match self.tls.as_ref().and_then(|tls| tls.connector.as_ref()) {
-            Some(files) => files.log_in(&address.to_string(), |connector| attempt(Some(connector))).await,
-            None => attempt(None).await,
-        }
+    ) -> BoxFuture<'_, Result<Multiplexed>> {
+        Box::pin(async move {
+            let attempt = |connector| self.open_over(connector, address.clone(), &login, subscriptions.clone());
+            match self.tls.as_ref().and_then(|tls| tls.connector.as_ref()) {
+                Some(files) => files.log_in(&address.to_string(), |connector| attempt(Some(connector))).await,
+                None => attempt(None).await,
+            }
+        })
     }
 
     /// Connects and logs in. A password from the environment may be meant for another server, so it is sent only
     /// if this server asks for one, or the login names a user.
-    async fn open_over(
-        &self,
+    fn open_over<'a>(
+        &'a self,
         connector: Option<TlsConnector>,
         address: ConnectionAddr,
-        login: &RedisConnectionInfo,
+        login: &'a RedisConnectionInfo,
         subscriptions: Arc<Subscriptions>,
-    ) -> Result<Multiplexed> {
-        let candidates: &[EnvPassword] = if login.password().is_none() { &self.config.env_passwords } else { &[] };
-        let mut passwords = candidates.iter();
-        let mut from_env = if login.username().is_some() { passwords.next() } else { None };
-        loop {
-            let login = from_env.map_or_else(|| login.clone(), |env| login.clone().set_password(&env.password));
-            // Boxed, because the nested futures would exceed the compiler's recursion limit.
-            let error =
-                match self.open_as(connector.as_ref(), address.clone(), &login, subscriptions.clone()).boxed().await {
+    ) -> BoxFuture<'a, Result<Multiplexed>> {
+        Box::pin(async move {
+            let candidates: &[EnvPassword] = if login.password().is_none() { &self.config.env_passwords } else { &[] };
+            let mut passwords = candidates.iter();
+            let mut from_env = if login.username().is_some() { passwords.next() } else { None };
+            loop {
+                let login = from_env.map_or_else(|| login.clone(), |env| login.clone().set_password(&env.password));
+                let error = match self.open_as(connector.as_ref(), address.clone(), &login, subscriptions.clone()).await
+                {
                     Ok(connection) => return Ok(connection),
                     Err(error) => error,
                 };
-            subscriptions.reopen();
-            match passwords.next() {
-                Some(next) if error.code() == Some("NOAUTH") || error::is_wrong_password(&error) => {
-                    from_env = Some(next)
+                subscriptions.reopen();
+                match passwords.next() {
+                    Some(next) if error.code() == Some("NOAUTH") || error::is_wrong_password(&error) => {
+                        from_env = Some(next)
+                    }
+                    _ => return Err(self.explain(&error, &login, from_env)),
                 }
-                _ => return Err(self.explain(&error, &login, from_env)),
             }
-        }
+        })
     }
 
     /// Classifies a connection error, and adds the likely cause that the settings suggest.

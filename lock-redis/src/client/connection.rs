@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
 use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
 use lock_core::internal::SharedConnection;
 use lock_core::kit::Batcher;
 use lock_core::{Effect, Error, Result, Retention};
@@ -153,7 +154,7 @@ impl Connection {
         &self,
         action: &'static str,
         limit: Duration,
-        call: impl Future<Output = RedisResult<T>>,
+        call: BoxFuture<'_, RedisResult<T>>,
     ) -> impl Future<Output = Result<T, CallError>> {
         // An `async fn` would store `call` twice.
         timeout(limit, call).map(move |outcome| match outcome {
@@ -191,34 +192,39 @@ impl Connection {
 
     /// Returns true if the connection is open and answers within `limit`. An error reply is an answer too, since the
     /// user may lack the privilege.
-    pub(super) async fn ping(&self, limit: Duration) -> bool {
-        let has_answered = match self.within("pinging", limit, self.send(&redis::cmd("PING"), false)).await {
-            Ok(_) => true,
-            Err(failure) => !failure.code().is_empty(),
-        };
-        if has_answered {
-            self.is_stalled.store(false, Ordering::Relaxed);
-        }
-        self.is_open()
+    pub(super) fn ping(&self, limit: Duration) -> BoxFuture<'_, bool> {
+        Box::pin(async move {
+            let has_answered = match self.within("pinging", limit, self.send(&redis::cmd("PING"), false)).await {
+                Ok(_) => true,
+                Err(failure) => !failure.code().is_empty(),
+            };
+            if has_answered {
+                self.is_stalled.store(false, Ordering::Relaxed);
+            }
+            self.is_open()
+        })
     }
 
     /// Sends a command. `asking` is for the cluster node to which the slot is migrating.
-    pub(super) async fn send(&self, command: &Cmd, asking: bool) -> RedisResult<Value> {
-        if asking {
-            let both = async { self.send_all(redis::pipe().cmd("ASKING").add_command(command.clone())).await };
-            return Box::pin(both).await;
-        }
-        on_handle!(self.handle, send_packed_command(command))?.extract_error()
+    pub(super) fn send<'a>(&'a self, command: &'a Cmd, asking: bool) -> BoxFuture<'a, RedisResult<Value>> {
+        Box::pin(async move {
+            if asking {
+                return self.send_all(redis::pipe().cmd("ASKING").add_command(command.clone())).await;
+            }
+            on_handle!(self.handle, send_packed_command(command))?.extract_error()
+        })
     }
 
     /// Sends commands in one round trip. Server errors are returned among the replies.
-    pub(super) async fn send_pipeline(&self, pipeline: &Pipeline) -> RedisResult<Vec<Value>> {
-        on_handle!(self.handle, send_packed_commands(pipeline, 0, pipeline.len()))
+    pub(super) fn send_pipeline<'a>(&'a self, pipeline: &'a Pipeline) -> BoxFuture<'a, RedisResult<Vec<Value>>> {
+        Box::pin(async move { on_handle!(self.handle, send_packed_commands(pipeline, 0, pipeline.len())) })
     }
 
     /// Returns the last reply or the first error. The client crate's own check would lose the error's code and text.
-    pub(super) async fn send_all(&self, pipeline: &Pipeline) -> RedisResult<Value> {
-        self.send_pipeline(pipeline).await?.into_iter().try_fold(Value::Nil, |_, reply| reply.extract_error())
+    pub(super) fn send_all<'a>(&'a self, pipeline: &'a Pipeline) -> BoxFuture<'a, RedisResult<Value>> {
+        Box::pin(async move {
+            self.send_pipeline(pipeline).await?.into_iter().try_fold(Value::Nil, |_, reply| reply.extract_error())
+        })
     }
 
     pub(super) async fn subscribe(&self, channels: &[String]) -> RedisResult<()> {

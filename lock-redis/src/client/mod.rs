@@ -23,6 +23,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Instant;
 
+use futures_util::future::BoxFuture;
 use lock_core::{Error, ErrorKind, Result};
 
 use self::cluster::Cluster;
@@ -70,26 +71,30 @@ impl Client {
     }
 
     /// All nodes that own slots.
-    pub(crate) async fn masters(&self) -> Result<Vec<Arc<Node>>> {
-        match &self.nodes {
-            Nodes::Single(node) => Ok(vec![node.clone()]),
-            Nodes::Cluster(cluster) => cluster.masters().await,
-        }
+    pub(crate) fn masters(&self) -> BoxFuture<'_, Result<Vec<Arc<Node>>>> {
+        Box::pin(async move {
+            match &self.nodes {
+                Nodes::Single(node) => Ok(vec![node.clone()]),
+                Nodes::Cluster(cluster) => cluster.masters().await,
+            }
+        })
     }
 
     /// Runs a call once the server's limit of calls in flight allows it. While its slot is migrating or has no
     /// owner, the call is retried within the response timeout.
-    pub(crate) async fn run(&self, call: Call) -> Result<Reply> {
-        self.dispatch(call, false).await?.ok_or_else(|| {
-            Error::refused(ErrorKind::Unavailable, "the keys of a lock are split between two cluster nodes")
+    pub(crate) fn run(&self, call: Call) -> BoxFuture<'_, Result<Reply>> {
+        Box::pin(async move {
+            self.dispatch(call, false).await?.ok_or_else(|| {
+                Error::refused(ErrorKind::Unavailable, "the keys of a lock are split between two cluster nodes")
+            })
         })
     }
 
     /// Like [`run`](Client::run), but returns `None` instead of retrying if a migration has split the call's keys
     /// between two nodes. The call has then not run.
-    pub(crate) async fn run_splittable(&self, call: Call) -> Result<Option<Reply>> {
+    pub(crate) fn run_splittable(&self, call: Call) -> BoxFuture<'_, Result<Option<Reply>>> {
         let may_split = call.key_count > 1;
-        self.dispatch(call, may_split).await
+        Box::pin(self.dispatch(call, may_split))
     }
 
     /// Like [`run_splittable`](Client::run_splittable), for a caller that limits the calls in flight per slot. On a
@@ -97,7 +102,7 @@ impl Client {
     pub(crate) async fn run_limited(&self, call: Call, queued_at: Option<Instant>) -> Result<Option<Reply>> {
         match &self.nodes {
             Nodes::Single(node) => single_outcome(node, &call, node.run(&call, false, queued_at).await),
-            Nodes::Cluster(_) => Box::pin(self.run_splittable(call)).await,
+            Nodes::Cluster(_) => self.run_splittable(call).await,
         }
     }
 
@@ -105,35 +110,43 @@ impl Client {
     async fn dispatch(&self, call: Call, may_split: bool) -> Result<Option<Reply>> {
         let nodes = self.nodes.clone();
         let started = Arc::new(AtomicBool::new(false));
-        run_detached(call.script.action, Some(started.clone()), async move {
+        let action = call.script.action;
+        let has_started = started.clone();
+        let running = Box::pin(async move {
             match nodes {
                 Nodes::Single(node) => single_outcome(&node, &call, node.run_bounded(&call, false, &started).await),
                 Nodes::Cluster(cluster) => cluster.run(&call, may_split, &started).await,
             }
-        })
-        .await
+        });
+        run_detached(action, Some(has_started), running).await
     }
 
     /// Visits the keys that match `pattern`, on all masters.
-    pub(crate) async fn scan(&self, pattern: &str, visit: &mut (dyn FnMut(&[u8]) + Send)) -> Result<()> {
-        const ACTION: &str = "listing locks";
-        for node in self.masters().await? {
-            let mut cursor = Some(0);
-            while let Some(at) = cursor {
-                let mut scan = redis::cmd("SCAN");
-                scan.arg(at).arg("MATCH").arg(pattern).arg("COUNT").arg(SCAN_STEP);
-                let connection = node.connection().await?;
-                let page = node.within(ACTION, &connection, connection.send(&scan, false)).await;
-                let page = redis::from_redis_value(page.map_err(|failure| node.error(ACTION, failure))?);
-                let (next, keys): (u64, Vec<Vec<u8>>) =
-                    page.map_err(|_| error::unexpected_reply(&node.name, ACTION))?;
-                for key in &keys {
-                    visit(key);
+    pub(crate) fn scan<'a>(
+        &'a self,
+        pattern: &'a str,
+        visit: &'a mut (dyn FnMut(&[u8]) + Send),
+    ) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            const ACTION: &str = "listing locks";
+            for node in self.masters().await? {
+                let mut cursor = Some(0);
+                while let Some(at) = cursor {
+                    let mut scan = redis::cmd("SCAN");
+                    scan.arg(at).arg("MATCH").arg(pattern).arg("COUNT").arg(SCAN_STEP);
+                    let connection = node.connection().await?;
+                    let page = node.within(ACTION, &connection, connection.send(&scan, false)).await;
+                    let page = redis::from_redis_value(page.map_err(|failure| node.error(ACTION, failure))?);
+                    let (next, keys): (u64, Vec<Vec<u8>>) =
+                        page.map_err(|_| error::unexpected_reply(&node.name, ACTION))?;
+                    for key in &keys {
+                        visit(key);
+                    }
+                    cursor = (next != 0).then_some(next);
                 }
-                cursor = (next != 0).then_some(next);
             }
-        }
-        Ok(())
+            Ok(())
+        })
     }
 }
 

@@ -1,14 +1,14 @@
 //! [`Node`]: the calls of one runtime to one server.
 
-use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant, SystemTime};
 
+use futures_util::future::BoxFuture;
 use lock_core::internal::ExtraConnection;
 use lock_core::{Effect, Error, ErrorKind, Result};
 use redis::{Pipeline, RedisResult, Value};
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, oneshot};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
@@ -67,31 +67,35 @@ impl Node {
     pub(crate) async fn connection(&self) -> Result<Arc<Connection>> {
         match self.ready_connection() {
             Some(connection) => Ok(connection),
-            None => Box::pin(self.connect_or_borrow(Instant::now())).await,
+            None => self.connect_or_borrow(Instant::now()).await,
         }
     }
 
     /// Opens a connection for a script call. A grant needs the main connection, on which it will be renewed.
-    async fn connect_for(&self, call: &Call, arrived_at: Instant) -> Result<Arc<Connection>> {
-        if call.may_grant() {
-            self.server.connect_main(arrived_at).await
-        } else {
-            self.connect_or_borrow(arrived_at).await
-        }
+    fn connect_for<'a>(&'a self, call: &'a Call, arrived_at: Instant) -> BoxFuture<'a, Result<Arc<Connection>>> {
+        Box::pin(async move {
+            if call.may_grant() {
+                self.server.connect_main(arrived_at).await
+            } else {
+                self.connect_or_borrow(arrived_at).await
+            }
+        })
     }
 
     /// Opens the main connection. If that fails or is slow, an extra connection serves, provided that its runtime runs.
-    async fn connect_or_borrow(&self, arrived_at: Instant) -> Result<Arc<Connection>> {
-        let borrow = || self.extra.get().or_else(|| self.server.any_extra());
-        let mut connecting = pin!(self.server.connect_main(arrived_at));
-        match timeout(SLOW_CONNECT, &mut connecting).await {
-            Ok(Ok(connection)) => Ok(connection),
-            Ok(Err(error)) => borrow().ok_or(error),
-            Err(_) => match borrow() {
-                Some(connection) => Ok(connection),
-                None => connecting.await,
-            },
-        }
+    fn connect_or_borrow(&self, arrived_at: Instant) -> BoxFuture<'_, Result<Arc<Connection>>> {
+        Box::pin(async move {
+            let borrow = || self.extra.get().or_else(|| self.server.any_extra());
+            let mut connecting = self.server.connect_main(arrived_at);
+            match timeout(SLOW_CONNECT, &mut connecting).await {
+                Ok(Ok(connection)) => Ok(connection),
+                Ok(Err(error)) => borrow().ok_or(error),
+                Err(_) => match borrow() {
+                    Some(connection) => Ok(connection),
+                    None => connecting.await,
+                },
+            }
+        })
     }
 
     /// Runs a script; the caller limits the calls in flight. `asking` is for the target of a slot migration.
@@ -101,26 +105,32 @@ impl Node {
         asking: bool,
         queued_at: Option<Instant>,
     ) -> Result<Reply, CallError> {
-        // Rare paths are boxed to keep this future small, since every lock operation creates one.
         let mut connection = match self.ready_connection() {
             Some(connection) => connection,
-            None => Box::pin(self.connect_for(call, queued_at.unwrap_or_else(Instant::now))).await?,
+            None => self.connect_for(call, queued_at.unwrap_or_else(Instant::now)).await?,
         };
         let action = call.script.action;
         let mut answer = self.within(action, &connection, connection.send(&call.command, asking)).await;
         if answer.as_ref().is_err_and(|failure| failure.code() == "NOSCRIPT") {
-            answer = Box::pin(self.run_as_text(&connection, call, asking)).await;
+            answer = self.run_as_text(&connection, call, asking).await;
         }
         // A replica has refused the call. The address may lead to the new master by now.
         if !asking && matches!(&answer, Err(CallError::Redis(error)) if error::is_read_only(error)) {
-            connection = Box::pin(self.connect_for(call, Instant::now())).await?;
-            answer = Box::pin(self.run_as_text(&connection, call, false)).await;
+            connection = self.connect_for(call, Instant::now()).await?;
+            answer = self.run_as_text(&connection, call, false).await;
         }
         Ok(Reply { value: answer?, connection, slot: call.slot, action })
     }
 
-    async fn run_as_text(&self, connection: &Arc<Connection>, call: &Call, asking: bool) -> Result<Value, CallError> {
-        self.within(call.script.action, connection, connection.send(&call.to_eval(), asking)).await
+    fn run_as_text<'a>(
+        &'a self,
+        connection: &'a Arc<Connection>,
+        call: &'a Call,
+        asking: bool,
+    ) -> BoxFuture<'a, Result<Value, CallError>> {
+        Box::pin(
+            async move { self.within(call.script.action, connection, connection.send(&call.to_eval(), asking)).await },
+        )
     }
 
     /// Waits for a permit, sets `started`, and runs a script.
@@ -137,19 +147,27 @@ impl Node {
     }
 
     /// Runs plain commands. Server errors are returned among the replies.
-    pub(super) async fn commands(self: &Arc<Self>, action: &'static str, pipeline: &Pipeline) -> Result<Vec<Value>> {
-        let connection = self.connection().await?;
-        let answers = self.within(action, &connection, connection.send_pipeline(pipeline)).await;
-        answers.map_err(|failure| self.error(action, failure))
+    pub(super) fn commands<'a>(
+        self: &'a Arc<Self>,
+        action: &'static str,
+        pipeline: &'a Pipeline,
+    ) -> BoxFuture<'a, Result<Vec<Value>>> {
+        Box::pin(async move {
+            let connection = self.connection().await?;
+            let answers = self.within(action, &connection, connection.send_pipeline(pipeline)).await;
+            answers.map_err(|failure| self.error(action, failure))
+        })
     }
 
     /// The server's state and settings, as far as this user may read them.
-    pub(crate) async fn server_info(self: &Arc<Self>) -> Result<ServerInfo> {
-        const ACTION: &str = "inspecting the server";
-        let asked = SystemTime::now();
-        let answers = self.commands(ACTION, &ServerInfo::queries()).await?;
-        error::check_not_interrupted(&self.name, ACTION, &answers)?;
-        Ok(ServerInfo::read(&self.name, asked, answers))
+    pub(crate) fn server_info(self: &Arc<Self>) -> BoxFuture<'_, Result<ServerInfo>> {
+        Box::pin(async move {
+            const ACTION: &str = "inspecting the server";
+            let asked = SystemTime::now();
+            let answers = self.commands(ACTION, &ServerInfo::queries()).await?;
+            error::check_not_interrupted(&self.name, ACTION, &answers)?;
+            Ok(ServerInfo::read(&self.name, asked, answers))
+        })
     }
 
     /// Runs `call` on `connection` within this server's response timeout.
@@ -157,7 +175,7 @@ impl Node {
         &self,
         action: &'static str,
         connection: &Connection,
-        call: impl Future<Output = RedisResult<T>>,
+        call: BoxFuture<'_, RedisResult<T>>,
     ) -> impl Future<Output = Result<T, CallError>> {
         connection.within(action, self.server.response_timeout, call)
     }
@@ -168,21 +186,27 @@ impl Node {
 pub(super) async fn run_detached<T: Send + 'static>(
     action: &'static str,
     started: Option<Arc<AtomicBool>>,
-    work: impl Future<Output = Result<T>> + Send + 'static,
+    work: BoxFuture<'static, Result<T>>,
 ) -> Result<T> {
-    let mut task = Task { handle: tokio::spawn(work), started };
-    (&mut task.handle).await.unwrap_or_else(|_| {
+    // The outcome takes a channel, so that tokio's task code is compiled for only one type.
+    let (sender, receiver) = oneshot::channel();
+    let sending: BoxFuture<'static, ()> = Box::pin(async move {
+        let outcome = work.await;
+        drop(sender.send(outcome));
+    });
+    let _task = Task { handle: tokio::spawn(sending), started };
+    receiver.await.unwrap_or_else(|_| {
         let text = format!("redis: the runtime shut down while {action}; the outcome is unknown");
         Err(Error::new(ErrorKind::Unavailable, Effect::Unknown, text))
     })
 }
 
-struct Task<T> {
-    handle: JoinHandle<T>,
+struct Task {
+    handle: JoinHandle<()>,
     started: Option<Arc<AtomicBool>>,
 }
 
-impl<T> Drop for Task<T> {
+impl Drop for Task {
     fn drop(&mut self) {
         if self.started.as_ref().is_some_and(|started| !started.load(Ordering::Acquire)) {
             self.handle.abort();

@@ -6,6 +6,7 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 
+use futures_util::future::BoxFuture;
 use lock_core::Result;
 use lock_core::kit::{BatchExecutor, Batcher, PendingOp, Priority, locked};
 use redis::{Cmd, Value};
@@ -54,13 +55,15 @@ impl Replicas {
     }
 
     /// Counts the replicas that acknowledge everything written so far. Returns as soon as there are enough.
-    pub(crate) async fn count(&self, written_on: &Arc<Connection>, marker: String) -> Result<u32> {
-        let master = self.master(written_on);
-        if let Some(replicas) = Batcher::run(&master, marker, Priority::Normal).await? {
-            return Ok(replicas);
-        }
-        // A migrating slot takes no marker. The connection that wrote needs none, but is blocked meanwhile.
-        master.parse(master.node.within(ACTION, written_on, written_on.send(&master.wait, false)).await)
+    pub(crate) fn count<'a>(&'a self, written_on: &'a Arc<Connection>, marker: String) -> BoxFuture<'a, Result<u32>> {
+        Box::pin(async move {
+            let master = self.master(written_on);
+            if let Some(replicas) = Batcher::run(&master, marker, Priority::Normal).await? {
+                return Ok(replicas);
+            }
+            // A migrating slot takes no marker. The connection that wrote needs none, but is blocked meanwhile.
+            master.parse(master.node.within(ACTION, written_on, written_on.send(&master.wait, false)).await)
+        })
     }
 }
 

@@ -1,11 +1,10 @@
 //! [`Server`]: the main connection to one server, which all runtimes share.
 
 use std::collections::HashMap;
-use std::pin::pin;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant, SystemTime};
 
-use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
 use lock_core::internal::{SharedConnection as _, erased};
 use lock_core::kit::locked;
 use lock_core::runtime::background;
@@ -106,43 +105,49 @@ impl Server {
     }
 
     /// Opens a connection on the current runtime.
-    pub(super) async fn connect_extra(self: Arc<Self>) -> Result<Arc<Connection>> {
-        let connection = self.connect(Role::Extra).boxed().await?;
-        let mut extras = locked(&self.extras);
-        extras.retain(|extra| extra.strong_count() > 0);
-        extras.push(Arc::downgrade(&connection));
-        Ok(connection)
+    pub(super) fn connect_extra(self: Arc<Self>) -> BoxFuture<'static, Result<Arc<Connection>>> {
+        Box::pin(async move {
+            let connection = self.connect(Role::Extra).await?;
+            let mut extras = locked(&self.extras);
+            extras.retain(|extra| extra.strong_count() > 0);
+            extras.push(Arc::downgrade(&connection));
+            Ok(connection)
+        })
     }
 
     /// Opens the main connection for a caller that arrived at `arrived_at`. An attempt that failed later counts as this
     /// caller's failure too, so that concurrent callers do not try one after the other.
-    pub(super) async fn connect_main(self: &Arc<Self>, arrived_at: Instant) -> Result<Arc<Connection>> {
-        let server = self.clone();
-        let connecting = async move {
-            let mut last_failure = server.connecting.lock().await;
-            if let Some(connection) = server.open_main() {
-                return Ok(connection);
-            }
-            if let Some(failure) = &*last_failure
-                && failure.ended_at > arrived_at
-            {
-                return Err(failure.error.clone());
-            }
-            let connected = match server.unclosed_main() {
-                Some(stalled) => server.recover_or_replace(stalled).await,
-                None => server.connect(Role::Main).boxed().await,
-            };
-            match &connected {
-                Ok(connection) => {
-                    *locked(&server.main) = Some(connection.clone());
-                    *last_failure = None;
+    pub(super) fn connect_main(self: &Arc<Self>, arrived_at: Instant) -> BoxFuture<'_, Result<Arc<Connection>>> {
+        Box::pin(async move {
+            let server = self.clone();
+            let connecting: BoxFuture<'static, Result<Arc<Connection>>> = Box::pin(async move {
+                let mut last_failure = server.connecting.lock().await;
+                if let Some(connection) = server.open_main() {
+                    return Ok(connection);
                 }
-                Err(error) => *last_failure = Some(FailedAttempt { ended_at: Instant::now(), error: error.clone() }),
-            }
-            connected
-        };
-        background()?.spawn(connecting.boxed()).await.unwrap_or_else(|_| {
-            Err(Error::refused(ErrorKind::Unavailable, format!("{}: connecting was interrupted", self.name)))
+                if let Some(failure) = &*last_failure
+                    && failure.ended_at > arrived_at
+                {
+                    return Err(failure.error.clone());
+                }
+                let connected = match server.unclosed_main() {
+                    Some(stalled) => server.recover_or_replace(stalled).await,
+                    None => server.connect(Role::Main).await,
+                };
+                match &connected {
+                    Ok(connection) => {
+                        *locked(&server.main) = Some(connection.clone());
+                        *last_failure = None;
+                    }
+                    Err(error) => {
+                        *last_failure = Some(FailedAttempt { ended_at: Instant::now(), error: error.clone() })
+                    }
+                }
+                connected
+            });
+            background()?.spawn(connecting).await.unwrap_or_else(|_| {
+                Err(Error::refused(ErrorKind::Unavailable, format!("{}: connecting was interrupted", self.name)))
+            })
         })
     }
 
@@ -150,8 +155,8 @@ impl Server {
     /// only have been slow, and may accept no new connection.
     async fn recover_or_replace(&self, stalled: Arc<Connection>) -> Result<Arc<Connection>> {
         let limit = self.response_timeout.min(self.connector.config.connect_timeout);
-        let mut answers = pin!(stalled.ping(limit));
-        let mut connecting = self.connect(Role::Main).boxed();
+        let mut answers = stalled.ping(limit);
+        let mut connecting = self.connect(Role::Main);
         let connected = tokio::select! {
             has_answered = &mut answers => {
                 if has_answered {
@@ -172,40 +177,47 @@ impl Server {
         connected
     }
 
-    async fn connect(&self, role: Role) -> Result<Arc<Connection>> {
-        let connector = &self.connector;
-        connector.first.connect(connector.config.connect_timeout, |limit| self.attempt(role, limit).boxed()).await
+    fn connect(&self, role: Role) -> BoxFuture<'_, Result<Arc<Connection>>> {
+        Box::pin(async move {
+            let connector = &self.connector;
+            connector.first.connect(connector.config.connect_timeout, |limit| self.attempt(role, limit)).await
+        })
     }
 
-    async fn attempt(&self, role: Role, limit: Duration) -> Result<Arc<Connection>> {
-        let subscriptions = Arc::new(Subscriptions::default());
-        let primary = &self.connector.primary;
-        let announcements = primary.as_ref().map_or(0, |primary| primary.announcements());
-        let (handle, endpoint) = self.connector.connect(subscriptions.clone(), limit).await?;
-        let connection = Arc::new(Connection {
-            handle,
-            endpoint,
-            subscriptions,
-            server: self.name.clone(),
-            response_timeout: self.response_timeout,
-            primary: primary.clone(),
-            role,
-            subscribing: role.subscription_batcher(),
-            is_stalled: false.into(),
-            retention: Default::default(),
-            opening_replies: Mutex::default(),
-        });
-        if self.traffic == Traffic::Scripts {
-            let run_id = self.prepare(&connection).await?.run_id;
-            let Connection { endpoint, subscriptions, .. } = &*connection;
-            if primary.as_ref().is_some_and(|primary| !primary.admit(announcements, endpoint, run_id, subscriptions)) {
-                let text = format!("{}: the master changed while connecting", self.name);
-                return Err(Error::refused(ErrorKind::Unavailable, text));
+    fn attempt(&self, role: Role, limit: Duration) -> BoxFuture<'_, Result<Arc<Connection>>> {
+        Box::pin(async move {
+            let subscriptions = Arc::new(Subscriptions::default());
+            let primary = &self.connector.primary;
+            let announcements = primary.as_ref().map_or(0, |primary| primary.announcements());
+            let (handle, endpoint) = self.connector.connect(subscriptions.clone(), limit).await?;
+            let connection = Arc::new(Connection {
+                handle,
+                endpoint,
+                subscriptions,
+                server: self.name.clone(),
+                response_timeout: self.response_timeout,
+                primary: primary.clone(),
+                role,
+                subscribing: role.subscription_batcher(),
+                is_stalled: false.into(),
+                retention: Default::default(),
+                opening_replies: Mutex::default(),
+            });
+            if self.traffic == Traffic::Scripts {
+                let run_id = self.prepare(&connection).await?.run_id;
+                let Connection { endpoint, subscriptions, .. } = &*connection;
+                if primary
+                    .as_ref()
+                    .is_some_and(|primary| !primary.admit(announcements, endpoint, run_id, subscriptions))
+                {
+                    let text = format!("{}: the master changed while connecting", self.name);
+                    return Err(Error::refused(ErrorKind::Unavailable, text));
+                }
+            } else if let Some(primary) = primary {
+                primary.add(&connection.subscriptions);
             }
-        } else if let Some(primary) = primary {
-            primary.add(&connection.subscriptions);
-        }
-        Ok(connection)
+            Ok(connection)
+        })
     }
 
     /// Reads the server's state and settings, and loads the scripts, in one round trip. A store's first connection

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use futures_util::future::join;
+use futures_util::future::{BoxFuture, join};
 use lock_core::kit::{BatchExecutor, Batcher, PendingOp, Priority};
 use lock_core::{ErrorKind, Result};
 
@@ -17,17 +17,23 @@ impl Node {
     /// # Cancel safety
     ///
     /// A channel whose subscription is not confirmed is removed, and its waiters retry.
-    pub(crate) async fn subscribe(&self, channel: &str) -> Result<Arc<Channel>> {
-        self.connection().await?.channel(channel).await
+    pub(crate) fn subscribe<'a>(&'a self, channel: &'a str) -> BoxFuture<'a, Result<Arc<Channel>>> {
+        Box::pin(async move { self.connection().await?.channel(channel).await })
     }
 
     /// Like [`subscribe`](Node::subscribe), and stops the messages of `unwanted` if that channel has become idle.
-    pub(crate) async fn subscribe_instead_of(&self, channel: &str, unwanted: &str) -> Result<Arc<Channel>> {
-        let connection = self.connection().await?;
-        if connection.subscriptions.is_idle(unwanted) {
-            return Batcher::run(&connection, channel.to_owned(), Priority::Normal).await;
-        }
-        connection.channel(channel).await
+    pub(crate) fn subscribe_instead_of<'a>(
+        &'a self,
+        channel: &'a str,
+        unwanted: &'a str,
+    ) -> BoxFuture<'a, Result<Arc<Channel>>> {
+        Box::pin(async move {
+            let connection = self.connection().await?;
+            if connection.subscriptions.is_idle(unwanted) {
+                return Batcher::run(&connection, channel.to_owned(), Priority::Normal).await;
+            }
+            connection.channel(channel).await
+        })
     }
 }
 
@@ -62,7 +68,7 @@ impl Connection {
             let (_unsubscribed, confirmed) = join(self.unsubscribe(idle), self.subscribe(channels)).await;
             confirmed
         };
-        if let Err(failure) = self.within(ACTION, self.response_timeout, both).await {
+        if let Err(failure) = self.within(ACTION, self.response_timeout, Box::pin(both)).await {
             for channel in channels {
                 self.subscriptions.remove(channel);
             }

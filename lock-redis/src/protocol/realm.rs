@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
 use lock_core::internal::erased;
 use lock_core::{Effect, Error, ErrorKind, Realm, Result, random};
 
@@ -16,16 +16,18 @@ use crate::layout::script::{self, Call, NO_ARGUMENTS};
 const MAX_REALM_CHANGES: usize = 4;
 
 /// The id of the realm, which is created if there is none.
-pub(crate) async fn read(cx: &Context) -> Result<String> {
-    if cx.rights() == Rights::ReadWithoutScripts {
-        return read_existing(cx).await;
-    }
-    // Only while connecting: a running process continues after Redis has lost its data.
-    let must_exist = cx.config.must_exist && cx.tokens.realm() == realm_from_id("");
-    if must_exist && plain_read::get(cx, &cx.keys.realm()).await?.is_none() {
-        return Err(Error::unused_store());
-    }
-    read_id(cx, &cx.keys.realm(), false).await
+pub(crate) fn read(cx: &Context) -> BoxFuture<'_, Result<String>> {
+    Box::pin(async move {
+        if cx.rights() == Rights::ReadWithoutScripts {
+            return read_existing(cx).await;
+        }
+        // Only while connecting: a running process continues after Redis has lost its data.
+        let must_exist = cx.config.must_exist && cx.tokens.realm() == realm_from_id("");
+        if must_exist && plain_read::get(cx, &cx.keys.realm()).await?.is_none() {
+            return Err(Error::unused_store());
+        }
+        read_id(cx, &cx.keys.realm(), false).await
+    })
 }
 
 /// The id of the realm, for a user who cannot create one.
@@ -69,24 +71,27 @@ async fn register_slot(cx: &Context, slot: u16) -> Result<(String, Option<String
 }
 
 /// Reads the realm again after a slot's counter was found missing. Returns true if it is still `id`.
-async fn is_unchanged(cx: &Context, slot: u16, id: &str) -> Result<bool> {
-    let (now, replaced) = if cx.config.is_cluster() { register_slot(cx, slot).await? } else { (read(cx).await?, None) };
-    if let Some(old) = replaced
-        && let Err(error) = move_counters(cx, &old, &now).await
-    {
-        tracing::warn!(target: "leasehold", store = "redis", "{error}");
-    }
-    if cx.tokens.adopt(&now) {
-        tracing::warn!(
-            target: "leasehold",
-            store = "redis",
-            before = %realm_from_id(id),
-            now = %realm_from_id(&now),
-            "the realm changed because the data was lost or a new realm was started; new tokens are not \
-             comparable with earlier ones"
-        );
-    }
-    Ok(now == id)
+fn is_unchanged<'a>(cx: &'a Context, slot: u16, id: &'a str) -> BoxFuture<'a, Result<bool>> {
+    Box::pin(async move {
+        let (now, replaced) =
+            if cx.config.is_cluster() { register_slot(cx, slot).await? } else { (read(cx).await?, None) };
+        if let Some(old) = replaced
+            && let Err(error) = move_counters(cx, &old, &now).await
+        {
+            tracing::warn!(target: "leasehold", store = "redis", "{error}");
+        }
+        if cx.tokens.adopt(&now) {
+            tracing::warn!(
+                target: "leasehold",
+                store = "redis",
+                before = %realm_from_id(id),
+                now = %realm_from_id(&now),
+                "the realm changed because the data was lost or a new realm was started; new tokens are not \
+                 comparable with earlier ones"
+            );
+        }
+        Ok(now == id)
+    })
 }
 
 /// Runs a script that takes a token, and checks the realm whenever the script finds no counter. `new_in` is the realm
@@ -99,7 +104,7 @@ pub(crate) async fn run_with_realm(
 ) -> Result<TokenReply> {
     for _ in 0..MAX_REALM_CHANGES {
         let may_be_new = match new_in {
-            Some(id) => is_unchanged(cx, slot, &id).boxed().await?,
+            Some(id) => is_unchanged(cx, slot, &id).await?,
             None => false,
         };
         let counter = Counter { may_be_new, ..cx.tokens.counter(&cx.keys, slot) };
@@ -113,13 +118,15 @@ pub(crate) async fn run_with_realm(
 }
 
 /// Starts a new realm, in which the counters continue.
-pub(crate) async fn start_new(cx: &Context) -> Result<Realm> {
-    let old = read(cx).await?;
-    // The realm first: a process that finds the counters gone reads it again.
-    let new = read_id(cx, &cx.keys.realm(), true).await?;
-    move_counters(cx, &old, &new).await?;
-    cx.tokens.adopt(&new);
-    Ok(cx.tokens.realm())
+pub(crate) fn start_new(cx: &Context) -> BoxFuture<'_, Result<Realm>> {
+    Box::pin(async move {
+        let old = read(cx).await?;
+        // The realm first: a process that finds the counters gone reads it again.
+        let new = read_id(cx, &cx.keys.realm(), true).await?;
+        move_counters(cx, &old, &new).await?;
+        cx.tokens.adopt(&new);
+        Ok(cx.tokens.realm())
+    })
 }
 
 /// Renames the counters of the old realm, so that they continue in the new one and running processes notice.

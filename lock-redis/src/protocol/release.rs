@@ -57,12 +57,12 @@ pub(crate) async fn release(
         match batchers.submit(slot, op, claim).await? {
             Submission::Alone(_permit) => batchers.client.run_limited(call(), None).await?,
             Submission::Batched(Some((reply, _))) => Some(reply),
-            Submission::Batched(None) => Box::pin(batchers.client.run_splittable(call())).await?,
+            Submission::Batched(None) => batchers.client.run_splittable(call()).await?,
         }
     } else {
         let last_key = if may_arrive_late { LastKey::Tombstone } else { LastKey::Queue };
         let call = general_call(cx, claim, linger, last_key);
-        Box::pin(batchers.client.run_splittable(call)).await?
+        batchers.client.run_splittable(call).await?
     };
     let was_held = match &reply {
         Some(reply) => reply.flag()?,

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use futures_util::future::join_all;
+use futures_util::future::BoxFuture;
+use lock_core::internal::erased::join_all;
 use lock_core::{Claim, Renewal, RenewalBatch, RenewalOutcome, Result};
 use redis::Value;
 
@@ -19,40 +20,40 @@ pub(crate) async fn renew(cx: &Context, batch: &RenewalBatch) -> Result<()> {
     for (entry, claim) in batch.leases() {
         groups.entry((cx.keys.lock_slot(claim.name()), claim.may_be_shared())).or_default().push((entry, claim));
     }
-    // Boxed as in `renew_group`, so that both share the code of `join_all`.
-    let groups = groups.into_iter().map(|((slot, shared), entries)| Box::pin(renew_group(cx, slot, shared, entries)));
+    let groups = groups.into_iter().map(|((slot, shared), entries)| renew_group(cx, slot, shared, entries));
     join_all(groups).await.into_iter().collect()
 }
 
 /// Renews leases with one call. The returned error applies to the entries that were not answered.
-async fn renew_group(cx: &Context, slot: u16, shared: bool, entries: Vec<Entry<'_>>) -> Result<()> {
-    let reply = match cx.client()?.run_splittable(call(cx, slot, shared, &entries)).await? {
-        None if entries.len() == 1 => Some(renew_in_migration(cx, slot, &entries).await?),
-        reply => reply,
-    };
-    // Only a call for several entries leaves any to be renewed alone, so this recurses once at most.
-    let renew_each = |entries: Vec<_>| {
-        join_all(entries.into_iter().map(|entry| Box::pin(renew_group(cx, slot, shared, vec![entry]))))
-    };
-    let Some(reply) = reply else { return renew_each(entries).await.into_iter().collect() };
-    let mut renewed = Vec::with_capacity(entries.len());
-    let mut failed = Vec::new();
-    for (&(entry, claim), answer) in entries.iter().zip(reply.elements(entries.len())?) {
-        match answer {
-            Value::Int(0) => entry.answer(RenewalOutcome::NotHeld),
-            Value::Int(1) => renewed.push((entry, claim)),
-            _ if entries.len() > 1 => failed.push((entry, claim)),
-            _ => return Err(reply.unexpected()),
+fn renew_group<'a>(cx: &'a Context, slot: u16, shared: bool, entries: Vec<Entry<'a>>) -> BoxFuture<'a, Result<()>> {
+    Box::pin(async move {
+        let reply = match cx.client()?.run_splittable(call(cx, slot, shared, &entries)).await? {
+            None if entries.len() == 1 => Some(renew_in_migration(cx, slot, &entries).await?),
+            reply => reply,
+        };
+        // Only a call for several entries leaves any to be renewed alone, so this recurses once at most.
+        let renew_each =
+            |entries: Vec<_>| join_all(entries.into_iter().map(|entry| renew_group(cx, slot, shared, vec![entry])));
+        let Some(reply) = reply else { return renew_each(entries).await.into_iter().collect() };
+        let mut renewed = Vec::with_capacity(entries.len());
+        let mut failed = Vec::new();
+        for (&(entry, claim), answer) in entries.iter().zip(reply.elements(entries.len())?) {
+            match answer {
+                Value::Int(0) => entry.answer(RenewalOutcome::NotHeld),
+                Value::Int(1) => renewed.push((entry, claim)),
+                _ if entries.len() > 1 => failed.push((entry, claim)),
+                _ => return Err(reply.unexpected()),
+            }
         }
-    }
-    if !renewed.is_empty() {
-        cx.acknowledge("a renewal", &reply).await?;
-    }
-    for (entry, claim) in renewed {
-        entry.answer(RenewalOutcome::HeldFor(claim.ttl()));
-    }
-    // Retried alone, an entry gets the server's actual error.
-    renew_each(failed).await.into_iter().collect()
+        if !renewed.is_empty() {
+            cx.acknowledge("a renewal", &reply).await?;
+        }
+        for (entry, claim) in renewed {
+            entry.answer(RenewalOutcome::HeldFor(claim.ttl()));
+        }
+        // Retried alone, an entry gets the server's actual error.
+        renew_each(failed).await.into_iter().collect()
+    })
 }
 
 /// Renews one possibly shared lease in a migrating slot. An upgraded lease has no shares key any more, and an absent
