@@ -21,7 +21,6 @@ fn get(consul: &Consul, path: &str) -> Vec<Value> {
 
 impl Store for Consul {
     const NAME: &str = "consul";
-    const LAST_RECORDS_FIXTURE: &str = SIXTH;
     const HAS_READERS: bool = false;
     const QUEUE_SINCE: Option<&str> = Some(FOURTH);
 
