@@ -7,6 +7,7 @@ use std::io::{self, IsTerminal as _};
 use std::process::ExitCode;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use leasehold::internal::{erased, recorded_names};
 use leasehold::scheduling::{DueRun, JobState, JobStatus};
 use leasehold::{ErrorKind, LockName, RunOutcome, RunRecord, Schedule};
 use serde_json::{Value, json};
@@ -17,6 +18,7 @@ use crate::cli::{Jobs, StoreArgs};
 use crate::failure::{Failure, status};
 use crate::{output, store};
 
+const MAX_CONCURRENT_READS: usize = 16;
 const HEADER: [&str; 6] = ["NAME", "SCHEDULE", "STATE", "LAST OUTCOME", "LAST SUCCESS", "NEXT RUN"];
 
 pub(crate) async fn run(args: Jobs, store_args: &StoreArgs) -> Result<ExitCode, Failure> {
@@ -45,16 +47,24 @@ pub(crate) async fn run(args: Jobs, store_args: &StoreArgs) -> Result<ExitCode, 
 /// Shows one line per schedule of each job.
 async fn list(args: &Jobs, store_args: &StoreArgs) -> Result<ExitCode, Failure> {
     let named = args.names.iter().map(|name| store::name(name)).collect::<Result<Vec<_>, _>>()?;
-    let (locks, store) = (super::locks(store_args).await?, store::describe(&store::chosen(store_args)?));
-    let names = if named.is_empty() { locks.jobs().await? } else { named };
-    let (mut jobs, mut problems) = (Vec::new(), Vec::new());
-    for name in &names {
-        match locks.job_health(name, args.grace).await {
-            Ok(statuses) if statuses.is_empty() => problems.push(unknown_job(name, &store)),
-            Ok(statuses) => jobs.extend(statuses.into_iter().map(|status| (name, status))),
-            // One damaged record must not hide the other jobs.
-            Err(error) if error.kind() == ErrorKind::Protocol => problems.push(error.to_string()),
-            Err(error) => return Err(error.into()),
+    let locks = super::locks(store_args).await?;
+    let store = store::describe(&store::chosen(store_args)?);
+    let lists_all = named.is_empty();
+    let names = if lists_all { recorded_names(&locks).await? } else { named };
+    let mut jobs = Vec::new();
+    let mut problems = Vec::new();
+    for names in names.chunks(MAX_CONCURRENT_READS) {
+        let reads = names.iter().map(|name| locks.job_health(name, args.grace));
+        for (name, health) in names.iter().zip(erased::join_all(reads).await) {
+            match health {
+                // A listed name may be retired, or have only an abandonment mark.
+                Ok(statuses) if statuses.is_empty() && lists_all => {}
+                Ok(statuses) if statuses.is_empty() => problems.push(unknown_job(name, &store)),
+                Ok(statuses) => jobs.extend(statuses.into_iter().map(|status| (name, status))),
+                // One damaged record must not hide the other jobs.
+                Err(error) if error.kind() == ErrorKind::Protocol => problems.push(error.to_string()),
+                Err(error) => return Err(error.into()),
+            }
         }
     }
     if args.json {
@@ -62,7 +72,7 @@ async fn list(args: &Jobs, store_args: &StoreArgs) -> Result<ExitCode, Failure> 
     } else if !args.check {
         print_table(jobs.iter().map(|(name, job)| row(name, job)).collect())?;
     }
-    if names.is_empty() {
+    if jobs.is_empty() && problems.is_empty() {
         let text = format!("no job has run records in {store}");
         // To a monitor, an empty store is the wrong one, or one that has lost its data.
         if args.check { problems.push(text) } else { output::print_advice(&text) }

@@ -25,6 +25,8 @@ mod flock;
 mod hosts;
 mod init;
 mod input;
+#[cfg(feature = "redis")]
+mod job_cost;
 mod job_guide;
 mod loss;
 mod mistakes;

@@ -2,8 +2,6 @@
 
 use std::time::Duration;
 
-use futures_util::future::join_all;
-
 use super::calendar::Schedule;
 use super::monitoring::health;
 use super::monitoring::observation::Observation;
@@ -16,11 +14,13 @@ use super::records::pause::{Pause, Pauses};
 use super::records::record::{self, RunOutcome, RunRecord};
 use super::schedules::changes;
 use super::schedules::definition::{Definition, Definitions};
+use crate::erased;
 use crate::locks::{Guard, Locks};
 use crate::observe::Verb;
 use crate::types::{Error, ErrorKind, Guarantees, LockName, Result};
 
-const PAGE_SIZE: usize = 500;
+/// Many stores scan all their keys for each page, so one page should have every job.
+const PAGE_SIZE: usize = 20_000;
 const MAX_CONCURRENT_READS: usize = 16;
 
 /// # Records of jobs
@@ -61,7 +61,7 @@ impl<G: Guard> Locks<G> {
         for names in self.stored_names().await?.chunks(MAX_CONCURRENT_READS) {
             let logs: Vec<_> = names.iter().map(|name| self.run_log(name.clone())).collect();
             let reads: Vec<_> = logs.iter().map(RunLog::read_contents).collect();
-            let results = join_all(reads).await;
+            let results = erased::join_all(reads).await;
             for (name, contents) in names.iter().zip(results) {
                 let is_job = match contents {
                     Ok(contents) => contents.is_job(),
@@ -254,12 +254,17 @@ impl<G: Guard> Locks<G> {
         let now_ms = record::unix_millis(self.engine().clock.wall_time());
         let cutoff_ms = now_ms.saturating_sub(record::millis(idle));
         let mut pruned = 0;
-        for name in self.stored_names().await? {
-            match prune(&self.run_log(name), cutoff_ms).await {
-                Ok(true) => pruned += 1,
-                Ok(false) => {}
-                Err(error) if error.kind() == ErrorKind::Protocol => tracing::warn!(%error, "not pruned"),
-                Err(error) => return Err(error),
+        for names in self.stored_names().await?.chunks(MAX_CONCURRENT_READS) {
+            let logs: Vec<_> = names.iter().map(|name| self.run_log(name.clone())).collect();
+            let deletions: Vec<_> = logs.iter().map(|log| prune(log, cutoff_ms)).collect();
+            let results = erased::join_all(deletions).await;
+            for result in results {
+                match result {
+                    Ok(true) => pruned += 1,
+                    Ok(false) => {}
+                    Err(error) if error.kind() == ErrorKind::Protocol => tracing::warn!(%error, "not pruned"),
+                    Err(error) => return Err(error),
+                }
             }
         }
         Ok(pruned)
@@ -268,6 +273,15 @@ impl<G: Guard> Locks<G> {
     pub(super) fn run_log(&self, name: LockName) -> RunLog {
         RunLog { engine: self.engine().clone(), name }
     }
+}
+
+/// Returns the names that have run records, without reading them. Some may be retired, or have only an abandonment mark.
+///
+/// # Errors
+///
+/// As [`Locks::jobs`].
+pub async fn recorded_names<G: Guard>(locks: &Locks<G>) -> Result<Vec<LockName>> {
+    locks.stored_names().await
 }
 
 /// Deletes only the records that were `seen`, so that a retry after a lost reply spares a run that has begun since.

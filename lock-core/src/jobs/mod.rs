@@ -30,6 +30,7 @@ mod records;
 mod starting;
 
 pub use self::abandonment::keep_previous_mark;
+pub use self::admin::recorded_names;
 pub use self::calendar::{Period, Schedule};
 pub use self::job::{Job, at_wall_time, watch_recording};
 pub use self::monitoring::status::{DueRun, JobState, JobStatus};
