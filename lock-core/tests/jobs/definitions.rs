@@ -215,3 +215,31 @@ async fn job_that_only_ran_by_hand_catches_up_like_a_new_one() {
     sleep(MINUTE).await;
     assert_eq!(repeat_for(1, hourly(&store).catch_up()).await, ["03:00"]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn schedule_that_is_stored_as_run_by_hand_never_becomes_due() {
+    let store = store();
+    succeed(hourly(&store).at(time("2027-03-01T01:00Z"))).await;
+    // This is what version 0.1.3 stores.
+    let runs = store.run_store().unwrap();
+    let name = LockName::new("job").unwrap();
+    let before = runs.read_runs(&name).await.unwrap().unwrap();
+    let text = before.text.replace("active", "by-hand");
+    assert!(runs.replace_runs(&name, None, Some(&before), Some(&text)).await.unwrap());
+
+    sleep(5 * HOUR).await;
+    assert_eq!(marks(&store).await, [JobState::Succeeded]);
+    succeed(hourly(&store).at(time("2027-03-01T02:00Z"))).await;
+    sleep(5 * HOUR).await;
+    assert_eq!(marks(&store).await, [JobState::Succeeded; 2]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn clearing_a_schedule_leaves_one_that_ran_by_hand_as_it_is() {
+    let store = store();
+    job(&store, "@daily").declare().await.unwrap();
+    start(hourly(&store).at(time("2027-03-01T03:00Z"))).await.fail("no disk").await.unwrap();
+    assert!(store.locks().clear_schedule("job", &schedule("@daily", "UTC")).await.unwrap());
+    sleep(5 * HOUR).await;
+    assert_eq!(marks(&store).await, [JobState::Failed]);
+}

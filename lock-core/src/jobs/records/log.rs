@@ -57,7 +57,6 @@ impl RunLog {
     fn decode(&self, stored: Option<&StoredRuns>) -> Result<Contents> {
         let mut contents = format::decode_stored(&self.name, stored)?;
         older_versions::define_recorded(&mut contents.definitions, &contents.runs);
-        contents.definitions.activate_if_only_run_by_hand(&contents.runs);
         Ok(contents)
     }
 

@@ -132,12 +132,6 @@ pub(in crate::jobs) fn delete(definitions: &mut Definitions, deleted: &Definitio
     if deleted.is_active() {
         retire_dependents(definitions, now);
     }
-    // Nothing shows any more that they ran beside another schedule, so they would become due.
-    if !deleted.is_by_hand() && !definitions.iter().any(Definition::is_active) {
-        for definition in definitions.iter_mut().filter(|other| other.is_by_hand()) {
-            definition.edit(now, |definition| definition.standing = Standing::Retired);
-        }
-    }
 }
 
 fn continues(definitions: &Definitions, successor: &Definition, old: &Definition) -> bool {

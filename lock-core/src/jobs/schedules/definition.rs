@@ -2,7 +2,7 @@
 //!
 //! | standing | monitored | a regular start or a new loop | reached by |
 //! |---|---|---|---|
-//! | `Active` | from the start of its term | runs | a declaration, a loop or a regular start |
+//! | `Active` | from the start of its term | runs | a declaration, a loop, a regular start, or a run by hand of an unknown schedule while none is active |
 //! | `ByHand` | only its records | makes it active | a run by hand of an unknown schedule, beside an active one |
 //! | `Retired` | no | makes it active | an operator |
 //! | `Replaced` | by its successor | is skipped | the declaration of its successor |
@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 
 use super::term::{Lineage, Term};
 use crate::jobs::calendar::{Interval, Schedule, StoredZone};
-use crate::jobs::records::record::{self, RunRecord};
+use crate::jobs::records::record;
 use crate::jobs::records::span::Span;
 
 /// These limits keep the definitions well below the size limit of the text.
@@ -108,10 +108,6 @@ impl Definition {
 
     pub(in crate::jobs) fn is_monitored(&self) -> bool {
         matches!(self.standing, Standing::Active | Standing::ByHand)
-    }
-
-    pub(super) fn is_by_hand(&self) -> bool {
-        self.standing == Standing::ByHand
     }
 
     pub(in crate::jobs) fn is_replaced(&self) -> bool {
@@ -319,24 +315,6 @@ impl Definitions {
     pub(in crate::jobs) fn successors(&self, old: &Definition) -> impl Iterator<Item = &Definition> {
         let others = self.iter().filter(|other| other.text != old.text);
         others.filter(|other| other.earlier_terms().iter().any(|term| self.is_term_of(term, old)))
-    }
-
-    /// Without an active schedule nothing is ever due, so a job that ran by hand would stay healthy for ever. Its
-    /// schedule is therefore active from that run on, unless it ran beside one that has been retired since.
-    pub(in crate::jobs) fn activate_if_only_run_by_hand(&mut self, runs: &[RunRecord]) {
-        if self.iter().any(Definition::is_active) {
-            return;
-        }
-        let retired = self.iter().filter(|other| other.standing == Standing::Retired);
-        let last_retired_ms = retired.map(|other| other.changed_ms).max();
-        for text in runs.iter().filter(|run| run.manual).filter_map(|run| run.schedule.as_deref()) {
-            let Some(definition) = self.get_mut(text) else { continue };
-            let ran_beside_another = last_retired_ms > Some(definition.created_ms);
-            if definition.is_by_hand() && !ran_beside_another {
-                definition.standing = Standing::Active;
-                definition.since_ms = definition.created_ms;
-            }
-        }
     }
 
     /// Keeps a pause that the job forgets, for each schedule that had a planned time in it.

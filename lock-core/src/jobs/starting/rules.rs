@@ -250,7 +250,13 @@ impl Rules {
         let current = declaration.schedule.interval_at(now).ok()?;
         let since_ms = record::unix_millis(interval.start.max(current.start));
         if self.trigger.is_manual() {
-            contents.definitions.get_or_insert(Definition::new(declaration, Standing::ByHand, since_ms, now));
+            let definition = if contents.definitions.iter().any(Definition::is_active) {
+                Definition::new(declaration, Standing::ByHand, since_ms, now)
+            } else {
+                // Without an active schedule nothing is ever due, so the job would stay healthy for ever.
+                Definition::new(declaration, Standing::Active, record::unix_millis(now), now)
+            };
+            contents.definitions.get_or_insert(definition);
             return None;
         }
         // A retry may finish the last run of a replaced schedule.
