@@ -193,8 +193,9 @@ fn covered_problem(name: &LockName, job: &JobStatus, since: Duration) -> Option<
     if let Some(due) = job.problem_since(from) {
         return Some(format!("\"{name}\": {}; a later run has succeeded", describe(due)));
     }
-    let oldest_known = job.due_runs.get(RunRecord::KEPT - 1).and_then(|due| due.scheduled_time);
-    if let Some(oldest) = oldest_known.filter(|oldest| *oldest > from) {
+    if let Some(oldest) = job.complete_since()
+        && oldest > from
+    {
         output::print_notice(&format!(
             "warning: the records of \"{name}\" reach back only to {}; check more often, with a shorter --since",
             runs::format_utc(oldest)

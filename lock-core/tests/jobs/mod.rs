@@ -20,6 +20,8 @@ mod periods;
 #[cfg(feature = "test-util")]
 mod repeating;
 #[cfg(feature = "test-util")]
+mod retention;
+#[cfg(feature = "test-util")]
 mod schedules;
 #[cfg(feature = "test-util")]
 mod sequences;

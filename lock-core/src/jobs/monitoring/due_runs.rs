@@ -13,8 +13,15 @@ use crate::types::Result;
 
 const MILLISECOND: Duration = Duration::from_millis(1);
 
-/// Returns the planned times that have come due, the latest first. `runs` are the records of the history.
-pub(super) fn of(seen: &Observation<'_>, history: &History<'_>, runs: &[RunRecord]) -> Result<Vec<DueRun>> {
+pub(super) struct Judged {
+    /// The latest first.
+    pub(super) due_runs: Vec<DueRun>,
+    /// From this planned time back, only those with a record are listed.
+    pub(super) horizon: Option<SystemTime>,
+}
+
+/// Returns the planned times that have come due. `runs` are the records of the history.
+pub(super) fn of(seen: &Observation<'_>, history: &History<'_>, runs: &[RunRecord]) -> Result<Judged> {
     let mut list = DueRuns {
         seen,
         history,
@@ -229,7 +236,7 @@ impl DueRuns<'_> {
     }
 
     /// Adds the records that the walk has not reached, such as a failure before a long pause.
-    fn finish(self) -> Vec<DueRun> {
+    fn finish(self) -> Judged {
         let mut due_runs = self.walked;
         for older in self.recorded {
             let Some(run) = &older.run else { continue };
@@ -242,6 +249,6 @@ impl DueRuns<'_> {
             }
         }
         due_runs.sort_by_key(|due| Reverse(due.scheduled_time));
-        due_runs
+        Judged { due_runs, horizon: self.horizon }
     }
 }

@@ -9,7 +9,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use super::due_runs;
+use super::due_runs::{self, Judged};
 use super::observation::Observation;
 use super::status::{self, DueRun, JobState, JobStatus};
 use crate::jobs::calendar::{PlannedTime, Schedule};
@@ -70,7 +70,7 @@ fn of_schedule(
 ) -> Result<JobStatus> {
     let history = History::of(seen.contents, definition);
     let mut runs = with_inherited_runs(&history, own_runs);
-    let due_runs = due_runs::of(seen, &history, &runs)?;
+    let Judged { due_runs, horizon } = due_runs::of(seen, &history, &runs)?;
 
     let is_new = runs.is_empty() && due_runs.is_empty();
     if runs.is_empty() {
@@ -84,6 +84,7 @@ fn of_schedule(
     if definition.is_active() {
         status.next_run = Some(next_run(seen, &history, &schedule, status.paused_until)?);
     }
+    status.horizon = horizon;
     status.schedule = Some(schedule);
     Ok(status)
 }
@@ -153,7 +154,7 @@ fn judge(seen: &Observation<'_>, runs: Vec<RunRecord>, due_runs: Vec<DueRun>) ->
     }
     debug_assert_eq!(state.is_healthy(), problem.is_none() && future_run.is_none(), "the job is {state}");
     let paused_until = pause.map(|pause| record::from_unix_millis(pause.until_ms));
-    JobStatus { schedule: None, runs, state, period, next_run: None, due_runs, paused_until, future_run }
+    JobStatus { schedule: None, runs, state, period, next_run: None, due_runs, paused_until, future_run, horizon: None }
 }
 
 /// Stands in for the records of a schedule that has none, because [`JobStatus::runs`] is never empty.

@@ -29,6 +29,8 @@ pub struct JobStatus {
     pub paused_until: Option<SystemTime>,
     /// A run that began more than a minute in the future, so that either its host's clock or this one's is wrong.
     pub future_run: Option<RunRecord>,
+    /// The latest planned time that is too old to be judged, if there is one.
+    pub(super) horizon: Option<SystemTime>,
 }
 
 /// What became of one planned time of a job.
@@ -102,6 +104,16 @@ impl JobStatus {
     /// Returns the latest run that succeeded.
     pub fn last_success(&self) -> Option<&RunRecord> {
         self.runs.iter().find(|run| run.outcome == RunOutcome::Succeeded)
+    }
+
+    /// The planned time before which `due_runs` may have gaps, for the command.
+    #[doc(hidden)]
+    pub fn complete_since(&self) -> Option<SystemTime> {
+        let Some(horizon) = self.horizon else {
+            // A schedule that only runs by hand has nothing but its records.
+            return self.due_runs.get(RunRecord::KEPT - 1)?.scheduled_time;
+        };
+        self.due_runs.iter().filter_map(|due| due.scheduled_time).filter(|time| *time > horizon).min()
     }
 
     /// Counts the [due runs](JobStatus::due_runs) that failed or were missed since the last one that succeeded.

@@ -1,10 +1,13 @@
 //! Which records a job drops when it has too many.
+//!
+//! Records that no monitor reads go first. After them, the history with the most records loses its oldest, so that a
+//! frequent schedule cannot push out a rare one. Each schedule's last runs stay while there is an alternative.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
 
 use super::record::RunRecord;
 use super::span::Span;
+use crate::erased;
 use crate::jobs::schedules::definition::Definitions;
 
 /// The number of missed and skipped runs that are remembered for each job.
@@ -14,6 +17,13 @@ pub(super) const MISSED_KEPT: usize = 16;
 pub(super) struct Retained<'a> {
     pub(super) runs: Vec<&'a RunRecord>,
     pub(super) definitions: Definitions,
+}
+
+/// Records that belong together, by their positions in ascending order.
+struct Group<'a> {
+    /// `None` for the records that name no schedule.
+    schedule: Option<&'a str>,
+    positions: Vec<usize>,
 }
 
 impl<'a> Retained<'a> {
@@ -32,18 +42,10 @@ impl<'a> Retained<'a> {
         }
     }
 
-    /// Removes a candidate of the schedule that has the most, so that a frequent schedule cannot push out a rare one.
+    /// Removes the candidate that is needed least.
     pub(super) fn evict(&mut self, is_candidate: fn(&RunRecord) -> bool) {
-        let mut by_schedule = BTreeMap::<_, Vec<usize>>::new();
-        for (position, run) in self.runs.iter().enumerate() {
-            if is_candidate(run) {
-                by_schedule.entry(run.schedule.as_deref()).or_default().push(position);
-            }
-        }
-        // Of two schedules with as many records, the one with the oldest record loses it.
-        let largest = by_schedule.into_values().max_by_key(|positions| (positions.len(), Reverse(positions[0])));
-        let Some(positions) = largest else { return };
-        let run = self.runs.remove(self.least_needed(&positions));
+        let Some(position) = self.least_needed(is_candidate) else { return };
+        let run = self.runs.remove(position);
         if run.was_started() {
             self.note_dropped(run);
         }
@@ -68,21 +70,69 @@ impl<'a> Retained<'a> {
         }
     }
 
-    /// Chooses the oldest of one schedule's records. While there is an alternative, it spares the last success, and the
-    /// last regular run, which many runs by hand would otherwise let start again.
-    fn least_needed(&self, positions: &[usize]) -> usize {
+    fn least_needed(&self, is_candidate: fn(&RunRecord) -> bool) -> Option<usize> {
+        let mut schedules = Vec::new();
+        for (position, run) in self.runs.iter().enumerate() {
+            if is_candidate(run) {
+                add_to_group(&mut schedules, run.schedule.as_deref(), position);
+            }
+        }
+
+        let mut histories = Vec::new();
+        let mut spared = Vec::new();
+        for Group { schedule, positions } in schedules {
+            spared.extend(self.last_runs(&positions));
+            let mut history = schedule;
+            if let Some(definition) = schedule.and_then(|text| self.definitions.get(text)) {
+                if let Some(monitored) = self.definitions.monitored_as(definition) {
+                    history = Some(monitored.text.as_str());
+                } else if let Some(unmonitored) = self.oldest(&positions, &spared) {
+                    return Some(unmonitored);
+                }
+            }
+            for position in positions {
+                add_to_group(&mut histories, history, position);
+            }
+        }
+
+        // Of two histories with as many records, the one with the oldest record loses it.
+        erased::sort_by_key(&mut histories, |history| (Reverse(history.positions.len()), history.positions[0]));
+        for history in &histories {
+            if let Some(position) = self.oldest(&history.positions, &spared) {
+                return Some(position);
+            }
+        }
+        histories.first().map(|largest| largest.positions[0])
+    }
+
+    /// One schedule's last record, its last success, and its last regular run, which many runs by hand would otherwise
+    /// let start again.
+    fn last_runs(&self, positions: &[usize]) -> Vec<usize> {
+        let last_success = positions.iter().rfind(|at| self.runs[**at].has_succeeded());
+        let last_regular = positions.iter().rfind(|at| !self.runs[**at].manual);
+        [positions.last(), last_success, last_regular].into_iter().flatten().copied().collect()
+    }
+
+    fn oldest(&self, positions: &[usize], spared: &[usize]) -> Option<usize> {
         let runs = &self.runs;
-        let last_success = positions.iter().rfind(|at| runs[**at].has_succeeded());
-        let last_regular = positions.iter().rfind(|at| !runs[**at].manual);
-        let spared = [last_success, last_regular, positions.last()];
-        let mut candidates = positions.iter().filter(|at| !spared.contains(&Some(*at)));
-        let mut oldest = *candidates.next().unwrap_or(&positions[0]);
+        let mut candidates = positions.iter().copied().filter(|at| !spared.contains(at));
+        let mut oldest = candidates.next()?;
         // A run by hand is as old as its planned time, so that a backfill does not push out the recent runs.
-        for &at in candidates {
+        for at in candidates {
             if runs[at].manual && runs[at].period_end_ms < runs[oldest].period_end_ms {
                 oldest = at;
             }
         }
-        oldest
+        Some(oldest)
+    }
+}
+
+fn add_to_group<'a>(groups: &mut Vec<Group<'a>>, schedule: Option<&'a str>, position: usize) {
+    match groups.iter_mut().find(|group| group.schedule == schedule) {
+        Some(group) => {
+            let at = group.positions.partition_point(|earlier| *earlier < position);
+            group.positions.insert(at, position);
+        }
+        None => groups.push(Group { schedule, positions: vec![position] }),
     }
 }

@@ -150,9 +150,9 @@ impl<G: Guard> Locks<G> {
     /// Stops monitoring one schedule of this job, or with `None` the whole job. Returns false if there was nothing to
     /// retire. For a [replaced](Job::declare_replacing) schedule, it only ends the problems that its successor reports.
     ///
-    /// This stops no host: a schedule that is started or declared again becomes active again. Its records stay until
-    /// they are [pruned](Locks::prune_runs), so no planned time runs twice. Retiring a whole job deletes the records of
-    /// its [IDs](crate::Lock::once_for), which can then run again.
+    /// This stops no host: a schedule that is started or declared again becomes active again. Its last runs stay
+    /// until they are [pruned](Locks::prune_runs), so no planned time runs twice. Retiring a whole job deletes the
+    /// records of its [IDs](crate::Lock::once_for), which can then run again.
     ///
     /// # Errors
     ///

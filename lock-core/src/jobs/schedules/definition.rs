@@ -317,6 +317,14 @@ impl Definitions {
         others.filter(|other| other.earlier_terms().iter().any(|term| self.is_term_of(term, old)))
     }
 
+    /// The schedule under which monitors report the runs of `definition`: itself, or one that continues it.
+    pub(in crate::jobs) fn monitored_as<'a>(&'a self, definition: &'a Definition) -> Option<&'a Definition> {
+        if definition.is_monitored() {
+            return Some(definition);
+        }
+        self.successors(definition).find(|successor| successor.is_active())
+    }
+
     /// Keeps a pause that the job forgets, for each schedule that had a planned time in it.
     pub(in crate::jobs) fn keep_excuse(&mut self, paused: Span) {
         let before = record::from_unix_millis(paused.from_ms.saturating_sub(1));

@@ -11,7 +11,7 @@ use super::ledger::{
 
 /// A record that is further ahead than this is reported as coming from the future.
 const FUTURE: Duration = Duration::from_secs(60);
-/// The three schedules of a name share its records, so each keeps at least this many.
+/// The two histories of a name share its records, so they reach back at least this many periods of any schedule.
 const ALWAYS_KEPT: u32 = RunRecord::KEPT as u32 / 4;
 
 fn period_of_status(status: &JobStatus) -> Duration {

@@ -1,0 +1,69 @@
+//! How the schedules of a name share its records, in paused time.
+
+use lock_core::testing::TestStore;
+use lock_core::{JobState, RunRecord};
+use tokio::time::sleep;
+
+use crate::jobs::health::{health, hourly, job, marks, store, succeed};
+use crate::jobs::schedules::{HOUR, schedule, time};
+use crate::jobs::steering::{repeat_for, skip};
+
+async fn records_of(store: &TestStore, text: &str) -> usize {
+    let runs = store.locks().runs("job").await.unwrap();
+    runs.iter().filter(|run| run.schedule.as_deref() == Some(text)).count()
+}
+
+#[tokio::test(start_paused = true)]
+async fn ended_schedules_keep_only_their_last_run() {
+    for is_declared in [true, false] {
+        let store = store();
+        for (old, new) in [("10 * * * *", "15 * * * *"), ("15 * * * *", "20 * * * *")] {
+            repeat_for(25 * 60, job(&store, old)).await;
+            let old = schedule(old, "UTC");
+            if is_declared {
+                job(&store, new).declare_replacing(&old).await.unwrap();
+            } else {
+                assert!(store.locks().retire_job("job", Some(&old)).await.unwrap());
+            }
+        }
+        repeat_for(70 * 60, job(&store, "20 * * * *")).await;
+        assert_eq!(records_of(&store, "20 * * * *").await, RunRecord::KEPT - 2, "declared: {is_declared}");
+        assert_eq!(records_of(&store, "10 * * * *").await, 1);
+        assert!(marks(&store).await.iter().all(|state| *state == JobState::Succeeded));
+        assert_eq!(health(&store).await.complete_since(), Some(time("2027-03-03T13:20Z")));
+
+        let error = job(&store, "10 * * * *").at(time("2027-03-01T09:10Z")).start().await.unwrap_err();
+        assert!(error.to_string().contains("may have run"), "{error}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn spellings_of_a_schedule_have_one_share() {
+    let store = store();
+    for (text, hours) in [("@hourly", 30), ("0 * * * *", 40)] {
+        for _ in 0..hours {
+            succeed(job(&store, text)).await;
+            sleep(HOUR).await;
+        }
+    }
+    assert_eq!(records_of(&store, "0 * * * *").await, 40);
+}
+
+#[tokio::test(start_paused = true)]
+async fn frequent_schedule_evicts_nothing_from_another_history() {
+    let store = store();
+    repeat_for(72 * 60, job(&store, "30 2 * * *")).await;
+    job(&store, "@yearly").declare_replacing(&schedule("30 2 * * *", "UTC")).await.unwrap();
+    repeat_for(70 * 60, job(&store, "10 * * * *")).await;
+    assert_eq!(records_of(&store, "30 2 * * *").await, 3);
+}
+
+#[tokio::test(start_paused = true)]
+async fn undo_repeats_no_run_after_a_frequent_successor_has_filled_the_records() {
+    let store = store();
+    succeed(job(&store, "@monthly")).await;
+    hourly(&store).declare_replacing(&schedule("@monthly", "UTC")).await.unwrap();
+    repeat_for(70 * 60 + 5, hourly(&store)).await;
+    job(&store, "@monthly").declare_replacing(&schedule("0 * * * *", "UTC")).await.unwrap();
+    assert_eq!(skip(job(&store, "@monthly")).await.attempt, 1);
+}
