@@ -97,6 +97,22 @@ fn monitor_in_another_zone_checks_a_host_whose_zone_has_no_name() {
 }
 
 #[test]
+fn skipped_hour_of_a_zone_without_a_name_causes_no_false_miss() {
+    for (schedule, last, next) in [("30 2 * * *", "13T07:30", "14T07"), ("0 */2 * * *", "14T05:00", "14T08")] {
+        let sandbox = Sandbox::new();
+        let host = Host::new(&sandbox, "EST5EDT,M3.2.0,M11.1.0");
+        let monitor = Host::new(&sandbox, "UTC");
+        let check = ["jobs", "--check", "--since", "2d"];
+        assert_silent(host.at(&format!("2027-03-{last}:01Z")).run(&["--schedule", schedule], "true"));
+        assert_silent(monitor.at("2027-03-14T06:50:00Z").exec(&check));
+        let late = format!("2027-03-{next}:10:00Z");
+        assert_message(monitor.at(&late).exec(&check), 1, "was missed");
+        assert_silent(host.at(&late).run(&["--schedule", schedule], "true"));
+        assert_silent(monitor.exec(&check));
+    }
+}
+
+#[test]
 fn default_store_fails_a_schedule_and_warns_other_jobs() {
     let sandbox = Sandbox::new();
     let exec = |args: &[&str]| {

@@ -122,6 +122,13 @@ impl Schedule {
         Ok(interval)
     }
 
+    /// The rest of `interval`, for a run that was postponed to `start`.
+    pub(in crate::jobs) fn postpone(&self, interval: &Interval, start: SystemTime) -> Result<Interval> {
+        let start = Timestamp::try_from(start).map_err(out_of_range)?;
+        let end = Timestamp::try_from(interval.end).map_err(out_of_range)?;
+        Interval::of_time(&start.to_zoned_datetime(self.zone()?), end)
+    }
+
     pub(in crate::jobs) fn text(&self) -> &str {
         &self.text
     }

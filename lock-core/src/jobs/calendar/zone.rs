@@ -12,7 +12,8 @@ pub(in crate::jobs) struct StoredZone {
     pub(in crate::jobs) name: Option<String>,
     /// Seconds east of UTC at the time `at_ms`.
     pub(in crate::jobs) offset_s: Option<i32>,
-    pub(super) at_ms: u64,
+    /// A time that the job's host has planned.
+    pub(in crate::jobs) at_ms: u64,
 }
 
 /// An IANA zone, or the host's zone for `local`.

@@ -58,6 +58,15 @@ struct DueRuns<'a> {
 /// The rules. `None` means that a time is not listed: it is not due, or is listed as another.
 impl DueRuns<'_> {
     fn without_record(&self, term: &Term, planned: &PlannedTime) -> Option<DueRun> {
+        if let Some(postponed) = postponed_by_clock_change(term, planned) {
+            if self.history.record_of(&postponed).is_some() {
+                return None;
+            }
+            return self.without_record(term, &postponed);
+        }
+        if self.is_skipped_by_clock_change(term, planned) {
+            return None;
+        }
         let interval = &planned.interval;
         let deadline = term.deadline(interval, self.seen.grace);
         if self.seen.now < deadline {
@@ -80,6 +89,19 @@ impl DueRuns<'_> {
             return None;
         }
         Some(DueRun::unrecorded(interval.id.clone(), JobState::Missed, deadline))
+    }
+
+    /// True for a time that only the stored offset plans: the host's last period before the clock change spans it.
+    fn is_skipped_by_clock_change(&self, term: &Term, planned: &PlannedTime) -> bool {
+        let time_ms = record::unix_millis(planned.time());
+        if time_ms >= term.zone.at_ms {
+            return false;
+        }
+        self.seen.contents.runs.iter().any(|run| {
+            let is_of_term = run.schedule.as_ref() == Some(&term.text) && run.time_zone == term.zone.name;
+            let began_earlier = run.period_start_ms.is_some_and(|start_ms| start_ms < time_ms);
+            is_of_term && began_earlier && run.period_end_ms == Some(term.zone.at_ms)
+        })
     }
 
     fn of_record(&self, run: &RunRecord) -> Option<DueRun> {
@@ -153,6 +175,17 @@ impl DueRuns<'_> {
             is_in_time && run.has_succeeded() && self.seen.is_past(run) && self.history.term_of(run).is_some()
         })
     }
+}
+
+/// A host runs a time in a skipped hour at the end of that hour. A monitor that knows only the zone's offset cannot
+/// compute that, but the host has stored the result with the offset.
+fn postponed_by_clock_change(term: &Term, planned: &PlannedTime) -> Option<PlannedTime> {
+    let on_host = record::from_unix_millis(term.zone.at_ms);
+    if on_host <= planned.time() || on_host >= planned.interval.end {
+        return None;
+    }
+    let interval = planned.schedule.postpone(&planned.interval, on_host).ok()?;
+    Some(PlannedTime::new(&planned.schedule, &interval))
 }
 
 /// The walk, which limits the work and accounts for dropped records.
