@@ -12,7 +12,7 @@ use leasehold::scheduling::{DueRun, JobState, JobStatus};
 use leasehold::{ErrorKind, LockName, RunOutcome, RunRecord, Schedule};
 use serde_json::{Value, json};
 
-use self::remedy::remedy;
+use self::remedy::{clear_line, remedy};
 use super::runs;
 use crate::cli::{Jobs, StoreArgs};
 use crate::failure::{Failure, status};
@@ -133,16 +133,17 @@ pub(super) fn problems(name: &LockName, job: &JobStatus) -> Vec<String> {
         if job.problems_since_success() > 1 {
             parts.push(format!("{} runs in a row failed or were missed", job.problems_since_success()));
         }
-        parts.extend(remedy(job, due));
+        parts.extend(remedy(name, job, due));
         problems.push(format!("\"{name}\": {}", parts.join("; ")));
     }
     if let Some(run) = &job.future_run {
         problems.push(format!(
             "\"{name}\": the run for {} on {} began in the future, at {}; check the clock there and on this host, and \
-             delete the record with `leasehold clear` if that time must run again",
+             delete the record with {} if that time must run again",
             run.period,
             run.host,
-            runs::format_utc(run.started())
+            runs::format_utc(run.started()),
+            clear_line(name, run)
         ));
     }
     problems

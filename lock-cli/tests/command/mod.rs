@@ -46,6 +46,7 @@ mod recipes;
 #[cfg(feature = "redis")]
 mod redis;
 mod releases;
+mod remedies;
 mod repeat;
 #[cfg(all(feature = "etcd", feature = "postgres", feature = "redis", feature = "zk"))]
 mod round_trips;

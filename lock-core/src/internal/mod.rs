@@ -35,7 +35,9 @@ pub use self::unknown_answer::{UNKNOWN_ANSWER, is_interruption, opening_error};
 pub use self::unknown_effect::with_unknown_effect;
 use crate::contract::Claim;
 pub use crate::contract::listing::listing_step;
-pub use crate::jobs::{at_wall_time, keep_previous_mark, recorded_names, watch_recording};
+pub use crate::jobs::{
+    Origin, at_wall_time, is_schedule_replaced, keep_previous_mark, recorded_names, watch_recording,
+};
 pub use crate::kit::extra_connection::{ExtraConnection, SharedConnection};
 pub use crate::kit::keep_alive::KeepAlive;
 pub use crate::kit::server_failures::ServerFailures;

@@ -284,6 +284,16 @@ pub async fn recorded_names<G: Guard>(locks: &Locks<G>) -> Result<Vec<LockName>>
     locks.stored_names().await
 }
 
+/// Returns true if starts on this schedule are skipped, because another has replaced it.
+///
+/// # Errors
+///
+/// As [`Locks::job_health`].
+pub async fn is_schedule_replaced<G: Guard>(locks: &Locks<G>, name: &LockName, schedule: &Schedule) -> Result<bool> {
+    let contents = locks.run_log(name.clone()).read_contents().await?;
+    Ok(contents.definitions.is_replaced(schedule))
+}
+
 /// Deletes only the records that were `seen`, so that a retry after a lost reply spares a run that has begun since.
 fn remove(runs: &mut Vec<RunRecord>, seen: &[RunRecord]) {
     runs.retain(|run| !seen.iter().any(|seen| seen.is(run)));

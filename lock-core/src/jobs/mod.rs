@@ -30,10 +30,10 @@ mod records;
 mod starting;
 
 pub use self::abandonment::keep_previous_mark;
-pub use self::admin::recorded_names;
+pub use self::admin::{is_schedule_replaced, recorded_names};
 pub use self::calendar::{Period, Schedule};
 pub use self::job::{Job, at_wall_time, watch_recording};
-pub use self::monitoring::status::{DueRun, JobState, JobStatus};
+pub use self::monitoring::status::{DueRun, JobState, JobStatus, Origin};
 pub use self::records::record::{RunOutcome, RunRecord};
 pub(crate) use self::records::{format, merged};
 pub use self::starting::run::{Run, Start};

@@ -1,48 +1,89 @@
 //! What an operator can do about a run that failed or was missed.
 
+use leasehold::internal::Origin;
 use leasehold::scheduling::{DueRun, JobState, JobStatus};
-use leasehold::{RunOutcome, RunRecord, Schedule};
+use leasehold::{LockName, Period, RunOutcome, RunRecord, Schedule};
 
-pub(super) fn remedy(job: &JobStatus, due: &DueRun) -> Option<String> {
+pub(super) fn remedy(name: &LockName, job: &JobStatus, due: &DueRun) -> Option<String> {
     if job.state == JobState::Blocked {
-        return Some("another process or an earlier run still holds the lock; see `leasehold status`".to_owned());
+        let status = command_line("status", name, "");
+        return Some(format!("another process or an earlier run still holds the lock; see {status}"));
     }
     if job.runs.iter().any(|run| run.outcome == RunOutcome::Running) {
         return None;
     }
-    let schedule = job.schedule.as_ref()?;
-    let period = &due.period;
-    if !is_planned_by(schedule, due) {
-        return Some(remedy_before_change(due));
+    let origin = Origin::of(due)?;
+    let run = run_by_hand(name, job, due, &origin);
+    if due.state == JobState::Failed || origin.has_ended {
+        return Some(run);
     }
-    Some(match due.state {
-        JobState::Failed => format!("to repeat it, add --at {period} --again to the job's `leasehold run`"),
-        _ => format!(
-            "to run it now, add --at {period} to the job's `leasehold run`; if this schedule is no longer used, run \
-             `leasehold jobs retire` with the job's name and --schedule '{schedule}'"
-        ),
-    })
+    // An edit that was not declared also looks like a miss, and running the old time would then repeat the work.
+    let schedule = &origin.schedule;
+    let retire = retire_line(name, schedule);
+    if is_per_period(&origin) {
+        return Some(format!("if the period was changed or is no longer used, run {retire}; otherwise, {run}"));
+    }
+    let declare = command_line("jobs declare", name, &format!(" --schedule NEW --replaces '{schedule}'"));
+    Some(format!("if the schedule was changed, run {declare}; if it is no longer used, run {retire}; otherwise, {run}"))
 }
 
-/// False for a time of an earlier schedule or zone, which `--at` refuses on the job's current line.
-pub(super) fn is_planned_by(schedule: &Schedule, due: &DueRun) -> bool {
-    let recorded = due.run.as_ref().and_then(RunRecord::scheduled_time);
-    let Some(time) = recorded.or(due.scheduled_time) else { return true };
-    schedule.period_of_start(time).is_ok_and(|period| period.start == time)
+/// Names the run's own schedule, because the job's line may have another by now.
+pub(super) fn run_by_hand(name: &LockName, job: &JobStatus, due: &DueRun, origin: &Origin) -> String {
+    let schedule = &origin.schedule;
+    let has_failed = due.state == JobState::Failed;
+    let purpose = if has_failed { "to repeat it" } else { "to run it now" };
+    let option = if is_per_period(origin) { "--once-per" } else { "--schedule" };
+    let mut text = format!("{purpose}, use the job's `leasehold run` with {option} '{schedule}'");
+    if let Some(zone) = zone_to_name(job, due, schedule) {
+        text += &format!(" --time-zone {zone}");
+    }
+    text += &format!(", and add --at {}", due.period);
+    if has_failed {
+        text += " --again";
+    }
+    if !is_per_period(origin) {
+        text += " in place of any --repeat and --catch-up";
+    }
+    if origin.is_dismissible {
+        text += &format!("; to dismiss it, run {}", retire_line(name, schedule));
+    }
+    text
 }
 
-pub(super) fn remedy_before_change(due: &DueRun) -> String {
-    let mut settings = "its earlier --schedule and --time-zone".to_owned();
-    if let Some(run) = &due.run
-        && let Some(schedule) = &run.schedule
-        && let Some(zone) = &run.time_zone
-    {
-        settings = format!("--schedule '{schedule}' --time-zone {zone}");
+fn zone_to_name(job: &JobStatus, due: &DueRun, schedule: &Schedule) -> Option<String> {
+    let zone = schedule.time_zone();
+    // Short periods have their IDs in UTC unless the line names a zone. A repeated run should keep its ID, which may be
+    // an idempotency key.
+    let has_id_in_utc = due.state == JobState::Failed && due.period.ends_with("+00:00");
+    let is_current_zone = zone == job.schedule.as_ref().and_then(Schedule::time_zone);
+    if has_id_in_utc && is_current_zone && zone.as_deref() != Some("UTC") { None } else { zone }
+}
+
+fn is_per_period(origin: &Origin) -> bool {
+    !origin.has_planned_times && origin.schedule.to_string().parse::<Period>().is_ok()
+}
+
+fn retire_line(name: &LockName, schedule: &Schedule) -> String {
+    command_line("jobs retire", name, &format!(" --schedule '{schedule}'"))
+}
+
+pub(super) fn clear_line(name: &LockName, run: &RunRecord) -> String {
+    let dashes = if name.as_str().starts_with('-') || run.period.starts_with('-') { " --" } else { "" };
+    format!("`leasehold clear{dashes} {} {}`", shell_word(name.as_str()), shell_word(&run.period))
+}
+
+/// A command that can be pasted into a shell. Each of the `options` begins with a space.
+fn command_line(command: &str, name: &LockName, options: &str) -> String {
+    let word = shell_word(name.as_str());
+    if name.as_str().starts_with('-') {
+        return format!("`leasehold {command}{options} -- {word}`");
     }
-    let again = if due.state == JobState::Failed { " --again" } else { "" };
-    format!(
-        "to run it now, use the job's `leasehold run` with {settings}, and add --at {}{again}; if that schedule was \
-         replaced, `leasehold jobs retire` with its --schedule dismisses the run",
-        due.period
-    )
+    format!("`leasehold {command} {word}{options}`")
+}
+
+fn shell_word(text: &str) -> String {
+    if text.chars().all(|c| c.is_ascii_alphanumeric() || "-_./:+".contains(c)) {
+        return text.to_owned();
+    }
+    format!("'{}'", text.replace('\'', r"'\''"))
 }

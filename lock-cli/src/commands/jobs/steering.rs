@@ -4,10 +4,11 @@ use std::ffi::OsStr;
 use std::process::ExitCode;
 use std::time::{Duration, SystemTime};
 
-use leasehold::scheduling::{JobState, JobStatus};
+use leasehold::internal::{Origin, is_schedule_replaced};
+use leasehold::scheduling::{DueRun, JobState, JobStatus};
 use leasehold::{LockName, Schedule};
 
-use super::remedy::{is_planned_by, remedy_before_change};
+use super::remedy::run_by_hand;
 use crate::cli::{Jobs, StoreArgs};
 use crate::commands::{self, run_job};
 use crate::failure::{Failure, status};
@@ -38,7 +39,7 @@ pub(super) async fn declare(name: &OsStr, args: &Jobs, store_args: &StoreArgs) -
             && stored.to_string() == schedule.to_string()
         {
             report_next_run(&name, stored, &status)?;
-            warn_of_overdue_run(stored, &status);
+            warn_of_overdue_run(&name, &status);
         }
     }
     Ok(ExitCode::SUCCESS)
@@ -62,15 +63,15 @@ fn report_next_run(name: &LockName, schedule: &Schedule, status: &JobStatus) -> 
     Ok(())
 }
 
-fn warn_of_overdue_run(schedule: &Schedule, status: &JobStatus) {
+fn warn_of_overdue_run(name: &LockName, status: &JobStatus) {
     if status.state != JobState::Missed {
         return;
     }
     let period = &status.period;
-    let remedy = match status.due_runs.iter().find(|due| due.period == *period) {
-        Some(due) if !is_planned_by(schedule, due) => remedy_before_change(due),
-        _ => format!("add --at {period} to the job's `leasehold run` to start it"),
-    };
+    let is_overdue = |due: &&DueRun| due.period == *period && due.state == JobState::Missed;
+    let Some(due) = status.due_runs.iter().find(is_overdue) else { return };
+    let Some(origin) = Origin::of(due) else { return };
+    let remedy = run_by_hand(name, status, due, &origin);
     output::print_warning(&format!("warning: the run for {period} is overdue; {remedy}"));
 }
 
@@ -85,11 +86,19 @@ pub(super) async fn retire(
         Some(schedule) => format!("the schedule '{schedule}' of \"{name}\""),
         None => format!("\"{name}\""),
     };
+    let is_replaced = match schedule {
+        Some(schedule) => is_schedule_replaced(&locks, &name, schedule).await?,
+        None => false,
+    };
     if !locks.retire_job(&name, schedule).await? {
         let text = format!("{subject} is unknown or already retired; `leasehold jobs` lists the known jobs");
         return Err(Failure::new(status::NOTHING_DONE, text));
     }
-    output::print_notice(&format!("{subject} is retired, until a host starts it again"));
+    if is_replaced {
+        output::print_notice(&format!("{subject} is retired; it stays replaced, so hosts skip its starts"));
+    } else {
+        output::print_notice(&format!("{subject} is retired, until it is declared or a host runs it without --at"));
+    }
     Ok(ExitCode::SUCCESS)
 }
 

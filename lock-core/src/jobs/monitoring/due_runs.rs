@@ -83,12 +83,12 @@ impl DueRuns<'_> {
             return None;
         }
         if self.history.excuse_for(term, interval).is_some() || self.is_allowed_skip(term, planned.time()) {
-            return Some(DueRun::unrecorded(interval.id.clone(), JobState::Skipped, deadline));
+            return Some(self.planned_in(term, DueRun::unrecorded(interval.id.clone(), JobState::Skipped, deadline)));
         }
         if self.is_ended_by_sibling(term, planned, None) {
             return None;
         }
-        Some(DueRun::unrecorded(interval.id.clone(), JobState::Missed, deadline))
+        Some(self.planned_in(term, DueRun::unrecorded(interval.id.clone(), JobState::Missed, deadline)))
     }
 
     /// True for a time that only the stored offset plans: the host's last period before the clock change spans it.
@@ -106,8 +106,8 @@ impl DueRuns<'_> {
 
     fn of_record(&self, run: &RunRecord) -> Option<DueRun> {
         let mut due = self.seen.due_run(run);
-        let Some(planned_ms) = run.period_start_ms() else { return Some(due) };
         let term = self.term_of(run)?;
+        let Some(planned_ms) = run.period_start_ms() else { return Some(self.planned_in(term, due)) };
         // Version 0.1.2 also skipped runs that were due, when it took a second schedule for an edit.
         if run.outcome == RunOutcome::Skipped && planned_ms >= term.since_ms {
             due.state = JobState::Missed;
@@ -125,7 +125,11 @@ impl DueRuns<'_> {
         if self.history.has_changed() && self.is_obsolete(term, run, due.state) {
             return None;
         }
-        Some(due)
+        Some(self.planned_in(term, due))
+    }
+
+    fn planned_in(&self, term: &Term, due: DueRun) -> DueRun {
+        DueRun { term: Some(term.clone()), is_replaced: self.history.is_replaced(term), ..due }
     }
 
     fn term_of(&self, run: &RunRecord) -> Option<&Term> {

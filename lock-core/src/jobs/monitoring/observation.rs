@@ -51,6 +51,8 @@ impl Observation<'_> {
             run: Some(run.clone()),
             since,
             is_waiting: false,
+            term: None,
+            is_replaced: false,
         }
     }
 

@@ -5,6 +5,7 @@ use std::time::SystemTime;
 
 use crate::jobs::calendar::Schedule;
 use crate::jobs::records::record::{RunOutcome, RunRecord};
+use crate::jobs::schedules::term::Term;
 
 /// The health of one schedule of a job, from [`Locks::job_health`](crate::Locks::job_health).
 #[derive(Clone, Debug)]
@@ -50,6 +51,38 @@ pub struct DueRun {
     pub since: SystemTime,
     /// True for a [missed](JobState::Missed) run that can still start, and is only waiting for its turn at a lock.
     pub is_waiting: bool,
+    /// `None` without a schedule.
+    pub(super) term: Option<Term>,
+    /// True if the schedule of `term` has been replaced, and is not in use again.
+    pub(super) is_replaced: bool,
+}
+
+/// The schedule that planned a [`DueRun`], for the command's advice.
+#[derive(Debug)]
+pub struct Origin {
+    /// The schedule, in the zone that it had then.
+    pub schedule: Schedule,
+    /// False for a job per period.
+    pub has_planned_times: bool,
+    /// True if no further runs are due on this schedule in this zone.
+    pub has_ended: bool,
+    /// True if retiring `schedule` dismisses the run, and leaves the job monitored.
+    pub is_dismissible: bool,
+}
+
+impl Origin {
+    /// Returns `None` for a run without a schedule.
+    pub fn of(due: &DueRun) -> Option<Origin> {
+        let term = due.term.as_ref()?;
+        let recorded = due.run.as_ref().and_then(Schedule::of_run);
+        let was_started_after_change = due.run.as_ref().is_some_and(|run| run.started_ms >= term.until_ms);
+        Some(Origin {
+            schedule: recorded.or_else(|| term.schedule())?,
+            has_planned_times: term.has_planned_times,
+            has_ended: term.has_ended(),
+            is_dismissible: due.is_replaced && !was_started_after_change,
+        })
+    }
 }
 
 /// The state of a job, or of one of its planned times.
@@ -130,7 +163,16 @@ impl JobStatus {
 
 impl DueRun {
     pub(super) fn unrecorded(period: String, state: JobState, since: SystemTime) -> DueRun {
-        DueRun { period, scheduled_time: None, state, run: None, since, is_waiting: false }
+        DueRun {
+            period,
+            scheduled_time: None,
+            state,
+            run: None,
+            since,
+            is_waiting: false,
+            term: None,
+            is_replaced: false,
+        }
     }
 
     pub(super) fn has_record(&self, run: &RunRecord) -> bool {

@@ -56,6 +56,11 @@ impl<'a> History<'a> {
         }
     }
 
+    /// False for a term whose schedule is still in use, for example in another zone.
+    pub(in crate::jobs) fn is_replaced(&self, term: &Term) -> bool {
+        self.definition_of(&term.text).is_some_and(Definition::is_replaced)
+    }
+
     fn is_same_schedule(&self, one: &str, other: &str) -> bool {
         if one == other {
             return true;

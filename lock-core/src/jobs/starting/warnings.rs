@@ -63,17 +63,20 @@ pub(in crate::jobs) fn warn_of_replaced_schedule(name: &LockName, id: &RunId) {
     tracing::warn!(
         target: MISTAKE_TARGET,
         may_not_exclude = true,
-        "\"{name}\" is skipped, because its schedule '{schedule}' was replaced; update this host, or restore the \
-         schedule with `leasehold jobs declare`"
+        "\"{name}\" is skipped, because its schedule '{schedule}' was replaced; update this host, or undo the change \
+         with `leasehold jobs declare NAME --schedule '{schedule}' --replaces NEW`"
     );
 }
 
 pub(in crate::jobs) fn warn_of_no_catch_up(name: &LockName, id: &RunId) {
+    let RunId::Planned(schedule, interval) = id else { return };
+    let period = &interval.id;
     tracing::warn!(
         target: MISTAKE_TARGET,
         may_not_exclude = true,
-        "\"{name}\" did not have this schedule yet, so the run for {} is not caught up; start it with --at if it is needed",
-        id.text()
+        "\"{name}\" did not have this schedule yet, so the run for {period} is not caught up; if the schedule was \
+         changed, run `leasehold jobs declare NAME --schedule '{schedule}' --replaces OLD`; otherwise, to run it now, \
+         use --at {period} in place of --repeat and --catch-up"
     );
 }
 
