@@ -72,7 +72,7 @@ pub(crate) enum Command {
     #[command(after_help = RUN_SUMMARY, after_long_help = format!("{RUN_EXAMPLES}\n\n{RUN_NOTES}"))]
     Run(Run),
     /// Run a command each time this process is elected leader
-    #[command(after_help = RUN_NOTES)]
+    #[command(after_help = ELECT_NOTES)]
     Elect(Elect),
     /// Show the leader of an election
     Leader(Leader),
@@ -144,7 +144,7 @@ Examples:
   source <(leasehold completions bash)   complete in this shell
   leasehold generate DIRECTORY           write the scripts and the man pages";
 
-/// The help text below the options of `run` and `elect`.
+/// The help text below the options of `run`.
 const RUN_NOTES: &str = "\
 TIME is a number with a unit, such as 500ms, 30s, 5m, 1h30m or 2d.
 
@@ -161,6 +161,22 @@ Exit codes:
   75  the lock was not acquired in time, the waiter was evicted, or
       --once-per found its period started
   76  the lease was lost, and the command was stopped
+  78  the configuration is invalid, or the store lacks a required guarantee";
+
+const ELECT_NOTES: &str = "\
+TIME is a number with a unit, such as 500ms, 30s, 5m, 1h30m or 2d.
+
+If the lease is lost, the command is stopped and this process campaigns again.
+
+Environment:
+  LEASEHOLD_STORE, LEASEHOLD_CONFIG and LEASEHOLD_PROFILE select the store.
+  The command gets LEASEHOLD_NAME, LEASEHOLD_HOLDER, LEASEHOLD_TOKEN,
+  LEASEHOLD_REALM, LEASEHOLD_SEQUENCER and LEASEHOLD_HELD.
+
+Exit codes:
+  the command's exit code, or 128 + n if it was killed by signal n
+  69  the store is unreachable
+  75  this process was not elected within --wait, or was evicted from the queue
   78  the configuration is invalid, or the store lacks a required guarantee";
 
 /// Parses the command line. Returns `Err` with the final result after a usage error, `--help` or `--version`.
@@ -188,8 +204,18 @@ fn parse_from(mut words: Vec<OsString>) -> Result<Cli, Result<ExitCode, Failure>
             print_help(&words);
             Err(Failure::new(crate::failure::status::USAGE, ""))
         }
+        ErrorKind::InvalidSubcommand if asks_for_help_with_jobs_verb(&words) => {
+            print_help(&words[..words.len() - 1]);
+            Ok(ExitCode::SUCCESS)
+        }
         _ => Err(Failure::usage(parse_error::describe(&error, &command, &words))),
     })
+}
+
+/// The verbs of `jobs` are no subcommands, so the parser refuses `help jobs declare`.
+fn asks_for_help_with_jobs_verb(words: &[OsString]) -> bool {
+    let [.., help, jobs, verb] = words else { return false };
+    help == "help" && jobs == "jobs" && matches!(verb.to_str(), Some("declare" | "retire" | "pause" | "resume"))
 }
 
 /// Prints the help or the version that these words ask for. They are parsed again, so that only this pays for grouping.

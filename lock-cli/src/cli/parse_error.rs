@@ -19,6 +19,8 @@ pub(super) fn describe(error: &clap::Error, cli: &clap::Command, words: &[OsStri
         rest.lines().map(str::trim).filter(|line| line.starts_with("tip: ") && !line.starts_with("tip: to pass "));
     let (path, command) = subcommand(cli, words);
     let tips = hint(error, command).map_or_else(|| tips.collect(), |hint| vec![hint]);
+    // `help` has no `--help` of its own.
+    let path = path.trim_end_matches(" help");
     format!("{}; see {path} --help", [vec![summary], tips].concat().join("; "))
 }
 
@@ -56,6 +58,8 @@ fn hint(error: &clap::Error, command: &clap::Command) -> Option<&'static str> {
         "torture" if error.kind() == ErrorKind::InvalidSubcommand && command.get_name() == "leasehold" => {
             "`leasehold torture` is not compiled in; install the command with `--features torture`"
         }
+        // An unknown word after these is not meant as a lock name.
+        _ if matches!(command.get_name(), "help" | "fence") => return None,
         _ if error.kind() == ErrorKind::InvalidSubcommand && error.get(ContextKind::SuggestedSubcommand).is_none() => {
             "to run a command under a lock, use: leasehold run NAME -- COMMAND"
         }

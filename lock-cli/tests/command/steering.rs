@@ -175,3 +175,17 @@ fn short_help_of_run_fits_on_about_one_screen() {
     assert!(short.lines().count() <= 36 && short.contains("--schedule"), "{short}");
     assert!(sandbox.exec(&["run", "--help"]).out.contains("--lock-delay"));
 }
+
+#[test]
+fn help_is_about_the_command_that_was_named() {
+    let sandbox = Sandbox::new();
+    for verb in ["declare", "retire", "pause", "resume"] {
+        let help = sandbox.exec(&["help", "jobs", verb]);
+        assert!(help.code == Some(0) && help.out.contains(&format!("jobs {verb} NAME")), "{help:?}");
+    }
+    assert_message(sandbox.exec(&["help", "jobs", "other"]), 64, "'other'; see leasehold --help");
+    let elect = sandbox.exec(&["elect", "--help"]).out;
+    for word in ["--on-abandoned", "--once-per", "LEASEHOLD_PERIOD"] {
+        assert!(!elect.contains(word), "{word} in {elect}");
+    }
+}
