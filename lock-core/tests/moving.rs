@@ -477,3 +477,15 @@ async fn lease_whose_session_ends_during_a_renewal_is_not_reported_as_broken() {
     suspender.suspend(TTL);
     assert_eq!(guard.renew().await.unwrap_err().loss(), Some(LossReason::SessionEnded));
 }
+
+#[tokio::test(start_paused = true)]
+async fn read_only_pass_advises_waiting_only_for_what_cannot_be_copied() {
+    let Fleet { old, both, .. } = Fleet::plain();
+    old.lock("hold").hold_at_least(TTL * 40).acquire().await.unwrap().release().await.unwrap();
+    let _guard = old.lock("lease").acquire().await.unwrap();
+    let pending = both.carry_over(CarryOver::new().read_only()).await.unwrap().pending;
+    let remedies: Vec<_> = pending.iter().filter_map(|(_, why)| why.rsplit("; ").next()).collect();
+    assert_eq!(remedies, ["a move that is not read-only copies it", "wait for it to end"]);
+    let report = both.carry_over(CarryOver::new()).await.unwrap();
+    assert_eq!((report.copied, report.pending.len()), (1, 1));
+}

@@ -12,7 +12,7 @@ use crate::contract::listing::listing_step;
 use crate::contract::{Attempt, Claim};
 use crate::locks::settings::DEFAULT_TTL;
 use crate::observe::ClassMeter;
-use crate::types::{Expiry, FencingToken, HeldBy, Holder, HolderInfo, LockName, Moment, Result, Space};
+use crate::types::{Expiry, FencingToken, HeldBy, Holder, HolderInfo, LockName, Moment, Offer, Result, Space};
 
 /// How much the remaining times of one lease or hold may differ, because stores round them to seconds.
 const ROUNDING: Duration = Duration::from_secs(2);
@@ -23,6 +23,7 @@ const MIN_COPIED_HOLD: Duration = Duration::from_secs(1);
 /// The shortest wait for a renewal. The default TTL is renewed every ten seconds.
 const MIN_RENEWAL_WAIT: Duration = Duration::from_secs(11);
 const RENEWAL_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+const WAIT_FOR_END: &str = "wait for it to end";
 
 /// An entry of the store that is dropped, which the other store does not cover.
 struct Gap {
@@ -58,8 +59,11 @@ impl Pass<'_> {
             let may_copy = self.may_copy && is_missing_hold && !comparison.has_other_lease;
             if may_copy && self.copy_hold(name, &gap.entry).await? {
                 outcome = Outcome::Copied;
+            } else if !self.may_copy && is_missing_hold && !comparison.has_other_lease && self.can_copy(&gap.entry) {
+                // A gap that needs waiting is more important.
+                pending.get_or_insert(self.describe(gap, "a move that is not read-only copies it"));
             } else {
-                pending = Some(self.describe(gap));
+                pending = Some(self.describe(gap, WAIT_FOR_END));
             }
         }
         if let Some(why) = pending {
@@ -115,7 +119,7 @@ impl Pass<'_> {
                         comparison.gaps.push(gap);
                     } else {
                         // A healthy lease looks like this too, if a store shortens its TTL or shares its session.
-                        comparison.unverified.push(unverified(self.to, covered, self.describe(&gap)));
+                        comparison.unverified.push(unverified(self.to, covered, self.describe(&gap, WAIT_FOR_END)));
                     }
                 }
                 (Some(needed), None) if !entry.vacant => {
@@ -131,6 +135,19 @@ impl Pass<'_> {
         }
         comparison.has_other_lease = others.iter().any(|other| !other.vacant);
         Ok(comparison)
+    }
+
+    /// True if the store that stays can keep this hold for all of its remaining time.
+    fn can_copy(&self, hold: &HeldBy) -> bool {
+        let offers = self.moving.guarantees.offers;
+        if !offers.contains(Offer::Linger.into()) {
+            return false;
+        }
+        if hold.share.space() == Space::Permits && !offers.contains(Offer::Permits.into()) {
+            return false;
+        }
+        let longest_hold = self.moving.stores[self.to].guarantees().limits.longest_hold.unwrap_or(Duration::MAX);
+        hold.remaining.is_some_and(|remaining| (MIN_COPIED_HOLD..=longest_hold).contains(&remaining))
     }
 
     /// Blocks the name in the store that stays, by acquiring it and releasing it with a hold. Returns false unless the
@@ -152,7 +169,7 @@ impl Pass<'_> {
         Ok(length == remaining)
     }
 
-    fn describe(&self, gap: &Gap) -> String {
+    fn describe(&self, gap: &Gap, remedy: &str) -> String {
         let source = self.from.subject();
         let target = self.to.subject();
         let what = if gap.entry.vacant { "a minimum hold".to_owned() } else { format!("the lease of {}", gap.entry) };
@@ -161,8 +178,8 @@ impl Pass<'_> {
             None => String::new(),
         };
         match gap.covered_for {
-            Some(time) => format!("{what}{left} ends after {} in the {target}; wait for it to end", in_seconds(time)),
-            None => format!("{what}{left} is only in the {source}; wait for it to end"),
+            Some(time) => format!("{what}{left} ends after {} in the {target}; {remedy}", in_seconds(time)),
+            None => format!("{what}{left} is only in the {source}; {remedy}"),
         }
     }
 
