@@ -39,29 +39,34 @@ const ABANDONED_BY: &str = "LEASEHOLD_ABANDONED_BY";
 const HELD: &str = "LEASEHOLD_HELD";
 
 /// Adds the variables that describe the held locks to the job's environment.
-pub(crate) fn describe(holding: &Holding, job: Job) -> Job {
-    let (lease, own) = (holding.first(), holding.sequencers());
-    let job = job.env(NAME, lease.name().as_str()).env(HOLDER, lease.holder().to_string());
-    let of_run = holding.run().map(Run::record).into_iter().flat_map(|run| {
-        let planned = run.scheduled_time().map(|time| output::format_time(time, run.time_zone.as_deref()));
-        [(PERIOD, Some(run.period.clone())), (SCHEDULED_TIME, planned), (ATTEMPT, Some(run.attempt.to_string()))]
-    });
+pub(crate) fn describe(holding: &Holding, mut job: Job) -> Job {
+    let lease = holding.first();
+    job = job.env(NAME, lease.name().as_str()).env(HOLDER, lease.holder().to_string());
+
+    let own = holding.sequencers();
     let first = own.first();
     let exclusive = first.map(Sequencer::token).filter(|token| !token.is_shared());
-    let variables = [
+    let mut variables = vec![
         (TOKEN, exclusive.map(|token| token.number().to_string())),
         (REALM, exclusive.map(|token| token.realm().as_str().to_owned())),
         (SEQUENCER, first.map(Sequencer::to_string)),
         (ABANDONED_BY, holding.abandoned().first().map(|(_, by)| output::escape(&by.to_string()))),
         (HELD, Some(join(own.iter().chain(&held())))),
     ];
-    // Remove variables without a value, because an enclosing run may have set them for another lock.
-    variables.into_iter().chain(of_run).fold(job, |job, (variable, value)| {
-        match value.filter(|value| !value.is_empty()) {
-            Some(value) => job.env(variable, value),
-            None => job.env_remove(variable),
-        }
-    })
+    if let Some(run) = holding.run().map(Run::record) {
+        let planned = run.scheduled_time().map(|time| output::format_time(time, run.time_zone.as_deref()));
+        variables.push((PERIOD, Some(run.period.clone())));
+        variables.push((SCHEDULED_TIME, planned));
+        variables.push((ATTEMPT, Some(run.attempt.to_string())));
+    }
+    for (variable, value) in variables {
+        job = match value {
+            Some(value) if !value.is_empty() => job.env(variable, value),
+            // An enclosing run may have set it for another lock.
+            _ => job.env_remove(variable),
+        };
+    }
+    job
 }
 
 fn join<'a>(sequencers: impl Iterator<Item = &'a Sequencer>) -> String {
@@ -77,33 +82,63 @@ fn held() -> Vec<Sequencer> {
 /// Returns the sequencers for `name` that this process runs under, innermost first. The default name is that of the
 /// innermost run.
 ///
-/// Returns none if [`NAME`], [`TOKEN`] or [`REALM`] was changed after the innermost command set it,
-/// by hand or by release df70faf: those variables then describe the lease that is meant.
+/// The *parts* are [`NAME`], [`TOKEN`] and [`REALM`]. A script or release df70faf may have changed them, or
+/// [`SEQUENCER`], after the innermost run set them:
+///
+/// | the parts | `SEQUENCER` was changed to a lease on this name | result |
+/// |---|---|---|
+/// | are unchanged | either way | the sequencers |
+/// | were changed | yes | the sequencers, or an error if the parts have a token and contradict `SEQUENCER` |
+/// | were changed, to an inner lock other than the given `name` | no | the sequencers |
+/// | were changed otherwise | no | none, because the parts describe the lease that is meant |
 pub(crate) fn sequencers(name: Option<LockName>) -> Result<Vec<Sequencer>, Failure> {
-    let first = std::env::var(SEQUENCER).ok().filter(|text| !text.is_empty());
-    let first = first.map(|text| text.parse::<Sequencer>()).transpose();
-    let first = first.map_err(|error| Failure::usage(format!("invalid {SEQUENCER}: {error}")))?;
+    let first = sequencer_variable()?;
     let is_named = name.is_some();
-    let Some(name) = name.or_else(|| Some(first.as_ref()?.name().clone())) else { return Ok(Vec::new()) };
+    let default_name = first.as_ref().map(|first| first.name().clone());
+    let Some(name) = name.or(default_name) else { return Ok(Vec::new()) };
     let held = held();
     let innermost = held.first();
+
     let parts_are_inherited = innermost.is_some_and(agrees_with_parts);
-    match first.as_ref().filter(|first| Some(*first) != innermost && *first.name() == name) {
-        Some(explicit) if var_os(TOKEN).is_some() && !parts_are_inherited && !agrees_with_parts(explicit) => {
-            return Err(Failure::usage(format!(
-                "{SEQUENCER}={explicit} contradicts {NAME}, {TOKEN} or {REALM}; unset the wrong ones, or use --sequencer"
-            )));
+    if !parts_are_inherited {
+        if let Some(explicit) = &first
+            && Some(explicit) != innermost
+            && *explicit.name() == name
+        {
+            refuse_contradiction(explicit)?;
+        } else if !is_named || !parts_name_another_lock(&name, innermost) {
+            return Ok(Vec::new());
         }
-        None if !parts_are_inherited => {
-            // With a name, the parts may instead describe an inner lock on another one.
-            let is_meant = |name: &LockName| is_unset_or(NAME, name.as_str());
-            if !is_named || is_meant(&name) || innermost.is_some_and(|innermost| is_meant(innermost.name())) {
-                return Ok(Vec::new());
-            }
-        }
-        _ => {}
     }
     Ok(first.into_iter().chain(held).filter(|sequencer| *sequencer.name() == name).collect())
+}
+
+fn sequencer_variable() -> Result<Option<Sequencer>, Failure> {
+    let text = std::env::var(SEQUENCER).unwrap_or_default();
+    if text.is_empty() {
+        return Ok(None);
+    }
+    match text.parse::<Sequencer>() {
+        Ok(sequencer) => Ok(Some(sequencer)),
+        Err(error) => Err(Failure::usage(format!("invalid {SEQUENCER}: {error}"))),
+    }
+}
+
+fn refuse_contradiction(explicit: &Sequencer) -> Result<(), Failure> {
+    if var_os(TOKEN).is_none() || agrees_with_parts(explicit) {
+        return Ok(());
+    }
+    Err(Failure::usage(format!(
+        "{SEQUENCER}={explicit} contradicts {NAME}, {TOKEN} or {REALM}; unset the wrong ones, or use --sequencer"
+    )))
+}
+
+/// True if [`NAME`] is set, and is neither `name` nor that of the innermost run.
+fn parts_name_another_lock(name: &LockName, innermost: Option<&Sequencer>) -> bool {
+    if is_unset_or(NAME, name.as_str()) {
+        return false;
+    }
+    innermost.is_none_or(|innermost| !is_unset_or(NAME, innermost.name().as_str()))
 }
 
 /// True if [`NAME`], [`TOKEN`] and [`REALM`], as far as they are set, describe this lease.
@@ -119,9 +154,18 @@ fn is_unset_or(variable: &str, value: &str) -> bool {
 
 /// The holders of this name that this process may run under, the innermost first.
 pub(crate) fn holders(name: &LockName) -> Vec<Holder> {
+    let mut holders = Vec::new();
     // A store without tokens has no sequencers, so only the innermost holder is known.
-    let innermost = std::env::var(NAME).is_ok_and(|innermost| innermost == name.as_str());
-    let innermost = innermost.then(|| std::env::var(HOLDER).ok()?.parse().ok()).flatten();
-    let others = held().into_iter().filter(|sequencer| sequencer.name() == name).map(|sequencer| sequencer.holder());
-    innermost.into_iter().chain(others).collect()
+    if std::env::var(NAME).is_ok_and(|innermost| innermost == name.as_str())
+        && let Ok(text) = std::env::var(HOLDER)
+        && let Ok(holder) = text.parse::<Holder>()
+    {
+        holders.push(holder);
+    }
+    for sequencer in held() {
+        if sequencer.name() == name {
+            holders.push(sequencer.holder());
+        }
+    }
+    holders
 }

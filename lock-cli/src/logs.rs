@@ -7,7 +7,7 @@ use leasehold::internal::RETRY_TARGET;
 use leasehold::store::kit::MISTAKE_TARGET;
 use tracing::field::Field;
 use tracing::{Event, Level, Subscriber};
-use tracing_subscriber::filter::{LevelFilter, Targets};
+use tracing_subscriber::filter::{LevelFilter, ParseError, Targets};
 use tracing_subscriber::layer::{Context, Layer, SubscriberExt as _};
 use tracing_subscriber::util::SubscriberInitExt as _;
 
@@ -86,14 +86,17 @@ fn own_targets(level: LevelFilter) -> Targets {
     own.with_target("lock_core::stretched_hold", LevelFilter::OFF)
 }
 
-fn parse_filter(filter: &str) -> Result<Targets, impl std::fmt::Display> {
-    let mut alone = None;
-    let modules: Vec<_> =
-        filter.split(',').filter(|word| word.parse().map(|level| alone = Some(level)).is_err()).collect();
-    modules
-        .join(",")
-        .parse::<Targets>()
-        .map(|modules| alone.map_or_else(Targets::new, own_targets).with_targets(modules))
+fn parse_filter(filter: &str) -> Result<Targets, ParseError> {
+    let mut own = Targets::new();
+    let mut modules = Vec::new();
+    for word in filter.split(',') {
+        match word.parse::<LevelFilter>() {
+            Ok(level) => own = own_targets(level),
+            Err(_) => modules.push(word),
+        }
+    }
+    let modules: Targets = modules.join(",").parse()?;
+    Ok(own.with_targets(modules))
 }
 
 #[cfg(test)]

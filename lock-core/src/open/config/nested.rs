@@ -31,10 +31,8 @@ impl<'de> Deserialize<'de> for Nested {
 
             fn visit_map<M: de::MapAccess<'de>>(self, map: M) -> Result<Nested, M::Error> {
                 let profile = Profile::deserialize(de::value::MapAccessDeserializer::new(map))?;
-                let (written, default) = (profile.written(), Profile::default().written());
-                let mut set = written.as_object().into_iter().flatten().filter(|(key, value)| default[key] != **value);
-                match set.find(|(key, _)| !STORE_KEYS.contains(&key.as_str())) {
-                    Some((key, _)) => Err(de::Error::custom(format!("`{key}` belongs in the profile itself"))),
+                match first_lock_setting(&profile) {
+                    Some(key) => Err(de::Error::custom(format!("`{key}` belongs in the profile itself"))),
                     None => Ok(Nested(profile)),
                 }
             }
@@ -42,6 +40,21 @@ impl<'de> Deserialize<'de> for Nested {
 
         deserializer.deserialize_any(Visitor)
     }
+}
+
+/// The key of a setting in `profile` that does not name its store.
+fn first_lock_setting(profile: &Profile) -> Option<String> {
+    // A parsed profile does not remember its keys. Writing it out lists them all, and those that differ from the
+    // default were set.
+    let written = profile.written();
+    let default = Profile::default().written();
+    for (key, value) in written.as_object()? {
+        let is_set = default[key] != *value;
+        if is_set && !STORE_KEYS.contains(&key.as_str()) {
+            return Some(key.clone());
+        }
+    }
+    None
 }
 
 pub(super) fn old_store<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Box<Profile>>, D::Error> {
@@ -64,7 +77,11 @@ pub(super) fn members<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<
         }
 
         fn visit_seq<S: de::SeqAccess<'de>>(self, mut list: S) -> Result<Vec<Profile>, S::Error> {
-            std::iter::from_fn(|| list.next_element().transpose()).map(|it| it.map(|Nested(it)| it)).collect()
+            let mut members = Vec::new();
+            while let Some(Nested(member)) = list.next_element()? {
+                members.push(member);
+            }
+            Ok(members)
         }
     }
 

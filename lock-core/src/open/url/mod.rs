@@ -325,45 +325,86 @@ impl fmt::Display for StoreUrl {
         }
         if !self.hosts.is_empty() || self.user.is_some() {
             f.write_str("//")?;
-            if let Some(user) = &self.user {
-                // A user without a password may be a password: some clients of Redis treat it as
-                // one, and tokens are also written there.
-                let has_password = self.password.as_deref().is_some_and(|password| !password.is_empty());
-                if has_password || self.password_file.is_some() {
-                    write!(f, "{user}:{HIDDEN}@")?;
-                } else {
-                    write!(f, "{HIDDEN}@")?;
-                }
-            }
-            for (at, (host, port)) in self.hosts.iter().enumerate() {
-                let host = redact_value(host);
-                let comma = if at > 0 { "," } else { "" };
-                let (open, close) = if host.contains(':') { ("[", "]") } else { ("", "") };
-                write!(f, "{comma}{open}{host}{close}")?;
-                if let Some(port) = port {
-                    write!(f, ":{port}")?;
-                }
-            }
+            self.write_login(f)?;
+            self.write_hosts(f)?;
         }
-        // With a wrong number of slashes the login is in the path, and after a `?` in it, in the parameters.
-        let is_socket = self.scheme.ends_with("unix") && !self.path.contains(':');
-        let may_have_login = self.hosts.is_empty() && !self.path.is_empty() && self.scheme != "sqlite" && !is_socket;
-        let may_be_cut = may_have_login && (self.path.contains(':') || !self.path.starts_with('/'));
-        let has_at = |(key, value): (&str, &str)| key.contains('@') || value.contains('@');
+        if self.login_may_reach_parameters() {
+            return f.write_str(HIDDEN);
+        }
         let path = redact_value(&self.path);
-        match self.path.rsplit_once('@') {
-            _ if may_be_cut && self.parameters().any(has_at) => return f.write_str(HIDDEN),
-            Some((_, host)) if may_have_login && path.ends_with(host) => write!(f, "{HIDDEN}@{host}")?,
-            Some(_) if may_have_login => f.write_str(HIDDEN)?,
-            _ => f.write_str(&path)?,
-        }
+        self.write_path(f, &path)?;
         // A secret in the path may continue after a `?`.
-        if path != self.path && path.ends_with(HIDDEN) {
+        let ends_in_secret = path != self.path && path.ends_with(HIDDEN);
+        if ends_in_secret {
             return Ok(());
         }
+        self.write_parameters(f)
+    }
+}
+
+// The parts of `Display`, which hide whatever may be a secret.
+impl StoreUrl {
+    fn write_login(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Some(user) = &self.user else { return Ok(()) };
+        let has_password = self.password.as_deref().is_some_and(|password| !password.is_empty());
+        if has_password || self.password_file.is_some() {
+            return write!(f, "{user}:{HIDDEN}@");
+        }
+        // A user without a password may be a password: some clients of Redis treat it as one, and tokens are also
+        // written there.
+        write!(f, "{HIDDEN}@")
+    }
+
+    fn write_hosts(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for (at, (host, port)) in self.hosts.iter().enumerate() {
+            if at > 0 {
+                f.write_str(",")?;
+            }
+            let host = redact_value(host);
+            if host.contains(':') {
+                write!(f, "[{host}]")?;
+            } else {
+                f.write_str(&host)?;
+            }
+            if let Some(port) = port {
+                write!(f, ":{port}")?;
+            }
+        }
+        Ok(())
+    }
+
+    /// With a wrong number of slashes, the login and the host are parsed as the path.
+    fn path_may_have_login(&self) -> bool {
+        if !self.hosts.is_empty() || self.path.is_empty() {
+            return false;
+        }
+        let is_socket = self.scheme.ends_with("unix") && !self.path.contains(':');
+        self.scheme != "sqlite" && !is_socket
+    }
+
+    /// If a login in the path contains a `?`, the rest of it and its `@` are parsed as parameters.
+    fn login_may_reach_parameters(&self) -> bool {
+        let is_plain_path = self.path.starts_with('/') && !self.path.contains(':');
+        if is_plain_path || !self.path_may_have_login() {
+            return false;
+        }
+        self.parameters().any(|(key, value)| key.contains('@') || value.contains('@'))
+    }
+
+    fn write_path(&self, f: &mut fmt::Formatter<'_>, redacted: &str) -> fmt::Result {
+        if !self.path_may_have_login() {
+            return f.write_str(redacted);
+        }
+        let Some((_, host)) = self.path.rsplit_once('@') else { return f.write_str(redacted) };
+        let host_has_no_secret = redacted.ends_with(host);
+        if host_has_no_secret { write!(f, "{HIDDEN}@{host}") } else { f.write_str(HIDDEN) }
+    }
+
+    fn write_parameters(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (at, (key, value)) in self.keys.iter().enumerate() {
+            let separator = if at == 0 { "?" } else { "&" };
             let value = if is_secret(key, value) { HIDDEN.to_owned() } else { redact_value(value) };
-            write!(f, "{}{key}={value}", if at == 0 { "?" } else { "&" })?;
+            write!(f, "{separator}{key}={value}")?;
         }
         Ok(())
     }
