@@ -154,12 +154,16 @@ impl Holding {
 
     /// Keeps the abandonment marks after the release.
     pub(crate) fn mark_abandoned(&self) {
-        self.guards().filter_map(AnyGuard::as_lock).for_each(LockGuard::mark_abandoned);
+        for guard in self.guards().filter_map(AnyGuard::as_lock) {
+            guard.mark_abandoned();
+        }
     }
 
     /// Waives the minimum hold time of all locks.
     pub(crate) fn waive_hold(&self) {
-        self.guards().for_each(AnyGuard::waive_minimum_hold);
+        for guard in self.guards() {
+            guard.waive_minimum_hold();
+        }
     }
 
     /// Records the outcome and releases all names concurrently. Returns `None` if `deadline` completes first; the

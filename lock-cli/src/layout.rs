@@ -70,7 +70,10 @@ fn wrap(mut text: &str, width: usize) -> Vec<&str> {
     while !text.is_empty() {
         let fitting = truncate(text, width);
         let is_whole = fitting.len() == text.len() || text[fitting.len()..].starts_with(' ');
-        let line = fitting.rsplit_once(' ').filter(|_| !is_whole).map_or(fitting, |(line, _)| line);
+        let line = match fitting.rsplit_once(' ') {
+            Some((whole_words, _)) if !is_whole => whole_words,
+            _ => fitting,
+        };
         lines.push(line);
         text = text[line.len()..].trim_start_matches(' ');
     }

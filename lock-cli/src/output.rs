@@ -161,8 +161,12 @@ pub(crate) fn report(failure: &Failure) -> ExitCode {
 
 /// Writes a result, which may be JSON, to standard output without its secrets.
 pub(crate) fn print(text: &str) -> Result<(), Failure> {
-    let json = text.starts_with(['{', '[']).then(|| text.parse::<Value>().ok()).flatten();
-    print_verbatim(&json.map_or_else(|| secrets::in_result(text), json_text))
+    if text.starts_with(['{', '['])
+        && let Ok(json) = text.parse::<Value>()
+    {
+        return print_verbatim(&json_text(json));
+    }
+    print_verbatim(&secrets::in_result(text))
 }
 
 /// Serializes JSON, redacted and escaped for a terminal.

@@ -13,20 +13,34 @@ static INPUTS: Mutex<BTreeMap<(Reverse<usize>, String), String>> = Mutex::new(BT
 
 /// Remembers a value from the command line, the environment or a file, in case a message quotes it.
 pub(crate) fn remember(input: &str) {
-    let option_value = input.split_once('=').filter(|_| input.starts_with('-')).map(|(_, value)| value);
-    for input in option_value.into_iter().chain([input]) {
-        let redacted = redact_value(input);
-        if redacted == input {
-            continue;
-        }
-        // A message may quote only a part, as when the URL was taken for a path.
-        let password = redacted.find(":***@").zip(input.rfind('@')).and_then(|(colon, at)| input.get(colon..=at));
-        for (text, redacted) in password.map(|text| (text, ":***@")).into_iter().chain([(input, redacted.as_str())]) {
-            for (form, redacted) in [(as_debug(text), as_debug(redacted)), (text.to_owned(), redacted.to_owned())] {
-                locked(&INPUTS).insert((Reverse(form.len()), form), redacted);
-            }
-        }
+    if input.starts_with('-')
+        && let Some((_, option_value)) = input.split_once('=')
+    {
+        remember_value(option_value);
     }
+    remember_value(input);
+}
+
+fn remember_value(input: &str) {
+    let redacted = redact_value(input);
+    if redacted == input {
+        return;
+    }
+    // A message may quote only a part, as when the URL was taken for a path.
+    if let Some(colon) = redacted.find(":***@")
+        && let Some(at) = input.rfind('@')
+        && let Some(password) = input.get(colon..=at)
+    {
+        add_replacement(password, ":***@");
+    }
+    add_replacement(input, &redacted);
+}
+
+fn add_replacement(text: &str, redacted: &str) {
+    let mut inputs = locked(&INPUTS);
+    let escaped = as_debug(text);
+    inputs.insert((Reverse(escaped.len()), escaped), as_debug(redacted));
+    inputs.insert((Reverse(text.len()), text.to_owned()), redacted.to_owned());
 }
 
 /// The text as `{:?}` writes it, without the quotes.
@@ -47,10 +61,18 @@ pub(crate) fn remember_process() {
 pub(crate) fn remember_toml(value: &toml::Value) {
     match value {
         toml::Value::String(text) => remember(text),
-        toml::Value::Array(items) => items.iter().for_each(remember_toml),
+        toml::Value::Array(items) => {
+            for item in items {
+                remember_toml(item);
+            }
+        }
         toml::Value::Table(table) => {
-            table.keys().for_each(|key| remember(key));
-            table.values().for_each(remember_toml);
+            for key in table.keys() {
+                remember(key);
+            }
+            for value in table.values() {
+                remember_toml(value);
+            }
         }
         _ => {}
     }
@@ -59,7 +81,11 @@ pub(crate) fn remember_toml(value: &toml::Value) {
 /// Redacts an error, a warning or a log line.
 pub(crate) fn in_message(message: &str) -> String {
     let inputs = locked(&INPUTS);
-    redact(&inputs.iter().fold(message.to_owned(), |message, ((_, input), redacted)| message.replace(input, redacted)))
+    let mut message = message.to_owned();
+    for ((_, input), redacted) in inputs.iter() {
+        message = message.replace(input, redacted);
+    }
+    redact(&message)
 }
 
 /// Redacts a result. Scripts read results, so only fields that contain a store URL can change.
@@ -84,8 +110,18 @@ pub(crate) fn in_result(result: &str) -> String {
 pub(crate) fn in_json(value: &mut Value) {
     match value {
         Value::String(text) => *text = in_result(text),
-        Value::Array(items) => items.iter_mut().for_each(in_json),
-        Value::Object(fields) => fields.iter_mut().filter(|(key, _)| *key != "value").for_each(|(_, of)| in_json(of)),
+        Value::Array(items) => {
+            for item in items {
+                in_json(item);
+            }
+        }
+        Value::Object(fields) => {
+            for (key, field) in fields {
+                if key != "value" {
+                    in_json(field);
+                }
+            }
+        }
         _ => {}
     }
 }

@@ -99,7 +99,13 @@ pub(crate) fn require_persistent(store: &Profile) -> Result<(), Failure> {
             "the memory: store is private to one process and cannot exclude other commands; use another, such as sqlite:/PATH",
         ));
     }
-    store.move_from.as_deref().into_iter().chain(&store.members).try_for_each(require_persistent)
+    if let Some(old) = &store.move_from {
+        require_persistent(old)?;
+    }
+    for member in &store.members {
+        require_persistent(member)?;
+    }
+    Ok(())
 }
 
 /// Parses a lock name from the command line.

@@ -24,7 +24,13 @@ pub(crate) struct WaitProgress {
 
 /// The holder or waiter that blocks the request, and when it was reported.
 #[derive(Clone, Default)]
-pub(crate) struct Blocker(Arc<Mutex<Option<(HeldBy, Instant)>>>);
+pub(crate) struct Blocker(Arc<Mutex<Option<Reported>>>);
+
+#[derive(Clone)]
+struct Reported {
+    by: HeldBy,
+    at: Instant,
+}
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Style {
@@ -35,7 +41,7 @@ enum Style {
 
 impl Blocker {
     pub(crate) fn set(&self, by: &HeldBy) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some((by.clone(), Instant::now()));
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(Reported { by: by.clone(), at: Instant::now() });
     }
 
     /// Returns true if the store has reported a blocker.
@@ -45,7 +51,7 @@ impl Blocker {
 
     /// The current blocker, with its times brought up to date.
     fn now(&self) -> Option<HeldBy> {
-        let (mut by, at) = self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()?;
+        let Reported { mut by, at } = self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()?;
         by.held_for = by.held_for.map(|time| time + at.elapsed());
         by.remaining = by.remaining.map(|time| time.saturating_sub(at.elapsed()));
         Some(by)
@@ -116,7 +122,9 @@ impl WaitProgress {
     /// Draws or redraws the line.
     pub(crate) fn draw(&mut self) {
         let Some(by) = self.blocker.now() else { return };
-        if let Some(warning) = self.warning.take_if(|_| self.since.elapsed() >= Self::MIN_WAIT) {
+        if self.since.elapsed() >= Self::MIN_WAIT
+            && let Some(warning) = self.warning.take()
+        {
             self.erase();
             output::print_warning(&format!("warning: {warning}"));
         }

@@ -16,7 +16,7 @@ fn commands_in_text(text: &str) -> Vec<Vec<String>> {
         // A script may wrap the command in `$(…)`.
         let command = if before.ends_with('(') { command.trim_end_matches(')') } else { command };
         let command = command.split(" |").next()?;
-        shlex::split(command).filter(|_| is_command)
+        if is_command { shlex::split(command) } else { None }
     });
     lines.collect()
 }
@@ -90,7 +90,8 @@ fn deployment_files_use_valid_commands() {
 #[test]
 fn documentation_uses_valid_commands() {
     let pages = [entries(""), files("docs")].concat();
-    let (mut commands, mut errors) = (0, Vec::new());
+    let mut commands = 0;
+    let mut errors = Vec::new();
     for page in pages.into_iter().filter(|file| file.extension().is_some_and(|ending| ending == "md")) {
         let lines = commands_in_text(&shell_blocks(&fs::read_to_string(&page).unwrap()));
         // Skip synopses, which contain `[OPTIONS]`.

@@ -323,7 +323,9 @@ mod tests {
             lines.extend(["URL", "a URL", "URL a", "a b URL"].map(str::to_owned));
             for (line, url) in lines.iter().zip(&mut urls) {
                 let words: Vec<_> = line.split(' ').map(|word| word.replace("URL", &url)).collect();
-                words.iter().for_each(|word| crate::secrets::remember(word));
+                for word in &words {
+                    crate::secrets::remember(word);
+                }
                 let words: Vec<_> = path.iter().copied().chain(words.iter().map(String::as_str)).collect();
                 let message = parse(&words).map_or_else(|error| error, |cli| format!("{:?}", cli.likely_mistakes));
                 assert!(!crate::secrets::in_message(&message).contains("S3c"), "{words:?}: {message}");

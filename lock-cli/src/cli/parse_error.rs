@@ -26,9 +26,15 @@ pub(super) fn describe(error: &clap::Error, cli: &clap::Command, words: &[OsStri
 
 /// Returns the innermost subcommand in the arguments, and its full name.
 fn subcommand<'c>(cli: &'c clap::Command, words: &[OsString]) -> (String, &'c clap::Command) {
-    words.iter().skip(1).fold((cli.get_name().to_owned(), cli), |(path, command), word| {
-        command.find_subcommand(word).map_or((path.clone(), command), |sub| (format!("{path} {}", sub.get_name()), sub))
-    })
+    let mut path = cli.get_name().to_owned();
+    let mut command = cli;
+    for word in words.iter().skip(1) {
+        if let Some(sub) = command.find_subcommand(word) {
+            path = format!("{path} {}", sub.get_name());
+            command = sub;
+        }
+    }
+    (path, command)
 }
 
 /// Advice for the habits of other tools, where clap's guess by spelling would mislead.

@@ -48,11 +48,15 @@ fn address(text: &str) -> Result<SocketAddr, &'static str> {
 
 fn host_name(text: &str) -> Result<String, &'static str> {
     let is_name = !text.is_empty() && text.chars().all(|c| c.is_ascii_alphanumeric() || "-._".contains(c));
-    is_name.then(|| text.to_owned()).ok_or("expected a host name without a scheme or port, such as locks.example.com")
+    if is_name {
+        Ok(text.to_owned())
+    } else {
+        Err("expected a host name without a scheme or port, such as locks.example.com")
+    }
 }
 
 fn interval(text: &str) -> Result<Duration, String> {
     let interval = duration(text)?;
     let is_in_range = (Duration::from_millis(100)..=Duration::from_secs(3600)).contains(&interval);
-    is_in_range.then_some(interval).ok_or_else(|| "the interval must be from 100ms to 1h".to_owned())
+    if is_in_range { Ok(interval) } else { Err("the interval must be from 100ms to 1h".to_owned()) }
 }

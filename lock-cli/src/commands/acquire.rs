@@ -16,7 +16,8 @@ macro_rules! with_hold_options {
         crate::commands::acquire::with_hold_options!($builder, $options, $blocker, Some(std::time::Duration::MAX))
     };
     ($builder:expr, $options:expr, $blocker:expr, $unlimited:expr) => {{
-        let (options, blocker) = ($options, $blocker.clone());
+        let options = $options;
+        let blocker = $blocker.clone();
         let mut builder = $builder.ttl(options.ttl()).on_wait(move |by| blocker.set(by));
         if let Some(limit) = options.wait.or($unlimited) {
             builder = builder.wait(limit);

@@ -53,7 +53,9 @@ async fn evict_waiter(locks: &Locks, name: &LockName, args: &Break, refusal: Fai
         return nothing(format!("{}{hint}", refusal.message()));
     };
     let mut who = seen.clone();
-    (who.held_for, who.ahead, who.waiting) = (None, None, false);
+    who.held_for = None;
+    who.ahead = None;
+    who.waiting = false;
     let Some(eviction) = locks.break_lock(name, seen, BreakMode::Revoke).await? else {
         let why = if holders::inspect(locks, name).await?.iter().any(is_named) {
             "it holds the lock now; repeat this command to evict it as a holder"
@@ -191,7 +193,8 @@ mod tests {
         let name = LockName::new("demo").unwrap();
         let revoked = |remaining| {
             let mut by = held_by(1);
-            (by.vacant, by.remaining) = (true, remaining);
+            by.vacant = true;
+            by.remaining = remaining;
             by
         };
         let seconds = Duration::from_secs;

@@ -41,7 +41,8 @@ pub(super) struct Diagnosis {
 pub(crate) async fn run(args: Doctor, store_args: &StoreArgs) -> Result<ExitCode, Failure> {
     let store_args = store_args.or_at(args.url.as_ref());
     let store = store::chosen(&store_args)?;
-    let (url, old_url) = (store.store_url()?, store::describe_old(&store));
+    let url = store.store_url()?;
+    let old_url = store::describe_old(&store);
     let old_url = old_url.as_deref();
     let diagnosis = match Diagnosis::open(&store_args, args.ttl, args.read_only).await {
         Ok(diagnosis) => diagnosis,
@@ -116,7 +117,9 @@ impl Diagnosis {
         let width = self.findings.iter().map(|finding| finding.code.len()).max().unwrap_or_default();
         let lines = self.findings.iter().map(|finding| {
             let subject = finding.subject.as_ref().map(|subject| format!("{subject}: ")).unwrap_or_default();
-            let (style, severity, code) = (style(finding.severity), finding.severity.to_string(), finding.code);
+            let style = style(finding.severity);
+            let severity = finding.severity.to_string();
+            let code = finding.code;
             let text = output::escape(&secrets::in_result(&format!("{subject}{}", finding.text)));
             let text = layout::paragraph(&text, "warning    ".len() + width, layout::available());
             format!("{style}{severity:7}{style:#}  {code:width$}  {text}")
@@ -216,7 +219,8 @@ async fn round_trip(locks: &Locks, name: &str, ttl: Duration) -> Result<Finding,
         locks.inspect(name).await?;
         shortest = shortest.min(started.elapsed());
     }
-    let (trip, needed) = (format!("{shortest:.1?}"), shortest * MIN_ROUND_TRIPS_PER_TTL);
+    let trip = format!("{shortest:.1?}");
+    let needed = shortest * MIN_ROUND_TRIPS_PER_TTL;
     if needed <= ttl {
         return Ok(Finding::info("round-trip", format!("{trip}, fast enough to renew a TTL of {ttl:?}")));
     }

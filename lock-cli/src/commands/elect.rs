@@ -35,7 +35,9 @@ pub(crate) async fn run(mut args: Elect, store_args: &StoreArgs) -> Result<ExitC
     };
     let (mut lifecycle, locks) = Lifecycle::connect(&mut args.options, &store).await?;
     // Ignore the profile's wait limit: a standby that timed out could not take over.
-    args.options.wait = args.options.wait.filter(|_| has_own_wait);
+    if !has_own_wait {
+        args.options.wait = None;
+    }
     let ended = lead(&locks, &name, &args, &command, &mut lifecycle).await;
     lifecycle.close(&locks, &name, args.options.ttl()).await;
     ended

@@ -188,7 +188,8 @@ fn check_increase(fence: &Fence, name: &LockName, token: &FencingToken) -> Resul
     };
     let Some((of, highest)) = seen else { return Ok(()) };
     let Some(token) = in_realm(token, highest.realm()) else { return Ok(()) };
-    let (number, highest) = (token.number(), highest.number());
+    let number = token.number();
+    let highest = highest.number();
     if number / 10 < highest || number - highest <= 1_000 {
         return Ok(());
     }
@@ -226,7 +227,8 @@ fn realm_to_adopt(argument: &OsStr) -> Result<Realm, Failure> {
 
 fn show(args: FenceShow) -> Result<(), Failure> {
     let fence = Fence::open_existing(&args.file)?;
-    let (realm, names) = (fence.realm()?, fence.list()?);
+    let realm = fence.realm()?;
+    let names = fence.list()?;
     if args.json {
         let name = |(name, token): &(LockName, FencingToken)| json!({ "name": name.as_str(), "token": token.number() });
         let names: Vec<_> = names.iter().map(name).collect();

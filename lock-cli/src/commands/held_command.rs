@@ -50,7 +50,9 @@ struct Lease {
 impl<'a> HeldCommand<'a> {
     /// The command of `leasehold run`.
     pub(super) fn of_run(args: &'a Run, store: &Profile, grace: Duration) -> HeldCommand<'a> {
-        let (at_most, on_failure, on_abandoned) = (args.at_most, args.on_failure, args.on_abandoned);
+        let at_most = args.at_most;
+        let on_failure = args.on_failure;
+        let on_abandoned = args.on_abandoned;
         HeldCommand {
             command: &args.command,
             store: store::describe(store),
@@ -157,7 +159,8 @@ impl<'a> HeldCommand<'a> {
 
 impl Lease {
     fn new(lease: &Validity) -> Lease {
-        let (name, ttl) = (lease.name().clone(), lease.ttl());
+        let name = lease.name().clone();
+        let ttl = lease.ttl();
         let valid_until = Instant::now() + lease.remaining();
         Lease { name, ttl, valid_until, loss: lease.check().err(), renewal: lease.renewal_failure() }
     }
@@ -225,8 +228,10 @@ fn work(ending: &Result<Ending, Failure>, is_over: bool) -> Work {
 
 /// Describes a loss, including the last renewal error if that explains it.
 fn describe_loss(reason: LossReason, renewal: Option<Error>) -> String {
-    match renewal.filter(|_| matches!(reason, LossReason::Expired | LossReason::NotHeld)) {
-        Some(error) => format!("{reason}; the last renewal failed: {}", failure::with_causes(&error)),
-        None => reason.to_string(),
+    if let Some(error) = renewal
+        && matches!(reason, LossReason::Expired | LossReason::NotHeld)
+    {
+        return format!("{reason}; the last renewal failed: {}", failure::with_causes(&error));
     }
+    reason.to_string()
 }

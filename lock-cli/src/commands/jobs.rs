@@ -83,7 +83,9 @@ async fn list(args: &Jobs, store_args: &StoreArgs) -> Result<ExitCode, Failure> 
             problems.extend(args.since.and_then(|since| covered_problem(name, job, since)));
         }
     }
-    problems.iter().for_each(|problem| output::print_warning(problem));
+    for problem in &problems {
+        output::print_warning(problem);
+    }
     Ok(if problems.is_empty() { ExitCode::SUCCESS } else { ExitCode::from(status::CHECK_FAILED) })
 }
 
@@ -98,7 +100,10 @@ fn unknown_job(name: &LockName, store: &str) -> String {
 
 fn print_table(rows: Vec<Vec<String>>) -> Result<(), Failure> {
     if rows.is_empty() || !io::stdout().is_terminal() {
-        return rows.iter().try_for_each(|row| output::print(&row.join("\t")));
+        for row in &rows {
+            output::print(&row.join("\t"))?;
+        }
+        return Ok(());
     }
     output::print(&output::table(&[vec![HEADER.map(str::to_owned).to_vec()], rows].concat()))
 }

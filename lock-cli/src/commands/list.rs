@@ -29,7 +29,8 @@ struct Queues<'a> {
 impl<'a> Queues<'a> {
     /// The calls are sequential, so that a listing takes no connections from a busy server's holders.
     async fn read(locks: &Locks, held: &'a [(LockName, HeldBy)]) -> Queues<'a> {
-        let (mut queues, started) = (Queues::default(), Instant::now());
+        let mut queues = Queues::default();
+        let started = Instant::now();
         for (name, space) in held.iter().map(|(name, by)| (name, by.share.space())) {
             if queues.waiters.contains_key(&(name, space)) {
                 continue;
@@ -71,7 +72,10 @@ pub(crate) async fn run(args: List, store_args: &StoreArgs) -> Result<(), Failur
     }
     let rows: Vec<_> = held.iter().map(|(name, by)| row(name, by)).collect();
     if !io::stdout().is_terminal() {
-        return rows.iter().try_for_each(|row| output::print(&row.join("\t")));
+        for row in &rows {
+            output::print(&row.join("\t"))?;
+        }
+        return Ok(());
     }
     if rows.is_empty() {
         let matching = if args.prefix.is_empty() { "" } else { " with this prefix" };
@@ -79,11 +83,15 @@ pub(crate) async fn run(args: List, store_args: &StoreArgs) -> Result<(), Failur
         output::print_notice(&format!("no lock{matching} is held in {store}"));
         return Ok(());
     }
-    let (queues, mut table) = (Queues::read(&locks, &held).await, with_header(rows));
+    let queues = Queues::read(&locks, &held).await;
+    let mut table = with_header(rows);
     let counts: Vec<_> = held.iter().map(|(name, by)| queues.of(name, by).map(<[HeldBy]>::len)).collect();
     if counts.iter().any(|count| *count != Some(0)) {
         let cells = counts.iter().map(|count| count.map_or_else(|| "?".to_owned(), |count| count.to_string()));
-        table.iter_mut().zip(std::iter::once("WAITERS".to_owned()).chain(cells)).for_each(|(row, cell)| row.push(cell));
+        table[0].push("WAITERS".to_owned());
+        for (row, cell) in table[1..].iter_mut().zip(cells) {
+            row.push(cell);
+        }
     }
     output::print(&output::table(&table))?;
     if let Some(notice) = &queues.notice {
@@ -104,7 +112,7 @@ fn row(name: &LockName, by: &HeldBy) -> Vec<String> {
         by.to_string()
     };
     let token = by.token.as_ref().map(|token| token.number().to_string()).unwrap_or_default();
-    let since = by.held_for.filter(|_| !by.vacant);
+    let since = if by.vacant { None } else { by.held_for };
     [name.to_string(), by.share.to_string(), who, time(since), time(by.remaining), token]
         .map(|cell| output::escape(&cell))
         .to_vec()
@@ -125,7 +133,8 @@ mod tests {
     fn list_is_aligned_in_columns() {
         let mut by = HeldBy::holder(Holder::from_u128(1));
         by.info = Some(HolderInfo::new("build-7", 4711, "nightly"));
-        (by.held_for, by.remaining) = (Some(Duration::from_secs(125)), Some(Duration::from_secs(28)));
+        by.held_for = Some(Duration::from_secs(125));
+        by.remaining = Some(Duration::from_secs(28));
         let names = ["a", "reports/nightly"].map(|name| LockName::new(name).unwrap());
         let table = crate::layout::table(&with_header(names.iter().map(|name| row(name, &by)).collect()), 80);
         let lines: Vec<_> = table.lines().collect();

@@ -61,7 +61,9 @@ async fn dispatch(cli: Cli) -> Result<ExitCode, Failure> {
     if cli.quiet {
         output::set_quiet();
     }
-    cli.likely_mistakes.iter().for_each(output::print_mistake);
+    for mistake in &cli.likely_mistakes {
+        output::print_mistake(mistake);
+    }
     let store = &cli.store;
     match cli.command {
         Command::Run(args) => return run::run(args, store).await,
@@ -116,7 +118,8 @@ async fn prepared_locks(store: &StoreArgs) -> Result<Locks, Failure> {
 }
 
 async fn open(store: &StoreArgs, wait: &mut Option<Duration>, must_exist: bool) -> Result<Locks, Failure> {
-    let (named, chosen) = (store::named(store)?, store::chosen(store)?);
+    let named = store::named(store)?;
+    let chosen = store::chosen(store)?;
     let locks = outage::retry(wait, async || {
         let connect = chosen.connect(&leasehold::registry())?.for_command();
         if must_exist { connect.existing() } else { connect }.await

@@ -19,7 +19,8 @@ pub(super) struct NameStatus {
 
 impl NameStatus {
     pub(super) async fn read(locks: &Locks, name: &LockName) -> Result<NameStatus, Error> {
-        let (held, waiting) = (holders::inspect(locks, name).await?, holders::waiters(locks, name).await);
+        let held = holders::inspect(locks, name).await?;
+        let waiting = holders::waiters(locks, name).await;
         let waiting = match waiting {
             Err(error) if error.is_retryable() => return Err(error),
             waiting => waiting,
@@ -49,7 +50,8 @@ impl NameStatus {
     pub(super) fn differs(&self, seen: &NameStatus) -> bool {
         let timeless = |by: &HeldBy| {
             let mut by = by.clone();
-            (by.held_for, by.remaining) = (None, None);
+            by.held_for = None;
+            by.remaining = None;
             by
         };
         let list = |by: &[HeldBy]| by.iter().map(timeless).collect::<Vec<_>>();

@@ -50,13 +50,13 @@ async fn read(locks: &Locks, name: &LockName, share: Share) -> Option<Vec<HeldBy
 /// no overtaking.
 fn blocking_waiter(mut ahead: Vec<HeldBy>, waiters: Vec<HeldBy>, share: Share) -> Option<HeldBy> {
     let first = waiters.first().cloned();
-    let mut blocking = waiters.into_iter().find(|waiter| {
+    let blocking = waiters.into_iter().find(|waiter| {
         ahead.push(waiter.clone());
         !admits(&ahead, share)
     });
-    blocking = blocking.or(first);
-    blocking.iter_mut().for_each(|waiter| waiter.ahead = None);
-    blocking
+    let mut waiter = blocking.or(first)?;
+    waiter.ahead = None;
+    Some(waiter)
 }
 
 fn admits(ahead: &[HeldBy], share: Share) -> bool {

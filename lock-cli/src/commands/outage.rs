@@ -73,7 +73,8 @@ mod tests {
             (None, None, false),
             (Some(Duration::ZERO), Some(Cause::ServerFull), false),
         ] {
-            let (mut wait, has_failed) = (limit, Cell::new(false));
+            let mut wait = limit;
+            let has_failed = Cell::new(false);
             let attempt = async || {
                 if has_failed.get() {
                     return Ok(());

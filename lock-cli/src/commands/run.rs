@@ -92,7 +92,10 @@ async fn enclosing_share(locks: &Locks, name: &LockName, space: Space) -> Result
 /// The warning for a wait that may depend on an enclosing run, which in turn waits for this one.
 async fn nesting_warning(locks: &Locks, names: &[LockName], args: &Run) -> Option<String> {
     // With --or, another name can end the wait.
-    for name in names.iter().filter(|_| args.or.is_empty()) {
+    if !args.or.is_empty() {
+        return None;
+    }
+    for name in names {
         let Ok(Some(share)) = enclosing_share(locks, name, args.share().space()).await else { continue };
         let is_strong_enough = share.limit() <= args.share().limit();
         let remedy = if !is_strong_enough {
@@ -133,7 +136,8 @@ type Acquiring = Pin<Box<dyn Future<Output = Result<Option<Holding>, Error>> + S
 fn acquire(locks: &Locks, names: &[LockName], args: &Run, blocker: &Blocker) -> Acquiring {
     macro_rules! acquire {
         ($builder:expr, $acquire:ident or $try_acquire:ident, $holding:expr) => {{
-            let (builder, holding) = ($builder, $holding);
+            let builder = $builder;
+            let holding = $holding;
             if args.try_once {
                 Box::pin(async move { Ok(builder.$try_acquire().await?.map(holding)) })
             } else {

@@ -15,7 +15,8 @@ const SHOWN_RUNS: usize = 7;
 
 /// Deletes the record of one period, those of a schedule, or a dead holder's mark.
 pub(crate) async fn clear(args: Clear, store_args: &StoreArgs) -> Result<ExitCode, Failure> {
-    let (name, locks) = (store::name(&args.name)?, super::locks(store_args).await?);
+    let name = store::name(&args.name)?;
+    let locks = super::locks(store_args).await?;
     let before = locks.runs(&name).await?;
     let (is_cleared, done, missing) = match (&args.schedule, args.period.unwrap_or_default()) {
         _ if args.abandoned => (

@@ -28,7 +28,8 @@ pub(crate) async fn run(args: Serve, store_args: &StoreArgs) -> Result<(), Failu
     let access = Access::new(&args)?;
     let expected = args.expect_job.iter().map(|name| store::name(name)).collect::<Result<Vec<_>, _>>()?;
     let profile = store::chosen(store_args)?;
-    let (url, mut signals) = (profile.store_url()?, Signals::new()?);
+    let url = profile.store_url()?;
+    let mut signals = Signals::new()?;
     let cannot_listen =
         |error| Failure::system(format!("cannot listen on {}: {error}; choose another with --listen", args.listen));
     let listener = TcpListener::bind(args.listen).map_err(cannot_listen)?;

@@ -20,14 +20,17 @@ pub(crate) async fn run(args: Status, store_args: &StoreArgs) -> Result<(), Fail
     let name = store::name(&args.name)?;
     let locks = super::locks(store_args).await?;
     let chosen = store::chosen(store_args)?;
-    let (store, old_store) = (store::describe(&chosen), store::describe_old(&chosen));
+    let store = store::describe(&chosen);
+    let old_store = store::describe_old(&chosen);
     if args.watch {
         let moving = old_store.map(|old| format!(", moving from {old}")).unwrap_or_default();
         let store = output::escape(&(store + &moving));
         return watch(&locks, &name, &store, args.json).await;
     }
     let status = NameStatus::read(&locks, &name).await?;
-    if let Some(notice) = status.notice().filter(|_| !args.json) {
+    if let Some(notice) = status.notice()
+        && !args.json
+    {
         output::print_notice(&notice);
     }
     let mut json = status.json();
@@ -46,7 +49,8 @@ pub(crate) async fn run(args: Status, store_args: &StoreArgs) -> Result<(), Fail
         text = format!("{text}\n\n{}", notes.join("\n"));
     }
     if old_store.is_some() {
-        (json["store"], json["move_from"]) = (store.as_str().into(), old_store.as_deref().into());
+        json["store"] = store.as_str().into();
+        json["move_from"] = old_store.as_deref().into();
     }
     let store = output::escape(&store);
     output::print(&match old_store {
@@ -70,7 +74,10 @@ async fn watch(locks: &Locks, name: &LockName, store: &str, json: bool) -> Resul
                 retry.note_answer();
                 let is_new = seen.as_ref().is_none_or(|seen| status.differs(seen));
                 let was_readable = seen.as_ref().and_then(NameStatus::notice).is_none();
-                if let Some(notice) = status.notice().filter(|_| was_readable && !json) {
+                if let Some(notice) = status.notice()
+                    && was_readable
+                    && !json
+                {
                     output::print_notice(&notice);
                 }
                 if is_live {

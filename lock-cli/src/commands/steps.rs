@@ -18,9 +18,11 @@ use crate::{output, store};
 
 /// Acquires the lock for a fixed TTL, and prints the holder ID.
 pub(crate) async fn acquire(args: Acquire, store_args: &StoreArgs) -> Result<(), Failure> {
-    let (name, store) = (store::name(&args.name)?, store::chosen(store_args)?);
+    let name = store::name(&args.name)?;
+    let store = store::chosen(store_args)?;
     store::require_persistent(&store)?;
-    let (ttl, wait) = (Some(args.ttl), args.wait.or(store.wait));
+    let ttl = Some(args.ttl);
+    let wait = args.wait.or(store.wait);
     let mut options = HoldOptions { ttl, wait, info: args.info, lock_delay: None, correctness: false, grace: None };
     let (mut lifecycle, locks) = Lifecycle::connect(&mut options, &store).await?;
     let acquired = detach(&locks, &name, &options, args.json, &mut lifecycle).await;

@@ -230,7 +230,8 @@ mod tests {
     fn named_holds(holds: impl IntoIterator<Item = (String, u64, Option<Vec<u8>>)>) -> Vec<String> {
         let holder = |(name, seconds, value): (String, u64, _)| {
             let mut by = HeldBy::default();
-            (by.held_for, by.value) = (Some(Duration::from_secs(seconds)), value);
+            by.held_for = Some(Duration::from_secs(seconds));
+            by.value = value;
             (LockName::new(name).unwrap(), by)
         };
         let mut metrics = Metrics::default();

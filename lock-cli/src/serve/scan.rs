@@ -145,7 +145,8 @@ mod tests {
 
     #[test]
     fn unrecorded_age_grows_until_the_holder_changes() {
-        let (mut first_seen, start) = (FirstSeen::default(), Instant::now());
+        let mut first_seen = FirstSeen::default();
+        let start = Instant::now();
         let ages = [(1, 0), (1, 5), (2, 10), (1, 15)].map(|(holder, seconds)| {
             let by = HeldBy::holder(Holder::from_u128(holder));
             let mut locks = HeldName::group(vec![(LockName::new("demo").unwrap(), by)], &[]);

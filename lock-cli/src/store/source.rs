@@ -133,7 +133,8 @@ pub(super) fn read_config(file: &Path) -> Result<Config, String> {
     }
     // Do not quote the offending line, which may contain a password.
     toml::from_str(&text).map_err(|error| {
-        let (span, message) = (error.span().unwrap_or_default(), error.message());
+        let span = error.span().unwrap_or_default();
+        let message = error.message();
         let line = 1 + text.bytes().take(span.start).filter(|byte| *byte == b'\n').count();
         let is_url = text.get(span).is_some_and(|value| resembles_store_url(value.trim_matches(['"', '\''])));
         let hint = if is_url { "; for a store URL, write url = \"URL\" under [locks.NAME]" } else { "" };
