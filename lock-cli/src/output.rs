@@ -210,7 +210,7 @@ pub(crate) fn json_of_waiters(name: &LockName, waiters: Option<&[HeldBy]>) -> Va
     waiters.map_or(Value::Null, |waiters| waiters.iter().map(|by| json_of(name, Some(by))).collect())
 }
 
-/// A holder or waiter as JSON. The fields are stable, and documented in `docs/reference/command.md`.
+/// A holder or waiter as JSON. The fields are stable, and documented in `docs/reference/json.md`.
 pub(crate) fn json_of(name: &LockName, by: Option<&HeldBy>) -> Value {
     let info = by.and_then(|by| by.info.as_ref());
     let text = |value: &Vec<u8>| String::from_utf8_lossy(value).into_owned();

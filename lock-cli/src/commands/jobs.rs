@@ -210,7 +210,7 @@ fn covered_problem(name: &LockName, job: &JobStatus, since: Duration) -> Option<
     None
 }
 
-/// One schedule, with the fields that `docs/reference/command.md` lists.
+/// One schedule, with the fields that `docs/reference/json.md` lists.
 pub(super) fn to_json(name: &LockName, job: &JobStatus) -> Value {
     let mut value = health_json(job);
     value["name"] = name.as_str().into();

@@ -59,7 +59,7 @@ impl NameStatus {
         all(self) != all(seen)
     }
 
-    /// One JSON object, with the fields that `docs/reference/command.md` lists.
+    /// One JSON object, with the fields that `docs/reference/json.md` lists.
     pub(super) fn json(&self) -> Value {
         let mut value = output::json_of(&self.name, self.held.first());
         value["holders"] = self.held.iter().map(|by| output::json_of(&self.name, Some(by))).collect();

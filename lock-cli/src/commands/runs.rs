@@ -94,7 +94,7 @@ pub(super) fn table(runs: &[RunRecord]) -> String {
     output::table(&std::iter::once(head).chain(runs.iter().take(SHOWN_RUNS).map(row)).collect::<Vec<_>>())
 }
 
-/// One run, with the fields that `docs/reference/command.md` lists.
+/// One run, with the fields that `docs/reference/json.md` lists.
 pub(super) fn json(run: &RunRecord) -> Value {
     json!({
         "period": run.period,
