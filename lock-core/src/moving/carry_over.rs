@@ -7,13 +7,12 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
-
 use super::Moving;
 use super::report::{CarryOverReport, Outcome};
 use super::sides::Side;
 use super::weaker;
 use crate::contract::listing::listing_step;
+use crate::erased;
 use crate::locks::{Guard, Lock, Locks};
 use crate::runtime;
 use crate::types::{Effect, Error, ErrorKind, HeldBy, LockName, Offer, Result, Space};
@@ -249,7 +248,7 @@ impl<'m> Pass<'m> {
                 .iter()
                 .map(|(name, _)| listing_step(self.moving.call_timeout, source.waiters(name, space)))
                 .collect();
-            for ((name, _), queue) in held.iter().zip(join_all(reads).await) {
+            for ((name, _), queue) in held.iter().zip(erased::join_all(reads).await) {
                 // This user may not be allowed to read the queue.
                 waiters.extend(queue.unwrap_or_default().into_iter().map(|waiter| (name.clone(), waiter)));
             }
@@ -260,7 +259,7 @@ impl<'m> Pass<'m> {
     async fn visit_all(&self, subject: Subject, names: Vec<LockName>, report: &mut CarryOverReport) -> Result<()> {
         for names in names.chunks(MAX_CONCURRENT_NAMES) {
             let visits: Vec<_> = names.iter().map(|name| self.visit(subject, name)).collect();
-            let outcomes = join_all(visits).await;
+            let outcomes = erased::join_all(visits).await;
             for (name, outcome) in names.iter().zip(outcomes) {
                 report.add(name, outcome?);
             }

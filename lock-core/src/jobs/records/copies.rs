@@ -7,8 +7,6 @@
 //! A process on one store leaves the counts as they are. If an item's presence contradicts its count, that process has
 //! added or removed it, which counts as one more change.
 
-use std::collections::BTreeMap;
-
 use serde::{Deserialize, Serialize};
 
 use crate::types::Holder;
@@ -79,8 +77,8 @@ impl Copies {
     }
 
     pub(super) fn has_same_counts(&self, other: &Copies) -> bool {
-        let counts = |copies: &Copies| copies.changes.iter().copied().collect::<BTreeMap<_, _>>();
-        counts(self) == counts(other)
+        // Each item occurs once, in any order.
+        self.changes.len() == other.changes.len() && self.changes.iter().all(|change| other.changes.contains(change))
     }
 
     /// Forgets the oldest deletions, except those of items that are still `stored`.

@@ -1,6 +1,5 @@
 //! [`RunId`]: which period a start belongs to, and which records are of the same period.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::record::{self, RunOutcome, RunRecord};
@@ -101,23 +100,30 @@ pub(in crate::jobs) fn adopt(schedule: &Schedule, runs: &mut [RunRecord]) {
 pub(in crate::jobs) fn take_runs_of(schedule: &Schedule, runs: &mut Vec<RunRecord>) -> Vec<RunRecord> {
     adopt(schedule, runs);
     // Comparing two schedules is slow, so each spelling is compared once.
-    let mut spellings = BTreeMap::new();
+    let mut spellings: Vec<(Option<String>, bool)> = Vec::new();
     let is_own = |run: &mut RunRecord| {
-        let is_same = spellings.entry(run.schedule.clone()).or_insert_with(|| names_schedule(run, schedule));
-        *is_same
+        if let Some((_, is_same)) = spellings.iter().find(|(text, _)| *text == run.schedule) {
+            return *is_same;
+        }
+        let is_same = names_schedule(run, schedule);
+        spellings.push((run.schedule.clone(), is_same));
+        is_same
     };
     runs.extract_if(.., is_own).collect()
 }
 
 /// The latest record of this schedule, apart from those of missed runs and of runs by hand.
 fn latest_run_of<'r>(schedule: &Schedule, runs: &'r [RunRecord]) -> Option<&'r RunRecord> {
-    let mut spellings = BTreeSet::new();
+    let mut spellings = Vec::new();
     for run in runs.iter().rev() {
         if run.outcome == RunOutcome::Missed || run.manual {
             continue;
         }
-        let is_new_spelling = spellings.insert(&run.schedule);
-        if is_new_spelling && names_schedule(run, schedule) {
+        if spellings.contains(&&run.schedule) {
+            continue;
+        }
+        spellings.push(&run.schedule);
+        if names_schedule(run, schedule) {
             return Some(run);
         }
     }

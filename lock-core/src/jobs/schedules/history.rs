@@ -2,7 +2,6 @@
 //!
 //! Starts, declarations and monitors all ask it which run stands for a planned time, so they agree.
 
-use std::collections::BTreeMap;
 use std::time::SystemTime;
 
 use super::definition::Definition;
@@ -21,13 +20,13 @@ pub(in crate::jobs) struct History<'a> {
     /// The terms of each other schedule of the name.
     others: Vec<Vec<Term>>,
     /// The definition for each spelling in the terms and records, because comparing two schedules is slow.
-    spellings: BTreeMap<&'a str, Option<&'a Definition>>,
+    spellings: Vec<(&'a str, Option<&'a Definition>)>,
 }
 
 impl<'a> History<'a> {
     pub(in crate::jobs) fn of(contents: &'a Contents, definition: &'a Definition) -> History<'a> {
         let terms = definition.terms();
-        let mut history = History { contents, definition, terms, others: Vec::new(), spellings: BTreeMap::new() };
+        let mut history = History { contents, definition, terms, others: Vec::new(), spellings: Vec::new() };
         if !history.has_changed() {
             return history;
         }
@@ -40,7 +39,9 @@ impl<'a> History<'a> {
             }
         }
         for text in texts {
-            history.spellings.entry(text).or_insert_with(|| contents.definitions.get(text));
+            if history.spellings.iter().all(|(known, _)| *known != text) {
+                history.spellings.push((text, contents.definitions.get(text)));
+            }
         }
         history
     }
@@ -50,8 +51,8 @@ impl<'a> History<'a> {
     }
 
     fn definition_of(&self, text: &str) -> Option<&'a Definition> {
-        match self.spellings.get(text) {
-            Some(definition) => *definition,
+        match self.spellings.iter().find(|(known, _)| *known == text) {
+            Some((_, definition)) => *definition,
             None => self.contents.definitions.get(text),
         }
     }

@@ -4,6 +4,7 @@ use std::time::{Duration, SystemTime};
 
 use serde::{Deserialize, Serialize};
 
+use crate::erased;
 use crate::jobs::calendar::{Interval, Schedule, StoredZone};
 use crate::jobs::records::record;
 use crate::jobs::records::span::Span;
@@ -105,6 +106,6 @@ impl Lineage {
                 None => self.terms.push(term),
             }
         }
-        self.terms.sort();
+        erased::sort_by(&mut self.terms, Ord::cmp);
     }
 }

@@ -12,6 +12,7 @@ use std::fmt;
 
 pub(crate) use self::parse::parse_host;
 use super::credentials::CredentialsProvider;
+use crate::erased;
 use crate::input::redact::{HIDDEN, is_secret, redact_value};
 use crate::quorum::{OpenQuorum, open_listed};
 use crate::types::{Error, Result};
@@ -264,7 +265,7 @@ impl StoreUrl {
     pub fn is_same_store(&self, other: &StoreUrl) -> bool {
         let address = |url: &StoreUrl| {
             let mut url = url.clone().with_standard_scheme();
-            url.hosts.sort();
+            erased::sort_by(&mut url.hosts, Ord::cmp);
             url.keys.retain(|key, _| {
                 !key.ends_with("_timeout") && !["password", "token", "session_token"].contains(&&**key)
             });
