@@ -2,6 +2,7 @@
 //! for `status`, `list` and `break`, and `changes` for `status` and `wait`.
 
 mod acquire;
+mod boxed;
 mod break_lock;
 mod changes;
 mod doctor;
@@ -39,6 +40,7 @@ use std::time::Duration;
 
 use leasehold::Locks;
 
+use self::boxed::{Boxed, boxed};
 use crate::cli::{Cli, Command, StoreArgs};
 use crate::failure::Failure;
 use crate::{logs, output, store};
@@ -66,31 +68,31 @@ async fn dispatch(cli: Cli) -> Result<ExitCode, Failure> {
     }
     let store = &cli.store;
     match cli.command {
-        Command::Run(args) => return run::run(args, store).await,
-        Command::Elect(args) => return elect::run(args, store).await,
-        Command::Leader(args) => return leader::run(args, store).await,
-        Command::Status(args) => status::run(args, store).await?,
-        Command::List(args) => list::run(args, store).await?,
-        Command::Jobs(args) => return jobs::run(args, store).await,
+        Command::Run(args) => return boxed(run::run(args, store)).await,
+        Command::Elect(args) => return boxed(elect::run(args, store)).await,
+        Command::Leader(args) => return boxed(leader::run(args, store)).await,
+        Command::Status(args) => boxed(status::run(args, store)).await?,
+        Command::List(args) => boxed(list::run(args, store)).await?,
+        Command::Jobs(args) => return boxed(jobs::run(args, store)).await,
         #[cfg(feature = "serve")]
-        Command::Serve(args) => serve::run(args, store).await?,
-        Command::Wait(args) => wait::run(args, store).await?,
-        Command::Acquire(args) => steps::acquire(args, store).await?,
-        Command::Extend(args) => steps::extend(args, store).await?,
-        Command::Release(args) => steps::release(args, store).await?,
+        Command::Serve(args) => boxed(serve::run(args, store)).await?,
+        Command::Wait(args) => boxed(wait::run(args, store)).await?,
+        Command::Acquire(args) => boxed(steps::acquire(args, store)).await?,
+        Command::Extend(args) => boxed(steps::extend(args, store)).await?,
+        Command::Release(args) => boxed(steps::release(args, store)).await?,
         Command::Completions(args) => generate::completions(&args)?,
         Command::Generate(args) => generate::run(&args)?,
-        Command::Break(args) => return break_lock::run(args, store).await,
-        Command::Clear(args) => return runs::clear(args, store).await,
+        Command::Break(args) => return boxed(break_lock::run(args, store)).await,
+        Command::Clear(args) => return boxed(runs::clear(args, store)).await,
         Command::Stores(args) => stores::run(args)?,
-        Command::Doctor(args) => return doctor::run(args, store).await,
+        Command::Doctor(args) => return boxed(doctor::run(args, store)).await,
         #[cfg(feature = "torture")]
-        Command::Torture(args) => return torture::run(args, store).await,
-        Command::Fence(command) => return fence::run(command).await,
-        Command::Init(args) => init::run(args, store).await?,
-        Command::Move(args) => move_store::run(args, store).await?,
-        Command::Prune(args) => prune::run(args, store).await?,
-        Command::Realm(args) => realm::run(args, store).await?,
+        Command::Torture(args) => return boxed(torture::run(args, store)).await,
+        Command::Fence(command) => return boxed(fence::run(command)).await,
+        Command::Init(args) => boxed(init::run(args, store)).await?,
+        Command::Move(args) => boxed(move_store::run(args, store)).await?,
+        Command::Prune(args) => boxed(prune::run(args, store)).await?,
+        Command::Realm(args) => boxed(realm::run(args, store)).await?,
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -117,16 +119,22 @@ async fn prepared_locks(store: &StoreArgs) -> Result<Locks, Failure> {
     }
 }
 
-async fn open(store: &StoreArgs, wait: &mut Option<Duration>, must_exist: bool) -> Result<Locks, Failure> {
-    let named = store::named(store)?;
-    let chosen = store::chosen(store)?;
-    let locks = outage::retry(wait, async || {
-        let connect = chosen.connect(&leasehold::registry())?.for_command();
-        if must_exist { connect.existing() } else { connect }.await
+fn open<'a>(
+    store: &'a StoreArgs,
+    wait: &'a mut Option<Duration>,
+    must_exist: bool,
+) -> Boxed<'a, Result<Locks, Failure>> {
+    boxed(async move {
+        let named = store::named(store)?;
+        let chosen = store::chosen(store)?;
+        let locks = outage::retry(wait, async || {
+            let connect = chosen.connect(&leasehold::registry())?.for_command();
+            if must_exist { connect.existing() } else { connect }.await
+        })
+        .await?;
+        if let Some(named) = named {
+            store::require_persistent(&named)?;
+        }
+        Ok(OPENED.get_or_init(|| locks).clone())
     })
-    .await?;
-    if let Some(named) = named {
-        store::require_persistent(&named)?;
-    }
-    Ok(OPENED.get_or_init(|| locks).clone())
 }

@@ -6,6 +6,7 @@ use leasehold::Error;
 use leasehold::internal::{Retry, is_server_full};
 use tokio::time::Instant;
 
+use super::boxed::{Boxed, boxed};
 use crate::failure;
 
 /// Returns the delay before repeating a call that `began` then, or the error with which the command ends.
@@ -21,7 +22,7 @@ pub(super) async fn retry<T>(
     wait: &mut Option<Duration>,
     attempt: impl AsyncFn() -> Result<T, Error>,
 ) -> Result<T, Error> {
-    repeat(Retry::new(*wait), wait, attempt).await
+    boxed(repeat(Retry::new(*wait), wait, &|| boxed(attempt()))).await
 }
 
 /// Like [`retry`], for a call that has succeeded before. A refusal of access may then be temporary too.
@@ -29,13 +30,13 @@ pub(super) async fn retry_with_access<T>(
     wait: &mut Option<Duration>,
     attempt: impl AsyncFn() -> Result<T, Error>,
 ) -> Result<T, Error> {
-    repeat(Retry::new(*wait).had_access(true), wait, attempt).await
+    boxed(repeat(Retry::new(*wait).had_access(true), wait, &|| boxed(attempt()))).await
 }
 
-async fn repeat<T>(
+async fn repeat<'a, T>(
     mut retry: Retry,
     wait: &mut Option<Duration>,
-    attempt: impl AsyncFn() -> Result<T, Error>,
+    attempt: &dyn Fn() -> Boxed<'a, Result<T, Error>>,
 ) -> Result<T, Error> {
     let started = Instant::now();
     let limit = *wait;
