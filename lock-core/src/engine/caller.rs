@@ -8,11 +8,11 @@
 //! Neither ever decides a grant, so exclusion does not depend on them.
 
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
 use super::lifecycle::Lifecycle;
-use super::small_map::SmallMap;
 use crate::contract::Claim;
 use crate::sync::locked;
 
@@ -61,7 +61,7 @@ impl Scope {
 /// The guards of one handle that no form of `run` owns.
 #[derive(Default)]
 pub(crate) struct Guards {
-    claims: Mutex<SmallMap<Caller, Claim>>,
+    claims: Mutex<BTreeMap<Caller, Claim>>,
     added: AtomicU64,
 }
 
@@ -100,7 +100,7 @@ impl Guards {
     /// Notes that the caller holds this lease, and returns the key for [`remove`](Guards::remove).
     pub(crate) fn add(&self, claim: &Claim) -> Caller {
         let key = Caller { owner: Owner::current(), sequence: self.added.fetch_add(1, Ordering::Relaxed) };
-        locked(&self.claims).add(key, claim.clone());
+        locked(&self.claims).insert(key, claim.clone());
         key
     }
 
@@ -112,6 +112,6 @@ impl Guards {
     /// since then belongs to another future.
     pub(super) fn any(&self, caller: Caller, matches: impl Fn(&Claim) -> bool) -> bool {
         let first = Caller { sequence: 0, ..caller };
-        locked(&self.claims).values_in(first..caller).any(matches)
+        locked(&self.claims).range(first..caller).any(|(_, claim)| matches(claim))
     }
 }

@@ -33,7 +33,6 @@ mod renewal_round;
 mod request;
 mod reused_holders;
 mod shared;
-mod small_map;
 mod task;
 mod timers;
 mod waiting;

@@ -41,7 +41,6 @@
 
 mod admission;
 mod handover;
-mod key;
 mod local_turn;
 mod place;
 mod wait_mode;

@@ -1,5 +1,7 @@
 //! [`WaitQueues`]: the waiters of this process, one queue per name.
 
+use std::collections::HashMap;
+use std::collections::hash_map::Entry;
 use std::future::poll_fn;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
@@ -8,7 +10,6 @@ use std::time::Duration;
 
 use super::admission::{Admission, Departure, Wakeups};
 use super::handover::{Handover, Terms};
-use super::key::{Key, KeyMap};
 use super::local_turn::LocalTurn;
 use super::wait_mode::WaitMode;
 use crate::contract::{Claim, Contention, PollInterval, Session};
@@ -17,12 +18,27 @@ use crate::internal::Retry;
 use crate::sync::locked;
 use crate::types::{Clock, Error, HeldBy, Holder, LockName, Moment, Result, Share, Space, WaitStyle};
 
+/// An empty table with room for more names than this is freed.
+const MAX_IDLE_CAPACITY: usize = 1024;
+
 /// The acquires of this process that are prepared to wait, from their arrival until they leave.
 pub(crate) struct WaitQueues {
     clock: Clock,
-    by_name: Mutex<KeyMap<Callers>>,
+    by_name: Mutex<HashMap<Key, Callers>>,
     /// The number of names with a [`WaitQueue`]. While it is zero, a release has nobody to tell.
     queued_names: AtomicUsize,
+}
+
+#[derive(Clone, PartialEq, Eq, Hash)]
+struct Key {
+    space: Space,
+    name: LockName,
+}
+
+impl Key {
+    fn new(space: Space, name: &LockName) -> Key {
+        Key { space, name: name.clone() }
+    }
 }
 
 /// The callers for one name.
@@ -88,7 +104,7 @@ pub(in crate::engine) struct Ticket<'q> {
 
 impl WaitQueues {
     pub(in crate::engine) fn new(clock: Clock) -> WaitQueues {
-        WaitQueues { clock, by_name: Mutex::new(KeyMap::new()), queued_names: AtomicUsize::new(0) }
+        WaitQueues { clock, by_name: Mutex::default(), queued_names: AtomicUsize::new(0) }
     }
 
     fn has_queues(&self) -> bool {
@@ -100,11 +116,11 @@ impl WaitQueues {
         let share = wanted.share;
         let terms = wanted.terms();
         let mut queues = locked(&self.by_name);
-        let key = queues.key(share.space(), &wanted.name);
-        let number = match queues.get_mut(&key) {
-            Some(callers) => callers.queue(self).waiters.join(share, terms),
-            None => {
-                queues.insert(key.clone(), Callers::Alone { share, terms, waker: None });
+        let key = Key::new(share.space(), &wanted.name);
+        let number = match queues.entry(key.clone()) {
+            Entry::Occupied(callers) => callers.into_mut().queue(self).waiters.join(share, terms),
+            Entry::Vacant(entry) => {
+                entry.insert(Callers::Alone { share, terms, waker: None });
                 0
             }
         };
@@ -113,7 +129,7 @@ impl WaitQueues {
 
     /// True if a caller of this process waits for this name.
     pub(crate) fn has_waiters(&self, name: &LockName, space: Space) -> bool {
-        locked(&self.by_name).find(space, name).is_some()
+        locked(&self.by_name).contains_key(&Key::new(space, name))
     }
 
     /// Ready if the parked waiters of a semaphore cannot be served while their caller keeps `held` permits. They send
@@ -123,7 +139,7 @@ impl WaitQueues {
             return Poll::Pending;
         }
         let mut queues = locked(&self.by_name);
-        let Some(Callers::Queue(queue)) = queues.find(Space::Permits, name) else { return Poll::Pending };
+        let Some(Callers::Queue(queue)) = queues.get_mut(&Key::new(Space::Permits, name)) else { return Poll::Pending };
         if queue.is_blocked_by(held) {
             return Poll::Ready(());
         }
@@ -141,7 +157,7 @@ impl WaitQueues {
         if !claim.deadline().is_over() {
             return;
         }
-        let Some(Callers::Queue(queue)) = queues.find(claim.share().space(), claim.name()) else {
+        let Some(Callers::Queue(queue)) = queues.get_mut(&Key::new(claim.share().space(), claim.name())) else {
             return;
         };
         if let Some(turn) = &mut queue.turn {
@@ -155,7 +171,7 @@ impl WaitQueues {
             return;
         }
         let mut queues = locked(&self.by_name);
-        let Some(Callers::Queue(queue)) = queues.find(space, name) else { return };
+        let Some(Callers::Queue(queue)) = queues.get_mut(&Key::new(space, name)) else { return };
         // Otherwise the store notifies the right waiter itself.
         if queue.takes_turns() {
             queue.waiters.wake_first_head();
@@ -270,7 +286,7 @@ impl Ticket<'_> {
         let result = action(queue);
         if queue.waiters.is_empty() {
             self.queues.queued_names.fetch_sub(1, Ordering::SeqCst);
-            queues.remove(&self.key);
+            remove_name(&mut queues, &self.key);
         }
         result
     }
@@ -419,9 +435,9 @@ impl Ticket<'_> {
     /// Leaves and returns true if the name has needed no queue.
     pub(super) fn leave_if_alone(&self) -> bool {
         let mut queues = locked(&self.queues.by_name);
-        let is_alone = matches!(queues.get_mut(&self.key), Some(Callers::Alone { .. }));
+        let is_alone = matches!(queues.get(&self.key), Some(Callers::Alone { .. }));
         if is_alone {
-            queues.remove(&self.key);
+            remove_name(&mut queues, &self.key);
         }
         is_alone
     }
@@ -432,6 +448,13 @@ impl Ticket<'_> {
             queue.wake_collector();
             queue.waiters.remove(self.number, departure, claims)
         })
+    }
+}
+
+fn remove_name(queues: &mut HashMap<Key, Callers>, key: &Key) {
+    queues.remove(key);
+    if queues.is_empty() && queues.capacity() > MAX_IDLE_CAPACITY {
+        queues.shrink_to_fit();
     }
 }
 
