@@ -1,12 +1,11 @@
 //! [`acquire`]: the first request of an acquisition, which is all that a free lock needs.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use super::pending::{Answer, Grant, Pending};
 use super::queue::Place;
-use super::request::{AcquireRequest, WaitLimit};
+use super::request::{AcquireRequest, Releases, WaitLimit};
 use super::shared::Engine;
 use super::waiting::WaitingAcquire;
 use crate::observe;
@@ -20,7 +19,7 @@ pub(crate) async fn acquire(engine: &Arc<Engine>, wanted: &AcquireRequest) -> Re
     let is_single_attempt = matches!(wanted.wait_limit, WaitLimit::None | WaitLimit::For(Duration::ZERO));
     if is_single_attempt
         && let Some(releases) = wanted.awaits
-        && engine.withdrawing.load(Ordering::Acquire) > 0
+        && engine.withdrawals.has_unsettled(Releases::All)
     {
         // A guard that this process has dropped must not cause a refusal. If its release hangs, the request reports
         // what the store says.

@@ -16,6 +16,7 @@
 //! | `timers` | the order in which sessions are due |
 //! | `limits` | leases that are released at a fixed deadline |
 //! | `renewal_round` | one renewal call, for one batch |
+//! | `withdrawals` | the states of withdrawals, and who waits for them |
 //! | `withdrawal` | releasing whatever a claim may hold |
 //! | `withdrawal_state` | withdrawals that wait for the task, which a single attempt to acquire lets go first |
 //! | `reused_holders` | the order of the claims of a caller-supplied holder |
@@ -38,6 +39,7 @@ mod timers;
 mod waiting;
 mod withdrawal;
 mod withdrawal_state;
+mod withdrawals;
 
 use std::sync::Arc;
 use std::time::Duration;

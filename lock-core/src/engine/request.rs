@@ -89,7 +89,7 @@ impl AcquireRequest {
 /// Callback of [`Lock::on_wait`](crate::Lock::on_wait).
 pub(crate) type OnWait = Arc<dyn Fn(&HeldBy) + Send + Sync>;
 
-/// Which of a name's background releases a caller waits for.
+/// Which releases a caller waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Releases {
     All,

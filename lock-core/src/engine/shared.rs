@@ -1,16 +1,15 @@
 //! [`Engine`]: the state that all locks of one `Locks` share.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use tokio::sync::{Notify, Semaphore};
+use tokio::sync::Notify;
 use tracing::instrument::WithSubscriber as _;
 
-use super::call::Progress;
 use super::caller::{Guards, Scope};
 use super::lifecycle::{Lifecycle, Phase};
 use super::limits::Limits;
@@ -18,15 +17,13 @@ use super::queue::WaitQueues;
 use super::request::{AcquireRequest, Releases};
 use super::reused_holders::ReusedHolders;
 use super::timers::Timers;
-use super::withdrawal_state::{Dropped, SentRequest, WithdrawalState};
+use super::withdrawal_state::{SentRequest, WithdrawalState};
+use super::withdrawals::Withdrawals;
 use crate::contract::{Claim, LockStore, Session};
 use crate::observe::{Meter, Outage, Verb, store_kind};
 use crate::runtime;
 use crate::sync::locked;
 use crate::types::{Clock, Effect, Error, ErrorKind, Holder, HolderInfo, LockName, LossReason, Moment, Result};
-
-/// Maximum number of background releases in flight at once.
-const MAX_BACKGROUND_RELEASES: usize = 256;
 
 /// The timeout for closing the store.
 const STORE_CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -48,7 +45,6 @@ pub(crate) struct Engine {
     pub(crate) queues: WaitQueues,
     pub(crate) guards: Guards,
     pub(super) holders: Arc<ReusedHolders>,
-    pub(super) dropped: Arc<Dropped>,
     /// The warning that the store can stretch a minimum hold has been logged.
     pub(crate) has_reported_hold: AtomicBool,
     /// A run record has been updated, so this user has had access to them.
@@ -57,23 +53,13 @@ pub(crate) struct Engine {
     pub(super) has_reported_ttl: AtomicBool,
     pub(super) timers: Mutex<Timers>,
     pub(super) limits: Mutex<Limits>,
-    pub(super) withdrawals: Mutex<VecDeque<WithdrawalState>>,
-    /// Number of withdrawals that closing waits for.
-    pub(super) withdrawing: AtomicUsize,
-    /// Number of those withdrawals that release a guard's lease.
-    pub(super) releasing: AtomicUsize,
-    /// A lease's release has ended without the store's confirmation.
-    pub(super) has_failed_release: AtomicBool,
+    pub(super) withdrawals: Withdrawals,
     /// Number of acquisitions that have neither a lease nor an error yet.
     acquiring: AtomicUsize,
     /// Claims of the acquisitions that wait. They are ordered, so that a seeded test repeats exactly.
     pub(super) waiters: Mutex<BTreeMap<Holder, Claim>>,
-    /// Notified when `withdrawing`, `releasing` or `acquiring` reaches zero.
-    pub(super) settled: Notify,
-    /// Tracks the responses to releases.
-    pub(super) releases: Progress,
-    /// Permits for background releases.
-    pub(super) turns: Semaphore,
+    /// Notified when `acquiring` reaches zero.
+    acquisitions_ended: Notify,
     /// Wakes the task: there is new work.
     pub(super) work: Notify,
     /// True from the spawning of the task until it is dropped, so that there is at most one.
@@ -118,21 +104,15 @@ impl Engine {
             meter,
             guards: Guards::default(),
             holders: Arc::default(),
-            dropped: Arc::default(),
             has_reported_hold: AtomicBool::new(false),
             has_updated_runs: AtomicBool::new(false),
             has_reported_ttl: AtomicBool::new(false),
             timers: Mutex::default(),
             limits: Mutex::default(),
-            withdrawals: Mutex::default(),
-            withdrawing: AtomicUsize::new(0),
-            releasing: AtomicUsize::new(0),
-            has_failed_release: AtomicBool::new(false),
+            withdrawals: Withdrawals::new(),
             acquiring: AtomicUsize::new(0),
             waiters: Mutex::default(),
-            settled: Notify::new(),
-            releases: Progress::default(),
-            turns: Semaphore::new(MAX_BACKGROUND_RELEASES),
+            acquisitions_ended: Notify::new(),
             work: Notify::new(),
             runs: AtomicBool::new(false),
             lifecycle: Arc::default(),
@@ -202,7 +182,7 @@ impl Engine {
     /// Refuses new acquisitions, and waits up to the call timeout for the others to end.
     pub(crate) async fn end_acquisitions(self: &Arc<Self>) {
         self.lifecycle.advance(Phase::Closed);
-        let ended = self.drained(&self.acquiring);
+        let ended = self.acquisitions_drained();
         if tokio::time::timeout(self.call_timeout, ended).await.is_err() {
             self.withdraw_waiters();
         }
@@ -210,7 +190,7 @@ impl Engine {
 
     /// Waits until all dropped guards are released, and closes the store.
     pub(crate) async fn close_store(self: &Arc<Self>) {
-        self.drained(&self.withdrawing).await;
+        self.withdrawals.drained(Releases::All, || self.ensure_running()).await;
         // A store that cannot close in time loses nothing.
         let limit = self.call_timeout.min(STORE_CLOSE_TIMEOUT);
         let _ = tokio::time::timeout(limit, self.store.close()).await;
@@ -218,26 +198,25 @@ impl Engine {
 
     /// Completes when no release of a lease is pending.
     pub(crate) async fn releases_ended(self: &Arc<Self>) {
-        self.drained(&self.releasing).await;
+        self.withdrawals.drained(Releases::OfGuards, || self.ensure_running()).await;
     }
 
     /// True if the release of a lease is pending, or has been given up.
     pub(crate) fn has_unconfirmed_release(&self) -> bool {
-        // The count is read first, because a release sets the flag before it stops counting.
-        self.releasing.load(Ordering::Acquire) > 0 || self.has_failed_release.load(Ordering::Acquire)
+        self.withdrawals.has_unconfirmed_release()
     }
 
-    /// Completes when `count` is zero.
-    async fn drained(self: &Arc<Self>, count: &AtomicUsize) {
+    /// Completes when no acquisition is under way.
+    async fn acquisitions_drained(self: &Arc<Self>) {
         loop {
             // Subscribed before the check, so that a change in between is not missed.
-            let settled = self.settled.notified();
-            if count.load(Ordering::SeqCst) == 0 {
+            let ended = self.acquisitions_ended.notified();
+            if self.acquiring.load(Ordering::SeqCst) == 0 {
                 return;
             }
             // The task may have ended with its runtime, and left withdrawals behind.
             self.ensure_running();
-            settled.await;
+            ended.await;
         }
     }
 
@@ -344,49 +323,29 @@ impl Engine {
 
     /// Withdraws `claim` in the background, after finishing the `request` that is in flight.
     pub(crate) fn withdraw(self: &Arc<Self>, claim: Claim, request: Option<SentRequest>) {
-        let state = self.begin_withdrawal(claim, request, false, self.clock.now());
+        let state = self.withdrawals.begin(claim, request, false, self.clock.now());
         self.withdraw_in_background(state);
     }
 
     /// Releases a guard's lease in the background. A shutdown spends its grace period on it.
     pub(crate) fn release_lease(self: &Arc<Self>, claim: Claim) {
-        let state = self.begin_withdrawal(claim, None, true, self.clock.now());
+        let state = self.withdrawals.begin(claim, None, true, self.clock.now());
         self.withdraw_in_background(state);
     }
 
     fn withdraw_in_background(self: &Arc<Self>, mut state: WithdrawalState) {
-        // After a call without an answer, waiting would only delay the next error.
-        if !state.claim.is_in_doubt() {
-            state.first_attempt = Some(self.dropped.add(state.name(), state.is_lease));
-        }
+        self.withdrawals.hold_back_tries(&mut state);
         self.resume_withdrawal(state);
     }
 
     /// True if a background release of `name` has not had its first attempt.
     pub(crate) fn is_releasing(&self, name: &LockName) -> bool {
-        self.dropped.is_pending(name)
+        self.withdrawals.is_releasing(name)
     }
 
     /// Waits, for at most the call timeout, until these background releases of `name` have had their first attempt.
     pub(super) async fn finish_dropped(&self, name: &LockName, releases: Releases) {
-        let _ = tokio::time::timeout(self.call_timeout, self.dropped.attempted(name, releases)).await;
-    }
-
-    /// Starts a withdrawal. Closing waits for it from now on.
-    pub(super) fn begin_withdrawal(
-        &self,
-        claim: Claim,
-        request: Option<SentRequest>,
-        is_lease: bool,
-        now: Moment,
-    ) -> WithdrawalState {
-        self.withdrawing.fetch_add(1, Ordering::AcqRel);
-        let mut state = WithdrawalState::new(claim, request, is_lease, now);
-        if state.is_lease {
-            self.releasing.fetch_add(1, Ordering::AcqRel);
-        }
-        state.delay_holder_if_retired(now);
-        state
+        let _ = tokio::time::timeout(self.call_timeout, self.withdrawals.attempted(name, releases)).await;
     }
 
     /// Hands a withdrawal to the task.
@@ -395,7 +354,7 @@ impl Engine {
         if !state.settled && state.releasing.is_none() {
             state.releasing = self.holders.begin_release(&state.claim).ok();
         }
-        locked(&self.withdrawals).push_back(state);
+        self.withdrawals.enqueue(state);
         self.work.notify_one();
         self.ensure_running();
     }
@@ -415,7 +374,7 @@ impl Engine {
     }
 
     pub(super) fn has_work(&self) -> bool {
-        !locked(&self.timers).is_idle() || self.withdrawing.load(Ordering::Acquire) > 0
+        !locked(&self.timers).is_idle() || self.withdrawals.has_unsettled(Releases::All)
     }
 }
 
@@ -437,7 +396,7 @@ impl Drop for AcquireCount<'_> {
         let acquiring = self.engine.acquiring.fetch_sub(1, Ordering::SeqCst);
         // Only closing waits for this count, so an open engine skips the notification.
         if acquiring == 1 && self.engine.is_closed() {
-            self.engine.settled.notify_waiters();
+            self.engine.acquisitions_ended.notify_waiters();
         }
     }
 }

@@ -83,8 +83,7 @@ impl EngineTask {
     }
 
     fn start_withdrawals(&self, tasks: &mut JoinSet<()>) {
-        let waiting_withdrawals = std::mem::take(&mut *locked(&self.engine.withdrawals));
-        for state in waiting_withdrawals {
+        for state in self.engine.withdrawals.take_queued() {
             let span = tracing::debug_span!("withdraw", leasehold.lock.name = %state.name());
             let withdrawal = Withdrawal::resume(&self.engine, state).finish();
             tasks.spawn(withdrawal.instrument(span).with_current_subscriber());

@@ -7,6 +7,7 @@ use std::time::Duration;
 use super::call::answer_within;
 use super::shared::Engine;
 use super::withdrawal_state::{Calls, WithdrawalState};
+use super::withdrawals::Settlement;
 use crate::contract::{Attempt, Claim, ReleaseOutcome, StoreCall};
 use crate::internal::{Backoff, RELEASE_RETRY_TIME, Retry, final_error, freed_unverified};
 use crate::observe::{self, Verb};
@@ -19,14 +20,7 @@ use crate::types::{Error, ErrorKind, FencingToken, Moment, Result};
 /// continues the withdrawal. If the engine's runtime has ended, the state waits there for the next
 /// one.
 ///
-/// It passes through these states, and never goes back:
-///
-/// | state | what it does | closing waits for it |
-/// |---|---|---|
-/// | requesting | finishes the request in flight, which a release could overtake | yes |
-/// | releasing | repeats the release until the store answers | yes |
-/// | settled | repeats the release against late requests, and waits for `quiet_at` | no |
-/// | done | nothing; dropping it marks the claim as withdrawn | no |
+/// The [`withdrawals`](super::withdrawals) module lists its states.
 pub(crate) struct Withdrawal {
     engine: Arc<Engine>,
     state: WithdrawalState,
@@ -50,7 +44,7 @@ pub(crate) enum ReleaseWait {
 impl Withdrawal {
     /// Starts to withdraw `claim` as part of the caller's own future.
     pub(crate) fn start(engine: &Arc<Engine>, claim: Claim, is_lease: bool, now: Moment) -> Withdrawal {
-        let state = engine.begin_withdrawal(claim, None, is_lease, now);
+        let state = engine.withdrawals.begin(claim, None, is_lease, now);
         Withdrawal { engine: engine.clone(), state, in_background: false, done: false }
     }
 
@@ -173,7 +167,7 @@ impl Withdrawal {
         }
         if let Some(quiet_at) = self.state.quiet_at {
             // Settled before the sleep, which must delay only a new claim of this holder, and not closing.
-            self.stop_retrying();
+            self.settle(Settlement::GaveUp);
             self.engine.clock.sleep_until(quiet_at).await;
         }
         self.done = true;
@@ -226,7 +220,7 @@ impl Withdrawal {
     /// flight at once.
     async fn attempt_in_turn(&mut self) -> Result<ReleaseOutcome> {
         let engine = self.engine.clone();
-        let _permit = engine.turns.acquire().await;
+        let _permit = engine.withdrawals.turn().await;
         self.attempt().await
     }
 
@@ -234,7 +228,7 @@ impl Withdrawal {
     async fn attempt(&mut self) -> Result<ReleaseOutcome> {
         if self.state.releasing.is_none() && self.engine.holders.is_used() {
             let Ok(releasing) = self.engine.holders.begin_release(&self.state.claim) else {
-                self.settle();
+                self.settle(Settlement::Confirmed);
                 return Ok(ReleaseOutcome::NotHeld);
             };
             self.state.releasing = Some(releasing);
@@ -263,7 +257,7 @@ impl Withdrawal {
         let call = claim.meter().call(Verb::Release);
         // A background retry is a new call. Its answer must not count as progress on the earlier ones.
         let sent = if self.in_background { engine.clock.now() } else { self.state.began };
-        let answer = engine.releases.answer_within(engine.call_timeout, "a release", sent, release).await;
+        let answer = engine.withdrawals.progress().answer_within(engine.call_timeout, "a release", sent, release).await;
         call.ended(answer.as_ref());
         self.state.calls.release = None;
 
@@ -280,7 +274,7 @@ impl Withdrawal {
                 if *outcome == ReleaseOutcome::Held || !claim.is_retired() {
                     self.engine.queues.wake_head(claim.name(), claim.share().space());
                 }
-                self.settle();
+                self.settle(Settlement::Confirmed);
             }
             Err(error) => self.engine.outage.release_failed(claim.observed(), error),
         }
@@ -291,30 +285,11 @@ impl Withdrawal {
         self.state.is_lease && !self.state.settled
     }
 
-    /// Settles the withdrawal, whether or not the store has answered.
-    fn stop_retrying(&mut self) {
-        if self.is_unreleased_lease() {
-            self.engine.has_failed_release.store(true, Ordering::Release);
-        }
-        self.settle();
-    }
-
-    /// Stops counting this withdrawal among those that closing waits for.
-    fn settle(&mut self) {
-        if self.state.settled {
-            return;
-        }
-        self.state.settled = true;
-        // This count goes first, so that it is zero once closing has ended.
-        let was_last_lease = self.state.is_lease && self.engine.releasing.fetch_sub(1, Ordering::SeqCst) == 1;
-        let unsettled = self.engine.withdrawing.fetch_sub(1, Ordering::SeqCst);
-        debug_assert!(unsettled > 0, "each withdrawal is counted once, until it is settled");
-        // Only closing waits for these counts, so an open engine skips the notification.
-        if (unsettled == 1 || was_last_lease) && self.engine.is_closed() {
-            self.engine.settled.notify_waiters();
-        }
+    /// Stops counting this withdrawal among those that closing waits for. Only the first call has an effect.
+    fn settle(&mut self, how: Settlement) {
+        let was_last = self.engine.withdrawals.settle(&mut self.state, how);
         // A guard may outlive the last handle. The task then waits only for its release, and has no timer left.
-        if unsettled == 1 && self.engine.abandoned.load(Ordering::SeqCst) {
+        if was_last && self.engine.abandoned.load(Ordering::SeqCst) {
             self.engine.work.notify_one();
         }
     }
@@ -349,7 +324,7 @@ impl Drop for Withdrawal {
     fn drop(&mut self) {
         if self.done {
             self.state.claim.settle();
-            self.stop_retrying();
+            self.settle(Settlement::GaveUp);
             return;
         }
         let mut calls = std::mem::take(&mut self.state.calls);
