@@ -21,8 +21,8 @@ pub(crate) struct AcquireRequest {
     pub(crate) lock_delay: Duration,
     pub(crate) fixed: bool,
     pub(crate) wait_limit: WaitLimit,
-    /// The part of the caller's limit that earlier steps of its call have used. `wait_limit` is the rest.
-    pub(crate) waited: Duration,
+    /// The limit of the whole call, which an error names. Earlier steps may have left less of it for `wait_limit`.
+    pub(crate) call_limit: Duration,
     /// The background releases that a single attempt lets go first, if any.
     pub(crate) awaits: Option<Releases>,
     /// True if it outlasts any outage, unless it has a wait limit.

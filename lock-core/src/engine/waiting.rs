@@ -446,8 +446,7 @@ impl<'e> WaitingAcquire<'e> {
 
     fn contended(&self, claim: &Claim, by: HeldBy) -> Error {
         observe::contended(claim.observed());
-        let limit = self.wanted.waited.saturating_add(self.limit());
-        not_free(claim.name(), by, limit)
+        not_free(claim.name(), by, self.wanted.call_limit)
     }
 }
 

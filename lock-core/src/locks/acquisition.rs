@@ -10,6 +10,7 @@ use super::guard::sealed::Held;
 use super::handle::EngineHandle;
 use super::held_lease::{HeldLease, check_value};
 use super::options::LockOptions;
+use super::step::{Role, Step};
 use crate::engine::{AcquireRequest, WaitLimit, acquire};
 use crate::types::{Error, Expiry, Guarantees, LockName, Offer, Offers, Result, Share};
 use crate::{observe, runtime};
@@ -27,26 +28,40 @@ pub(super) struct Acquisition<'a> {
 impl Acquisition<'_> {
     /// Acquires the share, waiting up to the configured limit.
     pub(super) fn acquire<T: Held>(self) -> impl Future<Output = Result<T>> + Send + 'static + use<T> {
+        let step = Step::within(self.options.wait, Role::Whole);
+        self.acquire_as(step)
+    }
+
+    /// Acquires the share as one step of a call, waiting until that call's deadline.
+    pub(super) fn acquire_as<T: Held>(self, step: Step) -> impl Future<Output = Result<T>> + Send + 'static + use<T> {
         let expect_lease = |lease: Option<T>| lease.expect("BUG: an acquire that waits ends with a lease or an error");
-        self.start(self.options.wait_limit(), expect_lease)
+        self.start(step.time_left, step, expect_lease)
     }
 
     /// Acquires the share without waiting.
     pub(super) fn try_acquire<T: Held>(self) -> impl Future<Output = Result<Option<T>>> + Send + 'static + use<T> {
-        self.start(WaitLimit::None, |lease| lease)
+        self.try_as(Step::of_try(Role::Whole))
+    }
+
+    /// Acquires the share as one step of a call, without waiting.
+    pub(super) fn try_as<T: Held>(
+        self,
+        step: Step,
+    ) -> impl Future<Output = Result<Option<T>>> + Send + 'static + use<T> {
+        self.start(WaitLimit::None, step, |lease| lease)
     }
 
     /// `finish` converts the result. Wrapping the future instead would copy it on every acquire.
     fn start<T: Held, R: 'static>(
         &self,
         wait_limit: WaitLimit,
+        step: Step,
         finish: fn(Option<T>) -> R,
     ) -> impl Future<Output = Result<R>> + Send + 'static + use<T, R> {
-        let wanted = self.request(wait_limit);
+        let wanted = self.request(wait_limit, step);
         let owner = self.owner.clone();
         let class = self.options.class;
-        let LockOptions { starts_times, hold_at_least, at_most, write_mark, .. } = *self.options;
-        let call_limit = if self.options.precedes_wait { self.options.wait_limit() } else { wait_limit };
+        let LockOptions { hold_at_least, at_most, write_mark, .. } = *self.options;
         async move {
             let mut wanted = wanted?;
             // Without this, a caller's loop over a store that answers at once would starve other tasks.
@@ -73,17 +88,17 @@ impl Acquisition<'_> {
             // A shutdown on another thread may have found no lease just before this one was counted.
             owner.engine().check_open_for(&wanted)?;
             let lease = match mark {
-                Some((write, started)) => runtime::on_any_runtime(write(lease, call_limit, started)).await?,
+                Some((write, started)) => runtime::on_any_runtime(write(lease, step.time_left, started)).await?,
                 None => lease,
             };
-            if starts_times {
+            if step.starts_hold_times() {
                 lease.start_times(hold_at_least, at_most);
             }
             Ok(finish(Some(T::of(lease)?)))
         }
     }
 
-    fn request(&self, wait_limit: WaitLimit) -> Result<AcquireRequest> {
+    fn request(&self, wait_limit: WaitLimit, step: Step) -> Result<AcquireRequest> {
         let name = self.name.clone()?;
         let publish = if self.value.is_some() { Offer::Publish.into() } else { Offers::NONE };
         self.owner.require_offers(self.share.needs() | self.options.needs() | publish)?;
@@ -99,7 +114,7 @@ impl Acquisition<'_> {
             ));
         }
         let margin = engine.clock.margin(self.options.ttl);
-        let mut request = self.options.request(name, self.share, wait_limit, margin)?;
+        let mut request = self.options.request(name, self.share, wait_limit, step, margin)?;
         guarantees.limits.check(request.ttl, request.lock_delay, request.fixed, self.options.hold_at_least)?;
         let may_stretch = guarantees.limits.stretches_hold && self.options.hold_at_least.is_some();
         if may_stretch && !engine.has_reported_hold.swap(true, Ordering::Relaxed) {

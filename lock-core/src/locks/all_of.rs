@@ -4,8 +4,6 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::Instant;
-
 use super::guard::{Guard, LockGuard};
 use super::handle::EngineHandle;
 use super::held_lease::HeldLease;
@@ -13,6 +11,7 @@ use super::leases::HasLeases as _;
 use super::lock::Lock;
 use super::multi::{MultiGuard, non_empty};
 use super::scoped::run_methods;
+use super::step::{CallStart, Role};
 use crate::engine::ReleaseWait;
 use crate::erased;
 use crate::internal::Retry;
@@ -67,13 +66,14 @@ impl<G: Guard> AllOf<G> {
     pub fn acquire(&self) -> impl Future<Output = Result<MultiGuard<G>>> + Send + 'static + use<G> {
         let all = self.clone();
         async move {
-            let started = Instant::now();
+            let locks = non_empty(&all.0)?;
+            let started = CallStart::now(&locks[0].owner().engine().clock);
             // Only once, so that contention costs at most one extra batch. A single further lock gains nothing.
-            let mut may_try_rest = non_empty(&all.0)?.len() > 2;
+            let mut may_try_rest = locks.len() > 2;
             loop {
                 let mut guards: Vec<G> = Vec::with_capacity(all.0.len());
                 while let Some(lock) = all.0.get(guards.len()) {
-                    guards.push(lock.untimed().after_waiting(started.elapsed()).acquire().await?);
+                    guards.push(lock.acquire_as(Role::Part, started).await?);
                     if may_try_rest {
                         may_try_rest = false;
                         Box::pin(all.try_rest(&mut guards, started)).await?;
@@ -90,14 +90,14 @@ impl<G: Guard> AllOf<G> {
 
     /// Tries the locks after those in `guards` at once, and adds the ones before the first refusal. Keeping a later
     /// one during the wait for that lock could deadlock.
-    async fn try_rest(&self, guards: &mut Vec<G>, started: Instant) -> Result<()> {
+    async fn try_rest(&self, guards: &mut Vec<G>, started: CallStart<'_>) -> Result<()> {
         for batch in self.0[guards.len()..].chunks(MAX_CONCURRENT_TRIES) {
             let answers = erased::join_all(batch.iter().map(Lock::try_tentatively)).await;
             let mut kept = Vec::new();
             for (lock, answer) in batch.iter().zip(answers) {
                 match answer {
-                    Ok(Some(guard)) => kept.push(lock.after_waiting(started.elapsed()).keep(guard)),
-                    Err(error) if lock.wait_limit().is_some_and(|limit| started.elapsed() >= limit) => {
+                    Ok(Some(guard)) => kept.push(lock.keep(guard, started)),
+                    Err(error) if started.has_reached(lock.wait_limit()) => {
                         return Err(error);
                     }
                     // The wait for this lock retries an error, or reports it.
@@ -115,7 +115,7 @@ impl<G: Guard> AllOf<G> {
 
     /// Gives the fixed leases that have aged during the wait their whole TTL again. Releasing and acquiring them
     /// instead would hand them to the next waiter.
-    async fn restart_fixed(&self, guards: &[G], started: Instant) -> Result<()> {
+    async fn restart_fixed(&self, guards: &[G], started: CallStart<'_>) -> Result<()> {
         let mut aged = Vec::new();
         for (lock, guard) in self.0.iter().zip(guards) {
             if is_aged_fixed_lease(guard.lease()) {
@@ -125,8 +125,7 @@ impl<G: Guard> AllOf<G> {
         for batch in aged.chunks(MAX_CONCURRENT_TRIES) {
             let mut renewals = Vec::new();
             for &(lease, limit) in batch {
-                let time_left = limit.map(|limit| limit.saturating_sub(started.elapsed()));
-                renewals.push(renew_unless_lost(lease, time_left));
+                renewals.push(renew_unless_lost(lease, started.time_left(limit)));
             }
             erased::try_join_all(renewals).await?;
         }
@@ -162,7 +161,7 @@ impl<G: Guard> AllOf<G> {
                 let _ = lost.lease().release_in_place(wait).await;
             }
             if guards[at].is_none() {
-                guards[at] = lock.untimed().try_acquire().await?;
+                guards[at] = lock.try_as_part().await?;
             }
             if guards[at].is_none() {
                 // If a store does not answer, this continues in the background.

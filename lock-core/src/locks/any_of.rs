@@ -7,13 +7,14 @@ use std::time::Duration;
 use futures_util::future::select_all;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt as _, StreamExt as _};
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 
 use super::guard::{Guard, LockGuard};
 use super::handle::EngineHandle;
 use super::lock::Lock;
 use super::multi::non_empty;
 use super::scoped::run_methods;
+use super::step::{CallStart, Role};
 use crate::runtime;
 use crate::types::random::bits128;
 use crate::types::{Error, ErrorKind, Result};
@@ -60,11 +61,11 @@ impl<G: Guard> AnyOf<G> {
     }
 
     async fn first_free(self) -> Result<G> {
-        let started = Instant::now();
         let limit = self.wait_limit();
         let locks = self.search_order()?;
+        let started = CallStart::now(&locks[0].owner().engine().clock);
         for (index, lock) in locks.iter().enumerate() {
-            match lock.after_waiting(started.elapsed()).try_before_waiting().await {
+            match lock.try_before_waiting(started).await {
                 Ok(Some(guard)) => return Ok(guard),
                 Ok(None) => {}
                 // During a shutdown, this may concern only a name that the caller holds.
@@ -85,7 +86,7 @@ impl<G: Guard> AnyOf<G> {
     /// held. No try waits for a read, so one that is slow or fails only saves nothing.
     ///
     /// Requesting all names together would take each free one for a moment, and so refuse other callers.
-    async fn finish_search(&self, tried: &[&Lock<G>], untried: &[&Lock<G>], started: Instant) -> Result<G> {
+    async fn finish_search(&self, tried: &[&Lock<G>], untried: &[&Lock<G>], started: CallStart<'_>) -> Result<G> {
         let locks = [untried, tried].concat();
         let mut reads = FuturesUnordered::new();
         for (index, lock) in locks.iter().enumerate() {
@@ -102,7 +103,7 @@ impl<G: Guard> AnyOf<G> {
             if obstacles[index].is_some() {
                 continue;
             }
-            let mut attempt = lock.after_waiting(started.elapsed()).try_before_waiting().boxed();
+            let mut attempt = lock.try_before_waiting(started).boxed();
             let result = loop {
                 tokio::select! {
                     biased;
@@ -133,11 +134,11 @@ impl<G: Guard> AnyOf<G> {
             }
         }
         // A try does not say which holder has refused it, but this request does.
-        locks[0].after_waiting(started.elapsed()).acquire().await
+        locks[0].acquire_as(Role::Whole, started).await
     }
 
     /// Continues after the try of `lock` has failed with a temporary error.
-    async fn wait_after_failure(&self, lock: &Lock<G>, error: Error, started: Instant) -> Result<G> {
+    async fn wait_after_failure(&self, lock: &Lock<G>, error: Error, started: CallStart<'_>) -> Result<G> {
         let limit = self.wait_limit();
         if started.elapsed() < limit {
             return self.wait_for_any(started).await;
@@ -165,10 +166,10 @@ impl<G: Guard> AnyOf<G> {
     }
 
     /// Waits for all names together, for the rest of the limit.
-    async fn wait_for_any(&self, started: Instant) -> Result<G> {
+    async fn wait_for_any(&self, started: CallStart<'_>) -> Result<G> {
         let mut waiting = Vec::new();
         for lock in self.search_order()? {
-            waiting.push(Box::pin(lock.after_waiting(started.elapsed()).acquire()));
+            waiting.push(Box::pin(lock.acquire_as(Role::Whole, started)));
         }
         loop {
             // The others are released when their futures are dropped, also one that is granted at

@@ -9,7 +9,7 @@ use super::guard::Guard;
 use super::handle::EngineHandle;
 use super::options::{LockOptions, option_methods};
 use super::settings;
-use crate::engine::{Releases, WaitLimit};
+use super::step::{CallStart, Role, Step};
 use crate::internal::not_free;
 use crate::observe::Verb;
 use crate::runtime;
@@ -183,27 +183,26 @@ impl<G: Guard> Lock<G> {
         self.name.as_ref().map_or("", LockName::as_str)
     }
 
-    /// This lock, whose hold times begin only with [`start_times`](Lock::start_times).
-    pub(super) fn untimed(&self) -> Lock<G> {
-        let mut lock = self.clone();
-        lock.options.starts_times = false;
-        lock
-    }
-
-    /// This lock as a later step of a call, which has already used this much of the wait limit.
-    pub(super) fn after_waiting(&self, waited: Duration) -> Lock<G> {
-        let mut lock = self.clone();
-        lock.options.waited = waited.min(self.options.wait.unwrap_or_default());
-        lock
+    /// Acquires this lock as one step of a call, within the rest of its wait limit.
+    pub(super) fn acquire_as(
+        &self,
+        role: Role,
+        started: CallStart<'_>,
+    ) -> impl Future<Output = Result<G>> + Send + 'static + use<G> {
+        self.acquisition(self.share).acquire_as(started.step(self.options.wait, role))
     }
 
     /// Tries this lock for a caller that waits for it after a refusal.
-    pub(super) fn try_before_waiting(mut self) -> impl Future<Output = Result<Option<G>>> + Send + 'static + use<G> {
-        self.options.precedes_wait = true;
-        if self.options.wait_limit() != WaitLimit::For(Duration::ZERO) {
-            self.options.awaits = Some(Releases::OfGuards);
-        }
-        self.try_acquire()
+    pub(super) fn try_before_waiting(
+        &self,
+        started: CallStart<'_>,
+    ) -> impl Future<Output = Result<Option<G>>> + Send + 'static + use<G> {
+        self.acquisition(self.share).try_as(started.step(self.options.wait, Role::Search))
+    }
+
+    /// Tries this lock as part of a set. Its hold times begin only with [`start_times`](Lock::start_times).
+    pub(super) fn try_as_part(&self) -> impl Future<Output = Result<Option<G>>> + Send + 'static + use<G> {
+        self.acquisition(self.share).try_as(Step::of_try(Role::Part))
     }
 
     /// Reads which holder would refuse a request. Returns `None` if the lock may be free, also after an error.
@@ -238,16 +237,17 @@ impl<G: Guard> Lock<G> {
         if self.options.holder.is_some() || self.owner.engine().queues.has_waiters(self.name()?, self.share.space()) {
             return Ok(None);
         }
-        let mut lock = self.untimed();
+        let mut lock = self.clone();
         lock.options.write_mark = None;
-        lock.try_acquire().await
+        lock.try_as_part().await
     }
 
     /// Keeps the guard of a [tentative try](Lock::try_tentatively), and writes its abandonment mark.
-    pub(super) async fn keep(self, guard: G) -> Result<G> {
+    pub(super) async fn keep(&self, guard: G, started: CallStart<'_>) -> Result<G> {
         let Some(write_mark) = self.options.write_mark else { return Ok(guard) };
         let now = self.owner.engine().clock.now();
-        G::of(runtime::on_any_runtime(write_mark(guard.into_lease(), self.options.wait_limit(), now)).await?)
+        let step = started.step(self.options.wait, Role::Part);
+        G::of(runtime::on_any_runtime(write_mark(guard.into_lease(), step.time_left, now)).await?)
     }
 
     pub(super) fn start_times(&self, guard: &G) {

@@ -5,7 +5,7 @@
 //! | `locks` | [`Locks`]: the locks of one store |
 //! | `lock`, `rw_lock`, `semaphore`, `election`, `all_of`, `any_of` | descriptions: what can be acquired |
 //! | `description`, `options` | how it is acquired and held, the same for all of them |
-//! | `acquisition` | from a description to a guard |
+//! | `acquisition`, `step` | from a description to a guard, as one step of a call |
 //! | `guard`, `fenced`, `multi`, `held_lease` | guards, and the lease that each has |
 //! | `permits`, `gate` | several permits of one semaphore |
 //! | `detached` | leases without a guard |
@@ -51,6 +51,7 @@ pub(crate) mod semaphore;
 pub(crate) mod sequencer;
 pub(crate) mod settings;
 mod shutdown;
+mod step;
 mod upkeep;
 pub(crate) mod validity;
 

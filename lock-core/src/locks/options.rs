@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use super::held_lease::HeldLease;
 use super::settings::Defaults;
+use super::step::Step;
 use crate::contract::StoreCall;
-use crate::engine::{AcquireRequest, OnWait, Releases, WaitLimit};
+use crate::engine::{AcquireRequest, OnWait, WaitLimit};
 use crate::observe::ClassMeter;
 use crate::types::{Error, Holder, LockName, Moment, Offer, Offers, Result, Share};
 
@@ -16,24 +17,15 @@ use crate::types::{Error, Holder, LockName, Moment, Offer, Offers, Result, Share
 pub struct LockOptions {
     pub(crate) ttl: Duration,
     pub(crate) wait: Option<Duration>,
-    /// The part of `wait` that earlier steps of the same call have used.
-    pub(super) waited: Duration,
-    /// True for a try that is followed by a wait if it is refused.
-    pub(super) precedes_wait: bool,
-    /// The background releases that a try lets go first, if any.
-    pub(super) awaits: Option<Releases>,
     /// True while `wait` is the handle's default, rather than set on this description.
     pub(crate) wait_is_default: bool,
     /// True if a wait without a limit outlasts any outage.
     pub(super) is_standby: bool,
-    pub(super) warns_of_nesting: bool,
     /// False for a lease that the library takes for itself.
     pub(super) is_metered: bool,
     pub(super) fixed: bool,
     pub(crate) hold_at_least: Option<Duration>,
     pub(crate) at_most: Option<Duration>,
-    /// False if the caller starts the two hold times itself, after the grant.
-    pub(super) starts_times: bool,
     pub(crate) lock_delay: Duration,
     pub(super) holder: Option<Holder>,
     pub(crate) on_wait: Option<OnWait>,
@@ -55,17 +47,12 @@ impl LockOptions {
         LockOptions {
             ttl: defaults.ttl,
             wait: defaults.wait,
-            waited: Duration::ZERO,
-            precedes_wait: false,
-            awaits: Some(Releases::All),
             wait_is_default: true,
             is_standby: false,
-            warns_of_nesting: true,
             is_metered: true,
             fixed: false,
             hold_at_least: None,
             at_most: None,
-            starts_times: true,
             lock_delay: Duration::ZERO,
             holder: None,
             on_wait: None,
@@ -86,16 +73,13 @@ impl LockOptions {
         if self.hold_at_least.is_some() { Offer::Linger.into() } else { Offers::NONE }
     }
 
-    pub(super) fn wait_limit(&self) -> WaitLimit {
-        self.wait.map_or(WaitLimit::Unlimited, |limit| WaitLimit::For(limit.saturating_sub(self.waited)))
-    }
-
     /// The request for this share of a name; `margin` is the safety margin for the TTL.
     pub(super) fn request(
         &self,
         name: LockName,
         share: Share,
         wait_limit: WaitLimit,
+        step: Step,
         margin: Duration,
     ) -> Result<AcquireRequest> {
         self.check(margin)?;
@@ -108,10 +92,10 @@ impl LockOptions {
             lock_delay: self.lock_delay,
             fixed: self.fixed,
             wait_limit,
-            waited: self.waited,
-            awaits: self.awaits,
+            call_limit: self.wait.unwrap_or_default(),
+            awaits: step.awaited_releases(),
             is_standby: self.is_standby,
-            warns_of_nesting: self.warns_of_nesting,
+            warns_of_nesting: step.warns_of_nesting(),
             caller: None,
             on_wait: self.on_wait.clone(),
             meter: ClassMeter::none(),

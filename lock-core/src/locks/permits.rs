@@ -22,6 +22,7 @@ use super::handle::EngineHandle;
 use super::leases::HasLeases as _;
 use super::multi::MultiGuard;
 use super::options::LockOptions;
+use super::step::{CallStart, Role, Step};
 use crate::engine::{Phase, ReleaseWait};
 use crate::erased;
 use crate::internal::{Backoff, final_error};
@@ -55,39 +56,38 @@ impl Permits {
             let text = format!("cannot acquire {count} permits of \"{name}\", which has {limit}; ask for 1 to {limit}");
             return Err(Error::invalid_config(text));
         }
-        let options = LockOptions { starts_times: false, ..permit.options.clone() };
+        let options = permit.options.clone();
         Ok(Permits { owner: permit.owner.clone(), name, share: permit.share, options, count })
     }
 
     pub(super) async fn acquire<P: Held + Send + Sync + 'static>(self) -> Result<MultiGuard<P>> {
-        let clock = &self.owner.engine().clock;
-        let until = self.options.wait.map(|limit| clock.now().after(limit));
-        let time_left = || until.map(|until| clock.until(until));
+        let started = CallStart::now(&self.owner.engine().clock);
+        let limit = self.options.wait;
         // Two calls that each want more than half can never both succeed. Without the gate, both could get a part.
         let fits_twice = self.count <= self.share.limit() / 2;
         if self.count > 1 && fits_twice {
-            match self.try_without_gate().await {
+            match self.try_without_gate(started).await {
                 Ok(Some(permits)) => return Ok(self.start_times(permits)),
-                Err(error) if !error.is_retryable() || time_left() == Some(Duration::ZERO) => {
+                Err(error) if !error.is_retryable() || started.has_reached(limit) => {
                     return Err(final_error(error));
                 }
                 Ok(None) | Err(_) => {}
             }
         }
         loop {
-            let gate = if self.count > 1 { Some(self.acquire_gate(time_left()).await?) } else { None };
+            let gate = if self.count > 1 { Some(self.acquire_gate(started).await?) } else { None };
             let gate = MultiGuard::join(gate);
             let must_restart = async {
                 // Another caller may be collecting by now.
                 gate.lost().await;
                 // After the limit, the pending requests finish, so that an outage is reported as one.
-                if time_left() == Some(Duration::ZERO) {
+                if started.has_reached(limit) {
                     pending::<()>().await;
                 }
             };
             let collected = tokio::select! {
                 biased;
-                collected = self.collect(time_left()) => collected?,
+                collected = self.collect(started) => collected?,
                 // The gate is released in the background, because the store may not be answering.
                 () = must_restart => continue,
             };
@@ -95,7 +95,7 @@ impl Permits {
             let _ = gate.leases().release(ReleaseWait::FirstAttempt).await;
             match collected {
                 Some(permits) if permits.is_valid() => return Ok(self.start_times(permits)),
-                _ if time_left() == Some(Duration::ZERO) => return Err(self.contended(None)),
+                _ if started.has_reached(limit) => return Err(self.contended(None)),
                 _ => {}
             }
         }
@@ -103,16 +103,14 @@ impl Permits {
 
     /// Takes the permits if all are free. A partial result is released in the background, so that the caller reaches
     /// the gate before later ones.
-    async fn try_without_gate<P: Held + Send + 'static>(&self) -> Result<Option<MultiGuard<P>>> {
+    async fn try_without_gate<P: Held + Send + 'static>(
+        &self,
+        started: CallStart<'_>,
+    ) -> Result<Option<MultiGuard<P>>> {
         if self.would_overtake().await? {
             return Ok(None);
         }
-        let mut options = LockOptions { precedes_wait: true, ..self.options.clone() };
-        // With a limit of zero, no wait follows that could outlast the release of a dropped guard.
-        if options.wait != Some(Duration::ZERO) {
-            options.awaits = None;
-        }
-        let permits = self.try_each(&options).await?;
+        let permits = self.try_each(started.step(self.options.wait, Role::UngatedPart)).await?;
         let is_complete = permits.guards().len() == self.count as usize && permits.is_valid();
         Ok(if is_complete { Some(permits) } else { None })
     }
@@ -135,9 +133,9 @@ impl Permits {
     }
 
     /// Tries all the permits together, and returns those that were granted.
-    async fn try_each<P: Held + Send + 'static>(&self, options: &LockOptions) -> Result<MultiGuard<P>> {
+    async fn try_each<P: Held + Send + 'static>(&self, step: Step) -> Result<MultiGuard<P>> {
         let name = Ok(self.name.clone());
-        let tries = (0..self.count).map(|_| self.acquisition(&name, self.share, options).try_acquire::<P>());
+        let tries = (0..self.count).map(|_| self.acquisition(&name, self.share, &self.options).try_as::<P>(step));
         let engine = self.owner.engine();
         let granted = tokio::select! {
             biased;
@@ -149,7 +147,7 @@ impl Permits {
     }
 
     /// Waits for the permits. Returns `None` and releases them if they keep out a waiter that is ahead of the rest.
-    async fn collect<P: Held + Send + 'static>(&self, wait: Option<Duration>) -> Result<Option<MultiGuard<P>>> {
+    async fn collect<P: Held + Send + 'static>(&self, started: CallStart<'_>) -> Result<Option<MultiGuard<P>>> {
         let progress = Arc::new(Progress::default());
         let shared = progress.clone();
         let on_wait = self.options.on_wait.clone();
@@ -161,13 +159,14 @@ impl Permits {
                 on_wait(by);
             }
         };
-        let mut options = LockOptions { wait, on_wait: Some(Arc::new(watch)), ..self.options.clone() };
+        let options = LockOptions { on_wait: Some(Arc::new(watch)), ..self.options.clone() };
         let name = Ok(self.name.clone());
         let mut requests = Vec::new();
+        let time_left = started.time_left(options.wait);
         for number in 1..=self.count {
             // The last one waits if any does.
-            options.warns_of_nesting = number == self.count;
-            let request = self.acquisition(&name, self.share, &options).acquire::<P>();
+            let role = if number == self.count { Role::Part } else { Role::SiblingPart };
+            let request = self.acquisition(&name, self.share, &options).acquire_as::<P>(Step::within(time_left, role));
             requests.push(request.inspect_ok(|_| _ = progress.held.fetch_add(1, Ordering::Relaxed)));
         }
         let queues = &self.owner.engine().queues;
@@ -194,7 +193,7 @@ impl Permits {
                 return Ok(None);
             }
         }
-        let permits = self.try_each::<P>(&self.options).await?;
+        let permits = self.try_each::<P>(Step::of_try(Role::Part)).await?;
         let is_complete = permits.guards().len() == self.count as usize;
         if !is_complete {
             // Before the gate, so that the next caller finds them free.
@@ -204,9 +203,10 @@ impl Permits {
         Ok(if is_complete { Some(self.start_times(permits)) } else { None })
     }
 
-    async fn acquire_gate(&self, wait: Option<Duration>) -> Result<Permit> {
-        let options = LockOptions { wait, ..self.gate_options() };
-        let acquired = self.acquisition(&gate_of(&self.name), GATE, &options).acquire();
+    async fn acquire_gate(&self, started: CallStart<'_>) -> Result<Permit> {
+        let options = self.gate_options();
+        let step = started.step(options.wait, Role::Part);
+        let acquired = self.acquisition(&gate_of(&self.name), GATE, &options).acquire_as(step);
         acquired.await.map_err(|error| self.explain(error))
     }
 
@@ -214,9 +214,10 @@ impl Permits {
     async fn try_gate(&self) -> Result<Option<Permit>> {
         let engine = self.owner.engine();
         let until = engine.clock.now().after(engine.call_timeout);
+        let step = Step::of_try(Role::Part);
         let mut backoff = Backoff::default();
         loop {
-            let tried = self.acquisition(&gate_of(&self.name), GATE, &self.gate_options()).try_acquire();
+            let tried = self.acquisition(&gate_of(&self.name), GATE, &self.gate_options()).try_as(step);
             if let Some(gate) = tried.await? {
                 return Ok(Some(gate));
             }
