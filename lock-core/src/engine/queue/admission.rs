@@ -234,16 +234,21 @@ impl Admission {
     /// Takes back the grant of `holder`, if the `receiver` has not taken it. That waiter is then stalled.
     pub(super) fn take_back(&mut self, number: u64, receiver: u64, holder: Holder) -> Option<Handover> {
         let now = self.clock.now();
-        self.owed.remove(&number);
         let receiver = self.heads.get_mut(&receiver).or_else(|| self.parked.get_mut(&receiver))?;
         let index = receiver.handovers.iter().position(|handover| handover.claim.holder() == holder)?;
         let grant = receiver.handovers.remove(index);
         receiver.stalls_at = Some(now);
+        self.owed.remove(&number);
         // The futures of a stream stall together. Waking all of them now saves a reaction time for each.
         for (_, older) in self.heads.range_mut(..number).chain(self.parked.range_mut(..number)) {
             older.wake_expecting_reaction(now);
         }
         Some(grant)
+    }
+
+    /// Notes that this waiter no longer expects a claim in exchange for its grants.
+    pub(super) fn forgo_exchange(&mut self, number: u64) {
+        self.owed.remove(&number);
     }
 
     /// Gives a claim that this waiter no longer needs to one that is owed a claim. Returns it if there is none.
@@ -275,10 +280,14 @@ impl Admission {
         let mut unused = Vec::new();
         let mut keeps_place = departure == Departure::GaveUp;
         for claim in std::mem::take(&mut leaving.handovers).into_iter().chain(claims) {
+            if !claim.has_place() {
+                unused.push(claim);
+                continue;
+            }
             let mut heir = self.creditor_of(&leaving);
             if heir.is_none() && claim.is_granted() {
                 heir = self.oldest_if_like(&leaving);
-            } else if heir.is_none() && keeps_place && claim.has_place() {
+            } else if heir.is_none() && keeps_place {
                 keeps_place = false;
                 heir = self.choose_heir(&leaving, was_oldest);
             }

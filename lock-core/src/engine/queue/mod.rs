@@ -17,8 +17,7 @@
 //! # Rules
 //!
 //! 1. A waiter offers its grant to the oldest equal waiter, and gets that waiter's claim in exchange. It takes the
-//!    grant back after [`REACTION_TIME`], or when its own wait ends. A caller of a permit starts a new claim if the
-//!    request that it gets is late.
+//!    grant back after [`REACTION_TIME`], or when its own wait ends.
 //! 2. When the oldest waiter gives up, the next equal one continues that claim while those ahead of it are leaving.
 //!    If the next one is not equal, a caller at its wait limit does so itself, until a refusal shows no advance.
 //! 3. A head that gives up is not replaced until a waiter has been served by its own claim, so a backlog that times
@@ -28,6 +27,8 @@
 //!
 //! - Only the store grants, so exclusion does not depend on this module.
 //! - Each claim has one owner: a [`Place`], a [`Handover`], a guard or a withdrawal. The last waiter leaves none behind.
+//! - No claim with a place in the store is withdrawn while an equal waiter is owed one. That waiter's new request could
+//!   arrive before the release, and be refused a free permit.
 //! - Every head is older than every parked waiter, and none is parked that could be a head.
 //!
 //! # Example

@@ -2,10 +2,9 @@
 
 use std::mem;
 use std::sync::Arc;
-use std::time::Duration;
 
 use super::admission::Departure;
-use super::handover::{Handover, Step};
+use super::handover::Handover;
 use super::wait_queue::Ticket;
 use crate::engine::pending::{Grant, Pending};
 use crate::engine::request::AcquireRequest;
@@ -34,8 +33,6 @@ struct Offer {
     receiver: u64,
     holder: Holder,
     until: Moment,
-    /// How long the store took to grant it.
-    round_trip: Duration,
 }
 
 impl<'e> Place<'e> {
@@ -87,11 +84,6 @@ impl<'e> Place<'e> {
             }
             let own = mem::replace(&mut self.pending, inherited);
             self.pass_spare(own);
-        } else if self.is_late_request_for_permit(&inherited) {
-            // It may be lost, and a new claim may find another free permit at once. The doubt keeps tries from
-            // waiting for its withdrawal.
-            inherited.claim.set_in_doubt();
-            drop(inherited);
         } else if !self.pending.has_place() {
             self.pending = inherited;
         } else if self.set_aside.is_none() && inherited.has_place() {
@@ -102,14 +94,12 @@ impl<'e> Place<'e> {
         }
     }
 
-    /// True if a claim that it got for its permit has been unanswered for over twice as long as that grant took.
-    fn is_late_request_for_permit(&self, exchanged: &Pending<'e>) -> bool {
-        let Some(offer) = self.offers.last() else { return false };
-        let Step::Requesting { sent, .. } = exchanged.step else { return false };
-        self.wanted.share.limit() > 1 && self.engine.clock.now().since(sent) > 2 * offer.round_trip
-    }
-
+    /// Gives a claim to a waiter that is owed one, or else withdraws it.
     fn pass_spare(&self, mut spare: Pending<'e>) {
+        // An unused claim would settle the debt, and leave nobody to take the claim that the store has.
+        if !spare.has_place() {
+            return;
+        }
         let Some(spare) = spare.hand_over() else { return };
         if let Some(unused) = self.ticket.pass_spare(spare) {
             self.withdraw(unused);
@@ -121,12 +111,10 @@ impl<'e> Place<'e> {
         if !self.ticket.has_older_claimant() {
             return false;
         }
-        let Step::Granted { sent, .. } = self.pending.step else { return false };
-        let round_trip = self.engine.clock.now().since(sent);
         let Some(grant) = self.pending.hand_over() else { return false };
         let holder = grant.claim.holder();
         let receiver = self.ticket.offer_grant(grant);
-        self.offers.push(Offer { receiver, holder, until, round_trip });
+        self.offers.push(Offer { receiver, holder, until });
         self.discard_claim();
         true
     }
@@ -141,6 +129,8 @@ impl<'e> Place<'e> {
         let offer = self.offers.remove(0);
         if let Some(grant) = self.ticket.take_back(offer.receiver, offer.holder) {
             self.inherit(grant);
+        } else if self.offers.is_empty() {
+            self.ticket.forgo_exchange();
         }
     }
 
@@ -160,7 +150,7 @@ impl<'e> Place<'e> {
         // Nobody could take these back later.
         for offer in mem::take(&mut self.offers) {
             if let Some(untaken) = self.ticket.take_back(offer.receiver, offer.holder) {
-                self.withdraw(untaken);
+                self.pass_spare(Pending::resume(self.engine, untaken));
             }
         }
         if let Some(grant) = grant {

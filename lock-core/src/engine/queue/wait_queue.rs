@@ -410,6 +410,10 @@ impl Ticket<'_> {
         self.with_queue(|queue| queue.waiters.take_back(self.number, receiver, holder))
     }
 
+    pub(super) fn forgo_exchange(&self) {
+        self.with_queue(|queue| queue.waiters.forgo_exchange(self.number));
+    }
+
     pub(in crate::engine) fn note_next_step(&self, due: Option<Moment>, is_requesting: bool) {
         self.with_queue(|queue| queue.waiters.note_next_step(self.number, due, is_requesting));
     }
