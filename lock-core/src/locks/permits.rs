@@ -4,6 +4,8 @@
 //! waited for more would deadlock, so a caller waits for them only while it holds the semaphore's [gate](super::gate).
 //! Callers that take one permit ignore the gate. They cannot starve the collector, which queues like them and keeps
 //! what it has.
+//!
+//! The gate serves one caller at a time, so a call tries without it if that passes nobody; see [`Ahead`].
 
 use std::future::{pending, poll_fn};
 use std::num::NonZeroU32;
@@ -12,6 +14,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use futures_util::TryFutureExt as _;
+use futures_util::future::try_join;
 use tokio::sync::Notify;
 
 use super::acquisition::Acquisition;
@@ -23,7 +26,7 @@ use super::leases::HasLeases as _;
 use super::multi::MultiGuard;
 use super::options::LockOptions;
 use super::step::{CallStart, Role, Step};
-use crate::engine::{Phase, ReleaseWait};
+use crate::engine::ReleaseWait;
 use crate::erased;
 use crate::internal::{Backoff, final_error};
 use crate::observe::Verb;
@@ -47,6 +50,18 @@ struct Progress {
     blocked: Notify,
 }
 
+/// Whom a try without the gate could pass.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Ahead {
+    /// The call tries at once.
+    Nobody,
+    /// Only the gate's holder, whose requests are in the store's queue or on their way there. The call waits for the
+    /// gate, and tries at its limit, because there may be permits for both.
+    Collector,
+    /// Callers that the store's queue for the permits does not protect. The call never tries.
+    Waiters,
+}
+
 impl Permits {
     /// Validates a request for `count` times this permit.
     pub(super) fn new(permit: &Acquisition<'_>, count: u32) -> Result<Permits> {
@@ -65,18 +80,28 @@ impl Permits {
         let limit = self.options.wait;
         // Two calls that each want more than half can never both succeed. Without the gate, both could get a part.
         let fits_twice = self.count <= self.share.limit() / 2;
+        let mut ahead = Ahead::Waiters;
         if self.count > 1 && fits_twice {
-            match self.try_without_gate(started).await {
-                Ok(Some(permits)) => return Ok(self.start_times(permits)),
-                Err(error) if !error.is_retryable() || started.has_reached(limit) => {
-                    return Err(final_error(error));
-                }
-                Ok(None) | Err(_) => {}
+            match self.look_ahead().await {
+                Ok(found) => ahead = found,
+                Err(error) if error.is_retryable() && started.has_reached(limit) => return Err(final_error(error)),
+                // The gate needs no read, and its request reports any error that matters.
+                Err(_) => {}
             }
         }
+        let tries_first = ahead == Ahead::Nobody || (ahead == Ahead::Collector && started.has_reached(limit));
+        if tries_first && let Some(permits) = self.try_without_gate(started).await? {
+            return Ok(permits);
+        }
+        let tries_last = ahead == Ahead::Collector && !tries_first;
         loop {
-            let gate = if self.count > 1 { Some(self.acquire_gate(started).await?) } else { None };
-            let gate = MultiGuard::join(gate);
+            let gate = match self.acquire_gate(started).await {
+                Ok(gate) => MultiGuard::join(gate),
+                Err(error) if tries_last && is_busy(&error) => {
+                    return self.try_without_gate(started).await?.ok_or(error);
+                }
+                Err(error) => return Err(error),
+            };
             let must_restart = async {
                 // Another caller may be collecting by now.
                 gate.lost().await;
@@ -107,29 +132,38 @@ impl Permits {
         &self,
         started: CallStart<'_>,
     ) -> Result<Option<MultiGuard<P>>> {
-        if self.would_overtake().await? {
-            return Ok(None);
-        }
-        let permits = self.try_each(started.step(self.options.wait, Role::UngatedPart)).await?;
+        let limit = self.options.wait;
+        let permits = match self.try_each::<P>(started.step(limit, Role::UngatedPart)).await {
+            Ok(permits) => permits,
+            Err(error) if error.is_retryable() && !started.has_reached(limit) => return Ok(None),
+            Err(error) => return Err(final_error(error)),
+        };
         let is_complete = permits.guards().len() == self.count as usize && permits.is_valid();
-        Ok(if is_complete { Some(permits) } else { None })
+        Ok(if is_complete { Some(self.start_times(permits)) } else { None })
     }
 
-    /// True if a try could starve a waiter, because the store has no queue that would refuse it.
-    async fn would_overtake(&self) -> Result<bool> {
-        let engine = self.owner.engine();
-        if engine.store.guarantees().waiting == WaitStyle::Queued {
-            return Ok(false);
-        }
-        // The read below must not hide these errors.
+    /// Reads who holds the gate or waits for it.
+    async fn look_ahead(&self) -> Result<Ahead> {
+        // A store without permits must not be asked about them.
         self.owner.require_offers(self.share.needs())?;
-        engine.lifecycle.refuse_from(Phase::Closed)?;
-        if engine.queues.has_waiters(&self.name, Space::Permits) {
-            return Ok(true);
-        }
+        let engine = self.owner.engine();
         let gate = gate_of(&self.name)?;
-        let collectors = engine.bounded(Verb::Inspect, engine.store.inspect(&gate, Space::Permits)).await?;
-        Ok(!collectors.is_empty())
+        let has_queue = engine.store.guarantees().waiting == WaitStyle::Queued;
+        let has_local_waiters = |name: &LockName| engine.queues.has_waiters(name, Space::Permits);
+        if !has_queue && (has_local_waiters(&self.name) || has_local_waiters(&gate)) {
+            return Ok(Ahead::Waiters);
+        }
+
+        let holders = engine.bounded(Verb::Inspect, engine.store.inspect(&gate, Space::Permits));
+        let waiters = engine.bounded(Verb::Inspect, engine.store.waiters(&gate, Space::Permits));
+        let (holders, waiters) = engine.lifecycle.while_open(Box::pin(try_join(holders, waiters))).await?;
+        if holders.is_empty() && waiters.is_empty() {
+            Ok(Ahead::Nobody)
+        } else if has_queue && waiters.is_empty() {
+            Ok(Ahead::Collector)
+        } else {
+            Ok(Ahead::Waiters)
+        }
     }
 
     /// Tries all the permits together, and returns those that were granted.
@@ -203,11 +237,15 @@ impl Permits {
         Ok(if is_complete { Some(self.start_times(permits)) } else { None })
     }
 
-    async fn acquire_gate(&self, started: CallStart<'_>) -> Result<Permit> {
+    /// Waits for the gate. Returns `None` for a single permit, which needs none.
+    async fn acquire_gate(&self, started: CallStart<'_>) -> Result<Option<Permit>> {
+        if self.count == 1 {
+            return Ok(None);
+        }
         let options = self.gate_options();
         let step = started.step(options.wait, Role::Part);
         let acquired = self.acquisition(&gate_of(&self.name), GATE, &options).acquire_as(step);
-        acquired.await.map_err(|error| self.explain(error))
+        acquired.await.map(Some).map_err(|error| self.explain(error))
     }
 
     /// Takes the gate, unless too few permits are free. While enough are, its holder needs only a few round trips.
@@ -254,7 +292,7 @@ impl Permits {
 
     /// Reports the end of a wait in terms of the whole request, and not of the gate or one permit.
     fn explain(&self, error: Error) -> Error {
-        if error.kind() != ErrorKind::Contended || !error.is_retryable() {
+        if !is_busy(&error) {
             return error;
         }
         self.contended(error.held_by().cloned())
@@ -264,4 +302,9 @@ impl Permits {
         let limit = self.options.wait.unwrap_or_default();
         Error::contended(format!("{} permits of \"{}\" were not free within {limit:?}", self.count, self.name), by)
     }
+}
+
+/// True if a wait has reached its limit. An eviction has the same kind, but is final.
+fn is_busy(error: &Error) -> bool {
+    error.kind() == ErrorKind::Contended && error.is_retryable()
 }

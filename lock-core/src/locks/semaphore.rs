@@ -94,8 +94,9 @@ impl<G: Guard> Semaphore<G> {
 
     /// Acquires `count` permits, all or none. The wait limit applies to the whole call.
     ///
-    /// Free permits are taken at once. Callers that have to wait take turns, so they cannot deadlock. Others can
-    /// overtake a call until its turn begins, so it is served less often than callers of one permit, but is not starved.
+    /// Callers that have to wait take turns, so they cannot deadlock, and a new call queues behind them. Otherwise it
+    /// takes free permits at once. Callers of one permit can overtake a call until its turn begins, so it is served
+    /// less often than they are, but is not starved.
     /// The turn is a permit of the semaphore `NAME.leasehold-gate`, which listings and metrics leave out.
     ///
     /// Simultaneous callers that do not fit together can each get a part of the free permits. They release it, and take
