@@ -1,5 +1,6 @@
 #!/usr/bin/env python3
-"""Holds the structure of every crate: no import cycle between its files, and the layers of lock-core and of a store.
+"""Holds the structure of every crate: no import cycle between its files or its top-level modules, and the layers of
+lock-core and of a store.
 
     scripts/check-structure.py            every crate of the workspace
     scripts/check-structure.py CRATE ...  only these folders
@@ -135,9 +136,17 @@ class Crate:
                 found[module].add(target)
         return found
 
-    def circles(self):
-        """The strongly connected components of more than one file (Tarjan)."""
-        edges, index, low, stack, found = self.dependencies(), {}, {}, [], []
+    def top_level_dependencies(self) -> dict[tuple[str, ...], set[tuple[str, ...]]]:
+        """The dependencies between top-level modules. Two folders can form a cycle although no files do."""
+        found: dict[tuple[str, ...], set[tuple[str, ...]]] = collections.defaultdict(set)
+        for module, imported in self.dependencies().items():
+            if module and not self.is_test_only(module):
+                found[module[:1]].update(other[:1] for other in imported if other[:1] != module[:1])
+        return found
+
+    def circles(self, edges):
+        """The strongly connected components of more than one module (Tarjan)."""
+        index, low, stack, found = {}, {}, [], []
 
         def visit(node):
             index[node] = low[node] = len(index)
@@ -180,7 +189,7 @@ class Crate:
         def shown(module):
             return "::".join(module) or "lib"
 
-        for component, edges in self.circles():
+        for component, edges in self.circles(self.dependencies()) or self.circles(self.top_level_dependencies()):
             arrows = [f"{shown(a)} -> {shown(b)}" for a in sorted(component) for b in sorted(edges[a]) if b in component]
             yield f"{self.source}: a circle: {', '.join(arrows)}"
 

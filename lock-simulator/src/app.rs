@@ -7,10 +7,10 @@ use lock_conformance::contention::Held;
 use lock_core::{LockGuard, Locks, Result, Share, Suspender, Validity};
 
 use crate::audit::{Audit, Expectation};
+use crate::deployment::Deployment;
 use crate::failure::assert_timely;
 use crate::process::{Phase, Process};
 use crate::rules::Demand;
-use crate::stores::Deployment;
 use crate::tenure::Tenure;
 use crate::terms::Terms;
 pub(crate) use crate::waiting::Patience;

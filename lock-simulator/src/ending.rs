@@ -10,11 +10,12 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use crate::app::{App, Patience};
+use crate::deployment::{Deployment, Side};
 use crate::failure::{assert_timely, miss_bound};
 use crate::hosts::Hosts;
 use crate::rules::Key;
 use crate::scenario::{HostPlan, IncidentKind, Scenario, StoreKind, permit_of};
-use crate::stores::{Deployment, Side, holders_at};
+use crate::stores::holders_at;
 
 /// Closes all processes once the faults have no effect, and checks that they leave nothing in the stores.
 pub(crate) async fn close_and_inspect(hosts: &Hosts, random: &mut Random) {

@@ -10,10 +10,10 @@ use lock_core::{Clock, Locks, Result};
 use tokio::sync::Notify;
 
 use crate::app::App;
+use crate::deployment::{Deployment, Side, connect_moving};
 use crate::failure::assert_timely;
 use crate::process::Process;
 use crate::scenario::{DEFAULT_TTL, HostPlan};
-use crate::stores::{Deployment, Side, connect_moving};
 use crate::world::World;
 
 pub(crate) struct Hosts {

@@ -7,9 +7,9 @@ use lock_conformance::Random;
 use lock_core::{BreakMode, HeldBy, LockName, Result};
 
 use crate::app::App;
+use crate::deployment::Side;
 use crate::hosts::Hosts;
 use crate::scenario::{Incident, IncidentKind};
-use crate::stores::Side;
 use crate::timeline::RarePath;
 
 /// Waits for the start of an incident, and carries it out. It spares a process that is down or still connecting.

@@ -8,6 +8,7 @@
 // |---|---|
 // | `scenario.rs`, `faults.rs`, `terms.rs` | what a seed chooses: the store, the hosts, the faults and the options |
 // | `timeline.rs` | the time, the events and the rare paths of one run |
+// | `deployment.rs` | which stores a process uses |
 // | `process.rs`, `link.rs`, `proxies.rs` | a process that can crash or pause, and its faulty network |
 // | `stores/` | the stores behind those links, and their true state |
 // | `rules/` | the rules that compare processes |
@@ -25,6 +26,7 @@ mod app;
 mod audit;
 mod batch;
 mod canary;
+mod deployment;
 mod ending;
 mod failure;
 mod faults;

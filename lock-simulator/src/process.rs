@@ -13,9 +13,9 @@ use lock_core::kit::locked;
 use tokio::sync::Notify;
 use tokio::task::{AbortHandle, JoinHandle};
 
+use crate::deployment::Deployment;
 use crate::faults::Symptom;
 use crate::proxies::Proxies;
-use crate::stores::Deployment;
 use crate::timeline::Timeline;
 
 pub(crate) struct Process {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use lock_core::{Holder, LockName, LockStore, Space};
 
-use crate::stores::Side;
+use crate::deployment::Side;
 use crate::world::World;
 
 /// Checks the members after every message, from the end of the faults on. It never returns.

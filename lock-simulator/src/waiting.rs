@@ -7,11 +7,11 @@ use std::time::Duration;
 use lock_conformance::Random;
 use lock_core::{Error, ErrorKind, LockName, LockStore, Share};
 
+use crate::deployment::Side;
 use crate::failure::assert_timely;
 use crate::process::{Phase, Process};
 use crate::rules::{Demand, Wait};
 use crate::scenario::{IncidentKind, Scenario, StoreKind};
-use crate::stores::Side;
 use crate::timeline::RarePath;
 use crate::world::World;
 

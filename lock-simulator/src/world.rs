@@ -7,10 +7,11 @@ use lock_conformance::Random;
 use lock_core::kit::locked;
 use lock_core::{Clock, Suspender};
 
+use crate::deployment::Side;
 use crate::process::Process;
 use crate::rules::{Evictions, Progress, Safety};
 use crate::scenario::Scenario;
-use crate::stores::{RealStore, Servers, Side};
+use crate::stores::{RealStore, Servers};
 use crate::timeline::Timeline;
 
 pub(crate) struct World {

@@ -1,7 +1,6 @@
 //! [`Servers`]: the servers of a run, and the stores through which processes reach them.
 
 mod bucket;
-mod deployment;
 mod real;
 mod remote;
 mod stored_lease;
@@ -16,7 +15,6 @@ use lock_core::kit::locked;
 use lock_core::{Clock, HeldBy, Holder, LockName, LockStore, MemoryStore, Quorum, Result, Space};
 
 use self::bucket::{Bucket, RemoteBucket};
-pub(crate) use self::deployment::{Deployment, Side, connect_moving};
 use self::real::Disturber;
 pub(crate) use self::real::RealStore;
 use self::remote::Remote;

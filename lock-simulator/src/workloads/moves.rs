@@ -12,9 +12,9 @@ use tokio::time::sleep;
 
 use super::workload::Workload;
 use crate::app::App;
+use crate::deployment::{Deployment, Side};
 use crate::hosts::Hosts;
 use crate::scenario::{HostPlan, IncidentKind, permit_of};
-use crate::stores::{Deployment, Side};
 use crate::timeline::RarePath;
 
 const REPORTED: RarePath = RarePath::Named("a crash was reported during a move");

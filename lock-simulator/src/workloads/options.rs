@@ -10,11 +10,11 @@ use tokio::time::sleep;
 
 use super::workload::{Caller, Workload, begin_move, maybe_add_second_store, run_callers};
 use crate::app::{App, Patience};
+use crate::deployment::{Deployment, Side};
 use crate::failure::assert_timely;
 use crate::hosts::Hosts;
 use crate::rules::Demand;
 use crate::scenario::{HostPlan, IncidentKind};
-use crate::stores::{Deployment, Side};
 use crate::terms::Terms;
 use crate::timeline::RarePath;
 

@@ -14,9 +14,9 @@ use tokio::time::sleep;
 
 use super::workload::Workload;
 use crate::app::{App, Patience};
+use crate::deployment::{Deployment, Side};
 use crate::hosts::Hosts;
 use crate::scenario::{DEFAULT_TTL, permit_of};
-use crate::stores::{Deployment, Side};
 use crate::timeline::RarePath;
 
 pub(super) const WORKLOAD: Workload = Workload {

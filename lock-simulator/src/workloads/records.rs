@@ -11,9 +11,9 @@ use tokio::time::sleep;
 
 use super::workload::{Caller, Workload, begin_move, run_once};
 use crate::app::{App, Patience};
+use crate::deployment::Deployment;
 use crate::hosts::Hosts;
 use crate::scenario::HostPlan;
-use crate::stores::Deployment;
 use crate::timeline::RarePath;
 
 pub(super) const WORKLOAD: Workload = Workload {

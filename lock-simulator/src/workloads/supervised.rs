@@ -13,12 +13,12 @@ use tokio::time::{sleep, timeout};
 
 use super::workload::{Caller, Workload, begin_move, maybe_add_second_store, run_callers};
 use crate::app::{App, Patience};
+use crate::deployment::Deployment;
 use crate::failure::assert_timely;
 use crate::hosts::Hosts;
 use crate::incidents;
 use crate::rules::Demand;
 use crate::scenario::{HostPlan, Scenario};
-use crate::stores::Deployment;
 use crate::tenure::{Ending, Tenure};
 use crate::timeline::RarePath;
 use crate::waiting::Waiting;

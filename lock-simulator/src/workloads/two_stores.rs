@@ -7,8 +7,8 @@ use tokio::time::sleep;
 
 use super::callers::take_turns;
 use super::workload::{Workload, run_callers};
+use crate::deployment::{Deployment, Side};
 use crate::hosts::Hosts;
-use crate::stores::{Deployment, Side};
 
 pub(super) const WORKLOAD: Workload = Workload {
     name: "two_stores",

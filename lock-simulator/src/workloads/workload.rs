@@ -9,9 +9,9 @@ use lock_conformance::Random;
 use tokio::task::JoinSet;
 
 use crate::app::App;
+use crate::deployment::{Deployment, Side};
 use crate::hosts::Hosts;
 use crate::scenario::{IncidentKind, Scenario};
-use crate::stores::{Deployment, Side};
 use crate::timeline::RarePath;
 
 type Task = Pin<Box<dyn Future<Output = ()> + Send>>;

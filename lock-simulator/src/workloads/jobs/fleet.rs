@@ -11,9 +11,9 @@ use tokio::time::sleep;
 
 use super::ledger::{self, Ledger, Pause, Replacement, Settings};
 use crate::app::App;
+use crate::deployment::{Deployment, Side};
 use crate::hosts::Hosts;
 use crate::scenario::{HostPlan, StoreKind};
-use crate::stores::{Deployment, Side};
 
 pub(super) const NAME: &str = "job";
 /// Pauses, edits, clock errors and long runs have no effect after this many periods.

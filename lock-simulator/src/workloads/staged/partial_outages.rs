@@ -9,8 +9,8 @@ use super::call::Call;
 use super::request::{NAME, Primitive, Request};
 use super::stage::{MAX_BACKOFF, STAGED, Stage, prepare, within};
 use crate::app::{App, Patience};
+use crate::deployment::{Deployment, Side};
 use crate::scenario::HostPlan;
-use crate::stores::{Deployment, Side};
 use crate::timeline::RarePath;
 use crate::workloads::workload::Workload;
 

@@ -9,11 +9,11 @@ use tokio::time::{sleep, timeout};
 
 use super::request::{Method, NAME, Primitive, Request};
 use crate::app::{App, Patience};
+use crate::deployment::{Deployment, Side};
 use crate::faults::Symptom;
 use crate::hosts::Hosts;
 use crate::incidents;
 use crate::scenario::{DEFAULT_TTL, FIRST_SLOW_BACKOFF, Scenario};
-use crate::stores::{Deployment, Side};
 use crate::workloads::workload::Workload;
 use crate::world::World;
 
