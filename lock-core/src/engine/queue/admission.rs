@@ -81,7 +81,7 @@ pub(super) struct Admission {
     max_heads: usize,
     /// How far the limit is below `max_heads`, because heads gave up and have not been replaced.
     vacancies: usize,
-    /// The waiters that have passed a grant on, and wait for a claim in exchange.
+    /// The waiters that have passed a grant on, and have not yet taken a claim in exchange.
     owed: BTreeSet<u64>,
 }
 
@@ -207,7 +207,11 @@ impl Admission {
     }
 
     pub(super) fn take_handovers(&mut self, number: u64) -> Vec<Handover> {
-        std::mem::take(&mut self.get_mut(number).handovers)
+        let handovers = std::mem::take(&mut self.get_mut(number).handovers);
+        if !handovers.is_empty() {
+            self.owed.remove(&number);
+        }
+        handovers
     }
 
     /// The oldest waiter before this one that can use its grant.
@@ -246,9 +250,30 @@ impl Admission {
         Some(grant)
     }
 
-    /// Notes that this waiter no longer expects a claim in exchange for its grants.
-    pub(super) fn forgo_exchange(&mut self, number: u64) {
-        self.owed.remove(&number);
+    /// Ends this waiter's wait for a claim in exchange, after its last offer was taken.
+    ///
+    /// Several permits can be on offer at once, so its claim may have gone to a waiter whose offer is still open. It
+    /// then takes back that grant instead.
+    pub(super) fn end_exchange(&mut self, number: u64) -> Option<Handover> {
+        let was_owed = self.owed.remove(&number);
+        let creditor = self.get(number);
+        if !was_owed || creditor.share.limit() == 1 {
+            return None;
+        }
+        let (receiver, holder) = self.surplus_grant_for(creditor)?;
+        self.take_back(number, receiver, holder)
+    }
+
+    /// An untaken grant whose receiver has another claim.
+    fn surplus_grant_for(&self, creditor: &Waiter) -> Option<(u64, Holder)> {
+        for (&number, waiter) in self.heads.iter().chain(&self.parked) {
+            let Some(grant) = waiter.handovers.iter().find(|handover| handover.is_granted()) else { continue };
+            let has_other_claim = !self.owed.contains(&number) || waiter.handovers.len() > 1;
+            if has_other_claim && waiter.can_exchange_with(creditor) {
+                return Some((number, grant.claim.holder()));
+            }
+        }
+        None
     }
 
     /// Gives a claim that this waiter no longer needs to one that is owed a claim. Returns it if there is none.
@@ -324,11 +349,13 @@ impl Admission {
     }
 
     fn creditor_of(&self, debtor: &Waiter) -> Option<u64> {
-        self.owed.iter().copied().find(|&number| self.get(number).can_exchange_with(debtor))
+        self.owed.iter().copied().find(|&number| {
+            let waiter = self.get(number);
+            waiter.handovers.is_empty() && waiter.can_exchange_with(debtor)
+        })
     }
 
     fn give(&mut self, number: u64, handover: Handover) {
-        self.owed.remove(&number);
         let now = self.clock.now();
         let waiter = self.get_mut(number);
         waiter.is_answered = handover.refusal.is_some() || handover.is_granted();

@@ -127,10 +127,12 @@ impl<'e> Place<'e> {
     /// Ends its oldest offer, and continues with that grant if it was not taken.
     pub(in crate::engine) fn end_offer(&mut self) {
         let offer = self.offers.remove(0);
-        if let Some(grant) = self.ticket.take_back(offer.receiver, offer.holder) {
+        let mut untaken = self.ticket.take_back(offer.receiver, offer.holder);
+        if untaken.is_none() && self.offers.is_empty() {
+            untaken = self.ticket.end_exchange();
+        }
+        if let Some(grant) = untaken {
             self.inherit(grant);
-        } else if self.offers.is_empty() {
-            self.ticket.forgo_exchange();
         }
     }
 

@@ -410,8 +410,8 @@ impl Ticket<'_> {
         self.with_queue(|queue| queue.waiters.take_back(self.number, receiver, holder))
     }
 
-    pub(super) fn forgo_exchange(&self) {
-        self.with_queue(|queue| queue.waiters.forgo_exchange(self.number));
+    pub(super) fn end_exchange(&self) -> Option<Handover> {
+        self.with_queue(|queue| queue.waiters.end_exchange(self.number))
     }
 
     pub(in crate::engine) fn note_next_step(&self, due: Option<Moment>, is_requesting: bool) {
