@@ -11,6 +11,7 @@ mod listing;
 mod overload;
 mod probe;
 mod queue;
+mod semaphores;
 mod stored_date;
 
 use std::time::Duration;

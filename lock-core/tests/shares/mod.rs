@@ -14,4 +14,5 @@ mod multi;
 mod options;
 mod rw_locks;
 mod scoped;
+mod semaphore_rules;
 mod semaphores;
