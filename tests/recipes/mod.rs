@@ -1,8 +1,9 @@
-//! Runs the code of `docs/guides/recipes.md`, `docs/guides/leader-election.md` and `docs/guides/fencing.md`.
+//! Runs the code of the guides to recipes, leader election, fencing and services.
 //!
 //! Each module starts with the printed code, followed by its tests.
 
 mod election;
+mod pool;
 mod readiness;
 mod scheduler;
 mod shard;
@@ -14,7 +15,9 @@ fn guide_prints_the_tested_code() {
     let recipes = include_str!("../../docs/guides/recipes.md");
     let elections = include_str!("../../docs/guides/leader-election.md");
     let fencing = include_str!("../../docs/guides/fencing.md");
+    let services = include_str!("../../docs/guides/services.md");
     let modules = [
+        (services, include_str!("pool.rs")),
         (elections, include_str!("election.rs")),
         (elections, include_str!("readiness.rs")),
         (recipes, include_str!("scheduler.rs")),
