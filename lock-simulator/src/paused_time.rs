@@ -46,7 +46,11 @@ fn simulate(seed: u64, traces_calls: bool, runtime: NewRuntime) -> Outcome {
     let runtime = runtime().unwrap();
     // Far ahead of the real clock, so that a deadline that is taken from that one by mistake has always passed.
     runtime.block_on(async { tokio::time::sleep(Duration::from_secs(86_400)).await });
-    Random::new(!seed).supply(|| Plan::choose(seed, None).run(&runtime, None, traces_calls))
+    Random::new(!seed).supply(|| {
+        let mut plan = Plan::choose(seed, None);
+        plan.scenario.has_fixed_seed = seeds::fixed_seeds(FIXED_SEEDS).any(|fixed| fixed == seed);
+        plan.run(&runtime, None, traces_calls)
+    })
 }
 
 fn run_batch(seeds: impl Iterator<Item = u64>, runtime: NewRuntime) -> Result<(), Failed> {

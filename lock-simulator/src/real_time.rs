@@ -31,7 +31,9 @@ const MAX_ATTEMPTS: u32 = 5;
 /// `cargo test` work too.
 ///
 /// The store must give fencing tokens, and its leases must outlast a connection. A seed that misses a time bound while
-/// the machine or server stalls prints a line that starts with `INCONCLUSIVE`, and is repeated. No other failure is.
+/// the machine or server stalls prints a line that starts with `INCONCLUSIVE`, and is repeated. Order within a
+/// process counts as such a bound, because a waiter that is not polled in time loses its turn. No other failure is
+/// repeated.
 pub fn run_each(stores: impl IntoIterator<Item = (&'static str, Arc<dyn Factory>)>) -> ExitCode {
     let mut arguments = Arguments::from_args();
     arguments.test_threads.get_or_insert(1);

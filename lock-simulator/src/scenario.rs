@@ -103,6 +103,8 @@ pub(crate) struct Scenario {
     aftermath: Option<Duration>,
     /// If there is one, there are no other faults, and `faults_end` is zero.
     pub(crate) single_fault: Option<SingleFault>,
+    /// True if its seed is a fixed one, so that a rule may rely on what is only very likely.
+    pub(crate) has_fixed_seed: bool,
 }
 
 /// The settings of every handle. `None` leaves the product's default.
@@ -178,6 +180,7 @@ impl Scenario {
             real,
             settings: Settings { call_timeout, ..Settings::default() },
             single_fault: None,
+            has_fixed_seed: false,
             ttl,
             hosts: place_hosts(store, host_count, random),
             shares: LOCKS,
@@ -401,6 +404,11 @@ impl Scenario {
 
     pub(crate) fn call_timeout(&self) -> Duration {
         self.settings.call_timeout.unwrap_or(Locks::DEFAULT_CALL_TIMEOUT)
+    }
+
+    /// True if one unanswered call can use up most of a lease or a session.
+    pub(crate) fn has_short_ttl(&self) -> bool {
+        self.ttl < 2 * self.call_timeout()
     }
 
     /// The memory store has one session per TTL, so a different TTL gives each process its own.

@@ -44,6 +44,10 @@ pub(crate) fn selected(fixed: u64, real: Option<Guarantees>) -> Vec<u64> {
         let tries = count.saturating_mul(MAX_TRIES_PER_SEED);
         return (0..tries).map(|_| fresh()).filter(is_wanted).take(count as usize).collect();
     }
+    fixed_seeds(fixed).filter(is_wanted).collect()
+}
+
+pub(crate) fn fixed_seeds(count: u64) -> impl Iterator<Item = u64> {
     let mut random = Random::new(0);
-    (0..fixed).map(|_| random.next_u64()).filter(is_wanted).collect()
+    (0..count).map(move |_| random.next_u64())
 }

@@ -41,7 +41,7 @@ impl Outcome {
 /// What a seed has chosen before its run begins.
 pub(crate) struct Plan {
     seed: u64,
-    scenario: Arc<Scenario>,
+    pub(crate) scenario: Scenario,
     workloads: Vec<&'static Workload>,
     random: Random,
 }
@@ -58,7 +58,7 @@ impl Plan {
         for workload in &workloads {
             (workload.prepare)(&mut scenario, &mut random);
         }
-        Plan { seed, scenario: Arc::new(scenario), workloads, random }
+        Plan { seed, scenario, workloads, random }
     }
 
     pub(crate) fn has(&self, wanted: &Workload) -> bool {
@@ -68,6 +68,7 @@ impl Plan {
     /// Runs and checks the scenario on a runtime that has one thread.
     pub(crate) fn run(self, runtime: &Runtime, real: Option<RealStore>, traces_calls: bool) -> Outcome {
         let Plan { seed, scenario, workloads, mut random } = self;
+        let scenario = Arc::new(scenario);
         let timeline = runtime.block_on(async { Arc::new(Timeline::starting_now(traces_calls)) });
         let mut fence_anomalies = FenceAnomalies::default();
         let simulation = async {

@@ -85,7 +85,9 @@ impl Tenure {
         };
         tenure.observe();
         // A single fault may strike the renewal of an idle session at its grant. The background task repeats it.
-        let may_be_aged = world.scenario.store == StoreKind::IdleSessions && !world.is_healthy_since(process, invoked);
+        // Validity counts from the request, so a lost reply can also cost most of a short TTL.
+        let is_vulnerable = world.scenario.store == StoreKind::IdleSessions || world.scenario.has_short_ttl();
+        let may_be_aged = is_vulnerable && !world.is_healthy_since(process, invoked);
         if tenure.must_be_kept() && ends_at.is_none() && !may_be_aged {
             assert_timely!(left >= guard.ttl() / 4, "p{} was granted {} with {left:?} left", process.id, guard.name());
         }

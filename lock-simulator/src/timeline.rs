@@ -74,6 +74,8 @@ pub(crate) struct Timeline {
     single_fault: Mutex<SingleFaultState>,
     /// When a fault that a workload has caused must have been repaired.
     staged_repair: Mutex<Duration>,
+    /// When a writer of `lock-cas` last asked the others to pause.
+    last_priority_request: Mutex<Option<Duration>>,
     /// Notified when a simulated server has handled a message, or an operator has broken a lease.
     pub(crate) server_changed: Notify,
     /// The holders whose late write of run records was applied, because a late request had granted them the lock again.
@@ -100,6 +102,7 @@ impl Timeline {
             traces_calls,
             single_fault: Mutex::new(SingleFaultState::Pending { counted_calls: 0 }),
             staged_repair: Mutex::default(),
+            last_priority_request: Mutex::default(),
             server_changed: Notify::new(),
             revived_writers: Mutex::default(),
         }
@@ -184,8 +187,13 @@ impl Timeline {
         locked(&self.paths).insert(path);
     }
 
-    pub(crate) fn has_reached(&self, path: RarePath) -> bool {
-        locked(&self.paths).contains(&path)
+    pub(crate) fn note_priority_request(&self) {
+        self.reach(RarePath::PriorityRequested);
+        *locked(&self.last_priority_request) = Some(self.now());
+    }
+
+    pub(crate) fn has_priority_request_since(&self, time: Duration) -> bool {
+        *locked(&self.last_priority_request) >= Some(time)
     }
 
     /// Removes the events, and returns those up to `end`.

@@ -15,6 +15,9 @@ use crate::scenario::{IncidentKind, Scenario, StoreKind};
 use crate::timeline::RarePath;
 use crate::world::World;
 
+/// How long a request for priority can delay the other writers of `lock-cas`.
+const PRIORITY_TIME: Duration = Duration::from_secs(3);
+
 /// When a caller gives up.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Patience {
@@ -200,7 +203,7 @@ impl Waiting {
         // On `lock-cas`, a request takes longer if it loses a race, or pauses for a slower writer.
         // It also waits for its process's backoff after an earlier conflict, which lasts up to a second.
         let has_raced = self.process.has_conflicted_since(self.wait.start.saturating_sub(Duration::from_secs(1)))
-            || self.world.timeline.has_reached(RarePath::PriorityRequested);
+            || self.world.timeline.has_priority_request_since(self.wait.start.saturating_sub(PRIORITY_TIME));
         if self.had_fault() || has_raced || scenario.is_real() {
             return documented;
         }

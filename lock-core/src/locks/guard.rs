@@ -157,7 +157,8 @@ impl ReadGuard {
     ///
     /// A guard cannot be upgraded again if its [downgrade](LockGuard::downgrade) had to be retried: the
     /// earlier request could still arrive and admit readers alongside the writer. If a refused upgrade is
-    /// applied late, the guard undoes it within a third of the TTL.
+    /// applied late, the guard undoes it within a third of the TTL. During a move between stores, it does not notice
+    /// one in the new store, which then keeps other readers out until the guard is released.
     ///
     /// # Errors
     ///

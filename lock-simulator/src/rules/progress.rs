@@ -169,6 +169,11 @@ impl Progress {
         if scenario.is_real() && !is_handover {
             return;
         }
+        // A lost reply may have outlasted the waiter's session. It then discards its grant, and asks again.
+        let has_met_fault = scenario.single_fault.is_some() && oldest.start < self.timeline.repaired_at();
+        if has_met_fault && scenario.has_short_ttl() {
+            return;
+        }
 
         let mut since = oldest.start.max(scenario.settled_at()).max(self.timeline.repaired_at());
         let mut steps = 1;

@@ -153,7 +153,7 @@ impl RemoteBucket {
     fn note_rare_write(&self, key: &str, body: &str) {
         let timeline = &self.link.process.timeline;
         if key.starts_with("lh-priority.") {
-            timeline.reach(RarePath::PriorityRequested);
+            timeline.note_priority_request();
         } else if key.starts_with("lh-queue.") && body.contains("\"call\"") {
             let is_roll_call = body.contains("\"is_roll_call\"");
             timeline.reach(if is_roll_call { RarePath::RollCall } else { RarePath::TicketCalled });

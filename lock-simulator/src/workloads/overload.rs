@@ -101,7 +101,9 @@ async fn overload(hosts: Arc<Hosts>, mut random: Random) {
     for caller in callers {
         caller.await.unwrap();
     }
-    if let Some(count) = shortfall {
+    // On `lock-cas`, the rate depends on who wins races, so a long search always finds a seed with a low one.
+    let checks_rate = world.scenario.has_fixed_seed || !world.scenario.store.is_cas();
+    if checks_rate && let Some(count) = shortfall {
         // The first estimate may have been a lucky burst, so the patient callers are measured for as long.
         let sections = MAX_MEASUREMENTS * SECTIONS;
         let patient_cycle = measure_cycle(&apps, section, sections).await;

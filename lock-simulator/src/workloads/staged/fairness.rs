@@ -1,4 +1,6 @@
 //! Two kinds of caller in each of two processes keep one name busy. Each kind in each process must get its turns.
+//!
+//! Under overload, this is only a starvation check: it ends once each worker has had two turns, however uneven they are.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -74,7 +76,8 @@ async fn run(mut stage: Stage) {
         // Callers of several permits get fewer turns, as the manual states.
         let gets_fewer = matches!(request.primitive, Primitive::Permits(_)) && !are_overloaded;
         let least = if gets_fewer { 1 } else { MIN_TURNS };
-        assert!(*count >= least, "two processes got {turns:?} turns with {kinds:?}");
+        let problem = if are_overloaded { "a worker starved" } else { "turns were unfair" };
+        assert!(*count >= least, "{problem}: two processes got {turns:?} turns with {kinds:?}");
     }
 }
 

@@ -62,21 +62,14 @@ async fn outlast(mut stage: Stage) {
     }
     let guards = call.granted().await;
     assert!(guards.iter().all(|guard| guard.is_valid()), "{request:?} was granted a lease that had ended");
-    // A set's earlier lease can come through a disruption with less time left than the pause before its next call.
-    let least_time = MAX_BACKOFF.min(stage.scenario.ttl / 4);
-    let earlier = &guards[..guards.len() - 1];
-    let may_expire = earlier.iter().any(|guard| guard.remaining() < least_time);
-    match call.finish().await {
-        Err(error) if error.kind() == ErrorKind::Lost && may_expire => {}
-        result => result.unwrap(),
-    }
+    call.finish().await.unwrap();
     stage.check_nothing_is_left(request.primitive).await;
     if let StoreKind::Cas { has_clock: false, .. } = stage.scenario.store {
         // A lease that expired during a disruption stays stored until the next write, and looks live to a new process.
         stage.outwait_leftovers(request.primitive).await;
     }
 
-    if first == second {
+    if first == second && !holds_while_waiting(request) {
         stage.world.timeline.reach(match first {
             Symptom::Full => FULL_SERVER,
             Symptom::Denied | Symptom::DeniedAsOutage => TWO_DENIALS,
@@ -93,9 +86,16 @@ fn choose_symptom(stage: &mut Stage, request: Request) -> Symptom {
     }
 }
 
+fn holds_while_waiting(request: Request) -> bool {
+    matches!(request.primitive, Primitive::All(2..) | Primitive::Job(2..))
+}
+
 /// Most of the time for which the call retries, or more than a TTL if it retries without end.
 fn tolerated_time(stage: &Stage, request: Request, symptom: Symptom) -> Duration {
-    if symptom.is_denial() {
+    if holds_while_waiting(request) {
+        // Its earlier leases must survive too.
+        (stage.scenario.ttl / 4).min(DENIAL_LIMIT * 4 / 5)
+    } else if symptom.is_denial() {
         DENIAL_LIMIT * 4 / 5
     } else if symptom == Symptom::Full || request.is_standby() {
         stage.scenario.ttl * 7 / 4
