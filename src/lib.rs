@@ -16,7 +16,8 @@
 //! ```
 //!
 //! The lock is renewed in the background until you release or drop the guard. If the process crashes, it expires after
-//! its [TTL](Lock::ttl), by default 30 seconds. Locks are not reentrant. Connect once, and clone [`Locks`] for each task.
+//! its [TTL](Lock::ttl), by default 30 seconds. A holder that locks the name again waits for itself, unless it uses
+//! [`Lock::reentrant`]. Connect once, and clone [`Locks`] for each task.
 //!
 //! # Try, or limit the wait
 //!
@@ -214,7 +215,7 @@ pub use lock_core::internal;
 pub mod locking {
     pub use lock_core::{
         AllOf, AnyOf, Fenced, FencedGuard, FencedLeader, FencedPermit, FencedReadGuard, Guard, Leader, LockGuard,
-        LockName, LossReason, MaybeRan, MultiGuard, Permit, ReadGuard, RwLock, Semaphore, Validity,
+        LockName, LossReason, MaybeRan, MultiGuard, Permit, ReadGuard, Reentrant, RwLock, Semaphore, Validity,
     };
 }
 

@@ -22,7 +22,7 @@
 //! - This crate contains no server clients; those are in the store crates.
 //! - On every store, leases expire by time. Only a [`Fence`] at the resource stops a holder that was paused
 //!   between its last check and its write.
-//! - Locks are not reentrant: each acquisition is a separate holder.
+//! - Each acquisition is a separate holder. Only a [`Reentrant`] call can use the lease of the work around it.
 //!
 //! # The files, in reading order
 //!
@@ -141,8 +141,8 @@ pub use self::filesystem::Filesystem;
 pub use self::jobs::{DueRun, Job, JobState, JobStatus, Period, Run, RunOutcome, RunRecord, Schedule, Start};
 pub use self::locks::{
     AllOf, AnyOf, Election, Fenced, FencedGuard, FencedLeader, FencedLocks, FencedPermit, FencedReadGuard, Guard,
-    Leader, Lock, LockGuard, Locks, LocksBuilder, MaybeRan, MultiGuard, Permit, ReadGuard, RwLock, Semaphore,
-    Sequencer, Validity,
+    Leader, Lock, LockGuard, Locks, LocksBuilder, MaybeRan, MultiGuard, Permit, ReadGuard, Reentrant, RwLock,
+    Semaphore, Sequencer, Validity,
 };
 pub use self::memory::{MemoryDriver, MemoryStore};
 pub use self::moving::{CarryOver, CarryOverReport};

@@ -53,8 +53,9 @@ pub(crate) fn waiting(Observed { name, holder, .. }: Observed<'_>, by: &HeldBy) 
 }
 
 pub(crate) fn nested_acquire(name: &LockName) {
-    const TEXT: &str = "waiting for a lock that this task already holds; locks are not reentrant, so pass the guard to \
-                        the inner code or release it first";
+    const TEXT: &str = "waiting for a lock that this task already holds; locks are not reentrant by default, so pass \
+                        the guard to the inner code, release it first, or hold a lock with run() and re-enter it with \
+                        reentrant()";
     tracing::warn!(%name, "{TEXT}");
 }
 

@@ -179,7 +179,7 @@ fn scheduled_start_reports_that_it_cannot_record_its_run() {
 
 fn nested_warnings(what: impl AsyncFnOnce(Locks)) -> usize {
     let log = logged(Level::WARN, async { what(Locks::builder(MemoryStore::new()).wait(100 * SECOND).build()).await });
-    log.lines().filter(|line| line.contains("not reentrant") && line.contains("order/7")).count()
+    log.lines().filter(|line| line.contains("re-enter it with reentrant()") && line.contains("order/7")).count()
 }
 
 #[test]

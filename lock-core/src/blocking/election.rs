@@ -8,7 +8,9 @@ use super::guard::BlockingGuard;
 use super::wait_for::wait_for;
 use crate::engine::ReleaseWait;
 use crate::locks::Guard;
+use crate::locks::guard::sealed::Held as _;
 use crate::locks::leases::HasLeases as _;
+use crate::locks::level::Levels;
 use crate::types::{Error, ErrorKind, HeldBy, Result};
 
 /// The blocking version of [`crate::Election`].
@@ -34,7 +36,8 @@ impl<G: Guard> Description<crate::Election<G>> {
         let value = value.as_ref();
         loop {
             let leader = BlockingGuard::new(self.wait_for(self.inner().campaign_through_outages(value))?);
-            if let Ok(output) = leader.while_held(|_| work(&leader)) {
+            let term = leader.while_held(|_| Levels::outermost(&[leader.lease()]).enter(|| work(&leader)));
+            if let Ok(output) = term {
                 // The work is done, so an unconfirmed resignation changes nothing.
                 let _ = wait_for(leader.into_async().leases().release(ReleaseWait::FirstAttempt));
                 return Ok(output);

@@ -61,6 +61,11 @@ impl<T: Held> BlockingGuard<T> {
         BlockingGuard(guard, ReleaseWait(vec![claim]))
     }
 
+    /// Wraps the guard of a re-entry, which has no release to wait for.
+    pub(super) fn lent(guard: T) -> BlockingGuard<T> {
+        BlockingGuard(guard, ReleaseWait(Vec::new()))
+    }
+
     /// Runs `work` if the lease is valid, passing it the [`Validity`]. The work is not interrupted if the
     /// lease is lost: it should call [`check`](Validity::check) between steps, and use
     /// [`sleep_blocking`](Validity::sleep_blocking) to pause.

@@ -54,6 +54,7 @@ mod description;
 mod guard;
 #[allow(clippy::module_inception, reason = "each file is named after its type, and this one is `Locks`")]
 mod locks;
+mod reentrant;
 mod scoped;
 mod wait_for;
 

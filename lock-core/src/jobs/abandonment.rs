@@ -148,8 +148,9 @@ async fn write_mark(
             marker.clone().replace_own(replacement)
         }
     };
+    let marked = Arc::new(Marked::new(remove));
     // Set before the write, so that dropping this future undoes it.
-    lease.marked = Some(Box::new(Marked::new(remove)));
+    lease.marked = Some(marked.clone());
 
     let written_ms = record::unix_millis(marker.log.engine.clock.wall_time());
     let info = lease.claim().info().clone();
@@ -169,8 +170,8 @@ async fn write_mark(
     }
     // The write may have outlasted the lease.
     lease.validity().require()?;
-    if let Some(marked) = &mut lease.marked {
-        marked.abandoned_by = marker.previous().map(Mark::held_by);
+    if let Some(previous) = marker.previous() {
+        marked.abandoned_by.get_or_init(|| previous.held_by());
     }
     Ok(lease)
 }

@@ -23,7 +23,7 @@ macro_rules! description {
                 $description { owner: owner.clone(), name, share, options, guard: std::marker::PhantomData }
             }
 
-            fn acquisition(&self, share: crate::Share) -> crate::locks::acquisition::Acquisition<'_> {
+            pub(super) fn acquisition(&self, share: crate::Share) -> crate::locks::acquisition::Acquisition<'_> {
                 crate::locks::acquisition::Acquisition {
                     owner: &self.owner,
                     name: &self.name,

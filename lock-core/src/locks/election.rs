@@ -1,7 +1,7 @@
 //! [`Election`] and its guard, [`Leader`].
 
 use std::fmt;
-use std::future::Future;
+use std::future::{Future, poll_fn};
 use std::ops::Deref;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
@@ -16,6 +16,7 @@ use super::guard::sealed::Held;
 use super::guard::{Guard, LockGuard};
 use super::handle::EngineHandle;
 use super::held_lease::HeldLease;
+use super::level::Levels;
 use super::observer::{Observer, leader_of};
 use super::options::option_methods;
 use super::scoped::SharedGuard;
@@ -206,9 +207,11 @@ impl<G: Guard> Election<G> {
         &self,
         candidate: &Candidate<'_>,
         leader: &Arc<Leader<G>>,
-        work: Pin<&mut W>,
+        mut work: Pin<&mut W>,
     ) -> TermEnd<W::Output> {
         let validity = leader.lease().validity();
+        let levels = Levels::outermost(&[leader.lease()]);
+        let work = poll_fn(|context| levels.enter(|| work.as_mut().poll(context)));
         let term = pin!(validity.while_held(work));
         tokio::select! {
             biased;

@@ -123,7 +123,7 @@ impl LockGuard {
     /// Returns the previous holder if it ended without a release. Always `None` unless the lock was acquired with
     /// [`detect_abandonment`](crate::Lock::detect_abandonment).
     pub fn abandoned_by(&self) -> Option<&HeldBy> {
-        self.0.marked.as_ref()?.abandoned_by.as_ref()
+        self.0.marked.as_ref()?.abandoned_by.get()
     }
 
     /// Reports this holder to the next one even after a release, because its work has left the data half changed. It

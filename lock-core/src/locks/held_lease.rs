@@ -37,7 +37,7 @@ pub struct HeldLease {
     is_counted: AtomicBool,
     /// The task or thread that received the guard.
     caller: OnceLock<Caller>,
-    pub(crate) marked: Option<Box<Marked>>,
+    pub(crate) marked: Option<Arc<Marked>>,
 }
 
 impl HeldLease {
@@ -54,6 +54,26 @@ impl HeldLease {
             caller: OnceLock::new(),
             marked: None,
         }
+    }
+
+    /// The same lease for a re-entry. It starts as released and uncounted, so dropping it does nothing. Its guard must
+    /// reach the work only by reference, which rules out a release or a conversion.
+    pub(super) fn lend(&self) -> HeldLease {
+        HeldLease {
+            engine: self.engine.clone(),
+            validity: self.validity.validity(),
+            token: self.token.clone(),
+            corrections: OnceLock::new(),
+            is_released: AtomicBool::new(true),
+            is_counted: AtomicBool::new(false),
+            caller: OnceLock::new(),
+            marked: self.marked.clone(),
+        }
+    }
+
+    /// The error of a re-entry whose enclosing work has ended, although the lease is still valid.
+    pub(super) fn reentry_loss(&self) -> Error {
+        Error::lost(self.claim().name().as_str(), LossReason::Released, "the work that this call re-entered has ended")
     }
 
     /// Starts the minimum and the maximum hold time, when the work can begin. From then on, the calling task counts as
@@ -387,7 +407,7 @@ impl fmt::Debug for HeldLease {
 
 /// The state of a lease that has stored a mark to [detect abandonment](crate::Lock::detect_abandonment).
 pub(crate) struct Marked {
-    pub(crate) abandoned_by: Option<HeldBy>,
+    pub(crate) abandoned_by: OnceLock<HeldBy>,
     /// True until the work can begin, and after it has failed: the previous holder's damage is then not repaired.
     restores_previous: AtomicBool,
     /// True if this holder's work crashed, so that its mark outlives the release.
@@ -398,7 +418,12 @@ pub(crate) struct Marked {
 
 impl Marked {
     pub(crate) fn new(remove: impl Fn(bool) -> StoreCall<()> + Send + Sync + 'static) -> Marked {
-        Marked { abandoned_by: None, restores_previous: true.into(), is_kept: false.into(), remove: Arc::new(remove) }
+        Marked {
+            abandoned_by: OnceLock::new(),
+            restores_previous: true.into(),
+            is_kept: false.into(),
+            remove: Arc::new(remove),
+        }
     }
 
     pub(super) fn set_restores_previous(&self, restores: bool) {

@@ -13,6 +13,7 @@ use tracing::field::Empty;
 
 use super::guard::sealed::Held;
 use super::held_lease::HeldLease;
+use super::level::Levels;
 use super::validity::run_while;
 use crate::engine::{ReleaseWait, Scope};
 use crate::erased;
@@ -40,7 +41,12 @@ pub(crate) struct Leases<'a>(pub(super) Vec<&'a HeldLease>);
 
 impl Leases<'_> {
     /// Polls `work` until it ends or a lease is lost. The caller must drop it before releasing.
-    pub(crate) async fn run<W: Future>(&self, mut work: Pin<&mut W>) -> Ended<W::Output> {
+    pub(crate) fn run<W: Future>(&self, work: Pin<&mut W>) -> impl Future<Output = Ended<W::Output>> {
+        self.run_in(Levels::outermost(&self.0), work)
+    }
+
+    /// Like [`run`](Leases::run), but also stops when the work around these levels has ended.
+    pub(super) async fn run_in<W: Future>(&self, levels: Levels, mut work: Pin<&mut W>) -> Ended<W::Output> {
         let mut state = WorkState::NotStarted;
         // Kept outside the step, because `run_while` discards an output if the lease was lost during the last poll.
         let mut output = None;
@@ -50,7 +56,7 @@ impl Leases<'_> {
                 // From the first poll on, a loss cancels work that has begun.
                 state = WorkState::Cancelled;
                 // The caller resumes the panic, so no broken state is observed.
-                let polled = catch_unwind(AssertUnwindSafe(|| work.as_mut().poll(context)));
+                let polled = catch_unwind(AssertUnwindSafe(|| levels.enter(|| work.as_mut().poll(context))));
                 match polled {
                     Ok(Poll::Pending) => return Poll::Pending,
                     Ok(Poll::Ready(value)) => output = Some(Ok(value)),
@@ -58,43 +64,48 @@ impl Leases<'_> {
                 }
                 Poll::Ready(())
             }));
-            run_while(|| self.loss(), self.lost(), step, self.span(), self.scope()).await
+            run_while(|| self.loss_in(&levels), self.lost_in(&levels), step, self.span(), self.scope()).await
         };
         match output {
             Some(output) => self.finished(output, held.err()),
-            None => {
-                let reason = held.expect_err("BUG: work without an output was cancelled");
-                Err(self.loss_error(reason, state))
-            }
+            None => Err(self.loss_error(state)),
         }
     }
 
     /// Polls `work` to its end, even if a lease is lost meanwhile.
     pub(crate) async fn run_to_completion<W: Future>(&self, mut work: Pin<&mut W>) -> Ended<W::Output> {
-        let span = self.start()?;
+        let levels = Levels::outermost(&self.0);
+        let span = self.start(&levels)?;
         let scope = self.scope();
-        let work = poll_fn(|context| scope.enter(|| work.as_mut().poll(context)));
+        let work = poll_fn(|context| scope.enter(|| levels.enter(|| work.as_mut().poll(context))));
         let output = observe::in_span(&span, AssertUnwindSafe(work).catch_unwind()).await;
-        self.finish(&span, output)
+        self.finish(&levels, &span, output)
     }
 
     /// Calls `work` on this thread.
     #[cfg(feature = "blocking")]
     pub(crate) fn run_blocking<T>(&self, work: impl FnOnce() -> T) -> Ended<T> {
-        let span = self.start()?;
-        let output = span.in_scope(|| self.scope().enter(|| catch_unwind(AssertUnwindSafe(work))));
-        self.finish(&span, output)
+        self.run_blocking_in(Levels::outermost(&self.0), work)
     }
 
-    fn start(&self) -> Result<Span> {
-        match self.loss() {
-            Some(reason) => Err(self.loss_error(reason, WorkState::NotStarted)),
+    /// Calls `work` on this thread, and also checks the work around these levels before and after it.
+    #[cfg(feature = "blocking")]
+    pub(crate) fn run_blocking_in<T>(&self, levels: Levels, work: impl FnOnce() -> T) -> Ended<T> {
+        let span = self.start(&levels)?;
+        let work = || levels.enter(work);
+        let output = span.in_scope(|| self.scope().enter(|| catch_unwind(AssertUnwindSafe(work))));
+        self.finish(&levels, &span, output)
+    }
+
+    fn start(&self, levels: &Levels) -> Result<Span> {
+        match self.loss_in(levels) {
+            Some(_) => Err(self.loss_error(WorkState::NotStarted)),
             None => Ok(self.span()),
         }
     }
 
-    fn finish<T>(&self, span: &Span, output: thread::Result<T>) -> Ended<T> {
-        let loss = self.loss();
+    fn finish<T>(&self, levels: &Levels, span: &Span, output: thread::Result<T>) -> Ended<T> {
+        let loss = self.loss_in(levels);
         observe::note_failure(span, loss);
         self.finished(output, loss)
     }
@@ -109,7 +120,7 @@ impl Leases<'_> {
         match loss {
             // The lock was held to the end of the work. If another of the leases was lost, its release reports that.
             Some(LossReason::ShutDown) => Ok(output),
-            Some(reason) if output.is_ok() => Err(self.loss_error(reason, WorkState::Finished)),
+            Some(_) if output.is_ok() => Err(self.loss_error(WorkState::Finished)),
             _ => Ok(output),
         }
     }
@@ -119,9 +130,28 @@ impl Leases<'_> {
         self.0.iter().find_map(|lease| lease.validity().check().err())
     }
 
-    fn loss_error(&self, reason: LossReason, state: WorkState) -> Error {
-        let named = self.0.iter().find_map(|lease| lease.validity().require().err());
-        named.unwrap_or_else(|| reason.into()).with_work(state)
+    /// The reason why the work of these levels must stop.
+    fn loss_in(&self, levels: &Levels) -> Option<LossReason> {
+        if levels.has_enclosing_ended() {
+            return Some(LossReason::Released);
+        }
+        self.loss()
+    }
+
+    fn loss_error(&self, state: WorkState) -> Error {
+        let lost = self.0.iter().find_map(|lease| lease.validity().require().err());
+        // A loss is final, so only a re-entry stops while its lease is valid.
+        let error = lost.unwrap_or_else(|| self.0[0].reentry_loss());
+        error.with_work(state)
+    }
+
+    /// Waits until the work of these levels must stop.
+    async fn lost_in(&self, levels: &Levels) -> LossReason {
+        tokio::select! {
+            biased;
+            reason = self.lost() => reason,
+            () = levels.enclosing_ended() => LossReason::Released,
+        }
     }
 
     /// Waits until a lease is lost.

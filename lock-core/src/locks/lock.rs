@@ -48,8 +48,8 @@ impl<G: Guard> Lock<G> {
     /// Under an outer timeout, set a shorter [`wait`](Lock::wait). Otherwise overload can stop all work, because each
     /// caller's turn comes just as its time is over.
     ///
-    /// Locks are not reentrant. A task that waits for a name that it holds logs a warning: at once inside `run` or
-    /// `while_held`, and otherwise after waiting for one TTL, unless the guard is a permit.
+    /// This call is not [reentrant](Lock::reentrant). A task that waits for a name that it holds logs a warning: at
+    /// once inside `run` or `while_held`, and otherwise after waiting for one TTL, unless the guard is a permit.
     ///
     /// An unanswered request is retried with the same holder ID until the wait limit or, without a limit,
     /// until the store has been unresponsive for one TTL.

@@ -12,6 +12,7 @@
 //! | `upkeep` | background work that only some leases need |
 //! | `validity`, `sequencer` | how long a lease is valid, and its proof |
 //! | `leases`, `scoped`, `lock_run`, `maybe_ran` | the forms of `run`: a lock around some work |
+//! | `reentrant`, `reentry`, `level` | work inside other work that holds the same name |
 //! | `observer` | the current leader and its published value |
 //! | `handle`, `settings` | what the locks of one store share |
 //! | `shutdown` | draining a handle before it closes |
@@ -39,12 +40,15 @@ pub(crate) mod guard;
 pub(crate) mod handle;
 mod held_lease;
 pub(crate) mod leases;
+pub(crate) mod level;
 pub(crate) mod lock;
 mod maybe_ran;
 pub(crate) mod multi;
 mod observer;
 pub(crate) mod options;
 mod permits;
+mod reentrant;
+mod reentry;
 pub(crate) mod rw_lock;
 pub(crate) mod scoped;
 pub(crate) mod semaphore;
@@ -65,6 +69,7 @@ pub use self::lock::Lock;
 pub use self::locks::{FencedLocks, Locks, LocksBuilder};
 pub use self::maybe_ran::MaybeRan;
 pub use self::multi::MultiGuard;
+pub use self::reentrant::Reentrant;
 pub use self::rw_lock::RwLock;
 pub use self::semaphore::Semaphore;
 pub use self::sequencer::Sequencer;

@@ -33,7 +33,7 @@ pub(super) async fn run_or_skip<H: HasLeases, A: Future<Output = Result<Option<H
     run_and_release(guard, work).await.map(MaybeRan::Ran)
 }
 
-async fn run_and_release<H: HasLeases, T>(guard: H, work: Box<impl AsyncFnOnce(&H) -> T>) -> Result<T> {
+pub(super) async fn run_and_release<H: HasLeases, T>(guard: H, work: Box<impl AsyncFnOnce(&H) -> T>) -> Result<T> {
     let leases = guard.leases();
     let ended = leases.run(pin!(async { (*work)(&guard).await })).await;
     let released = leases.release(ReleaseWait::FirstAttempt).await;

@@ -93,7 +93,7 @@ pub enum LossReason {
     NotHeld,
     /// The store session that owned the lease ended.
     SessionEnded,
-    /// Its guard was released or dropped.
+    /// Its guard was released or dropped, or the work around a [re-entry](crate::Reentrant) has ended.
     Released,
     /// The grace period of [`Locks::shutdown`](crate::Locks::shutdown) has ended. The lock stays held until its guard
     /// is released or dropped.

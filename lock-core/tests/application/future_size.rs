@@ -28,6 +28,8 @@ async fn sizes<const N: usize>() -> Vec<(&'static str, usize)> {
         lock.run(async |_| work::<N>().await),
         lock.run(async move |_| black_box(captured).len()),
         lock.run_or_skip(async |_| work::<N>().await),
+        lock.reentrant().run(async |_| work::<N>().await),
+        lock.reentrant().run_or_skip(async |_| work::<N>().await),
         lock.run_owned(|_| work::<N>()),
         lock.run_to_completion(|_| work::<N>()),
         locks.semaphore("s", 1).run(async |_| work::<N>().await),

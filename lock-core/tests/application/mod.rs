@@ -5,6 +5,7 @@ mod completion;
 mod future_size;
 mod leaders;
 mod losses;
+mod reentrant;
 mod shutdown;
 
 use std::time::Duration;

@@ -1,6 +1,7 @@
 //! The blocking API, used without a runtime and from inside one.
 
 mod kinds;
+mod reentrant;
 mod runtimes;
 mod threads;
 

@@ -1,0 +1,56 @@
+//! Reentrant calls, whose identity is the thread.
+
+use std::convert::Infallible;
+
+use lock_core::blocking::{LockGuard, Locks};
+use lock_core::{ErrorKind, MaybeRan};
+
+use super::{TTL, WAIT_TIMEOUT, locks};
+
+fn enters(locks: &Locks) -> bool {
+    locks.lock("a").reentrant().run_or_skip(|_| {}).unwrap() == MaybeRan::Ran(())
+}
+
+#[test]
+fn every_form_of_work_can_be_reentered() {
+    let locks = locks();
+    assert!(locks.lock("a").run(|_| enters(&locks)).unwrap());
+    assert!(locks.lock("a").reentrant().run(|_| enters(&locks)).unwrap());
+    assert!(locks.all(["a", "b"]).run(|_| enters(&locks)).unwrap());
+    assert!(locks.election("a").lead("me", |_| enters(&locks)).unwrap());
+    let ran = locks.lock("a").once_for("today").run_once(|_| Ok::<_, Infallible>(enters(&locks)));
+    assert_eq!(ran.unwrap(), MaybeRan::Ran(Ok(true)));
+}
+
+#[test]
+fn only_work_on_the_same_thread_is_reentered() {
+    let locks = locks();
+    let lock = locks.lock("a").reentrant();
+    let work = |outer: &LockGuard| {
+        assert_eq!(lock.run(|inner| inner.holder()).unwrap(), outer.holder());
+        assert!(!std::thread::scope(|scope| scope.spawn(|| enters(&locks)).join().unwrap()));
+    };
+    lock.run(work).unwrap();
+    let guard = locks.lock("a").acquire().unwrap();
+    assert!(!guard.while_held(|_| enters(&locks)).unwrap());
+}
+
+#[test]
+fn innermost_reader_cannot_write() {
+    let lock = locks().rw_lock("a").reentrant();
+    let refused = lock.run_write(|_| lock.run_read(|_| lock.run_write(|_| {}))).unwrap().unwrap();
+    assert_eq!(refused.unwrap_err().kind(), ErrorKind::InvalidConfig);
+}
+
+#[test]
+fn lease_is_checked_before_and_after_the_inner_work() {
+    let locks = locks();
+    let inner = locks.lock("a").reentrant();
+    let work = |_: &LockGuard| {
+        let after = inner.run(|guard| guard.sleep_blocking(WAIT_TIMEOUT)).unwrap_err();
+        assert!(after.kind() == ErrorKind::Lost && after.work_finished(), "{after}");
+        let before = inner.run(|_| panic!("the work began after the loss")).unwrap_err();
+        assert_eq!(before.kind(), ErrorKind::Lost);
+    };
+    assert!(locks.lock("a").at_most(TTL).run(work).unwrap_err().work_finished());
+}
