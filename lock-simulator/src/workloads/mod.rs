@@ -11,6 +11,7 @@ mod options;
 mod overload;
 mod queue;
 mod records;
+mod reentries;
 mod sets;
 mod shutdown;
 mod staged;
@@ -36,6 +37,7 @@ const UNSTAGED: &[&Workload] = &[
     &overload::WORKLOAD,
     &queue::WORKLOAD,
     &records::WORKLOAD,
+    &reentries::WORKLOAD,
     &sets::WORKLOAD,
     &shutdown::WORKLOAD,
     &stale_writers::WORKLOAD,

@@ -8,7 +8,7 @@ use lock_core::{Attempt, Claim, Clock, Fault, LockName, LockStore, Locks, Releas
 use lock_sqlite::{SqliteConfig, SqliteStore};
 
 use crate::fixture::{TTL, claim, connect, expect_held, token};
-use crate::{jobs, load};
+use crate::{jobs, load, reentrant};
 
 /// Runs a child. It prints a line after each step, and reads a line wherever the test decides when it continues.
 pub(crate) async fn run(arguments: &[String]) {
@@ -20,6 +20,7 @@ pub(crate) async fn run(arguments: &[String]) {
     };
     match what.as_str() {
         "open" => open_on_input(config, rest.first()).await,
+        "reenter" => reentrant::run_child(path).await,
         "promise" => {
             let promised = SqliteStore::open(config).await.unwrap().guarantees().records_survive;
             print_line(promised.contains(Fault::PowerLoss.into()));
@@ -121,7 +122,7 @@ pub(crate) fn print_line(line: impl std::fmt::Display) {
     writeln!(out, "{line}").and_then(|()| out.flush()).unwrap();
 }
 
-fn read_line() {
+pub(crate) fn read_line() {
     std::io::stdin().read_line(&mut String::new()).unwrap();
 }
 

@@ -12,6 +12,7 @@ mod jobs;
 mod load;
 mod paths;
 mod process;
+mod reentrant;
 mod syscalls;
 mod users;
 
@@ -48,6 +49,7 @@ fn main() -> ExitCode {
         busy_writers_do_not_starve_each_other,
         load::mixed_load_never_exceeds_the_smallest_limit,
         jobs::job_runs_once_per_period_across_processes,
+        reentrant::reentrant_work_keeps_an_exact_counter_beside_another_process,
         a_waiter_wakes_when_another_process_releases,
         process_stopped_in_a_transaction_blocks_writes,
         paths::closed_processes_leave_no_log,
