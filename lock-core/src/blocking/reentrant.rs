@@ -78,6 +78,6 @@ impl<G: Guard> Description<Reentrant<RwLock<G>>> {
 
 fn run_in_turn<H: Held, T>(turn: &Turn<'_>, work: impl FnOnce(&BlockingGuard<H>) -> T) -> Result<T> {
     let guard = BlockingGuard::lent(H::of(turn.lease())?);
-    let ended = H::leases(&guard).run_blocking_in(turn.begin(), || work(&guard));
+    let ended = H::leases(&guard).run_blocking(turn.begin(), || work(&guard));
     conclude(ended, Ok(()))
 }

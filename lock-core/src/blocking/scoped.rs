@@ -11,7 +11,8 @@ pub(super) fn run_and_release<H: HasLeases, T>(
     guard: BlockingGuard<H>,
     work: impl FnOnce(&BlockingGuard<H>) -> T,
 ) -> Result<T> {
-    let ended = H::leases(&guard).run_blocking(|| work(&guard));
+    let leases = H::leases(&guard);
+    let ended = leases.run_blocking(leases.levels(), || work(&guard));
     let guard = guard.into_async();
     let released = wait_for(guard.leases().release(ReleaseWait::FirstAttempt));
     drop(guard);

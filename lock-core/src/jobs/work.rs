@@ -231,7 +231,7 @@ impl<G: Guard> Run<G> {
         let ended = {
             let work = pin!(work.inspect(|output| returned = Returned::of(output)));
             match on_loss {
-                OnLoss::Cancel => leases.run(work).await,
+                OnLoss::Cancel => leases.run(leases.levels(), work).await,
                 OnLoss::Finish => leases.run_to_completion(work).await,
             }
         };
@@ -241,7 +241,8 @@ impl<G: Guard> Run<G> {
     #[cfg(feature = "blocking")]
     pub(crate) fn supervise_blocking<T, E>(&self, work: impl FnOnce() -> Result<T, E>) -> Supervised<T, E> {
         let mut returned = Returned::Nothing;
-        let ended = self.leases().run_blocking(|| {
+        let leases = self.leases();
+        let ended = leases.run_blocking(leases.levels(), || {
             let output = work();
             returned = Returned::of(&output);
             output

@@ -40,19 +40,26 @@ pub(crate) type Ended<T> = Result<thread::Result<T>>;
 pub(crate) struct Leases<'a>(pub(super) Vec<&'a HeldLease>);
 
 impl Leases<'_> {
-    /// Polls `work` until it ends or a lease is lost. The caller must drop it before releasing.
-    pub(crate) fn run<W: Future>(&self, work: Pin<&mut W>) -> impl Future<Output = Ended<W::Output>> {
-        self.run_in(Levels::outermost(&self.0), work)
+    /// The levels of work that has acquired these leases.
+    pub(crate) fn levels(&self) -> Levels {
+        Levels::outermost(&self.0)
     }
 
-    /// Like [`run`](Leases::run), but also stops when the work around these levels has ended.
-    pub(super) async fn run_in<W: Future>(&self, levels: Levels, mut work: Pin<&mut W>) -> Ended<W::Output> {
+    /// Polls `work` until it ends, a lease is lost, or the work around its levels ends. The caller must drop it before
+    /// releasing.
+    pub(crate) async fn run<W: Future>(&self, levels: Levels, mut work: Pin<&mut W>) -> Ended<W::Output> {
+        let mut enclosing_ended = levels.enclosing_ended();
         let mut state = WorkState::NotStarted;
         // Kept outside the step, because `run_while` discards an output if the lease was lost during the last poll.
         let mut output = None;
         self.leave_task();
         let held = {
             let step = pin!(poll_fn(|context| {
+                if let Some(ended) = &mut enclosing_ended
+                    && ended.as_mut().poll(context).is_ready()
+                {
+                    return Poll::Ready(());
+                }
                 // From the first poll on, a loss cancels work that has begun.
                 state = WorkState::Cancelled;
                 // The caller resumes the panic, so no broken state is observed.
@@ -64,7 +71,7 @@ impl Leases<'_> {
                 }
                 Poll::Ready(())
             }));
-            run_while(|| self.loss_in(&levels), self.lost_in(&levels), step, self.span(), self.scope()).await
+            run_while(|| self.loss_in(&levels), self.lost(), step, self.span(), self.scope()).await
         };
         match output {
             Some(output) => self.finished(output, held.err()),
@@ -74,7 +81,7 @@ impl Leases<'_> {
 
     /// Polls `work` to its end, even if a lease is lost meanwhile.
     pub(crate) async fn run_to_completion<W: Future>(&self, mut work: Pin<&mut W>) -> Ended<W::Output> {
-        let levels = Levels::outermost(&self.0);
+        let levels = self.levels();
         let span = self.start(&levels)?;
         let scope = self.scope();
         let work = poll_fn(|context| scope.enter(|| levels.enter(|| work.as_mut().poll(context))));
@@ -84,13 +91,7 @@ impl Leases<'_> {
 
     /// Calls `work` on this thread.
     #[cfg(feature = "blocking")]
-    pub(crate) fn run_blocking<T>(&self, work: impl FnOnce() -> T) -> Ended<T> {
-        self.run_blocking_in(Levels::outermost(&self.0), work)
-    }
-
-    /// Calls `work` on this thread, and also checks the work around these levels before and after it.
-    #[cfg(feature = "blocking")]
-    pub(crate) fn run_blocking_in<T>(&self, levels: Levels, work: impl FnOnce() -> T) -> Ended<T> {
+    pub(crate) fn run_blocking<T>(&self, levels: Levels, work: impl FnOnce() -> T) -> Ended<T> {
         let span = self.start(&levels)?;
         let work = || levels.enter(work);
         let output = span.in_scope(|| self.scope().enter(|| catch_unwind(AssertUnwindSafe(work))));
@@ -143,15 +144,6 @@ impl Leases<'_> {
         // A loss is final, so only a re-entry stops while its lease is valid.
         let error = lost.unwrap_or_else(|| self.0[0].reentry_loss());
         error.with_work(state)
-    }
-
-    /// Waits until the work of these levels must stop.
-    async fn lost_in(&self, levels: &Levels) -> LossReason {
-        tokio::select! {
-            biased;
-            reason = self.lost() => reason,
-            () = levels.enclosing_ended() => LossReason::Released,
-        }
     }
 
     /// Waits until a lease is lost.

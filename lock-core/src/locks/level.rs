@@ -8,11 +8,10 @@
 //! - A level ends before its turn or its lease is released. The levels inside it then make no further step.
 
 use std::cell::RefCell;
-use std::future::pending;
 use std::iter::successors;
 use std::sync::Arc;
 
-use futures_util::future::select_all;
+use futures_util::future::{BoxFuture, select_all};
 use tokio::sync::{Semaphore, SemaphorePermit, SetOnce};
 use tokio::task;
 
@@ -82,12 +81,11 @@ impl Levels {
         self.enclosing().is_some_and(Level::has_ended)
     }
 
-    /// Completes when [`has_enclosing_ended`](Levels::has_enclosing_ended) becomes true.
-    pub(super) async fn enclosing_ended(&self) {
-        match self.enclosing() {
-            Some(level) => level.ended().await,
-            None => pending().await,
-        }
+    /// Completes when [`has_enclosing_ended`](Levels::has_enclosing_ended) becomes true. It is boxed, so that it adds
+    /// little to the future of work that is not a re-entry, which gets `None`.
+    pub(super) fn enclosing_ended(&self) -> Option<BoxFuture<'_, ()>> {
+        let enclosing = self.enclosing()?;
+        Some(Box::pin(enclosing.ended()))
     }
 }
 

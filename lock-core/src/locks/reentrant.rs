@@ -38,19 +38,22 @@ use crate::types::{Result, Share};
 /// same token and holder, and releases nothing. Of its settings, only the wait limit applies.
 ///
 /// Anywhere else it acquires the lock as usual: beside a plain guard, with or without `while_held`, and in any other
-/// task, even one that the work has spawned. Blocking work is identified by its thread.
+/// task, even one that the work has spawned, or that of an inner `run_to_completion`. Blocking work is identified by
+/// its thread.
 ///
 /// A writer can re-enter as a reader or a writer, and a reader only as a reader. The innermost mode counts.
 ///
 /// # Concurrent re-entries
 ///
 /// Re-entries of the same work, such as two joined futures, take turns unless both only read. None waits for the work
-/// around it. Once that work or the lease has ended, the inner work is not polled again.
+/// around it. Once that work or the lease has ended, the inner work is not polled again. A panic in the inner work
+/// [marks the lock as abandoned](crate::LockGuard::mark_abandoned), even if the enclosing work catches it.
 ///
 /// # Limits
 ///
 /// - The enclosing work's own code takes no turn, so it can run beside a re-entry that it has joined.
-/// - A re-entry that is no longer polled keeps its turn until it is dropped.
+/// - A re-entry that is no longer polled keeps its turn until it is dropped. For example, a loop over a `buffered`
+///   stream of re-entries must not re-enter in its body.
 /// - Two re-entries that nest two names in opposite orders deadlock, as with any mutex.
 /// - A job that rayon steals while blocking work waits runs on that work's thread, and so can re-enter its locks.
 /// - If a re-entry is moved to another thread, the enclosing work does not wait for a poll that is under way there.
@@ -160,6 +163,6 @@ async fn run_or_skip<H: Held, T>(wanted: Acquisition<'_>, work: Box<impl AsyncFn
 async fn run_in_turn<H: Held, T>(turn: &Turn<'_>, work: Box<impl AsyncFnOnce(&H) -> T>) -> Result<T> {
     let guard = H::of(turn.lease())?;
     let leases = guard.leases();
-    let ended = leases.run_in(turn.begin(), pin!(async { (*work)(&guard).await })).await;
+    let ended = leases.run(turn.begin(), pin!(async { (*work)(&guard).await })).await;
     conclude(ended, Ok(()))
 }

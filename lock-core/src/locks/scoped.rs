@@ -35,7 +35,7 @@ pub(super) async fn run_or_skip<H: HasLeases, A: Future<Output = Result<Option<H
 
 pub(super) async fn run_and_release<H: HasLeases, T>(guard: H, work: Box<impl AsyncFnOnce(&H) -> T>) -> Result<T> {
     let leases = guard.leases();
-    let ended = leases.run(pin!(async { (*work)(&guard).await })).await;
+    let ended = leases.run(leases.levels(), pin!(async { (*work)(&guard).await })).await;
     let released = leases.release(ReleaseWait::FirstAttempt).await;
     conclude(ended, released)
 }
@@ -46,7 +46,7 @@ pub(super) async fn run_owned<H: HasLeases, A: Future<Output = Result<H>>, W: Fu
 ) -> Result<W::Output> {
     let guard = SharedGuard::new(acquire().await?);
     let leases = guard.0.leases();
-    let ended = leases.run(pin!(async { (*work)(guard.0.clone()).await })).await;
+    let ended = leases.run(leases.levels(), pin!(async { (*work)(guard.0.clone()).await })).await;
     let released = leases.release(ReleaseWait::FirstAttempt).await;
     conclude(ended, released)
 }

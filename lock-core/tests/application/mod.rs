@@ -6,6 +6,7 @@ mod future_size;
 mod leaders;
 mod losses;
 mod reentrant;
+mod send_depth;
 mod shutdown;
 
 use std::time::Duration;
