@@ -1,4 +1,4 @@
-//! Names that released versions had at the crate root. `docs/upgrading.md` lists their replacements.
+//! Names that released versions had at the crate root. Each is now in a module, or names its replacement.
 
 #[doc(hidden)]
 pub use lock_core::{

@@ -15,7 +15,7 @@ use crate::types::{Error, ErrorKind, Result};
 /// # fn main() -> leasehold::Result<()> {
 /// use leasehold::blocking::Cancellation;
 ///
-/// let locks = leasehold::Locks::new(leasehold::MemoryStore::new()).blocking();
+/// # let locks = leasehold::Locks::new(leasehold::MemoryStore::new()).blocking();
 /// let guard = locks.lock("report").acquire()?;
 ///
 /// let stop = Cancellation::new();

@@ -22,8 +22,9 @@ const SEVERAL_REALMS: &str = "v2:x.0.upgrade=needed";
 /// not safe, because a stale holder could write between them.
 ///
 /// ```
-/// # use lock_core as leasehold;
-/// use leasehold::{ErrorKind, FenceMarks, FencingToken};
+/// # mod leasehold { pub use lock_core::{self as fencing, *}; }
+/// use leasehold::ErrorKind;
+/// use leasehold::fencing::{FenceMarks, FencingToken};
 ///
 /// let (old, new): (FencingToken, FencingToken) = ("x.7.sqlite:6f0c".parse()?, "x.8.sqlite:6f0c".parse()?);
 /// let stored = ""; // no token was seen yet

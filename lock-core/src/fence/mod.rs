@@ -71,9 +71,11 @@ mod tests;
 /// fence that has seen only such leases admits either realm, until a lease has only one.
 ///
 /// ```
-/// # use lock_core as leasehold;
+/// # mod leasehold { pub use lock_core::{self as fencing, self as locking, *}; }
 /// # #[tokio::main(flavor = "current_thread")] async fn main() -> leasehold::Result<()> {
-/// use leasehold::{ErrorKind, Fence, FencingToken, LockName, Realm};
+/// use leasehold::fencing::{FencingToken, Realm};
+/// use leasehold::locking::LockName;
+/// use leasehold::{ErrorKind, Fence};
 ///
 /// let fence = Fence::in_memory();
 /// let (invoice, realm) = (LockName::new("invoice/42")?, Realm::fresh("example"));
@@ -290,8 +292,10 @@ impl Fence {
     /// Enters the fence, and calls `work` on tokio's blocking pool. The pass is held until `work` returns.
     ///
     /// ```
-    /// # use lock_core as leasehold;
-    /// async fn save(fence: &leasehold::Fence, guard: &leasehold::FencedGuard, text: String) -> std::io::Result<()> {
+    /// # mod leasehold { pub use lock_core::{self as locking, *}; }
+    /// use leasehold::locking::FencedGuard;
+    ///
+    /// async fn save(fence: &leasehold::Fence, guard: &FencedGuard, text: String) -> std::io::Result<()> {
     ///     fence.write_blocking(guard.name(), guard.token(), move || std::fs::write("ledger", text)).await?
     /// }
     /// ```

@@ -20,8 +20,8 @@ use crate::types::{Error, ErrorKind, Result};
 /// The most locks that are tried at once, so that a large set does not flood a store that cannot batch.
 const MAX_CONCURRENT_TRIES: usize = 128;
 
-/// A set of locks that are acquired together, created by [`Locks::all`](crate::Locks::all). Creating it
-/// acquires nothing.
+/// A set of locks for work that needs them all, such as a transfer between two accounts. Created by
+/// [`Locks::all`](crate::Locks::all); creating it acquires nothing.
 ///
 /// A caller waits for one lock at a time, in byte order of their names, so callers with overlapping sets
 /// cannot deadlock. This holds only if every caller that needs several of them uses `AllOf`, rather than

@@ -27,7 +27,9 @@ use crate::types::error::WorkState;
 use crate::types::{Error, ErrorKind, FencingToken, HeldBy, LockName, Offer, Result, Share};
 
 description! {
-    /// A leader election. One candidate for a name becomes the leader and publishes a value, such as its
+    /// A leader election, for a role that one replica has while the others stand by.
+    ///
+    /// One candidate for a name becomes the leader and publishes a value, such as its
     /// address. Creating an `Election` acquires nothing. A value may have up to 16 MiB, but etcd, ZooKeeper and
     /// Consul by default refuse more than about 0.5 to 1.5 MiB.
     ///
@@ -38,7 +40,7 @@ description! {
     /// ```
     /// # use lock_core as leasehold;
     /// # #[tokio::main(flavor = "current_thread")] async fn main() -> leasehold::Result<()> {
-    /// let locks = leasehold::Locks::new(leasehold::MemoryStore::new());
+    /// # let locks = leasehold::Locks::new(leasehold::MemoryStore::new());
     /// let election = locks.election("scheduler");
     /// let mut seen = election.observe().await?;
     ///

@@ -16,14 +16,16 @@ use crate::runtime;
 use crate::types::{Error, HeldBy, Holder, LockName, Result, Share};
 
 description! {
-    /// A named lock and its settings, such as the TTL and wait limit. Creating it acquires nothing, and each
-    /// acquisition is a new holder.
+    /// A lock for work that only one process or task may do at a time.
+    ///
+    /// It is a name with settings, such as the TTL and wait limit. Creating it acquires nothing, and each acquisition
+    /// is a new holder.
     ///
     /// ```
     /// # use lock_core as leasehold;
     /// # use std::time::Duration;
     /// # #[tokio::main(flavor = "current_thread")] async fn main() -> leasehold::Result<()> {
-    /// let locks = leasehold::Locks::new(leasehold::MemoryStore::new());
+    /// # let locks = leasehold::Locks::new(leasehold::MemoryStore::new());
     /// let lock = locks.lock("nightly-report").ttl(Duration::from_secs(30)).wait(Duration::from_secs(5));
     /// let guard = lock.acquire().await?;
     /// assert!(lock.try_acquire().await?.is_none());

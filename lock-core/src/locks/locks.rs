@@ -34,7 +34,7 @@ use crate::{engine, observe, runtime};
 /// ```
 /// # use lock_core as leasehold;
 /// # #[tokio::main(flavor = "current_thread")] async fn main() -> leasehold::Result<()> {
-/// let locks = leasehold::Locks::new(leasehold::MemoryStore::new());
+/// # let locks = leasehold::Locks::new(leasehold::MemoryStore::new());
 /// locks.lock("nightly-report").run(async |_guard| { /* the work */ }).await
 /// # }
 /// ```

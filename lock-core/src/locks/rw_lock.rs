@@ -11,7 +11,7 @@ use super::scoped::run_methods;
 use crate::types::{LockName, Result, Share};
 
 description! {
-    /// A read-write lock, held by any number of readers or by one writer. Creating it acquires nothing.
+    /// A lock for data that many may read at once, but only one may change. Creating it acquires nothing.
     ///
     /// It excludes a [`Lock`](crate::Lock) of the same name. Readers and writers are served in the order in which
     /// their requests reach the store, so later readers cannot starve a waiting writer. A store without a queue admits
@@ -22,7 +22,7 @@ description! {
     /// ```
     /// # use lock_core as leasehold;
     /// # #[tokio::main(flavor = "current_thread")] async fn main() -> leasehold::Result<()> {
-    /// let locks = leasehold::Locks::new(leasehold::MemoryStore::new());
+    /// # let locks = leasehold::Locks::new(leasehold::MemoryStore::new());
     /// let accounts = locks.rw_lock("accounts");
     /// let (one, other) = (accounts.read().await?, accounts.read().await?);
     /// assert!(accounts.try_write().await?.is_none());

@@ -15,7 +15,7 @@ use crate::runtime;
 use crate::types::{Error, LockName, Result, Share};
 
 description! {
-    /// A semaphore, which a limited number of holders can hold at once. Creating it acquires nothing.
+    /// A semaphore, for limiting how many processes or tasks use a resource at once. Creating it acquires nothing.
     ///
     /// The permit count is not configured in the store. Each holder states its own count, and the smallest
     /// among the current holders applies. A new count can therefore be deployed while older processes still
@@ -26,7 +26,7 @@ description! {
     /// ```
     /// # use lock_core as leasehold;
     /// # #[tokio::main(flavor = "current_thread")] async fn main() -> leasehold::Result<()> {
-    /// let locks = leasehold::Locks::new(leasehold::MemoryStore::new());
+    /// # let locks = leasehold::Locks::new(leasehold::MemoryStore::new());
     /// let render = locks.semaphore("render", 2);
     /// let (one, other) = (render.acquire().await?, render.acquire().await?);
     /// assert!(render.try_acquire().await?.is_none());

@@ -108,11 +108,11 @@ impl<G: Guard> Locks<G> {
     /// or 11 seconds if that is longer.
     ///
     /// ```
-    /// # use lock_core as leasehold;
+    /// # mod leasehold { pub use lock_core::{self as connecting, *}; }
     /// # #[tokio::main(flavor = "current_thread")] async fn main() -> leasehold::Result<()> {
     /// # let registry = leasehold::Registry::new().with(leasehold::MemoryDriver);
     /// let both = registry.connect("memory:new").move_from("memory:old").await?;
-    /// let report = both.carry_over(leasehold::CarryOver::new().prefix("billing/")).await?;
+    /// let report = both.carry_over(leasehold::connecting::CarryOver::new().prefix("billing/")).await?;
     /// assert!(report.is_complete());
     /// # Ok(()) }
     /// ```

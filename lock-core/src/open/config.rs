@@ -25,7 +25,10 @@ use crate::types::{Error, Expiry, Faults, Guarantees, LeaseNeeds, Offers, Result
 /// sections are ignored. As a field of your own settings, it needs `#[serde(flatten)]`.
 ///
 /// ```
-/// # use lock_core as leasehold;
+/// # mod leasehold {
+/// #     pub use lock_core::*;
+/// #     pub fn registry() -> Registry { Registry::new().with(MemoryDriver) }
+/// # }
 /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
 /// let text = r#"
 ///     [locks.reports]
@@ -41,7 +44,7 @@ use crate::types::{Error, Expiry, Faults, Guarantees, LeaseNeeds, Offers, Result
 /// "#;
 /// let config: leasehold::Config = toml::from_str(text)?;
 ///
-/// let registry = leasehold::Registry::new().with(leasehold::MemoryDriver);
+/// let registry = leasehold::registry();
 /// let connect = config.connect(&registry, "reports")?; // … .await?, where the store was compiled in
 /// let unknown = config.connect(&registry, "raports").unwrap_err();
 /// assert!(unknown.to_string().contains("available profiles: ledger, reports"));

@@ -21,11 +21,13 @@ use crate::types::{Guarantees, Result};
 /// A builder for a store connection. Configure it, then `.await` it.
 ///
 /// ```
-/// # use lock_core as leasehold;
+/// # mod leasehold {
+/// #     pub use lock_core::*;
+/// #     pub fn connect(url: &str) -> Connect { Registry::new().with(MemoryDriver).connect(url) }
+/// # }
 /// # #[tokio::main(flavor = "current_thread")] async fn main() -> leasehold::Result<()> {
-/// let registry = leasehold::Registry::new().with(leasehold::MemoryDriver);
-/// let locks = registry.connect("memory:").holder_info("nightly").await?;
-/// let refused = registry.connect("memory:").for_correctness().await.unwrap_err();
+/// let locks = leasehold::connect("memory:").holder_info("nightly").await?;
+/// let refused = leasehold::connect("memory:").for_correctness().await.unwrap_err();
 /// assert_eq!(refused.kind(), leasehold::ErrorKind::TooWeak);
 /// # Ok(()) }
 /// ```

@@ -29,14 +29,14 @@ pub struct Credentials {
 /// S3 and Azure sign each request instead of logging in, so they call it at connect and after each refusal.
 ///
 /// ```
-/// # use lock_core as leasehold;
-/// use leasehold::{Credentials, CredentialsProvider};
+/// # mod leasehold { pub use lock_core::{self as connecting, *}; }
+/// use leasehold::connecting::{Credentials, CredentialsProvider, StoreUrl};
 ///
 /// let provider = CredentialsProvider::new(|| async {
 ///     let password = tokio::fs::read_to_string("/run/secrets/locks").await?;
 ///     Ok::<_, std::io::Error>(Credentials::new("app", password.trim_end()))
 /// });
-/// let url: leasehold::StoreUrl = "postgres://10.0.0.1/orders".parse()?;
+/// let url: StoreUrl = "postgres://10.0.0.1/orders".parse()?;
 /// let url = url.with_credentials(provider);
 /// # drop(url); Ok::<_, leasehold::Error>(())
 /// ```

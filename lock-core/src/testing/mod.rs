@@ -1,9 +1,9 @@
 //! Test utilities: an in-memory test store, and fault injection for any store.
 //!
 //! ```
-//! # use lock_core as leasehold;
+//! # mod leasehold { pub use lock_core::{self as locking, *}; }
 //! # #[tokio::main(flavor = "current_thread")] async fn main() -> leasehold::Result<()> {
-//! use leasehold::LossReason;
+//! use leasehold::locking::LossReason;
 //! use leasehold::testing::TestStore;
 //!
 //! let store = TestStore::new();

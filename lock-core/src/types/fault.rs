@@ -59,8 +59,8 @@ set_of! {
     /// A set of [`Fault`]s.
     ///
     /// ```
-    /// # use lock_core as leasehold;
-    /// use leasehold::{Fault, Faults};
+    /// # mod leasehold { pub use lock_core::{self as guarantees, *}; }
+    /// use leasehold::guarantees::{Fault, Faults};
     /// const DURABLE: Faults = Faults::of(&[Fault::Crash, Fault::PowerLoss]);
     /// assert!(DURABLE.contains(Fault::Crash.into()) && !DURABLE.contains(Fault::FailOver.into()));
     /// ```

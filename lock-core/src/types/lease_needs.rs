@@ -9,10 +9,10 @@ use serde::{Deserialize, Serialize};
 /// store does not know before it grants a lease.
 ///
 /// ```
-/// # use lock_core as leasehold;
+/// # mod leasehold { pub use lock_core::{self as guarantees, *}; }
 /// # #[tokio::main(flavor = "current_thread")] async fn main() -> leasehold::Result<()> {
 /// # use std::time::Duration;
-/// use leasehold::{Guarantees, LeaseNeeds};
+/// use leasehold::guarantees::{Guarantees, LeaseNeeds};
 ///
 /// # let registry = leasehold::Registry::new().with(leasehold::MemoryDriver);
 /// let needs = LeaseNeeds::NONE.longest_ttl(Duration::from_secs(1800)).outlives_process();

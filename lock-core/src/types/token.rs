@@ -79,8 +79,8 @@ impl fmt::Debug for Realm {
 /// accepts `OLD+NEW`, the [two tokens](FencingToken::in_new_store) of a lease during a move.
 ///
 /// ```
-/// # use lock_core as leasehold;
-/// use leasehold::FencingToken;
+/// # mod leasehold { pub use lock_core::{self as fencing, *}; }
+/// use leasehold::fencing::FencingToken;
 ///
 /// let token: FencingToken = "x.42.sqlite:6f0c".parse()?;
 /// assert_eq!((token.number(), token.realm().as_str()), (42, "sqlite:6f0c"));

@@ -32,9 +32,11 @@ use crate::types::{Error, Result};
 /// typo has moved into the path.
 ///
 /// ```
-/// # use lock_core as leasehold;
+/// # mod leasehold { pub use lock_core::{self as connecting, *}; }
 /// # fn main() -> leasehold::Result<()> {
-/// let url: leasehold::StoreUrl = "etcd://app:s3cret@10.0.0.1,10.0.0.2:2379/locks?connect_timeout=2s".parse()?;
+/// use leasehold::connecting::StoreUrl;
+///
+/// let url: StoreUrl = "etcd://app:s3cret@10.0.0.1,10.0.0.2:2379/locks?connect_timeout=2s".parse()?;
 /// assert_eq!(url.hosts(), [("10.0.0.1".to_owned(), None), ("10.0.0.2".to_owned(), Some(2379))]);
 /// assert_eq!(url.to_string(), "etcd://app:***@10.0.0.1,10.0.0.2:2379/locks?connect_timeout=2s");
 /// # Ok(()) }
