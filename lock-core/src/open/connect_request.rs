@@ -82,10 +82,14 @@ impl ConnectRequest {
         let is_limit_explicit = self.settings.call_timeout.is_some();
         let limit = *self.settings.call_timeout.get_or_insert(needed);
         let open_limit = |url: &StoreUrl| {
-            if is_limit_explicit || url.value("connect_timeout").is_some() {
+            if is_limit_explicit {
                 return limit;
             }
-            limit.saturating_add(FirstConnection::TIMEOUT)
+            match timeout_in(url, "connect_timeout") {
+                // The store's own timeout comes first, because its error says which step got no answer.
+                Some(timeout) => limit.max(timeout.saturating_add(Duration::from_secs(1))),
+                None => limit.saturating_add(FirstConnection::TIMEOUT),
+            }
         };
         check_call_timeout(limit)?;
         let Some(old_store) = self.old_store.take() else {
@@ -180,12 +184,15 @@ fn add_timeout_hint(error: Error, scheme: &str) -> Error {
 fn default_call_timeout(url: &StoreUrl) -> Duration {
     const TIMEOUTS: [&str; 5] =
         ["connect_timeout", "response_timeout", "wait_timeout", "busy_timeout", "member_timeout"];
+    let asked = TIMEOUTS.iter().filter_map(|key| timeout_in(url, key)).fold(Duration::ZERO, Duration::saturating_add);
+    asked.max(settings::DEFAULT_CALL_TIMEOUT)
+}
+
+fn timeout_in(url: &StoreUrl, key: &str) -> Option<Duration> {
     // PostgreSQL's own `connect_timeout` is a number of seconds. Stores that require a unit refuse a plain number when
     // they are opened.
-    let seconds = |key: &str| url.number(key).ok().flatten().map(Duration::from_secs);
-    let asked = |key: &&str| url.duration(key).ok().flatten().or_else(|| seconds(key));
-    let asked = TIMEOUTS.iter().filter_map(asked).fold(Duration::ZERO, Duration::saturating_add);
-    asked.max(settings::DEFAULT_CALL_TIMEOUT)
+    let seconds = || url.number(key).ok().flatten().map(Duration::from_secs);
+    url.duration(key).ok().flatten().or_else(seconds)
 }
 
 #[cfg(test)]

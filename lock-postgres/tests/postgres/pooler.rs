@@ -105,8 +105,5 @@ async fn timeout_after_the_login_names_connect_timeout() {
         assert!(text.contains("the login succeeded") && text.contains(remedy), "{text}");
         assert!(!text.contains("listening"), "{text}");
     };
-    tokio::join!(
-        check("", "set connect_timeout=2s"),
-        check("?connect_timeout=5s&response_timeout=5s", "raise connect_timeout")
-    );
+    tokio::join!(check("", "set connect_timeout=2s"), check("?connect_timeout=5s", "raise connect_timeout"));
 }
