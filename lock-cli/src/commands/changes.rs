@@ -12,7 +12,7 @@ pub(super) struct Changes {
 }
 
 /// Poll interval for stores without notifications.
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Poll interval for stores with notifications, which do not cover permits, waiters or vacant locks.
 const SLOW_POLL_INTERVAL: Duration = Duration::from_secs(2);
 
