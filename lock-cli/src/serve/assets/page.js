@@ -251,7 +251,9 @@ function ageOf(holder) {
 }
 
 function whoCell(claim, details) {
-  const process = claim.host === null ? "Unknown process" : `${claim.host} pid ${claim.pid}`;
+  // Another program's lock has no process ID, and often no host.
+  const known = [claim.host, claim.pid && `pid ${claim.pid}`].filter(Boolean);
+  const process = known.join(" ") || "Unknown process";
   // `break --holder` takes this ID.
   const id = claim.holder && h("span.note", "ID ", h("span.id", claim.holder));
   return h("td.who", process, " ", h("span.muted", details), id);
