@@ -1,6 +1,6 @@
 //! [`MemorySession`]: a session of a [`MemoryStore`](super::MemoryStore).
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::HashSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -10,6 +10,7 @@ use async_trait::async_trait;
 use super::queue::Wakeup;
 use super::state::{Key, Memory, key};
 use crate::contract::{Claim, RenewalOutcome, Session};
+use crate::erased;
 use crate::kit::{Heartbeat, SessionBackend, SessionHandle};
 use crate::sync::locked;
 use crate::types::{Clock, Holder, Result};
@@ -98,9 +99,12 @@ impl SessionBackend for Memory {
     async fn delete_orphans(&self, handle: &Arc<MemorySession>, entries: &HashSet<Self::Entry>) -> Result<()> {
         let mut state = locked(&self.state);
         let owners: HashSet<Holder> = handle.session.claims().iter().map(Claim::holder).collect();
+        let mut orphans: Vec<_> = entries.iter().filter(|(_, holder)| !owners.contains(holder)).collect();
         // Sorted, so that waiters wake in the same order in every run of a seeded test.
-        let orphans: BTreeSet<_> = entries.iter().filter(|(_, holder)| !owners.contains(holder)).collect();
-        orphans.into_iter().for_each(|(key, holder)| state.delete_entry(key, *holder, handle.id, self.clock.now()));
+        erased::sort_by(&mut orphans, Ord::cmp);
+        for (key, holder) in orphans {
+            state.delete_entry(key, *holder, handle.id, self.clock.now());
+        }
         Ok(())
     }
 }
