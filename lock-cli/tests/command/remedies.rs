@@ -155,6 +155,18 @@ fn alert_after_an_undeclared_edit_ends_without_a_run() {
 }
 
 #[test]
+fn failure_before_an_undeclared_edit_ends_without_a_run_and_keeps_the_limit() {
+    let sandbox = Sandbox::new();
+    let operator = Operator::new(&sandbox, "UTC");
+    let failed = operator.at("01T03:00").exec(&format!("run {AT_THREE} --missed-after 90m job -- false"));
+    assert_eq!(failed.code, Some(1));
+    assert_silent(operator.at("01T04:00").run(&format!("{AT_FOUR} --missed-after 90m")));
+    let advice = operator.at("01T10:00").alert();
+    operator.succeed(&command_after(&advice, "was changed, run").replace("NEW", "'0 4 * * *'"));
+    operator.at("02T05:00").assert_healthy_after(&[1]);
+}
+
+#[test]
 fn changed_period_is_retired() {
     let sandbox = Sandbox::new();
     let operator = Operator::new(&sandbox, "UTC");

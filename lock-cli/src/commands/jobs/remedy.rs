@@ -14,17 +14,33 @@ pub(super) fn remedy(name: &LockName, job: &JobStatus, due: &DueRun) -> Option<S
     }
     let origin = Origin::of(due)?;
     let run = run_by_hand(name, job, due, &origin);
-    if due.state == JobState::Failed || origin.has_ended {
+    if origin.has_ended {
         return Some(run);
     }
-    // An edit that was not declared also looks like a miss, and running the old time would then repeat the work.
+    // After an edit that was not declared, the new schedule may already have done the work.
     let schedule = &origin.schedule;
     let retire = retire_line(name, schedule);
     if is_per_period(&origin) {
+        if due.state == JobState::Failed {
+            return Some(format!("{run}; but if the period was changed, run {retire}"));
+        }
         return Some(format!("if the period was changed or is no longer used, run {retire}; otherwise, {run}"));
     }
-    let declare = command_line("jobs declare", name, &format!(" --schedule NEW --replaces '{schedule}'"));
+    let declare = replace_line(name, &origin);
+    if due.state == JobState::Failed {
+        return Some(format!("{run}; but if the schedule was changed, run {declare}"));
+    }
     Some(format!("if the schedule was changed, run {declare}; if it is no longer used, run {retire}; otherwise, {run}"))
+}
+
+fn replace_line(name: &LockName, origin: &Origin) -> String {
+    let mut options = format!(" --schedule NEW --replaces '{}'", origin.schedule);
+    // A declaration without the limit removes it.
+    if let Some(grace) = origin.grace {
+        let grace = humantime::format_duration(grace).to_string().replace(' ', "");
+        options += &format!(" --missed-after {grace}");
+    }
+    command_line("jobs declare", name, &options)
 }
 
 /// Names the run's own schedule, because the job's line may have another by now.

@@ -1,7 +1,7 @@
 //! [`JobStatus`]: the health of one schedule of a job.
 
 use std::fmt;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use crate::jobs::calendar::Schedule;
 use crate::jobs::records::record::{RunOutcome, RunRecord};
@@ -64,6 +64,8 @@ pub struct Origin {
     pub schedule: Schedule,
     /// False for a job per period.
     pub has_planned_times: bool,
+    /// How late a run may start, if the job has its own limit.
+    pub grace: Option<Duration>,
     /// True if no further runs are due on this schedule in this zone.
     pub has_ended: bool,
     /// True if retiring `schedule` dismisses the run, and leaves the job monitored.
@@ -79,6 +81,7 @@ impl Origin {
         Some(Origin {
             schedule: recorded.or_else(|| term.schedule())?,
             has_planned_times: term.has_planned_times,
+            grace: term.grace_ms.map(Duration::from_millis),
             has_ended: term.has_ended(),
             is_dismissible: due.is_replaced && !was_started_after_change,
         })
