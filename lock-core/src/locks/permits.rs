@@ -26,7 +26,7 @@ use super::leases::HasLeases as _;
 use super::multi::MultiGuard;
 use super::options::LockOptions;
 use super::step::{CallStart, Role, Step};
-use crate::engine::ReleaseWait;
+use crate::engine::{Phase, ReleaseWait};
 use crate::erased;
 use crate::internal::{Backoff, final_error};
 use crate::observe::Verb;
@@ -147,6 +147,7 @@ impl Permits {
         // A store without permits must not be asked about them.
         self.owner.require_offers(self.share.needs())?;
         let engine = self.owner.engine();
+        engine.lifecycle.refuse_from(Phase::Closed)?;
         let gate = gate_of(&self.name)?;
         let has_queue = engine.store.guarantees().waiting == WaitStyle::Queued;
         let has_local_waiters = |name: &LockName| engine.queues.has_waiters(name, Space::Permits);
@@ -156,7 +157,7 @@ impl Permits {
 
         let holders = engine.bounded(Verb::Inspect, engine.store.inspect(&gate, Space::Permits));
         let waiters = engine.bounded(Verb::Inspect, engine.store.waiters(&gate, Space::Permits));
-        let (holders, waiters) = engine.lifecycle.while_open(Box::pin(try_join(holders, waiters))).await?;
+        let (holders, waiters) = self.until_closed(Box::pin(try_join(holders, waiters))).await?;
         if holders.is_empty() && waiters.is_empty() {
             Ok(Ahead::Nobody)
         } else if has_queue && waiters.is_empty() {
@@ -170,14 +171,19 @@ impl Permits {
     async fn try_each<P: Held + Send + 'static>(&self, step: Step) -> Result<MultiGuard<P>> {
         let name = Ok(self.name.clone());
         let tries = (0..self.count).map(|_| self.acquisition(&name, self.share, &self.options).try_as::<P>(step));
-        let engine = self.owner.engine();
-        let granted = tokio::select! {
-            biased;
-            granted = erased::try_join_all(tries) => granted?,
-            // A closed handle accepts no grant, and a silent store would delay its shutdown.
-            () = engine.closing() => return Err(engine.lifecycle.refusal()),
-        };
+        let granted = self.until_closed(erased::try_join_all(tries)).await?;
         Ok(MultiGuard::join(granted.into_iter().flatten()))
+    }
+
+    /// Continues during a shutdown's grace period, in which running work may still acquire.
+    async fn until_closed<T>(&self, call: impl Future<Output = Result<T>>) -> Result<T> {
+        let engine = self.owner.engine();
+        tokio::select! {
+            biased;
+            result = call => result,
+            // A closed handle accepts no grant, and a silent store would delay its shutdown.
+            () = engine.closing() => Err(engine.lifecycle.refusal()),
+        }
     }
 
     /// Waits for the permits. Returns `None` and releases them if they keep out a waiter that is ahead of the rest.

@@ -184,3 +184,17 @@ async fn read_of_the_gate_neither_fails_a_call_nor_delays_closing() {
     let (result, ()) = tokio::join!(locks.semaphore("a", 4).acquire_many(2), close);
     assert_eq!((result.unwrap_err().kind(), began.elapsed()), (ErrorKind::Closed, SECOND));
 }
+
+#[tokio::test(start_paused = true)]
+async fn running_work_takes_free_permits_during_a_shutdown() {
+    let locks = connect(&uneven(MemoryStore::new(), 0));
+    let semaphore = locks.semaphore("a", 8).wait(Duration::ZERO);
+    let work = locks.lock("job").run_owned(async |_| {
+        sleep(2 * SECOND).await;
+        for permits in join_all((0..4).map(|_| semaphore.acquire_many(2))).await {
+            assert!(permits.unwrap().is_valid());
+        }
+    });
+    let (result, ()) = tokio::join!(work, sleep(SECOND).then(|()| locks.shutdown(10 * SECOND)));
+    result.unwrap();
+}
