@@ -59,6 +59,9 @@ macro_rules! settings_methods {
         /// longer if the timeouts in the store URL require it. It is enforced independently of the client
         /// library's timeouts. A release queued behind many others gets more time as long as the store keeps
         /// responding. Zero makes every call fail.
+        ///
+        /// Some stores, including etcd and Consul, limit each request of a listing or of a new realm with their own
+        /// timeouts instead.
         pub fn call_timeout(mut self, limit: std::time::Duration) -> Self {
             self.settings.call_timeout = Some(limit);
             self
