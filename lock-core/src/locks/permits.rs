@@ -51,15 +51,14 @@ struct Progress {
 }
 
 /// Whom a try without the gate could pass.
-#[derive(Clone, Copy, PartialEq, Eq)]
 enum Ahead {
     /// The call tries at once.
     Nobody,
-    /// Only the gate's holder, whose requests are in the store's queue or on their way there. The call waits for the
-    /// gate, and tries at its limit, because there may be permits for both.
-    Collector,
-    /// Callers that the store's queue for the permits does not protect. The call never tries.
-    Waiters,
+    /// The gate's holder, whom the store's queue for the permits protects, and these waiters for the gate. The call
+    /// waits behind them. The gate can be busy while permits are free, so it tries at its limit if they have all gone.
+    Queued(Vec<HeldBy>),
+    /// The store has no queue, or it was not read. The call never tries.
+    Unknown,
 }
 
 impl Permits {
@@ -80,7 +79,7 @@ impl Permits {
         let limit = self.options.wait;
         // Two calls that each want more than half can never both succeed. Without the gate, both could get a part.
         let fits_twice = self.count <= self.share.limit() / 2;
-        let mut ahead = Ahead::Waiters;
+        let mut ahead = Ahead::Unknown;
         if self.count > 1 && fits_twice {
             match self.look_ahead().await {
                 Ok(found) => ahead = found,
@@ -89,18 +88,24 @@ impl Permits {
                 Err(_) => {}
             }
         }
-        let tries_first = ahead == Ahead::Nobody || (ahead == Ahead::Collector && started.has_reached(limit));
+        let has_time = !started.has_reached(limit);
+        let tries_first = match &ahead {
+            Ahead::Nobody => true,
+            Ahead::Queued(waiters) => waiters.is_empty() && !has_time,
+            Ahead::Unknown => false,
+        };
         if tries_first && let Some(permits) = self.try_without_gate(started).await? {
             return Ok(permits);
         }
-        let tries_last = ahead == Ahead::Collector && !tries_first;
         loop {
             let gate = match self.acquire_gate(started).await {
                 Ok(gate) => MultiGuard::join(gate),
-                Err(error) if tries_last && is_busy(&error) => {
-                    return self.try_without_gate(started).await?.ok_or(error);
+                Err(error) => {
+                    if has_time && is_busy(&error) && self.has_outlasted(&ahead).await? {
+                        return self.try_without_gate(started).await?.ok_or(error);
+                    }
+                    return Err(error);
                 }
-                Err(error) => return Err(error),
             };
             let must_restart = async {
                 // Another caller may be collecting by now.
@@ -152,7 +157,7 @@ impl Permits {
         let has_queue = engine.store.guarantees().waiting == WaitStyle::Queued;
         let has_local_waiters = |name: &LockName| engine.queues.has_waiters(name, Space::Permits);
         if !has_queue && (has_local_waiters(&self.name) || has_local_waiters(&gate)) {
-            return Ok(Ahead::Waiters);
+            return Ok(Ahead::Unknown);
         }
 
         let holders = engine.bounded(Verb::Inspect, engine.store.inspect(&gate, Space::Permits));
@@ -160,11 +165,26 @@ impl Permits {
         let (holders, waiters) = self.until_closed(Box::pin(try_join(holders, waiters))).await?;
         if holders.is_empty() && waiters.is_empty() {
             Ok(Ahead::Nobody)
-        } else if has_queue && waiters.is_empty() {
-            Ok(Ahead::Collector)
+        } else if has_queue {
+            Ok(Ahead::Queued(waiters))
         } else {
-            Ok(Ahead::Waiters)
+            Ok(Ahead::Unknown)
         }
+    }
+
+    /// True if this call queued behind others, and none of them still waits for the gate.
+    async fn has_outlasted(&self, ahead: &Ahead) -> Result<bool> {
+        let Ahead::Queued(earlier) = ahead else { return Ok(false) };
+        if earlier.is_empty() {
+            return Ok(true);
+        }
+        let waiters = match self.look_ahead().await.map_err(final_error)? {
+            Ahead::Nobody => return Ok(true),
+            Ahead::Queued(waiters) => waiters,
+            Ahead::Unknown => return Ok(false),
+        };
+        let is_earlier = |waiter: &HeldBy| earlier.iter().any(|by| by.holder == waiter.holder);
+        Ok(!waiters.iter().any(is_earlier))
     }
 
     /// Tries all the permits together, and returns those that were granted.

@@ -151,7 +151,7 @@ async fn equal_workers_get_equal_turns() {
 
 #[tokio::test(start_paused = true)]
 async fn new_call_takes_no_permits_that_are_owed_to_waiters() {
-    for limit in [Duration::ZERO, SECOND] {
+    for limit in [Duration::ZERO, 10 * MILLISECOND, SECOND] {
         for arrival in 0..60 {
             let store = Faulty::new(Arc::new(MemoryStore::new()));
             for call in [Call::Request, Call::Release, Call::Inspect] {
@@ -170,6 +170,25 @@ async fn new_call_takes_no_permits_that_are_owed_to_waiters() {
             }
         }
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn callers_that_arrive_faster_than_the_gate_serves_are_not_refused() {
+    let store = Faulty::new(Arc::new(MemoryStore::new()));
+    for call in [Call::Request, Call::Release, Call::Inspect] {
+        store.always(call, Disturbance::DelayBoth(5 * MILLISECOND));
+    }
+    let semaphore = connect(&store).semaphore("a", 64).wait(SECOND);
+    let mut calls = Vec::new();
+    for number in 0..300 {
+        // The large call starts a queue at the gate.
+        let count = if number == 0 { 33 } else { 2 };
+        let semaphore = semaphore.clone();
+        calls.push(tokio::spawn(async move { semaphore.run_many(count, async |_| sleep(SECOND / 10).await).await }));
+        sleep(20 * MILLISECOND).await;
+    }
+    let results = join_all(calls).await;
+    assert_eq!(results.iter().filter(|result| !matches!(result, Ok(Ok(())))).count(), 0);
 }
 
 #[tokio::test(start_paused = true)]
