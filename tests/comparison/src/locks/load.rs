@@ -17,6 +17,10 @@ use crate::report::Report;
 /// The handle of a process that takes no part in the load. The load's handles follow it.
 const OUTSIDER: usize = 0;
 
+const FITTING_ROUNDS: u32 = 8;
+/// Long enough for every caller of the previous round to have left.
+const FITTING_INTERVAL: Duration = Duration::from_secs(8);
+
 struct Run {
     scenario: Scenario,
     seed: u64,
@@ -27,6 +31,7 @@ struct Run {
 /// How many callers arrive, and the mean time between them.
 fn arrivals(scenario: Scenario) -> (usize, Duration) {
     let pace = scenario.pace();
+    let fitting = (scenario.primitive.capacity() / scenario.primitive.units(true)) as usize;
     match scenario.load {
         Load::Alone => (3, Duration::from_secs(15)),
         Load::Contended => (16, pace.turn),
@@ -35,6 +40,8 @@ fn arrivals(scenario: Scenario) -> (usize, Duration) {
         Load::Overloaded => (120, pace.overload_gap),
         Load::Workers => (14, pace.turn / 3),
         Load::LongWorkers => (8, pace.turn / 8),
+        Load::EqualWorkers => (2 * fitting, pace.round_trip / 10),
+        Load::Fitting => (fitting, pace.round_trip / 10),
     }
 }
 
@@ -127,6 +134,12 @@ impl Run {
     /// The life of one caller.
     async fn act(self: Rc<Self>, mut plan: Plan) {
         let pace = self.scenario.pace();
+        if self.scenario.load == Load::Fitting {
+            for _ in 0..FITTING_ROUNDS {
+                tokio::join!(biased; self.world.call(&plan), sleep(FITTING_INTERVAL));
+            }
+            return;
+        }
         let is_long = self.scenario.load == Load::LongWorkers;
         let end = Instant::now() + pace.turn * if is_long { 150 } else { 50 };
         // A worker that is refused at once must not spin.

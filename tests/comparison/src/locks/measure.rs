@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::time::Duration;
 
 use leasehold::ErrorKind;
 use tokio::time::Instant;
 
 use super::caller::{Outcome, Record};
-use super::scenario::{Caller, Scenario};
+use super::scenario::{Caller, Health, Scenario};
 use crate::report::Report;
 
 pub(super) fn calls(scenario: Scenario, records: &[Record], outage: Option<&Range<Instant>>, report: &mut Report) {
@@ -17,6 +18,9 @@ pub(super) fn calls(scenario: Scenario, records: &[Record], outage: Option<&Rang
         count_outcome(record, outage, report);
         measure_times(record, report);
         report.trace.push(describe(record, records[0].began));
+    }
+    if scenario.primitive.is_semaphore() && scenario.is_faultless() {
+        count_broken_semaphore_rules(scenario, records, report);
     }
     for (group, records) in groups {
         report.count(group, "overtaken", overtaken(&records));
@@ -81,6 +85,41 @@ fn overtaken(records: &[&Record]) -> u64 {
         }
     }
     count
+}
+
+fn count_broken_semaphore_rules(scenario: Scenario, records: &[Record], report: &mut Report) {
+    // The time that a call may need to get its place in the store, or to give it up.
+    let round_trips = if scenario.health == Health::Slow { 30 } else { 3 };
+    let transit = round_trips * scenario.pace().round_trip;
+    for record in records {
+        let group = &record.plan.group;
+        let was_refused_with_room = record.outcome == Outcome::Busy && had_room(record, records, transit);
+        report.count(group, "refused_with_room", u64::from(was_refused_with_room));
+        let passed_waiter = records.iter().any(|earlier| has_passed(record, earlier, transit));
+        report.count(group, "passed_waiter", u64::from(passed_waiter));
+    }
+}
+
+/// True if the semaphore had permits for this call and for all that overlapped with it.
+fn had_room(call: &Record, records: &[Record], transit: Duration) -> bool {
+    let primitive = call.plan.request.primitive;
+    let mut wanted = 0;
+    for other in records {
+        if other.began <= call.ended && call.began <= other.ended + transit {
+            wanted += primitive.units(other.plan.request.is_large);
+        }
+    }
+    wanted <= primitive.capacity()
+}
+
+/// True if `call` arrived clearly after a waiter of its group, on any handle, and was served clearly before it.
+fn has_passed(call: &Record, waiter: &Record, transit: Duration) -> bool {
+    let Some(granted) = call.granted else { return false };
+    if waiter.plan.group != call.plan.group || waiter.plan.caller == Caller::Unpolled {
+        return false;
+    }
+    let waited_until = waiter.granted.unwrap_or(waiter.ended);
+    waiter.began + transit < call.began && granted + transit < waited_until
 }
 
 /// Counts the workers that had under a third of their group's mean number of turns.

@@ -33,6 +33,9 @@ impl Primitive {
             Primitive::Permits | Primitive::AnyOf => 2,
             #[cfg(feature = "since-0-1-3")]
             Primitive::ManyPermits => 4,
+            Primitive::EightPermits => 8,
+            #[cfg(feature = "since-0-1-3")]
+            Primitive::OnlyMany => 8,
             // More than there are readers.
             Primitive::ReadWrite => 1000,
         }
@@ -44,6 +47,8 @@ impl Primitive {
             Primitive::ReadWrite if is_large => self.capacity(),
             #[cfg(feature = "since-0-1-3")]
             Primitive::ManyPermits if is_large => 2,
+            #[cfg(feature = "since-0-1-3")]
+            Primitive::OnlyMany => 2,
             _ => 1,
         }
     }
@@ -91,9 +96,11 @@ impl Request {
             Primitive::Lock => call!(locks.lock(name), acquire, try_acquire, run),
             Primitive::ReadWrite if self.is_large => call!(locks.rw_lock(name), write, try_write, run_write),
             Primitive::ReadWrite => call!(locks.rw_lock(name), read, try_read, run_read),
-            Primitive::Permits => call!(locks.semaphore(name, permits), acquire, try_acquire, run),
+            Primitive::Permits | Primitive::EightPermits => {
+                call!(locks.semaphore(name, permits), acquire, try_acquire, run)
+            }
             #[cfg(feature = "since-0-1-3")]
-            Primitive::ManyPermits => {
+            Primitive::ManyPermits | Primitive::OnlyMany => {
                 let count = self.primitive.units(self.is_large);
                 call!(locks.semaphore(name, permits), acquire_many, try_acquire_many, run_many, count)
             }

@@ -48,6 +48,11 @@ list! {
         /// Callers alternate between two permits and one.
         #[cfg(feature = "since-0-1-3")]
         ManyPermits,
+        /// Every caller takes one of eight permits.
+        EightPermits,
+        /// Every caller takes two of eight permits.
+        #[cfg(feature = "since-0-1-3")]
+        OnlyMany,
         AllOf,
         AnyOf,
         Leader,
@@ -97,12 +102,37 @@ list! {
         Workers,
         /// Like `Workers`, for minutes, with work that varies and takes many round trips.
         LongWorkers,
+        /// Like `LongWorkers`, with work of equal length, so that several release at about the same time.
+        EqualWorkers,
+        /// Again and again, as many callers as fit arrive within a round trip or two, and have no time to wait.
+        Fitting,
+    }
+}
+
+impl Primitive {
+    /// True for the semaphores with eight permits and equal callers.
+    fn is_pool(self) -> bool {
+        match self {
+            Primitive::EightPermits => true,
+            #[cfg(feature = "since-0-1-3")]
+            Primitive::OnlyMany => true,
+            _ => false,
+        }
+    }
+
+    pub(super) fn is_semaphore(self) -> bool {
+        match self {
+            Primitive::Permits => true,
+            #[cfg(feature = "since-0-1-3")]
+            Primitive::ManyPermits => true,
+            _ => self.is_pool(),
+        }
     }
 }
 
 impl Load {
     pub(super) fn has_workers(self) -> bool {
-        matches!(self, Load::Workers | Load::LongWorkers)
+        matches!(self, Load::Workers | Load::LongWorkers | Load::EqualWorkers)
     }
 }
 
@@ -157,11 +187,29 @@ pub(crate) struct Scenario {
 impl Scenario {
     pub(super) fn pace(&self) -> Pace {
         let pace = self.store.pace();
-        if self.load != Load::LongWorkers {
-            return pace;
-        }
         let work = Duration::from_secs(1);
-        Pace { work, turn: work, limit: work * 5, ..pace }
+        match self.load {
+            Load::LongWorkers => Pace { work, turn: work, limit: work * 5, ..pace },
+            Load::EqualWorkers => Pace { work, turn: work / 3, limit: work * 2, ..pace },
+            Load::Fitting => Pace { work, limit: Duration::from_millis(1), ..pace },
+            _ => pace,
+        }
+    }
+
+    /// True if the store answers every call.
+    pub(super) fn is_faultless(&self) -> bool {
+        matches!(self.health, Health::Healthy | Health::Slow)
+    }
+
+    fn is_selected(&self) -> bool {
+        let is_near_default = self.departures() <= self.store.max_departures();
+        let has_pool_load = matches!(self.load, Load::EqualWorkers | Load::Fitting);
+        // Pools and their loads exist for the rules of semaphores, which assume a working store.
+        if self.primitive.is_pool() {
+            self.is_faultless() && self.caller == Caller::Wait && (has_pool_load || is_near_default)
+        } else {
+            is_near_default && !has_pool_load
+        }
     }
 
     fn departures(&self) -> usize {
@@ -201,6 +249,6 @@ pub(crate) fn scenarios() -> Vec<Scenario> {
             }
         }
     }
-    scenarios.retain(|scenario| scenario.departures() <= scenario.store.max_departures());
+    scenarios.retain(Scenario::is_selected);
     scenarios
 }
