@@ -6,20 +6,36 @@ it could not compare. See docs/internals/comparison.md.
 """
 
 import argparse
+import re
 import sys
-from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from statistics import median_low
 
-from comparison.differences import LIST, Difference, pattern, read_differences
-from comparison.judge import worse_measures
-from comparison.program import RELEASES, Program, SetupError, resolve
+from comparison.differences import (
+    LIST,
+    Differences,
+    Size,
+    Subject,
+    read_differences,
+    write_differences,
+)
+from comparison.judge import is_beyond, may_be_accepted, worse_measures, worst_of
+from comparison.program import COMPARED_RELEASES, Program, SetupError, resolve
 
 # Any change can shift the timing of one seed, so a regression must show in all of these.
 SEEDS = range(5)
 
 # The measures that are worse, by scenario.
 Findings = dict[str, set[str]]
+
+
+def pattern(text: str) -> re.Pattern[str]:
+    """Compiles a pattern in which `*` is any text and `{a,b}` is a choice."""
+    special = {"*": ".*", "{": "(?:", ",": "|", "}": ")"}
+    try:
+        return re.compile("".join(special.get(char, re.escape(char)) for char in text))
+    except re.error as error:
+        raise SetupError(f"invalid pattern {text!r}; check its braces") from error
 
 
 def seeds_of(scenario: str) -> range:
@@ -33,17 +49,6 @@ def find_worse(old: Program, new: Program, scenarios: list[str], seed: int) -> F
     return {name: worse_measures(before[name], after[name]) for name in scenarios}
 
 
-def remove_accepted(findings: Findings, accepted: list[Difference]) -> Counter[Difference]:
-    """Returns the number of scenarios that each line has excused."""
-    uses: Counter[Difference] = Counter()
-    for name, keys in findings.items():
-        for difference in accepted:
-            covered = {key for key in keys if difference.covers(name, key)}
-            uses[difference] += bool(covered)
-            keys.difference_update(covered)
-    return uses
-
-
 def confirm(old: Program, new: Program, findings: Findings) -> Findings:
     """Keeps what is also worse with every further seed."""
     for seed in SEEDS[1:]:
@@ -53,27 +58,63 @@ def confirm(old: Program, new: Program, findings: Findings) -> Findings:
     return {name: keys for name, keys in findings.items() if keys}
 
 
-def median(program: Program, scenario: str, key: str) -> int:
-    return median_low(program.run([scenario], seed)[scenario].get(key, 0) for seed in seeds_of(scenario))
+def values(program: Program, subject: Subject) -> list[int]:
+    scenario = subject.scenario
+    return [program.run([scenario], seed)[scenario].get(subject.key, 0) for seed in seeds_of(scenario)]
 
 
-def compare(old: Program, new: Program, scenarios: list[str], accepted: list[Difference]) -> bool:
-    findings = find_worse(old, new, scenarios, SEEDS[0])
-    uses = remove_accepted(findings, accepted)
-    findings = confirm(old, new, findings)
+def release_of(program: Program) -> str:
+    """The name under which the list has this version's differences, if it has any."""
+    return next((name for name in COMPARED_RELEASES if resolve(name) == program.commit), program.label)
 
-    for difference in accepted:
-        if uses[difference]:
-            print(f"accepted in {uses[difference]} scenarios: {difference.reason}")
-        elif set(scenarios) == old.scenarios:
-            print(f"note: {difference.location} is no longer needed for {old.label}")
-    for name, keys in findings.items():
-        changes = [f"{key} {median(old, name, key)} -> {median(new, name, key)}" for key in sorted(keys)]
-        print(f"WORSE {name}: {', '.join(changes)}")
-    print(f"{new.label} is worse than {old.label} in {len(findings)} of {len(scenarios)} scenarios")
-    if findings and new.commit is None:
-        print(f"Inspect one with --trace --only SCENARIO. If it is deliberate, add it to {LIST}.")
-    return not findings
+
+def find_losses(old: Program, new: Program, scenarios: list[str]) -> list[Subject]:
+    release = release_of(old)
+    findings = confirm(old, new, find_worse(old, new, scenarios, SEEDS[0]))
+    return [Subject(release, name, key) for name, keys in findings.items() for key in sorted(keys)]
+
+
+def accept(old: Program, new: Program, losses: list[Subject], accepted: Differences) -> None:
+    for subject in losses:
+        if may_be_accepted(subject.key):
+            accepted[subject] = Size(median_low(values(old, subject)), worst_of(subject.key, values(new, subject)))
+
+
+def report(old: Program, new: Program, losses: list[Subject], accepted: Differences) -> int:
+    """Prints the losses that exceed what is accepted, and returns their number."""
+    regressions = 0
+    for subject in losses:
+        before = median_low(values(old, subject))
+        after = median_low(values(new, subject))
+        size = accepted.get(subject)
+        if size is None or is_beyond(subject.key, after, size.worst):
+            limit = f" ({size.worst} is accepted)" if size else ""
+            print(f"WORSE {subject.scenario}: {subject.key} {before} -> {after}{limit}")
+            regressions += 1
+    return regressions
+
+
+def compare(old: Program, new: Program, scenarios: list[str], accepted: Differences, is_accepting: bool) -> bool:
+    losses = find_losses(old, new, scenarios)
+    release = release_of(old)
+    skipped = (old.scenarios & new.scenarios) - set(scenarios)
+    listed = {subject for subject in accepted if subject.release == release and subject.scenario not in skipped}
+    unneeded = listed - set(losses)
+    if is_accepting:
+        for subject in unneeded:
+            del accepted[subject]
+        accept(old, new, losses, accepted)
+        write_differences(accepted)
+        print(f"rewrote {LIST}; review its diff")
+    elif unneeded:
+        print(f"note: {len(unneeded)} lines of {LIST} are no longer needed for {old.label}; --accept removes them")
+
+    regressions = report(old, new, losses, accepted)
+    counts = f"{regressions} regressions and {len(losses) - regressions} accepted losses"
+    print(f"{new.label} against {old.label}: {counts} in {len(scenarios)} scenarios")
+    if regressions and new.commit is None and not is_accepting:
+        print("Inspect one with --trace --only SCENARIO. If it is deliberate, say so in CHANGELOG.md and use --accept.")
+    return regressions == 0
 
 
 def check_repeatable(old: Program, new: Program, scenarios: list[str]) -> bool:
@@ -108,15 +149,21 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--only", default="*", metavar="PATTERN", help="select scenarios, as in 'Test/*/{Try,Wait}/*'")
     parser.add_argument("--strict", action="store_true", help="also report the accepted differences")
     parser.add_argument("--trace", action="store_true", help="print every call and measure instead of judging")
-    return parser.parse_args()
+    parser.add_argument("--accept", action="store_true", help=f"record the present losses in {LIST}")
+    arguments = parser.parse_args()
+    if arguments.accept and (arguments.strict or arguments.trace):
+        parser.error("--accept cannot be combined with --strict or --trace")
+    if arguments.accept and (arguments.new or arguments.old not in (None, *COMPARED_RELEASES)):
+        parser.error(f"--accept compares the working tree with {' or '.join(COMPARED_RELEASES)}")
+    return arguments
 
 
 def main() -> int:
     arguments = parse_arguments()
     selection = pattern(arguments.only)
-    baselines = [arguments.old] if arguments.old else list(reversed(RELEASES))[: 2 if arguments.full else 1]
+    baselines = [arguments.old] if arguments.old else COMPARED_RELEASES[: 2 if arguments.full else 1]
     # The list describes the working tree, so it does not apply to another commit.
-    differences = [] if arguments.new or arguments.strict else read_differences()
+    accepted = {} if arguments.new or arguments.strict else read_differences()
     old_programs = [Program(version) for version in baselines]
     # A build leaves CPUs idle, so the old versions already run meanwhile.
     with ThreadPoolExecutor(1) as pool:
@@ -136,13 +183,7 @@ def main() -> int:
         elif old.commit == new.commit:
             has_passed &= check_repeatable(old, new, scenarios)
         else:
-            release = next((name for name in RELEASES if resolve(name) == old.commit), None)
-            accepted = [difference for difference in differences if release in difference.releases]
-            has_passed &= compare(old, new, scenarios, accepted)
-    for difference in differences:
-        if not difference.is_announced():
-            print(f"{difference.location}: CHANGELOG.md does not say {difference.announcement!r}; announce it there")
-            has_passed = False
+            has_passed &= compare(old, new, scenarios, accepted, arguments.accept)
     return 0 if has_passed else 1
 
 

@@ -1,53 +1,54 @@
-"""The list of accepted differences between the working tree and the releases."""
+"""The generated list of accepted losses of the working tree against the releases."""
 
-import re
 from dataclasses import dataclass
 
-from .program import RELEASES, ROOT, SetupError
+from .program import COMPARED_RELEASES, ROOT, SetupError
 
 LIST = "tests/comparison/differences.txt"
-KNOWN_REGRESSION = "known regression"
+FORMAT = "RELEASE SCENARIO MEASURE RELEASED_VALUE WORST_ACCEPTED_VALUE"
+HEADER = f"""\
+# Where the working tree may be worse than a release. See docs/internals/comparison.md.
+# Written by: scripts/compare-releases.py --full --accept
+# {FORMAT}
+"""
 
 
-def pattern(text: str) -> re.Pattern[str]:
-    """Compiles a pattern in which `*` is any text and `{a,b}` is a choice."""
-    special = {"*": ".*", "{": "(?:", ",": "|", "}": ")"}
-    try:
-        return re.compile("".join(special.get(char, re.escape(char)) for char in text))
-    except re.error as error:
-        raise SetupError(f"invalid pattern {text!r}; check its braces") from error
+@dataclass(frozen=True, order=True)
+class Subject:
+    """One measure of one scenario, compared with one release."""
+
+    release: str
+    scenario: str
+    key: str
 
 
 @dataclass(frozen=True)
-class Difference:
-    location: str
-    releases: tuple[str, ...]
-    scenarios: re.Pattern[str]
-    measures: re.Pattern[str]
-    # Words from the changelog, or KNOWN_REGRESSION.
-    announcement: str
-    reason: str
-
-    def covers(self, scenario: str, key: str) -> bool:
-        return bool(self.scenarios.fullmatch(scenario) and self.measures.fullmatch(key))
-
-    def is_announced(self) -> bool:
-        changelog = " ".join((ROOT / "CHANGELOG.md").read_text(encoding="utf-8").split())
-        return self.announcement == KNOWN_REGRESSION or self.announcement in changelog
+class Size:
+    released: int
+    worst: int
 
 
-def read_differences() -> list[Difference]:
-    differences = []
+Differences = dict[Subject, Size]
+
+
+def read_differences() -> Differences:
+    differences = {}
     for number, line in enumerate((ROOT / LIST).read_text(encoding="utf-8").splitlines(), 1):
         if not line.strip() or line.startswith("#"):
             continue
-        location = f"{LIST}:{number}"
-        fields = [field.strip() for field in line.split("|")]
-        if len(fields) != 5 or not all(fields):
-            raise SetupError(f"{location}: expected RELEASES | SCENARIOS | MEASURES | CHANGELOG WORDS | REASON")
-        names, scenarios, measures, announcement, reason = fields
-        releases = tuple(names.split())
-        if not set(releases) <= RELEASES.keys():
-            raise SetupError(f"{location}: unknown release in {names!r}; use {', '.join(RELEASES)}")
-        differences.append(Difference(location, releases, pattern(scenarios), pattern(measures), announcement, reason))
+        try:
+            release, scenario, key, released, worst = line.split()
+            differences[Subject(release, scenario, key)] = Size(int(released), int(worst))
+        except ValueError as error:
+            raise SetupError(f"{LIST}:{number}: expected {FORMAT}, but found {line!r}") from error
     return differences
+
+
+def write_differences(differences: Differences) -> None:
+    """Rewrites the list, without the releases that are no longer compared."""
+    lines = [HEADER]
+    for subject in sorted(differences):
+        if subject.release in COMPARED_RELEASES:
+            size = differences[subject]
+            lines.append(f"{subject.release} {subject.scenario} {subject.key} {size.released} {size.worst}\n")
+    (ROOT / LIST).write_text("".join(lines), encoding="utf-8")

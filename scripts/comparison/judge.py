@@ -29,6 +29,19 @@ TOLERANCES = {
 SERVED = Tolerance(1.25, 1)
 # These are truthful ways of not being served, which `served` already covers.
 UNJUDGED = {"busy", "left", "told_of_outage"}
+NEVER_ACCEPTED = {"broke_exclusion", "hung", "panics"}
+
+
+def may_be_accepted(key: str) -> bool:
+    return key.split(".")[1] not in NEVER_ACCEPTED
+
+
+def worst_of(key: str, values: list[int]) -> int:
+    return min(values) if key.endswith(".served") else max(values)
+
+
+def is_beyond(key: str, value: int, accepted: int) -> bool:
+    return worst_of(key, [value, accepted]) != accepted
 
 
 def total_served(measures: Measures) -> int:

@@ -13,6 +13,8 @@ from pathlib import Path
 
 # Oldest first. A release that added API has a feature of the same name in tests/comparison/Cargo.toml.
 RELEASES = {"0.1.1": "a936a44", "0.1.2": "d0b672a", "0.1.3": "7f04ea4", "0.1.4": "1a4237d"}
+# The last two, newest first.
+COMPARED_RELEASES = list(reversed(RELEASES))[:2]
 
 ROOT = Path(__file__).resolve().parents[2]
 SOURCES = ROOT / "tests/comparison/src"
