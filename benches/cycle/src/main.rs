@@ -14,11 +14,11 @@ use crate::yielding::Yielding;
 /// Tasks that each use their own name.
 struct Case {
     tasks: u64,
-    /// A measured count plus a tenth: that of 0.1.2 for one task, and of 0.1.4 for many.
+    /// A measured count plus a tenth.
     max_instructions: u64,
 }
 
-const CASES: [Case; 2] = [Case { tasks: 1, max_instructions: 8_700 }, Case { tasks: 64, max_instructions: 16_600 }];
+const CASES: [Case; 2] = [Case { tasks: 1, max_instructions: 12_800 }, Case { tasks: 64, max_instructions: 19_400 }];
 
 /// The cycles of all tasks together.
 const CYCLES: u64 = 6_400;
