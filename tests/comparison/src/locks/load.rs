@@ -41,7 +41,7 @@ fn arrivals(scenario: Scenario) -> (usize, Duration) {
         Load::Workers => (14, pace.turn / 3),
         Load::LongWorkers => (8, pace.turn / 8),
         Load::EqualWorkers => (2 * fitting, pace.round_trip / 10),
-        Load::Fitting => (fitting, pace.round_trip / 10),
+        Load::Fitting => (fitting, pace.round_trip),
     }
 }
 

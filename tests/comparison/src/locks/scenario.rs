@@ -104,7 +104,7 @@ list! {
         LongWorkers,
         /// Like `LongWorkers`, with work of equal length, so that several release at about the same time.
         EqualWorkers,
-        /// Again and again, as many callers as fit arrive within a round trip or two, and have no time to wait.
+        /// Again and again, as many callers as fit arrive about a round trip apart, and have no time to wait.
         Fitting,
     }
 }
