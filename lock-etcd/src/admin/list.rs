@@ -14,6 +14,9 @@ use crate::layout::queue::is_entry;
 use crate::protocol::holders::{MAX_KEYS_PER_PAGE, read_admitted, scan};
 use crate::protocol::{Context, runs};
 
+/// A name and its holders.
+type HeldName = (LockName, Vec<HeldBy>);
+
 pub(crate) async fn list(
     cx: &Context,
     space: Space,
@@ -60,7 +63,7 @@ fn read_held(
     mut names: Vec<LockName>,
     limit: usize,
     timeout: Duration,
-) -> BoxFuture<'_, Result<Vec<(LockName, Vec<HeldBy>)>>> {
+) -> BoxFuture<'_, Result<Vec<HeldName>>> {
     Box::pin(async move {
         // etcd sorts by encoded key, not by name, and a name can have many keys.
         sort_by(&mut names, Ord::cmp);
