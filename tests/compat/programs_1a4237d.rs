@@ -37,3 +37,16 @@ async fn replaced_schedule_can_be_retired() -> Outcome {
     assert_eq!(locks.job_health("report", None).await?.len(), 1);
     Ok(())
 }
+
+/// These futures can be kept where `Sync` is required.
+#[cfg(all(feature = "mysql", feature = "postgres"))]
+const _: () = {
+    use leasehold::mysql::{AdvisoryStore, MySqlConfig, MySqlStore};
+    use leasehold::postgres::PostgresStore;
+
+    fn is_sync(_: impl Future + Send + Sync) {}
+    let _ = |config: MySqlConfig| is_sync(MySqlStore::connect(config));
+    let _ = |config: MySqlConfig| is_sync(AdvisoryStore::connect(config));
+    let _ = |store: &MySqlStore, idle| is_sync(store.prune(idle));
+    let _ = |store: &PostgresStore, idle| is_sync(store.prune(idle));
+};
