@@ -7,7 +7,8 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::{join_all, try_join_all};
+use futures_util::future::try_join_all;
+use lock_core::internal::erased;
 use lock_core::internal::{Backoff, is_time_simulated};
 use lock_core::{Effect, Error, ErrorKind, Result, runtime};
 use tokio::sync::oneshot;
@@ -95,13 +96,13 @@ async fn round<B: Backend>(client: &Client<B>, config: &CasConfig, contest: Cont
     };
     let policy = &Policy::SETUP;
     // Each read opens a connection, so that no write is delayed by a handshake.
-    let mut reads = try_join_all((0..WRITERS).map(|_| client.read(&key, policy))).await?;
+    let mut reads = erased::try_join_all((0..WRITERS).map(|_| client.read(&key, policy))).await?;
     let before = reads.pop().and_then(|read| read.stored).map(|stored| stored.version);
     if matches!(contest, Contest::Create) && before.is_some() {
         return Ok(Vec::new());
     }
     let writes = (0..WRITERS).map(|_| client.write(&key, before.clone(), fresh_record(config.kind), policy));
-    let replies = join_all(writes).await;
+    let replies = erased::join_all(writes).await;
     if matches!(contest, Contest::Create)
         && let Some((version, _)) = replies.iter().flatten().flatten().next()
     {

@@ -8,9 +8,9 @@ use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use lock_core::internal::background_runtime;
+use lock_core::internal::erased::TaskSet;
 use lock_core::kit::locked;
 use lock_core::{Claim, Effect, Error, ErrorKind, Finding, Result};
-use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 pub(crate) use self::keep_alive::KeepAlive;
@@ -36,8 +36,12 @@ const WATCH_RETRY_DELAY: Duration = Duration::from_secs(10);
 ///
 /// Dropping the returned future aborts the task.
 pub async fn on_background<T: Send + 'static>(work: impl Future<Output = Result<T>> + Send + 'static) -> Result<T> {
-    let mut task = JoinSet::new();
-    task.spawn_on(work, &background_runtime()?);
+    let mut task = TaskSet::default();
+    {
+        let runtime = background_runtime()?;
+        let _inside = runtime.enter();
+        task.spawn(work);
+    }
     task.join_next().await.and_then(Result::ok).unwrap_or_else(|| Err(interrupted()))
 }
 
