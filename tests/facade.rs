@@ -65,7 +65,7 @@ fn feature_reference_lists_every_feature() {
     let manifest: toml::Table = include_str!("../Cargo.toml").parse().expect("the manifest");
     let features = manifest["features"].as_table().expect("features").keys().filter(|feature| *feature != "default");
     let page = include_str!("../docs/reference/features.md");
-    let (_, table) = page.split_once("| Feature | Enables |").expect("the table of features");
+    let (_, table) = page.split_once("| Feature | Enables |\n").expect("the table of features");
     let listed: String =
         table.lines().take_while(|row| !row.is_empty()).filter_map(|row| row.split('|').nth(1)).collect();
     let missing: Vec<_> = features.filter(|feature| !listed.contains(&format!("`{feature}`"))).collect();
