@@ -50,6 +50,7 @@ EXCLUSIVE = {
     "lock-kubernetes/cloud-conformance", "lock-object-store/cloud-conformance", "lock-object-store/azure-conformance",
     "lock-cli/crowd", "lock-cli/cloud_crowd",
     "semver", "install", "macos", "windows", "features", "targets", "oldest-rust", "comparison", "cost", "seeds",
+    "code-size",
 }
 # The real-time group: programs whose short leases race the machine. At most one per CPU runs at a time.
 REAL_TIME = re.compile(r".*/(azure-|cloud-)?conformance|lock-conformance/(memory|quorum|mutants)|stores/semantics")
@@ -254,6 +255,7 @@ def checks(full: bool) -> Iterator[Job]:
     yield Job("doctests", ["cargo", "test", "--locked", *WORKSPACE, "--doc"])
     if full:
         yield Job("cost", ["cargo", "run", "--release", "--locked", "--package=cycle-cost"])
+        yield Job("code-size", ["scripts/check-code-size.py"])
         yield Job("seeds", ["cargo", "test", "--profile=simulator", "--locked", "-p", "lock-simulator", "--", "--ignored"])
         yield Job("comparison", ["python3", "-B", "scripts/compare-releases.py", "--full"])
         yield Job("features", ["scripts/check-each-feature.sh"])
