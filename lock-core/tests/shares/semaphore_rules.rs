@@ -181,8 +181,8 @@ async fn callers_that_arrive_faster_than_the_gate_serves_are_not_refused() {
     let semaphore = connect(&store).semaphore("a", 64).wait(SECOND);
     let mut calls = Vec::new();
     for number in 0..300 {
-        // The large call starts a queue at the gate.
-        let count = if number == 0 { 33 } else { 2 };
+        // The first call fills the semaphore, which starts a queue at the gate.
+        let count = if number == 0 { 64 } else { 2 };
         let semaphore = semaphore.clone();
         calls.push(tokio::spawn(async move { semaphore.run_many(count, async |_| sleep(SECOND / 10).await).await }));
         sleep(20 * MILLISECOND).await;
