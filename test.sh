@@ -40,6 +40,11 @@ case " $* " in
     scripts/install-test-tools.sh --consul
     scripts/install-test-tools.sh --cloud
     scripts/install-test-tools.sh --nats
+    scripts/install-test-tools.sh --mongodb
+    ;;
+  *" mongodb "* | *" lock-mongodb "*)
+    scripts/install-test-tools.sh
+    scripts/install-test-tools.sh --mongodb
     ;;
   *" nats "* | *" lock-nats "*)
     scripts/install-test-tools.sh

@@ -49,7 +49,7 @@ case $* in
     echo "the command with every store builds for $target; it was not run"
     ;;
   windows)
-    target=x86_64-pc-windows-gnu features=azure,consul,etcd,kubernetes,mysql,nats,postgres,redis,s3,zk,blocking,metrics,test-util
+    target=x86_64-pc-windows-gnu features=azure,consul,etcd,kubernetes,mongodb,mysql,nats,postgres,redis,s3,zk,blocking,metrics,test-util
     use_target $target || not_checked "the network stores for $target"
     install_tools
     AWS_LC_SYS_PREBUILT_NASM=1 cargo-zigbuild check --quiet --locked --package leasehold --features $features --target $target

@@ -43,7 +43,7 @@ extra=$(direct leasehold --all-features --edges dev | grep -Ex "$(echo $stores |
 for crate in $stores lock-cas lock-sql lock-conformance; do
   case $crate in
     lock-mysql | lock-postgres) allowed='lock-core|lock-sql' ;;
-    lock-kubernetes | lock-nats | lock-object-store) allowed='lock-core|lock-cas' ;;
+    lock-kubernetes | lock-mongodb | lock-nats | lock-object-store) allowed='lock-core|lock-cas' ;;
     *) allowed=lock-core ;;
   esac
   extra=$(tree "$crate" --all-features --edges normal,build | grep -Ex "$ours" | only "$crate|$allowed" || true)

@@ -20,5 +20,6 @@ for feature in $features; do
     *) check "$feature" ;;
   esac
 done
-check "$(sed -n 's/^\([a-z0-9]*-base\) = .*/\1/p' Cargo.toml | paste -sd,)"
+# `mongodb-base` needs an application's driver, so tests/hosts checks it.
+check "$(sed -n 's/^\([a-z0-9]*-base\) = .*/\1/p' Cargo.toml | grep -vx mongodb-base | paste -sd,)"
 cargo check --quiet --locked --package lock-cli --no-default-features

@@ -26,10 +26,12 @@ forbid() {
 ring='ring|rustls/ring'
 aws='aws-lc-rs|rustls/aws_lc_rs'
 overrides='redis/.*tls.*|sqlx-core/.*native-roots|tonic/tls-.*-roots|sqlx-mysql/rsa|libsqlite3-sys/bundled|k8s-openapi'
+overrides+='|mongodb/(.*tls.*|bson-.)|serde_json/preserve_order'
 choices="$ring|$aws|$overrides|webpki-roots|sqlx-core/_tls-.*"
 
 base=$(sed -n 's/^\([a-z0-9]*-base\) = .*/\1/p' Cargo.toml | paste -sd,),sqlx-pool,redis-connection,etcd-client,http,object-store
 forbid "$base" "$choices"
+forbid mongodb mongodb/bson-3
 forbid "$base,tls-ring" "$aws|$overrides"
 forbid "$base,tls-aws-lc-rs" "$ring|$overrides"
 
@@ -45,6 +47,7 @@ azure lock-object-store rustls/ring
 consul lock-consul rustls/ring
 etcd lock-etcd rustls/ring etcd-client/tls etcd-client/tls-roots
 kubernetes lock-kubernetes rustls/ring kube-client/rustls-tls kube-client/http-proxy
+mongodb lock-mongodb mongodb/rustls-tls mongodb/dns-resolver
 mysql lock-mysql rustls/ring sqlx/tls-rustls-ring-native-roots sqlx/mysql-rsa
 nats lock-nats rustls/ring
 postgres lock-postgres rustls/ring sqlx/tls-rustls-ring-native-roots

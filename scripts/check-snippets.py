@@ -36,6 +36,7 @@ TESTS = {
     ("docs/stores/kubernetes.md", "let send"): "tests/facade.rs",
     ("docs/stores/mysql.md", "grant"): "lock-mysql/tests/conformance.rs",
     ("docs/stores/mysql.md", "select 1"): "tests/stores/tests/scenarios/manual.rs",
+    ("docs/stores/mongodb.md", "mongodb://"): "lock-mongodb/src/config.rs",
     ("docs/stores/nats.md", "nats://"): "lock-nats/src/config.rs",
     ("docs/stores/postgres.md", "grant"): "tests/stores/tests/scenarios/manual.rs",
     ("docs/stores/postgres.md", "grant select, insert, update, delete on leasehold_advisory"): (

@@ -52,6 +52,7 @@ if [ "$measures" = 1 ]; then
     scripts/install-test-tools.sh --consul
     scripts/install-test-tools.sh --cloud
     scripts/install-test-tools.sh --nats
+    scripts/install-test-tools.sh --mongodb
     { type -P mvn && type -P javac; } >/dev/null ||
       echo "the JVM peers will be missing; as root, run: apt-get install maven default-jdk-headless"
     [ -n "${LEASEHOLD_BENCH_PEERS:-}" ] || benches/peers/build

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Installs the current server releases that the full tier tests beside Debian's. `lock_testkit::Release` finds them.
-# With --cloud, installs only Kubernetes and MinIO, and with --nats only NATS.
+# With --cloud, installs only Kubernetes and MinIO, and with --mongodb or --nats only that server.
 set -euo pipefail
 
 fail() { printf 'test.sh: %s\n' "$*" >&2; exit 1; }
@@ -77,11 +77,16 @@ install() {
   touch "$directory/installed"
 }
 
-[ "${1:-}" = --cloud ] || install nats-2.15 build_nats 2.15.3
-[ "${1:-}" != --nats ] || exit 0
-install kubernetes-1.34 from_conda kubernetes-server=1.34
-install minio-2025 from_conda minio-server=2025
-[ "${1:-}" != --cloud ] || exit 0
+selection=${1:---full}
+is_selected() { [ "$selection" = "$1" ] || [ "$selection" = --full ]; }
+
+if is_selected --nats; then install nats-2.15 build_nats 2.15.3; fi
+if is_selected --mongodb; then install mongodb-8 from_conda mongodb=8; fi
+if is_selected --cloud; then
+  install kubernetes-1.34 from_conda kubernetes-server=1.34
+  install minio-2025 from_conda minio-server=2025
+fi
+is_selected --full || exit 0
 install azurite-3.35 from_npm azurite@3.35.0
 install valkey-9 from_conda valkey-server=9
 install redis-8 from_conda redis-server=8
@@ -90,5 +95,6 @@ install mysql-8.4 from_conda mysql-server=8.4 mysql-client=8.4
 install mysql-9 from_conda mysql-server=9 mysql-client=9
 install zk-3.9 fetch_zookeeper 3.9.6
 install etcd-3.7 build_etcd 3.7.4
-# The oldest version that the store accepts.
+# The oldest versions that the stores accept.
+install mongodb-5.0 from_conda mongodb=5.0
 install nats-2.10 build_nats 2.10.23

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Installs the servers and tools of the standard tier. With --full, also those of the full tier. With --build, only
 # those that compile every crate. With --cloud, only those of the Kubernetes and S3 stores. With --consul, only Consul and Go.
-# With --nats, only those of NATS. With --first, only those of plain `./test.sh`.
+# With --nats or --mongodb, only those of that store. With --first, only those of plain `./test.sh`.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -49,7 +49,11 @@ needed_by_cloud=(
   openssl:openssl
   etcd:etcd-server
 )
+needed_by_mongodb=(
+  /usr/lib/python3/dist-packages/pymongo:python3-pymongo
+)
 needed_by_full=(
+  "${needed_by_mongodb[@]}"
   go:golang-go
   curl:curl
   promtool:prometheus
@@ -85,8 +89,9 @@ case $* in
   --cloud) needed=("${needed_by_cloud[@]}") ;;
   --consul) needed=(go:golang-go) ;;
   --nats) needed=(go:golang-go curl:curl) ;;
+  --mongodb) needed=("${needed_by_mongodb[@]}") ;;
   --full) needed+=("${needed_by_full[@]}") ;;
-  *) fail "unknown argument \"$*\" for --install; give --first, --full, --consul, --nats, --cloud or nothing" ;;
+  *) fail "unknown argument \"$*\" for --install; give --first, --full, --consul, --mongodb, --nats, --cloud or nothing" ;;
 esac
 
 is_present() {
@@ -136,4 +141,4 @@ build_consul() {
 
 install_packages
 case $* in --consul | --full) build_consul ;; esac
-case $* in --full | --cloud | --nats) scripts/install-current-servers.sh "$1" ;; esac
+case $* in --full | --cloud | --mongodb | --nats) scripts/install-current-servers.sh "$1" ;; esac

@@ -25,7 +25,7 @@ from typing import Any
 
 ROOT = Path(__file__).resolve().parent.parent
 LOGS = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")).resolve() / "test-logs"
-STORES = ["consul", "etcd", "mysql", "nats", "postgres", "redis", "sqlite", "zk"]
+STORES = ["consul", "etcd", "mongodb", "mysql", "nats", "postgres", "redis", "sqlite", "zk"]
 # Only the full tier installs their servers.
 FULL_TIER_STORES = ["azure", "kubernetes", "s3"]
 
@@ -33,8 +33,8 @@ FULL_TIER_STORES = ["azure", "kubernetes", "s3"]
 FIRST_TIER_STORES = ["etcd", "postgres", "redis", "sqlite", "zk"]
 FIRST_TIER_COMMAND_MODULES = {"election", "fence", "loss", "once", "operators", "run", "signals"}
 LEFT_OUT_OF_FIRST_TIER = """\
-Left out: Redlock, MySQL, Consul, NATS, Kubernetes and S3; TLS; each store's regression and fault tests; most simulator
-seeds and command tests; compatibility; the examples and the manual. To run these: ./test.sh --all-stores
+Left out: Redlock, MySQL, MongoDB, Consul, NATS, Kubernetes and S3; TLS; each store's regression and fault tests; most
+simulator seeds and command tests; compatibility; the examples and the manual. To run these: ./test.sh --all-stores
 Load tests, clusters, Azure and other server releases: ./test.sh --full"""
 
 # Packages whose tests name the store that they use.
@@ -62,6 +62,7 @@ REDLOCK_GROUPS = ("exclusion", "guarantees", "release", "renewal", "tokens", "un
 # Other server releases, by the store that runs on them; see `lock_testkit::Release`.
 RELEASES = {
     "etcd": ["etcd-3.7"],
+    "mongodb": ["mongodb-5.0"],
     "mysql": ["mysql-8.4", "mysql-9"],
     "nats": ["nats-2.10"],
     "postgres": ["postgres-18"],

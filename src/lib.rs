@@ -1,5 +1,5 @@
 //! Distributed locks with lease renewal and fencing tokens, on Redis, etcd, ZooKeeper, Consul,
-//! PostgreSQL, MySQL, SQLite, NATS, Kubernetes, S3 and Azure Blob Storage.
+//! PostgreSQL, MySQL, MongoDB, SQLite, NATS, Kubernetes, S3 and Azure Blob Storage.
 //!
 //! Enable a store with a Cargo feature and select it with a URL. The API is the same for every store, though Consul
 //! lacks read-write locks, and Redlock lacks semaphores, elections and jobs.
@@ -175,7 +175,7 @@
 //!
 //! | Feature | Enables |
 //! |---|---|
-//! | `sqlite`, `redis`, `postgres`, `mysql`, `etcd`, `consul`, `zk`, `nats`, `kubernetes`, `s3`, `azure` | a store, with its TLS or SQLite library |
+//! | `sqlite`, `redis`, `postgres`, `mysql`, `mongodb`, `etcd`, `consul`, `zk`, `nats`, `kubernetes`, `s3`, `azure` | a store, with its TLS or SQLite library |
 //! | the same names with `-base`, as in `redis-base` | the store alone, for a program that has its own TLS or SQLite |
 //! | `tls-ring`, `tls-aws-lc-rs` | TLS for the `-base` stores |
 //! | `sqlx-pool`, `redis-connection`, `etcd-client` | a store on your own pool or client |

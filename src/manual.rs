@@ -68,6 +68,9 @@ mod kubernetes {}
 #[doc = include_str!("../docs/stores/memory.md")]
 mod memory {}
 
+#[doc = include_str!("../docs/stores/mongodb.md")]
+mod mongodb {}
+
 #[cfg(all(feature = "mysql", feature = "sqlx-pool"))]
 #[doc = include_str!("../docs/stores/mysql.md")]
 mod mysql {}

@@ -50,6 +50,10 @@ pub fn registry() -> Registry {
     let registry = registry.with(lock_nats::NatsDriver);
     #[cfg(not(feature = "nats-base"))]
     let registry = registry.without(&["nats"], "nats");
+    #[cfg(feature = "mongodb-base")]
+    let registry = registry.with(lock_mongodb::MongoDbDriver);
+    #[cfg(not(feature = "mongodb-base"))]
+    let registry = registry.without(&["mongodb", "mongodb+srv"], "mongodb");
     registry
 }
 
@@ -75,6 +79,12 @@ pub mod etcd {
 #[cfg(feature = "kubernetes-base")]
 pub mod kubernetes {
     pub use lock_kubernetes::*;
+}
+
+/// The MongoDB store.
+#[cfg(feature = "mongodb-base")]
+pub mod mongodb {
+    pub use lock_mongodb::*;
 }
 
 /// The MySQL and MariaDB store.

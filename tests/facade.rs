@@ -74,9 +74,9 @@ fn feature_reference_lists_every_feature() {
 
 #[tokio::test]
 async fn unknown_scheme_lists_the_available_stores() {
-    let error = refused("mongodb://h/app").await;
+    let error = refused("cassandra://h/app").await;
     assert_eq!(error.kind(), ErrorKind::InvalidConfig);
-    assert!(error.to_string().contains("unknown store mongodb:") && error.to_string().contains("memory:"), "{error}");
+    assert!(error.to_string().contains("unknown store cassandra:") && error.to_string().contains("memory:"), "{error}");
 }
 
 #[cfg(not(feature = "sqlite"))]

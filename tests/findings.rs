@@ -30,6 +30,8 @@ const STORES: &[(&str, &[&str])] = &[
     ("Redlock", Quorum::FINDING_CODES),
     #[cfg(feature = "kubernetes")]
     ("Kubernetes", leasehold::kubernetes::FINDING_CODES),
+    #[cfg(feature = "mongodb")]
+    ("MongoDB", leasehold::mongodb::FINDING_CODES),
     #[cfg(feature = "nats")]
     ("NATS", leasehold::nats::FINDING_CODES),
     #[cfg(feature = "s3")]

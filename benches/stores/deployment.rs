@@ -6,7 +6,8 @@ use std::net::TcpStream;
 use std::time::Duration;
 
 use lock_testkit::{
-    Consul, Etcd, Kubernetes, MariaDb, Minio, Nats, PooledPostgres, PostgresServer, RedisServer, Server as _, ZooKeeper,
+    Consul, Etcd, Kubernetes, MariaDb, Minio, MongoDb, Nats, PooledPostgres, PostgresServer, RedisServer, Server as _,
+    ZooKeeper,
 };
 use sqlx::{MySqlPool, PgPool};
 use tokio::runtime::Runtime;
@@ -149,6 +150,15 @@ pub(crate) fn kubernetes() -> Deployment {
     let version = json_string(cluster.request("GET", "/version", ""), "/gitVersion");
     Deployment { ttl: LONG_TTL, ..Deployment::new(url.clone(), url, cluster.ports().pop(), cluster) }
         .with_version("Kubernetes", version)
+}
+
+pub(crate) fn mongodb() -> Deployment {
+    let server = MongoDb::start(1);
+    let url = server.url("app");
+    let build: serde_json::Value = server.command("admin", r#"{"buildInfo": 1}"#).parse().unwrap_or_default();
+    let version = build["version"].as_str().map(str::to_owned);
+    Deployment { ttl: LONG_TTL, ..Deployment::new(url.clone(), url, server.ports().pop(), server) }
+        .with_version("MongoDB", version)
 }
 
 pub(crate) fn nats() -> Deployment {

@@ -43,6 +43,7 @@ pub(crate) const STORES: &[Store] = &[
     store("mysql-advisory-1s", "MariaDB, advisory mode", || polling_slowly(deployment::mysql_advisory())),
     store("redlock", "Redlock, each member", deployment::redlock),
     store("consul", "Consul", deployment::consul),
+    store("mongodb", "MongoDB", deployment::mongodb),
     store("nats", "NATS", deployment::nats),
     store("kubernetes", "Kubernetes", deployment::kubernetes),
     store("s3", "S3 (MinIO)", deployment::s3),

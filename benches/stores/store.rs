@@ -175,6 +175,13 @@ pub(crate) const STORES: &[Store] = &[
         clients: &[LEASEHOLD, builtin("bare-consul", "bare acquire, delete")],
     },
     Store {
+        name: "mongodb",
+        title: "MongoDB",
+        start: deployment::mongodb,
+        parts: &[Part::Serial, Part::Fleet],
+        clients: &[LEASEHOLD, builtin("bare-mongodb", "bare findAndModify")],
+    },
+    Store {
         name: "nats",
         title: "NATS",
         start: deployment::nats,

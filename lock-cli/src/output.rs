@@ -172,6 +172,8 @@ pub(crate) fn print(text: &str) -> Result<(), Failure> {
 /// Serializes JSON, redacted and escaped for a terminal.
 pub(crate) fn json_text(mut json: Value) -> String {
     secrets::in_json(&mut json);
+    // The MongoDB driver enables `preserve_order` in serde_json, which must not change the output.
+    json.sort_all_objects();
     let text = json.to_string();
     // serde_json escapes only the control characters below U+0020.
     let mut escaped = String::with_capacity(text.len());
@@ -269,6 +271,11 @@ mod tests {
         blocked.vacant = true;
         let revoked = [None, Some(&HeldBy::default()), Some(&blocked)].map(|by| json_of(&name, by)["revoked"].clone());
         assert_eq!(revoked, [false, false, true]);
+    }
+
+    #[test]
+    fn json_fields_are_sorted_with_any_features() {
+        assert_eq!(json_text(json!({ "b": [{ "d": 1, "c": 2 }], "a": 3 })), r#"{"a":3,"b":[{"c":2,"d":1}]}"#);
     }
 
     #[test]

@@ -21,7 +21,7 @@
 //! | `server.rs` | operations that all servers share |
 //! | `release.rs` | current server releases |
 //! | `maintenance/` | the scenario that runs during routine operations |
-//! | `redis/`, `etcd/`, `consul/`, `mariadb/`, `postgres/`, `zookeeper/`, `kubernetes.rs`, `minio.rs`, `nats.rs`, `azurite.rs` | the servers |
+//! | `redis/`, `etcd/`, `consul/`, `mariadb/`, `postgres/`, `zookeeper/`, `kubernetes.rs`, `minio.rs`, `mongodb.rs`, `nats.rs`, `azurite.rs` | the servers |
 //! | `daemon.rs`, `curl.rs` | a server process that can be restarted; requests to it |
 
 mod authority;
@@ -45,6 +45,7 @@ mod kubernetes;
 mod maintenance;
 mod mariadb;
 mod minio;
+mod mongodb;
 mod nats;
 mod port;
 mod postgres;
@@ -75,6 +76,7 @@ pub use self::kubernetes::{KubeScheduler, Kubernetes};
 pub use self::maintenance::Maintenance;
 pub use self::mariadb::{MariaDb, MySqlGroup};
 pub use self::minio::Minio;
+pub use self::mongodb::MongoDb;
 pub use self::nats::Nats;
 pub use self::port::free_port;
 pub use self::postgres::{PgBouncer, PooledPostgres, PostgresServer, ReplicatedPostgres};

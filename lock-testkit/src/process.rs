@@ -118,6 +118,7 @@ fn install_advice(program: &str) -> String {
         "go" => "golang-go",
         "kube-apiserver" | "kube-scheduler" => return from_conda("kubernetes-server"),
         "minio" => return from_conda("minio-server"),
+        "mongod" => return from_conda("mongodb"),
         "nats-server" => return "run: go install github.com/nats-io/nats-server/v2@latest".to_owned(),
         "azurite-blob" => return "run: npm install --global azurite@3.35.0".to_owned(),
         _ => return "install it and add its directory to PATH".to_owned(),

@@ -35,9 +35,13 @@ pub enum Release {
     Nats215,
     /// NATS 2.10.23, the oldest that the store accepts.
     Nats210,
+    /// MongoDB 8, which Debian does not have.
+    MongoDb8,
+    /// MongoDB 5.0, the oldest that the store accepts.
+    MongoDb50,
 }
 
-const NAMES: [(Release, &str); 12] = [
+const NAMES: [(Release, &str); 14] = [
     (Release::Etcd37, "etcd-3.7"),
     (Release::MySql84, "mysql-8.4"),
     (Release::MySql9, "mysql-9"),
@@ -50,6 +54,8 @@ const NAMES: [(Release, &str); 12] = [
     (Release::Azurite335, "azurite-3.35"),
     (Release::Nats215, "nats-2.15"),
     (Release::Nats210, "nats-2.10"),
+    (Release::MongoDb8, "mongodb-8"),
+    (Release::MongoDb50, "mongodb-5.0"),
 ];
 
 thread_local! {

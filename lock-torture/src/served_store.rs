@@ -5,8 +5,8 @@ use std::str::FromStr;
 
 use leasehold::{Error, Result};
 use lock_testkit::{
-    Azurite, Consul, Etcd, Kubernetes, MariaDb, Minio, Nats, PostgresServer, RedisServer, ReplicatedRedis, Server,
-    ZooKeeper, redlock_url,
+    Azurite, Consul, Etcd, Kubernetes, MariaDb, Minio, MongoDb, Nats, PostgresServer, RedisServer, ReplicatedRedis,
+    Server, ZooKeeper, redlock_url,
 };
 
 use crate::deployment::Deployment;
@@ -50,6 +50,8 @@ const KINDS: &[Kind] = &[
     Kind { name: "s3", servers: &[1], start: |_| s3(Minio::start()) },
     Kind { name: "azure", servers: &[1], start: |_| azure(Azurite::start()) },
     Kind { name: "nats", servers: &[1, 3, 5], start: nats },
+    // The clients of a replica set would discover its members, and bypass the proxies.
+    Kind { name: "mongodb", servers: &[1], start: |_| mongodb(MongoDb::start(1)) },
 ];
 
 /// Makes Redis sync each write before it replies.
@@ -122,6 +124,10 @@ fn etcd(servers: usize) -> Deployment {
 /// An administrator would skip RBAC, which refuses ordinary accounts while the server starts.
 fn kubernetes(cluster: Kubernetes) -> Deployment {
     single(cluster.deploy("locks", include_str!("kubernetes-role.yaml")).0, cluster)
+}
+
+fn mongodb(server: MongoDb) -> Deployment {
+    single(server.url("app"), server)
 }
 
 fn nats(servers: usize) -> Deployment {

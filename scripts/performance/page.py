@@ -45,6 +45,7 @@ LIBRARIES = {
     "bare-etcd": "etcd-client",
     "bare-kubernetes": "kube-client",
     "bare-mysql": "sqlx",
+    "bare-mongodb": "mongodb",
     "bare-nats": "async-nats",
     "bare-postgres": "sqlx",
     "bare-redis": "redis-rs",

@@ -24,7 +24,9 @@ AT_LEAST: list[Aim] = [
 MAX_WAIT = 3
 # A ratio whose range is wider than this share of its median says little.
 MAX_SPREAD = 0.15
-QUEUED_STORES = ["postgres", "mysql", "mysql-advisory", "consul", "nats", "kubernetes", "s3", "redis", "etcd", "sqlite", "zk"]
+QUEUED_STORES = [
+    "postgres", "mysql", "mysql-advisory", "consul", "mongodb", "nats", "kubernetes", "s3", "redis", "etcd", "sqlite", "zk",
+]
 
 
 def aims(rows: list[Row]) -> Iterator[str]:

@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 use std::{env, fs};
 
 use lock_testkit::{
-    Authority, Kubernetes, MariaDb, Minio, PostgresServer, Process, RedisServer, ZooKeeper, free_port, until,
+    Authority, Kubernetes, MariaDb, Minio, MongoDb, PostgresServer, Process, RedisServer, ZooKeeper, free_port, until,
 };
 
 const LOCKED: &str = "locked";
@@ -204,4 +204,16 @@ fn current_kube_lends_its_client() {
     let url: leasehold::StoreUrl = cluster.admin_url("operator").parse().unwrap();
     host.command.env("KUBECONFIG", url.value("kubeconfig").unwrap());
     host.expect(url.value("server").unwrap(), &[]);
+}
+
+#[test]
+fn mongodb_driver_keeps_its_bson_and_its_provider() {
+    let mut host = Host::build("mongodb");
+    let ca = host.authority.file("ca.pem");
+    let identity = host.authority.file("identity.pem");
+    fs::write(&identity, host.identity("server").map(|file| fs::read(file).unwrap()).concat()).unwrap();
+    let server =
+        MongoDb::start_with(&["--tlsMode=requireTLS", "--tlsCertificateKeyFile", &identity, "--tlsCAFile", &ca]);
+    let url = format!("{}?tlsCAFile={ca}&tlsCertificateKeyFile={identity}", server.url("app"));
+    host.expect(&url, &[(with_long_timeout(&url), LOCKED)]);
 }

@@ -6,6 +6,7 @@ mod consul;
 mod consul_http;
 mod etcd;
 mod leasehold;
+mod mongodb;
 mod mysql;
 mod nats;
 mod pool;
@@ -30,6 +31,7 @@ pub(crate) async fn work(arguments: &[String]) -> Result<()> {
         "lock-rpc" => etcd::work_rpc(address).await,
         "bare-kubernetes" => cas::work_kubernetes(address).await,
         "bare-s3" => cas::work_s3(address).await,
+        "bare-mongodb" => mongodb::work(address, ttl).await,
         "bare-mysql" => mysql::work_bare(address).await,
         "get-lock" => mysql::work_named(address).await,
         "bare-nats" => nats::work(address).await,

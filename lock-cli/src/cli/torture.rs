@@ -15,9 +15,9 @@ pub(crate) struct Torture {
     /// command's workers
     #[arg(id = URL_ARGUMENT, conflicts_with_all = STORE_OPTIONS, conflicts_with = "serve")]
     pub(crate) url: Option<String>,
-    /// Start a temporary store and inject server and network faults too: azure, consul, etcd, kubernetes, mysql,
-    /// nats, postgres, redis, redlock, s3, sqlite or zk, with an optional server count (etcd:3). redis-replica adds
-    /// failovers; redis-clock, postgres-clock and mysql-clock add clock jumps
+    /// Start a temporary store and inject server and network faults too: azure, consul, etcd, kubernetes, mongodb,
+    /// mysql, nats, postgres, redis, redlock, s3, sqlite or zk, with an optional server count (etcd:3). redis-replica
+    /// adds failovers; redis-clock, postgres-clock and mysql-clock add clock jumps
     #[arg(long, value_name = "KIND")]
     pub(crate) serve: Option<ServedStore>,
     /// Duration of the test

@@ -193,7 +193,7 @@ fn invalid_urls_are_explained() {
                 "app:hunter2@tcp(h:3306)/db",
                 "a Go MySQL DSN is not a store URL; …mysql://USER:PASSWORD@HOST:PORT/DATABASE",
             ),
-            ("mongodb://h", "unknown store mongodb:; available stores: memory:"),
+            ("cassandra://h", "unknown store cassandra:; available stores: memory:"),
             ("nosuch://user:hunter2@host/", "unknown store nosuch:"),
             // Quoting mistakes in a shell or an environment file.
             ("\"redis://h\"", "the store URL has quotes around it; remove them"),

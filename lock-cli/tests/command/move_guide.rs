@@ -4,7 +4,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use std::thread;
 
-use lock_testkit::{Nats, PostgresServer, RedisServer};
+use lock_testkit::{MongoDb, Nats, PostgresServer, RedisServer};
 
 use crate::command::sandbox::{CommandOutput, Sandbox, until, with_long_timeouts};
 
@@ -125,6 +125,13 @@ fn guide_moves_fenced_writers_from_redis_to_postgres_and_back() {
 fn guide_moves_fenced_writers_from_redis_to_nats_and_back() {
     let nats = Nats::start(1);
     move_from_redis_and_back(|_| nats.url("locks") + "&connect_timeout=30s&response_timeout=30s");
+}
+
+#[test]
+#[ignore = "full tier"]
+fn guide_moves_fenced_writers_from_redis_to_mongodb_and_back() {
+    let server = MongoDb::start(1);
+    move_from_redis_and_back(|_| with_long_timeouts(server.url("app")));
 }
 
 /// `new_store` gets the database that the fence protects.

@@ -62,6 +62,13 @@ fn unused_consul_is_refused() {
 }
 
 #[test]
+#[cfg(feature = "mongodb")]
+fn unused_mongodb_is_refused() {
+    let server = lock_testkit::MongoDb::start(1);
+    check_refused_until_used(&with_long_timeouts(server.url("app")));
+}
+
+#[test]
 #[cfg(feature = "s3")]
 #[ignore = "full tier"]
 fn unused_s3_is_refused() {

@@ -144,6 +144,12 @@ fn kubernetes_keeps_its_locks() {
 
 #[test]
 #[ignore = "full tier"]
+fn mongodb_keeps_its_locks() {
+    keeps_its_locks(None, "mongodb");
+}
+
+#[test]
+#[ignore = "full tier"]
 fn nats_keeps_its_locks() {
     keeps_its_locks(None, "nats:3");
 }

@@ -9,13 +9,14 @@ use crate::erased;
 pub(crate) const HIDDEN: &str = "***";
 
 /// Schemes of the stores and of their other clients, without suffixes such as `s` and `+unix`.
-const STORES: [&str; 19] = [
+const STORES: [&str; 20] = [
     "az",
     "consul",
     "etcd",
     "jdbc",
     "kubernetes",
     "mariadb",
+    "mongodb",
     "mysql",
     "mysql2",
     "nats",
@@ -116,6 +117,8 @@ fn is_secret_key(key: &str) -> bool {
     let key = key.to_ascii_lowercase();
     let is_secret = ["pass", "pwd", "psw", "secret", "token", "credential"].iter().any(|word| key.contains(word))
         || ["pw", "auth", "apikey", "api_key", "accountkey", "sharedaccesssignature", "sig"].contains(&key.as_str())
+        // MongoDB's parameter can hold a session token.
+        || key == "authmechanismproperties"
         || key.len() <= 10 && strsim::osa_distance(&key, "password") <= 2;
     is_secret && !key.ends_with("file")
 }

@@ -16,7 +16,7 @@ use crate::types::{Clock, Error, ErrorKind, Result};
 const UNUSED: &str = "has never been used";
 
 /// These stores open without writing only for tools, and then report the realm `KIND:unused`.
-const LAZY_SCHEMES: [&str; 4] = ["az", "kubernetes", "nats", "s3"];
+const LAZY_SCHEMES: [&str; 6] = ["az", "kubernetes", "mongodb", "mongodb+srv", "nats", "s3"];
 
 impl Error {
     /// The error of a driver that finds no realm at a URL that [must exist](StoreUrl::must_exist).
@@ -36,6 +36,7 @@ pub(super) fn describe_unused(url: &StoreUrl) -> String {
     let parts = match url.scheme() {
         "sqlite" => "path",
         "kubernetes" => "namespace and prefix",
+        "mongodb" | "mongodb+srv" => "database and collection",
         "nats" => "account and bucket",
         "quorum" => "members",
         "postgres" | "postgresql" | "mysql" | "mariadb" => "database and table",

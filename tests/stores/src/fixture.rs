@@ -10,7 +10,7 @@ use lock_testkit::fixture::{
     unique_mariadb_url, unique_postgres_url, unique_zookeeper_url,
 };
 use lock_testkit::{
-    Consul, Disk, Etcd, Kubernetes, MariaDb, Minio, Nats, PooledPostgres, PostgresServer, Proxy, RedisServer,
+    Consul, Disk, Etcd, Kubernetes, MariaDb, Minio, MongoDb, Nats, PooledPostgres, PostgresServer, Proxy, RedisServer,
     ReplicatedPostgres, ReplicatedRedis, Server, WallClock, ZooKeeper, new_folder, redlock_url,
 };
 use tempfile::TempDir;
@@ -58,6 +58,7 @@ pub const FIXTURES: &[Fixture] = &[
     variant("s3", |_| s3()),
     variant("nats", |_| nats(1)),
     variant("nats, 3 servers", |_| nats(3)),
+    variant("mongodb", |_| mongodb()),
 ];
 
 const fn store(name: &'static str, make: fn(Needs) -> Deployment) -> Fixture {
@@ -104,6 +105,12 @@ fn kubernetes() -> Deployment {
     let cluster = Kubernetes::start();
     let (url, _) = cluster.deploy("locks", include_str!("../../../docs/deploy/kubernetes-role.yaml"));
     Deployment::served(url + "&response_timeout=30s", cluster)
+}
+
+/// Only one server, because the clients of a replica set would discover its members and bypass the proxies.
+fn mongodb() -> Deployment {
+    let server = MongoDb::start(1);
+    with_long_timeouts(server.url("app"), server)
 }
 
 fn nats(servers: usize) -> Deployment {

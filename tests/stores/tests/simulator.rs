@@ -9,8 +9,8 @@ use leasehold::store::LockStore;
 use leasehold::{Clock, registry};
 use lock_conformance::{Deployment, Factory, Failure, async_trait};
 use lock_testkit::{
-    Azurite, Consul, Etcd, Kubernetes, MariaDb, Minio, Nats, PostgresServer, RedisServer, ZooKeeper, new_folder,
-    redlock_url,
+    Azurite, Consul, Etcd, Kubernetes, MariaDb, Minio, MongoDb, Nats, PostgresServer, RedisServer, ZooKeeper,
+    new_folder, redlock_url,
 };
 
 const LOCALHOST: &str = "127.0.0.1:";
@@ -95,6 +95,8 @@ fn main() -> ExitCode {
                 servers(|| Consul::start(1), |consul, name| format!("consul://{}/{name}", consul.endpoints()[0])),
             ),
             ("kubernetes", servers(Kubernetes::start, |cluster, name| cluster.deploy(name, ROLE).0)),
+            ("mongodb", servers(|| MongoDb::start(1), MongoDb::url)),
+            ("mongodb_cluster", servers(|| MongoDb::start(3), MongoDb::url)),
             ("mysql", mysql()),
             ("nats", servers(|| Nats::start(1), Nats::create_bucket)),
             ("nats_cluster", servers(|| Nats::start(3), Nats::create_bucket)),

@@ -79,7 +79,9 @@ impl FromStr for StoreUrl {
         for pair in keys.split('&').filter(|pair| !pair.is_empty()) {
             let (key, value) = pair.split_once('=').ok_or_else(|| refuse("a parameter has no value; use key=value"))?;
             let key = decode(key)?;
-            if url.keys.contains_key(&key) {
+            // MongoDB's URLs repeat this parameter, which the store ignores.
+            let may_repeat = key.eq_ignore_ascii_case("readPreferenceTags");
+            if url.keys.contains_key(&key) && !may_repeat {
                 return Err(refuse(&format!("the parameter {key:?} is given twice")));
             }
             url = url.with_key(key, decode(value)?);

@@ -73,7 +73,7 @@ impl Client {
 per_store!(
     #[ignore = "full tier"]
     holders_and_releases_outlast_the_documented_outage: azure, consul, etcd, etcd_cluster, kubernetes, mysql, postgres,
-    nats, nats_cluster, postgres_pooler, redis, redlock, s3, zk, zk_cluster
+    mongodb, nats, nats_cluster, postgres_pooler, redis, redlock, s3, zk, zk_cluster
 );
 
 async fn holders_and_releases_outlast_the_documented_outage(store: &str) {

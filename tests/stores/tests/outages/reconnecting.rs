@@ -28,8 +28,8 @@ macro_rules! per_network_store {
     ($function:ident) => {
         per_store!(
             #[ignore = "full tier"]
-            $function: azure, consul, consul_cluster, etcd, etcd_cluster, kubernetes, mysql, nats, nats_cluster, postgres,
-            postgres_pooler, redis, redlock, s3, zk, zk_cluster
+            $function: azure, consul, consul_cluster, etcd, etcd_cluster, kubernetes, mongodb, mysql, nats, nats_cluster,
+            postgres, postgres_pooler, redis, redlock, s3, zk, zk_cluster
         );
     };
 }

@@ -6,7 +6,7 @@ use futures_util::future::join_all;
 use leasehold::LockName;
 use store_tests::fixture::{Fixture, Needs, answered};
 
-per_store!(#[ignore = "full tier"] thousands_of_jobs_fit_in_one_page: consul, etcd, mysql, nats, postgres, redis, sqlite, zk);
+per_store!(#[ignore = "full tier"] thousands_of_jobs_fit_in_one_page: consul, etcd, mongodb, mysql, nats, postgres, redis, sqlite, zk);
 
 async fn thousands_of_jobs_fit_in_one_page(store: &str) {
     let deployment = Fixture::of(store).make(Needs::Nothing);

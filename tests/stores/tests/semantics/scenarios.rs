@@ -108,8 +108,8 @@ async fn late_reply(deployment: Deployment) -> Verdict {
     let refused = locks.lock(NAME).try_acquire().await.err().map(|error| error.kind());
     locks.close().await;
     // These servers expire nothing, and a new handle sees the end of a lease up to four seconds late.
-    if deployment.url().is_some_and(|url| ["kubernetes:", "nats:", "s3:"].iter().any(|scheme| url.starts_with(scheme)))
-    {
+    let schemes = ["kubernetes:", "mongodb:", "nats:", "s3:"];
+    if deployment.url().is_some_and(|url| schemes.iter().any(|scheme| url.starts_with(scheme))) {
         tokio::time::sleep(Deployment::TTL * 4).await;
     }
     let free = deployment.open().await.inspect(&name(), Space::Locks).await.unwrap().is_empty();

@@ -1,0 +1,54 @@
+//! Creates the collection, and refuses one that would break exclusion.
+
+use std::sync::Arc;
+
+use lock_core::{Error, Result};
+use mongodb::bson::doc;
+
+use crate::client::{Client, NAMESPACE_EXISTS, code_of, reply};
+
+const ANOTHER: &str = "name another one with collection=NAME in the URL";
+
+/// Returns true if the collection exists, and fails if it cannot hold locks.
+pub(crate) async fn check(client: &Arc<Client>) -> Result<bool> {
+    let name = &client.config.collection;
+    let refuse = |problem: &str, remedy: &str| {
+        let namespace = client.config.namespace();
+        Err(Error::invalid_config(format!("the collection {namespace} {problem}; {remedy}")))
+    };
+    let listing = client.read(doc! { "listCollections": 1, "filter": { "name": name } }).await?;
+    let Some(collection) = reply::batch(&listing)?.pop() else { return Ok(false) };
+    if !matches!(collection.get_str("type"), Ok("collection")) {
+        return refuse("is a view or a time series, which has no conditional update", ANOTHER);
+    }
+    let options = collection.get_document("options").map_err(|_| reply::missing("options"))?;
+    if matches!(options.get_bool("capped"), Ok(true)) {
+        return refuse("is capped, which deletes held locks", ANOTHER);
+    }
+    if options.contains_key("collation") {
+        return refuse("has a collation, which can make different names equal", ANOTHER);
+    }
+    if options.contains_key("expireAfterSeconds") {
+        return refuse("has a TTL, but only leasehold may delete locks", ANOTHER);
+    }
+    // A collection has at most 64 indexes, which fit in one batch.
+    let indexes = client.read(doc! { "listIndexes": name }).await?;
+    for index in reply::batch(&indexes)? {
+        if index.contains_key("expireAfterSeconds") {
+            let index = index.get_str("name").unwrap_or_default();
+            let problem = format!("has the TTL index {index:?}, but only leasehold may delete locks");
+            return refuse(&problem, "drop the index, and use `leasehold prune`");
+        }
+    }
+    Ok(true)
+}
+
+/// The first write would create it too, but its storage engine must be known before that.
+pub(crate) async fn create(client: &Arc<Client>) -> Result<()> {
+    match client.write(doc! { "create": &client.config.collection }).await {
+        Ok(_) => Ok(()),
+        // Somebody else was first, perhaps with other options.
+        Err(error) if code_of(&error) == Some(NAMESPACE_EXISTS) => check(client).await.map(drop),
+        Err(error) => Err(error),
+    }
+}

@@ -1,0 +1,5 @@
+//! Judging the server, the collection and the replica set's health.
+
+pub(crate) mod collection;
+pub(crate) mod diagnose;
+pub(crate) mod guarantees;

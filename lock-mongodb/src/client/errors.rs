@@ -1,0 +1,132 @@
+//! Classifies the errors of the driver and the server.
+
+use std::fmt;
+
+use lock_core::kit::redact;
+use lock_core::{Effect, Error, ErrorKind, Result};
+use mongodb::bson::Document;
+use mongodb::error::{Error as DriverError, ErrorKind as DriverErrorKind};
+
+use crate::config::Config;
+
+const UNAUTHORIZED: i32 = 13;
+const AUTHENTICATION_FAILED: i32 = 18;
+pub(crate) const NAMESPACE_EXISTS: i32 = 48;
+/// Atlas reports missing privileges and exceeded quotas with this code.
+const ATLAS_ERROR: i32 = 8000;
+/// The server or the collection cannot run the store's commands, so a retry does not help.
+const UNSUPPORTED: &[i32] = &[
+    2,     // BadValue, as for `j` without a journal
+    9,     // FailedToParse
+    20,    // IllegalOperation
+    59,    // CommandNotFound
+    61,    // ShardKeyNotFound
+    73,    // InvalidNamespace
+    115,   // CommandNotSupported
+    121,   // DocumentValidationFailure
+    148,   // ReadConcernMajorityNotEnabled
+    166,   // CommandNotSupportedOnView
+    168,   // InvalidPipelineOperator
+    238,   // NotImplemented
+    13297, // DatabaseDifferCase
+    40324, // An unknown pipeline stage
+];
+
+/// The server's error code, kept as an error's source.
+#[derive(Debug)]
+struct Code(i32);
+
+impl fmt::Display for Code {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "MongoDB error {}", self.0)
+    }
+}
+
+impl std::error::Error for Code {}
+
+pub(crate) fn code_of(error: &Error) -> Option<i32> {
+    let Code(code) = std::error::Error::source(error)?.downcast_ref()?;
+    Some(*code)
+}
+
+/// `effect` is that of a command that may have reached the server.
+pub(super) fn classify(config: &Config, error: &DriverError, effect: Effect) -> Error {
+    let hosts = &config.hosts;
+    let reason = one_line(&error.kind.to_string());
+    match &*error.kind {
+        DriverErrorKind::Command(failure) => of_server(config, failure.code, &failure.message, effect),
+        DriverErrorKind::Authentication { .. } => login_failure(config, &reason),
+        DriverErrorKind::InvalidArgument { message, .. } | DriverErrorKind::InvalidTlsConfig { message, .. } => {
+            Error::invalid_config(format!("invalid MongoDB URL: {}", one_line(message)))
+        }
+        DriverErrorKind::IncompatibleServer { .. } => {
+            Error::invalid_config(format!("cannot use MongoDB at {hosts}: {reason}"))
+        }
+        DriverErrorKind::DnsResolve { message, .. } => dns_failure(config, &one_line(message)),
+        _ => Error::new(ErrorKind::Unavailable, effect, format!("a call to MongoDB at {hosts} failed: {reason}")),
+    }
+}
+
+/// The server reports a missed write concern beside `ok: 1`, and the driver does not look for it.
+pub(super) fn check_write_concern(config: &Config, reply: &Document) -> Result<()> {
+    // The write may survive or be rolled back. So may the write with which this one conflicted.
+    if let Ok(failure) = reply.get_document("writeConcernError") {
+        let hosts = &config.hosts;
+        let reason = one_line(failure.get_str("errmsg").unwrap_or_default());
+        let text = format!("MongoDB at {hosts} did not confirm a write: {reason}; check the replica set's members");
+        return Err(Error::new(ErrorKind::Unavailable, Effect::Unknown, text));
+    }
+    Ok(())
+}
+
+pub(super) fn dns_failure(config: &Config, reason: &str) -> Error {
+    let text = format!("cannot look up MongoDB at {}: {reason}; check the name and the DNS server", config.hosts);
+    Error::refused(ErrorKind::Unavailable, text)
+}
+
+fn of_server(config: &Config, code: i32, message: &str, effect: Effect) -> Error {
+    let hosts = &config.hosts;
+    let reason = one_line(message);
+    let error = match code {
+        UNAUTHORIZED => missing_privilege(config, effect),
+        AUTHENTICATION_FAILED => login_failure(config, &reason),
+        ATLAS_ERROR => Error::new(ErrorKind::Denied, effect, format!("MongoDB at {hosts} refused a call: {reason}")),
+        _ if UNSUPPORTED.contains(&code) => {
+            let namespace = config.namespace();
+            let text = format!("MongoDB at {hosts} cannot keep locks in {namespace}: {reason}");
+            Error::new(ErrorKind::InvalidConfig, effect, text)
+        }
+        _ => Error::new(ErrorKind::Unavailable, effect, format!("a call to MongoDB at {hosts} failed: {reason}")),
+    };
+    error.with_source(Code(code))
+}
+
+/// The server's own message is not shown, because it quotes the whole command.
+fn missing_privilege(config: &Config, effect: Effect) -> Error {
+    let Config { hosts, database, driver_url, .. } = config;
+    let has_login = driver_url.user().is_some()
+        || driver_url.credentials().is_some()
+        || driver_url.value("authMechanism").is_some();
+    if !has_login {
+        let text = format!("MongoDB at {hosts} requires a login; use mongodb://USER:PASSWORD@HOST/DATABASE");
+        return Error::refused(ErrorKind::Denied, text);
+    }
+    let action = if effect == Effect::None { "read or inspect" } else { "write" };
+    let namespace = config.namespace();
+    let text = format!("this MongoDB user may not {action} {namespace}; grant it the role readWrite on {database}");
+    Error::refused(ErrorKind::Denied, text)
+}
+
+fn login_failure(config: &Config, reason: &str) -> Error {
+    let text = format!(
+        "cannot log in to MongoDB at {}: {reason}; check the user and the password, and that authSource names the \
+         user's database, often admin",
+        config.hosts
+    );
+    Error::refused(ErrorKind::Denied, text)
+}
+
+/// Makes the driver's or the server's text fit into a message.
+pub(super) fn one_line(text: &str) -> String {
+    redact(text).replace(char::is_control, " ").trim_end_matches(['.', ' ']).to_owned()
+}

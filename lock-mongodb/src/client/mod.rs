@@ -1,0 +1,141 @@
+//! [`Client`]: runs commands on the primary, and replaces a pool that has failed.
+//!
+//! The driver follows a failover by itself. But it keeps the password and certificates with which it was built, and
+//! takes many seconds to notice dead connections. So after a failure or a silence, one call tries a new [`Pool`].
+
+mod errors;
+mod pool;
+pub(crate) mod reply;
+mod topology;
+
+use std::fmt;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use lock_core::internal::LastAccepted;
+use lock_core::kit::locked;
+use lock_core::{Effect, Error, ErrorKind, Result, StoreUrl};
+use mongodb::BoxFuture;
+use mongodb::bson::Document;
+use tokio::time::Instant;
+
+pub(crate) use self::errors::{NAMESPACE_EXISTS, code_of};
+use self::pool::Pool;
+pub(crate) use self::topology::{Member, MemberState};
+use crate::config::Config;
+
+/// The pause between two replacements, so that calls that fail together cause only one.
+const REPLACEMENT_PAUSE: Duration = Duration::from_secs(1);
+
+pub(crate) struct Client {
+    pub(crate) config: Arc<Config>,
+    accepted: LastAccepted<StoreUrl>,
+    current: Mutex<Current>,
+}
+
+struct Current {
+    pool: Arc<Pool>,
+    /// When the last attempt to open a pool ended, or `None` during one.
+    last_attempt: Option<Instant>,
+    should_be_replaced: bool,
+}
+
+impl Client {
+    /// Connects and logs in. It must run on the background runtime, where the driver's tasks then stay.
+    pub(crate) async fn connect(config: Config) -> Result<Arc<Client>> {
+        let config = Arc::new(config);
+        let accepted = LastAccepted::default();
+        let pool = log_in(&config, &accepted).await?;
+        let current = Current { pool, last_attempt: Some(Instant::now()), should_be_replaced: false };
+        Ok(Arc::new(Client { config, accepted, current: Mutex::new(current) }))
+    }
+
+    /// Runs a command that changes nothing.
+    pub(crate) fn read(self: &Arc<Self>, command: Document) -> BoxFuture<'_, Result<Document>> {
+        Box::pin(self.run(command, Effect::None))
+    }
+
+    /// Runs a command with the store's write concern.
+    pub(crate) fn write(self: &Arc<Self>, command: Document) -> BoxFuture<'_, Result<Document>> {
+        Box::pin(self.run(command, Effect::Unknown))
+    }
+
+    /// The servers as the driver last saw them. It waits up to `limit` for those that it has not checked yet.
+    pub(crate) async fn members(&self, limit: Duration) -> Vec<Member> {
+        self.pool().topology.checked_members(limit).await
+    }
+
+    /// Makes the next call try a new pool. The old one stays in use until that has opened.
+    pub(crate) fn reset(&self) {
+        let mut current = locked(&self.current);
+        if current.last_attempt.is_some_and(|ended| ended.elapsed() >= REPLACEMENT_PAUSE) {
+            current.should_be_replaced = true;
+        }
+    }
+
+    fn pool(&self) -> Arc<Pool> {
+        locked(&self.current).pool.clone()
+    }
+
+    async fn run(self: &Arc<Self>, command: Document, effect: Effect) -> Result<Document> {
+        if self.begin_replacement() {
+            // After a failure, the old pool may still work, and otherwise reports the reason itself.
+            let _ = tokio::spawn(self.clone().replace_pool()).await;
+        }
+        // The driver's futures are not meant to be dropped, so a task finishes the command even without its caller.
+        let reply = match tokio::spawn(self.pool().run(command, effect)).await {
+            Ok(reply) => reply,
+            Err(_) => Err(Error::new(ErrorKind::Unavailable, effect, "a call to MongoDB was interrupted")),
+        };
+        if let Err(error) = &reply
+            && matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::Denied)
+        {
+            self.reset();
+        }
+        reply
+    }
+
+    /// Returns true for the one call that must replace the pool.
+    fn begin_replacement(&self) -> bool {
+        let mut current = locked(&self.current);
+        if !current.should_be_replaced {
+            return false;
+        }
+        current.should_be_replaced = false;
+        current.last_attempt = None;
+        true
+    }
+
+    async fn replace_pool(self: Arc<Self>) {
+        let opened = log_in(&self.config, &self.accepted).await;
+        let mut current = locked(&self.current);
+        current.last_attempt = Some(Instant::now());
+        let Ok(pool) = opened else { return };
+        // A member that runs alone for maintenance has an outdated copy of the locks.
+        if pool.is_standalone && !current.pool.is_standalone {
+            return;
+        }
+        current.pool = pool;
+    }
+}
+
+/// Opens a pool with the current credentials, or else with those that have worked before.
+fn log_in<'a>(config: &'a Arc<Config>, accepted: &'a LastAccepted<StoreUrl>) -> BoxFuture<'a, Result<Arc<Pool>>> {
+    Box::pin(async move {
+        let mut url = config.driver_url.clone();
+        if let Some(provider) = config.driver_url.credentials() {
+            let given = provider.credentials(config.connect_timeout).await?;
+            let Some(user) = given.user().or(config.driver_url.user()) else {
+                return Err(Error::invalid_config("the password needs a user; use mongodb://USER@HOST/DATABASE"));
+            };
+            url = url.with_user(user, Some(given.password().to_owned()));
+        }
+        accepted.log_in(&config.hosts, url, |url| Pool::open(config.clone(), url)).await
+    })
+}
+
+impl fmt::Debug for Client {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Client").field("config", &self.config).finish_non_exhaustive()
+    }
+}

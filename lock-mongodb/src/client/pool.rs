@@ -1,0 +1,133 @@
+//! [`Pool`]: one client of the driver, with the store's settings and write concern.
+//!
+//! Only raw commands are used, because the driver's typed calls retry, and inherit concerns.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use lock_core::{Effect, Error, ErrorKind, Result, StoreUrl};
+use mongodb::Database;
+use mongodb::bson::{Document, doc};
+use mongodb::error::ErrorKind as DriverErrorKind;
+use mongodb::options::{ClientOptions, ReadPreference, SelectionCriteria, ServerMonitoringMode};
+use tokio::time::{Instant, sleep_until, timeout};
+
+use super::topology::{Topology, takes_writes};
+use super::{errors, reply};
+use crate::config::Config;
+
+/// How long the driver looks for a primary. It is short, so that the reason is reported before a call times out.
+const SELECTION_TIME: Duration = Duration::from_millis(250);
+const MAX_CONNECTIONS: u32 = 10;
+/// Longer than the time between a holder's calls.
+const MAX_IDLE_TIME: Duration = Duration::from_secs(30);
+/// That of MongoDB 5.0.
+const MIN_WIRE_VERSION: i32 = 13;
+
+pub(super) struct Pool {
+    config: Arc<Config>,
+    database: Database,
+    primary: SelectionCriteria,
+    pub(super) topology: Topology,
+    pub(super) is_standalone: bool,
+}
+
+impl Pool {
+    /// Finds the primary, and logs in with the credentials in `url`.
+    pub(super) async fn open(config: Arc<Config>, url: StoreUrl) -> Result<Arc<Pool>> {
+        let limit = config.connect_timeout;
+        // This looks up the hosts of a `mongodb+srv` URL.
+        let Ok(parsed) = timeout(limit, ClientOptions::parse(url.reveal())).await else {
+            return Err(errors::dns_failure(&config, &format!("no answer within {limit:?}")));
+        };
+        let mut options = parsed.map_err(|error| errors::classify(&config, &error, Effect::None))?;
+        configure(&mut options, &config);
+        let topology = Topology::follow(&mut options);
+        let primary = if options.direct_connection == Some(true) {
+            // A direct connection ignores the read preference, and would read from a secondary.
+            SelectionCriteria::Predicate(Arc::new(|server| takes_writes(server.server_type())))
+        } else {
+            SelectionCriteria::ReadPreference(ReadPreference::Primary)
+        };
+        let client =
+            mongodb::Client::with_options(options).map_err(|error| errors::classify(&config, &error, Effect::None))?;
+        let database = client.database(&config.database);
+        let mut pool = Pool { config, database, primary, topology, is_standalone: false };
+
+        let hello = pool.first_hello().await?;
+        if hello.get_i32("maxWireVersion").unwrap_or_default() < MIN_WIRE_VERSION {
+            let hosts = &pool.config.hosts;
+            return Err(Error::invalid_config(format!("MongoDB at {hosts} is older than 5.0; upgrade it")));
+        }
+        pool.is_standalone = !hello.contains_key("setName") && !reply::is_router(&hello);
+        Ok(Arc::new(pool))
+    }
+
+    /// Waits for a primary, for as long as one may still appear.
+    async fn first_hello(&self) -> Result<Document> {
+        let deadline = Instant::now() + self.config.connect_timeout;
+        loop {
+            let next_attempt = Instant::now() + SELECTION_TIME;
+            let reply = self.send(doc! { "hello": 1 }, Effect::None).await;
+            let is_unavailable = reply.as_ref().is_err_and(|error| error.kind() == ErrorKind::Unavailable);
+            if !is_unavailable || self.topology.have_all_failed() || Instant::now() >= deadline {
+                return reply;
+            }
+            sleep_until(next_attempt).await;
+        }
+    }
+
+    /// Runs a command. `effect` is that of a command without a reply, so it is unknown exactly for writes.
+    pub(super) async fn run(self: Arc<Self>, mut command: Document, effect: Effect) -> Result<Document> {
+        command.insert("maxTimeMS", i32::try_from(self.config.response_timeout.as_millis()).unwrap_or(i32::MAX));
+        if effect == Effect::None {
+            return self.send(command, effect).await;
+        }
+        command.insert("writeConcern", self.write_concern());
+        let reply = self.send(command, effect).await?;
+        errors::check_write_concern(&self.config, &reply)?;
+        // Only a standalone server omits this. After a restart in the other role, the write concern was the wrong one.
+        let is_from_standalone = !reply.contains_key("operationTime");
+        if is_from_standalone != self.is_standalone {
+            let hosts = &self.config.hosts;
+            let text =
+                format!("MongoDB at {hosts} has joined or left a replica set; if this lasts, restart the program");
+            return Err(Error::new(ErrorKind::Unavailable, effect, text));
+        }
+        Ok(reply)
+    }
+
+    fn write_concern(&self) -> Document {
+        if self.is_standalone {
+            // A standalone 8.x acknowledges a majority write before it has synced, even with `j`.
+            doc! { "w": 1, "j": true }
+        } else {
+            doc! { "w": "majority", "j": true }
+        }
+    }
+
+    async fn send(&self, command: Document, effect: Effect) -> Result<Document> {
+        let config = &self.config;
+        let call = self.database.run_command(command).selection_criteria(self.primary.clone());
+        // The driver has no timeout for a reply. Dropping the call closes its connection, which frees its place.
+        let Ok(reply) = timeout(config.response_timeout, call).await else {
+            return Err(Error::no_answer(format_args!("MongoDB at {}", config.hosts), config.response_timeout, effect));
+        };
+        reply.map_err(|error| match *error.kind {
+            DriverErrorKind::ServerSelection { .. } => self.topology.explain_missing_primary(&config.hosts),
+            _ => errors::classify(config, &error, effect),
+        })
+    }
+}
+
+fn configure(options: &mut ClientOptions, config: &Config) {
+    options.app_name.get_or_insert_with(|| "leasehold".to_owned());
+    options.connect_timeout = Some(config.connect_timeout);
+    options.server_selection_timeout = Some(SELECTION_TIME);
+    options.max_pool_size = Some(MAX_CONNECTIONS);
+    options.max_idle_time = Some(MAX_IDLE_TIME);
+    options.retry_reads = Some(false);
+    options.retry_writes = Some(false);
+    // Streaming would take a second connection to every member.
+    options.server_monitoring_mode = Some(ServerMonitoringMode::Poll);
+}

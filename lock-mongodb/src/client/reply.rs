@@ -1,0 +1,24 @@
+//! Reads the parts that several replies share.
+
+use lock_core::{Error, Result};
+use mongodb::bson::{Bson, Document};
+
+/// The documents in the first batch of a cursor.
+pub(crate) fn batch(reply: &Document) -> Result<Vec<&Document>> {
+    let cursor = reply.get_document("cursor").map_err(|_| missing("cursor"))?;
+    documents(cursor, "firstBatch")
+}
+
+pub(crate) fn documents<'a>(parent: &'a Document, field: &str) -> Result<Vec<&'a Document>> {
+    let array = parent.get_array(field).map_err(|_| missing(field))?;
+    Ok(array.iter().filter_map(Bson::as_document).collect())
+}
+
+/// Returns true if this reply to `hello` is from `mongos`.
+pub(crate) fn is_router(hello: &Document) -> bool {
+    matches!(hello.get_str("msg"), Ok("isdbgrid"))
+}
+
+pub(crate) fn missing(field: &str) -> Error {
+    Error::unexpected_reply(format!("a reply lacks a valid {field:?}; check that the server is MongoDB 5.0 or later"))
+}

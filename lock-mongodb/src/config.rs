@@ -1,0 +1,274 @@
+//! [`Config`]: the settings of a `mongodb:` URL.
+
+use std::fs::File;
+use std::path;
+use std::time::Duration;
+
+use lock_core::kit::{TIMEOUT_RANGE, host_and_port, redact_value};
+use lock_core::{Error, Result, StoreUrl};
+
+const OWN_KEYS: &[&str] =
+    &["ca", "certificate", "clock_skew", "collection", "connect_timeout", "durable", "key", "response_timeout"];
+
+/// These select the servers, the login and TLS, so the driver gets them.
+const DRIVER_KEYS: &[&str] = &[
+    "appName",
+    "authMechanism",
+    "authMechanismProperties",
+    "authSource",
+    "directConnection",
+    "loadBalanced",
+    "proxyHost",
+    "proxyPassword",
+    "proxyPort",
+    "proxyUsername",
+    "replicaSet",
+    "srvMaxHosts",
+    "srvServiceName",
+    "ssl",
+    "tls",
+    "tlsAllowInvalidCertificates",
+    "tlsCAFile",
+    "tlsCertificateKeyFile",
+    "tlsCertificateKeyFilePassword",
+    "tlsInsecure",
+];
+
+/// These tune an application's own calls. The store chooses its concerns, retries, pool and timeouts itself.
+const IGNORED_KEYS: &[&str] = &[
+    "compressors",
+    "connectTimeoutMS",
+    "enableOverloadRetargeting",
+    "fsync",
+    "heartbeatFrequencyMS",
+    "j",
+    "journal",
+    "localThresholdMS",
+    "maxAdaptiveRetries",
+    "maxConnecting",
+    "maxIdleTimeMS",
+    "maxLifeTimeMS",
+    "maxPoolSize",
+    "maxStalenessSeconds",
+    "minPoolSize",
+    "readConcernLevel",
+    "readPreference",
+    "readPreferenceTags",
+    "retryReads",
+    "retryWrites",
+    "safe",
+    "serverMonitoringMode",
+    "serverSelectionTimeoutMS",
+    "serverSelectionTryOnce",
+    "socketTimeoutMS",
+    "timeoutMS",
+    // These three would only relax a check, which the driver makes always or never.
+    "tlsAllowInvalidHostnames",
+    "tlsDisableCertificateRevocationCheck",
+    "tlsDisableOCSPEndpointCheck",
+    "uuidRepresentation",
+    "w",
+    "waitQueueMultiple",
+    "waitQueueTimeoutMS",
+    "wtimeout",
+    "wtimeoutMS",
+    "zlibCompressionLevel",
+];
+
+const DEFAULT_COLLECTION: &str = "leasehold";
+const MAX_NAME_BYTES: usize = 63;
+
+#[derive(Debug)]
+pub(crate) struct Config {
+    /// The URL with only the parameters that the driver gets.
+    pub(crate) driver_url: StoreUrl,
+    /// The URL's hosts, for messages.
+    pub(crate) hosts: String,
+    pub(crate) database: String,
+    pub(crate) collection: String,
+    pub(crate) durable: Option<bool>,
+    pub(crate) connect_timeout: Duration,
+    pub(crate) response_timeout: Duration,
+    pub(crate) clock_skew: Duration,
+}
+
+impl Config {
+    pub(crate) fn from_url(url: &StoreUrl) -> Result<Config> {
+        let url = with_standard_keys(url)?;
+        url.only_keys(&[OWN_KEYS, DRIVER_KEYS].concat())?;
+        let database = database(&url)?;
+        check_login(&url)?;
+        let mut driver_url = with_tls_files(&url)?.with_path(format!("/{database}"));
+        for key in OWN_KEYS {
+            driver_url = driver_url.without_key(key);
+        }
+        Ok(Config {
+            driver_url,
+            hosts: hosts(&url),
+            database,
+            collection: collection(&url)?,
+            durable: url.flag("durable")?,
+            connect_timeout: url.duration_in("connect_timeout", &TIMEOUT_RANGE)?.unwrap_or(Duration::from_secs(3)),
+            response_timeout: url.duration_in("response_timeout", &TIMEOUT_RANGE)?.unwrap_or(Duration::from_secs(5)),
+            clock_skew: url.duration_in("clock_skew", &TIMEOUT_RANGE)?.unwrap_or(Duration::from_secs(1)),
+        })
+    }
+
+    /// The collection's full name.
+    pub(crate) fn namespace(&self) -> String {
+        format!("{}.{}", self.database, self.collection)
+    }
+}
+
+/// Drops the ignored parameters, and respells the driver's, because MongoDB accepts them in any case.
+fn with_standard_keys(url: &StoreUrl) -> Result<StoreUrl> {
+    let mut standard = url.clone();
+    for (key, value) in url.parameters() {
+        if IGNORED_KEYS.iter().any(|ignored| ignored.eq_ignore_ascii_case(key)) {
+            standard = standard.without_key(key);
+        } else if let Some(known) = DRIVER_KEYS.iter().find(|known| known.eq_ignore_ascii_case(key)) {
+            standard = standard.without_key(key);
+            if standard.value(known).is_some() {
+                return Err(Error::invalid_config(format!("the parameter {known} is given twice; remove one")));
+            }
+            standard = standard.with_key(*known, value);
+        }
+    }
+    Ok(standard)
+}
+
+fn hosts(url: &StoreUrl) -> String {
+    let mut hosts = Vec::new();
+    for (host, port) in url.hosts() {
+        match port {
+            Some(port) => hosts.push(host_and_port(host, *port)),
+            None => hosts.push(host.clone()),
+        }
+    }
+    hosts.join(",")
+}
+
+fn database(url: &StoreUrl) -> Result<String> {
+    let name = url.path().trim_matches('/');
+    if url.hosts().is_empty() || name.is_empty() {
+        let mut text = format!("{url} needs a server and a database; use {}://HOST/DATABASE", url.scheme());
+        if url.user().is_some() && url.value("authSource").is_none() {
+            // The login has used `admin` so far, and would now use the new database.
+            text += "?authSource=admin";
+        }
+        return Err(Error::invalid_config(text));
+    }
+    if name.len() > MAX_NAME_BYTES || name.contains(|c: char| c.is_control() || "/\\. \"$".contains(c)) {
+        return Err(Error::invalid_config(format!(
+            "invalid database in {url}; use up to {MAX_NAME_BYTES} letters, digits, hyphens and underscores"
+        )));
+    }
+    if name.eq_ignore_ascii_case("local") {
+        let text = "the database \"local\" is not replicated, so a failover would lose its locks; name another one";
+        return Err(Error::invalid_config(text));
+    }
+    Ok(name.to_owned())
+}
+
+fn collection(url: &StoreUrl) -> Result<String> {
+    let name = url.value("collection").unwrap_or(DEFAULT_COLLECTION);
+    let is_valid = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'_';
+    if name.is_empty() || name.len() > MAX_NAME_BYTES || !name.bytes().all(is_valid) {
+        return Err(Error::invalid_config(format!(
+            "invalid collection {name:?}; use up to {MAX_NAME_BYTES} letters, digits, hyphens and underscores"
+        )));
+    }
+    Ok(name.to_owned())
+}
+
+fn check_login(url: &StoreUrl) -> Result<()> {
+    // Other mechanisms can have a user without a password.
+    if url.value("authMechanism").is_none() {
+        url.login()?;
+    }
+    // The driver's own message would quote the property, which may be a secret.
+    if let Some(properties) = url.value("authMechanismProperties")
+        && properties.split(',').any(|property| !property.contains(':'))
+    {
+        return Err(Error::invalid_config("invalid authMechanismProperties; use NAME:VALUE,NAME:VALUE"));
+    }
+    Ok(())
+}
+
+/// Gives the TLS files the driver's parameter names.
+fn with_tls_files(url: &StoreUrl) -> Result<StoreUrl> {
+    if url.value("key").is_some() && url.value("key") != url.value("certificate") {
+        return Err(Error::invalid_config(
+            "the MongoDB driver reads a certificate and its key from one file; join the two, and give that file as \
+             certificate",
+        ));
+    }
+    let mut translated = url.clone();
+    for (own_key, driver_key) in [("ca", "tlsCAFile"), ("certificate", "tlsCertificateKeyFile")] {
+        let (key, file) = match (url.value(own_key), url.value(driver_key)) {
+            (None, None) => continue,
+            (Some(file), None) => (own_key, file),
+            (None, Some(file)) => (driver_key, file),
+            (Some(_), Some(_)) => {
+                return Err(Error::invalid_config(format!("{own_key} and {driver_key} mean the same; remove one")));
+            }
+        };
+        // The driver's error would not name the file.
+        if let Err(error) = File::open(file) {
+            let file = redact_value(file);
+            return Err(Error::invalid_config(format!("cannot read {key}={file}: {error}; give a PEM file's path")));
+        }
+        // The file is read again later, when the program may have changed its working directory.
+        let absolute = path::absolute(file).unwrap_or_else(|_| file.into());
+        translated = translated.with_key(driver_key, absolute.to_string_lossy());
+    }
+    Ok(translated)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parse(rest: &str) -> Result<Config> {
+        Config::from_url(&format!("mongodb://{rest}").parse()?)
+    }
+
+    #[test]
+    fn driver_gets_no_concern_of_the_application() -> Result<()> {
+        let tuning = "w=0&JOURNAL=false&readPreference=secondary&readPreferenceTags=dc:a&readPreferenceTags=";
+        let config = parse(&format!("a,[::1]:27018/app/?replicaset=rs0&{tuning}&socketTimeoutMS=1&durable=true"))?;
+        assert_eq!(config.driver_url.reveal(), "mongodb://a,[::1]:27018/app?replicaSet=rs0");
+        assert_eq!(config.namespace(), "app.leasehold");
+        Ok(())
+    }
+
+    #[test]
+    fn urls_of_the_manual_are_accepted() -> Result<()> {
+        let page = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/stores/mongodb.md")).unwrap();
+        let urls: Vec<_> = page.lines().filter(|line| line.starts_with("mongodb")).collect();
+        assert!(!urls.is_empty(), "the page lists no URL");
+        for url in urls {
+            assert_eq!(Config::from_url(&url.parse()?)?.database, "DATABASE", "{url}");
+        }
+        Ok(())
+    }
+
+    #[test]
+    fn invalid_url_gets_a_remedy_without_its_secret() {
+        for (rest, remedy) in [
+            ("a", "use mongodb://HOST/DATABASE?authSource=admin"),
+            ("a/?authMechanismProperties=AWS_SESSION_TOKEN:s3cret", "HOST/DATABASE"),
+            ("a/b.c", "letters, digits"),
+            ("a/local", "name another one"),
+            ("a/b?collection=system.views", "letters, digits"),
+            ("a/b?colection=c", "did you mean collection?"),
+            ("a/b?tls=true&TLS=false", "remove one"),
+            ("a/b?certificate=c&key=d", "join the two"),
+            ("a/b?tlsCAFile=missing.pem", "cannot read tlsCAFile=missing.pem"),
+            ("a/b?authMechanismProperties=s3cret", "NAME:VALUE"),
+        ] {
+            let error = parse(&format!("app:s3cret@{rest}")).unwrap_err().to_string();
+            assert!(error.contains(remedy) && !error.contains("s3cret"), "{error}");
+        }
+    }
+}

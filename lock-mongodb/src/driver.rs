@@ -1,0 +1,93 @@
+//! [`MongoDbDriver`]: opens `mongodb:` and `mongodb+srv:`.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use lock_cas::{CasConfig, CasStore, on_background};
+use lock_core::{Clock, Driver, Error, Evidence, LockStore, Registry, Result, StoreKind, StoreUrl, async_trait};
+
+use crate::admin::collection;
+use crate::admin::guarantees::{SURVIVES, check_server, durability};
+use crate::client::Client;
+use crate::config::Config;
+use crate::store::Collection;
+
+/// The codes of the store's findings, in order.
+pub const FINDING_CODES: &[&str] =
+    &["durability", "conditional-writes", "clock", "realm", "collection", "endpoint", "version"];
+
+const DEFAULT_IDLE: Duration = Duration::from_secs(7 * 24 * 3600);
+
+/// Opens a collection at `mongodb://HOST1,HOST2/DATABASE` or `mongodb+srv://NAME/DATABASE`.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct MongoDbDriver;
+
+#[derive(PartialEq)]
+enum IfMissing {
+    Create,
+    Leave,
+}
+
+#[async_trait]
+impl Driver for MongoDbDriver {
+    fn kind(&self) -> StoreKind {
+        StoreKind {
+            schemes: &["mongodb", "mongodb+srv"],
+            example: "mongodb://10.0.0.1,10.0.0.2/app",
+            at_best: CasStore::<Collection>::at_best(SURVIVES, false),
+            provided: "WiredTiger without mongos, or durable=true",
+        }
+    }
+
+    fn takes_credentials(&self) -> bool {
+        true
+    }
+
+    async fn open(&self, url: &StoreUrl, _all: &Registry, clock: &Clock) -> Result<Arc<dyn LockStore>> {
+        let (backend, config) = on_background(probe(Config::from_url(url)?, IfMissing::Create)).await?;
+        let store = CasStore::open(backend, config, clock).await?;
+        for fact in store.facts() {
+            if fact.code == "conditional-writes" && fact.evidence == Evidence::Refuted {
+                return Err(Error::invalid_config(fact.finding().text));
+            }
+        }
+        Ok(Arc::new(store))
+    }
+
+    async fn open_existing(&self, url: &StoreUrl, _all: &Registry, clock: &Clock) -> Result<Arc<dyn LockStore>> {
+        Ok(Arc::new(open_lazy(url, clock).await?))
+    }
+
+    fn init_script(&self, url: &StoreUrl) -> Result<Option<String>> {
+        Config::from_url(url)?;
+        Ok(None)
+    }
+
+    async fn prune(&self, url: &StoreUrl, idle: Option<Duration>) -> Result<Option<u64>> {
+        let store = open_lazy(url, &Clock::system()).await?;
+        store.prune(idle.unwrap_or(DEFAULT_IDLE)).await.map(Some)
+    }
+}
+
+async fn open_lazy(url: &StoreUrl, clock: &Clock) -> Result<CasStore<Collection>> {
+    let (backend, config) = on_background(probe(Config::from_url(url)?, IfMissing::Leave)).await?;
+    CasStore::open_lazy(backend, config, clock).await
+}
+
+/// Connects, checks the server and the collection, and derives the guarantees.
+async fn probe(config: Config, if_missing: IfMissing) -> Result<(Collection, CasConfig)> {
+    let mut cas = CasConfig::new("mongodb");
+    cas.response_timeout = config.response_timeout;
+    cas.clock_resolution = Duration::from_millis(1);
+    cas.clock_skew = config.clock_skew;
+
+    let client = Client::connect(config).await?;
+    let build = check_server(&client).await?;
+    let mut has_collection = collection::check(&client).await?;
+    if !has_collection && if_missing == IfMissing::Create {
+        collection::create(&client).await?;
+        has_collection = true;
+    }
+    cas.facts.push(durability(&client, &build, has_collection).await?);
+    Ok((Collection::new(client), cas))
+}

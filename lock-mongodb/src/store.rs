@@ -1,0 +1,185 @@
+//! [`Collection`]: the backend. Each record is a document with these fields:
+//!
+//! - `_id`: the key.
+//! - `v`: the version, which is random.
+//! - `body`: the record's text.
+//! - `at`: the server's time of the write, in Unix milliseconds. It is not a date, so no TTL index can expire it.
+
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use lock_cas::{Backend, Read, Stamp, Stored, Update};
+use lock_core::{Error, ErrorKind, Finding, Result, async_trait};
+use mongodb::bson::{Bson, Document, Uuid, doc};
+
+use crate::admin::diagnose::diagnose;
+use crate::client::{Client, reply};
+
+/// The tokens of a pruned name continue from the clock, so they rise unless that goes back by more than this.
+const MIN_PRUNED_AGE_MILLIS: i64 = 60_000;
+/// The server also ends a page at 16 MiB.
+const PAGE_RECORDS: i32 = 5000;
+
+#[derive(Debug)]
+pub(crate) struct Collection {
+    client: Arc<Client>,
+}
+
+impl Collection {
+    pub(crate) fn new(client: Arc<Client>) -> Collection {
+        Collection { client }
+    }
+
+    fn name(&self) -> &str {
+        &self.client.config.collection
+    }
+
+    /// Runs a query that sees only what a failover cannot roll back. A grant could otherwise rest on a lost write.
+    async fn query(&self, mut command: Document) -> Result<Document> {
+        command.insert("readConcern", doc! { "level": "majority" });
+        self.client.read(command).await
+    }
+
+    /// Runs `findAndModify`, and returns the `v` and `at` of the document that it matched.
+    async fn find_and_modify(&self, arguments: Document) -> Result<Option<Document>> {
+        let mut command = doc! { "findAndModify": self.name(), "fields": { "v": 1, "at": 1 } };
+        command.extend(arguments);
+        match self.client.write(command).await?.remove("value") {
+            Some(Bson::Document(document)) => Ok(Some(document)),
+            Some(Bson::Null) => Ok(None),
+            _ => Err(reply::missing("value")),
+        }
+    }
+
+    /// Returns these fields of all records. It pages by key, because a cursor would outlive a dropped call.
+    async fn scan(&self, projection: Document) -> Result<Vec<Document>> {
+        let mut documents = Vec::new();
+        loop {
+            let after = documents.last().map_or(Ok(""), key_of)?;
+            let command = doc! {
+                "find": self.name(),
+                "filter": { "_id": { "$gt": after }, "v": { "$type": "string" }, "body": { "$type": "string" } },
+                "sort": { "_id": 1 },
+                "projection": projection.clone(),
+                "batchSize": PAGE_RECORDS,
+                "singleBatch": true,
+            };
+            let page = self.query(command).await?;
+            let page = reply::batch(&page)?;
+            if page.is_empty() {
+                return Ok(documents);
+            }
+            documents.extend(page.into_iter().cloned());
+        }
+    }
+
+    fn stored(&self, document: &Document) -> Result<Stored<String>> {
+        if let Ok(version) = document.get_str("v")
+            && let Ok(body) = document.get_str("body")
+        {
+            return Ok(Stored::new(version.to_owned(), Some(body.to_owned())));
+        }
+        let key = key_of(document)?;
+        let namespace = self.client.config.namespace();
+        let text =
+            format!("the document {key:?} in {namespace} is not leasehold's; name another collection in the URL");
+        Err(Error::refused(ErrorKind::Protocol, text))
+    }
+}
+
+fn key_of(document: &Document) -> Result<&str> {
+    document.get_str("_id").map_err(|_| reply::missing("_id"))
+}
+
+/// An expression for the server's clock, in Unix milliseconds.
+fn now() -> Document {
+    doc! { "$toLong": "$$NOW" }
+}
+
+fn stamp_in(document: &Document, field: &str) -> Result<Stamp> {
+    let millis = match document.get(field) {
+        Some(Bson::Int64(millis)) => *millis,
+        Some(Bson::DateTime(date)) => date.timestamp_millis(),
+        _ => return Err(reply::missing(field)),
+    };
+    let millis = u64::try_from(millis).map_err(|_| reply::missing(field))?;
+    // Tokens start at the time in microseconds, so that they keep rising after a document is deleted.
+    let token_floor = millis.saturating_mul(1000);
+    Ok(Stamp { date: SystemTime::UNIX_EPOCH.checked_add(Duration::from_millis(millis)), token_floor })
+}
+
+#[async_trait]
+impl Backend for Collection {
+    type Version = String;
+
+    async fn read(&self, key: &str) -> Result<Read<String>> {
+        // `$facet` yields a row for the clock even if nothing matches.
+        let pipeline = vec![
+            doc! { "$match": { "_id": key } },
+            doc! { "$facet": { "found": [{ "$limit": 1 }] } },
+            doc! { "$set": { "now": now() } },
+        ];
+        let answer = self.query(doc! { "aggregate": self.name(), "pipeline": pipeline, "cursor": {} }).await?;
+        let Some(row) = reply::batch(&answer)?.pop() else {
+            // `mongos` returns no row for a missing database.
+            let hello = self.client.read(doc! { "hello": 1 }).await?;
+            return Ok(Read { stored: None, stamp: stamp_in(&hello, "localTime")? });
+        };
+        let stored = match reply::documents(row, "found")?.pop() {
+            Some(document) => Some(self.stored(document)?),
+            None => None,
+        };
+        Ok(Read { stored, stamp: stamp_in(row, "now")? })
+    }
+
+    async fn write(&self, key: &str, before: Option<&String>, update: &Update) -> Result<Option<(String, Stamp)>> {
+        let version = Uuid::new().to_string();
+        let fields = doc! { "v": &version, "body": { "$literal": &update.body }, "at": now() };
+        let arguments = match before {
+            Some(before) => doc! { "query": { "_id": key, "v": before }, "update": [{ "$set": fields }], "new": true },
+            None => {
+                // An existing document stays as it is. A duplicate-key error would hide a missed write concern.
+                let is_new = doc! { "$eq": ["$$ROOT", { "_id": "$_id" }] };
+                let created = doc! { "$mergeObjects": ["$$ROOT", fields] };
+                let create = doc! { "$replaceWith": { "$cond": [is_new, created, "$$ROOT"] } };
+                doc! { "query": { "_id": key }, "update": [create], "upsert": true, "new": true }
+            }
+        };
+        let Some(after) = self.find_and_modify(arguments).await? else { return Ok(None) };
+        if after.get_str("v").ok() != Some(&version) {
+            return Ok(None);
+        }
+        Ok(Some((version, stamp_in(&after, "at")?)))
+    }
+
+    async fn keys(&self) -> Result<Vec<String>> {
+        let mut keys = Vec::new();
+        for document in self.scan(doc! { "_id": 1 }).await? {
+            keys.push(key_of(&document)?.to_owned());
+        }
+        Ok(keys)
+    }
+
+    async fn read_all(&self) -> Result<Option<Vec<(String, Read<String>)>>> {
+        let mut records = Vec::new();
+        for document in self.scan(doc! { "v": 1, "body": 1, "now": now() }).await? {
+            let read = Read { stored: Some(self.stored(&document)?), stamp: stamp_in(&document, "now")? };
+            records.push((key_of(&document)?.to_owned(), read));
+        }
+        Ok(Some(records))
+    }
+
+    async fn delete(&self, key: &str, version: &String) -> Result<bool> {
+        let is_old = doc! { "$lt": ["$at", { "$subtract": [now(), MIN_PRUNED_AGE_MILLIS] }] };
+        let arguments = doc! { "query": { "_id": key, "v": version, "$expr": is_old }, "remove": true };
+        Ok(self.find_and_modify(arguments).await?.is_some())
+    }
+
+    fn reset_connections(&self) {
+        self.client.reset();
+    }
+
+    async fn diagnose(&self) -> Vec<Finding> {
+        diagnose(&self.client).await
+    }
+}

@@ -1,0 +1,58 @@
+//! Opening a store, as a new process would, and running an administrator's commands.
+
+use std::sync::{Arc, OnceLock};
+
+use lock_core::{Clock, Error, ErrorKind, FencingToken, LockStore, Locks, Registry, Result};
+use lock_mongodb::MongoDbDriver;
+use lock_testkit::MongoDb;
+use lock_testkit::fixture::{retry, secs};
+use mongodb::bson::Document;
+
+/// For a busy machine.
+pub(crate) const LONG_TIMEOUTS: &str = "connect_timeout=30s&response_timeout=30s";
+/// Lets a test inject faults into the server.
+pub(crate) const FAIL_POINTS: [&str; 2] = ["--setParameter", "enableTestCommands=1"];
+
+pub(crate) fn shared_server() -> &'static MongoDb {
+    static SERVER: OnceLock<MongoDb> = OnceLock::new();
+    SERVER.get_or_init(|| MongoDb::start(1))
+}
+
+pub(crate) fn registry() -> Registry {
+    Registry::new().with(MongoDbDriver)
+}
+
+pub(crate) async fn open(url: &str) -> Result<Arc<dyn LockStore>> {
+    registry().open(&url.parse()?, &Clock::system()).await
+}
+
+pub(crate) async fn open_existing(url: &str) -> Result<Arc<dyn LockStore>> {
+    registry().open_existing(&url.parse()?, &Clock::system()).await
+}
+
+pub(crate) async fn connect(url: &str) -> Locks {
+    Locks::builder_of(retry(|| open(url)).await).ttl(secs(60)).build()
+}
+
+/// Acquires and releases a lock, and returns its token.
+pub(crate) async fn cycle(locks: &Locks, name: &str) -> FencingToken {
+    let guard = retry(|| locks.lock(name).acquire()).await;
+    let token = guard.token_if_any().unwrap().clone();
+    guard.release().await.unwrap();
+    token
+}
+
+/// Runs a command in the URL's database.
+pub(crate) async fn administer(url: &str, command: Document) -> Document {
+    let client = mongodb::Client::with_uri_str(url).await.unwrap();
+    client.default_database().unwrap().run_command(command).await.unwrap()
+}
+
+#[track_caller]
+pub(crate) fn assert_refused<T>(result: Result<T>, kind: ErrorKind, expected: &str) -> Error {
+    let Err(error) = result else { panic!("expected an error with {expected:?}") };
+    let text = error.to_string();
+    assert!(error.kind() == kind && text.contains(expected), "{error:?}");
+    assert!(!text.contains('\n') && !format!("{error:?}").contains("s3cret"), "{error:?}");
+    error
+}

@@ -1,0 +1,9 @@
+//! The MongoDB store on real servers.
+
+#![allow(clippy::unwrap_used, reason = "tests fail by panicking")]
+
+mod collections;
+mod fixture;
+mod logins;
+mod replica_set;
+mod standalone;
