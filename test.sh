@@ -5,6 +5,8 @@
 #   ./test.sh --all-stores        the standard tier, which CI runs: also the other stores, all regression tests and the manual
 #   ./test.sh STORE               the standard tier for one store
 #   ./test.sh --full [STORE]      also load tests, more seeds, models, mutants and every deployment variant
+#   ./test.sh --full --resume     only the programs without a pass in tests/full-tier.txt, where it records their results
+#   ./test.sh --full --part PART  only one part: tests, load, releases or platforms
 #   ./test.sh --install [--full]  only install
 #   ./test.sh -p CRATE [FILTER]   only the tests of this crate that have FILTER in their name
 set -euo pipefail
@@ -13,7 +15,7 @@ cd "$(dirname "$0")"
 fail() { printf 'test.sh: %s\n' "$*" >&2; exit 1; }
 
 case ${1:-} in
-  -h | --help) sed -n '2,9s/^# \?//p' "$0" && exit ;;
+  -h | --help) sed -n '2,11s/^# \?//p' "$0" && exit ;;
   --install) exec scripts/install-test-tools.sh "${@:2}" ;;
 esac
 [ "$(uname -s)" = Linux ] || fail "the servers' tests need Linux; run \`cargo test\` for the others"
@@ -30,11 +32,7 @@ export CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0}
 
 case " $* " in
   "  ") scripts/install-test-tools.sh --first ;;
-  *" --full "*)
-    scripts/install-test-tools.sh --full
-    LEASEHOLD_RELEASES=$(scripts/build-releases.sh)
-    export LEASEHOLD_RELEASES
-    ;;
+  *" --full "*) scripts/install-test-tools.sh --full ;;
   *" --all-stores "* | *" lock-kubernetes "* | *" lock-object-store "* | *" leasehold "* | *" lock-cli "* | *" store-tests "*)
     scripts/install-test-tools.sh
     scripts/install-test-tools.sh --consul

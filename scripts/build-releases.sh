@@ -13,7 +13,7 @@ mkdir -p "$releases"
 exec 9>"$releases/lock"
 flock 9
 
-for commit in df70faf 13a0f63 c64a118 a936a44 d0b672a 7f04ea4 1a4237d; do
+for commit in 1a4237d 7f04ea4 d0b672a a936a44 c64a118 13a0f63 df70faf; do
     [ -x "$releases/$commit/leasehold" ] && continue
     if ! git -C "$repository" cat-file -e "$commit^{commit}" 2>/dev/null; then
         echo "commit $commit is not in $repository; use a full clone, or run: git fetch --unshallow" >&2

@@ -12,6 +12,7 @@ import json
 import os
 import re
 import resource
+import shutil
 import signal
 import subprocess
 import sys
@@ -23,8 +24,11 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
+from full_tier_record import EMPTY, FAILED, PASSED, Record
+
 ROOT = Path(__file__).resolve().parent.parent
 LOGS = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")).resolve() / "test-logs"
+RECORD = ROOT / "tests/full-tier.txt"
 STORES = ["consul", "etcd", "mongodb", "mysql", "nats", "postgres", "redis", "sqlite", "zk"]
 # Only the full tier installs their servers.
 FULL_TIER_STORES = ["azure", "kubernetes", "s3"]
@@ -70,6 +74,17 @@ RELEASES = {
     "zk": ["zk-3.9"],
 }
 
+# These programs run whole on the other releases too, because the oldest accepted server behaves differently.
+WHOLE_ON_RELEASES = {"lock-mongodb/mongodb", "lock-nats/nats"}
+# This program runs the released commands, which take long to build.
+NEEDS_RELEASED_COMMANDS = "lock-cli/compat"
+NARROWING_VARIABLES = ["LEASEHOLD_CUTS", "LEASEHOLD_SCHEDULES", "LEASEHOLD_SEED", "LEASEHOLD_SERVER", "LEASEHOLD_WORKLOAD"]
+
+# The parts of the full tier, one for each job of the nightly workflow; see `part_of`.
+PARTS = ["tests", "load", "releases", "platforms"]
+RELEASES_PART = {NEEDS_RELEASED_COMMANDS, "comparison", "semver"}
+PLATFORMS_PART = {"leasehold/hosts", "features", "install", "macos", "oldest-rust", "targets", "windows"}
+
 # Every run but the first tier selects this, because other features would compile the dependencies again.
 WORKSPACE = ["--workspace", "--all-features"]
 # Huge pages make rustc faster. The tests do not get this variable, because Redis has the same allocator.
@@ -97,6 +112,8 @@ class Job:
     skipped: list[str] = field(default_factory=list)
     # The server release to use instead of Debian's.
     release: str = ""
+    # The option with which cargo builds its program, if that is not built yet.
+    target: str = ""
     marker: str = field(init=False, default_factory=lambda: uuid.uuid4().hex)
     seconds: float = 0
     # Includes its servers and other child processes, if it has waited for them.
@@ -107,6 +124,8 @@ class Job:
     ignored: int = 0
     # The attempts that missed a precondition and were repeated, each with its test and reason.
     inconclusive: list[str] = field(default_factory=list)
+    # The processes that outlived it.
+    leftovers: list[str] = field(default_factory=list)
 
     @property
     def package(self) -> str:
@@ -187,7 +206,6 @@ class Job:
             self.ignored += int(ignored)
         self.failed = max(self.failed, not self.ok)
         self.seconds = time.monotonic() - started
-        print(self.summary(), flush=True)
 
     def summary(self) -> str:
         verdict = "ok" if self.ok else "FAILED"
@@ -207,6 +225,16 @@ def packages() -> dict[str, dict[str, Any]]:
     return {package["name"]: package for package in json.loads(metadata)["packages"]}
 
 
+def directory_of(package: str) -> Path:
+    return Path(packages()[package]["manifest_path"]).parent
+
+
+def name_of(directory: Path, target: dict[str, Any]) -> str:
+    """The name of a target's test program."""
+    package = "leasehold" if directory == ROOT else directory.name
+    return f"{package}/{target['name'] if target['kind'] == ['test'] else 'unit'}"
+
+
 def build(*selection: str) -> dict[str, Job]:
     """Builds the tests, with cargo's progress on the terminal, and returns their jobs by name."""
     command = ["cargo", "test", "--locked", "--no-run", "--message-format=json-render-diagnostics", *selection]
@@ -219,10 +247,8 @@ def build(*selection: str) -> dict[str, Job]:
         if not message.get("executable") or not message["profile"]["test"]:
             continue
         directory = Path(message["manifest_path"]).parent
-        package = "leasehold" if directory == ROOT else directory.name
-        target = message["target"]["name"] if message["target"]["kind"] == ["test"] else "unit"
-        program = Job(f"{package}/{target}", [message["executable"]], directory)
-        jobs.extend(modules_of(program) if target == "integration" else [program])
+        program = Job(name_of(directory, message["target"]), [message["executable"]], directory)
+        jobs.extend(modules_of(program) if program.name.endswith("/integration") else [program])
     return {job.name: job for job in jobs}
 
 
@@ -240,14 +266,13 @@ def modules_of(program: Job) -> Iterator[Job]:
         yield Job(f"{program.package}/{module}", list(program.command), program.directory, tests)
 
 
-def on_releases(programs: dict[str, Job], store: str) -> Iterator[Job]:
-    """The standard conformance run of this store on each of its other releases."""
-    suite = programs[f"lock-{store}/conformance"]
-    for release in RELEASES.get(store, []):
-        yield Job(suite.name, suite.command[:1], suite.directory, release=release)
-        if store == "nats":
-            # The oldest accepted server differs in what it keeps across a restart.
-            yield replace(programs["lock-nats/nats"], release=release)
+def on_releases(program: Job) -> Iterator[Job]:
+    """The program's runs on the other releases of its store. The conformance suite runs as in the standard tier."""
+    for release in RELEASES.get(program.store, []):
+        if program.name.endswith("/conformance"):
+            yield replace(program, command=program.command[:1], release=release)
+        elif program.name in WHOLE_ON_RELEASES:
+            yield replace(program, release=release)
 
 
 def checks(full: bool) -> Iterator[Job]:
@@ -294,14 +319,81 @@ def plan_first_tier() -> list[Job]:
     return list(programs.values())
 
 
-def plan(full: bool, store: str | None, package: str | None, word: str) -> list[Job]:
-    """The jobs of a later tier, for the whole workspace or for one store or package."""
+def outline_full_tier() -> list[Job]:
+    """The jobs of the full tier, according to the manifests. Nothing is built, so the programs have no command yet."""
+    programs: list[Job] = []
+    for package, description in packages().items():
+        directory = directory_of(package)
+        for target in description["targets"]:
+            kind = target["kind"][0]
+            if kind != "test" and not target["test"]:
+                continue
+            option = "--lib" if kind == "lib" else f"--{kind}={target['name']}"
+            program = Job(name_of(directory, target), [], directory, target=option)
+            if target["name"] != "integration":
+                programs.append(program)
+                continue
+            for module in re.findall(r"^mod (\w+);", Path(target["src_path"]).read_text(), re.MULTILINE):
+                programs.append(replace(program, name=f"{program.package}/{module}"))
+    return [*programs, *(job for program in programs for job in on_releases(program)), *checks(True)]
+
+
+def part_of(job: Job) -> str:
+    if job.name in RELEASES_PART:
+        return "releases"
+    if job.name in PLATFORMS_PART:
+        return "platforms"
+    return "load" if job.name in EXCLUSIVE else "tests"
+
+
+def plan_full_tier(part: str | None, package: str | None, record: Record | None) -> list[Job]:
+    """Builds the jobs of the full tier, or of one part or package, that the record does not show as passed."""
+    outline = outline_full_tier()
+    wanted = [job for job in outline if part in (None, part_of(job))]
+    if package:
+        wanted = [job for job in wanted if job.target and job.directory == directory_of(package)]
+    if record:
+        missing = record.missing([job.title for job in wanted])
+        wanted = [job for job in wanted if job.title in missing]
+
+    targets = sorted({job.target for job in wanted if job.target})
+    programs = build(*WORKSPACE, *targets) if targets else {}
+    built = {job.title: job for job in plan(programs, True, None, None, "")}
+    # `--lib` also builds the libraries with `test = false`, which have no tests.
+    for title in built.keys() - {job.title for job in outline}:
+        if not title.endswith("/unit"):
+            sys.exit(f"test.sh: the full tier would leave out {title}; declare it as `mod NAME;` in its tests/main.rs")
+    jobs: list[Job] = []
+    for job in wanted:
+        if job.title in built:
+            jobs.append(built[job.title])
+        elif job.target != "--test=integration":
+            sys.exit(f"test.sh: cargo did not build {job.title}; check its required features")
+        elif record:
+            record.write(job.title, EMPTY, 0)
+    return jobs
+
+
+def build_tier(full: bool, store: str | None) -> dict[str, Job]:
     programs = build(*WORKSPACE, "--tests")
     # Programs with `test = false` must be named, and cargo ignores names beside `--tests`.
     if full:
         programs |= build(*WORKSPACE, "--test", "*")
     elif not store:
         programs |= build(*WORKSPACE, "--test", "cloud-conformance", "--test", "simulator")
+    return programs
+
+
+def build_released_commands() -> None:
+    variables = {**COMPILER_VARIABLES, **os.environ}
+    built = subprocess.run(["scripts/build-releases.sh"], cwd=ROOT, env=variables, stdout=subprocess.PIPE, text=True, check=False)
+    if built.returncode != 0:
+        sys.exit("test.sh: the released commands could not be built")
+    os.environ["LEASEHOLD_RELEASES"] = built.stdout.strip()
+
+
+def plan(programs: dict[str, Job], full: bool, store: str | None, package: str | None, word: str) -> list[Job]:
+    """The jobs of a later tier, for the whole workspace or for one store or package."""
     for job in programs.values():
         if full:
             job.command.append("--include-ignored")
@@ -317,15 +409,14 @@ def plan(full: bool, store: str | None, package: str | None, word: str) -> list[
             job.skipped.extend(f"redlock::{group}::" for group in sorted(groups.difference(REDLOCK_GROUPS)))
 
     if package:
-        directory = Path(packages()[package]["manifest_path"]).parent
-        jobs = [replace(job, word=word) for job in programs.values() if job.directory == directory]
+        jobs = [replace(job, word=word) for job in programs.values() if job.directory == directory_of(package)]
     elif store:
         jobs = list(jobs_of_store(programs, store))
     else:
         jobs = [*programs.values(), *checks(full)]
-    for name in STORES:
-        if full and not package and store in (None, name):
-            jobs.extend(on_releases(programs, name))
+    for program in programs.values():
+        if full and not package and store in (None, program.store):
+            jobs.extend(on_releases(program))
     return [job for job in jobs if job.selection() is not None]
 
 
@@ -335,7 +426,7 @@ def in_start_order(jobs: list[Job]) -> list[Job]:
     return sorted(jobs, key=lambda job: (not job.is_real_time, rank.get(job.package, len(rank)), job.name))
 
 
-def run(jobs: list[Job], at_a_time: int) -> None:
+def run(jobs: list[Job], at_a_time: int, record: Record | None) -> None:
     """Starts the jobs in order. A job of the real-time group is passed over while that group is full."""
     waiting, reported = list(jobs), time.monotonic()
     running: dict[Future[None], Job] = {}
@@ -345,10 +436,12 @@ def run(jobs: list[Job], at_a_time: int) -> None:
                 is_group_full = job.is_real_time and sum(other.is_real_time for other in running.values()) >= CPUS
                 if len(running) < at_a_time and not is_group_full:
                     waiting.remove(job)
-                    running[pool.submit(job.run)] = job
+                    running[pool.submit(run_job, job)] = job
             for future in wait(running, 1, FIRST_COMPLETED).done:
-                del running[future]
+                job = running.pop(future)
                 future.result()
+                if record:
+                    record.write(job.title, PASSED if job.ok else FAILED, job.seconds)
             if running and time.monotonic() - reported >= PROGRESS_SECONDS:
                 reported, done = time.monotonic(), len(jobs) - len(waiting) - len(running)
                 titles = ", ".join(job.title for job in running.values())
@@ -367,7 +460,7 @@ def processes_of(jobs: list[Job]) -> Iterator[tuple[Job, int, str]]:
 
 def kill_leftovers(jobs: list[Job]) -> list[str]:
     """Kills and describes the processes that the jobs left behind, after giving servers time to stop."""
-    deadline = time.monotonic() + 10
+    deadline = time.monotonic() + 30
     while (left := list(processes_of(jobs))) and time.monotonic() < deadline:
         time.sleep(0.1)
     for _, pid, _ in left:
@@ -376,30 +469,77 @@ def kill_leftovers(jobs: list[Job]) -> list[str]:
     return [f"{job.name} left a process behind: {command}" for job, _, command in left]
 
 
-def main() -> int:
-    parser = argparse.ArgumentParser(prog="./test.sh")
+def run_job(job: Job) -> None:
+    job.run()
+    # This is part of its result, so it cannot wait for the end of a run that may be interrupted.
+    job.leftovers = kill_leftovers([job])
+    if job.leftovers:
+        job.ok = False
+    if not job.ok:
+        # The next run replaces the log, which may be the only record of a seed.
+        shutil.copy(job.log, f"{job.log}.failed")
+    print(job.summary(), flush=True)
+
+
+def parse_arguments() -> argparse.Namespace:
+    parser = argparse.ArgumentParser(prog="./test.sh", allow_abbrev=False)
     parser.add_argument("--full", action="store_true")
+    parser.add_argument("--resume", action="store_true")
+    parser.add_argument("--part", choices=PARTS)
     parser.add_argument("--all-stores", action="store_true")
     parser.add_argument("-p", "--package", choices=sorted(packages()), metavar="CRATE")
     parser.add_argument("word", nargs="?", default="", metavar="STORE or FILTER")
     arguments = parser.parse_args()
-    store = None if arguments.package else arguments.word or None
+    store = arguments.store = None if arguments.package else arguments.word or None
     if store and store not in STORES + FULL_TIER_STORES:
         parser.error(f'unknown store "{store}"; give one of {", ".join(STORES + FULL_TIER_STORES)}')
     if store in FULL_TIER_STORES and not arguments.full:
         parser.error(f"{store} is tested only with --full")
+    if arguments.resume or arguments.part:
+        if not arguments.full:
+            parser.error("--resume and --part are for the full tier; add --full")
+        if arguments.word:
+            parser.error(f'--resume and --part run whole programs; use -p CRATE instead of "{arguments.word}"')
+    for variable in NARROWING_VARIABLES:
+        if arguments.resume and variable in os.environ:
+            parser.error(f"{variable} changes what the programs test, so --resume would record a wrong pass; unset it")
+    return arguments
+
+
+def main() -> int:
+    arguments = parse_arguments()
+    record = Record(RECORD) if arguments.resume else None
     started = time.monotonic()
     is_first_tier = not (arguments.full or arguments.all_stores or arguments.word or arguments.package)
-    jobs = in_start_order(plan_first_tier() if is_first_tier else plan(arguments.full, store, arguments.package, arguments.word))
+    if is_first_tier:
+        jobs = plan_first_tier()
+    elif arguments.full and not arguments.word:
+        jobs = plan_full_tier(arguments.part, arguments.package, record)
+    else:
+        programs = build_tier(arguments.full, arguments.store)
+        jobs = plan(programs, arguments.full, arguments.store, arguments.package, arguments.word)
+    if arguments.full and any(job.name == NEEDS_RELEASED_COMMANDS for job in jobs):
+        build_released_commands()
+
+    is_up_to_date = record is not None and not jobs
+    status = 0 if is_up_to_date else run_and_report(in_start_order(jobs), started, is_first_tier, record)
+    if record:
+        print(record.summary([job.title for job in outline_full_tier()]))
+    return status
+
+
+def run_and_report(jobs: list[Job], started: float, is_first_tier: bool, record: Record | None) -> int:
+    """Returns the exit code."""
     built = time.monotonic()
     compilers = resource.getrusage(resource.RUSAGE_CHILDREN)
     LOGS.mkdir(parents=True, exist_ok=True)
     try:
         # The run is limited by CPU. A few more programs than CPUs use the time in which one waits for a TTL.
-        run([job for job in jobs if job.name not in EXCLUSIVE], CPUS + 1)
-        run([job for job in jobs if job.name in EXCLUSIVE], 1)
+        run([job for job in jobs if job.name not in EXCLUSIVE], CPUS + 1, record)
+        run([job for job in jobs if job.name in EXCLUSIVE], 1, record)
     finally:
-        leftovers = kill_leftovers(jobs)
+        kill_leftovers(jobs)
+    leftovers = [leftover for job in jobs for leftover in job.leftovers]
 
     for job in jobs:
         if not job.ok:

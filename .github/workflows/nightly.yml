@@ -12,6 +12,11 @@ jobs:
   full:
     runs-on: ubuntu-24.04
     timeout-minutes: 300
+    strategy:
+      fail-fast: false
+      matrix:
+        # `PARTS` in scripts/run-tests.py
+        part: [tests, load, releases, platforms]
     steps:
       - uses: actions/checkout@v4
         with:
@@ -26,4 +31,8 @@ jobs:
         with:
           # Consul, the other servers, old toolchains and the released commands.
           cache-directories: ~/.cache/leasehold
-      - run: ./test.sh --full
+          key: ${{ matrix.part }}
+      # Some tests mount file systems and create namespaces.
+      - run: sudo --preserve-env env "PATH=$PATH" ./test.sh --full --part ${{ matrix.part }}
+      # The cache is saved without root.
+      - run: sudo chown --recursive "$USER" target ~/.cargo ~/.cache

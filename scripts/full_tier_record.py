@@ -1,0 +1,67 @@
+"""The tracked file in which `./test.sh --full --resume` keeps each program's latest result."""
+
+import subprocess
+import sys
+from dataclasses import dataclass
+from pathlib import Path
+
+PASSED = "passed"
+FAILED = "FAILED"
+# A module with only helpers. That is known only after its program has been built.
+EMPTY = "empty"
+
+
+@dataclass
+class Entry:
+    result: str
+    seconds: int
+    commit: str
+
+
+class Record:
+    """One line for each program: its result, seconds, commit and title."""
+
+    def __init__(self, path: Path) -> None:
+        self.path = path
+        # The programs are built now, so a later commit is not the one that they test.
+        self.commit = self.git("rev-parse", "--short=8", "HEAD")
+        if self.git("status", "--porcelain", "--", ":/", f":!{path.name}"):
+            self.commit += "+"
+
+    def git(self, *arguments: str) -> str:
+        return subprocess.check_output(["git", *arguments], cwd=self.path.parent, text=True).strip()
+
+    def read(self) -> dict[str, Entry]:
+        entries: dict[str, Entry] = {}
+        text = self.path.read_text(encoding="utf-8-sig", errors="replace") if self.path.exists() else ""
+        for number, line in enumerate(text.splitlines(), 1):
+            match line.split():
+                case []:
+                    pass
+                case [result, seconds, "s", commit, *title] if result in (PASSED, FAILED, EMPTY) and seconds.isdecimal():
+                    entries[" ".join(title)] = Entry(result, int(seconds), commit)
+                case _:
+                    sys.exit(f"test.sh: line {number} of {self.path} is not a result: {line!r}; delete it")
+        return entries
+
+    def write(self, title: str, result: str, seconds: float) -> None:
+        # Read again, so that lines deleted during the run stay deleted.
+        entries = self.read()
+        entries[title] = Entry(result, round(seconds), self.commit)
+        lines = [f"{entry.result:6} {entry.seconds:5} s {entry.commit:9} {name}\n" for name, entry in sorted(entries.items())]
+        # A run that is killed must not lose the earlier results.
+        draft = self.path.with_suffix(".new")
+        draft.write_text("".join(lines))
+        draft.replace(self.path)
+
+    def missing(self, titles: list[str]) -> list[str]:
+        """Those of the programs that have not passed."""
+        entries = self.read()
+        return [title for title in titles if title not in entries or entries[title].result == FAILED]
+
+    def summary(self, titles: list[str]) -> str:
+        missing = self.missing(titles)
+        if missing:
+            return f"{len(missing)} of the full tier's {len(titles)} programs are still missing: {', '.join(missing)}"
+        seconds = sum(entry.seconds for entry in self.read().values())
+        return f"all {len(titles)} programs of the full tier have passed; their times add up to {seconds} s"
