@@ -134,6 +134,10 @@ fn with_standard_keys(url: &StoreUrl) -> Result<StoreUrl> {
             standard = standard.with_key(*known, value);
         }
     }
+    // Other clients write this to let the server choose, as our driver does without the parameter.
+    if standard.value("authMechanism") == Some("DEFAULT") {
+        standard = standard.without_key("authMechanism");
+    }
     Ok(standard)
 }
 
@@ -235,8 +239,9 @@ mod tests {
 
     #[test]
     fn driver_gets_no_concern_of_the_application() -> Result<()> {
-        let tuning = "w=0&JOURNAL=false&readPreference=secondary&readPreferenceTags=dc:a&readPreferenceTags=";
-        let config = parse(&format!("a,[::1]:27018/app/?replicaset=rs0&{tuning}&socketTimeoutMS=1&durable=true"))?;
+        let tuning =
+            "w=0&socketTimeoutMS=1&JOURNAL=false&readPreference=secondary&readPreferenceTags=dc:a&readPreferenceTags=";
+        let config = parse(&format!("a,[::1]:27018/app/?replicaset=rs0&{tuning}&authMechanism=DEFAULT&durable=true"))?;
         assert_eq!(config.driver_url.reveal(), "mongodb://a,[::1]:27018/app?replicaSet=rs0");
         assert_eq!(config.namespace(), "app.leasehold");
         Ok(())

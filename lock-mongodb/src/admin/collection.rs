@@ -5,7 +5,7 @@ use std::sync::Arc;
 use lock_core::{Error, Result};
 use mongodb::bson::doc;
 
-use crate::client::{Client, NAMESPACE_EXISTS, code_of, reply};
+use crate::client::{Client, is_existing_collection, reply};
 
 const ANOTHER: &str = "name another one with collection=NAME in the URL";
 
@@ -48,7 +48,7 @@ pub(crate) async fn create(client: &Arc<Client>) -> Result<()> {
     match client.write(doc! { "create": &client.config.collection }).await {
         Ok(_) => Ok(()),
         // Somebody else was first, perhaps with other options.
-        Err(error) if code_of(&error) == Some(NAMESPACE_EXISTS) => check(client).await.map(drop),
+        Err(error) if is_existing_collection(&error) => check(client).await.map(drop),
         Err(error) => Err(error),
     }
 }

@@ -11,7 +11,7 @@ use crate::config::Config;
 
 const UNAUTHORIZED: i32 = 13;
 const AUTHENTICATION_FAILED: i32 = 18;
-pub(crate) const NAMESPACE_EXISTS: i32 = 48;
+const NAMESPACE_EXISTS: i32 = 48;
 /// Atlas reports missing privileges and exceeded quotas with this code.
 const ATLAS_ERROR: i32 = 8000;
 /// The server or the collection cannot run the store's commands, so a retry does not help.
@@ -32,21 +32,20 @@ const UNSUPPORTED: &[i32] = &[
     40324, // An unknown pipeline stage
 ];
 
-/// The server's error code, kept as an error's source.
+/// The source of the error for creating a collection that exists.
 #[derive(Debug)]
-struct Code(i32);
+struct ExistingCollection;
 
-impl fmt::Display for Code {
+impl fmt::Display for ExistingCollection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "MongoDB error {}", self.0)
+        f.write_str("the collection exists")
     }
 }
 
-impl std::error::Error for Code {}
+impl std::error::Error for ExistingCollection {}
 
-pub(crate) fn code_of(error: &Error) -> Option<i32> {
-    let Code(code) = std::error::Error::source(error)?.downcast_ref()?;
-    Some(*code)
+pub(crate) fn is_existing_collection(error: &Error) -> bool {
+    std::error::Error::source(error).is_some_and(|source| source.is::<ExistingCollection>())
 }
 
 /// `effect` is that of a command that may have reached the server.
@@ -87,7 +86,8 @@ pub(super) fn dns_failure(config: &Config, reason: &str) -> Error {
 fn of_server(config: &Config, code: i32, message: &str, effect: Effect) -> Error {
     let hosts = &config.hosts;
     let reason = one_line(message);
-    let error = match code {
+    match code {
+        NAMESPACE_EXISTS => Error::new(ErrorKind::Unavailable, effect, reason).with_source(ExistingCollection),
         UNAUTHORIZED => missing_privilege(config, effect),
         AUTHENTICATION_FAILED => login_failure(config, &reason),
         ATLAS_ERROR => Error::new(ErrorKind::Denied, effect, format!("MongoDB at {hosts} refused a call: {reason}")),
@@ -97,8 +97,7 @@ fn of_server(config: &Config, code: i32, message: &str, effect: Effect) -> Error
             Error::new(ErrorKind::InvalidConfig, effect, text)
         }
         _ => Error::new(ErrorKind::Unavailable, effect, format!("a call to MongoDB at {hosts} failed: {reason}")),
-    };
-    error.with_source(Code(code))
+    }
 }
 
 /// The server's own message is not shown, because it quotes the whole command.

@@ -1,9 +1,11 @@
 //! [`Client`]: runs commands on the primary, and replaces a pool that has failed.
 //!
-//! The driver follows a failover by itself. But it keeps the password and certificates with which it was built, and
-//! takes many seconds to notice dead connections. So after a failure or a silence, one call tries a new [`Pool`].
+//! The driver follows a failover by itself. But it keeps the password and certificates with which it was built, takes
+//! many seconds to notice dead connections, and forgets a server that has left the replica set. So after a failure or a
+//! silence, one call tries a new [`Pool`].
 
 mod errors;
+mod handshakes;
 mod pool;
 pub(crate) mod reply;
 mod topology;
@@ -19,12 +21,14 @@ use mongodb::BoxFuture;
 use mongodb::bson::Document;
 use tokio::time::Instant;
 
-pub(crate) use self::errors::{NAMESPACE_EXISTS, code_of};
+pub(crate) use self::errors::is_existing_collection;
 use self::pool::Pool;
 pub(crate) use self::topology::{Member, MemberState};
 use crate::config::Config;
 
-/// The pause between two replacements, so that calls that fail together cause only one.
+/// A replaced pool stays open until its calls time out, so a slow server would otherwise get many pools at once.
+const MIN_POOL_AGE: Duration = Duration::from_secs(5);
+/// The pause after a failed replacement, so that calls that fail together cause only one.
 const REPLACEMENT_PAUSE: Duration = Duration::from_secs(1);
 
 pub(crate) struct Client {
@@ -35,8 +39,8 @@ pub(crate) struct Client {
 
 struct Current {
     pool: Arc<Pool>,
-    /// When the last attempt to open a pool ended, or `None` during one.
-    last_attempt: Option<Instant>,
+    /// The earliest time for a replacement, or `None` during one.
+    replaceable_at: Option<Instant>,
     should_be_replaced: bool,
 }
 
@@ -46,7 +50,7 @@ impl Client {
         let config = Arc::new(config);
         let accepted = LastAccepted::default();
         let pool = log_in(&config, &accepted).await?;
-        let current = Current { pool, last_attempt: Some(Instant::now()), should_be_replaced: false };
+        let current = Current { pool, replaceable_at: Some(Instant::now() + MIN_POOL_AGE), should_be_replaced: false };
         Ok(Arc::new(Client { config, accepted, current: Mutex::new(current) }))
     }
 
@@ -68,7 +72,7 @@ impl Client {
     /// Makes the next call try a new pool. The old one stays in use until that has opened.
     pub(crate) fn reset(&self) {
         let mut current = locked(&self.current);
-        if current.last_attempt.is_some_and(|ended| ended.elapsed() >= REPLACEMENT_PAUSE) {
+        if current.replaceable_at.is_some_and(|earliest| Instant::now() >= earliest) {
             current.should_be_replaced = true;
         }
     }
@@ -87,9 +91,7 @@ impl Client {
             Ok(reply) => reply,
             Err(_) => Err(Error::new(ErrorKind::Unavailable, effect, "a call to MongoDB was interrupted")),
         };
-        if let Err(error) = &reply
-            && matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::Denied)
-        {
+        if reply.is_err() {
             self.reset();
         }
         reply
@@ -102,20 +104,21 @@ impl Client {
             return false;
         }
         current.should_be_replaced = false;
-        current.last_attempt = None;
+        current.replaceable_at = None;
         true
     }
 
     async fn replace_pool(self: Arc<Self>) {
         let opened = log_in(&self.config, &self.accepted).await;
         let mut current = locked(&self.current);
-        current.last_attempt = Some(Instant::now());
+        current.replaceable_at = Some(Instant::now() + REPLACEMENT_PAUSE);
         let Ok(pool) = opened else { return };
         // A member that runs alone for maintenance has an outdated copy of the locks.
         if pool.is_standalone && !current.pool.is_standalone {
             return;
         }
         current.pool = pool;
+        current.replaceable_at = Some(Instant::now() + MIN_POOL_AGE);
     }
 }
 

@@ -12,6 +12,7 @@ use mongodb::error::ErrorKind as DriverErrorKind;
 use mongodb::options::{ClientOptions, ReadPreference, SelectionCriteria, ServerMonitoringMode};
 use tokio::time::{Instant, sleep_until, timeout};
 
+use super::handshakes::Handshakes;
 use super::topology::{Topology, takes_writes};
 use super::{errors, reply};
 use crate::config::Config;
@@ -28,6 +29,7 @@ pub(super) struct Pool {
     config: Arc<Config>,
     database: Database,
     primary: SelectionCriteria,
+    handshakes: Handshakes,
     pub(super) topology: Topology,
     pub(super) is_standalone: bool,
 }
@@ -42,6 +44,7 @@ impl Pool {
         };
         let mut options = parsed.map_err(|error| errors::classify(&config, &error, Effect::None))?;
         configure(&mut options, &config);
+        let handshakes = Handshakes::follow(&mut options);
         let topology = Topology::follow(&mut options);
         let primary = if options.direct_connection == Some(true) {
             // A direct connection ignores the read preference, and would read from a secondary.
@@ -52,7 +55,7 @@ impl Pool {
         let client =
             mongodb::Client::with_options(options).map_err(|error| errors::classify(&config, &error, Effect::None))?;
         let database = client.database(&config.database);
-        let mut pool = Pool { config, database, primary, topology, is_standalone: false };
+        let mut pool = Pool { config, database, primary, handshakes, topology, is_standalone: false };
 
         let hello = pool.first_hello().await?;
         if hello.get_i32("maxWireVersion").unwrap_or_default() < MIN_WIRE_VERSION {
@@ -111,6 +114,7 @@ impl Pool {
         let call = self.database.run_command(command).selection_criteria(self.primary.clone());
         // The driver has no timeout for a reply. Dropping the call closes its connection, which frees its place.
         let Ok(reply) = timeout(config.response_timeout, call).await else {
+            self.handshakes.outlast(self.database.clone(), config.connect_timeout);
             return Err(Error::no_answer(format_args!("MongoDB at {}", config.hosts), config.response_timeout, effect));
         };
         reply.map_err(|error| match *error.kind {

@@ -1,5 +1,6 @@
 //! Opening a store, as a new process would, and running an administrator's commands.
 
+use std::fs;
 use std::sync::{Arc, OnceLock};
 
 use lock_core::{Clock, Error, ErrorKind, FencingToken, LockStore, Locks, Registry, Result};
@@ -46,6 +47,17 @@ pub(crate) async fn cycle(locks: &Locks, name: &str) -> FencingToken {
 pub(crate) async fn administer(url: &str, command: Document) -> Document {
     let client = mongodb::Client::with_uri_str(url).await.unwrap();
     client.default_database().unwrap().run_command(command).await.unwrap()
+}
+
+/// The number of this process's sockets that are connected to the port.
+pub(crate) fn connections_to(port: u16) -> usize {
+    let files = fs::read_dir("/proc/self/fd").unwrap();
+    let own: Vec<_> = files.filter_map(|file| fs::read_link(file.ok()?.path()).ok()).collect();
+    let is_counted = |line: &&str| {
+        let fields: Vec<_> = line.split_whitespace().collect();
+        fields[2].ends_with(&format!(":{port:04X}")) && own.contains(&format!("socket:[{}]", fields[9]).into())
+    };
+    fs::read_to_string("/proc/net/tcp").unwrap().lines().filter(is_counted).count()
 }
 
 #[track_caller]

@@ -51,6 +51,19 @@ async fn documented_roles_suffice_and_other_logins_get_a_remedy() {
 
 #[tokio::test]
 #[ignore = "full tier"]
+async fn hidden_storage_engine_must_be_declared() {
+    let (server, admin) = with_users().await;
+    let actions = vec!["find", "insert", "update", "listCollections", "listIndexes"];
+    let privilege = doc! { "resource": { "db": "app", "collection": "" }, "actions": actions };
+    administer(&admin, doc! { "createRole": "narrow", "privileges": [privilege], "roles": [] }).await;
+    administer(&admin, doc! { "createUser": "narrow", "pwd": "s3cret", "roles": ["narrow"] }).await;
+    let url = url(&server, "narrow:s3cret@");
+    assert_eq!(connect(&url).await.guarantees().records_survive, Faults::NONE);
+    assert_ne!(connect(&(url + "&durable=true")).await.guarantees().records_survive, Faults::NONE);
+}
+
+#[tokio::test]
+#[ignore = "full tier"]
 async fn password_is_rotated_without_a_restart() {
     let (mut server, admin) = with_users().await;
     let password = Arc::new(Mutex::new("s3cret/@"));

@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use lock_core::{ErrorKind, Severity};
 use lock_testkit::fixture::{retry, secs};
-use lock_testkit::{Cluster as _, Maintenance, MongoDb, Server as _, eventually, wait_until};
+use lock_testkit::{Cluster as _, Maintenance, MongoDb, Server as _, equal, eventually, wait_until};
 use mongodb::bson::doc;
+use tokio::task::JoinSet;
 
-use crate::fixture::{LONG_TIMEOUTS, administer, assert_refused, connect, cycle, open, open_existing};
+use crate::fixture::{LONG_TIMEOUTS, administer, assert_refused, connect, connections_to, cycle, open, open_existing};
 
 const DEFAULT_TTL: Duration = secs(30);
 /// The store's page recommends this for a primary that fails without warning.
@@ -43,14 +44,40 @@ async fn leases_survive_a_killed_primary() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "full tier"]
 async fn leases_survive_a_frozen_primary_and_its_return() {
-    survives(FAILOVER_TTL, |set, primary| {
+    let mut set = MongoDb::start(3);
+    let primary = set.leader();
+    let url = set.url("app") + "?replicaSet=test";
+    let mut ports = set.ports();
+    let frozen_port = ports.remove(primary);
+    let operation = || {
         set.pause_one(primary);
-        await_successor(set, primary);
+        await_successor(&set, primary);
         // The other two must manage alone before it returns.
         set.command("app", r#"{"insert": "other", "documents": [{}], "writeConcern": {"w": "majority"}}"#);
+        wait_until("only a monitor for each of the three clients", || match connections_to(frozen_port) {
+            0..=3 => Ok(()),
+            count => Err(count),
+        });
         set.resume_one(primary);
-    })
-    .await;
+    };
+    Maintenance::new(ports).freezes(frozen_port).ttl(FAILOVER_TTL).run(|| open(&url), operation).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "full tier"]
+async fn handshakes_with_a_frozen_primary_are_closed() {
+    let mut set = MongoDb::start(3);
+    let primary = set.leader();
+    let port = set.ports()[primary];
+    // With this timeout, the driver finds the successor long before it gives up on the frozen member.
+    let locks = connect(&format!("mongodb://127.0.0.1:{port}/app?connect_timeout=40s")).await;
+    set.pause_one(primary);
+    let calls: JoinSet<_> = (0..10).map(|number| locks.lock(format!("name-{number}")).try_acquire()).collect();
+    calls.join_all().await;
+    cycle(&locks, "afterwards").await;
+    locks.close().await;
+    drop(locks);
+    eventually("no connection", async || equal(connections_to(port), 0)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

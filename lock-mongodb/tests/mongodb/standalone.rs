@@ -1,6 +1,6 @@
 //! Durability, outages and maintenance of one server.
 
-use lock_core::{ErrorKind, Fault, Faults, Locks};
+use lock_core::{ErrorKind, Fault, Locks};
 use lock_testkit::fixture::secs;
 use lock_testkit::{Maintenance, MongoDb, Proxy, Release, Server as _, eventually, free_port};
 use mongodb::bson::doc;
@@ -8,7 +8,7 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use crate::fixture::{
-    FAIL_POINTS, LONG_TIMEOUTS, administer, assert_refused, connect, cycle, open, open_existing, shared_server,
+    FAIL_POINTS, LONG_TIMEOUTS, administer, assert_refused, connect, connections_to, cycle, open, shared_server,
 };
 
 /// The write concerns with which the store takes and releases a lock, according to the server's profiler.
@@ -73,21 +73,11 @@ async fn wrong_address_gets_a_remedy() {
 
 #[tokio::test]
 #[ignore = "full tier"]
-async fn other_storage_engine_promises_nothing() {
+async fn engine_without_a_journal_is_refused() {
     // Later versions have such an engine only in the Enterprise edition.
     let server = Release::MongoDb50.select(|| MongoDb::start_with(&["--storageEngine", "ephemeralForTest"]));
-    administer(&server.url("app"), doc! { "create": "leasehold" }).await;
-    for database in ["app", "unused"] {
-        let url = format!("{}?{LONG_TIMEOUTS}", server.url(database));
-        assert_eq!(open_existing(&url).await.unwrap().guarantees().records_survive, Faults::NONE);
-        assert_ne!(open_existing(&(url + "&durable=true")).await.unwrap().guarantees().records_survive, Faults::NONE);
-    }
-}
-
-/// The open connections to this port, counted at their clients.
-fn connections_to(port: u16) -> usize {
-    let table = std::fs::read_to_string("/proc/net/tcp").unwrap();
-    table.matches(&format!(":{port:04X} 01 ")).count()
+    let url = format!("{}?{LONG_TIMEOUTS}", server.url("app"));
+    assert_refused(open(&url).await, ErrorKind::InvalidConfig, "cannot keep locks");
 }
 
 #[tokio::test(flavor = "multi_thread")]
