@@ -48,7 +48,7 @@ pub(super) struct Dialer {
     credentials: Option<CredentialsProvider>,
     accepted: LastAccepted<Option<(String, String)>>,
     has_tls: bool,
-    response_timeout: Duration,
+    pub(super) response_timeout: Duration,
 }
 
 /// A new client.

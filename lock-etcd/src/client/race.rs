@@ -1,9 +1,10 @@
-//! [`ConnectionRace`]: many attempts to connect, but only one login.
+//! [`ConnectionRace`]: many attempts to connect, but only one login at a time.
 
 use std::sync::Arc;
 
 use lock_core::{Error, ErrorKind, Result};
 use tokio::sync::{Mutex, Notify};
+use tokio::time::timeout;
 
 use super::connect::{Connection, Dialer};
 
@@ -11,7 +12,7 @@ use super::connect::{Connection, Dialer};
 ///
 /// A silent address gets a new attempt about every second, because it may lead to another server by then. A member
 /// that was only stalled answers them all, and each login would cost it a password hash and a Raft write. So the first
-/// attempt that is answered ends the others, and none starts while it logs in.
+/// attempt that is answered ends the others, and none starts until its login has ended or is overdue.
 #[derive(Default)]
 pub(super) struct ConnectionRace {
     answered: Notify,
@@ -32,9 +33,15 @@ impl ConnectionRace {
             () = other_is_answered => return Err(superseded()),
             reached = dialer.reach(&endpoint) => reached?,
         };
-        let Ok(_logging_in) = self.logging_in.try_lock() else { return Err(superseded()) };
+        let Ok(logging_in) = self.logging_in.try_lock() else { return Err(superseded()) };
         self.answered.notify_waiters();
-        dialer.finish_opening(reached, &endpoint).await
+        let mut opening = dialer.finish_opening(reached, &endpoint);
+        if let Ok(opened) = timeout(dialer.response_timeout, &mut opening).await {
+            return opened;
+        }
+        // A member with a stalled disk answers, but cannot log in. A load balancer may choose another one next time.
+        drop(logging_in);
+        opening.await
     }
 }
 

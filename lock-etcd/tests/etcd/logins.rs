@@ -1,14 +1,15 @@
 //! Users and roles change while locks are held.
 
-use std::process::Stdio;
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
+use etcd_client::{Client, ConnectOptions};
 use futures_util::future::join_all;
 use lock_conformance::{Rotation, survive_rotation};
 use lock_core::{Clock, ErrorKind, Locks, Registry, Space};
 use lock_etcd::EtcdDriver;
 use lock_testkit::fixture::openssl;
-use lock_testkit::{Etcd, bounded, eventually};
+use lock_testkit::{Etcd, Process, Proxy, Server as _, bounded, eventually};
 
 use crate::fixture::{ctl, secs, start_waiting};
 
@@ -151,4 +152,34 @@ async fn login_outlives_a_caller_that_gives_up() {
     etcd.member(0).proxy().delay(ROUND_TRIP / 2);
     assert_eq!(locks.inspect("job").await.unwrap_err().kind(), ErrorKind::TimedOut);
     eventually("a call with the new login", async || locks.inspect("job").await).await;
+}
+
+/// Behind a load balancer, a member with a stalled disk answers a new connection, but not its login.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "full tier"]
+async fn unanswered_login_does_not_prevent_the_next_connection() {
+    let etcd = Etcd::start_with(3, &["--bcrypt-cost", "4"]);
+    enable(&etcd);
+    let leader = etcd.leader();
+    let follower = (leader + 1) % 3;
+    let balancer = Proxy::to(etcd.ports()[follower]);
+    let url = format!("etcd://app:s3cret@127.0.0.1:{}/app", balancer.port());
+    let store = Registry::new().with(EtcdDriver).open(&url.parse().unwrap(), &Clock::system()).await.unwrap();
+    let guard = Locks::builder_of(store).ttl(secs(12)).build().lock("job").acquire().await.unwrap();
+    guard.renewed().await.unwrap();
+
+    balancer.hold_at("s3cret");
+    let pid = etcd.member(follower).process().id().to_string();
+    let stall = "-f -qq -o /dev/null -e trace=fdatasync -e inject=fdatasync:delay_enter=60000000 -p";
+    let _strace = Process::start(Command::new("strace").args(stall.split(' ')).arg(pid));
+    let root = ConnectOptions::new().with_user("root", "r00t");
+    let mut writer = Client::connect([&etcd.endpoints()[leader]], Some(root)).await.unwrap();
+    eventually("a login on the stalled member", async || {
+        writer.put("other", "", None).await.unwrap();
+        balancer.is_holding()
+    })
+    .await;
+    balancer.retarget_new(etcd.ports()[leader]);
+    balancer.forward();
+    guard.renewed().await.unwrap();
 }
