@@ -146,9 +146,12 @@ impl LockStore for AdvisoryStore {
         if held.has_leased_entry {
             return self.rows.wait(claim, held).await;
         }
+        let first_holder = self.connection_of(claim.name()).await?;
         loop {
             tokio::time::sleep(self.rows.context.client.config().poll_interval).await;
-            if self.connection_of(claim.name()).await?.is_none() {
+            let holder = self.connection_of(claim.name()).await?;
+            // A new holder may be leasehold's. The waiter must then join the queue before later callers do.
+            if holder.is_none() || holder != first_holder {
                 return Ok(());
             }
         }

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use lock_core::{Attempt, BreakMode, Claim, Clock, ErrorKind, LockStore, Locks, Registry, ReleaseOutcome, Space};
 use lock_mysql::MySqlDriver;
-use lock_testkit::{MariaDb, Process, equal, eventually};
+use lock_testkit::{MariaDb, Process, equal, eventually, wait_at_most, wait_until};
 
 use crate::fixture::{LONG_TTL, Table, grant, grant_eventually, name, session};
 
@@ -209,4 +209,30 @@ async fn idle_waiter_behind_existing_code_rarely_writes() {
 
     assert_eq!(other.ask("release_lock('idle waiter')"), "1");
     waiter.await.unwrap().unwrap().release().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn waiter_behind_existing_code_wakes_when_the_lock_changes_hands() {
+    let table = Table::new().await;
+    let store = open(&table).await;
+    let mut others = [Other::connect(&table.server), Other::connect(&table.server)];
+    assert_eq!(others[0].ask("get_lock('changing hands', 0)"), "1");
+    let claim = Claim::new(name("changing hands"), LONG_TTL);
+    let Attempt::Held(held) = store.request(&claim).await.unwrap() else { panic!("the named lock was ignored") };
+    let woken = tokio::spawn(async move { store.wait(&claim, &held).await });
+
+    // The successor waits in the server, so the lock is never free. A leasehold process would have a queue to join.
+    let waiting =
+        "select count(*) from information_schema.processlist where state = 'User lock' and info like '%hands%'";
+    wait_at_most(Duration::from_secs(30), "the end of the wait", || {
+        let [holder, successor] = &mut others;
+        std::thread::scope(|scope| {
+            scope.spawn(|| assert_eq!(successor.ask("get_lock('changing hands', 600)"), "1"));
+            wait_until("the successor", || equal(table.server.sql(waiting), "1"));
+            assert_eq!(holder.ask("release_lock('changing hands')"), "1");
+        });
+        others.reverse();
+        woken.is_finished()
+    });
+    woken.await.unwrap().unwrap();
 }
