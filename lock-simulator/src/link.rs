@@ -281,8 +281,12 @@ impl Link {
         // A watch has no timeout, so the waiter's next poll replaces it.
         let noticed_in = if verb == "watch" { scenario.ttl / 2 } else { fault.repair_time(timeout) };
         let first_backoff = Duration::from_millis(50);
-        if !timeline.strikes(fault.after_calls, noticed_in + first_backoff + scenario.step_time()) {
+        let repair_time = noticed_in + first_backoff + scenario.step_time();
+        if !timeline.strikes(fault.after_calls, repair_time) {
             return None;
+        }
+        if verb == "release" {
+            self.process.note_faulty_release(repair_time);
         }
         self.process.note(format!("has the only fault, in {verb}; it is over at {:.3?}", timeline.repaired_at()));
         self.process.refuse_until(timeline.now() + fault.reconnect_time);

@@ -39,6 +39,8 @@ pub(crate) enum Phase {
 
 #[derive(Default)]
 struct State {
+    /// How long the repair takes, if the run's single fault has struck one of its releases.
+    release_repair_time: Option<Duration>,
     phase: Phase,
     /// The number of pauses in progress, which may overlap.
     pauses: u32,
@@ -221,6 +223,20 @@ impl Process {
 
     pub(crate) fn note_giving_up(&self) {
         locked(&self.state).given_up.push(self.timeline.now());
+    }
+
+    pub(crate) fn note_faulty_release(&self, repair_time: Duration) {
+        locked(&self.state).release_repair_time = Some(repair_time);
+    }
+
+    /// Allows for a known limit: if `acquire_many` is cancelled while the release of its gate is unanswered, the
+    /// timeout of that release starts again.
+    pub(crate) fn note_cancelled_collector(&self) {
+        let Some(repair_time) = locked(&self.state).release_repair_time else { return };
+        let now = self.timeline.now();
+        if now < self.timeline.repaired_at() {
+            self.timeline.delay_repair_until(now + repair_time);
+        }
     }
 
     /// The number of waits that have ended without a lease since `time`.

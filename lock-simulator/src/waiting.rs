@@ -111,6 +111,9 @@ impl Waiting {
             None => {
                 self.process.note(format!("stops waiting for {}", self.wait.names[0]));
                 self.check_end();
+                if self.wait.leases_per_name() > 1 {
+                    self.process.note_cancelled_collector();
+                }
             }
         }
         None
