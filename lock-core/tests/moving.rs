@@ -247,6 +247,22 @@ async fn hold_of_a_permit_is_copied_once_and_broken_in_both_stores() {
     assert_eq!(blocked(&both).await, []);
 }
 
+#[tokio::test(start_paused = true)]
+async fn slowly_copied_hold_does_not_prevent_going_back() {
+    let Fleet { stores: [a, b], old, both, new } = Fleet::plain();
+    old.lock("report").hold_at_least(TTL * 10).acquire().await.unwrap().release().await.unwrap();
+    // Some stores test their server before the first grant.
+    let slow = Faulty::new(Arc::new(b));
+    slow.always(Call::Request, Disturbance::Delay(Duration::from_secs(3)));
+    let copier = Locks::builder_of(moving_store(Arc::new(a), slow)).build();
+    assert!(copier.carry_over(CarryOver::new()).await.unwrap().is_complete());
+
+    let remaining = async |locks: &Locks| locks.inspect("report").await.unwrap()[0].remaining;
+    assert!(remaining(&new).await >= remaining(&old).await);
+    let report = both.carry_over(CarryOver::new().back()).await.unwrap();
+    assert!(report.is_complete(), "{report:?}");
+}
+
 #[tokio::test]
 async fn fence_adopts_the_new_realm_without_admitting_a_stale_write() {
     let (Fleet { old, both, new, .. }, directory) = (Fleet::plain(), tempfile::tempdir().unwrap());

@@ -4,7 +4,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use std::thread;
 
-use lock_testkit::{MongoDb, Nats, PostgresServer, RedisServer};
+use lock_testkit::{MongoDb, Nats, PostgresServer, RedisServer, wait_until};
 
 use crate::command::sandbox::{CommandOutput, Sandbox, until, with_long_timeouts};
 
@@ -87,12 +87,13 @@ impl Fleet {
     fn follow(&self, block: &str) {
         let script = format!("set -e; leasehold() {{ \"$LEASEHOLD\" \"$@\"; }}\n{block}");
         let sandbox_store = self.sandbox.store();
-        let result = until("an exit code other than 75", || {
+        let result = wait_until("an exit code other than 75", || {
             let mut command =
                 self.sandbox.leasehold(&["run", "--store", &sandbox_store, "operator", "sh", "-c", &script]);
             command.env("OLD", &self.old).env("NEW", &self.new).env("DB", self.database.url());
             command.env("FENCE", "ledger.fence").env("PREFIX", "ledger");
-            Some(CommandOutput::of(command.output().unwrap())).filter(|result| result.code != Some(75))
+            let result = CommandOutput::of(command.output().unwrap());
+            if result.code == Some(75) { Err(result) } else { Ok(result) }
         });
         assert_eq!(result.code, Some(0), "{block}: {result:?}");
     }

@@ -162,9 +162,12 @@ impl Pass<'_> {
         let limits = store.guarantees().limits;
         let ttl = DEFAULT_TTL.min(limits.longest_ttl.unwrap_or(Duration::MAX));
         let claim = claim_for_copy(name, hold, ttl);
+        let end = self.moving.clock.now().after(remaining);
         let Attempt::Granted(lease) = store.request(&claim).await? else { return Ok(false) };
         // With its token, a late release spares a later lease of the same holder.
         claim.set_token(lease.token.as_ref().map(FencingToken::number));
+        // The request can take seconds. A copy that outlasted its original by that much would hold up a move back.
+        let remaining = self.moving.clock.until(end);
         let length = remaining.min(limits.longest_hold.unwrap_or(Duration::MAX));
         store.release(&claim, length).await?;
         Ok(length == remaining)
