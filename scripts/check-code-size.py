@@ -17,12 +17,13 @@ ROOT = Path(__file__).resolve().parent.parent
 # After a deliberate change, copy the new size from the output.
 MEASURED = {
     "lock-cas": 122,
-    "lock-cli": 55501,
+    "lock-cli": 65370,
     "lock-consul": 2095,
     "lock-core": 5652,
     "lock-etcd": 2727,
     "lock-fence": 117,
     "lock-kubernetes": 2123,
+    "lock-mongodb": 1925,
     "lock-mysql": 1741,
     "lock-nats": 2529,
     "lock-object-store": 3622,

@@ -21,5 +21,7 @@ fn main() -> ExitCode {
     let controls =
         ServerControls { start, restart: MongoDb::restart, pause: MongoDb::pause, resume: MongoDb::resume, url };
     let registry = Registry::new().with(MongoDbDriver);
-    lock_conformance::run(SharedServer::new(registry, controls, Duration::from_secs(2), FINDING_CODES))
+    // This also scales the time limit of a case. Three members sync each write, and elect for 10 s after each crash.
+    let ttl = Duration::from_secs(if lock_testkit::is_full_tier() { 6 } else { 3 });
+    lock_conformance::run(SharedServer::new(registry, controls, ttl, FINDING_CODES))
 }
