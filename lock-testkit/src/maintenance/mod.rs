@@ -65,7 +65,7 @@ impl Maintenance {
     }
 
     /// For an operation that freezes the server on this further port, which then cannot close the sockets of clients
-    /// that have left. Its connections are counted only at the start, since they may move to the other servers.
+    /// that have left. Those are not counted. The limit stays that of all servers, since its clients move to the others.
     pub fn freezes(self, port: u16) -> Maintenance {
         Maintenance { frozen_port: Some(port), ..self }
     }
@@ -107,8 +107,8 @@ impl Maintenance {
             retried("a turn before the operation", async || contest.take_turn(locks).await).await;
         }
 
-        let initial_connections = connections::count(&self.ports) + connections::count(self.frozen_port.as_slice());
-        let connection_limit = initial_connections + SPARE_CONNECTIONS * self.ports.len();
+        let all_ports = [self.ports.as_slice(), self.frozen_port.as_slice()].concat();
+        let connection_limit = connections::count(&all_ports) + SPARE_CONNECTIONS * all_ports.len();
         let count_connections = async {
             loop {
                 let count = connections::count(&self.ports);
