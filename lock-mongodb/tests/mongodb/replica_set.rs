@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use lock_core::{ErrorKind, Severity};
 use lock_testkit::fixture::{retry, secs};
-use lock_testkit::{Cluster as _, Maintenance, MongoDb, Server as _, equal, eventually, wait_until};
+use lock_testkit::{Cluster as _, Maintenance, MongoDb, Release, Server as _, equal, eventually, wait_until};
 use mongodb::bson::doc;
 use tokio::task::JoinSet;
 
@@ -47,8 +47,15 @@ async fn leases_survive_a_frozen_primary_and_its_return() {
     let mut set = MongoDb::start(3);
     let primary = set.leader();
     let url = set.url("app") + "?replicaSet=test";
-    let mut ports = set.ports();
-    let frozen_port = ports.remove(primary);
+    let ports = set.ports();
+    let frozen_port = ports[primary];
+    // The scenario would count at the servers, but a frozen one cannot close the sockets of clients that have left.
+    let counter = tokio::spawn(async move {
+        // Each of three clients can have two pools, with ten connections and three monitors each.
+        while ports.iter().map(|&port| connections_to(port)).sum::<usize>() <= 3 * 2 * 13 {
+            tokio::time::sleep(secs(1)).await;
+        }
+    });
     let operation = || {
         set.pause_one(primary);
         await_successor(&set, primary);
@@ -60,7 +67,11 @@ async fn leases_survive_a_frozen_primary_and_its_return() {
         });
         set.resume_one(primary);
     };
-    Maintenance::new(ports).freezes(frozen_port).ttl(FAILOVER_TTL).run(|| open(&url), operation).await;
+    // As on the store's page: the oldest version takes longer to resume writes.
+    let ttl = if Release::selected(&[Release::MongoDb50]).is_some() { secs(120) } else { FAILOVER_TTL };
+    Maintenance::new([]).ttl(ttl).run(|| open(&url), operation).await;
+    assert!(!counter.is_finished(), "the clients had more connections than two full pools each");
+    counter.abort();
 }
 
 #[tokio::test(flavor = "multi_thread")]

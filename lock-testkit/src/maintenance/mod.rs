@@ -29,7 +29,6 @@ const SPARE_CONNECTIONS: usize = 12;
 #[must_use = "the scenario does nothing until `run` is awaited"]
 pub struct Maintenance {
     ports: Vec<u16>,
-    frozen_port: Option<u16>,
     ttl: Duration,
     keeps_leases: bool,
     keeps_realm: bool,
@@ -40,7 +39,7 @@ impl Maintenance {
     /// Creates the scenario for servers on these loopback ports, with a TTL of 20 seconds.
     pub fn new(ports: impl IntoIterator<Item = u16>) -> Maintenance {
         let (ports, ttl) = (ports.into_iter().collect(), Duration::from_secs(20));
-        Maintenance { ports, frozen_port: None, ttl, keeps_leases: true, keeps_realm: true, keeps_new_grants: true }
+        Maintenance { ports, ttl, keeps_leases: true, keeps_realm: true, keeps_new_grants: true }
     }
 
     /// Sets the TTL, which must be well above the interruption that the operation causes.
@@ -62,12 +61,6 @@ impl Maintenance {
     /// turns only before and after the operation.
     pub fn may_lose_new_grants(self) -> Maintenance {
         Maintenance { keeps_new_grants: false, ..self }
-    }
-
-    /// For an operation that freezes the server on this further port, which then cannot close the sockets of clients
-    /// that have left. Those are not counted. The limit stays that of all servers, since its clients move to the others.
-    pub fn freezes(self, port: u16) -> Maintenance {
-        Maintenance { frozen_port: Some(port), ..self }
     }
 
     /// Runs the scenario. `open` connects as a new process would. `operation` runs on its own thread and
@@ -107,8 +100,7 @@ impl Maintenance {
             retried("a turn before the operation", async || contest.take_turn(locks).await).await;
         }
 
-        let all_ports = [self.ports.as_slice(), self.frozen_port.as_slice()].concat();
-        let connection_limit = connections::count(&all_ports) + SPARE_CONNECTIONS * all_ports.len();
+        let connection_limit = connections::count(&self.ports) + SPARE_CONNECTIONS * self.ports.len();
         let count_connections = async {
             loop {
                 let count = connections::count(&self.ports);
