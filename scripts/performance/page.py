@@ -82,8 +82,11 @@ def rate_table(rows: list[Row]) -> str:
     lines = []
     for store, own in grouped(select(rows, client="leasehold"), "store_title").items():
         columns = [find(own, processes=size) for size in SIZES] + [find(own, part=part) for part in CYCLES.values()]
-        lines.append([store, *(median(row, "rate", count) for row in columns)])
-    return table(["Store", *(f"{size} processes" for size in SIZES), *CYCLES], lines)
+        # The proxy is calibrated once for each store, before its first workload.
+        round_trip = own[0].get("round_trip_ms")
+        delay = tenths(round_trip) if round_trip else MISSING
+        lines.append([store, delay, *(median(row, "rate", count) for row in columns)])
+    return table(["Store", "Round trip, ms", *(f"{size} processes" for size in SIZES), *CYCLES], lines)
 
 
 def idle_table(rows: list[Row]) -> str:
@@ -256,7 +259,7 @@ def idle_fields(run: dict[str, Any], rows: list[Row]) -> dict[str, str]:
         "idle_commit": run["commit"] or "unknown",
         "idle_build": "debug" if run["debug"] else "release",
         "idle_machine": machine(run),
-        "idle_load": span([load for row in rows for load in values(row, "load")], count, "").rstrip(),
+        "idle_load": span([load for row in rows for load in values(row, "load")], tenths, "").rstrip(),
     }
 
 
