@@ -270,10 +270,14 @@ async fn answer(cx: &Context, claim: &Claim, entry: &Entry, mut view: View) -> R
     let checked =
         if is_granted { Ok(()) } else { check_entries(&entry.range, view.head.iter().chain(&view.predecessor)) };
     let attempt = to_attempt(cx, claim, entry, &view);
-    // The core withdraws neither a rejected request nor a failed try. A dedicated lease would stay for its whole TTL.
-    let has_unused_lease = !is_granted && !claim.queues() && entry.lease.shared.is_none();
-    if checked.is_err() || has_unused_lease {
-        discard(cx, claim).await?;
+    // The core withdraws neither a rejected request nor a failed try. The key of an overtaken try would become a
+    // holder, and a dedicated lease would stay for its whole TTL.
+    let has_key = view.owned(entry).is_some();
+    let is_failed_try = !is_granted && !claim.queues();
+    let leaves_something = has_key || entry.lease.shared.is_none();
+    if checked.is_err() || (is_failed_try && leaves_something) {
+        // A failure is in doubt, so that the core withdraws the key.
+        discard(cx, claim).await.map_err(|error| Failure::from(error).in_doubt_if(has_key).error)?;
     }
     checked?;
     Ok(attempt)

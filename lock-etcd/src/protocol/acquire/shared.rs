@@ -16,10 +16,6 @@ use crate::layout::record::is_reader;
 use crate::protocol::Context;
 use crate::protocol::claim::Entry;
 
-/// The maximum number of attempts to enter without waiting. After being overtaken this often, a claim treats the name
-/// as held.
-const MAX_TRIES: usize = 32;
-
 /// The maximum number of older permits that are counted. A claim with more ahead waits until they are fewer.
 const MAX_COUNTED_PERMITS: i64 = 4_096;
 
@@ -28,10 +24,9 @@ const MAX_COUNTED_BLOCKERS: i64 = 32;
 
 /// Creates the entry if it is admitted, or at the end of the queue if the claim `queues`.
 ///
-/// A transaction cannot count keys and then write. So it admits the entry if no blocking key was written after the
-/// revision `seen`, at which it would have been admitted. The first attempt uses revision 0, so a free name takes one
-/// round trip, as does a reader that joins other readers. Each attempt is idempotent, and writes nothing after a
-/// withdrawal.
+/// A free name takes one round trip, as does a reader that joins other readers. A try that sees no room writes nothing.
+/// One that sees room enters the queue like a waiter, so that simultaneous tries do not defeat each other. If others
+/// have taken the room by then, the caller must withdraw the entry.
 pub(super) async fn enter(
     cx: &Context,
     permit: &Permit,
@@ -39,40 +34,50 @@ pub(super) async fn enter(
     entry: &mut Entry,
     queues: bool,
 ) -> Result<View, Failure> {
-    let may_enter = vec![absent(&entry.key), absent(&cx.keys.tombstone(entry.lease.id, claim.holder()))];
-    let mut seen = 0;
-    let mut tries = 0;
-    loop {
-        tries += 1;
-        // An empty range counts as a key of revision 0.
-        let is_unchanged = |(from, end)| Compare::mod_revision(from, CompareOp::Less, seen + 1).with_range(end);
-        let admitted = may_enter.iter().cloned().chain(blocking_ranges(entry).into_iter().map(is_unchanged));
-        let create = |value| put(&entry.key, value, entry.lease.id);
-        let otherwise = if queues {
-            let enqueue = and_read_queue(create(&entry.value_if_queued), entry);
-            vec![TxnOp::txn(txn(may_enter.clone(), enqueue, [get(&entry.key)]))]
-        } else {
-            and_read_queue(get(&entry.key), entry)
-        };
-        let request = txn(Vec::from_iter(admitted), [create(&entry.value_if_free)], otherwise);
-        let reply = cx.send_request(claim, entry, request).await?.flatten();
-        let view = parse(entry, &reply)?;
-        if let Some(own) = view.owned(entry) {
-            let is_new = matches!(reply.ops[..], [Put(_), ..]);
-            if is_new {
-                return Ok(view);
-            }
-            // An earlier request, whose reply was lost, created the key. Its position decides whether it is admitted.
-            entry.create_revision = own.create_revision;
-            return read_position(cx, permit, entry).await;
-        }
-        let has_room = view.is_admitted == Some(true);
-        let should_retry = has_room && !claim.queues() && tries < MAX_TRIES;
-        if !should_retry {
-            return Ok(view);
-        }
-        seen = view.revision;
+    let view = create(cx, permit, claim, entry, 0, queues).await?;
+    let has_room = view.owned(entry).is_none() && view.is_admitted == Some(true);
+    if has_room && !claim.queues() {
+        return create(cx, permit, claim, entry, view.revision, true).await;
     }
+    Ok(view)
+}
+
+/// Sends one transaction that may create the entry. It is idempotent, and writes nothing after a withdrawal.
+///
+/// A transaction cannot count keys and then write. So it admits the entry if no blocking key was written after the
+/// revision `seen`, at which it would have been admitted; revision 0 requires that there is none. Otherwise it reads
+/// the queue, after appending the entry if it `queues`.
+async fn create(
+    cx: &Context,
+    permit: &Permit,
+    claim: &Claim,
+    entry: &mut Entry,
+    seen: i64,
+    queues: bool,
+) -> Result<View, Failure> {
+    let may_enter = vec![absent(&entry.key), absent(&cx.keys.tombstone(entry.lease.id, claim.holder()))];
+    // An empty range counts as a key of revision 0.
+    let is_unchanged = |(from, end)| Compare::mod_revision(from, CompareOp::Less, seen + 1).with_range(end);
+    let mut admitted = may_enter.clone();
+    admitted.extend(blocking_ranges(entry).into_iter().map(is_unchanged));
+    let write = |value| put(&entry.key, value, entry.lease.id);
+    let otherwise = if queues {
+        let enqueue = and_read_queue(write(&entry.value_if_queued), entry);
+        vec![TxnOp::txn(txn(may_enter, enqueue, [get(&entry.key)]))]
+    } else {
+        and_read_queue(get(&entry.key), entry)
+    };
+    let request = txn(admitted, [write(&entry.value_if_free)], otherwise);
+    let reply = cx.send_request(claim, entry, request).await?.flatten();
+    let view = parse(entry, &reply)?;
+    let is_new = matches!(reply.ops[..], [Put(_), ..]);
+    if !is_new && let Some(own) = view.owned(entry) {
+        // An earlier request, whose reply was lost, created the key. Its position decides whether it is admitted.
+        entry.create_revision = own.create_revision;
+        // A failure is in doubt, so that the core withdraws the key.
+        return read_position(cx, permit, entry).await.map_err(|failed| failed.in_doubt_if(true));
+    }
+    Ok(view)
 }
 
 /// Reads the queue position of an existing entry.
@@ -114,7 +119,7 @@ fn and_read_queue(own: TxnOp, entry: &Entry) -> Vec<TxnOp> {
     ops
 }
 
-/// Builds the view from the reply to a transaction of [`enter`] or [`read_position`].
+/// Builds the view from the reply to a transaction of [`create`] or [`read_position`].
 fn parse(entry: &Entry, reply: &TxnReply) -> Result<View> {
     let written = |value| entry.key_with(value, reply.revision);
     let mut view = View { is_admitted: Some(false), awaited_changes: 1, ..View::new(reply.revision, reply.key(0)) };

@@ -1,10 +1,10 @@
-//! Callers that take several permits share a semaphore with those that take one.
+//! Semaphores with simultaneous tries, and with callers of several permits.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use leasehold::Locks;
+use leasehold::{Locks, Space};
 use lock_testkit::WAIT_TIMEOUT;
 use store_tests::fixture::{Fixture, Needs};
 use tokio::task::JoinSet;
@@ -52,4 +52,37 @@ async fn weighted_callers_neither_exceed_the_limit_nor_starve(store: &str) {
         });
     }
     callers.join_all().await;
+}
+
+per_store!(simultaneous_tries_get_exactly_the_free_permits:
+    etcd,
+    postgres,
+    redis,
+    sqlite,
+    zk,
+    #[ignore = "full tier"] consul,
+    #[ignore = "full tier"] kubernetes,
+    #[ignore = "full tier"] mongodb,
+    #[ignore = "full tier"] mysql,
+    #[ignore = "full tier"] nats,
+    #[ignore = "full tier"] s3
+);
+
+async fn simultaneous_tries_get_exactly_the_free_permits(store: &str) {
+    let deployment = Fixture::of(store).make(Needs::OnlyData);
+    deployment.init().await;
+    let locks = Locks::builder_of(deployment.open().await).call_timeout(WAIT_TIMEOUT).build();
+    let semaphore = locks.semaphore("uploads", 100).ttl(Duration::from_secs(60));
+    let mut permits = Vec::new();
+    for expected in [64, 100] {
+        let tries: JoinSet<_> = (0..64).map(|_| semaphore.try_acquire()).collect();
+        for tried in tries.join_all().await {
+            permits.extend(tried.unwrap());
+        }
+        assert_eq!(permits.len(), expected);
+        assert_eq!(locks.inspect_in(Space::Permits, "uploads").await.unwrap().len(), expected);
+        assert_eq!(locks.waiters_in(Space::Permits, "uploads").await.unwrap(), []);
+    }
+    drop(permits);
+    locks.close().await;
 }
