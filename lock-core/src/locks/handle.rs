@@ -8,6 +8,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use super::candidates::Candidates;
+use super::overdue::GateReadings;
 use super::settings::{Alternatives, Defaults};
 use crate::contract::refusal;
 use crate::engine::{Engine, Phase};
@@ -21,6 +22,7 @@ pub(crate) struct EngineHandle {
     /// Each task that runs work to completion holds a receiver.
     tasks: watch::Sender<()>,
     candidates: Candidates,
+    gate_readings: GateReadings,
 }
 
 impl EngineHandle {
@@ -31,6 +33,7 @@ impl EngineHandle {
             alternatives,
             tasks: watch::Sender::new(()),
             candidates: Candidates::default(),
+            gate_readings: GateReadings::default(),
         }
     }
 
@@ -40,6 +43,10 @@ impl EngineHandle {
 
     pub(crate) fn defaults(&self) -> Defaults {
         self.defaults
+    }
+
+    pub(super) fn gate_readings(&self) -> &GateReadings {
+        &self.gate_readings
     }
 
     pub(super) fn candidates(&self) -> &Candidates {

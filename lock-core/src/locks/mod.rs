@@ -7,7 +7,7 @@
 //! | `description`, `options` | how it is acquired and held, the same for all of them |
 //! | `acquisition`, `step` | from a description to a guard, as one step of a call |
 //! | `guard`, `fenced`, `multi`, `held_lease` | guards, and the lease that each has |
-//! | `permits`, `gate` | several permits of one semaphore |
+//! | `permits`, `gate`, `overdue` | several permits of one semaphore |
 //! | `detached` | leases without a guard |
 //! | `upkeep` | background work that only some leases need |
 //! | `validity`, `sequencer` | how long a lease is valid, and its proof |
@@ -46,6 +46,7 @@ mod maybe_ran;
 pub(crate) mod multi;
 mod observer;
 pub(crate) mod options;
+mod overdue;
 mod permits;
 mod reentrant;
 mod reentry;

@@ -5,10 +5,12 @@
 //! Callers that take one permit ignore the gate. They cannot starve the collector, which queues like them and keeps
 //! what it has.
 //!
-//! The gate serves one caller at a time, so a call tries without it if that passes nobody; see [`Ahead`].
+//! The gate serves one caller at a time, in about three round trips, so a call also tries once without it. That try
+//! can pass the gate's waiters, so [overdue](super::overdue) ones get a head start; see [`UngatedTry`].
 
 use std::future::{pending, poll_fn};
 use std::num::NonZeroU32;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
@@ -25,6 +27,7 @@ use super::handle::EngineHandle;
 use super::leases::HasLeases as _;
 use super::multi::MultiGuard;
 use super::options::LockOptions;
+use super::overdue::HEAD_START;
 use super::step::{CallStart, Role, Step};
 use crate::engine::{Phase, ReleaseWait};
 use crate::erased;
@@ -50,15 +53,23 @@ struct Progress {
     blocked: Notify,
 }
 
-/// Whom a try without the gate could pass.
-enum Ahead {
-    /// The call tries at once.
-    Nobody,
-    /// The gate's holder, whom the store's queue for the permits protects, and these waiters for the gate. The call
-    /// waits behind them. The gate can be busy while permits are free, so it tries at its limit if they have all gone.
-    Queued(Vec<HeldBy>),
-    /// The store has no queue, or it was not read. The call never tries.
-    Unknown,
+/// When a call makes its one try without the gate.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum UngatedTry {
+    /// No waiter is overdue. The store's queue for the permits protects the gate's holder.
+    AtOnce,
+    /// A waiter is overdue. The call queues behind it, and tries if it is still waiting after the [`HEAD_START`].
+    AfterHeadStart,
+    /// A try could starve or obstruct another call, or the call needs no gate anyway.
+    Never,
+}
+
+/// How a call's wait for the gate has ended.
+enum Entry<P: Held> {
+    /// The call may collect its permits. It holds the gate, unless it needs only one.
+    Collect(Option<Permit>),
+    /// The try without the gate got all permits.
+    Served(MultiGuard<P>),
 }
 
 impl Permits {
@@ -76,58 +87,105 @@ impl Permits {
 
     pub(super) async fn acquire<P: Held + Send + Sync + 'static>(self) -> Result<MultiGuard<P>> {
         let started = CallStart::now(&self.owner.engine().clock);
-        let limit = self.options.wait;
-        // Two calls that each want more than half can never both succeed. Without the gate, both could get a part.
-        let fits_twice = self.count <= self.share.limit() / 2;
-        let mut ahead = Ahead::Unknown;
-        if self.count > 1 && fits_twice {
-            match self.look_ahead().await {
-                Ok(found) => ahead = found,
-                Err(error) if error.is_retryable() && started.has_reached(limit) => return Err(final_error(error)),
-                // The gate needs no read, and its request reports any error that matters.
-                Err(_) => {}
-            }
-        }
-        let has_time = !started.has_reached(limit);
-        let tries_first = match &ahead {
-            Ahead::Nobody => true,
-            Ahead::Queued(waiters) => waiters.is_empty() && !has_time,
-            Ahead::Unknown => false,
+        let mut gate = match self.enter(started).await? {
+            Entry::Collect(gate) => gate,
+            Entry::Served(permits) => return Ok(self.start_times(permits)),
         };
-        if tries_first && let Some(permits) = self.try_without_gate(started).await? {
-            return Ok(permits);
-        }
         loop {
-            let gate = match self.acquire_gate(started).await {
-                Ok(gate) => MultiGuard::join(gate),
-                Err(error) => {
-                    if has_time && is_busy(&error) && self.has_outlasted(&ahead).await? {
-                        return self.try_without_gate(started).await?.ok_or(error);
-                    }
-                    return Err(error);
-                }
-            };
-            let must_restart = async {
-                // Another caller may be collecting by now.
-                gate.lost().await;
-                // After the limit, the pending requests finish, so that an outage is reported as one.
-                if started.has_reached(limit) {
-                    pending::<()>().await;
-                }
-            };
-            let collected = tokio::select! {
-                biased;
-                collected = self.collect(started) => collected?,
-                // The gate is released in the background, because the store may not be answering.
-                () = must_restart => continue,
-            };
-            // Awaited, so that the process may exit as soon as it has released the permits.
-            let _ = gate.leases().release(ReleaseWait::FirstAttempt).await;
-            match collected {
-                Some(permits) if permits.is_valid() => return Ok(self.start_times(permits)),
-                _ if started.has_reached(limit) => return Err(self.contended(None)),
-                _ => {}
+            if let Some(permits) = self.take_turn(gate, started).await? {
+                return Ok(self.start_times(permits));
             }
+            gate = self.acquire_gate(started).await?;
+        }
+    }
+
+    /// Makes the call's try without the gate, and waits for the gate unless the try succeeds.
+    async fn enter<P: Held + Send + 'static>(&self, started: CallStart<'_>) -> Result<Entry<P>> {
+        let limit = self.options.wait;
+        let ungated = match self.look_ahead().await {
+            Ok(ungated) => ungated,
+            Err(error) if error.is_retryable() && started.has_reached(limit) => return Err(final_error(error)),
+            // The gate needs no read, and its request reports any error that matters.
+            Err(_) => UngatedTry::Never,
+        };
+        match ungated {
+            UngatedTry::AtOnce => {
+                if let Some(permits) = self.try_without_gate(started).await? {
+                    return Ok(Entry::Served(permits));
+                }
+            }
+            // Like `try_acquire`, a call that does not wait passes no overdue waiter.
+            UngatedTry::AfterHeadStart if limit == Some(Duration::ZERO) => {}
+            UngatedTry::AfterHeadStart => return self.queue_then_try(started).await,
+            UngatedTry::Never => {}
+        }
+        Ok(Entry::Collect(self.acquire_gate(started).await?))
+    }
+
+    /// Waits for the gate, and tries without it after the head start. The call keeps its place during the try.
+    async fn queue_then_try<P: Held + Send + 'static>(&self, started: CallStart<'_>) -> Result<Entry<P>> {
+        let clock = &self.owner.engine().clock;
+        // A short limit must leave time for the try.
+        let head_start = match started.time_left(self.options.wait) {
+            Some(time_left) => HEAD_START.min(time_left / 2),
+            None => HEAD_START,
+        };
+        let mut waiting = pin!(self.acquire_gate(started));
+        tokio::select! {
+            biased;
+            gate = &mut waiting => return Ok(Entry::Collect(gate?)),
+            () = clock.sleep_until(clock.now().after(head_start)) => {}
+        }
+
+        let mut trying = pin!(self.try_without_gate(started));
+        let waited = tokio::select! {
+            biased;
+            waited = &mut waiting => waited,
+            tried = &mut trying => match tried? {
+                Some(permits) => return Ok(Entry::Served(permits)),
+                None => return Ok(Entry::Collect(waiting.await?)),
+            },
+        };
+        // The wait has ended first. The try is finished, because the store may already have granted its permits.
+        match waited {
+            Ok(gate) => {
+                let Some(permits) = trying.await? else { return Ok(Entry::Collect(gate)) };
+                // The gate is released in the background, like the place of a call that is served while it waits.
+                Ok(Entry::Served(permits))
+            }
+            Err(error) if is_busy(&error) => trying.await?.map(Entry::Served).ok_or(error),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Collects the permits, and releases the gate. Returns `None` if the call must queue for the gate again.
+    async fn take_turn<P: Held + Send + Sync + 'static>(
+        &self,
+        gate: Option<Permit>,
+        started: CallStart<'_>,
+    ) -> Result<Option<MultiGuard<P>>> {
+        let limit = self.options.wait;
+        let gate = MultiGuard::join(gate);
+        let must_restart = async {
+            // Another caller may be collecting by now.
+            gate.lost().await;
+            // After the limit, the pending requests finish, so that an outage is reported as one.
+            if started.has_reached(limit) {
+                pending::<()>().await;
+            }
+        };
+        let collected = tokio::select! {
+            biased;
+            collected = self.collect(started) => collected?,
+            // The gate is released in the background, because the store may not be answering.
+            () = must_restart => return Ok(None),
+        };
+        // Awaited, so that the process may exit as soon as it has released the permits.
+        let _ = gate.leases().release(ReleaseWait::FirstAttempt).await;
+        match collected {
+            Some(permits) if permits.is_valid() => Ok(Some(permits)),
+            _ if started.has_reached(limit) => Err(self.contended(None)),
+            _ => Ok(None),
         }
     }
 
@@ -143,12 +201,20 @@ impl Permits {
             Err(error) if error.is_retryable() && !started.has_reached(limit) => return Ok(None),
             Err(error) => return Err(final_error(error)),
         };
-        let is_complete = permits.guards().len() == self.count as usize && permits.is_valid();
-        Ok(if is_complete { Some(self.start_times(permits)) } else { None })
+        Ok(if self.is_complete(&permits) { Some(permits) } else { None })
     }
 
-    /// Reads who holds the gate or waits for it.
-    async fn look_ahead(&self) -> Result<Ahead> {
+    fn is_complete<P: Held>(&self, permits: &MultiGuard<P>) -> bool {
+        permits.guards().len() == self.count as usize && permits.is_valid()
+    }
+
+    /// Reads who holds the gate or waits for it, and decides when the call tries without it.
+    async fn look_ahead(&self) -> Result<UngatedTry> {
+        // Two calls that each want more than half can never both succeed. Without the gate, both could get a part.
+        let fits_twice = self.count <= self.share.limit() / 2;
+        if self.count == 1 || !fits_twice {
+            return Ok(UngatedTry::Never);
+        }
         // A store without permits must not be asked about them.
         self.owner.require_offers(self.share.needs())?;
         let engine = self.owner.engine();
@@ -157,34 +223,20 @@ impl Permits {
         let has_queue = engine.store.guarantees().waiting == WaitStyle::Queued;
         let has_local_waiters = |name: &LockName| engine.queues.has_waiters(name, Space::Permits);
         if !has_queue && (has_local_waiters(&self.name) || has_local_waiters(&gate)) {
-            return Ok(Ahead::Unknown);
+            return Ok(UngatedTry::Never);
         }
 
+        let sent = engine.clock.now();
         let holders = engine.bounded(Verb::Inspect, engine.store.inspect(&gate, Space::Permits));
         let waiters = engine.bounded(Verb::Inspect, engine.store.waiters(&gate, Space::Permits));
         let (holders, waiters) = self.until_closed(Box::pin(try_join(holders, waiters))).await?;
-        if holders.is_empty() && waiters.is_empty() {
-            Ok(Ahead::Nobody)
-        } else if has_queue {
-            Ok(Ahead::Queued(waiters))
-        } else {
-            Ok(Ahead::Unknown)
+        if !has_queue {
+            // Such a store keeps no freed permit for the gate's holder, so tries could starve it.
+            let is_idle = holders.is_empty() && waiters.is_empty();
+            return Ok(if is_idle { UngatedTry::AtOnce } else { UngatedTry::Never });
         }
-    }
-
-    /// True if this call queued behind others, and none of them still waits for the gate.
-    async fn has_outlasted(&self, ahead: &Ahead) -> Result<bool> {
-        let Ahead::Queued(earlier) = ahead else { return Ok(false) };
-        if earlier.is_empty() {
-            return Ok(true);
-        }
-        let waiters = match self.look_ahead().await.map_err(final_error)? {
-            Ahead::Nobody => return Ok(true),
-            Ahead::Queued(waiters) => waiters,
-            Ahead::Unknown => return Ok(false),
-        };
-        let is_earlier = |waiter: &HeldBy| earlier.iter().any(|by| by.holder == waiter.holder);
-        Ok(!waiters.iter().any(is_earlier))
+        let has_overdue_waiter = self.owner.gate_readings().record(&gate, sent, &waiters);
+        Ok(if has_overdue_waiter { UngatedTry::AfterHeadStart } else { UngatedTry::AtOnce })
     }
 
     /// Tries all the permits together, and returns those that were granted.
@@ -245,7 +297,27 @@ impl Permits {
     }
 
     pub(super) async fn try_acquire<P: Held + Send + Sync + 'static>(self) -> Result<Option<MultiGuard<P>>> {
-        // Without the gate, two tries could each take a part of the free permits, and both fail.
+        let ungated = match self.look_ahead().await {
+            Ok(ungated) => ungated,
+            Err(error) if error.is_retryable() => return Err(error),
+            // The gate needs no read, and its request reports any error that matters.
+            Err(_) => UngatedTry::Never,
+        };
+        if ungated == UngatedTry::AtOnce {
+            let permits = self.try_each::<P>(Step::of_try(Role::Part)).await?;
+            if self.is_complete(&permits) {
+                return Ok(Some(self.start_times(permits)));
+            }
+            if permits.guards().is_empty() {
+                return Ok(None);
+            }
+            // Simultaneous tries may each have taken a part of the free permits, so they try again in turn.
+            let _ = permits.leases().release(ReleaseWait::FirstAttempt).await;
+        }
+        self.try_with_gate().await
+    }
+
+    async fn try_with_gate<P: Held + Send + Sync + 'static>(&self) -> Result<Option<MultiGuard<P>>> {
         let mut gate = None;
         if self.count > 1 {
             gate = self.try_gate().await?;

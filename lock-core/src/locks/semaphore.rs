@@ -94,9 +94,10 @@ impl<G: Guard> Semaphore<G> {
 
     /// Acquires `count` permits, all or none. The wait limit applies to the whole call.
     ///
-    /// Callers that have to wait take turns, so they cannot deadlock, and a new call queues behind them. Otherwise it
-    /// takes free permits at once. Callers of one permit can overtake a call until its turn begins, so it is served
-    /// less often than they are, but is not starved.
+    /// Callers that have to wait take turns, so they cannot deadlock. A call for up to half of the permits also tries
+    /// once to take free permits out of turn. It tries at once, unless another call has waited half a second for its
+    /// turn; it then queues, and tries after a quarter of a second. Callers of one permit can overtake a call until its
+    /// turn begins, so it is served less often than they are, but is not starved.
     /// The turn is a permit of the semaphore `NAME.leasehold-gate`, which listings and metrics leave out.
     ///
     /// Simultaneous callers that do not fit together can each get a part of the free permits. They release it, and take
@@ -134,8 +135,9 @@ impl<G: Guard> Semaphore<G> {
 
     /// Acquires `count` permits if that many are free. Otherwise returns `None` and holds none of them.
     ///
-    /// It never waits for a permit. It lets a concurrent call for several permits finish first, for at most the call
-    /// timeout.
+    /// It never waits for a permit. It lets concurrent calls for several permits finish first, for at most the call
+    /// timeout, if one of them has waited for half a second, if it got only a part of its permits, or if it wants more
+    /// than half of all.
     ///
     /// # Errors
     ///

@@ -16,3 +16,4 @@ mod rw_locks;
 mod scoped;
 mod semaphore_rules;
 mod semaphores;
+mod ungated_tries;

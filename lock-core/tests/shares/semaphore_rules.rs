@@ -1,5 +1,5 @@
-//! On a healthy store, a semaphore refuses a caller only if its permits are held or owed to an earlier waiter, and a new
-//! call does not pass one that is waiting.
+//! On a healthy store, a semaphore refuses a caller only if its permits are held or owed to an earlier waiter, and equal
+//! workers get equal turns.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -150,8 +150,8 @@ async fn equal_workers_get_equal_turns() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn new_call_takes_no_permits_that_are_owed_to_waiters() {
-    for limit in [Duration::ZERO, 10 * MILLISECOND, SECOND] {
+async fn overdue_waiters_get_the_permits_within_their_head_start() {
+    for limit in [Duration::ZERO, 200 * MILLISECOND, SECOND] {
         for arrival in 0..60 {
             let store = Faulty::new(Arc::new(MemoryStore::new()));
             for call in [Call::Request, Call::Release, Call::Inspect] {
