@@ -89,6 +89,8 @@ pub(crate) struct Scenario {
     pub(crate) hosts: Vec<HostPlan>,
     /// The shares that callers request.
     pub(crate) shares: &'static [Share],
+    /// The size of the semaphore of which callers take several permits.
+    pub(crate) semaphore_size: u32,
     /// The scale of the callers' pauses, holds and wait limits.
     pub(crate) pace: Duration,
     /// Most scenarios are small, so that a seed is cheap.
@@ -166,6 +168,8 @@ impl StoreKind {
 
 impl Scenario {
     pub(crate) fn choose(real: Option<Guarantees>, random: &mut Random) -> Scenario {
+        // Drawn from a separate generator, so that it does not shift the choices of workloads that ignore it.
+        let semaphore_size = Random::new(random.clone().next_u64()).one_of(&[3, 4, 5, 8, 16]);
         let is_large = random.one_in(if real.is_some() { 32 } else { 48 });
         let store = if real.is_some() { StoreKind::Real } else { StoreKind::choose(is_large, random) };
         // The polls and timeouts of `lock-cas` and of real stores are measured in seconds.
@@ -184,6 +188,7 @@ impl Scenario {
             ttl,
             hosts: place_hosts(store, host_count, random),
             shares: LOCKS,
+            semaphore_size,
             pace: ttl / if is_large { random.one_of(&[30, 15]) } else { random.one_of(&[20, 3, 1, 1]) },
             is_large,
             impatient_percent: random.one_of(&[0, 50, 100]),

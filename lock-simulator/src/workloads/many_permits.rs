@@ -17,21 +17,21 @@ pub(super) const WORKLOAD: Workload = Workload {
 };
 
 const NAME: &str = "cores";
-const PERMITS: u32 = 3;
 
 async fn take_permits(mut caller: Caller) {
     let app = caller.app.clone();
     let world = &app.world;
-    let share = permit_of(PERMITS);
+    let size = world.scenario.semaphore_size;
+    let share = permit_of(size);
     while caller.next_round() {
         if !world.scenario.is_real() && caller.random.one_in(4) {
             // A waiter that states a smaller size makes a collector give up the permits that it has.
             let Some((held, tenure)) = app.acquire(NAME, permit_of(1), Patience::Unlimited).await else { continue };
             tenure.release(held.release()).await;
         }
-        let count = caller.random.one_of(&[1, 2, 2, PERMITS]);
+        let count = caller.random.one_of(&[1, 2, 2, size / 2, size / 2, size]);
         let patience = Patience::choose(&world.scenario, &mut caller.random);
-        let semaphore = patience.apply(app.locks.semaphore(NAME, PERMITS), Semaphore::wait);
+        let semaphore = patience.apply(app.locks.semaphore(NAME, size), Semaphore::wait);
         let invoked = world.now();
         let waiting = app.begin_wait(&[NAME], share, Demand::Permits(count), patience);
         let Some(permits) = waiting.run(semaphore.acquire_many(count)).await else { continue };

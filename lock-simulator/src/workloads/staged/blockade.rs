@@ -17,7 +17,7 @@ impl Blockade {
         let mut leases = VecDeque::new();
         for position in free..primitive.capacity() {
             let (name, share) = match primitive {
-                Primitive::Permit | Primitive::Permits(_) => (NAME, primitive.share()),
+                Primitive::Permit | Primitive::Permits { .. } => (NAME, primitive.share()),
                 Primitive::Write => (NAME, Share::Read),
                 _ => (primitive.names()[position], Share::Lock),
             };

@@ -14,7 +14,7 @@ use lock_core::{
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 
-use super::request::{Method, NAME, Primitive, Request, SEMAPHORE_SIZE};
+use super::request::{Method, NAME, Primitive, Request};
 use crate::app::{App, Patience};
 use crate::tenure::{Ending, Tenure};
 use crate::terms::{Terms, apply_times};
@@ -188,8 +188,8 @@ impl Shared {
         let configure = |lock| terms.apply(lock, ttl);
         let lock = || patience.apply(configure(locks.lock(NAME)), Lock::wait);
         let rw_lock = || patience.apply(apply_times!(terms, locks.rw_lock(NAME), ttl), RwLock::wait);
-        let semaphore =
-            || patience.apply(apply_times!(terms, locks.semaphore(NAME, SEMAPHORE_SIZE), ttl), Semaphore::wait);
+        let size = primitive.share().limit();
+        let semaphore = || patience.apply(apply_times!(terms, locks.semaphore(NAME, size), ttl), Semaphore::wait);
         // A set must sort its names itself.
         let names = primitive.names().iter().rev();
         match primitive {
@@ -221,7 +221,7 @@ impl Shared {
             Primitive::Permit => invoke!(self, semaphore()),
             Primitive::All(_) => invoke!(self, patience.apply(locks.all(names).each(configure), AllOf::wait)),
             Primitive::Any(_) => invoke!(self, patience.apply(locks.any_of(names).each(configure), AnyOf::wait)),
-            Primitive::Permits(count) => Box::pin(self.take_permits(semaphore(), count)),
+            Primitive::Permits { count, .. } => Box::pin(self.take_permits(semaphore(), count)),
             Primitive::Leader => {
                 Box::pin(self.lead(patience.apply(apply_times!(terms, locks.election(NAME), ttl), Election::wait)))
             }

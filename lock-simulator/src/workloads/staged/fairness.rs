@@ -36,8 +36,8 @@ const PAIRS: &[[Primitive; 2]] = &[
     [Primitive::Leader, Primitive::Lock],
     [Primitive::All(2), Primitive::Lock],
     [Primitive::Job(1), Primitive::Read],
-    [Primitive::Permits(3), Primitive::Permit],
-    [Primitive::Permits(3), Primitive::Permits(2)],
+    [Primitive::permits(3), Primitive::Permit],
+    [Primitive::permits(3), Primitive::permits(2)],
 ];
 
 struct Workers {
@@ -74,7 +74,7 @@ async fn run(mut stage: Stage) {
     let turns = *locked(&workers.turns);
     for (count, request) in turns.iter().zip(kinds.iter().cycle()) {
         // Callers of several permits get fewer turns, as the manual states.
-        let gets_fewer = matches!(request.primitive, Primitive::Permits(_)) && !are_overloaded;
+        let gets_fewer = matches!(request.primitive, Primitive::Permits { .. }) && !are_overloaded;
         let least = if gets_fewer { 1 } else { MIN_TURNS };
         let problem = if are_overloaded { "a worker starved" } else { "turns were unfair" };
         assert!(*count >= least, "{problem}: two processes got {turns:?} turns with {kinds:?}");

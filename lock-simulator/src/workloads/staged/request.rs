@@ -11,7 +11,8 @@ use crate::terms::Terms;
 /// The names of a set, in the order in which it takes them.
 pub(super) const NAMES: [&str; 3] = ["alpha", "beta", "gamma"];
 pub(super) const NAME: &str = NAMES[0];
-pub(super) const SEMAPHORE_SIZE: u32 = 4;
+/// The size of the smallest semaphore.
+const SEMAPHORE_SIZE: u32 = 4;
 
 /// What a call acquires. Sets and jobs use this many of the [`NAMES`].
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -20,7 +21,7 @@ pub(super) enum Primitive {
     Read,
     Write,
     Permit,
-    Permits(u32),
+    Permits { count: u32, size: u32 },
     All(usize),
     Any(usize),
     Leader,
@@ -28,13 +29,23 @@ pub(super) enum Primitive {
 }
 
 impl Primitive {
+    /// Several permits of the semaphore that [`Primitive::Permit`] uses.
+    pub(super) const fn permits(count: u32) -> Primitive {
+        Primitive::Permits { count, size: SEMAPHORE_SIZE }
+    }
+
     /// One of each kind that the store offers.
     pub(super) fn offered(scenario: &Scenario, random: &mut Random) -> Vec<Primitive> {
         let names = random.one_of(&[2, 3]);
         let mut offered =
             vec![Primitive::Lock, Primitive::Read, Primitive::Write, Primitive::All(names), Primitive::Any(names)];
         if scenario.offers(Offer::Permits) {
-            offered.extend([Primitive::Permit, Primitive::Permits(2), Primitive::Permits(3)]);
+            let size = scenario.semaphore_size.max(SEMAPHORE_SIZE);
+            offered.extend([
+                Primitive::Permit,
+                Primitive::Permits { count: 2, size },
+                Primitive::Permits { count: 3, size },
+            ]);
         }
         if scenario.offers(Offer::Publish) {
             offered.push(Primitive::Leader);
@@ -56,7 +67,8 @@ impl Primitive {
         match self {
             Primitive::Read => Share::Read,
             Primitive::Write => Share::Write,
-            Primitive::Permit | Primitive::Permits(_) => permit_of(SEMAPHORE_SIZE),
+            Primitive::Permit => permit_of(SEMAPHORE_SIZE),
+            Primitive::Permits { size, .. } => permit_of(size),
             _ => Share::Lock,
         }
     }
@@ -67,12 +79,12 @@ impl Primitive {
     }
 
     pub(super) fn is_semaphore(self) -> bool {
-        matches!(self, Primitive::Permit | Primitive::Permits(_))
+        matches!(self, Primitive::Permit | Primitive::Permits { .. })
     }
 
     pub(super) fn demand(self) -> Demand {
         match self {
-            Primitive::Permits(count) => Demand::Permits(count),
+            Primitive::Permits { count, .. } => Demand::Permits(count),
             Primitive::All(_) => Demand::All,
             Primitive::Any(_) => Demand::Any,
             Primitive::Job(_) => Demand::Job,
@@ -82,13 +94,13 @@ impl Primitive {
 
     /// The number of names or permits among which it chooses.
     pub(super) fn capacity(self) -> usize {
-        if self.is_semaphore() { SEMAPHORE_SIZE as usize } else { self.names().len() }
+        if self.is_semaphore() { self.share().limit() as usize } else { self.names().len() }
     }
 
     /// The number of them that it needs.
     pub(super) fn leases(self) -> usize {
         match self {
-            Primitive::Permits(count) => count as usize,
+            Primitive::Permits { count, .. } => count as usize,
             Primitive::All(count) | Primitive::Job(count) => count,
             _ => 1,
         }

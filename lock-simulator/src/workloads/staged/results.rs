@@ -64,7 +64,7 @@ async fn try_at_capacity(stage: &mut Stage, request: Request) {
     assert!(!within(stage.call_time(), "a try", call.is_granted()).await, "{request:?} was granted without room");
     let result = call.finish().await;
     assert_eq!(result.is_ok(), request.method.is_try(), "{request:?} found no room, and returned {result:?}");
-    if matches!(request.primitive, Primitive::Permits(_)) && request.method.is_try() {
+    if matches!(request.primitive, Primitive::Permits { .. }) && request.method.is_try() {
         stage.world.timeline.reach(TOO_FEW_PERMITS);
     }
 
@@ -109,7 +109,7 @@ async fn limits(mut stage: Stage) {
         if !stage.random.one_in(4) {
             calls.push(Call::start(&stage.either(), request));
             sleep(limit / 4).await;
-            if let Primitive::Permits(_) = primitive {
+            if let Primitive::Permits { .. } = primitive {
                 stage.world.timeline.reach(WAITED_AT_GATE);
             }
         }
@@ -146,7 +146,7 @@ async fn hold_times(mut stage: Stage) {
     // Calls for several leases apply the options themselves, so every run has them.
     let mut primitives = vec![stage.request().primitive, Primitive::All(2)];
     if stage.scenario.offers(Offer::Permits) {
-        primitives.push(Primitive::Permits(2));
+        primitives.push(Primitive::permits(2));
     }
     for primitive in primitives {
         let terms = Terms::choose(&stage.scenario, &mut stage.random);

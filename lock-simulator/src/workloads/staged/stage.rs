@@ -199,7 +199,7 @@ impl Stage {
 /// The primitive's names, and the gate at which callers of several permits take turns.
 fn stored_names(primitive: Primitive) -> Vec<String> {
     let mut names: Vec<_> = primitive.names().iter().map(ToString::to_string).collect();
-    if let Primitive::Permits(_) = primitive {
+    if let Primitive::Permits { .. } = primitive {
         names.push(format!("{NAME}.leasehold-gate"));
     }
     names

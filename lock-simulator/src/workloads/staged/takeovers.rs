@@ -48,7 +48,7 @@ async fn run(mut stage: Stage) {
 /// Without a queue, a waiter that states a smaller size keeps a collector from its last permit. The collector must
 /// release the others, or the two would deadlock.
 async fn shrink_semaphore(stage: &Stage) {
-    let primitive = Primitive::Permits(3);
+    let primitive = Primitive::permits(3);
     let blockade = Blockade::of(&stage.rival, primitive).await;
     let call = Call::start(&stage.caller, Request::of(primitive));
     stage.let_calls_settle().await;

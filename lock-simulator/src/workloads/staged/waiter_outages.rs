@@ -81,7 +81,7 @@ async fn outlast(mut stage: Stage) {
 fn choose_symptom(stage: &mut Stage, request: Request) -> Symptom {
     match Symptom::choose(&mut stage.random) {
         // A call that loses the gate starts again, and a first request is retried only in this form of a refusal.
-        Symptom::Denied if matches!(request.primitive, Primitive::Permits(_)) => Symptom::DeniedAsOutage,
+        Symptom::Denied if matches!(request.primitive, Primitive::Permits { .. }) => Symptom::DeniedAsOutage,
         symptom => symptom,
     }
 }
@@ -149,7 +149,7 @@ async fn fail_while_queued(stage: &Stage, request: Request, symptom: Symptom) {
     let earliest = stage.world.now() + if symptom.is_denial() { DENIAL_LIMIT } else { scenario.ttl };
     // It notices at its next poll. The first failure takes time, and so does each caller's last attempt.
     let mut latest = earliest + scenario.ttl / 3 + 3 * scenario.call_timeout() + MAX_BACKOFF;
-    if let Primitive::Permits(_) = request.primitive {
+    if let Primitive::Permits { .. } = request.primitive {
         // It starts again when it has lost the gate.
         latest += scenario.ttl;
     }

@@ -17,6 +17,9 @@ use crate::report::Report;
 /// The handle of a process that takes no part in the load. The load's handles follow it.
 const OUTSIDER: usize = 0;
 
+/// The callers that arrive at once before a steady load.
+const BURST_CALLERS: usize = 40;
+
 const FITTING_ROUNDS: u32 = 8;
 /// Long enough for every caller of the previous round to have left.
 const FITTING_INTERVAL: Duration = Duration::from_secs(8);
@@ -42,6 +45,7 @@ fn arrivals(scenario: Scenario) -> (usize, Duration) {
         Load::LongWorkers => (8, pace.turn / 8),
         Load::EqualWorkers => (2 * fitting, pace.round_trip / 10),
         Load::Fitting => (fitting, pace.round_trip),
+        Load::BurstThenSteady => (BURST_CALLERS + 400, pace.round_trip),
     }
 }
 
@@ -103,7 +107,8 @@ impl Run {
                 Plan::new(scenario, number, OUTSIDER + 1 + number % processes, random.duration_below(pace.limit));
             let tasks = if plan.caller == Caller::Unpolled { &mut unpolled } else { &mut callers };
             tasks.spawn_local(self.clone().act(plan));
-            if !gap.is_zero() {
+            let is_in_burst = scenario.load == Load::BurstThenSteady && number < BURST_CALLERS;
+            if !gap.is_zero() && !is_in_burst {
                 sleep(gap / 2 + random.duration_below(gap)).await;
             }
         }

@@ -18,7 +18,7 @@ pub(super) enum Method {
 #[derive(Clone, Copy)]
 pub(super) struct Request {
     pub(super) primitive: Primitive,
-    /// Selects the larger share where there are two: the write lock, or two permits.
+    /// Selects the larger share where there are two: the write lock, or more permits.
     pub(super) is_large: bool,
     pub(super) method: Method,
     pub(super) ttl: Option<Duration>,
@@ -36,6 +36,8 @@ impl Primitive {
             Primitive::EightPermits => 8,
             #[cfg(feature = "since-0-1-3")]
             Primitive::OnlyMany => 8,
+            #[cfg(feature = "since-0-1-3")]
+            Primitive::HundredPermits => 100,
             // More than there are readers.
             Primitive::ReadWrite => 1000,
         }
@@ -49,6 +51,10 @@ impl Primitive {
             Primitive::ManyPermits if is_large => 2,
             #[cfg(feature = "since-0-1-3")]
             Primitive::OnlyMany => 2,
+            #[cfg(feature = "since-0-1-3")]
+            Primitive::HundredPermits if is_large => 8,
+            #[cfg(feature = "since-0-1-3")]
+            Primitive::HundredPermits => 3,
             _ => 1,
         }
     }
@@ -100,7 +106,7 @@ impl Request {
                 call!(locks.semaphore(name, permits), acquire, try_acquire, run)
             }
             #[cfg(feature = "since-0-1-3")]
-            Primitive::ManyPermits | Primitive::OnlyMany => {
+            Primitive::ManyPermits | Primitive::OnlyMany | Primitive::HundredPermits => {
                 let count = self.primitive.units(self.is_large);
                 call!(locks.semaphore(name, permits), acquire_many, try_acquire_many, run_many, count)
             }

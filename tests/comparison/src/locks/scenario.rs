@@ -53,6 +53,9 @@ list! {
         /// Every caller takes two of eight permits.
         #[cfg(feature = "since-0-1-3")]
         OnlyMany,
+        /// Callers alternate between eight and three of 100 permits.
+        #[cfg(feature = "since-0-1-3")]
+        HundredPermits,
         AllOf,
         AnyOf,
         Leader,
@@ -106,6 +109,8 @@ list! {
         EqualWorkers,
         /// Again and again, as many callers as fit arrive about a round trip apart, and have no time to wait.
         Fitting,
+        /// More callers than fit arrive at once. Then one arrives in each round trip, which leaves most permits free.
+        BurstThenSteady,
     }
 }
 
@@ -124,7 +129,7 @@ impl Primitive {
         match self {
             Primitive::Permits => true,
             #[cfg(feature = "since-0-1-3")]
-            Primitive::ManyPermits => true,
+            Primitive::ManyPermits | Primitive::HundredPermits => true,
             _ => self.is_pool(),
         }
     }
@@ -192,6 +197,7 @@ impl Scenario {
             Load::LongWorkers => Pace { work, turn: work, limit: work * 5, ..pace },
             Load::EqualWorkers => Pace { work, turn: work / 3, limit: work * 2, ..pace },
             Load::Fitting => Pace { work, limit: Duration::from_millis(1), ..pace },
+            Load::BurstThenSteady => Pace { work: pace.round_trip * 5, limit: pace.round_trip * 150, ..pace },
             _ => pace,
         }
     }
@@ -202,6 +208,15 @@ impl Scenario {
     }
 
     fn is_selected(&self) -> bool {
+        // The large semaphore is expensive, so it runs only with the load that needs it.
+        #[cfg(feature = "since-0-1-3")]
+        if self.primitive == Primitive::HundredPermits {
+            let is_plain = self.store == StoreKind::Test && self.health == Health::Healthy;
+            return is_plain && self.load == Load::BurstThenSteady && matches!(self.caller, Caller::Wait | Caller::Try);
+        }
+        if self.load == Load::BurstThenSteady {
+            return false;
+        }
         let is_near_default = self.departures() <= self.store.max_departures();
         let has_pool_load = matches!(self.load, Load::EqualWorkers | Load::Fitting);
         // Pools and their loads exist for the rules of semaphores, which assume a working store.
