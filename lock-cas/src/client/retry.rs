@@ -28,6 +28,8 @@ const MAX_RETRY_AFTER: Duration = Duration::from_secs(60);
 /// How long an attempt has before a holder's step can cause another one. Each costs a new connection, so a shorter
 /// interval would add load to a server that is only slow.
 const MIN_HURRIED_INTERVAL: Duration = Duration::from_secs(1);
+/// An attempt is overdue once it has taken this many times the usual latency.
+const OVERDUE_LATENCY_FACTOR: u32 = 4;
 
 /// Adds a response's `Retry-After` header to a backend's error, so that the store pauses for that long.
 ///
@@ -138,6 +140,36 @@ impl Health {
     }
 }
 
+/// The parts of a call's timeout.
+struct Limits {
+    /// A failed attempt is repeated only if the next one would end by this time, which leaves room for a slower one.
+    retry_window: Duration,
+    /// Replaces the timeout after a refusal of access. The next attempt may wait for a new login, and the caller's own
+    /// timeout would hide the reason.
+    timeout_after_denial: Duration,
+    /// A longer `Retry-After` is cut short, or the call would fail without knowing that the server has recovered.
+    max_pause: Duration,
+    /// Replaces `max_pause` for a holder, whose lease is running out.
+    max_holder_pause: Duration,
+    /// An unanswered attempt gets at least this long before it is sent again, so that jitter causes no copies.
+    min_resend_interval: Duration,
+    /// It gets at most this long, so that its copy has as much time.
+    max_resend_interval: Duration,
+}
+
+impl Limits {
+    fn of(timeout: Duration) -> Limits {
+        Limits {
+            retry_window: timeout * 7 / 10,
+            timeout_after_denial: timeout * 9 / 10,
+            max_pause: timeout / 2,
+            max_holder_pause: timeout / 5,
+            min_resend_interval: timeout / 5,
+            max_resend_interval: timeout / 2,
+        }
+    }
+}
+
 /// One call, with all its attempts.
 pub(super) struct Call<B> {
     pub(super) backend: Arc<B>,
@@ -155,17 +187,17 @@ impl<B: Backend> Call<B> {
     /// because its connection may be dead.
     pub(super) async fn run<T, F: Future<Output = Result<T>>>(self, attempt: impl Fn(Arc<B>) -> F) -> Result<T> {
         let started = Instant::now();
-        let last_start = started + self.timeout * 7 / 10;
+        let limits = Limits::of(self.timeout);
+        let retries_end = started + limits.retry_window;
         let mut deadline = started + self.timeout;
-        // A longer `Retry-After` is cut short, or the call would fail without knowing that the server has recovered.
-        let max_pause = if self.policy.is_for_holder { self.timeout / 5 } else { self.timeout / 2 };
-        let latency = locked(&self.health).latency;
+        let max_pause = if self.policy.is_for_holder { limits.max_holder_pause } else { limits.max_pause };
+        let overdue_after = locked(&self.health).latency * OVERDUE_LATENCY_FACTOR;
         let throttled = locked(&self.health).throttled;
         let mut next = match throttled {
             Some(throttle) if !self.policy.is_for_holder => throttle.until.min(started + max_pause),
             _ => started,
         };
-        let resend_after = (self.timeout / 5).max(latency * 4).min(self.timeout / 2);
+        let resend_after = overdue_after.clamp(limits.min_resend_interval, limits.max_resend_interval);
         let mut attempts = FuturesUnordered::new();
         let mut last_sent = started;
         let mut retry = None;
@@ -193,7 +225,7 @@ impl<B: Backend> Call<B> {
                     });
                 }
                 () = sleep_until(next) => continue,
-                () = self.policy.hurried(last_sent + MIN_HURRIED_INTERVAL.max(latency * 4)) => {
+                () = self.policy.hurried(last_sent + MIN_HURRIED_INTERVAL.max(overdue_after)) => {
                     next = started;
                     continue;
                 }
@@ -213,12 +245,11 @@ impl<B: Backend> Call<B> {
             let now = Instant::now();
             let is_denied = is_denial(&error);
             if is_denied {
-                // The next attempt may wait for a new login, and the caller's own timeout would hide the reason.
-                deadline = started + self.timeout * 9 / 10;
+                deadline = started + limits.timeout_after_denial;
                 denial = Some(error.clone());
             }
             // An attempt that takes as long as this one must end in time.
-            let time_left = last_start.saturating_duration_since(now + (now - sent));
+            let time_left = retries_end.saturating_duration_since(now + (now - sent));
             let mut delay = if is_denied {
                 locked(&self.health).delay_after_denial(self.effect, &error)
             } else {
