@@ -136,8 +136,18 @@ pub(super) async fn on_threads<B: Backend>(client: &Client<B>, config: &CasConfi
         })?;
         results.push(receiver);
     }
-    let (Ok(replaced), mut seen) = (try_join_all(results).await, HashSet::new()) else { return Ok(false) };
-    Ok(replaced.into_iter().flatten().all(|body| seen.insert(body)))
+    let Ok(replaced_by_thread) = try_join_all(results).await else {
+        // A thread sends no result only if the backend has panicked.
+        return Ok(false);
+    };
+    let mut replaced = HashSet::new();
+    for body in replaced_by_thread.into_iter().flatten() {
+        let is_first_replacement = replaced.insert(body);
+        if !is_first_replacement {
+            return Ok(false);
+        }
+    }
+    Ok(true)
 }
 
 /// Replaces the record repeatedly, and notes the bodies that it has replaced. No body is written twice.
