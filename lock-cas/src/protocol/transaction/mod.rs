@@ -1,10 +1,15 @@
 //! [`Transaction`]: applies a lane's pending steps to its record with compare-and-swap.
 //!
+//! A name has two records, or *parts*: its holders and its queue. A *step* is one caller's change to one of them. It waits
+//! in that record's *lane*, and the name's *slot* has both lanes.
+//!
 //! A transaction repeats rounds of these phases, until a write is applied or none is needed:
 //!
 //! | file | phase |
 //! |---|---|
-//! | `read` | reads the record, and lets pending steps join |
+//! | `cache` | skips the first read if the handle probably knows the record |
+//! | `read` | reads the record |
+//! | `admit` | lets pending steps join |
 //! | `decide` | applies the steps to a draft, which then needs no write, waits for a writer with priority, or is sent |
 //! | `send` | sends the write until it is applied or the record has changed |
 //! | `clock_step` | corrects an applied write if the server's clock has stepped forward |
@@ -12,6 +17,8 @@
 //! The steps run again only when the last write can no longer be applied. At most one write of a transaction is
 //! therefore in doubt, and the results of the steps always belong to it.
 
+mod admit;
+mod cache;
 mod clock_step;
 mod decide;
 mod read;
