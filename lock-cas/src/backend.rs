@@ -1,5 +1,6 @@
 //! [`Backend`]: what a server must provide.
 
+use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::time::{Duration, SystemTime};
 
@@ -71,6 +72,20 @@ pub trait Backend: Debug + Send + Sync + 'static {
         Ok(None)
     }
 
+    /// Returns the first page of the listing, or the one at an earlier page's cursor. Each page has its own timeout,
+    /// and may be requested again. By default, the whole listing is one page.
+    ///
+    /// # Errors
+    ///
+    /// Any failure.
+    #[doc(hidden)]
+    async fn list_page(&self, _cursor: Option<String>) -> Result<Page<Self::Version>> {
+        match self.read_all().await? {
+            Some(records) => Ok(Page::of_records(records, None)),
+            None => Ok(Page::of_keys(self.keys().await?, None)),
+        }
+    }
+
     /// Deletes the record if it still has this version, and returns true if it did. Implement this only if the check
     /// is atomic and [`Stamp::token_floor`] keeps tokens rising. The default deletes nothing.
     ///
@@ -110,6 +125,34 @@ pub struct Read<V> {
     pub stored: Option<Stored<V>>,
     /// The server's state at the reply.
     pub stamp: Stamp,
+}
+
+/// The keys of a listing, each with its record if the listing includes the bodies.
+pub(crate) type ListedRecords<V> = BTreeMap<String, Option<Read<V>>>;
+
+/// The result of [`Backend::list_page`].
+#[derive(Debug)]
+pub struct Page<V> {
+    /// It may be empty although more pages follow, and may repeat a key of an earlier page.
+    pub records: ListedRecords<V>,
+    /// The cursor of the next page, or `None` after the last.
+    pub next: Option<String>,
+    /// The reply's date, if all pages show the state at the time of the first.
+    pub snapshot_date: Option<SystemTime>,
+}
+
+impl<V> Page<V> {
+    /// Creates a page without bodies.
+    pub fn of_keys(keys: Vec<String>, next: Option<String>) -> Page<V> {
+        let records = keys.into_iter().map(|key| (key, None)).collect();
+        Page { records, next, snapshot_date: None }
+    }
+
+    /// Creates a page with bodies.
+    pub fn of_records(records: Vec<(String, Read<V>)>, next: Option<String>) -> Page<V> {
+        let records = records.into_iter().map(|(key, read)| (key, Some(read))).collect();
+        Page { records, next, snapshot_date: None }
+    }
 }
 
 /// An existing record.

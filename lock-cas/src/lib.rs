@@ -23,3 +23,10 @@ pub use self::backend::{Backend, MAX_TOKENS_PER_WRITE, Occupancy, Read, Rival, S
 pub use self::client::{on_background, with_retry_after};
 pub use self::config::CasConfig;
 pub use self::store::CasStore;
+
+/// Unstable helpers for the backends of this workspace.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::backend::Page;
+    pub use crate::client::read_pages;
+}

@@ -5,6 +5,7 @@ use std::time::SystemTime;
 
 use bytes::Bytes;
 use http::{Request, Response};
+use lock_cas::internal::{Page, read_pages};
 use lock_cas::{Backend, CasConfig, CasStore, Read, Stamp, Update};
 use lock_core::{Clock, Error, Fact, Fault, Faults, Finding, Result, async_trait};
 
@@ -145,19 +146,24 @@ impl Backend for Leases {
     }
 
     async fn keys(&self) -> Result<Vec<String>> {
-        let (leases, _) = self.0.list(layout::LABEL).await?;
-        Ok(leases.into_iter().filter_map(|lease| lease.metadata.name).collect())
+        Ok(read_pages(|cursor| self.list_page(cursor)).await?.into_keys().collect())
     }
 
     async fn read_all(&self) -> Result<Option<Vec<(String, Read<LeaseVersion>)>>> {
-        let (leases, date) = self.0.list(layout::LABEL).await?;
+        let records = read_pages(|cursor| self.list_page(cursor)).await?;
+        Ok(Some(records.into_iter().filter_map(|(key, read)| Some((key, read?))).collect()))
+    }
+
+    async fn list_page(&self, cursor: Option<String>) -> Result<Page<LeaseVersion>> {
+        let (list, date) = self.0.list(layout::LABEL, cursor.as_deref()).await?;
+        let next = list.continue_token();
         let mut records = Vec::new();
-        for lease in leases {
+        for lease in list.items.unwrap_or_default() {
             if let Some(name) = lease.metadata.name.clone() {
                 records.push((name, decode(Some(lease), date)?));
             }
         }
-        Ok(Some(records))
+        Ok(Page { snapshot_date: date, ..Page::of_records(records, next) })
     }
 
     async fn delete(&self, key: &str, version: &LeaseVersion) -> Result<bool> {

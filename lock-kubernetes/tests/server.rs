@@ -7,7 +7,7 @@ use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 use std::{env, fs};
 
-use lock_cas::Backend as _;
+use lock_cas::{Backend as _, Update};
 use lock_conformance::steps::{grant, name};
 use lock_core::{Attempt, Claim, Clock, ErrorKind, LockStore as _, Locks, ReleaseOutcome, Result};
 use lock_kubernetes::{KubernetesConfig, KubernetesStore};
@@ -232,4 +232,19 @@ async fn pod_uses_its_service_account() {
     let output = pod.output().unwrap();
     assert!(output.status.success(), "{output:?}");
     assert!(lease("pod")["spec"]["holderIdentity"].as_str().unwrap().starts_with("leasehold-"));
+}
+
+#[tokio::test]
+async fn listing_continues_after_a_full_page() {
+    let store = deployed("paged").await;
+    // Queue records, which a listing does not decode.
+    let filler = Update::new(String::new());
+    for number in 0..500 {
+        store.backend().write(&format!("lh-queue.{number}"), None, &filler).await.unwrap().unwrap();
+    }
+    for text in ["a", "z"] {
+        grant(&store, &Claim::new(name(text), LONG)).await;
+    }
+    assert_eq!(store.list_all(LONG).await.unwrap().locks.len(), 2);
+    assert!(store.backend().keys().await.unwrap().contains(&"z".to_owned()));
 }

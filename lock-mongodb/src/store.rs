@@ -8,6 +8,7 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use lock_cas::internal::{Page, read_pages};
 use lock_cas::{Backend, Read, Stamp, Stored, Update};
 use lock_core::{Error, ErrorKind, Finding, Result, async_trait};
 use mongodb::bson::{Bson, Document, Uuid, doc};
@@ -17,8 +18,8 @@ use crate::client::{Client, reply};
 
 /// The tokens of a pruned name continue from the clock, so they rise unless that goes back by more than this.
 const MIN_PRUNED_AGE_MILLIS: i64 = 60_000;
-/// The server also ends a page at 16 MiB.
-const PAGE_RECORDS: i32 = 5000;
+/// A page must cross a slow link within one timeout. The server also ends it at 16 MiB.
+const PAGE_RECORDS: i32 = 1000;
 
 #[derive(Debug)]
 pub(crate) struct Collection {
@@ -48,28 +49,6 @@ impl Collection {
             Some(Bson::Document(document)) => Ok(Some(document)),
             Some(Bson::Null) => Ok(None),
             _ => Err(reply::missing("value")),
-        }
-    }
-
-    /// Returns these fields of all records. It pages by key, because a cursor would outlive a dropped call.
-    async fn scan(&self, projection: Document) -> Result<Vec<Document>> {
-        let mut documents = Vec::new();
-        loop {
-            let after = documents.last().map_or(Ok(""), key_of)?;
-            let command = doc! {
-                "find": self.name(),
-                "filter": { "_id": { "$gt": after }, "v": { "$type": "string" }, "body": { "$type": "string" } },
-                "sort": { "_id": 1 },
-                "projection": projection.clone(),
-                "batchSize": PAGE_RECORDS,
-                "singleBatch": true,
-            };
-            let page = self.query(command).await?;
-            let page = reply::batch(&page)?;
-            if page.is_empty() {
-                return Ok(documents);
-            }
-            documents.extend(page.into_iter().cloned());
         }
     }
 
@@ -153,20 +132,29 @@ impl Backend for Collection {
     }
 
     async fn keys(&self) -> Result<Vec<String>> {
-        let mut keys = Vec::new();
-        for document in self.scan(doc! { "_id": 1 }).await? {
-            keys.push(key_of(&document)?.to_owned());
-        }
-        Ok(keys)
+        Ok(read_pages(|cursor| self.list_page(cursor)).await?.into_keys().collect())
     }
 
-    async fn read_all(&self) -> Result<Option<Vec<(String, Read<String>)>>> {
+    /// Pages by key, because a server's cursor would outlive a dropped call, and could not repeat a page.
+    async fn list_page(&self, after: Option<String>) -> Result<Page<String>> {
+        let after = after.unwrap_or_default();
+        let command = doc! {
+            "find": self.name(),
+            "filter": { "_id": { "$gt": after }, "v": { "$type": "string" }, "body": { "$type": "string" } },
+            "sort": { "_id": 1 },
+            "projection": { "v": 1, "body": 1, "now": now() },
+            "batchSize": PAGE_RECORDS,
+            "singleBatch": true,
+        };
+        let answer = self.query(command).await?;
         let mut records = Vec::new();
-        for document in self.scan(doc! { "v": 1, "body": 1, "now": now() }).await? {
-            let read = Read { stored: Some(self.stored(&document)?), stamp: stamp_in(&document, "now")? };
-            records.push((key_of(&document)?.to_owned(), read));
+        for document in reply::batch(&answer)? {
+            let read = Read { stored: Some(self.stored(document)?), stamp: stamp_in(document, "now")? };
+            records.push((key_of(document)?.to_owned(), read));
         }
-        Ok(Some(records))
+        // A short page may have reached the size limit, so only an empty one is the last.
+        let next = records.last().map(|(key, _)| key.clone());
+        Ok(Page::of_records(records, next))
     }
 
     async fn delete(&self, key: &str, version: &String) -> Result<bool> {

@@ -14,6 +14,7 @@ use async_nats::Subscriber;
 use futures_util::StreamExt as _;
 use futures_util::future::try_join;
 use jiff::Timestamp;
+use lock_cas::internal::{Page, read_pages};
 use lock_cas::{Backend, MAX_TOKENS_PER_WRITE, Read, Stamp, Stored, Update, on_background};
 use lock_core::{Error, Finding, Result, async_trait};
 
@@ -138,7 +139,13 @@ impl Backend for Bucket {
     }
 
     async fn keys(&self) -> Result<Vec<String>> {
-        self.stream.keys().await
+        Ok(read_pages(|cursor| self.list_page(cursor)).await?.into_keys().collect())
+    }
+
+    async fn list_page(&self, cursor: Option<String>) -> Result<Page<Version>> {
+        let offset = cursor.map_or(0, |cursor| cursor.parse().expect("BUG: a cursor is an offset"));
+        let (keys, next) = self.stream.keys_from(offset).await?;
+        Ok(Page::of_keys(keys, next.map(|offset| offset.to_string())))
     }
 
     async fn delete(&self, key: &str, version: &Version) -> Result<bool> {

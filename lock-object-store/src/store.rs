@@ -2,6 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
+use lock_cas::internal::{Page, read_pages};
 use lock_cas::{Backend, CasConfig, CasStore, Read, Stamp, Stored, Update};
 use lock_core::{Clock, Fact, Fault, Faults, Finding, Result, async_trait};
 
@@ -94,7 +95,12 @@ impl Backend for Bucket {
     }
 
     async fn keys(&self) -> Result<Vec<String>> {
-        self.client.list().await
+        Ok(read_pages(|cursor| self.list_page(cursor)).await?.into_keys().collect())
+    }
+
+    async fn list_page(&self, cursor: Option<String>) -> Result<Page<String>> {
+        let (names, next) = self.client.list(cursor).await?;
+        Ok(Page::of_keys(names, next))
     }
 
     fn reset_connections(&self) {

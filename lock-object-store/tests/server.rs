@@ -8,8 +8,9 @@ use std::sync::{Arc, LazyLock, Mutex};
 use std::time::{Duration, Instant};
 use std::{io, thread};
 
+use lock_cas::{Backend as _, Update};
 use lock_conformance::steps::{grant, name};
-use lock_core::{Claim, Clock, ErrorKind, Locks, Result};
+use lock_core::{Claim, Clock, ErrorKind, LockStore as _, Locks, Result};
 use lock_object_store::{S3Config, S3Store};
 use lock_testkit::{Minio, Server as _};
 
@@ -137,4 +138,20 @@ async fn uncontended_cycle_costs_two_reads_and_two_writes() {
     let priority_reads = count("GET /counted/app/lh-priority.");
     assert!(priority_reads <= usize::from(elapsed >= PRIORITY_CHECK_INTERVAL), "{requests:?} in {elapsed:?}");
     assert_eq!(requests.len(), 4 + priority_reads, "{requests:?}");
+}
+
+#[tokio::test]
+#[ignore = "full tier"]
+async fn listing_continues_after_a_full_page() {
+    let store = open(&MINIO.url("app/paged")).await.unwrap();
+    // Queue records, which a listing does not decode.
+    let filler = Update::new(String::new());
+    for number in 0..1000 {
+        store.backend().write(&format!("lh-queue.{number}"), None, &filler).await.unwrap().unwrap();
+    }
+    for text in ["a", "z"] {
+        grant(&store, &Claim::new(name(text), LONG)).await;
+    }
+    assert_eq!(store.list_all(LONG).await.unwrap().locks.len(), 2);
+    assert!(store.backend().keys().await.unwrap().contains(&"z".to_owned()));
 }

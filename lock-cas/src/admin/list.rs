@@ -133,10 +133,7 @@ async fn view<B: Backend, T: Send + Sync + 'static>(
 
 async fn index<B: Backend>(records: &Records<B>) -> Result<Index<B::Version>> {
     let started = records.clock.now();
-    let keys = match records.client.read_all().await? {
-        Some(all) => all.into_iter().map(|(key, read)| Listed { key, read: Some(read) }).collect(),
-        None => records.client.keys().await?.into_iter().map(|key| Listed { key, read: None }).collect(),
-    };
+    let keys = records.client.list().await?.into_iter().map(|(key, read)| Listed { key, read }).collect();
     Ok(Index { keys, started })
 }
 

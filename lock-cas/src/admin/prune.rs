@@ -17,7 +17,7 @@ use crate::protocol::slot::Access;
 /// Returns the number of names whose holders' record was deleted.
 pub(crate) async fn prune<B: Backend>(records: &Arc<Records<B>>, idle: Duration) -> Result<u64> {
     // Queues go first, because only the holders' record shows which of their tickets are spent.
-    for key in records.client.keys().await? {
+    for key in records.client.list().await?.into_keys() {
         if key.starts_with(QUEUE_PREFIX) || key.starts_with(PRIORITY_PREFIX) {
             prune_auxiliary(records, &key, idle).await?;
         }

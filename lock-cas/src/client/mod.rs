@@ -1,6 +1,7 @@
 //! [`Client`]: calls to the backend, with timeouts and retries, on the background runtime.
 
 mod keep_alive;
+mod pages;
 mod retry;
 
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -15,10 +16,11 @@ use tokio::time::Instant;
 
 pub(crate) use self::keep_alive::KeepAlive;
 use self::keep_alive::MAX_SELF_SUSTAINING_TTL;
+pub use self::pages::read_pages;
 pub use self::retry::with_retry_after;
 use self::retry::{Call, Health};
 pub(crate) use self::retry::{Policy, as_outage, in_doubt};
-use crate::backend::{Backend, Read, Stamp, Update};
+use crate::backend::{Backend, ListedRecords, Page, Read, Stamp, Update};
 
 /// How long waiters poll after a watch has failed.
 const WATCH_RETRY_DELAY: Duration = Duration::from_secs(10);
@@ -159,13 +161,16 @@ impl<B: Backend> Client<B> {
         Ok(WriteReply { written, attempts: attempts.load(Ordering::Relaxed) })
     }
 
-    pub(crate) async fn keys(&self) -> Result<Vec<String>> {
-        let list = |backend: Arc<B>, _| async move { backend.keys().await };
-        self.call("listing", "the records", Effect::None, &Policy::SCAN, list).await
+    /// Lists all records. Each page is a call, so the listing may take longer than the timeout.
+    pub(crate) async fn list(&self) -> Result<ListedRecords<B::Version>> {
+        read_pages(|cursor| self.list_page(cursor)).await
     }
 
-    pub(crate) async fn read_all(&self) -> Result<Option<Vec<(String, Read<B::Version>)>>> {
-        let list = |backend: Arc<B>, _| async move { backend.read_all().await };
+    async fn list_page(&self, cursor: Option<String>) -> Result<Page<B::Version>> {
+        let list = move |backend: Arc<B>, _| {
+            let cursor = cursor.clone();
+            async move { backend.list_page(cursor).await }
+        };
         self.call("listing", "the records", Effect::None, &Policy::SCAN, list).await
     }
 

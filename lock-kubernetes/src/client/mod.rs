@@ -33,9 +33,16 @@ pub(crate) struct Client {
 }
 
 #[derive(serde::Deserialize)]
-struct Page {
-    items: Option<Vec<Lease>>,
+pub(crate) struct LeaseList {
+    pub(crate) items: Option<Vec<Lease>>,
     metadata: Value,
+}
+
+impl LeaseList {
+    /// The token of the next page, if there is one.
+    pub(crate) fn continue_token(&self) -> Option<String> {
+        self.metadata["continue"].as_str().filter(|token| !token.is_empty()).map(str::to_owned)
+    }
 }
 
 struct Reply {
@@ -98,23 +105,11 @@ impl Client {
         }
     }
 
-    /// Returns the Leases that have this label, and the server's time.
-    pub(crate) async fn list(&self, label: &str) -> Result<(Vec<Lease>, Option<SystemTime>)> {
-        let mut leases = Vec::new();
-        let mut date = None;
-        let mut next = String::new();
-        loop {
-            let path = format!("{}?labelSelector={label}&limit=500&continue={next}", self.leases);
-            let reply = self.call(Method::GET, &path, Value::Null).await?;
-            let page: Page = self.parse(&reply, "list")?;
-            // All pages show the state at the time of the first.
-            date = date.or(reply.date);
-            leases.extend(page.items.into_iter().flatten());
-            next = page.metadata["continue"].as_str().unwrap_or_default().to_owned();
-            if next.is_empty() {
-                return Ok((leases, date));
-            }
-        }
+    /// Returns one page of the Leases that have this label, and the server's time.
+    pub(crate) async fn list(&self, label: &str, token: Option<&str>) -> Result<(LeaseList, Option<SystemTime>)> {
+        let path = format!("{}?labelSelector={label}&limit=500&continue={}", self.leases, token.unwrap_or_default());
+        let reply = self.call(Method::GET, &path, Value::Null).await?;
+        Ok((self.parse(&reply, "list")?, reply.date))
     }
 
     /// Waits until a Lease no longer has this version.

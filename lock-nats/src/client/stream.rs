@@ -199,26 +199,17 @@ impl Stream {
         Ok(required(reply.purged, "purged")? > 0)
     }
 
-    pub(crate) async fn keys(&self) -> Result<Vec<String>> {
+    /// Returns one page of keys, and the offset of the next if there is one. The server chooses its size.
+    pub(crate) async fn keys_from(&self, offset: usize) -> Result<(Vec<String>, Option<usize>)> {
+        let request = json!({ "subjects_filter": self.subject(">"), "offset": offset });
+        let reply = self.call("INFO", &request, Effect::None).await?;
+        self.check(&reply, Effect::None)?;
+        let subjects = required(reply.state, "state")?.subjects;
+        let end = offset + subjects.len();
+        let has_more = !subjects.is_empty() && end < reply.total.unwrap_or(0);
         let prefix = self.subject("");
-        let mut subjects = BTreeMap::new();
-        let mut offset = 0;
-        loop {
-            let request = json!({ "subjects_filter": self.subject(">"), "offset": offset });
-            let reply = self.call("INFO", &request, Effect::None).await?;
-            self.check(&reply, Effect::None)?;
-            let mut page = required(reply.state, "state")?.subjects;
-            offset += page.len();
-            let is_last = page.is_empty() || offset >= reply.total.unwrap_or(0);
-            subjects.append(&mut page);
-            if is_last {
-                return Ok(subjects
-                    .keys()
-                    .filter_map(|subject| subject.strip_prefix(&prefix))
-                    .map(str::to_owned)
-                    .collect());
-            }
-        }
+        let keys = subjects.keys().filter_map(|subject| subject.strip_prefix(&prefix)).map(str::to_owned).collect();
+        Ok((keys, has_more.then_some(end)))
     }
 
     /// Creates the stream unless it exists, with three replicas in a cluster.

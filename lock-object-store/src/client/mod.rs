@@ -93,18 +93,11 @@ impl Client {
         }
     }
 
-    /// Returns the names of the objects, without those in subdirectories.
-    pub(crate) async fn list(&self) -> Result<Vec<String>> {
-        let mut names = Vec::new();
-        let mut page_token = None;
-        loop {
-            let page = self.page(page_token).await?;
-            names.extend(page.result.objects.iter().filter_map(|object| object.location.filename().map(str::to_owned)));
-            page_token = page.page_token;
-            if page_token.is_none() {
-                return Ok(names);
-            }
-        }
+    /// Returns one page of the objects' names, without those in subdirectories, and the token of the next page.
+    pub(crate) async fn list(&self, page_token: Option<String>) -> Result<(Vec<String>, Option<String>)> {
+        let page = self.page(page_token).await?;
+        let names = page.result.objects.iter().filter_map(|object| object.location.filename());
+        Ok((names.map(str::to_owned).collect(), page.page_token))
     }
 
     /// Returns the name of the most recently written object on the first page of the listing.
