@@ -141,7 +141,6 @@ async fn uncontended_cycle_costs_two_reads_and_two_writes() {
 }
 
 #[tokio::test]
-#[ignore = "full tier"]
 async fn listing_continues_after_a_full_page() {
     let store = open(&MINIO.url("app/paged")).await.unwrap();
     // Queue records, which a listing does not decode.

@@ -11,7 +11,6 @@ use crate::backend::{Backend, Read};
 use crate::client::Policy;
 use crate::layout::keys;
 use crate::layout::record::{Record, decode};
-use crate::protocol::claim::Seen;
 use crate::protocol::draft::Draft;
 use crate::protocol::records::Records;
 use crate::protocol::slot::Access;
@@ -19,31 +18,31 @@ use crate::protocol::slot::Access;
 const CONCURRENT_READS: usize = 16;
 
 /// Which names to scan.
-pub(super) struct Range<'a> {
-    pub(super) space: Space,
-    pub(super) after: Option<&'a LockName>,
-    pub(super) limit: usize,
+struct Range<'a> {
+    space: Space,
+    after: Option<&'a LockName>,
+    limit: usize,
 }
 
 impl Range<'_> {
-    pub(super) const ALL: [Range<'static>; 2] = [
+    const ALL: [Range<'static>; 2] = [
         Range { space: Space::Locks, after: None, limit: usize::MAX },
         Range { space: Space::Permits, after: None, limit: usize::MAX },
     ];
 }
 
 /// The keys of all records.
-struct Index<V> {
-    keys: Vec<Listed<V>>,
+pub(super) struct Index<V> {
+    pub(super) keys: Vec<Listed<V>>,
     /// No record of the scan was read before this moment.
     started: Moment,
 }
 
 #[derive(Clone)]
-struct Listed<V> {
-    key: String,
+pub(super) struct Listed<V> {
+    pub(super) key: String,
     /// The record, if the listing included it.
-    read: Option<Read<V>>,
+    pub(super) read: Option<Read<V>>,
 }
 
 struct Named<V> {
@@ -93,23 +92,24 @@ pub(crate) async fn list_all<B: Backend>(records: &Arc<Records<B>>) -> Result<Li
     Ok(Listing::new(locks, permits, Ok(with_runs)))
 }
 
-/// Runs a step on each name of the range, until it has returned `range.limit` results.
-pub(super) async fn scan<B: Backend, T: Send + Sync + 'static>(
+/// Runs a step on the holders' record of each name.
+pub(super) async fn for_each_name<B: Backend>(
     records: &Arc<Records<B>>,
-    range: Range<'_>,
-    access: Access,
-    step: impl Fn(&mut Draft<'_>) -> Option<T> + Copy + Send + Sync + 'static,
-) -> Result<Vec<(LockName, T, Seen<B::Version>)>> {
-    let Range { space, limit, .. } = range;
-    let names = names(records, &index(records).await?, range).await?;
-    let visit = |named: Named<B::Version>| async move {
-        let committed = records.run(&named.name, space, access, move |draft| Ok(step(draft))).await?;
-        Ok(committed.value.map(|found| (named.name, found, committed.seen)))
-    };
-    stream::iter(names).map(visit).buffered(CONCURRENT_READS).try_filter_map(future::ok).take(limit).try_collect().await
+    step: fn(&mut Draft<'_>) -> Result<()>,
+) -> Result<()> {
+    for range in Range::ALL {
+        let space = range.space;
+        let names = names(records, &index(records).await?, range).await?;
+        let visit = |named: Named<B::Version>| async move {
+            records.run(&named.name, space, Access::Fresh, step).await.map(drop)
+        };
+        stream::iter(names).map(visit).buffered(CONCURRENT_READS).try_collect::<()>().await?;
+    }
+    Ok(())
 }
 
-/// Like [`scan`], but changes nothing, and so can use the records that have been read already.
+/// Looks at each name of the range, until that has given `range.limit` results. It uses the records that have been read
+/// already.
 async fn view<B: Backend, T: Send + Sync + 'static>(
     records: &Arc<Records<B>>,
     index: &Index<B::Version>,
@@ -131,7 +131,7 @@ async fn view<B: Backend, T: Send + Sync + 'static>(
     stream::iter(names).map(visit).buffered(CONCURRENT_READS).try_filter_map(future::ok).take(limit).try_collect().await
 }
 
-async fn index<B: Backend>(records: &Records<B>) -> Result<Index<B::Version>> {
+pub(super) async fn index<B: Backend>(records: &Records<B>) -> Result<Index<B::Version>> {
     let started = records.clock.now();
     let keys = records.client.list().await?.into_iter().map(|(key, read)| Listed { key, read }).collect();
     Ok(Index { keys, started })

@@ -5,13 +5,12 @@ use std::sync::Arc;
 use lock_core::kit::locked;
 use lock_core::{Realm, Result};
 
-use super::list::{Range, scan};
+use super::list::for_each_name;
 use crate::backend::Backend;
 use crate::client::Policy;
 use crate::protocol::draft::Draft;
 use crate::protocol::realm;
 use crate::protocol::records::Records;
-use crate::protocol::slot::Access;
 
 pub(crate) async fn new_realm<B: Backend>(records: &Arc<Records<B>>) -> Result<Realm> {
     realm::replace(&records.client, records.config.kind).await?;
@@ -20,10 +19,8 @@ pub(crate) async fn new_realm<B: Backend>(records: &Arc<Records<B>>) -> Result<R
     // Other handles reload the realm when they meet a different one in a record.
     let rewrite = |draft: &mut Draft<'_>| {
         draft.must_write |= !draft.record.writes.is_empty();
-        None::<()>
+        Ok(())
     };
-    for range in Range::ALL {
-        scan(records, range, Access::Fresh, rewrite).await?;
-    }
+    for_each_name(records, rewrite).await?;
     Ok(realm)
 }

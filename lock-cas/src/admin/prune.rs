@@ -1,63 +1,124 @@
 //! Deletes the records of unused names.
+//!
+//! The listing only rules records out. Each remaining name is read again with its queue, and a record is deleted on the
+//! version that was judged, so a name that is used meanwhile stays.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use lock_core::Result;
 
-use super::list::{Range, scan};
+use super::list::{Listed, index};
 use crate::backend::Backend;
 use crate::client::Policy;
-use crate::layout::keys::{PRIORITY_PREFIX, QUEUE_PREFIX, key};
+use crate::layout::keys::{self, PRIORITY_PREFIX, QUEUE_PREFIX};
 use crate::layout::record::{PriorityRecord, Record, decode, millis, unix_millis};
 use crate::protocol::draft::Draft;
 use crate::protocol::records::Records;
 use crate::protocol::slot::Access;
 
+const CONCURRENT_DELETIONS: usize = 16;
+
+/// A record that leasehold has written. It may have changed since it was read.
+struct Found<V> {
+    key: String,
+    version: V,
+    body: String,
+    /// The server's clock at the read.
+    date: Option<u64>,
+}
+
 /// Returns the number of names whose holders' record was deleted.
 pub(crate) async fn prune<B: Backend>(records: &Arc<Records<B>>, idle: Duration) -> Result<u64> {
-    // Queues go first, because only the holders' record shows which of their tickets are spent.
-    for key in records.client.list().await?.into_keys() {
-        if key.starts_with(QUEUE_PREFIX) || key.starts_with(PRIORITY_PREFIX) {
-            prune_auxiliary(records, &key, idle).await?;
+    let mut auxiliary = Vec::new();
+    let mut holders = Vec::new();
+    for listed in index(records).await?.keys {
+        if listed.key.starts_with(QUEUE_PREFIX) || listed.key.starts_with(PRIORITY_PREFIX) {
+            auxiliary.push(listed);
+        } else if keys::is_for_holders(&listed.key) {
+            holders.push(listed);
         }
     }
-    let is_unused = move |draft: &mut Draft<'_>| {
-        let record = &draft.record;
-        let is_empty = record.entries.is_empty() && record.runs.is_none() && draft.queue.live.is_empty();
-        // A record without writes belongs to another lock client.
-        (!record.writes.is_empty() && is_empty && is_idle(record.written_at, draft.times.date, idle)).then_some(())
-    };
+    // Queues go first, because only the holders' record shows which of their tickets are spent.
+    prune_each(auxiliary, |listed| prune_auxiliary(records, listed, idle)).await?;
+    prune_each(holders, |listed| prune_holders(records, listed, idle)).await
+}
+
+/// Returns the number of deleted records, or the first error.
+async fn prune_each<V, F>(listed: Vec<Listed<V>>, prune_one: impl Fn(Listed<V>) -> F) -> Result<u64>
+where
+    F: Future<Output = Result<bool>>,
+{
+    let mut results = stream::iter(listed).map(prune_one).buffer_unordered(CONCURRENT_DELETIONS);
     let mut deleted = 0;
-    for range in Range::ALL {
-        let space = range.space;
-        for (name, (), seen) in scan(records, range, Access::Waiters, is_unused).await? {
-            if let Some(version) = seen.versions.holders {
-                deleted += u64::from(records.client.delete(&key(&name, space), version, &Policy::SCAN).await?);
-            }
-        }
+    while let Some(is_deleted) = results.try_next().await? {
+        deleted += u64::from(is_deleted);
     }
     Ok(deleted)
 }
 
-/// Deletes a queue record or a priority record if it is unused.
-async fn prune_auxiliary<B: Backend>(records: &Arc<Records<B>>, key: &str, idle: Duration) -> Result<()> {
-    let read = records.client.read(key, &Policy::SCAN).await?;
-    let Some(stored) = read.stored else { return Ok(()) };
-    let Some(body) = &stored.body else { return Ok(()) };
-    let date = read.stamp.date.map(unix_millis);
+/// Deletes a queue record or a priority record if it is unused, and returns true if it did.
+async fn prune_auxiliary<B: Backend>(
+    records: &Arc<Records<B>>,
+    listed: Listed<B::Version>,
+    idle: Duration,
+) -> Result<bool> {
+    let Some(Found { key, version, body, date }) = find(records, listed).await? else { return Ok(false) };
     let is_unused = if key.starts_with(QUEUE_PREFIX) {
-        let queue = decode::<Record>(key, body)?;
-        let has_no_waiters = |draft: &mut Draft<'_>| Ok(draft.queue.live.is_empty());
+        let queue = decode::<Record>(&key, &body)?;
+        let has_no_waiters = |draft: &mut Draft<'_>| Ok(draft.queue.is_available && draft.queue.live.is_empty());
         is_idle(queue.written_at, date, idle)
             && records.run(&queue.name, queue.space, Access::Waiters, has_no_waiters).await?.value
     } else {
-        is_idle(decode::<PriorityRecord>(key, body)?.written_at, date, idle)
+        is_idle(decode::<PriorityRecord>(&key, &body)?.written_at, date, idle)
     };
-    if is_unused {
-        records.client.delete(key, stored.version, &Policy::SCAN).await?;
+    if !is_unused {
+        return Ok(false);
     }
-    Ok(())
+    records.client.delete(&key, version, &Policy::SCAN).await
+}
+
+/// Deletes a holders' record if it is unused, and returns true if it did.
+async fn prune_holders<B: Backend>(
+    records: &Arc<Records<B>>,
+    listed: Listed<B::Version>,
+    idle: Duration,
+) -> Result<bool> {
+    let Some(Found { key, body, date, .. }) = find(records, listed).await? else { return Ok(false) };
+    let record = decode::<Record>(&key, &body)?;
+    let is_backup = keys::key(&record.name, record.space) != key;
+    if is_backup || !is_candidate(&record, date, idle) {
+        return Ok(false);
+    }
+    let is_unused = move |draft: &mut Draft<'_>| {
+        let is_free = draft.record.entries.is_empty() && draft.queue.live.is_empty();
+        Ok(is_free && is_candidate(&draft.record, draft.times.date, idle))
+    };
+    let checked = records.run(&record.name, record.space, Access::Waiters, is_unused).await?;
+    if !checked.value {
+        return Ok(false);
+    }
+    let Some(version) = checked.seen.versions.holders else { return Ok(false) };
+    records.client.delete(&key, version, &Policy::SCAN).await
+}
+
+/// Takes the record from the listing, or reads it if the listing has only keys.
+async fn find<B: Backend>(records: &Records<B>, listed: Listed<B::Version>) -> Result<Option<Found<B::Version>>> {
+    let Listed { key, read } = listed;
+    let read = match read {
+        Some(read) => read,
+        None => records.client.read(&key, &Policy::SCAN).await?,
+    };
+    let Some(stored) = read.stored else { return Ok(None) };
+    let Some(body) = stored.body else { return Ok(None) };
+    Ok(Some(Found { key, version: stored.version, body, date: read.stamp.date.map(unix_millis) }))
+}
+
+/// Returns true if only a holder or a waiter can keep this holders' record.
+fn is_candidate(record: &Record, date: Option<u64>, idle: Duration) -> bool {
+    // A record without writes belongs to another lock client.
+    !record.writes.is_empty() && record.runs.is_none() && is_idle(record.written_at, date, idle)
 }
 
 fn is_idle(written_at: Option<u64>, date: Option<u64>, idle: Duration) -> bool {

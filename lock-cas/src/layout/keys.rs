@@ -28,6 +28,11 @@ pub(crate) fn key(name: &LockName, space: Space) -> String {
     if space == Space::Locks && is_plain(name) { name.to_owned() } else { hashed(name, space) }
 }
 
+/// Returns true if the key has the form of a holders' record.
+pub(crate) fn is_for_holders(key: &str) -> bool {
+    is_plain(key) || key.starts_with(hashed_prefix(Space::Locks)) || key.starts_with(hashed_prefix(Space::Permits))
+}
+
 /// The key that follows the prefixes of a name's other records. It is hashed if they leave no room for the name.
 pub(crate) fn stem(name: &LockName, space: Space) -> String {
     let key = key(name, space);

@@ -323,8 +323,11 @@ impl Backend for Memory {
     }
 
     async fn delete(&self, key: &str, version: &u64) -> Result<bool> {
-        let records = &mut self.state().records;
-        Ok(records.get(key).is_some_and(|record| record.0 == *version) && records.remove(key).is_some())
+        let delete = async {
+            let records = &mut self.state().records;
+            Ok(records.get(key).is_some_and(|record| record.0 == *version) && records.remove(key).is_some())
+        };
+        self.over_network(delete).await
     }
 
     fn reset_connections(&self) {

@@ -10,6 +10,7 @@ mod handover;
 mod listing;
 mod overload;
 mod probe;
+mod pruning;
 mod queue;
 mod semaphores;
 mod stored_date;
