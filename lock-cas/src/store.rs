@@ -214,6 +214,10 @@ impl<B: Backend> LockStore for CasStore<B> {
         let fact = guarantees::probe_in_diagnosis(&records.client, &records.config, may_create).await?;
         diagnose::diagnose(records, &self.conditional_writes.note(fact)).await
     }
+
+    fn bounds_diagnosis(&self) -> bool {
+        true
+    }
 }
 
 #[async_trait]

@@ -17,7 +17,7 @@ mod layout;
 mod protocol;
 mod store;
 
-pub use self::admin::diagnose::{AT_BEST, complete_diagnosis, log_warnings, queue_finding};
+pub use self::admin::diagnose::{AT_BEST, begin_diagnosis, complete_diagnosis, log_warnings, queue_finding};
 pub use self::admin::locks::{break_lock, inspect, list, prune, waiters};
 pub use self::client::Response;
 pub use self::client::lender::Lender;

@@ -92,6 +92,10 @@ macro_rules! impl_store {
                 async fn diagnose(&self) -> Result<Vec<Finding>> {
                     self.findings().await
                 }
+
+                fn bounds_diagnosis(&self) -> bool {
+                    true
+                }
             }
 
             #[async_trait]

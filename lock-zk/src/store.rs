@@ -159,6 +159,10 @@ impl LockStore for ZkStore {
     async fn diagnose(&self) -> Result<Vec<Finding>> {
         diagnose::diagnose(&self.cx, &self.ensemble).await
     }
+
+    fn bounds_diagnosis(&self) -> bool {
+        true
+    }
 }
 
 #[async_trait]

@@ -1,6 +1,7 @@
 //! The queue, the error policy, expiry and the server probes, on an in-memory backend.
 
 mod delays;
+mod diagnosis;
 mod distance;
 mod embedded;
 mod errors;

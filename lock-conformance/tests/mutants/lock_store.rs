@@ -177,6 +177,10 @@ impl LockStore for Mutant {
         Ok(findings)
     }
 
+    fn bounds_diagnosis(&self) -> bool {
+        self.inner.bounds_diagnosis()
+    }
+
     async fn close(&self) {
         if self.flaw == Flaw::LingerEndsWithTheHandle {
             _ = self.break_vacant().await;

@@ -195,7 +195,7 @@ pub trait LockStore: Debug + Send + Sync + 'static {
     /// including those that pass. It does not change any lock.
     ///
     /// Report an unreachable component, such as one of several servers, as a finding. Query servers
-    /// concurrently, because the core applies one timeout to the whole call.
+    /// concurrently, because by default the core applies one timeout to the whole call.
     ///
     /// # Errors
     ///
@@ -251,6 +251,13 @@ pub trait LockStore: Debug + Send + Sync + 'static {
     #[cfg_attr(not(semver_checks), doc(hidden))]
     fn has_permits(&self) -> bool {
         self.guarantees().offers.contains(Offer::Permits.into())
+    }
+
+    /// Returns true if [`diagnose`](LockStore::diagnose) applies a timeout to each of its requests, and ends soon if no
+    /// server responds. The core then does not limit the whole call, which may take many round trips.
+    #[doc(hidden)]
+    fn bounds_diagnosis(&self) -> bool {
+        false
     }
 
     /// Returns true if [`list`](LockStore::list), [`list_runs`](RunStore::list_runs) and

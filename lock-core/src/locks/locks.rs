@@ -449,13 +449,16 @@ impl<G: Guard> Locks<G> {
     ///
     /// # Errors
     ///
-    /// As [`inspect`](Locks::inspect), if no server responds within the call timeout.
+    /// As [`inspect`](Locks::inspect), if no server responds in time. A store that needs many round trips applies its
+    /// own timeouts to each of them, instead of the call timeout to all.
     ///
     /// # Cancel safety
     ///
     /// No lock is changed. At most, an empty session is left to expire.
     pub async fn diagnose(&self) -> Result<Vec<Finding>> {
-        self.engine().bounded(Verb::Diagnose, self.engine().store.diagnose()).await
+        let engine = self.engine();
+        let limit = if engine.store.bounds_diagnosis() { Duration::MAX } else { engine.call_timeout };
+        engine.within(limit, Verb::Diagnose, engine.store.diagnose()).await
     }
 
     /// Evicts the holder `seen` and no other. Returns `None` if it no longer holds the lock. The evicted

@@ -47,7 +47,7 @@ use crate::contract::{
 };
 use crate::locks::settings::DEFAULT_CALL_TIMEOUT;
 use crate::sync::locked;
-use crate::types::{Clock, Effect, Error, Guarantees, HeldBy, LockName, Realm, Result, Space, WaitStyle};
+use crate::types::{Clock, Effect, Error, ErrorKind, Guarantees, HeldBy, LockName, Realm, Result, Space, WaitStyle};
 
 /// Two stores as one. Its holders exclude those that use only the old store, and those that use only the new one.
 ///
@@ -90,13 +90,23 @@ impl Moving {
     }
 
     async fn backlog_finding(&self) -> Finding {
-        // The engine's timeout applies to the whole diagnosis.
+        // Comparing large stores would delay the other findings for minutes.
         let limit = self.call_timeout / 4 * 3;
         let reports = match tokio::time::timeout(limit, Box::pin(self.compare())).await {
             Ok(reports) => reports,
             Err(_) => Err(Error::no_answer("comparing the stores", limit, Effect::None)),
         };
         carry_over_finding(reports)
+    }
+
+    /// Applies the call timeout to one store's diagnosis, unless that store limits each request.
+    async fn diagnose_side(&self, side: Side) -> Result<Vec<Finding>> {
+        let store = &self.stores[side];
+        let limit = if store.bounds_diagnosis() { Duration::MAX } else { self.call_timeout };
+        match tokio::time::timeout(limit, store.diagnose()).await {
+            Ok(findings) => findings,
+            Err(_) => Err(Error::no_answer("diagnosing", limit, Effect::None)),
+        }
     }
 
     /// The finding `capabilities`, if the new store lacks something that the old one has.
@@ -209,12 +219,20 @@ impl LockStore for Moving {
 
     async fn diagnose(&self) -> Result<Vec<Finding>> {
         let (old, new, backlog) =
-            join3(self.stores.old.diagnose(), self.stores.new.diagnose(), self.backlog_finding()).await;
+            join3(self.diagnose_side(Side::Old), self.diagnose_side(Side::New), self.backlog_finding()).await;
+        let is_silent = |error: &Error| error.kind() == ErrorKind::TimedOut;
+        if old.as_ref().is_err_and(is_silent) && new.as_ref().is_err_and(is_silent) {
+            return new;
+        }
         let mut findings = vec![backlog];
         findings.extend(self.capabilities_finding());
         findings.extend(findings_about(Side::Old, old));
         findings.extend(findings_about(Side::New, new));
         Ok(findings)
+    }
+
+    fn bounds_diagnosis(&self) -> bool {
+        true
     }
 
     fn migrates_on_write(&self) -> bool {

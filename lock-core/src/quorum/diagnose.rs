@@ -10,8 +10,8 @@ use super::rules::Rules;
 use crate::contract::{Attempt, Claim, Finding, LockStore};
 use crate::types::{Error, ErrorKind, Fault, Faults, LockName, Result, random};
 
-/// Timeout for diagnosing one member. It exceeds that of a lock call, since no lease depends on it, and is far
-/// below the store's call timeout.
+/// Timeout for diagnosing one member, unless that limits each request. It exceeds that of a lock call, since no lease
+/// depends on it, and is far below the store's call timeout.
 const MEMBER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The diagnosis of one member.
@@ -36,7 +36,9 @@ impl Quorum {
         let mut answers = self.each(|at, store| {
             let rules = self.rules();
             async move {
-                let findings = bounded(at, MEMBER_TIMEOUT, async { store.clone()?.diagnose().await });
+                let has_timeouts = store.as_ref().is_ok_and(|store| store.bounds_diagnosis());
+                let limit = if has_timeouts { Duration::MAX } else { MEMBER_TIMEOUT };
+                let findings = bounded(at, limit, async { store.clone()?.diagnose().await });
                 let vote = bounded(at, MEMBER_TIMEOUT, async { check_vote(&*store.clone()?, &rules).await });
                 let (findings, vote) = join(findings, vote).await;
                 MemberDiagnosis { findings, vote }

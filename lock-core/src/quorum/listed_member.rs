@@ -172,6 +172,10 @@ impl LockStore for ListedMember {
         self.store.diagnose().await
     }
 
+    fn bounds_diagnosis(&self) -> bool {
+        self.store.bounds_diagnosis()
+    }
+
     async fn close(&self) {
         self.store.close().await;
     }

@@ -472,6 +472,11 @@ impl LockStore for Quorum {
         Ok(self.findings().await)
     }
 
+    fn bounds_diagnosis(&self) -> bool {
+        // The quorum limits the other members itself.
+        self.stores().any(|(_, store)| store.bounds_diagnosis())
+    }
+
     async fn close(&self) {
         // A release returns at a majority. If the process exited now, a slower member would keep the lease for its TTL.
         let _ = tokio::time::timeout(STRAGGLER_TIMEOUT, self.releasing.closed()).await;

@@ -315,6 +315,11 @@ impl LockStore for Faulty {
         .await
     }
 
+    fn bounds_diagnosis(&self) -> bool {
+        // A disturbance can hang the call outside the inner store's timeouts.
+        false
+    }
+
     async fn close(&self) {
         self.store.close().await;
     }

@@ -233,6 +233,10 @@ impl LockStore for Watching {
         self.memory.diagnose().await
     }
 
+    fn bounds_diagnosis(&self) -> bool {
+        self.memory.bounds_diagnosis()
+    }
+
     async fn break_lock(&self, name: &LockName, seen: &HeldBy, how: BreakMode) -> Result<Option<Eviction>> {
         self.memory.break_lock(name, seen, how).await
     }

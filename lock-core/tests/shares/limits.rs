@@ -120,6 +120,10 @@ impl LockStore for Limited {
         self.store.diagnose().await
     }
 
+    fn bounds_diagnosis(&self) -> bool {
+        self.store.bounds_diagnosis()
+    }
+
     fn migrates_on_write(&self) -> bool {
         self.store.migrates_on_write()
     }

@@ -28,14 +28,14 @@ pub(crate) const FINDING_CODES: &[&str] = &[
 /// Probes the server and the tables again, and compares them with the store's `promised` guarantees and `known` realm.
 pub(crate) async fn findings(client: &Arc<Client>, promised: &Guarantees, known: &Realm) -> Result<Vec<Finding>> {
     let mut findings = Vec::new();
-    let realm = init::read(client).await;
+    let config = client.config();
+    let realm = lock_sql::begin_diagnosis(config.connect_timeout, config.response_timeout, init::read(client)).await?;
     match &realm {
         Ok(_) => findings.push(table_finding(client).await),
         Err(error) if is_interruption(error) => return Err(error.clone()),
         Err(_) => {}
     }
     let server = ServerStatus::read(client).await?;
-    let config = client.config();
     let outsiders = if config.hosts.len() > 1 { client.dialer().outsiders().await } else { Vec::new() };
     findings.extend(server.findings(&outsiders));
     findings.push(lock_sql::queue_finding(server.has_queue));

@@ -213,4 +213,8 @@ impl LockStore for AdvisoryStore {
     async fn diagnose(&self) -> Result<Vec<Finding>> {
         self.rows.diagnose().await
     }
+
+    fn bounds_diagnosis(&self) -> bool {
+        self.rows.bounds_diagnosis()
+    }
 }

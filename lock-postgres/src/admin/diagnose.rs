@@ -54,7 +54,10 @@ pub(crate) fn findings<'a>(
     known: &'a Realm,
 ) -> BoxFuture<'a, Result<Vec<Finding>>> {
     Box::pin(async move {
-        let table = match init::read(client).await {
+        let config = client.config();
+        let read =
+            lock_sql::begin_diagnosis(config.connect_timeout, config.response_timeout, init::read(client)).await?;
+        let table = match read {
             Err(error) if is_interruption(&error) => return Err(error),
             table => table,
         };

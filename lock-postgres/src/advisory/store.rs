@@ -122,6 +122,10 @@ impl LockStore for AdvisoryStore {
     async fn diagnose(&self) -> Result<Vec<Finding>> {
         diagnose::findings(&self.admin.client, &self.guarantees, &self.realm()).await
     }
+
+    fn bounds_diagnosis(&self) -> bool {
+        true
+    }
 }
 
 impl fmt::Debug for AdvisoryStore {

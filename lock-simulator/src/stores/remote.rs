@@ -177,6 +177,10 @@ impl LockStore for Remote {
         call!(self, "diagnose", |store| store.diagnose().await)
     }
 
+    fn bounds_diagnosis(&self) -> bool {
+        self.store.bounds_diagnosis()
+    }
+
     async fn close(&self) {
         self.store.close().await;
     }

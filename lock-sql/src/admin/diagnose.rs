@@ -1,6 +1,11 @@
 //! The guarantees of lease rows, and the parts of a diagnosis that do not depend on the server.
 
-use lock_core::{ClockKind, Expiry, Fault, Faults, Finding, Guarantees, Offers, Realm, Result, Severity, WaitStyle};
+use std::time::Duration;
+
+use lock_core::{
+    ClockKind, Effect, Error, Expiry, Fault, Faults, Finding, Guarantees, Locks, Offers, Realm, Result, Severity,
+    WaitStyle,
+};
 
 /// The guarantees on a server that syncs every commit, and that no lagging server can replace.
 ///
@@ -14,6 +19,18 @@ pub const AT_BEST: Guarantees = Guarantees::NONE
     .offers(Offers::ALL)
     .run_records(true)
     .holder_times(true);
+
+/// Limits the first request of a diagnosis, including its wait for a connection.
+///
+/// The store's timeouts do not cover that wait, and on a silent server each earlier caller would time out first.
+pub async fn begin_diagnosis<T>(
+    connect_timeout: Duration,
+    response_timeout: Duration,
+    request: impl Future<Output = T>,
+) -> Result<T> {
+    let limit = connect_timeout.saturating_add(response_timeout).max(Locks::DEFAULT_CALL_TIMEOUT);
+    tokio::time::timeout(limit, request).await.map_err(|_| Error::no_answer("diagnosing", limit, Effect::None))
+}
 
 /// Adds the `realm` finding, and sorts the findings by `codes`. `read` is the outcome of reading the tables; an error
 /// replaces the `table` finding.

@@ -4,6 +4,7 @@
 mod application;
 mod connections;
 mod crowding;
+mod diagnosis;
 mod faults;
 mod fence;
 mod fence_function;

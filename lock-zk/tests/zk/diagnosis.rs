@@ -1,7 +1,7 @@
 //! The diagnosis of an ensemble.
 
 use lock_core::{Clock, Finding, LockStore, Locks, Severity};
-use lock_testkit::{ZooKeeper, eventually};
+use lock_testkit::{Proxy, ZooKeeper, eventually};
 use lock_zk::{ZkConfig, ZkStore};
 
 fn with_code<'a>(findings: &'a [Finding], code: &str) -> Vec<&'a Finding> {
@@ -42,4 +42,17 @@ async fn diagnosis_reports_servers_versions_quorum_and_limits() {
     assert!(text("shortest-ttl").starts_with("12s;"), "{findings:?}");
     assert!(text("longest-ttl").starts_with("120s;"), "{findings:?}");
     assert_eq!(with_code(&findings, "access")[0].severity, Severity::Warning, "no access warning without a login");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "full tier"]
+async fn silent_server_is_a_finding() {
+    let zookeeper = ZooKeeper::start(1);
+    let endpoint = zookeeper.server(0).endpoint();
+    let proxy = Proxy::to(endpoint.rsplit_once(':').unwrap().1.parse().unwrap());
+    let servers = vec![endpoint, format!("127.0.0.1:{}", proxy.port())];
+    let store = ZkStore::connect(ZkConfig::new(servers, "/app"), &Clock::system()).await.unwrap();
+    proxy.hold();
+    let findings = diagnosis(&Locks::new(store)).await;
+    assert_eq!(with_code(&findings, "server")[1].severity, Severity::Warning, "{findings:?}");
 }
