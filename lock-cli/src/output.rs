@@ -23,6 +23,9 @@ static QUIET: AtomicBool = AtomicBool::new(false);
 /// Whether the user has asked for a log that includes warnings.
 static LOGS_WARNINGS: AtomicBool = AtomicBool::new(false);
 
+/// Whether a [transient line](show_transient) is on the terminal. It is locked while that line changes.
+static HAS_TRANSIENT_LINE: Mutex<bool> = Mutex::new(false);
+
 /// Prints every [`Mistake`] from now on, also without a terminal.
 pub(crate) fn log_all_warnings() {
     LOGS_WARNINGS.store(true, Ordering::Relaxed);
@@ -124,6 +127,7 @@ pub(crate) fn print_warning(message: &str) {
 
 /// Prints one line on standard error, redacted and escaped, and ignores failures.
 pub(crate) fn print_log(line: &str) {
+    erase_transient();
     let _ = io::stderr().write_all((escape(&secrets::in_message(line)) + "\n").as_bytes());
 }
 
@@ -189,6 +193,7 @@ pub(crate) fn json_text(mut json: Value) -> String {
 
 /// Writes text to standard output without redacting it. Colours are stripped unless the terminal supports them.
 pub(crate) fn print_verbatim(text: &str) -> Result<(), Failure> {
+    erase_transient();
     let mut out = anstream::stdout().lock();
     writeln!(out, "{text}").and_then(|()| out.flush()).map_err(|error| Failure::output(&error))
 }
@@ -199,6 +204,21 @@ pub(crate) fn redraw_line(mut out: impl Write + AsFd, before: &str, text: &str) 
     let text = secrets::in_message(text);
     let text = layout::truncate(&text, layout::columns(&out).unwrap_or(80) - 1);
     write!(out, "{before}\r\x1b[K{text}").and_then(|()| out.flush())
+}
+
+/// Shows a line on standard error, which must be a terminal. The next output erases it.
+pub(crate) fn show_transient(text: &str) {
+    let mut is_shown = locked(&HAS_TRANSIENT_LINE);
+    *is_shown = redraw_line(io::stderr(), "", text).is_ok();
+}
+
+/// Erases the [transient line](show_transient), if there is one.
+pub(crate) fn erase_transient() {
+    let mut is_shown = locked(&HAS_TRANSIENT_LINE);
+    if *is_shown {
+        let _ = redraw_line(io::stderr(), "", "");
+        *is_shown = false;
+    }
 }
 
 /// A table for standard output. Cells are redacted first, because wrapping could split a secret.

@@ -13,7 +13,8 @@ use leasehold::{ErrorKind, LockName, RunOutcome, RunRecord, Schedule};
 use serde_json::{Value, json};
 
 use self::remedy::{clear_line, remedy};
-use super::runs;
+use super::boxed::boxed;
+use super::{activity, runs};
 use crate::cli::{Jobs, StoreArgs};
 use crate::failure::{Failure, status};
 use crate::{output, store};
@@ -40,7 +41,7 @@ pub(crate) async fn run(args: Jobs, store_args: &StoreArgs) -> Result<ExitCode, 
             Err(Failure::usage("a pause needs a length, such as --for 2h, so that it cannot be forgotten"))
         }
         ([verb, name], None) if verb == "resume" && !has_list_option => steering::resume(name, store_args).await,
-        _ => list(&args, store_args).await,
+        _ => activity::show("reading jobs", boxed(list(&args, store_args))).await,
     }
 }
 

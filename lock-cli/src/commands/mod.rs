@@ -2,6 +2,7 @@
 //! for `status`, `list` and `break`, and `changes` for `status` and `wait`.
 
 mod acquire;
+mod activity;
 mod boxed;
 mod break_lock;
 mod changes;
@@ -72,7 +73,7 @@ async fn dispatch(cli: Cli) -> Result<ExitCode, Failure> {
         Command::Elect(args) => return boxed(elect::run(args, store)).await,
         Command::Leader(args) => return boxed(leader::run(args, store)).await,
         Command::Status(args) => boxed(status::run(args, store)).await?,
-        Command::List(args) => boxed(list::run(args, store)).await?,
+        Command::List(args) => activity::show("listing locks", boxed(list::run(args, store))).await?,
         Command::Jobs(args) => return boxed(jobs::run(args, store)).await,
         #[cfg(feature = "serve")]
         Command::Serve(args) => boxed(serve::run(args, store)).await?,
@@ -91,7 +92,7 @@ async fn dispatch(cli: Cli) -> Result<ExitCode, Failure> {
         Command::Fence(command) => return boxed(fence::run(command)).await,
         Command::Init(args) => boxed(init::run(args, store)).await?,
         Command::Move(args) => boxed(move_store::run(args, store)).await?,
-        Command::Prune(args) => boxed(prune::run(args, store)).await?,
+        Command::Prune(args) => activity::show("pruning", boxed(prune::run(args, store))).await?,
         Command::Realm(args) => boxed(realm::run(args, store)).await?,
     }
     Ok(ExitCode::SUCCESS)

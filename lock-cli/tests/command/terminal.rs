@@ -3,10 +3,11 @@
 use std::io::{Read as _, Write as _};
 use std::sync::{Arc, Mutex};
 
+use lock_testkit::{Proxy, RedisServer};
 use portable_pty::{CommandBuilder, PtySize, native_pty_system};
 use rustix::process::Signal;
 
-use crate::command::sandbox::{Sandbox, is_running, state, until};
+use crate::command::sandbox::{Running, Sandbox, is_running, state, until};
 
 /// A pseudo-terminal with a process attached.
 pub(crate) struct Screen {
@@ -92,6 +93,30 @@ fn waiter_shows_the_holder_and_erases_its_line() {
     screen.shows("entered");
     assert!(!screen.text().contains("waiting"), "{}", screen.text());
     assert_eq!(screen.end(), 0);
+}
+
+#[test]
+fn slow_commands_on_redis_show_that_they_are_working_only_on_a_terminal() {
+    let server = RedisServer::start(&[]);
+    let proxy = Proxy::to(server.port());
+    let sandbox = Sandbox::at(format!("redis://127.0.0.1:{}?connect_timeout=60s&response_timeout=60s", proxy.port()));
+    assert_eq!(sandbox.exec(&["acquire", "demo", "--ttl", "1h"]).code, Some(0));
+    proxy.hold();
+    let piped = Running::spawn(&mut sandbox.leasehold(&["list"]));
+    let quiet = Screen::leasehold(&sandbox, &["--quiet", "list"]);
+    let screens = ["list", "jobs", "prune"].map(|command| Screen::leasehold(&sandbox, &[command]));
+    for (screen, doing) in screens.iter().zip(["listing locks", "reading jobs", "pruning"]) {
+        screen.counts_on(&format!("still {doing} after "), 2);
+    }
+    assert_eq!(quiet.text(), "");
+    proxy.forward();
+    for (screen, result) in screens.into_iter().zip(["demo", "no job has", "leasehold: redis:"]) {
+        screen.shows(result);
+        assert!(!screen.text().contains("still"), "{}", screen.text());
+        assert_eq!(screen.end(), 0);
+    }
+    assert_eq!(quiet.end(), 0);
+    assert_eq!(piped.end().err, "");
 }
 
 #[test]
