@@ -1,6 +1,7 @@
 //! Logging to standard error. It is off by default, except for the library's warnings about likely mistakes,
 //! and the reasons for its retries.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::{fmt, io};
 
 use leasehold::internal::RETRY_TARGET;
@@ -43,6 +44,13 @@ pub(crate) fn init(verbose: u8) -> Result<(), Failure> {
     Ok(())
 }
 
+static HAS_PRUNING_FAILED: AtomicBool = AtomicBool::new(false);
+
+/// Returns true if a store has reported a failure to prune. Consul does so with a warning instead of an error.
+pub(crate) fn has_pruning_failed() -> bool {
+    HAS_PRUNING_FAILED.load(Ordering::Relaxed)
+}
+
 /// Passes log lines to [`output::print_log`]. The formatter writes each event in one call.
 struct LogLines;
 
@@ -71,6 +79,9 @@ impl<S: Subscriber> Layer<S> for Mistakes {
             if has_field("bad_credentials") {
                 // Unlike a mistake in the input, the same text can be about a later rotation.
                 output::print_warning(&format!("warning: {message}"));
+            } else if has_field("not_pruned") {
+                HAS_PRUNING_FAILED.store(true, Ordering::Relaxed);
+                output::print_warning(&message);
             } else if has_field("may_not_exclude") {
                 output::print_mistake(&Mistake::MayNotExclude(message));
             } else {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use lock_core::kit::MISTAKE_TARGET;
 use lock_core::{Clock, Driver, LockStore, Registry, Result, StoreKind, StoreUrl, async_trait};
 
 use crate::admin::guarantees::{REDUNDANT_VOTERS, at_best};
@@ -40,9 +41,18 @@ impl Driver for ConsulDriver {
     async fn prune(&self, url: &StoreUrl, _idle: Option<Duration>) -> Result<Option<u64>> {
         // Pruning never failed or counted anything on Consul in earlier versions, and scripts may rely on that.
         let pruned = async { connect(url, &Clock::system()).await?.prune().await };
-        let deleted =
-            pruned.await.inspect_err(|error| tracing::warn!("the keys of dead waiters were not pruned: {error}"));
-        Ok(deleted.ok().filter(|deleted| *deleted > 0))
+        match pruned.await {
+            Ok(0) => Ok(None),
+            Ok(deleted) => Ok(Some(deleted)),
+            Err(error) => {
+                tracing::warn!(
+                    target: MISTAKE_TARGET,
+                    not_pruned = true,
+                    "the keys of dead waiters were not pruned: {error}"
+                );
+                Ok(None)
+            }
+        }
     }
 }
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::cli::{Prune, StoreArgs};
 use crate::failure::Failure;
-use crate::{output, store};
+use crate::{logs, output, store};
 
 /// Longer than for locks, because a deleted record lets its period run again.
 const DEFAULT_RUNS_IDLE: Duration = Duration::from_secs(90 * 86_400);
@@ -22,11 +22,11 @@ pub(crate) async fn run(args: Prune, store_args: &StoreArgs) -> Result<(), Failu
         // Scripts that prune only locks must not start to fail.
         Err(failure) => {
             output::print_warning(&format!("run records were not pruned: {}", failure.message()));
-            0
+            return Ok(());
         }
     };
     match (rows, jobs) {
-        (None, 0) => output::print_notice(&format!("{url} has nothing to prune")),
+        (None, 0) if !logs::has_pruning_failed() => output::print_notice(&format!("{url} has nothing to prune")),
         (_, 0) => {}
         _ => output::print(&format!("{jobs} job records removed"))?,
     }

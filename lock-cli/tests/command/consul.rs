@@ -38,3 +38,20 @@ fn consul_crash_stops_holder_and_waiter() {
     let sandbox = Sandbox::at(url(&consul));
     servers::check_crash(&sandbox, || consul.kill_all());
 }
+
+#[test]
+fn prune_reports_a_deletion_that_consul_refuses() {
+    let consul = Consul::start_with_acl(1);
+    let server = consul.server(0);
+    let with_policy = |policy: &str| {
+        let rules = format!(r#"key_prefix "app/" {{ policy = "{policy}" }} session_prefix "" {{ policy = "write" }}"#);
+        let place = format!("{}@{}/app", consul.create_token(&rules), server.endpoint());
+        Sandbox::at(format!("consul://{place}?response_timeout=30s&connect_timeout=30s"))
+    };
+    let first = with_policy("write").exec(&["run", "job", "true"]);
+    assert_eq!(first.code, Some(0), "{first:?}");
+    assert_eq!(server.http("PUT", "/v1/kv/app/dead/%25waiting/lock/1", r#"{"at":1}"#).unwrap().0, 200);
+    let result = with_policy("read").exec(&["prune"]);
+    assert_eq!((result.code, result.out.as_str()), (Some(0), ""), "{result:?}");
+    assert!(result.err.contains("waiters were not pruned") && !result.err.contains("nothing to prune"), "{result:?}");
+}

@@ -94,9 +94,17 @@ fn prune_removes_old_rows() {
 
 #[test]
 fn prune_prints_only_a_notice_if_not_needed() {
-    let sandbox = Sandbox::new();
+    let sandbox = Sandbox::initialized();
     let result = sandbox.exec(&["prune"]);
     assert_eq!((result.code, result.out.as_str()), (Some(0), ""), "{result:?}");
     assert!(result.err.contains("has nothing to prune"), "{result:?}");
     assert_eq!(sandbox.exec(&["prune", "nowhere:"]).code, Some(78));
+}
+
+#[test]
+fn failed_prune_does_not_say_that_there_was_nothing_to_prune() {
+    // Its file does not exist.
+    let result = Sandbox::new().exec(&["prune"]);
+    assert_eq!((result.code, result.out.as_str()), (Some(0), ""), "{result:?}");
+    assert!(result.err.contains("were not pruned") && !result.err.contains("nothing to prune"), "{result:?}");
 }
