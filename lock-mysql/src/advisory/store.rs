@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use lock_core::{
     Attempt, BreakMode, Claim, Contention, Converter, Eviction, Fact, Faults, FencingToken, Finding, Guarantees,
-    HeldBy, Holder, LeaseLimits, LockName, LockStore, Offers, PollInterval, Publisher, Realm, ReleaseOutcome,
-    RenewalBatch, Result, Space, TokenRaiser, async_trait,
+    HeldBy, Holder, LeaseLimits, LockName, LockStore, Offers, Publisher, Realm, ReleaseOutcome, RenewalBatch, Result,
+    Space, TokenRaiser, async_trait,
 };
 
 use crate::client::Client;
@@ -36,9 +36,6 @@ pub struct AdvisoryStore {
 
 /// How long to wait for the holder's process to notice that its lock was broken.
 const EVICTION_TIMEOUT: Duration = Duration::from_secs(2);
-/// How often a request is repeated while another program has the named lock. Each one commits a grant and a release of
-/// the row, so `wait` polls the named lock instead.
-const FOREIGN_RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
 impl AdvisoryStore {
     /// The finding codes, which are the same as for [`MySqlStore`].
@@ -132,9 +129,9 @@ impl LockStore for AdvisoryStore {
         let refusal = match self.named_locks_of(claim).acquire(claim, token).await {
             Ok(true) => return Ok(attempt),
             Ok(false) => {
+                // Each poll tries the lock itself. A waiter that asked only after seeing it free would miss short gaps.
                 let interval = self.rows.context.client.config().poll_interval;
-                let held = Contention::new(HeldBy::default(), interval.max(FOREIGN_RETRY_INTERVAL));
-                Ok(Attempt::Held(held.polled_every(PollInterval::constant(interval))))
+                Ok(Attempt::Held(Contention::new(HeldBy::default(), interval)))
             }
             Err(error) => Err(error),
         };
@@ -146,12 +143,9 @@ impl LockStore for AdvisoryStore {
         if held.has_leased_entry {
             return self.rows.wait(claim, held).await;
         }
-        let first_holder = self.connection_of(claim.name()).await?;
         loop {
             tokio::time::sleep(self.rows.context.client.config().poll_interval).await;
-            let holder = self.connection_of(claim.name()).await?;
-            // A new holder may be leasehold's. The waiter must then join the queue before later callers do.
-            if holder.is_none() || holder != first_holder {
+            if self.connection_of(claim.name()).await?.is_none() {
                 return Ok(());
             }
         }

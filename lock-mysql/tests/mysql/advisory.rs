@@ -3,11 +3,11 @@
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::process::{ChildStdout, Stdio};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use lock_core::{Attempt, BreakMode, Claim, Clock, ErrorKind, LockStore, Locks, Registry, ReleaseOutcome, Space};
-use lock_mysql::MySqlDriver;
-use lock_testkit::{MariaDb, Process, equal, eventually, wait_at_most, wait_until};
+use lock_mysql::{MySqlConfig, MySqlDriver};
+use lock_testkit::{MariaDb, Process, equal, eventually};
 
 use crate::fixture::{LONG_TTL, Table, grant, grant_eventually, name, session};
 
@@ -191,48 +191,21 @@ async fn a_late_release_keeps_the_named_lock_of_a_newer_lease() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn idle_waiter_behind_existing_code_rarely_writes() {
-    let table = Table::new().await;
-    let locks = Locks::builder_of(open(&table).await).ttl(LONG_TTL).build();
-    let mut other = Other::connect(&table.server);
-    assert_eq!(other.ask("get_lock('idle waiter', 0)"), "1");
-    // Each request is granted the row, and uses up a token, before it finds the named lock taken.
-    let token = || table.server.sql(&format!("select max(token) from {}", table.name)).parse::<u64>().unwrap();
-    assert!(locks.lock("idle waiter").try_acquire().await.unwrap().is_none());
-    let before = token();
-
-    let started = Instant::now();
-    let waiter = tokio::spawn(locks.lock("idle waiter").acquire());
-    tokio::time::sleep(Duration::from_secs(3)).await;
-    let requests = token() - before;
-    assert!(requests <= 1 + started.elapsed().as_secs(), "{requests} requests in {:?}", started.elapsed());
-
-    assert_eq!(other.ask("release_lock('idle waiter')"), "1");
-    waiter.await.unwrap().unwrap().release().await.unwrap();
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn waiter_behind_existing_code_wakes_when_the_lock_changes_hands() {
+async fn waiter_behind_existing_code_tries_the_lock_at_each_poll() {
     let table = Table::new().await;
     let store = open(&table).await;
-    let mut others = [Other::connect(&table.server), Other::connect(&table.server)];
-    assert_eq!(others[0].ask("get_lock('changing hands', 0)"), "1");
-    let claim = Claim::new(name("changing hands"), LONG_TTL);
+    let mut other = Other::connect(&table.server);
+    assert_eq!(other.ask("get_lock('polled', 0)"), "1");
+    let claim = Claim::new(name("polled"), LONG_TTL);
     let Attempt::Held(held) = store.request(&claim).await.unwrap() else { panic!("the named lock was ignored") };
-    let woken = tokio::spawn(async move { store.wait(&claim, &held).await });
+    assert!(held.retry_after <= MySqlConfig::DEFAULT_POLL_INTERVAL, "{held:?}");
 
-    // The successor waits in the server, so the lock is never free. A leasehold process would have a queue to join.
-    let waiting =
-        "select count(*) from information_schema.processlist where state = 'User lock' and info like '%hands%'";
-    wait_at_most(Duration::from_secs(30), "the end of the wait", || {
-        let [holder, successor] = &mut others;
-        std::thread::scope(|scope| {
-            scope.spawn(|| assert_eq!(successor.ask("get_lock('changing hands', 600)"), "1"));
-            wait_until("the successor", || equal(table.server.sql(waiting), "1"));
-            assert_eq!(holder.ask("release_lock('changing hands')"), "1");
-        });
-        others.reverse();
-        woken.is_finished()
-    });
-    woken.await.unwrap().unwrap();
+    // Each request is granted the row, and uses up a token, before it finds the named lock taken.
+    let token = || table.server.sql(&format!("select max(token) from {}", table.name)).parse::<u64>().unwrap();
+    let before = token();
+    let locks = Locks::builder_of(store).ttl(LONG_TTL).build();
+    let waiter = tokio::spawn(locks.lock("polled").acquire());
+    eventually("ten tries while the lock is held", async || token() >= before + 10).await;
+    assert_eq!(other.ask("release_lock('polled')"), "1");
+    waiter.await.unwrap().unwrap().release().await.unwrap();
 }
