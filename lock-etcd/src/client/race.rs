@@ -1,4 +1,4 @@
-//! [`ConnectionRace`]: many attempts to connect, but only one login at a time.
+//! [`ConnectionRace`]: many attempts to connect, of which only the first to be answered logs in.
 
 use std::sync::Arc;
 
@@ -13,6 +13,9 @@ use super::connect::{Connection, Dialer};
 /// A silent address gets a new attempt about every second, because it may lead to another server by then. A member
 /// that was only stalled answers them all, and each login would cost it a password hash and a Raft write. So the first
 /// attempt that is answered ends the others, and none starts until its login has ended or is overdue.
+///
+/// This spares only a member that was wholly frozen. One that answers but cannot commit leaves each login overdue, and
+/// so still gets one about every second.
 #[derive(Default)]
 pub(super) struct ConnectionRace {
     answered: Notify,
