@@ -56,6 +56,14 @@ impl<'a> Operator<'a> {
         self.succeed(&format!("-q jobs declare job {options}"))
     }
 
+    /// Returns the messages of a loop that catches up on a second schedule, which nobody has declared.
+    fn start_loop_at_four(&self) -> String {
+        let repeating = self.host.start(&["--schedule", "0 4 * * *", "--repeat", "--catch-up"], WORK);
+        until("the new schedule", || (self.exec("jobs").out.lines().count() == 2).then_some(()));
+        repeating.signal(Signal::TERM);
+        repeating.end().err
+    }
+
     /// Returns the message of a check that must fail.
     #[track_caller]
     fn alert(&self) -> String {
@@ -239,15 +247,38 @@ fn undoing_a_change_leaves_one_schedule() {
 }
 
 #[test]
+fn undoing_a_change_keeps_the_limit() {
+    let limit = "--missed-after 90m";
+    for (before, after) in [(limit, limit), (limit, ""), ("--missed-after 10m", limit)] {
+        let sandbox = Sandbox::new();
+        let operator = Operator::after_first_night(&sandbox);
+        operator.at("01T11:00").declare(&format!("{AT_THREE} {before}"));
+        operator.at("01T12:00").declare(&format!("{MOVE_TO_FOUR} {after}"));
+        let warning = operator.at("02T03:00").run(AT_THREE).err;
+        operator.at("02T03:30").succeed(&command_after(&warning, "with").replace("NEW", "'0 4 * * *'"));
+        operator.at("02T04:20").assert_healthy_after(&[1]);
+        operator.run_as_advised(AT_THREE, &operator.at("02T04:40").alert());
+        operator.assert_healthy_after(&[1, 2]);
+    }
+}
+
+#[test]
+fn declaring_a_schedule_that_is_not_caught_up_keeps_the_limit() {
+    let sandbox = Sandbox::new();
+    let operator = Operator::after_first_night(&sandbox);
+    operator.at("01T11:00").declare(&format!("{AT_THREE} --missed-after 90m"));
+    let warning = operator.at("01T12:00").start_loop_at_four();
+    operator.succeed(&command_after(&warning, "changed, run").replace("OLD", "'0 3 * * *'"));
+    operator.at("02T05:20").assert_healthy_after(&[1]);
+    operator.at("02T05:40").alert();
+}
+
+#[test]
 fn schedule_that_is_not_caught_up_is_declared_or_run() {
     for is_edit in [true, false] {
         let sandbox = Sandbox::new();
         let operator = Operator::after_first_night(&sandbox);
-        let repeating =
-            operator.at("01T12:00").host.start(&["--schedule", "0 4 * * *", "--repeat", "--catch-up"], WORK);
-        until("the new schedule", || (operator.exec("jobs").out.lines().count() == 2).then_some(()));
-        repeating.signal(Signal::TERM);
-        let warning = repeating.end().err;
+        let warning = operator.at("01T12:00").start_loop_at_four();
         if is_edit {
             operator.succeed(&command_after(&warning, "changed, run").replace("OLD", "'0 3 * * *'"));
             operator.at("02T03:30").assert_healthy_after(&[1]);

@@ -36,7 +36,8 @@ pub use self::unknown_effect::with_unknown_effect;
 use crate::contract::Claim;
 pub use crate::contract::listing::listing_step;
 pub use crate::jobs::{
-    Origin, at_wall_time, is_schedule_replaced, keep_previous_mark, recorded_names, watch_recording,
+    Origin, at_wall_time, is_schedule_replaced, keep_previous_mark, missed_after_option, recorded_names,
+    watch_recording,
 };
 pub use crate::kit::extra_connection::{ExtraConnection, SharedConnection};
 pub use crate::kit::keep_alive::KeepAlive;

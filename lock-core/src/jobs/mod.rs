@@ -36,4 +36,5 @@ pub use self::job::{Job, at_wall_time, watch_recording};
 pub use self::monitoring::status::{DueRun, JobState, JobStatus, Origin};
 pub use self::records::record::{RunOutcome, RunRecord};
 pub(crate) use self::records::{format, merged};
+pub use self::schedules::advice::missed_after_option;
 pub use self::starting::run::{Run, Start};

@@ -1,6 +1,6 @@
 //! What an operator can do about a run that failed or was missed.
 
-use leasehold::internal::Origin;
+use leasehold::internal::{Origin, missed_after_option};
 use leasehold::scheduling::{DueRun, JobState, JobStatus};
 use leasehold::{LockName, Period, RunOutcome, RunRecord, Schedule};
 
@@ -34,12 +34,7 @@ pub(super) fn remedy(name: &LockName, job: &JobStatus, due: &DueRun) -> Option<S
 }
 
 fn replace_line(name: &LockName, origin: &Origin) -> String {
-    let mut options = format!(" --schedule NEW --replaces '{}'", origin.schedule);
-    // A declaration without the limit removes it.
-    if let Some(grace) = origin.grace {
-        let grace = humantime::format_duration(grace).to_string().replace(' ', "");
-        options += &format!(" --missed-after {grace}");
-    }
+    let options = format!(" --schedule NEW --replaces '{}'{}", origin.schedule, missed_after_option(origin.grace));
     command_line("jobs declare", name, &options)
 }
 

@@ -2,6 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
+use super::advice::as_one_word;
 use super::changes::{self, after_ms};
 use super::definition::{Declaration, MAX_DEFINITIONS};
 use crate::input::likely_mistake::MISTAKE_TARGET;
@@ -83,7 +84,7 @@ fn grace_in_force_ms(contents: &Contents, new: &Schedule, old: Option<&Schedule>
 }
 
 fn warn_of_removed_grace(name: &LockName, grace: Duration) {
-    let grace = humantime::format_duration(grace).to_string().replace(' ', "");
+    let grace = as_one_word(grace);
     tracing::warn!(
         target: MISTAKE_TARGET,
         may_not_exclude = true,

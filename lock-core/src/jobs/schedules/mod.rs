@@ -3,6 +3,7 @@
 //! A `definition` has the facts about one schedule. Each change ends a `term`, which the successor keeps. A `history`
 //! joins these terms with the records. `changes` has the edits of the stored text, and `declare` their public methods.
 
+pub(super) mod advice;
 pub(super) mod changes;
 pub(super) mod declare;
 pub(super) mod definition;

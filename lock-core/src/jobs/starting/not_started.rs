@@ -8,6 +8,7 @@ use super::warnings;
 use crate::jobs::records::format::Contents;
 use crate::jobs::records::record::{self, RunRecord};
 use crate::jobs::records::span::Span;
+use crate::jobs::schedules::definition::Definitions;
 use crate::locks::Guard;
 use crate::types::{Error, Result};
 
@@ -16,13 +17,13 @@ const WAITING_TTL: Duration = Duration::from_secs(15 * 60);
 
 impl<G: Guard> Starter<'_, G> {
     /// Returns the record that tells the caller why this start runs nothing.
-    pub(super) async fn skip(&self, bar: Bar) -> Result<RunRecord> {
+    pub(super) async fn skip(&self, bar: Bar, definitions: &Definitions) -> Result<RunRecord> {
         let name = &self.log.name;
         let id = &self.rules.id;
         match bar {
             Bar::Paused => self.tell_monitors(Self::note_pause).await,
-            Bar::Replaced => warnings::warn_of_replaced_schedule(name, id),
-            Bar::Inactive => warnings::warn_of_no_catch_up(name, id),
+            Bar::Replaced => warnings::warn_of_replaced_schedule(name, id, definitions),
+            Bar::Inactive => warnings::warn_of_no_catch_up(name, id, definitions),
             Bar::TooLate | Bar::Predecessor => {}
             Bar::Forgotten => {
                 return Err(Error::invalid_config(format!(

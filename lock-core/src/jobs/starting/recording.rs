@@ -10,6 +10,7 @@ use crate::jobs::records::format::Contents;
 use crate::jobs::records::identity::{self, RunId};
 use crate::jobs::records::older_versions;
 use crate::jobs::records::record::{self, RunOutcome, RunRecord};
+use crate::jobs::schedules::definition::Definitions;
 use crate::locks::{Guard, MultiGuard};
 use crate::types::{FencingToken, Holder, Moment, Result};
 
@@ -25,7 +26,7 @@ enum Decision {
         delay: Duration,
     },
     Done(RunRecord),
-    Barred(Bar),
+    Barred(Bar, Definitions),
 }
 
 impl<G: Guard> Starter<'_, G> {
@@ -60,10 +61,10 @@ impl<G: Guard> Starter<'_, G> {
         let decision = log.update_contents(Some(lease), lease.ttl(), change).await;
         let attempt = match decision {
             Ok(Decision::Recorded) => return self.begin(guards, record, began).await,
-            Ok(Decision::Barred(bar)) => {
+            Ok(Decision::Barred(bar, definitions)) => {
                 // Released first, because a skip may write a note, which needs no lock.
                 release_unused(guards).await;
-                return self.skip(bar).await.map(Attempt::Skipped);
+                return self.skip(bar, &definitions).await.map(Attempt::Skipped);
             }
             Ok(Decision::PeriodOver) => Ok(Attempt::PeriodOver),
             Ok(Decision::Delayed { failed, delay }) => Ok(Attempt::Delayed { failed, delay }),
@@ -84,7 +85,7 @@ impl<G: Guard> Starter<'_, G> {
             Verdict::Due => {}
             Verdict::Delayed { failed, delay } => return Decision::Delayed { failed, delay },
             Verdict::Done(run) => return Decision::Done(run),
-            Verdict::Barred(bar) => return Decision::Barred(bar),
+            Verdict::Barred(bar) => return Decision::Barred(bar, contents.definitions.clone()),
         }
         if self.time_to_next_run() == Some(Duration::ZERO) {
             return Decision::PeriodOver;

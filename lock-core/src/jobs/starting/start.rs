@@ -238,7 +238,7 @@ impl<'a, G: Guard> Starter<'a, G> {
                 }
                 Ok(Some(run))
             }
-            Verdict::Barred(bar) => self.skip(bar).await.map(Some),
+            Verdict::Barred(bar) => self.skip(bar, &contents.definitions).await.map(Some),
             Verdict::Due | Verdict::Delayed { .. } => Ok(None),
         }
     }

@@ -6,6 +6,8 @@ use crate::input::likely_mistake::MISTAKE_TARGET;
 use crate::jobs::calendar::Schedule;
 use crate::jobs::records::identity::RunId;
 use crate::jobs::records::record::RunRecord;
+use crate::jobs::schedules::advice::{grace_to_keep, missed_after_option};
+use crate::jobs::schedules::definition::Definitions;
 use crate::types::LockName;
 
 /// The bounds of how long after a run another host of the same scheduler may start. Cron plans whole minutes, and
@@ -58,25 +60,27 @@ pub(in crate::jobs) fn warn_of_future_run(name: &LockName, runs: &[RunRecord], n
     );
 }
 
-pub(in crate::jobs) fn warn_of_replaced_schedule(name: &LockName, id: &RunId) {
+pub(in crate::jobs) fn warn_of_replaced_schedule(name: &LockName, id: &RunId, definitions: &Definitions) {
     let RunId::Planned(schedule, _) = id else { return };
+    let limit = missed_after_option(grace_to_keep(definitions, schedule));
     tracing::warn!(
         target: MISTAKE_TARGET,
         may_not_exclude = true,
         "\"{name}\" is skipped, because its schedule '{schedule}' was replaced; update this host, or undo the change \
-         with `leasehold jobs declare NAME --schedule '{schedule}' --replaces NEW`"
+         with `leasehold jobs declare NAME --schedule '{schedule}' --replaces NEW{limit}`"
     );
 }
 
-pub(in crate::jobs) fn warn_of_no_catch_up(name: &LockName, id: &RunId) {
+pub(in crate::jobs) fn warn_of_no_catch_up(name: &LockName, id: &RunId, definitions: &Definitions) {
     let RunId::Planned(schedule, interval) = id else { return };
     let period = &interval.id;
+    let limit = missed_after_option(grace_to_keep(definitions, schedule));
     tracing::warn!(
         target: MISTAKE_TARGET,
         may_not_exclude = true,
         "\"{name}\" did not have this schedule yet, so the run for {period} is not caught up; if the schedule was \
-         changed, run `leasehold jobs declare NAME --schedule '{schedule}' --replaces OLD`; otherwise, to run it now, \
-         use --at {period} in place of --repeat and --catch-up"
+         changed, run `leasehold jobs declare NAME --schedule '{schedule}' --replaces OLD{limit}`; otherwise, to run it \
+         now, use --at {period} in place of --repeat and --catch-up"
     );
 }
 

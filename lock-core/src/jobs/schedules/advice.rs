@@ -1,0 +1,32 @@
+//! The `--missed-after` limit in messages that advise a declaration.
+
+use std::time::Duration;
+
+use super::definition::Definitions;
+use crate::jobs::calendar::Schedule;
+
+/// The limit that the job should keep if `schedule` is declared in place of another.
+pub(in crate::jobs) fn grace_to_keep(definitions: &Definitions, schedule: &Schedule) -> Option<Duration> {
+    let grace_ms = match definitions.get(schedule.text()) {
+        Some(own) if own.is_replaced() => {
+            let in_force = definitions.monitored_as(own).and_then(|successor| successor.grace_ms);
+            in_force.or(own.grace_ms)
+        }
+        Some(own) if own.grace_ms.is_some() => own.grace_ms,
+        // Only the operator knows which schedule it replaces. The longest limit raises no false alert.
+        _ => definitions.iter().filter(|other| other.is_active()).filter_map(|other| other.grace_ms).max(),
+    };
+    grace_ms.map(Duration::from_millis)
+}
+
+/// The option, after a space, that an advised `jobs declare` needs to keep this limit. Without it, the limit is removed.
+pub fn missed_after_option(grace: Option<Duration>) -> String {
+    match grace {
+        Some(grace) => format!(" --missed-after {}", as_one_word(grace)),
+        None => String::new(),
+    }
+}
+
+pub(super) fn as_one_word(time: Duration) -> String {
+    humantime::format_duration(time).to_string().replace(' ', "")
+}
