@@ -145,6 +145,10 @@ macro_rules! impl_store {
                 async fn list_runs(&self, after: Option<&LockName>, limit: usize) -> Result<Vec<LockName>> {
                     $crate::list_runs(&*self.context, after, limit).await
                 }
+
+                fn max_concurrent_calls(&self) -> Option<::std::num::NonZeroUsize> {
+                    self.context.max_concurrent_run_calls()
+                }
             }
         };
     };

@@ -412,3 +412,19 @@ async fn role_without_access_to_the_queue_still_waits_and_excludes() {
         guard.release().await.unwrap();
     }
 }
+
+#[test]
+fn releases_outlast_a_burst_of_requests_for_free_names() {
+    for count in [400, 600] {
+        seeded(async {
+            let locks = Locks::new(store(&Memory::new(true), Duration::from_millis(200)).await);
+            let mut cycles = JoinSet::new();
+            for number in 0..count {
+                let lock = locks.lock(format!("order-{number}"));
+                cycles.spawn(async move { lock.acquire().await?.release().await });
+            }
+            let errors: Vec<_> = cycles.join_all().await.into_iter().filter_map(Result::err).collect();
+            assert!(errors.is_empty(), "{} of {count} cycles failed: {}", errors.len(), errors[0]);
+        });
+    }
+}

@@ -3,13 +3,12 @@
 use std::future::{Future, poll_fn};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::{Pin, pin};
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use tokio::task::coop::unconstrained;
 
-use crate::types::{Effect, Error, ErrorKind, Moment, Result};
+use crate::types::{Effect, Error, ErrorKind, Result};
 
 /// Awaits `call`; `None` if it takes longer than `limit`.
 pub(crate) async fn answer_within<T>(
@@ -60,52 +59,4 @@ fn poll_call<T>(
 fn panicked(doing: &str) -> Error {
     let text = format!("the store panicked during {doing}; the outcome is unknown");
     Error::new(ErrorKind::Protocol, Effect::Unknown, text)
-}
-
-/// Tracks the responses to one kind of call.
-///
-/// Thousands of simultaneous calls queue up in the client or the server, and the last may wait longer than the
-/// call timeout. It is not lost while the store is still responding to earlier calls.
-#[derive(Default)]
-pub(super) struct Progress {
-    /// The number of calls that have succeeded.
-    answers: AtomicU64,
-    /// The latest start time of a completed call, in nanoseconds.
-    newest_answered: AtomicU64,
-}
-
-/// While other calls complete, a call's timeout is repeatedly extended by a quarter. Calls that start within
-/// that time of each other may complete in any order.
-const EXTENSIONS_PER_LIMIT: u32 = 4;
-
-impl Progress {
-    /// Awaits `call`, which started at `began`. Returns `None` if `limit` has passed and either no other call
-    /// is completing or a later one has completed.
-    pub(super) async fn answer_within<T>(
-        &self,
-        limit: Duration,
-        doing: &str,
-        began: Moment,
-        call: impl Future<Output = Result<T>>,
-    ) -> Option<Result<T>> {
-        let mut call = pin!(call);
-        let mut timeout = limit;
-        loop {
-            let answers_before = self.answers.load(Ordering::Relaxed);
-            if let Some(answer) = answer_within(timeout, doing, call.as_mut()).await {
-                if answer.is_ok() {
-                    self.answers.fetch_add(1, Ordering::Relaxed);
-                    self.newest_answered.fetch_max(began.as_nanos(), Ordering::Relaxed);
-                }
-                return Some(answer);
-            }
-            timeout = limit / EXTENSIONS_PER_LIMIT;
-            let newest_answered = self.newest_answered.load(Ordering::Relaxed);
-            let is_overtaken = newest_answered > began.after(timeout).as_nanos();
-            let is_store_silent = self.answers.load(Ordering::Relaxed) == answers_before;
-            if is_overtaken || is_store_silent {
-                return None;
-            }
-        }
-    }
 }

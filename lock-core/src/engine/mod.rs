@@ -21,6 +21,8 @@
 //! | `withdrawal_state` | withdrawals that wait for the task, which a single attempt to acquire lets go first |
 //! | `reused_holders` | the order of the claims of a caller-supplied holder |
 //! | `call` | timeouts and panic handling for store calls |
+//! | `progress` | the longer timeout of a release that waits behind other calls |
+//! | `record_queue` | the admission of calls for run records |
 
 mod acquire;
 mod call;
@@ -29,7 +31,9 @@ mod lifecycle;
 mod limits;
 mod nesting;
 mod pending;
+mod progress;
 mod queue;
+mod record_queue;
 mod renewal_round;
 mod request;
 mod reused_holders;
@@ -49,6 +53,7 @@ pub(crate) use self::call::catch_panic;
 pub(crate) use self::caller::{Caller, Scope, ScopedLease};
 pub(crate) use self::lifecycle::{Lifecycle, Phase};
 pub(crate) use self::pending::Grant;
+pub(crate) use self::record_queue::Stage;
 pub(crate) use self::request::{AcquireRequest, OnWait, Releases, WaitLimit};
 pub(crate) use self::shared::{Engine, check_call_timeout};
 pub(crate) use self::withdrawal::{ReleaseWait, Withdrawal};

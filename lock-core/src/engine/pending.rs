@@ -229,6 +229,7 @@ impl<'e> Pending<'e> {
         self.step = Step::Idle;
         if matches!(answer, Some(Ok(_))) {
             self.engine.outage.store_answered();
+            self.engine.note_answered_request(sent);
         }
         match answer {
             Some(Ok(Attempt::Granted(lease))) => {

@@ -14,12 +14,13 @@ use super::caller::{Guards, Scope};
 use super::lifecycle::{Lifecycle, Phase};
 use super::limits::Limits;
 use super::queue::WaitQueues;
+use super::record_queue::{Ending, RecordQueue, Stage};
 use super::request::{AcquireRequest, Releases};
 use super::reused_holders::ReusedHolders;
 use super::timers::Timers;
 use super::withdrawal_state::{SentRequest, WithdrawalState};
 use super::withdrawals::Withdrawals;
-use crate::contract::{Claim, LockStore, Session};
+use crate::contract::{Claim, LockStore, RunStore, Session, StoreCall};
 use crate::observe::{Meter, Outage, Verb, store_kind};
 use crate::runtime;
 use crate::sync::locked;
@@ -54,6 +55,8 @@ pub(crate) struct Engine {
     pub(super) timers: Mutex<Timers>,
     pub(super) limits: Mutex<Limits>,
     pub(super) withdrawals: Withdrawals,
+    /// `None` if the store takes any number of calls for run records at once.
+    record_queue: Option<Arc<RecordQueue>>,
     /// Number of acquisitions that have neither a lease nor an error yet.
     acquiring: AtomicUsize,
     /// Claims of the acquisitions that wait. They are ordered, so that a seeded test repeats exactly.
@@ -94,6 +97,7 @@ impl Engine {
         task: Task,
     ) -> Arc<Engine> {
         let meter = Meter::new(store_kind(&store.realm()));
+        let record_places = store.run_store().and_then(RunStore::max_concurrent_calls);
         Arc::new(Engine {
             store,
             queues: WaitQueues::new(clock.clone()),
@@ -110,6 +114,7 @@ impl Engine {
             timers: Mutex::default(),
             limits: Mutex::default(),
             withdrawals: Withdrawals::new(),
+            record_queue: record_places.map(|places| RecordQueue::new(places, call_timeout)),
             acquiring: AtomicUsize::new(0),
             waiters: Mutex::default(),
             acquisitions_ended: Notify::new(),
@@ -318,6 +323,35 @@ impl Engine {
         match answer {
             Some(answer) => answer,
             None => Err(self.no_answer(verb.doing())),
+        }
+    }
+
+    /// Like [`bounded`](Engine::bounded), for a call of a job, which may first have to wait in the [`RecordQueue`].
+    pub(crate) async fn in_turn<T: Send + 'static>(&self, stage: Stage, verb: Verb, call: StoreCall<T>) -> Result<T> {
+        let Some(queue) = self.record_queue.clone() else { return self.bounded(verb, call).await };
+        check_call_timeout(self.call_timeout)?;
+        let timer = self.meter.call(verb);
+        let arrived = self.clock.now();
+        match queue.run(stage, call).await? {
+            Ending::Returned(answer) => {
+                timer.ended(Some(&answer));
+                if answer.is_ok() {
+                    // A release that removes an abandonment mark waits in this queue too.
+                    self.note_answered_request(arrived);
+                }
+                answer
+            }
+            Ending::TimedOut(effect) => {
+                timer.ended::<T>(None);
+                Err(Error::no_answer(verb.doing(), self.call_timeout, effect))
+            }
+        }
+    }
+
+    /// Gives more time to the releases that have begun since a request was `sent`, because they may be behind it.
+    pub(super) fn note_answered_request(&self, sent: Moment) {
+        if self.withdrawals.has_unsettled(Releases::All) {
+            self.withdrawals.progress().note_request(&self.clock, self.call_timeout, sent);
         }
     }
 

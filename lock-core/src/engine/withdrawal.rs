@@ -185,6 +185,9 @@ impl Withdrawal {
         // The timeout counts from the send, because the name may be blocked until the release.
         let timeout = self.engine.call_timeout.saturating_sub(self.engine.clock.now().since(request.sent));
         let answer = answer_within(timeout, "a request", &mut request.call).await;
+        if matches!(answer, Some(Ok(_))) {
+            self.engine.note_answered_request(request.sent);
+        }
         self.state.calls.request = None;
         if self.state.claim.reuses_holder()
             && let Some(Ok(Attempt::Granted(lease))) = &answer
@@ -257,7 +260,8 @@ impl Withdrawal {
         let call = claim.meter().call(Verb::Release);
         // A background retry is a new call. Its answer must not count as progress on the earlier ones.
         let sent = if self.in_background { engine.clock.now() } else { self.state.began };
-        let answer = engine.withdrawals.progress().answer_within(engine.call_timeout, "a release", sent, release).await;
+        let answer =
+            engine.withdrawals.progress().answer_within(&engine.clock, engine.call_timeout, sent, release).await;
         call.ended(answer.as_ref());
         self.state.calls.release = None;
 

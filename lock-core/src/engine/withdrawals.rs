@@ -24,7 +24,7 @@ use std::sync::{Arc, Mutex};
 
 use tokio::sync::{Notify, Semaphore, SemaphorePermit};
 
-use super::call::Progress;
+use super::progress::Progress;
 use super::request::Releases;
 use super::withdrawal_state::{Dropped, SentRequest, WithdrawalState};
 use crate::contract::Claim;
@@ -102,7 +102,7 @@ impl Withdrawals {
         self.turns.acquire().await.expect("BUG: the semaphore is never closed")
     }
 
-    /// Tracks the store's answers to releases.
+    /// Tracks the store's answers, for the timeouts of releases.
     pub(super) fn progress(&self) -> &Progress {
         &self.progress
     }

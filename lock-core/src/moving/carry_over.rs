@@ -11,6 +11,7 @@ use super::Moving;
 use super::report::{CarryOverReport, Outcome};
 use super::sides::Side;
 use super::weaker;
+use crate::contract::RunStore as _;
 use crate::contract::listing::listing_step;
 use crate::erased;
 use crate::locks::{Guard, Lock, Locks};
@@ -239,11 +240,19 @@ impl<'m> Pass<'m> {
         }
     }
 
+    /// How many names are visited at once. More than a store admits would spend their time waiting for each other.
+    fn concurrent_names(&self) -> usize {
+        match self.moving.max_concurrent_calls() {
+            Some(limit) => limit.get().min(MAX_CONCURRENT_NAMES),
+            None => MAX_CONCURRENT_NAMES,
+        }
+    }
+
     /// Lists the waiters for these names in the store that is dropped.
     async fn waiters(&self, held: &[(LockName, Vec<HeldBy>)], space: Space) -> Vec<(LockName, HeldBy)> {
         let source = &self.moving.stores[self.from];
         let mut waiters = Vec::new();
-        for held in held.chunks(MAX_CONCURRENT_NAMES) {
+        for held in held.chunks(self.concurrent_names()) {
             let reads: Vec<_> = held
                 .iter()
                 .map(|(name, _)| listing_step(self.moving.call_timeout, source.waiters(name, space)))
@@ -257,7 +266,7 @@ impl<'m> Pass<'m> {
     }
 
     async fn visit_all(&self, subject: Subject, names: Vec<LockName>, report: &mut CarryOverReport) -> Result<()> {
-        for names in names.chunks(MAX_CONCURRENT_NAMES) {
+        for names in names.chunks(self.concurrent_names()) {
             let visits: Vec<_> = names.iter().map(|name| self.visit(subject, name)).collect();
             let outcomes = erased::join_all(visits).await;
             for (name, outcome) in names.iter().zip(outcomes) {

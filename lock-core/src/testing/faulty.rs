@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::fmt;
 use std::future::{Future, pending};
+use std::num::NonZeroUsize;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -449,6 +450,10 @@ impl RunStore for Faulty {
 
     async fn list_runs(&self, after: Option<&LockName>, limit: usize) -> Result<Vec<LockName>> {
         run_store_of(&*self.store).list_runs(after, limit).await
+    }
+
+    fn max_concurrent_calls(&self) -> Option<NonZeroUsize> {
+        run_store_of(&*self.store).max_concurrent_calls()
     }
 }
 

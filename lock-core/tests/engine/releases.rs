@@ -129,3 +129,27 @@ async fn finished_work_waits_until_its_minimum_hold_is_written() {
     locks.lock("a").hold_at_least(60 * SECOND).run(async |_| ()).await.unwrap();
     assert!(locks.inspect("a").await.unwrap()[0].vacant);
 }
+
+#[tokio::test(start_paused = true)]
+async fn lost_release_times_out_after_the_last_answer_to_an_earlier_request() {
+    for is_cancelled in [false, true] {
+        let store = Watched::new(MemoryStore::new());
+        let locks = store.locks();
+        let guard = locks.lock("lost").acquire().await.unwrap();
+        let began = Instant::now();
+        store.script(Call::Request, [Disturbance::Delay(4 * SECOND)]);
+        store.script(Call::Release, [Disturbance::Hang]);
+        let earlier = tokio::spawn(locks.lock("earlier").acquire());
+        sleep(SECOND).await;
+        if is_cancelled {
+            earlier.abort();
+        }
+        let release = tokio::spawn(async move { (guard.release().await.unwrap_err().kind(), began.elapsed()) });
+        let mut later = Vec::new();
+        for number in 0..40 {
+            sleep(SECOND / 2).await;
+            later.push(locks.lock(format!("later {number}")).acquire().await.unwrap());
+        }
+        assert_eq!(release.await.unwrap(), (ErrorKind::TimedOut, 4 * SECOND + Locks::DEFAULT_CALL_TIMEOUT));
+    }
+}

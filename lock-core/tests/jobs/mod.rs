@@ -1,6 +1,8 @@
 //! Jobs and their records, in paused time on in-memory stores.
 
 #[cfg(feature = "test-util")]
+mod backlog;
+#[cfg(feature = "test-util")]
 mod changes;
 #[cfg(feature = "test-util")]
 mod definitions;
@@ -25,6 +27,8 @@ mod retention;
 mod schedules;
 #[cfg(feature = "test-util")]
 mod sequences;
+#[cfg(feature = "test-util")]
+mod serial_store;
 #[cfg(feature = "test-util")]
 mod simulated_year;
 #[cfg(feature = "test-util")]

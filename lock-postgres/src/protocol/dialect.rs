@@ -1,5 +1,6 @@
 //! PostgreSQL as a [`Dialect`].
 
+use std::num::NonZeroUsize;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -32,6 +33,9 @@ use crate::protocol::{Context, acquire, convert, departure, publish, release, re
 const MAX_BATCH_CLAIMS: usize = 384;
 /// The statements for shares compare each claim with every other.
 const MAX_BATCH_SHARES: usize = 128;
+/// Run records are not batched, and a read takes two statements. This many calls keep a connection busy, and each ends
+/// within about ten round trips.
+const RUN_CALLS_PER_CONNECTION: usize = 4;
 
 pub(crate) fn context(
     client: Client,
@@ -116,6 +120,10 @@ impl Dialect for Context {
         }
         self.may_write_runs.store(true, Ordering::Release);
         Ok(())
+    }
+
+    fn max_concurrent_run_calls(&self) -> Option<NonZeroUsize> {
+        NonZeroUsize::new(RUN_CALLS_PER_CONNECTION * self.client.config().connections)
     }
 
     fn queue(&self) -> &Queue<Statement> {

@@ -1,6 +1,7 @@
 //! [`Remote`]: a memory store or a real one, at the other end of a link.
 
 use std::any::Any;
+use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -312,6 +313,10 @@ impl RunStore for Remote {
     async fn list_runs(&self, after: Option<&LockName>, limit: usize) -> Result<Vec<LockName>> {
         let after = after.cloned();
         call!(self, "list runs", |store, after| store.run_store().unwrap().list_runs(after.as_ref(), limit).await)
+    }
+
+    fn max_concurrent_calls(&self) -> Option<NonZeroUsize> {
+        self.store.run_store()?.max_concurrent_calls()
     }
 }
 

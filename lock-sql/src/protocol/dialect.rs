@@ -4,6 +4,7 @@
 //! only if the servers need different exchanges: PostgreSQL binds arrays, returns changed rows and notifies, while
 //! MySQL does none of these.
 
+use std::num::NonZeroUsize;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
@@ -65,6 +66,11 @@ pub trait Dialect: Send + Sync + 'static {
     /// Checks again that this user may write run records.
     fn check_run_access(&self) -> impl Future<Output = Result<()>> + Send {
         async { Ok(()) }
+    }
+
+    /// Returns how many calls for run records may be in flight, unless concurrent statements share a round trip.
+    fn max_concurrent_run_calls(&self) -> Option<NonZeroUsize> {
+        None
     }
 
     /// Returns the access to the queue table.

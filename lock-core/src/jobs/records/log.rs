@@ -10,8 +10,8 @@ use std::time::Duration;
 use super::format::{self, Contents};
 use super::older_versions;
 use super::record::{RunOutcome, RunRecord};
-use crate::contract::{RunStore, StoredRuns};
-use crate::engine::Engine;
+use crate::contract::{Claim, RunStore, StoredRuns};
+use crate::engine::{Engine, Stage};
 use crate::internal::Retry;
 use crate::locks::Validity;
 use crate::observe::Verb;
@@ -43,13 +43,27 @@ impl RunLog {
         self.engine.store.run_store().ok_or_else(refusal)
     }
 
-    async fn read_stored(&self) -> Result<Option<StoredRuns>> {
-        let read = self.store()?.read_runs(&self.name);
-        self.engine.bounded(Verb::Runs, read).await
+    async fn read_stored(&self, stage: Stage) -> Result<Option<StoredRuns>> {
+        let log = self.clone();
+        let read = async move { log.store()?.read_runs(&log.name).await };
+        self.engine.in_turn(stage, Verb::Runs, Box::pin(read)).await
+    }
+
+    async fn replace_stored(
+        &self,
+        holder: Option<Claim>,
+        before: Option<StoredRuns>,
+        text: Option<String>,
+    ) -> Result<bool> {
+        let log = self.clone();
+        let write = async move {
+            log.store()?.replace_runs(&log.name, holder.as_ref(), before.as_ref(), text.as_deref()).await
+        };
+        self.engine.in_turn(Stage::Write, Verb::Runs, Box::pin(write)).await
     }
 
     pub(in crate::jobs) async fn read_contents(&self) -> Result<Contents> {
-        let stored = self.read_stored().await?;
+        let stored = self.read_stored(Stage::Lookup).await?;
         self.decode(stored.as_ref())
     }
 
@@ -75,8 +89,9 @@ impl RunLog {
 
     /// The holders of the job's lock.
     pub(in crate::jobs) async fn holders(&self) -> Result<Vec<HeldBy>> {
-        let inspect = self.engine.store.inspect(&self.name, Space::Locks);
-        self.engine.bounded(Verb::Inspect, inspect).await
+        let log = self.clone();
+        let inspect = async move { log.engine.store.inspect(&log.name, Space::Locks).await };
+        self.engine.in_turn(Stage::Lookup, Verb::Inspect, Box::pin(inspect)).await
     }
 
     /// The contents, with the runs that lost their lock without an outcome shown as abandoned.
@@ -148,7 +163,7 @@ impl RunLog {
         lease: Option<&Validity>,
         change: &mut impl FnMut(&mut Contents) -> T,
     ) -> Result<Update<T>> {
-        let stored = self.read_stored().await?;
+        let stored = self.read_stored(Stage::ReadForUpdate).await?;
         let before = self.decode(stored.as_ref())?;
         let mut contents = before.clone();
         let output = change(&mut contents);
@@ -160,9 +175,8 @@ impl RunLog {
         if text.as_ref() == stored.as_ref().map(|stored| &stored.text) {
             return Ok(Update::Applied(output));
         }
-        let holder = lease.map(Validity::claim);
-        let write = self.store()?.replace_runs(&self.name, holder, stored.as_ref(), text.as_deref());
-        let is_replaced = self.engine.bounded(Verb::Runs, write).await?;
+        let holder = lease.map(Validity::claim).cloned();
+        let is_replaced = self.replace_stored(holder, stored, text).await?;
         Ok(if is_replaced { Update::Applied(output) } else { Update::Refused })
     }
 }
