@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use lock_core::internal::Cause;
-use lock_core::{Clock, Driver, ErrorKind, LockStore, Registry, Result, StoreKind, StoreUrl, async_trait};
+use lock_core::{Clock, Driver, LockStore, Registry, Result, StoreKind, StoreUrl, async_trait};
 
 use crate::admin::guarantees;
 use crate::config::EtcdConfig;
-use crate::config::environment::{CERTIFICATE, USER, add_tls_files, explain, login, with_password};
+use crate::config::environment::{Supplied, complete, explain, with_password};
 use crate::store::EtcdStore;
 
 /// Opens etcd at `etcd://host,host/prefix`, and with TLS at `etcds://`.
@@ -43,40 +43,30 @@ impl Driver for EtcdDriver {
 async fn connect(url: &StoreUrl, clock: &Clock) -> Result<EtcdStore> {
     let alone = EtcdConfig::from_url(&with_password(url))?;
     let mut config = alone.clone();
-    let mut used = Vec::new();
-    add_tls_files(&mut config, &mut used);
-    let has_files = !used.is_empty();
-    if config.login.is_none()
-        && config.credentials.is_none()
-        && let Some((user, Some(password))) = login()
-    {
-        config.login = Some((user, password));
-        used.push(USER);
-    }
-    if used.contains(&CERTIFICATE) {
+    let supplied = complete(&mut config);
+    if supplied.certificate {
         // A missing certificate can look like a broken connection, which takes seconds to fail. Trying it first
         // changes no user: etcd takes the user from a certificate only where it requires one.
-        return match connect_with_variables(config, used, clock).await {
+        return match connect_with_variables(config, supplied, clock).await {
             Ok(store) => Ok(store),
             Err(error) => EtcdStore::connect(alone, clock).await.map_err(|_| error),
         };
     }
     match EtcdStore::connect(alone, clock).await {
-        Err(error) if !used.is_empty() && (error.kind() == ErrorKind::Denied || has_files) => {
-            connect_with_variables(config, used, clock).await
-        }
-        connected => connected.map_err(|error| explain(error, &[])),
+        Ok(store) => Ok(store),
+        Err(error) if supplied.may_prevent(&error) => connect_with_variables(config, supplied, clock).await,
+        Err(error) => Err(explain(error, Supplied::default())),
     }
 }
 
-async fn connect_with_variables(config: EtcdConfig, mut used: Vec<&str>, clock: &Clock) -> Result<EtcdStore> {
+async fn connect_with_variables(config: EtcdConfig, mut supplied: Supplied, clock: &Clock) -> Result<EtcdStore> {
     let connected = match EtcdStore::connect(config.clone(), clock).await {
         // `etcdctl` also continues without its login.
-        Err(error) if used.contains(&USER) && error.has_cause(Cause::LoginDisabled) => {
-            used.retain(|name| *name != USER);
+        Err(error) if supplied.login && error.has_cause(Cause::LoginDisabled) => {
+            supplied.login = false;
             EtcdStore::connect(EtcdConfig { login: None, ..config }, clock).await
         }
         connected => connected,
     };
-    connected.map_err(|error| explain(error, &used))
+    connected.map_err(|error| explain(error, supplied))
 }

@@ -3,20 +3,52 @@
 use std::path::PathBuf;
 
 use lock_core::internal::Cause;
-use lock_core::{Error, StoreUrl};
+use lock_core::{Error, ErrorKind, StoreUrl};
 
 use super::EtcdConfig;
 
-pub(crate) const USER: &str = "ETCDCTL_USER";
+const USER: &str = "ETCDCTL_USER";
 const PASSWORD: &str = "ETCDCTL_PASSWORD";
-pub(crate) const CERTIFICATE: &str = "ETCDCTL_CERT";
+const CA: &str = "ETCDCTL_CACERT";
+const CERTIFICATE: &str = "ETCDCTL_CERT";
+const KEY: &str = "ETCDCTL_KEY";
+
+/// Which settings of a configuration come from the variables.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Supplied {
+    ca: bool,
+    pub(crate) certificate: bool,
+    key: bool,
+    pub(crate) login: bool,
+}
+
+impl Supplied {
+    /// Returns true if these settings may prevent the error that the URL got without them.
+    pub(crate) fn may_prevent(self, error: &Error) -> bool {
+        // A missing TLS file can cause any kind of error.
+        if self.ca || self.certificate || self.key {
+            return true;
+        }
+        self.login && error.kind() == ErrorKind::Denied
+    }
+
+    fn variables(self) -> Vec<&'static str> {
+        let mut names = Vec::new();
+        for (name, is_used) in [(CA, self.ca), (CERTIFICATE, self.certificate), (KEY, self.key), (USER, self.login)] {
+            if is_used {
+                names.push(name);
+            }
+        }
+        names
+    }
+}
 
 fn variable(name: &str) -> Option<String> {
     std::env::var(name).ok().filter(|value| !value.is_empty())
 }
 
 /// The user and password. As in `etcdctl`, the user is split at a colon only if there is no separate password.
-pub(crate) fn login() -> Option<(String, Option<String>)> {
+fn login() -> Option<(String, Option<String>)> {
     let user = variable(USER)?;
     let password = variable(PASSWORD);
     match user.split_once(':') {
@@ -37,20 +69,34 @@ pub(crate) fn with_password(url: &StoreUrl) -> StoreUrl {
     url.clone().with_user(user, password)
 }
 
-pub(crate) fn add_tls_files(config: &mut EtcdConfig, used: &mut Vec<&'static str>) {
-    let Some(tls) = &mut config.tls else { return };
-    let mut file = |name| variable(name).map(PathBuf::from).inspect(|_| used.push(name));
-    if tls.ca.is_none() {
-        tls.ca = file("ETCDCTL_CACERT");
+/// Adds the TLS files and the login that `config` lacks.
+pub(crate) fn complete(config: &mut EtcdConfig) -> Supplied {
+    let mut supplied = Supplied::default();
+    if let Some(tls) = &mut config.tls {
+        if tls.ca.is_none() {
+            tls.ca = variable(CA).map(PathBuf::from);
+            supplied.ca = tls.ca.is_some();
+        }
+        if tls.certificate.is_none() {
+            tls.certificate = variable(CERTIFICATE).map(PathBuf::from);
+            tls.key = variable(KEY).map(PathBuf::from);
+            supplied.certificate = tls.certificate.is_some();
+            supplied.key = tls.key.is_some();
+        }
     }
-    if tls.certificate.is_none() {
-        tls.certificate = file(CERTIFICATE);
-        tls.key = file("ETCDCTL_KEY");
+    if config.login.is_none()
+        && config.credentials.is_none()
+        && let Some((user, Some(password))) = login()
+    {
+        config.login = Some((user, password));
+        supplied.login = true;
     }
+    supplied
 }
 
 /// Extends the error message with the variables that were used, or that would help.
-pub(crate) fn explain(error: Error, used: &[&str]) -> Error {
+pub(crate) fn explain(error: Error, supplied: Supplied) -> Error {
+    let used = supplied.variables();
     let mut text = error.to_string();
     if error.has_cause(Cause::LoginRequired) {
         text += &match variable(USER) {
