@@ -95,18 +95,40 @@ fn hosts(mut hosts: Vec<(String, Option<u16>)>, given: &Parameters) -> Result<Ve
     if addresses.iter().any(is_invalid) || ![0, hosts.len()].contains(&addresses.len()) {
         return Err(refuse(given, "hostaddr", "is invalid: expected one IP address for each host"));
     }
-    let lacks_port = hosts.iter().any(|(_, port)| port.is_none());
-    let ports = if lacks_port { given.get("port") } else { None };
-    let ports = for_each_host(ports.map(parse_ports).transpose()?.unwrap_or_default(), hosts.len())?;
-    for (position, ((name, port), default)) in hosts.iter_mut().zip(ports).enumerate() {
-        let port = *port.get_or_insert(default.unwrap_or(DEFAULT_PORT));
+    let default_ports = default_ports(&hosts, given)?;
+    for (position, (name, port)) in hosts.iter_mut().enumerate() {
+        let default_port = default_ports[position].unwrap_or(DEFAULT_PORT);
+        let port = *port.get_or_insert(default_port);
         if name.is_empty() {
-            let has_socket = |directory: &&str| Path::new(directory).join(format!(".s.PGSQL.{port}")).exists();
-            let found = given.of_host("hostaddr", position).or_else(|| SOCKET_DIRECTORIES.into_iter().find(has_socket));
-            found.unwrap_or("localhost").clone_into(name);
+            default_host(given, position, port).clone_into(name);
         }
     }
     Ok(hosts)
+}
+
+/// The entry of the `port` parameter for each host.
+fn default_ports(hosts: &[(String, Option<u16>)], given: &Parameters) -> Result<Vec<Option<u16>>> {
+    // An invalid `PGPORT` must not break a URL that names all its ports.
+    let lacks_port = hosts.iter().any(|(_, port)| port.is_none());
+    let ports = match given.get("port") {
+        Some(list) if lacks_port => parse_ports(list)?,
+        _ => Vec::new(),
+    };
+    for_each_host(ports, hosts.len())
+}
+
+/// Where a host without a name is: at its `hostaddr`, at a local socket for its port, or else at `localhost`.
+fn default_host(given: &Parameters, position: usize, port: u16) -> &str {
+    if let Some(address) = given.of_host("hostaddr", position) {
+        return address;
+    }
+    for directory in SOCKET_DIRECTORIES {
+        let socket = Path::new(directory).join(format!(".s.PGSQL.{port}"));
+        if socket.exists() {
+            return directory;
+        }
+    }
+    "localhost"
 }
 
 fn resolve_tls(config: &mut PostgresConfig, given: &Parameters) -> Result<()> {
