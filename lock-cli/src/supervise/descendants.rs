@@ -41,8 +41,7 @@ pub(crate) fn terminate(root: Pid, group: Pid) {
     // Processes below another watchdog get SIGTERM from that one, and would get it twice.
     for process in below(root, |process| !process.is_watchdog) {
         if process.group != group.as_raw_nonzero().get() {
-            process.signal(Signal::TERM);
-            process.signal(Signal::CONT);
+            process.terminate();
         }
     }
 }
@@ -77,15 +76,26 @@ pub(crate) struct ProcessId {
 }
 
 /// A living process of a group.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Member {
-    pub(crate) id: ProcessId,
-    ignored: u64,
-}
+#[derive(Debug)]
+pub(crate) struct Member(Process);
 
 impl Member {
+    pub(crate) fn id(&self) -> ProcessId {
+        self.0.id()
+    }
+
+    /// True if this process is its parent, as it is for every orphan that it has [adopted](adopt).
+    pub(crate) fn is_own_child(&self) -> bool {
+        self.0.parent == Some(getpid())
+    }
+
+    /// Sends SIGTERM and SIGCONT.
+    pub(crate) fn terminate(&self) {
+        self.0.terminate();
+    }
+
     pub(crate) fn ignores(&self, signal: Signal) -> bool {
-        self.ignored & (1 << (signal.as_raw() - 1)) != 0
+        self.0.ignored & (1 << (signal.as_raw() - 1)) != 0
     }
 }
 
@@ -96,7 +106,7 @@ pub(crate) fn members(root: Pid, group: Pid) -> Vec<Member> {
     for _ in 0..2 {
         for process in below(root, |_| true) {
             if process.group == group.as_raw_nonzero().get() {
-                members.push(Member { id: process.id(), ignored: process.ignored });
+                members.push(Member(process));
             }
         }
     }
@@ -205,6 +215,12 @@ mod process {
 
         pub(super) fn id(&self) -> ProcessId {
             ProcessId { pid: self.pid, started: self.started }
+        }
+
+        pub(super) fn terminate(&self) {
+            self.signal(Signal::TERM);
+            // A stopped process must be resumed to handle SIGTERM.
+            self.signal(Signal::CONT);
         }
 
         /// Sends a signal, unless the process ID has been reused.

@@ -2,11 +2,12 @@
 
 use std::collections::HashSet;
 
-use rustix::process::Signal;
+use rustix::process::{Pid, Signal};
 
 use super::descendants::{Member, ProcessId};
 use super::frame::Report;
-use super::signals::STOP_SIGNALS;
+use super::signals::{KEYBOARD_SIGNALS, STOP_SIGNALS};
+use super::terminal::Terminal;
 
 /// The signals that a terminal sends to the command's group directly.
 const TERMINAL_SIGNALS: [Signal; 3] = [Signal::INT, Signal::QUIT, Signal::HUP];
@@ -30,7 +31,7 @@ impl Forwarded {
         }
         for member in members {
             if must_end(member, signal) {
-                self.stopping.insert(member.id);
+                self.stopping.insert(member.id());
             }
         }
     }
@@ -41,25 +42,33 @@ impl Forwarded {
         self.signals.iter().copied().find(|signal| is_fatal(signal.as_raw()))
     }
 
-    /// The signal, forwarded or from a terminal, that ended the command.
-    fn cause(&self, end: Report) -> Option<Signal> {
-        self.fatal(end).or_else(|| TERMINAL_SIGNALS.into_iter().find(|signal| end == Report::Killed(signal.as_raw())))
+    /// The signal, forwarded or from a terminal, that ended the command of this group.
+    pub(super) fn cause(&self, end: Report, group: Pid) -> Option<Signal> {
+        if let Some(signal) = self.fatal(end) {
+            return Some(signal);
+        }
+        if let Report::Killed(number) = end {
+            return TERMINAL_SIGNALS.into_iter().find(|signal| signal.as_raw() == number);
+        }
+        // Only the foreground group gets a key's signal. If a script traps it, the exit code is its only trace.
+        let signal = KEYBOARD_SIGNALS.into_iter().find(|signal| end == Report::Exited(128 + signal.as_raw()))?;
+        let terminal = Terminal::open()?;
+        terminal.is_at(group).then_some(signal)
     }
 
-    /// True if other processes of the group may keep the lock after this end of the command.
-    pub(super) fn awaits_group(&self, end: Report) -> bool {
-        self.cause(end).is_some() || self.signals.iter().any(|signal| STOP_SIGNALS.contains(signal))
+    /// True if other processes of the group may keep the lock after an end with this [cause](Forwarded::cause).
+    pub(super) fn awaits_group(&self, cause: Option<Signal>) -> bool {
+        cause.is_some() || self.signals.iter().any(|signal| STOP_SIGNALS.contains(signal))
     }
 
     /// Returns true if the lock is kept until this process exits. If the command exited by itself, that applies only to
     /// processes that were asked to stop: a helper that started later, or handled a reload signal, may never exit.
-    pub(super) fn awaits(&self, member: &Member, end: Report) -> bool {
-        self.stopping.contains(&member.id) || self.cause(end).is_some_and(|signal| must_end(member, signal))
+    pub(super) fn awaits(&self, member: &Member, cause: Option<Signal>) -> bool {
+        self.stopping.contains(&member.id()) || cause.is_some_and(|signal| must_end(member, signal))
     }
 }
 
-/// Background jobs ignore SIGINT, and `nohup` ignores SIGHUP, in order to outlive the command. A process that
-/// ignores SIGTERM is finishing its work.
+/// A process that ignores SIGTERM is finishing its work. One that ignores another signal may never exit.
 fn must_end(member: &Member, signal: Signal) -> bool {
     signal == Signal::TERM || !member.ignores(signal)
 }

@@ -20,6 +20,9 @@ const FORWARDED: [Signal; 7] =
 /// The signals that users and service managers send to request a stop.
 pub(super) const STOP_SIGNALS: [Signal; 3] = [Signal::INT, Signal::TERM, Signal::QUIT];
 
+/// The signals of Ctrl-C and Ctrl-\.
+pub(super) const KEYBOARD_SIGNALS: [Signal; 2] = [Signal::INT, Signal::QUIT];
+
 /// The signal mask inherited from the parent. It is restored for the command, but cleared for `leasehold`, which needs
 /// SIGCHLD to notice the command's exit.
 #[derive(Debug)]

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, WaitIdStatus, getpid, kill_process_group, waitid};
 
+use super::background_jobs::BackgroundJobs;
 use super::deadline_file::DeadlineFile;
 use super::forwarded::Forwarded;
 use super::frame::{FrameSocket, Report};
@@ -52,7 +53,10 @@ pub(super) struct WatchedCommand {
     gone_by: Option<u64>,
     /// How the command's main process ended.
     end: Option<Report>,
+    /// The signal that ended the main process. It is read once, because the terminal can change hands later.
+    cause: Option<Signal>,
     forwarded: Forwarded,
+    background_jobs: BackgroundJobs,
     /// When to tell the user that the rest of the group has not ended.
     notice_at: Option<u64>,
     /// True once the exit was reported to the supervisor. Any remaining processes are then left alone.
@@ -82,7 +86,9 @@ impl WatchedCommand {
             kill_at: None,
             gone_by: None,
             end: None,
+            cause: None,
             forwarded: Forwarded::default(),
+            background_jobs: BackgroundJobs::default(),
             notice_at: None,
             has_reported: false,
         };
@@ -213,10 +219,12 @@ impl WatchedCommand {
             && let Some(end) = self.read_end()
         {
             self.end = Some(end);
+            self.cause = self.forwarded.cause(end, self.group);
             self.notice_at = Some(boot_time::now().saturating_add(nanos(NOTICE_DELAY)));
         }
         let Some(end) = self.end else { return };
-        if self.is_finished(end) {
+        let is_finished = if self.kill_at.is_some() { self.is_stop_complete() } else { self.drain() };
+        if is_finished {
             self.report_end(end, link);
             return;
         }
@@ -242,26 +250,32 @@ impl WatchedCommand {
         link.send(end.to_frame());
     }
 
-    /// Returns true if all required processes have exited: the command, the processes affected by a forwarded signal,
-    /// and after a stop all descendants.
-    fn is_finished(&self, end: Report) -> bool {
-        if self.kill_at.is_some() {
-            let given_up = self.gone_by.is_some_and(|at| boot_time::until(at).is_zero());
-            if given_up {
-                return true;
-            }
-            if !descendants::are_visible() {
-                return self.is_group_gone();
-            }
-            return descendants::is_empty(getpid(), &[]);
-        }
-        if !self.forwarded.awaits_group(end) {
+    /// Returns true if all descendants of a stopped command have exited, or are no longer awaited.
+    fn is_stop_complete(&self) -> bool {
+        let given_up = self.gone_by.is_some_and(|at| boot_time::until(at).is_zero());
+        if given_up {
             return true;
         }
         if !descendants::are_visible() {
             return self.is_group_gone();
         }
-        !descendants::members(getpid(), self.group).iter().any(|member| self.forwarded.awaits(member, end))
+        descendants::is_empty(getpid(), &[])
+    }
+
+    /// Stops the background jobs of an interrupted command. Returns true if no signalled process keeps the lock.
+    fn drain(&mut self) -> bool {
+        if !self.forwarded.awaits_group(self.cause) {
+            return true;
+        }
+        if !descendants::are_visible() {
+            return self.is_group_gone();
+        }
+        // Both steps use one list, so that a job that starts between them cannot be missed.
+        let members = descendants::members(getpid(), self.group);
+        if let Some(cause) = self.cause {
+            self.background_jobs.terminate(&members, cause);
+        }
+        !members.iter().any(|member| self.forwarded.awaits(member, self.cause) || self.background_jobs.awaits(member))
     }
 
     /// Whether the group of the ended command is empty, where its processes cannot be listed.

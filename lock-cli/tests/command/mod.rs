@@ -25,6 +25,7 @@ mod flock;
 mod hosts;
 mod init;
 mod input;
+mod interrupts;
 #[cfg(feature = "redis")]
 mod job_cost;
 mod job_guide;

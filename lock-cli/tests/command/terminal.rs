@@ -46,7 +46,7 @@ impl Screen {
         Screen { parser, keys: pair.master.take_writer().unwrap(), child, _master: pair.master }
     }
 
-    fn leasehold(sandbox: &Sandbox, args: &[&str]) -> Screen {
+    pub(crate) fn leasehold(sandbox: &Sandbox, args: &[&str]) -> Screen {
         Screen::run(sandbox, assert_cmd::cargo::cargo_bin!("leasehold").to_str().unwrap(), args)
     }
 
@@ -68,12 +68,12 @@ impl Screen {
         })
     }
 
-    fn press(&mut self, keys: &str) {
+    pub(crate) fn press(&mut self, keys: &str) {
         self.keys.write_all(keys.as_bytes()).unwrap();
         self.keys.flush().unwrap();
     }
 
-    fn end(mut self) -> u32 {
+    pub(crate) fn end(mut self) -> u32 {
         until("the end of a process", || self.child.try_wait().unwrap()).exit_code()
     }
 }
