@@ -1,20 +1,22 @@
 //! Logging to standard error. It is off by default, except for the library's warnings about likely mistakes,
-//! and the reasons for its retries.
+//! those about weakened protections, and the reasons for its retries.
 
+use std::io::IsTerminal as _;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::{fmt, io};
 
-use leasehold::internal::RETRY_TARGET;
+use leasehold::internal::{RETRY_TARGET, WEAKENED_EVENT};
 use leasehold::store::kit::MISTAKE_TARGET;
 use tracing::field::Field;
 use tracing::{Event, Level, Subscriber};
-use tracing_subscriber::filter::{LevelFilter, ParseError, Targets};
-use tracing_subscriber::layer::{Context, Layer, SubscriberExt as _};
+use tracing_subscriber::filter::{LevelFilter, ParseError, Targets, filter_fn};
+use tracing_subscriber::layer::{Context, Filter, Layer, SubscriberExt as _};
 use tracing_subscriber::util::SubscriberInitExt as _;
 
 use crate::failure::Failure;
 use crate::output::{self, Mistake};
 use crate::retry_notices::RetryNotices;
+use crate::weakened::WeakenedProtections;
 
 /// Prefixes of our own log targets: those of the stores, and those of the library and this command.
 const OWN_TARGETS: [&str; 2] = ["lock_", "leasehold"];
@@ -37,10 +39,11 @@ pub(crate) fn init(verbose: u8) -> Result<(), Failure> {
     }
     let lines = tracing_subscriber::fmt::layer().with_writer(|| LogLines).with_ansi(false);
     let filter = filter.with_target(MISTAKE_TARGET, LevelFilter::OFF).with_target(RETRY_TARGET, LevelFilter::OFF);
+    let weakened = WeakenedProtections.with_filter(weakened_filter(filter.clone()));
     let lines = lines.with_filter(filter);
     let mistakes = Mistakes.with_filter(Targets::new().with_target(MISTAKE_TARGET, LevelFilter::WARN));
     let retries = RetryNotices::default().with_filter(Targets::new().with_target(RETRY_TARGET, LevelFilter::DEBUG));
-    tracing_subscriber::registry().with(lines).with(mistakes).with(retries).init();
+    tracing_subscriber::registry().with(lines).with(mistakes).with(weakened).with(retries).init();
     Ok(())
 }
 
@@ -49,6 +52,16 @@ static HAS_PRUNING_FAILED: AtomicBool = AtomicBool::new(false);
 /// Returns true if a store has reported a failure to prune. Consul does so with a warning instead of an error.
 pub(crate) fn has_pruning_failed() -> bool {
     HAS_PRUNING_FAILED.load(Ordering::Relaxed)
+}
+
+/// Selects the warnings about weakened protections that the log omits. It selects none without a terminal, because cron
+/// would mail them on every run.
+fn weakened_filter<S>(logged: Targets) -> impl Filter<S> {
+    let is_terminal = io::stderr().is_terminal();
+    let filter = filter_fn(move |event| {
+        is_terminal && event.name() == WEAKENED_EVENT && !logged.would_enable(event.target(), event.level())
+    });
+    filter.with_max_level_hint(LevelFilter::WARN)
 }
 
 /// Passes log lines to [`output::print_log`]. The formatter writes each event in one call.

@@ -11,7 +11,7 @@
 //! | `wait_progress.rs` | the progress line during a wait |
 //! | `output.rs`, `failure.rs` | results, notices, exit codes |
 //! | `layout.rs`, `secrets.rs` | tables that fit the terminal; redaction of all output |
-//! | `logs.rs` | logging |
+//! | `logs.rs`, `weakened.rs` | logging; warnings about weakened protections |
 
 #![warn(clippy::match_bool)]
 
@@ -30,6 +30,7 @@ mod serve;
 mod store;
 mod supervise;
 mod wait_progress;
+mod weakened;
 
 use std::os::fd::AsFd as _;
 use std::process::ExitCode;

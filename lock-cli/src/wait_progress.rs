@@ -1,6 +1,6 @@
 //! [`WaitProgress`]: shows the blocking holder or waiter during a wait.
 
-use std::io::{self, IsTerminal, Write};
+use std::io::{self, IsTerminal};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -125,7 +125,6 @@ impl WaitProgress {
         if self.since.elapsed() >= Self::MIN_WAIT
             && let Some(warning) = self.warning.take()
         {
-            self.erase();
             output::print_warning(&format!("warning: {warning}"));
         }
         let obstacle = by.obstacle();
@@ -139,22 +138,16 @@ impl WaitProgress {
                 let waited = output::format_duration(whole_seconds(self.since.elapsed()));
                 let limit = self.limit.map(|limit| format!(" of {}", output::format_duration(limit)));
                 let text = format!("{text}; waited {waited}{}", limit.unwrap_or_default());
-                let _ = output::redraw_line(io::stderr(), "", &text);
+                output::show_transient(&text);
             }
         }
         self.drawn = true;
-    }
-
-    fn erase(&self) {
-        if self.drawn && self.style == Style::Live {
-            let _ = write!(io::stderr(), "\r\x1b[K");
-        }
     }
 }
 
 impl Drop for WaitProgress {
     fn drop(&mut self) {
-        self.erase();
+        output::erase_transient();
     }
 }
 

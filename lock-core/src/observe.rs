@@ -30,6 +30,10 @@ pub(crate) use self::outage::Outage;
 pub(crate) use self::verb::Verb;
 use crate::types::{Error, ErrorKind, FencingToken, HeldBy, Holder, LockName, LossReason, Moment, Realm};
 
+/// The `tracing` name of each warning that a protection is weaker than the user asked for. The `leasehold` command
+/// shows these on a terminal. Unlike a target or a field, a name changes neither log filters nor log lines.
+pub const WEAKENED_EVENT: &str = "weakened protection";
+
 /// The lease or pending acquisition that an event concerns.
 #[derive(Clone, Copy)]
 pub(crate) struct Observed<'a> {
@@ -65,7 +69,7 @@ pub(crate) fn contended(Observed { name, holder, meter }: Observed<'_>) {
 }
 
 pub(crate) fn ttl_lowered(Observed { name, .. }: Observed<'_>, requested: Duration, granted: Duration) {
-    tracing::warn!(%name, ?requested, ?granted, "the store lowers the TTL");
+    tracing::warn!(name: WEAKENED_EVENT, %name, ?requested, ?granted, "the store lowers the TTL");
 }
 
 pub(crate) fn hold_may_stretch(name: &LockName) {

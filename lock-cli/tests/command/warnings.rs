@@ -128,3 +128,39 @@ fn unintended_default_store_warns() {
         assert!(warns(&mut nested(store, store), "").out.starts_with("held by"));
     }
 }
+
+#[cfg(feature = "zk")]
+#[test]
+fn ttl_that_zookeeper_shortens_is_reported_on_a_terminal() {
+    let url = lock_testkit::fixture::unique_zookeeper_url();
+    let sandbox = Sandbox::at(url.clone());
+    let guarantees = &sandbox.exec(&["doctor", "--json"]).json()["guarantees"];
+    let longest = guarantees["limits"]["longest_ttl_ms"].as_u64().unwrap_or_else(|| panic!("{guarantees}"));
+    let shown = humantime::format_duration(std::time::Duration::from_millis(longest));
+    let warning = format!("leasehold: warning: the store lowers the TTL from 20h to {shown};");
+    advises(&sandbox, &format!("run --store {url} --ttl 20h a true"), &warning);
+    advises(&sandbox, &format!("run --store {url} --ttl {longest}ms a true"), "");
+
+    // A requested log has the event already.
+    let screen = Screen::run(&sandbox, "sh", &["-c", "LEASEHOLD_LOG=warn \"$LEASEHOLD\" run --ttl 20h a echo entered"]);
+    screen.shows("entered");
+    assert_eq!(screen.text().matches("lowers the TTL").count(), 1, "{}", screen.text());
+    assert_eq!(screen.end(), 0);
+
+    let holder = sandbox.run(&["a"], &format!("echo > held; {}", crate::command::sandbox::UNTIL_GO));
+    sandbox.line("held");
+    let screen = Screen::leasehold(&sandbox, &["run", "--ttl", "20h", "a", "echo", "entered"]);
+    screen.shows("waiting for");
+    sandbox.go();
+    holder.end();
+    screen.shows("entered");
+    assert!(screen.text().starts_with(&warning), "the progress line must be erased: {}", screen.text());
+    assert_eq!(screen.end(), 0);
+}
+
+#[cfg(feature = "consul")]
+#[test]
+fn ttl_that_consul_shortens_is_reported_on_a_terminal() {
+    let url = lock_testkit::fixture::unique_consul_url();
+    advises(&Sandbox::new(), &format!("run --store {url} --ttl 2d a true"), "lowers the TTL from 2days to 1day;");
+}

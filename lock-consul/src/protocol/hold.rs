@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
+use lock_core::internal::WEAKENED_EVENT;
 use lock_core::{Claim, Error, ErrorKind, Result, runtime};
 
 use super::Context;
@@ -45,7 +46,8 @@ pub(super) async fn open_hold(cx: &Context, time: Duration) -> Result<Blocker> {
     let blocker = open_blocker(cx, time, Some(hold)).await?;
     match start_timer(cx, &blocker.id, time).await {
         Ok(timer) => hold.timer = timer,
-        Err(error) => tracing::warn!(%error, "the minimum hold has no timer, and may last twice as long"),
+        Err(error) => tracing::warn!(name: WEAKENED_EVENT, %error,
+            "the minimum hold has no timer, and may last twice as long"),
     }
     Ok(Blocker { hold: Some(hold), ..blocker })
 }

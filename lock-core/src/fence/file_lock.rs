@@ -11,6 +11,7 @@ use std::sync::Mutex;
 
 use super::file_error::{OpenError, io_error, missing};
 use super::path::{check_single_path, fresh_file, is_same, metadata, with_suffix};
+use crate::observe::WEAKENED_EVENT;
 use crate::sync::locked;
 use crate::types::Result;
 
@@ -70,6 +71,7 @@ fn open_sidecar(fence: &Path, path: &Path) -> Result<Option<File>> {
         Ok(file) => Ok(Some(file)),
         Err(error) if matches!(error.kind(), Io::PermissionDenied | Io::ReadOnlyFilesystem) => {
             tracing::warn!(
+                name: WEAKENED_EVENT,
                 path = %path.display(),
                 %error,
                 "cannot open the fence's lock file, so writers of release df70faf are not excluded; create it with the owner and mode of the fence file"

@@ -45,6 +45,7 @@ pub use crate::kit::server_failures::ServerFailures;
 pub use crate::kit::sql::pools::shared_pools;
 pub use crate::locks::locks::has_unconfirmed_release;
 pub use crate::moving::{carry_over_finding, moving_store};
+pub use crate::observe::WEAKENED_EVENT;
 pub use crate::open::login::{CredentialHelper, LastAccepted, Login, Reloading, Renewal};
 pub use crate::types::cause::Cause;
 use crate::types::{Error, LockName};

@@ -18,6 +18,7 @@ use crate::contract::LockStore;
 use crate::erased::{self, TaskSet};
 use crate::input::likely_mistake::MISTAKE_TARGET;
 use crate::internal::Backoff;
+use crate::observe::WEAKENED_EVENT;
 use crate::runtime;
 use crate::sync::locked;
 use crate::types::{Effect, Error, ErrorKind, Fault, Guarantees, Realm, Result, WaitStyle};
@@ -434,7 +435,7 @@ impl MemberSet {
             let now = exclusion.as_ref().map(ToString::to_string);
             if now != before {
                 match now {
-                    Some(now) => tracing::warn!(target: "leasehold", store = "quorum", "{now}"),
+                    Some(now) => tracing::warn!(name: WEAKENED_EVENT, target: "leasehold", store = "quorum", "{now}"),
                     None => {
                         tracing::info!(target: "leasehold", store = "quorum", "{} is now voting", self.describe(at))
                     }

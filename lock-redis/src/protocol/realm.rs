@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use lock_core::internal::erased;
+use lock_core::internal::{WEAKENED_EVENT, erased};
 use lock_core::{Effect, Error, ErrorKind, Realm, Result, random};
 
 use super::tokens::{Counter, TokenReply, is_realm_id, realm_from_id};
@@ -82,6 +82,7 @@ fn is_unchanged<'a>(cx: &'a Context, slot: u16, id: &'a str) -> BoxFuture<'a, Re
         }
         if cx.tokens.adopt(&now) {
             tracing::warn!(
+                name: WEAKENED_EVENT,
                 target: "leasehold",
                 store = "redis",
                 before = %realm_from_id(id),

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
+use lock_core::internal::WEAKENED_EVENT;
 use lock_core::kit::locked;
 use lock_core::{FencingToken, Holder, LockName, Realm};
 
@@ -106,6 +107,7 @@ pub(crate) fn realm_from_id(id: &str) -> Realm {
 pub(crate) fn warn_if_raised(raised: bool, name: &LockName, number: u64) {
     if raised {
         tracing::warn!(
+            name: WEAKENED_EVENT,
             target: "leasehold",
             store = "redis",
             %name,

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::sync::Mutex;
 use std::time::Duration;
 
+use lock_core::internal::WEAKENED_EVENT;
 use lock_core::kit::locked;
 use lock_core::kit::sql::row_name_of;
 use lock_core::{Claim, Error};
@@ -57,7 +58,8 @@ impl<S> Queue<S> {
 
     pub(crate) fn suspend(&self, store: &'static str, error: &Error) {
         if locked(&self.suspended_until).replace(Instant::now() + SUSPENSION).is_none() {
-            tracing::warn!(target: "leasehold", store, %error, "the queue table is unusable, so waiters are unordered");
+            tracing::warn!(name: WEAKENED_EVENT, target: "leasehold", store, %error,
+                "the queue table is unusable, so waiters are unordered");
         }
     }
 

@@ -1,6 +1,7 @@
 //! Starts a new realm, on request or after another program deleted rows and with them their tokens.
 
 use lock_core::Realm;
+use lock_core::internal::WEAKENED_EVENT;
 
 use crate::client::Transaction;
 use crate::error::OpResult;
@@ -42,7 +43,8 @@ pub(super) fn check_for_lost_rows(tx: &mut Transaction<'_>, expected: i64) -> Op
         tx.db.execute_batch(END_ORPHANS)?;
         let realm = start(tx)?;
         let path = tx.open.file.path.display();
-        tracing::warn!(%path, lost, %realm, "rows were deleted from the lock file; starting a new realm, which fences must adopt");
+        tracing::warn!(name: WEAKENED_EVENT, %path, lost, %realm,
+            "rows were deleted from the lock file; starting a new realm, which fences must adopt");
     }
     Ok(())
 }

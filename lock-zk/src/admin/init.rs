@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex};
 
 use futures_util::future::{BoxFuture, try_join};
-use lock_core::internal::opening_error;
+use lock_core::internal::{WEAKENED_EVENT, opening_error};
 use lock_core::kit::{Sessions, locked};
 use lock_core::{Clock, Error, ErrorKind, Result};
 use zookeeper_client::{Acl, Acls, Client as ZkClient, Error as ZkError, Permission, SessionState};
@@ -116,7 +116,8 @@ async fn node_acls(client: &Arc<Client>, path: &str) -> Result<Acls<'static>> {
     }
     let own = path.to_owned();
     if matches!(client.read_retrying(|client| is_open_to_all(client, own)).await, Ok(Some(true))) {
-        tracing::warn!(path, "any client can delete nodes under this ZooKeeper path, regardless of their own ACLs");
+        tracing::warn!(name: WEAKENED_EVENT, path,
+            "any client can delete nodes under this ZooKeeper path, regardless of their own ACLs");
     }
     let own = path.to_owned();
     let readers = client.read_retrying(|client| readers_of(client, own)).await?;
