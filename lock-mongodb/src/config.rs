@@ -4,8 +4,9 @@ use std::fs::File;
 use std::path;
 use std::time::Duration;
 
-use lock_core::kit::{TIMEOUT_RANGE, host_and_port, redact_value};
-use lock_core::{Error, Result, StoreUrl};
+use lock_core::internal::unencrypted_finding;
+use lock_core::kit::{TIMEOUT_RANGE, host_and_port, redact_value, warn_of_mistake};
+use lock_core::{Error, Finding, Result, StoreUrl};
 
 const OWN_KEYS: &[&str] =
     &["ca", "certificate", "clock_skew", "collection", "connect_timeout", "durable", "key", "response_timeout"];
@@ -82,6 +83,8 @@ const MAX_NAME_BYTES: usize = 63;
 pub(crate) struct Config {
     /// The URL with only the parameters that the driver gets.
     pub(crate) driver_url: StoreUrl,
+    /// Set if the URL asks for TLS in a way that does not reach the driver.
+    pub(crate) tls_finding: Option<Finding>,
     /// The URL's hosts, for messages.
     pub(crate) hosts: String,
     pub(crate) database: String,
@@ -94,6 +97,7 @@ pub(crate) struct Config {
 
 impl Config {
     pub(crate) fn from_url(url: &StoreUrl) -> Result<Config> {
+        let tls_finding = tls_finding(url);
         let url = with_standard_keys(url)?;
         url.only_keys(&[OWN_KEYS, DRIVER_KEYS].concat())?;
         let database = database(&url)?;
@@ -102,8 +106,12 @@ impl Config {
         for key in OWN_KEYS {
             driver_url = driver_url.without_key(key);
         }
+        if let Some(finding) = &tls_finding {
+            warn_of_mistake(&finding.text);
+        }
         Ok(Config {
             driver_url,
+            tls_finding,
             hosts: hosts(&url),
             database,
             collection: collection(&url)?,
@@ -125,6 +133,11 @@ fn with_standard_keys(url: &StoreUrl) -> Result<StoreUrl> {
     let mut standard = url.clone();
     for (key, value) in url.parameters() {
         if IGNORED_KEYS.iter().any(|ignored| ignored.eq_ignore_ascii_case(key)) {
+            if let Some(hidden) = hidden_tls_key(value) {
+                return Err(Error::invalid_config(format!(
+                    "the TLS parameter {hidden} follows a ; in {key}, and would be ignored; separate parameters with &"
+                )));
+            }
             standard = standard.without_key(key);
         } else if let Some(known) = DRIVER_KEYS.iter().find(|known| known.eq_ignore_ascii_case(key)) {
             standard = standard.without_key(key);
@@ -199,6 +212,49 @@ fn check_login(url: &StoreUrl) -> Result<()> {
     Ok(())
 }
 
+/// The standard spelling of `key`, if it is a TLS parameter.
+fn tls_key(key: &str) -> Option<&'static str> {
+    let all = [OWN_KEYS, DRIVER_KEYS, IGNORED_KEYS].concat();
+    let known = all.into_iter().find(|known| known.eq_ignore_ascii_case(key))?;
+    let is_tls = known.starts_with("tls") || ["ssl", "ca", "certificate"].contains(&known);
+    is_tls.then_some(known)
+}
+
+/// The parameter that asks for TLS inside this value. Older clients also separate parameters with `;`.
+fn hidden_tls_key(value: &str) -> Option<&'static str> {
+    for pair in value.split(';').skip(1) {
+        let Some((key, value)) = pair.split_once('=') else { continue };
+        let Some(key) = tls_key(key) else { continue };
+        let disables_tls = ["tls", "ssl"].contains(&key) && value.eq_ignore_ascii_case("false");
+        if !disables_tls {
+            return Some(key);
+        }
+    }
+    None
+}
+
+/// The finding `tls`, if the URL has TLS parameters, but the driver gets none and so connects unencrypted.
+fn tls_finding(url: &StoreUrl) -> Option<Finding> {
+    let has_only_sockets = url.hosts().iter().all(|(host, _)| host.ends_with(".sock"));
+    // `mongodb+srv` implies TLS.
+    if url.scheme() == "mongodb+srv" || has_only_sockets {
+        return None;
+    }
+    let mut finding = None;
+    for (key, value) in url.parameters() {
+        if let Some(key) = tls_key(key) {
+            if !IGNORED_KEYS.contains(&key) {
+                // Each TLS parameter of the driver enables TLS, or disables it explicitly.
+                return None;
+            }
+            finding = Some(unencrypted_finding(key, "add tls=true"));
+        } else if let Some(hidden) = hidden_tls_key(value) {
+            finding = Some(unencrypted_finding(hidden, "separate parameters with & instead of ;"));
+        }
+    }
+    finding
+}
+
 /// Gives the TLS files the driver's parameter names.
 fn with_tls_files(url: &StoreUrl) -> Result<StoreUrl> {
     if url.value("key").is_some() && url.value("key") != url.value("certificate") {
@@ -248,6 +304,15 @@ mod tests {
     }
 
     #[test]
+    fn encrypted_or_local_connection_has_no_tls_finding() -> Result<()> {
+        for start in ["mongodb://a/b?TLS=true&", "mongodb+srv://a.b.test/b?", "mongodb://%2Frun%2Fm.sock/b?"] {
+            let url = format!("{start}tlsAllowInvalidHostnames=true").parse()?;
+            assert_eq!(Config::from_url(&url)?.tls_finding, None, "{start}");
+        }
+        Ok(())
+    }
+
+    #[test]
     fn urls_of_the_manual_are_accepted() -> Result<()> {
         let page = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/stores/mongodb.md")).unwrap();
         let urls: Vec<_> = page.lines().filter(|line| line.starts_with("mongodb")).collect();
@@ -268,6 +333,7 @@ mod tests {
             ("a/b?collection=system.views", "letters, digits"),
             ("a/b?colection=c", "did you mean collection?"),
             ("a/b?tls=true&TLS=false", "remove one"),
+            ("a/b?w=1;tlsCertificateKeyFilePassword=s3cret", "separate parameters with &"),
             ("a/b?certificate=c&key=d", "join the two"),
             ("a/b?tlsCAFile=missing.pem", "cannot read tlsCAFile=missing.pem"),
             ("a/b?authMechanismProperties=s3cret", "NAME:VALUE"),

@@ -102,6 +102,9 @@ impl MySqlStore {
             let realm = KnownRealm::new(init::read(&client).await.map_err(opening_error)?);
             let server = ServerStatus::read(&client).await?;
             lock_sql::log_warnings("mysql", &server.findings(&[]));
+            if let Some(finding) = diagnose::tls_finding(&client).await? {
+                lock_core::kit::warn_of_mistake(finding.text);
+            }
             let guarantees = server.guarantees();
             let decoder =
                 RowDecoder { realm, retains_all: guarantees.records_survive.contains(Fault::PowerLoss.into()) };

@@ -4,6 +4,7 @@ use std::time::{Duration, SystemTime};
 
 use lock_cas::internal::{Page, read_pages};
 use lock_cas::{Backend, CasConfig, CasStore, Read, Stamp, Stored, Update};
+use lock_core::kit::warn_of_mistake;
 use lock_core::{Clock, Fact, Fault, Faults, Finding, Result, async_trait};
 
 use crate::client::Client;
@@ -54,6 +55,9 @@ pub(crate) async fn backend(config: S3Config) -> Result<(Bucket, CasConfig)> {
 
 impl Bucket {
     pub(crate) fn configure(client: Client, mut cas: CasConfig) -> (Bucket, CasConfig) {
+        if let Some(finding) = &client.tls_finding {
+            warn_of_mistake(&finding.text);
+        }
         cas.probes_writes = !client.is_vendor;
         (Bucket { client, date_error: cas.clock_resolution + cas.clock_skew }, cas)
     }
@@ -108,6 +112,8 @@ impl Backend for Bucket {
     }
 
     async fn diagnose(&self) -> Vec<Finding> {
-        retention::diagnose(&self.client).await
+        let mut findings = retention::diagnose(&self.client).await;
+        findings.extend(self.client.tls_finding.clone());
+        findings
     }
 }

@@ -4,6 +4,7 @@ use std::fmt;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
+use lock_core::internal::refuse_tls_keys;
 use lock_core::kit::host_and_port;
 use lock_core::kit::sql::with_own_keys;
 use lock_core::{Credentials, CredentialsProvider, Error, Result, StoreUrl, Tls};
@@ -103,6 +104,8 @@ impl ZkConfig {
         let mut keys = URL_KEYS.to_vec();
         if is_tls {
             keys.extend(Tls::KEYS);
+        } else {
+            refuse_tls_keys(url, &Tls::KEYS, "zks")?;
         }
         url.only_keys(&keys)?;
         if url.hosts().is_empty() {

@@ -68,6 +68,8 @@ mod terminal;
 mod tls;
 #[cfg(all(feature = "redis", feature = "torture"))]
 mod torture;
+#[cfg(feature = "all-stores")]
+mod unencrypted;
 mod waiters;
 mod warnings;
 mod zombies;

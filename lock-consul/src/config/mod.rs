@@ -5,6 +5,7 @@ pub(crate) mod environment;
 use std::fmt;
 use std::time::Duration;
 
+use lock_core::internal::refuse_tls_keys;
 use lock_core::kit::{TIMEOUT_RANGE, host_and_port};
 use lock_core::{CredentialsProvider, Error, Result, StoreUrl, Tls};
 
@@ -105,9 +106,11 @@ impl ConsulConfig {
             return Err(Error::invalid_config(text));
         }
         let mut keys = URL_KEYS.to_vec();
+        let tls_keys = [&Tls::KEYS[..], &["tls_server_name"]].concat();
         if is_tls {
-            keys.extend(Tls::KEYS);
-            keys.push("tls_server_name");
+            keys.extend(tls_keys);
+        } else {
+            refuse_tls_keys(url, &tls_keys, "consuls")?;
         }
         url.only_keys(&keys)?;
         if url.hosts().is_empty() {
@@ -201,7 +204,7 @@ mod tests {
         let config = config("consuls://h?ca=ca.pem").unwrap();
         assert_eq!(config.endpoints, ["h:8501"]);
         assert_eq!(config.tls, Some(Tls::with_ca("ca.pem")));
-        assert!(super::tests::config("consul://h?ca=ca.pem").unwrap_err().to_string().contains("\"ca\""));
+        assert!(super::tests::config("consul://h?ca=ca.pem").unwrap_err().to_string().contains("use consuls://"));
     }
 
     #[test]

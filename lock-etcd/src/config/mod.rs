@@ -6,6 +6,7 @@ use std::fmt;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
+use lock_core::internal::refuse_tls_keys;
 use lock_core::kit::host_and_port;
 use lock_core::kit::sql::with_own_keys;
 use lock_core::{Credentials, CredentialsProvider, Error, Result, StoreUrl, Tls};
@@ -91,6 +92,8 @@ impl EtcdConfig {
         let mut keys = URL_KEYS.to_vec();
         if is_tls {
             keys.extend(Tls::KEYS);
+        } else {
+            refuse_tls_keys(url, &Tls::KEYS, "etcds")?;
         }
         url.only_keys(&keys)?;
         if url.hosts().is_empty() {
@@ -207,6 +210,6 @@ mod tests {
     #[test]
     fn tls_files_are_refused_without_tls() {
         let error = config("etcd://h?ca=ca.pem").unwrap_err();
-        assert!(error.to_string().contains("\"ca\""), "{error}");
+        assert!(error.to_string().contains("ca requires TLS; use etcds://"), "{error}");
     }
 }

@@ -14,6 +14,7 @@ pub(crate) async fn diagnose(client: &Arc<Client>) -> Vec<Finding> {
     let mut findings = vec![collection];
     findings.extend(members.iter().map(endpoint));
     findings.push(version);
+    findings.extend(client.config.tls_finding.clone());
     findings
 }
 

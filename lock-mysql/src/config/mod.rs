@@ -63,6 +63,8 @@ pub struct MySqlConfig {
     /// disables it.
     pub prune_after: Duration,
     pub(crate) is_connect_timeout_in_url: bool,
+    /// True if the URL has a client certificate, but neither enforces TLS nor says that it can do without.
+    pub(crate) expects_tls: bool,
 }
 
 /// The kind of locks.
@@ -135,6 +137,7 @@ impl MySqlConfig {
             poll_interval: Self::DEFAULT_POLL_INTERVAL,
             prune_after: Self::DEFAULT_PRUNE_AFTER,
             is_connect_timeout_in_url: false,
+            expects_tls: false,
         }
     }
 
@@ -172,6 +175,9 @@ impl MySqlConfig {
         config.credentials = url.credentials().cloned();
         config.tls_mode = tls_mode.unwrap_or(config.tls_mode);
         config.tls = Tls::from_url(url)?;
+        // A CA enforces TLS, and a Unix socket needs none.
+        let is_tls_undecided = matches!(tls_mode, None | Some(TlsMode::Allow)) && config.tls.ca.is_none();
+        config.expects_tls = config.tls.certificate.is_some() && is_tls_undecided && config.socket.is_none();
         config.mode = Mode::from_url(url)?;
         config.failover = FailOver::from_url(url)?;
         config.durable = url.flag("durable")?;

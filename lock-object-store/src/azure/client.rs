@@ -65,6 +65,7 @@ pub(super) async fn build(config: &AzureConfig) -> Result<Client> {
         is_conflict: |code| matches!(code, "BlobAlreadyExists" | "ConditionNotMet"),
         login: Rotation::new(login),
         transport,
+        tls_finding: settings::tls_finding(endpoint, config.ca.as_deref()),
     })
 }
 

@@ -13,7 +13,7 @@ use std::time::SystemTime;
 
 use http::{Extensions, StatusCode};
 use lock_cas::with_retry_after;
-use lock_core::{Effect, Error, Result};
+use lock_core::{Effect, Error, Finding, Result};
 use object_store::list::{PaginatedListOptions, PaginatedListResult, PaginatedListStore};
 use object_store::path::Path;
 use object_store::{GetOptions, ObjectStore, PutMode, PutOptions, UpdateVersion};
@@ -37,6 +37,8 @@ pub(crate) struct Client {
     pub(crate) is_conflict: fn(&str) -> bool,
     pub(crate) login: Rotation,
     pub(crate) transport: Transport,
+    /// Set if the URL asks for TLS, but the endpoint has none.
+    pub(crate) tls_finding: Option<Finding>,
 }
 
 pub(crate) struct Object {

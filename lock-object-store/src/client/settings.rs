@@ -3,7 +3,8 @@
 use std::env;
 use std::time::Duration;
 
-use lock_core::{Error, Result};
+use lock_core::internal::unencrypted_finding;
+use lock_core::{Error, Finding, Result};
 use object_store::RetryConfig;
 use object_store::path::Path;
 
@@ -54,6 +55,12 @@ pub(crate) fn check_endpoint(endpoint: &str) -> Result<()> {
         let shown = endpoint.rsplit('@').next().and_then(|rest| rest.split('?').next()).unwrap_or_default();
         Err(Error::invalid_config(format!("invalid endpoint {shown:?}; use https://HOST:PORT, without a login")))
     }
+}
+
+/// The finding `tls`, if a CA is named for an unencrypted endpoint.
+pub(crate) fn tls_finding(endpoint: &str, ca: Option<&std::path::Path>) -> Option<Finding> {
+    let is_unmet = ca.is_some() && endpoint.starts_with("http://");
+    is_unmet.then(|| unencrypted_finding("ca", "use an https:// endpoint"))
 }
 
 /// The store decides what a failed write may have done, and whether to repeat it.

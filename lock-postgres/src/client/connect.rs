@@ -19,6 +19,7 @@ use crate::client::login::{Login, Logins};
 use crate::client::socket::{RawConnection, Socket};
 use crate::client::sqlx_calls;
 use crate::client::tls::Endpoint;
+use crate::client::tls::request::TlsRequest;
 use crate::config::{DEFAULT_PORT, PostgresConfig};
 use crate::error;
 
@@ -274,9 +275,11 @@ fn connect_by_ssl_mode<'a>(
     mut endpoint: Endpoint,
 ) -> BoxFuture<'a, Result<(PgConnection, Endpoint)>> {
     Box::pin(async move {
-        let Attempt { config, kind, .. } = attempt;
+        let Attempt { config, kind, logins, .. } = attempt;
+        // A Unix socket needs no encryption.
+        let tls_request = if host.is_socket() { None } else { logins.tls_request.as_ref() };
         let server = location(config, host);
-        let mut client = open_client(&endpoint).await;
+        let mut client = open_client(&endpoint, tls_request).await;
         if let Err(failure) = &client
             && error::sqlstate(failure).as_deref() == Some("28000")
         {
@@ -284,11 +287,11 @@ fn connect_by_ssl_mode<'a>(
             match endpoint.options.get_ssl_mode() {
                 PgSslMode::Allow => {
                     endpoint = endpoint.with_ssl_mode(PgSslMode::Require);
-                    client = open_client(&endpoint).await;
+                    client = open_client(&endpoint, tls_request).await;
                 }
                 PgSslMode::Prefer if is_tls_rejected => {
                     endpoint = endpoint.with_ssl_mode(PgSslMode::Disable);
-                    client = open_client(&endpoint).await;
+                    client = open_client(&endpoint, tls_request).await;
                 }
                 _ => {}
             }
@@ -315,8 +318,11 @@ fn connect_by_ssl_mode<'a>(
     })
 }
 
-async fn open_client(endpoint: &Endpoint) -> sqlx::Result<PgConnection> {
-    endpoint.open(sqlx_calls::connect).await
+async fn open_client(endpoint: &Endpoint, tls_request: Option<&TlsRequest>) -> sqlx::Result<PgConnection> {
+    match tls_request {
+        Some(request) => request.open(endpoint).await,
+        None => endpoint.open(sqlx_calls::connect).await,
+    }
 }
 
 /// The reply to a connection's first message.
@@ -477,6 +483,7 @@ pub(crate) fn endpoint(config: &PostgresConfig, host: Host<'_>, kind: Connection
         address: host.address,
         tls: None,
         needs_tls13: config.libpq.get("ssl_min_protocol_version").is_some_and(|least| least.ends_with("1.3")),
+        has_inherited_ca: config.tls_request.is_none() && config.libpq.get("sslrootcert").is_some(),
     })
 }
 

@@ -6,6 +6,7 @@ use lock_core::internal::{LastAccepted, Reloading};
 use lock_core::{Result, TlsFiles};
 
 use crate::client::tls::Endpoint;
+use crate::client::tls::request::TlsRequest;
 use crate::config::PostgresConfig;
 
 /// The TLS files of a store, and the credentials that its servers accepted last.
@@ -13,6 +14,7 @@ use crate::config::PostgresConfig;
 pub(crate) struct Logins {
     files: Reloading<Arc<TlsFiles>>,
     accepted: LastAccepted<Login>,
+    pub(crate) tls_request: Option<TlsRequest>,
 }
 
 #[derive(Clone, PartialEq)]
@@ -41,7 +43,11 @@ impl Login {
 
 impl Logins {
     pub(crate) fn new(config: &PostgresConfig) -> Result<Logins> {
-        Ok(Logins { files: config.tls.reloading_files()?, accepted: LastAccepted::default() })
+        Ok(Logins {
+            files: config.tls.reloading_files()?,
+            accepted: LastAccepted::default(),
+            tls_request: config.tls_request.map(TlsRequest::new),
+        })
     }
 
     /// Calls `attempt` with the `current` login and TLS files, and if that fails, with those that worked last.

@@ -22,7 +22,7 @@ use lock_core::internal::{opening_error, shared_pools};
 use lock_core::kit::sql::{Pools, check_pool_size};
 use lock_core::kit::{Connector as _, PendingOp};
 use lock_core::runtime::background;
-use lock_core::{Effect, Error, Result};
+use lock_core::{Effect, Error, Finding, Result};
 use lock_sql::{BoxFuture, Usage, in_background, spawn_on};
 use sqlx::Row as _;
 use tokio::sync::oneshot;
@@ -98,6 +98,11 @@ impl Client {
 
     pub(crate) fn config(&self) -> &PostgresConfig {
         &self.connector.config
+    }
+
+    /// The finding `tls`, if the URL asks for TLS and the latest connection is unencrypted.
+    pub(crate) fn tls_finding(&self) -> Option<Finding> {
+        self.connector.logins.tls_request.as_ref()?.finding()
     }
 
     /// Returns true if the connections belong to the application's pool.

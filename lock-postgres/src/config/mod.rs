@@ -73,6 +73,8 @@ pub struct PostgresConfig {
     pub prune_after: Duration,
     /// The libpq parameters of the URL.
     pub(crate) libpq: libpq::Parameters,
+    /// The parameter by which the URL itself asks for TLS. [`libpq::resolve`] sets it.
+    pub(crate) tls_request: Option<&'static str>,
 }
 
 /// How locks are stored.
@@ -135,6 +137,7 @@ impl PostgresConfig {
             poll_interval: Self::DEFAULT_POLL_INTERVAL,
             prune_after: Self::DEFAULT_PRUNE_AFTER,
             libpq: libpq::Parameters::default(),
+            tls_request: None,
         }
     }
 

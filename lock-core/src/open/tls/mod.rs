@@ -6,6 +6,7 @@ mod client;
 mod load;
 #[cfg(feature = "tls-base")]
 mod provider;
+pub(crate) mod unencrypted;
 
 use std::fmt;
 use std::path::{Path, PathBuf};

@@ -13,7 +13,7 @@ use self::credentials::Source;
 use self::profile::Profile;
 use super::Client;
 use super::rotation::Rotation;
-use super::settings::{check_endpoint, directory, no_retries, setup_error};
+use super::settings::{check_endpoint, directory, no_retries, setup_error, tls_finding};
 use super::signing::Hashes;
 use super::transport::Transport;
 use crate::config::S3Config;
@@ -67,6 +67,7 @@ impl Client {
             is_conflict: |_| true,
             login: Rotation::new(login),
             transport,
+            tls_finding: endpoint.and_then(|endpoint| tls_finding(&endpoint, config.ca.as_deref())),
         })
     }
 }

@@ -83,7 +83,7 @@ fn connect_to_server<'a>(
         match stream.read_u8().await? {
             b'S' => {}
             b'N' if matches!(mode, PgSslMode::Prefer) => {
-                if files.ca.is_some() {
+                if endpoint.has_inherited_ca {
                     let text = "offers no TLS, so the CA file is not used; set sslmode=verify-full to require it";
                     tracing::warn!(target: lock_core::kit::MISTAKE_TARGET, store = "postgres", "{host} {text}");
                 }

@@ -57,6 +57,8 @@ pub(crate) fn resolve(config: &PostgresConfig) -> Result<PostgresConfig> {
     config.password = config.password.or_else(|| text("password"));
     config.database = config.database.or_else(|| text("dbname"));
     config.application_name = config.application_name.or_else(|| text("application_name"));
+    // Before the environment adds its TLS settings.
+    config.tls_request = tls_request(&config);
     resolve_tls(&mut config, &given)?;
     config.libpq = given;
     Ok(config)
@@ -129,6 +131,26 @@ fn default_host(given: &Parameters, position: usize, port: u16) -> &str {
         }
     }
     "localhost"
+}
+
+/// The parameter that asks for TLS, unless an explicit mode enforces it or accepts an unencrypted connection.
+fn tls_request(config: &PostgresConfig) -> Option<&'static str> {
+    if !matches!(config.tls_mode, None | Some(TlsMode::Allow)) {
+        return None;
+    }
+    if config.tls.ca.is_some() {
+        return Some("ca");
+    }
+    if config.tls.certificate.is_some() {
+        return Some("certificate");
+    }
+    // `PGSSLMODE` overrides these two.
+    for (key, value) in [("requiressl", "1"), ("sslnegotiation", "direct")] {
+        if config.libpq.get(key).is_some_and(|given| given.eq_ignore_ascii_case(value)) {
+            return Some(key);
+        }
+    }
+    ["sslcert", "sslkey", "ssl_min_protocol_version"].into_iter().find(|key| config.libpq.get(key).is_some())
 }
 
 fn resolve_tls(config: &mut PostgresConfig, given: &Parameters) -> Result<()> {
