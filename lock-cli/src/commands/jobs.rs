@@ -93,6 +93,7 @@ async fn list(args: &Jobs, store_args: &StoreArgs) -> Result<ExitCode, Failure> 
 fn unknown_job(name: &LockName, store: &str) -> String {
     let advice = match name.as_str() {
         "list" => "to list all jobs, run `leasehold jobs` without a name".to_owned(),
+        "check" => "to check a job, run `leasehold jobs --check NAME`".to_owned(),
         "declare" | "retire" | "pause" | "resume" => format!("to {name} a job, run `leasehold jobs {name} NAME`"),
         _ => "`leasehold jobs` lists the known jobs".to_owned(),
     };

@@ -43,6 +43,18 @@ fn assert_url_errors(sandbox: &Sandbox, status: i32, urls: &[(&str, &str)]) {
 }
 
 #[test]
+fn check_as_a_verb_suggests_the_option() {
+    let sandbox = Sandbox::new();
+    assert_eq!(sandbox.exec(&["init"]).code, Some(0));
+    assert_errors(&sandbox, &[(&["jobs", "check"], 1, "\"check\" has no run records…`leasehold jobs --check NAME`")]);
+}
+
+#[test]
+fn ttl_in_a_url_suggests_the_option() {
+    assert_url_errors(&Sandbox::new(), 78, &[("sqlite:locks.db?ttl=5m", "unknown parameter \"ttl\"…with --ttl")]);
+}
+
+#[test]
 fn invalid_arguments_are_explained() {
     let long = "x".repeat(513);
     assert_errors(

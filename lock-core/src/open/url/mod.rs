@@ -220,7 +220,11 @@ impl StoreUrl {
         let Some(key) = self.keys.keys().find(|key| !accepted.contains(&key.as_str())) else { return Ok(()) };
         let right = OTHER_SPELLINGS.iter().find(|(other, right)| other == key && accepted.contains(right));
         let similar = || most_similar(key, accepted.iter().copied()).map(|similar| format!("did you mean {similar}? "));
-        let hint = right.map(|(_, right)| format!("use {right}; ")).or_else(similar).unwrap_or_default();
+        let hint = if key == "ttl" {
+            "set the TTL with --ttl, or with ttl() in Rust; ".to_owned()
+        } else {
+            right.map(|(_, right)| format!("use {right}; ")).or_else(similar).unwrap_or_default()
+        };
         let keys = if accepted.is_empty() {
             "it takes no parameters".to_owned()
         } else {
