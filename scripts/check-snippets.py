@@ -27,6 +27,7 @@ DOCTESTS = ["rust", "rust,no_run"]
 PROFILE_TEST = "tests/facade.rs"
 # A page and the start of one of its blocks, and the test that runs that block.
 TESTS = {
+    ("docs/guides/fencing.md", "alter table invoice"): "tests/stores/tests/scenarios/manual.rs",
     ("docs/guides/fencing.md", "update invoice"): "tests/stores/tests/scenarios/manual.rs",
     ("docs/guides/operators.md", "backend scheduler"): "lock-cli/tests/serve/probes.rs",
     ("docs/guides/recipes.md", "from collections.abc"): "lock-cli/tests/command/recipes/python.rs",

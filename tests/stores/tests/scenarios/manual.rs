@@ -222,10 +222,12 @@ async fn postgres_row_rejects_a_stale_token_and_another_realm() -> Result {
     let (late, next) = (late.token(), next.token());
 
     let mut database = PgConnection::connect(&unique_postgres_url()).await?;
-    let create = "create table invoice (id integer, paid boolean, fence_realm text, fence_token bigint)";
+    let create = "create table invoice (id integer, paid boolean)";
     sqlx::query(create).execute(&mut database).await?;
     let realm = next.realm().as_str();
-    sqlx::query("insert into invoice values (42, false, $1, 0)").bind(realm).execute(&mut database).await?;
+    sqlx::query("insert into invoice values (42, false)").execute(&mut database).await?;
+    let add_columns = block(FENCING, "alter table invoice ").replace("REALM", realm);
+    sqlx::query(AssertSqlSafe(add_columns)).execute(&mut database).await?;
 
     // The current holder can write twice.
     for (realm, token, rows) in [(realm, next, 1), (realm, next, 1), (realm, late, 0), ("other", next, 0)] {
