@@ -63,6 +63,23 @@ pub(crate) fn nested_acquire(name: &LockName) {
     tracing::warn!(%name, "{TEXT}");
 }
 
+pub(crate) fn waiting_for_spawner(name: &LockName) {
+    const TEXT: &str = "waiting for a lock that the caller of this work holds; the work has its own task, as with \
+                        run_to_completion, and another task cannot re-enter a lock, so pass the guard to the work";
+    tracing::warn!(%name, "{TEXT}");
+}
+
+pub(crate) fn turn_not_begun(name: &LockName) {
+    const TEXT: &str = "waiting behind a re-entry that is no longer polled; drop that future, or collect a buffered \
+                        stream of re-entries before re-entering again";
+    tracing::warn!(%name, "{TEXT}");
+}
+
+pub(crate) fn reentry_setting_ignored(name: &LockName, setting: &str) {
+    const TEXT: &str = "a re-entry asks for a protection that its lease lacks; put the setting on the outermost call";
+    tracing::warn!(%name, %setting, "{TEXT}");
+}
+
 pub(crate) fn contended(Observed { name, holder, meter }: Observed<'_>) {
     tracing::debug!(%name, %holder, "contended");
     meter.count_contention();

@@ -27,7 +27,12 @@ impl Write for Log {
 }
 
 /// Runs `what` in paused time, and returns the log at this level and above.
-fn logged(level: Level, what: impl Future<Output = ()>) -> String {
+pub(crate) fn logged(level: Level, what: impl Future<Output = ()>) -> String {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().start_paused(true).build().unwrap();
+    logged_on_this_thread(level, || runtime.block_on(what))
+}
+
+fn logged_on_this_thread(level: Level, what: impl FnOnce()) -> String {
     let log = Log::default();
     let writer = log.clone();
     let subscriber = tracing_subscriber::fmt()
@@ -36,8 +41,9 @@ fn logged(level: Level, what: impl Future<Output = ()>) -> String {
         .with_ansi(false)
         .with_writer(move || writer.clone())
         .finish();
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().start_paused(true).build().unwrap();
-    tracing::subscriber::with_default(subscriber, || runtime.block_on(what));
+    // With only one subscriber in the process, `tracing` disables an event that another test's thread reaches first.
+    let _second = tracing::Dispatch::new(tracing::subscriber::NoSubscriber::new());
+    tracing::subscriber::with_default(subscriber, what);
     String::from_utf8(log.0.lock().unwrap().clone()).unwrap()
 }
 
@@ -215,12 +221,9 @@ fn nested_acquire_warns_once_in_every_form() {
 #[test]
 #[cfg(feature = "blocking")]
 fn nested_blocking_acquire_warns_once() {
-    let log = Log::default();
-    let writer = log.clone();
-    let subscriber = tracing_subscriber::fmt().with_writer(move || writer.clone()).finish();
     let lock = Locks::new(MemoryStore::new()).blocking().lock("a").wait(SECOND / 10);
-    tracing::subscriber::with_default(subscriber, || lock.run(|_| lock.acquire().unwrap_err()).unwrap());
-    assert_eq!(String::from_utf8_lossy(&log.0.lock().unwrap()).matches("not reentrant").count(), 1);
+    let log = logged_on_this_thread(Level::WARN, || drop(lock.run(|_| lock.acquire().unwrap_err()).unwrap()));
+    assert_eq!(log.matches("not reentrant").count(), 1);
 }
 
 #[test]
@@ -249,4 +252,24 @@ fn loop_that_hands_out_permits_does_not_warn() {
         }
     });
     assert_eq!(count, 0);
+}
+
+#[test]
+#[cfg(feature = "blocking")]
+fn blocking_reentry_warns_of_a_missing_protection() {
+    let lock = Locks::new(MemoryStore::new()).blocking().lock("a");
+    let inner = lock.clone().detect_abandonment().reentrant();
+    let log = logged_on_this_thread(Level::WARN, || lock.run(|_| inner.run(|_| {})).unwrap().unwrap());
+    assert!(log.contains("name=a setting=detect_abandonment"), "{log}");
+}
+
+#[tokio::test]
+#[cfg(all(feature = "blocking", feature = "test-util"))]
+async fn blocking_fenced_write_that_waits_for_its_callers_lock_warns() {
+    let locks = lock_core::testing::TestStore::new().locks();
+    let inner = locks.blocking().lock("a").ttl(SECOND / 50).wait(SECOND);
+    let write = move || logged_on_this_thread(Level::WARN, || drop(inner.acquire().unwrap_err()));
+    let guard = locks.lock("a").acquire().await.unwrap();
+    let log = lock_core::Fence::in_memory().write_blocking(guard.name(), guard.token(), write).await.unwrap();
+    assert_eq!(log.matches("another task cannot re-enter").count(), 1, "{log}");
 }

@@ -69,6 +69,8 @@ struct Extras {
     value: Mutex<Option<Arc<[u8]>>>,
     /// The end of the minimum hold; zero if there is none.
     held_until: AtomicU64,
+    /// The start of the minimum hold.
+    held_from: AtomicU64,
     before_release: OnceLock<BeforeRelease>,
     /// The token that the store showed for a detached lease.
     shown_token: OnceLock<FencingToken>,
@@ -384,9 +386,19 @@ impl Claim {
         *locked(&self.0.extras().value) = Some(value.into());
     }
 
-    /// Keeps the name blocked until `moment`, even if the lease is released earlier.
-    pub(crate) fn hold_until(&self, moment: Moment) {
-        self.0.extras().held_until.store(moment.as_nanos(), Ordering::Release);
+    /// Keeps the name blocked for `length` from `now`, even if the lease is released earlier.
+    pub(crate) fn hold_for(&self, now: Moment, length: Duration) {
+        let extras = self.0.extras();
+        extras.held_from.store(now.as_nanos(), Ordering::Release);
+        extras.held_until.store(now.after(length).as_nanos(), Ordering::Release);
+    }
+
+    /// The whole length of the minimum hold; zero if there is none.
+    pub(crate) fn minimum_hold(&self) -> Duration {
+        let Some(extras) = self.0.extras.get() else { return Duration::ZERO };
+        let from = Moment::from_nanos(extras.held_from.load(Ordering::Acquire));
+        let until = Moment::from_nanos(extras.held_until.load(Ordering::Acquire));
+        until.since(from)
     }
 
     /// How long the name would stay blocked if the lease were released now.

@@ -51,6 +51,15 @@ impl Scope {
         step()
     }
 
+    pub(super) fn leases(&self) -> &[ScopedLease] {
+        &self.0
+    }
+
+    /// The scopes that the calling code is inside.
+    pub(super) fn entered() -> Vec<Scope> {
+        SCOPES.try_with(|scopes| scopes.borrow().clone()).unwrap_or_default()
+    }
+
     /// Returns true if the calling code runs under a lease that `matches`.
     pub(super) fn any(matches: impl Fn(&ScopedLease) -> bool) -> bool {
         let found = SCOPES.try_with(|scopes| scopes.borrow().iter().any(|scope| scope.0.iter().any(&matches)));
@@ -73,14 +82,21 @@ pub(crate) struct Caller {
     sequence: u64,
 }
 
+impl Caller {
+    /// Another task or thread at the same point in time.
+    pub(super) fn with_owner(self, owner: Owner) -> Caller {
+        Caller { owner, ..self }
+    }
+}
+
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Owner {
+pub(super) enum Owner {
     Task(tokio::task::Id),
     Thread(u64),
 }
 
 impl Owner {
-    fn current() -> Owner {
+    pub(super) fn current() -> Owner {
         // `ThreadId` has no order.
         static THREADS: AtomicU64 = AtomicU64::new(0);
         thread_local!(static THREAD: u64 = THREADS.fetch_add(1, Ordering::Relaxed));

@@ -10,6 +10,7 @@
 //! | `acquire` | the first request |
 //! | `waiting` | the loop of requests and waits |
 //! | `caller`, `nesting` | the leases that the calling code holds, and the warning if it waits for one |
+//! | `work_task` | a task for a caller's work, which that warning sees through |
 //! | `pending` | one claim while it is requested |
 //! | `queue` | the order of this process's waiters |
 //! | `task` | the background task: renewals, losses, withdrawals |
@@ -44,6 +45,7 @@ mod waiting;
 mod withdrawal;
 mod withdrawal_state;
 mod withdrawals;
+mod work_task;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -57,6 +59,7 @@ pub(crate) use self::record_queue::Stage;
 pub(crate) use self::request::{AcquireRequest, OnWait, Releases, WaitLimit};
 pub(crate) use self::shared::{Engine, check_call_timeout};
 pub(crate) use self::withdrawal::{ReleaseWait, Withdrawal};
+pub(crate) use self::work_task::WorkTask;
 use crate::contract::LockStore;
 use crate::types::{Clock, HolderInfo};
 

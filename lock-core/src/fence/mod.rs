@@ -16,6 +16,7 @@ use self::file::{FenceFile, FileLock};
 use self::highest::HighestTokens;
 pub use self::marks::FenceMarks;
 use crate::block_on::block_on;
+use crate::engine::WorkTask;
 use crate::filesystem::Filesystem;
 use crate::locks::Sequencer;
 use crate::locks::fenced_writes::FencedWrite;
@@ -319,12 +320,12 @@ impl Fence {
             let runtime = runtime::for_work()?;
             let (pass, span) = (self.enter(name, token).await?, Span::current());
             let write = FencedWrite::begin(token);
-            let task = runtime.spawn_blocking(move || {
+            let task = WorkTask::spawn_blocking(&runtime, move || {
                 let _write = write;
                 let _pass = pass;
                 span.in_scope(work)
             });
-            runtime::join(task).await
+            task.join().await
         }
     }
 
@@ -367,7 +368,7 @@ impl Fence {
                 drop(ManuallyDrop::into_inner(pass));
                 output.unwrap_or_else(|panic| resume_unwind(panic))
             };
-            runtime::join(runtime.spawn(task.in_current_span())).await
+            WorkTask::spawn(&runtime, task.in_current_span()).join().await
         }
     }
 

@@ -8,13 +8,12 @@ use std::sync::Arc;
 
 use futures_util::{FutureExt as _, TryFutureExt as _};
 use tokio::runtime::Handle;
-use tokio::task::JoinHandle;
 use tracing::Instrument as _;
 
 use super::job::Job;
 use super::records::record::RunRecord;
 use super::starting::run::{Run, Start};
-use crate::engine::ReleaseWait;
+use crate::engine::{ReleaseWait, WorkTask};
 use crate::locks::leases::{Ended, HasLeases as _, KeepHeld};
 use crate::locks::scoped::{SharedGuard, conclude};
 use crate::locks::{Guard, MaybeRan};
@@ -163,7 +162,7 @@ impl<G: Guard> Job<G> {
         let work = Box::pin(work(shared.0.clone()));
         let task = self.spawn(&runtime, shared, work, on_loss);
         drop(admitted);
-        runtime::join(task).await?.map(MaybeRan::Ran)
+        task.join().await?.map(MaybeRan::Ran)
     }
 
     fn spawn<T: Send + 'static, E: Send + 'static>(
@@ -172,7 +171,7 @@ impl<G: Guard> Job<G> {
         shared: SharedGuard<Run<G>>,
         mut work: Pin<Box<impl Future<Output = Result<T, E>> + Send + 'static>>,
         on_loss: OnLoss,
-    ) -> JoinHandle<Result<Result<T, E>>> {
+    ) -> WorkTask<Result<Result<T, E>>> {
         let task = async move {
             let run = &shared.0;
             let keep_held = KeepHeld::new(run.leases());

@@ -1,17 +1,18 @@
 //! [`EngineHandle`]: keeps an engine open for acquisitions.
 
+use std::collections::BTreeSet;
 use std::future::Future;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use tokio::runtime::Handle;
 use tokio::sync::watch;
-use tokio::task::JoinHandle;
 
 use super::candidates::Candidates;
 use super::overdue::GateReadings;
 use super::settings::{Alternatives, Defaults};
 use crate::contract::refusal;
-use crate::engine::{Engine, Phase};
+use crate::engine::{Engine, Phase, WorkTask};
+use crate::sync::locked;
 use crate::types::{Guarantees, Offers, Result};
 
 /// Keeps an engine open for acquisitions. The engine's task ends after the last handle has gone.
@@ -23,6 +24,8 @@ pub(crate) struct EngineHandle {
     tasks: watch::Sender<()>,
     candidates: Candidates,
     gate_readings: GateReadings,
+    /// The settings that a re-entry has asked for and not got.
+    ignored_settings: Mutex<BTreeSet<&'static str>>,
 }
 
 impl EngineHandle {
@@ -34,6 +37,7 @@ impl EngineHandle {
             tasks: watch::Sender::new(()),
             candidates: Candidates::default(),
             gate_readings: GateReadings::default(),
+            ignored_settings: Mutex::default(),
         }
     }
 
@@ -53,15 +57,20 @@ impl EngineHandle {
         &self.candidates
     }
 
+    /// Notes that a re-entry's setting has no effect. Returns true the first time for each setting.
+    pub(super) fn note_ignored(&self, setting: &'static str) -> bool {
+        locked(&self.ignored_settings).insert(setting)
+    }
+
     /// Spawns a task that [`close`](EngineHandle::close) waits for.
-    pub(crate) fn spawn<F>(&self, runtime: &Handle, task: F) -> JoinHandle<F::Output>
+    pub(crate) fn spawn<F>(&self, runtime: &Handle, task: F) -> WorkTask<F::Output>
     where
         F: Future<Output: Send + 'static> + Send + 'static,
     {
         // Subscribe before spawning, so that `close` also waits for a task that has not been polled yet.
         let running = self.tasks.subscribe();
         let task = Box::pin(task);
-        runtime.spawn(async move {
+        WorkTask::spawn(runtime, async move {
             let _running = running;
             task.await
         })

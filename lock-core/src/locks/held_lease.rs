@@ -84,7 +84,7 @@ impl HeldLease {
             marked.set_restores_previous(false);
         }
         if let Some(length) = at_least {
-            self.claim().hold_until(self.engine.clock.now().after(length));
+            self.claim().hold_for(self.engine.clock.now(), length);
             if self.claim().is_fixed() {
                 leave_time_for_hold(&self.engine, &self.validity);
             }
@@ -127,7 +127,7 @@ impl HeldLease {
 
     /// Cancels the minimum hold time.
     pub(crate) fn waive_hold(&self) {
-        self.claim().hold_until(self.engine.clock.now());
+        self.claim().hold_for(self.engine.clock.now(), Duration::ZERO);
         if let Some(marked) = &self.marked {
             marked.set_restores_previous(true);
         }

@@ -14,7 +14,7 @@ use tracing::field::Empty;
 use super::guard::sealed::Held;
 use super::held_lease::HeldLease;
 use super::level::Levels;
-use super::validity::run_while;
+use super::validity::{Revocation, run_while};
 use crate::engine::{ReleaseWait, Scope};
 use crate::erased;
 use crate::types::error::WorkState;
@@ -71,7 +71,8 @@ impl Leases<'_> {
                 }
                 Poll::Ready(())
             }));
-            run_while(|| self.loss_in(&levels), self.lost(), step, self.span(), self.scope()).await
+            run_while(|| self.loss_in(&levels), self.lost(revocation_for(&levels)), step, self.span(), self.scope())
+                .await
         };
         match output {
             Some(output) => self.finished(output, held.err()),
@@ -126,17 +127,13 @@ impl Leases<'_> {
         }
     }
 
-    /// The reason for the first lost lease.
-    pub(super) fn loss(&self) -> Option<LossReason> {
-        self.0.iter().find_map(|lease| lease.validity().check().err())
-    }
-
     /// The reason why the work of these levels must stop.
     fn loss_in(&self, levels: &Levels) -> Option<LossReason> {
         if levels.has_enclosing_ended() {
             return Some(LossReason::Released);
         }
-        self.loss()
+        let revocation = revocation_for(levels);
+        self.0.iter().find_map(|lease| lease.validity().loss_with(revocation))
     }
 
     fn loss_error(&self, state: WorkState) -> Error {
@@ -147,12 +144,12 @@ impl Leases<'_> {
     }
 
     /// Waits until a lease is lost.
-    pub(super) async fn lost(&self) -> LossReason {
+    pub(super) async fn lost(&self, revocation: Revocation) -> LossReason {
         match self.0.len() {
             0 => pending().await,
-            1 => self.0[0].validity().lost().await,
+            1 => self.0[0].validity().lost_with(revocation).await,
             _ => {
-                let losses = self.0.iter().map(|lease| Box::pin(lease.validity().lost()));
+                let losses = self.0.iter().map(|lease| Box::pin(lease.validity().lost_with(revocation)));
                 let (reason, _, _) = select_all(losses).await;
                 reason
             }
@@ -212,6 +209,12 @@ impl Leases<'_> {
             lease.abandon();
         }
     }
+}
+
+/// A shutdown stops a re-entry only through its enclosing work. If that work runs to completion, it would otherwise
+/// return early, and release the lock while a write that the re-entry has started continues.
+fn revocation_for(levels: &Levels) -> Revocation {
+    if levels.is_reentry() { Revocation::IsIgnored } else { Revocation::IsLoss }
 }
 
 /// Keeps the leases of a task held if the task is dropped during its work. A runtime that shuts down drops its tasks,

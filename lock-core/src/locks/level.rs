@@ -16,6 +16,7 @@ use tokio::sync::{Semaphore, SemaphorePermit, SetOnce};
 use tokio::task;
 
 use super::held_lease::HeldLease;
+use super::turn_watch::TurnWatch;
 use crate::engine::Engine;
 use crate::types::{LockName, Share, Space};
 
@@ -40,13 +41,14 @@ struct LevelState {
     share: Share,
     enclosing: Option<Level>,
     turns: Semaphore,
+    watch: TurnWatch,
     ended: SetOnce<()>,
 }
 
 impl LevelState {
     fn new(lease: &HeldLease, share: Share, enclosing: Option<Level>) -> LevelState {
         let turns = Semaphore::new(TURN_PERMITS as usize);
-        LevelState { lease: lease.lend(), share, enclosing, turns, ended: SetOnce::new() }
+        LevelState { lease: lease.lend(), share, enclosing, turns, watch: TurnWatch::default(), ended: SetOnce::new() }
     }
 
     fn holds(&self, engine: &Arc<Engine>, name: &LockName) -> bool {
@@ -74,6 +76,10 @@ impl Levels {
     /// The level that this work has re-entered, if any.
     fn enclosing(&self) -> Option<&Level> {
         self.0.first()?.enclosing.as_ref()
+    }
+
+    pub(super) fn is_reentry(&self) -> bool {
+        self.enclosing().is_some()
     }
 
     /// Returns true if this is a re-entry, and any work around it has ended.
@@ -152,6 +158,10 @@ impl Level {
         self.state().share
     }
 
+    pub(super) fn watch(&self) -> &TurnWatch {
+        &self.state().watch
+    }
+
     /// This level and those around it.
     fn outwards(&self) -> impl Iterator<Item = &Level> {
         successors(Some(self), |level| level.state().enclosing.as_ref())
@@ -174,14 +184,14 @@ impl Level {
     /// Takes a turn, unless a conflicting re-entry has one or is waiting for one.
     pub(super) fn try_turn(&self, share: Share) -> Option<Turn<'_>> {
         let permits = self.state().turns.try_acquire_many(permits_for(share)).ok()?;
-        Some(Turn { level: self, share, _permits: permits })
+        Some(Turn::new(self, share, permits))
     }
 
     /// Waits for a turn, in order of arrival.
     pub(super) async fn turn(&self, share: Share) -> Turn<'_> {
         let acquired = self.state().turns.acquire_many(permits_for(share)).await;
         let permits = acquired.expect("BUG: a level's semaphore is never closed");
-        Turn { level: self, share, _permits: permits }
+        Turn::new(self, share, permits)
     }
 }
 
@@ -196,7 +206,12 @@ pub(crate) struct Turn<'a> {
     _permits: SemaphorePermit<'a>,
 }
 
-impl Turn<'_> {
+impl<'a> Turn<'a> {
+    fn new(level: &'a Level, share: Share, permits: SemaphorePermit<'a>) -> Turn<'a> {
+        level.watch().note_begin();
+        Turn { level, share, _permits: permits }
+    }
+
     /// The lease for the inner work's guard.
     pub(crate) fn lease(&self) -> HeldLease {
         self.level.lease().lend()
@@ -206,5 +221,11 @@ impl Turn<'_> {
     pub(crate) fn begin(&self) -> Levels {
         let inner = LevelState::new(self.level.lease(), self.share, Some(self.level.clone()));
         Levels(Arc::new([inner]))
+    }
+}
+
+impl Drop for Turn<'_> {
+    fn drop(&mut self) {
+        self.level.watch().note_end();
     }
 }

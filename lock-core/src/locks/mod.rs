@@ -12,7 +12,7 @@
 //! | `upkeep` | background work that only some leases need |
 //! | `validity`, `sequencer` | how long a lease is valid, and its proof |
 //! | `leases`, `scoped`, `lock_run`, `maybe_ran` | the forms of `run`: a lock around some work |
-//! | `reentrant`, `reentry`, `level` | work inside other work that holds the same name |
+//! | `reentrant`, `reentry`, `level`, `turn_watch` | work inside other work that holds the same name |
 //! | `observer` | the current leader and its published value |
 //! | `handle`, `settings` | what the locks of one store share |
 //! | `shutdown` | draining a handle before it closes |
@@ -57,6 +57,7 @@ pub(crate) mod sequencer;
 pub(crate) mod settings;
 mod shutdown;
 mod step;
+mod turn_watch;
 mod upkeep;
 pub(crate) mod validity;
 

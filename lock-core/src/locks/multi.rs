@@ -7,7 +7,7 @@ use super::guard::sealed::Held;
 use super::guard::{Guard, LockGuard};
 use super::leases::{HasLeases, Leases};
 use super::lock::Lock;
-use super::validity::{Validity, run_while};
+use super::validity::{Revocation, Validity, run_while};
 use crate::engine::ReleaseWait;
 use crate::types::{Error, LossReason, Result};
 
@@ -89,7 +89,7 @@ impl<G: Held> MultiGuard<G> {
     ///
     /// This method is cancel safe.
     pub async fn lost(&self) -> LossReason {
-        self.leases().lost().await
+        self.leases().lost(Revocation::IsLoss).await
     }
 
     /// Runs `work` while all leases are valid, like [`Validity::while_held`].

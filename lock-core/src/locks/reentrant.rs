@@ -35,13 +35,25 @@ use crate::types::{Result, Share};
 ///
 /// A call re-enters if it is first polled inside work that holds its name through the same [`Locks`](crate::Locks) or a
 /// clone. That is the work of any form of `run`, of `lead`, or of a job. The call then asks the store nothing, has the
-/// same token and holder, and releases nothing. Of its settings, only the wait limit applies.
+/// same token and holder, and releases nothing.
 ///
 /// Anywhere else it acquires the lock as usual: beside a plain guard, with or without `while_held`, and in any other
-/// task, even one that the work has spawned, or that of an inner `run_to_completion`. Blocking work is identified by
-/// its thread.
+/// task, even one that the work has spawned, or that of an inner `run_to_completion`. If the holder awaits such a call,
+/// both wait for ever. Blocking work is identified by its thread.
 ///
 /// A writer can re-enter as a reader or a writer, and a reader only as a reader. The innermost mode counts.
+///
+/// # Settings
+///
+/// Of a re-entry's settings, only the wait limit applies, so put the others on the outermost call. If the lease lacks
+/// the `detect_abandonment`, `hold_at_least`, `at_most`, `lock_delay` or `fixed` that a re-entry asks for, a warning is
+/// logged, once for each `Locks` and setting. An inner `waive_hold` cancels the lease's minimum hold.
+///
+/// # Shutdown
+///
+/// A [shutdown](crate::Locks::shutdown) stops a running re-entry only by cancelling the enclosing work, so one inside
+/// `run_to_completion` continues. After the grace period, a new re-entry fails at once, and a waiting one when its turn
+/// comes. A lost lease always cancels a re-entry, so a function that must not be cancelled should take a guard instead.
 ///
 /// # Concurrent re-entries
 ///
@@ -52,8 +64,10 @@ use crate::types::{Result, Share};
 /// # Limits
 ///
 /// - The enclosing work's own code takes no turn, so it can run beside a re-entry that it has joined.
-/// - A re-entry that is no longer polled keeps its turn until it is dropped. For example, a loop over a `buffered`
-///   stream of re-entries must not re-enter in its body.
+/// - A re-entry that is no longer polled keeps its turn, or its place in the queue, until it is dropped. So after a
+///   `buffered` stream of re-entries, neither a later stage nor a loop's body may re-enter. If the stalled re-entry has
+///   not begun its work, a warning is logged after about one TTL.
+/// - A fence is not reentrant: inner work that enters it waits for a [`Pass`](crate::Pass) that its caller holds.
 /// - Two re-entries that nest two names in opposite orders deadlock, as with any mutex.
 /// - A job that rayon steals while blocking work waits runs on that work's thread, and so can re-enter its locks.
 /// - If a re-entry is moved to another thread, the enclosing work does not wait for a poll that is under way there.

@@ -4,9 +4,11 @@ use std::future::pending;
 use std::time::Duration;
 
 use super::acquisition::Acquisition;
+use super::held_lease::HeldLease;
 use super::level::{Level, Turn};
-use crate::runtime;
+use super::validity::Revocation;
 use crate::types::{Error, HeldBy, Result, Share};
+use crate::{observe, runtime};
 
 pub(crate) struct Reentry {
     enclosing: Level,
@@ -25,6 +27,7 @@ impl Reentry {
                  write lock there"
             )));
         }
+        warn_of_missing_protections(wanted, enclosing.lease());
         Ok(Some(Reentry { enclosing, share: wanted.share, wait_limit: wanted.options.wait }))
     }
 
@@ -46,12 +49,21 @@ impl Reentry {
             return Ok(turn);
         }
         let lease = self.enclosing.lease();
+        let validity = lease.validity();
+        // A shutdown is reported only with the turn. An earlier error would make `try_join!` drop a running re-entry.
         tokio::select! {
             biased;
-            reason = lease.validity().lost() => Err(lease.validity().loss_error(reason)),
-            () = self.enclosing.ended() => Err(lease.reentry_loss()),
-            turn = self.enclosing.turn(self.share) => Ok(turn),
+            reason = validity.lost_with(Revocation::IsIgnored) => Err(validity.loss_error(reason)),
+            () = self.enclosing.ended() => {
+                validity.require()?;
+                Err(lease.reentry_loss())
+            }
+            turn = self.enclosing.turn(self.share) => {
+                validity.require()?;
+                Ok(turn)
+            }
             error = runtime::on_any_runtime(self.limit_reached()) => Err(error),
+            never = runtime::on_any_runtime(self.enclosing.watch().warn_if_stalled(validity)) => match never {},
         }
     }
 
@@ -72,4 +84,38 @@ impl Reentry {
         };
         Error::contended(text, Some(by))
     }
+}
+
+/// Warns of each setting that asks for more than the lease has, once for each handle. A re-entry cannot add to a lease.
+fn warn_of_missing_protections(wanted: &Acquisition<'_>, lease: &HeldLease) {
+    let options = wanted.options;
+    let claim = lease.claim();
+    let warn = |setting| {
+        if wanted.owner.note_ignored(setting) {
+            observe::reentry_setting_ignored(claim.name(), setting);
+        }
+    };
+    if options.write_mark.is_some() && lease.marked.is_none() {
+        warn("detect_abandonment");
+    }
+    if options.hold_at_least.is_some_and(|hold| hold > claim.minimum_hold()) {
+        warn("hold_at_least");
+    }
+    if options.at_most.is_some_and(|limit| limit < longest_remaining_hold(lease)) {
+        warn("at_most");
+    }
+    if options.lock_delay > claim.lock_delay() {
+        warn("lock_delay");
+    }
+    if options.fixed && !claim.is_fixed() {
+        warn("fixed");
+    }
+}
+
+/// How long the lease can last from now, with every renewal.
+fn longest_remaining_hold(lease: &HeldLease) -> Duration {
+    if lease.claim().is_fixed() {
+        return lease.validity().remaining();
+    }
+    lease.engine().clock.until(lease.claim().deadline().moment())
 }

@@ -78,7 +78,7 @@ where
         .in_current_span(),
     );
     drop(admitted);
-    runtime::join(task).await?
+    task.join().await?
 }
 
 /// A guard that the work shares. Dropping this releases it, even if the work has kept a clone.

@@ -44,6 +44,13 @@ pub struct Validity {
     has_limit: AtomicBool,
 }
 
+/// What the end of a shutdown's grace period means for some work. The lease itself is still held then.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Revocation {
+    IsLoss,
+    IsIgnored,
+}
+
 impl Validity {
     pub(crate) fn new(claim: Claim, session: Session, lifecycle: Arc<Lifecycle>) -> Validity {
         Validity { claim, session, lifecycle, has_limit: AtomicBool::new(false) }
@@ -143,8 +150,12 @@ impl Validity {
     }
 
     fn loss(&self) -> Option<LossReason> {
+        self.loss_with(Revocation::IsLoss)
+    }
+
+    pub(super) fn loss_with(&self, revocation: Revocation) -> Option<LossReason> {
         match self.loss_at(self.session.now()) {
-            None if self.is_revoked() => Some(LossReason::ShutDown),
+            None if revocation == Revocation::IsLoss && self.is_revoked() => Some(LossReason::ShutDown),
             loss => loss,
         }
     }
@@ -178,20 +189,25 @@ impl Validity {
     ///
     /// This method is cancel safe.
     pub async fn lost(&self) -> LossReason {
-        runtime::on_any_runtime(self.until_lost()).await
+        self.lost_with(Revocation::IsLoss).await
     }
 
-    async fn until_lost(&self) -> LossReason {
+    /// Waits until [`loss_with`](Validity::loss_with) has a reason.
+    pub(super) fn lost_with(&self, revocation: Revocation) -> impl Future<Output = LossReason> {
+        runtime::on_any_runtime(self.until_lost(revocation))
+    }
+
+    async fn until_lost(&self, revocation: Revocation) -> LossReason {
         loop {
             // Subscribed before the check, so that an end in between is not missed.
             let own = self.claim.deadline().changed();
-            if let Some(reason) = self.loss() {
+            if let Some(reason) = self.loss_with(revocation) {
                 return reason;
             }
             tokio::select! {
                 biased;
                 () = own => {}
-                () = self.lifecycle.reached(Phase::Revoked) => {}
+                () = self.lifecycle.reached(Phase::Revoked), if revocation == Revocation::IsLoss => {}
                 _ = self.session.lost() => {}
                 () = self.session.sleep_until(self.claim.deadline().moment()) => {}
             }

@@ -1,9 +1,10 @@
 //! Reentrant calls, whose identity is the thread.
 
 use std::convert::Infallible;
+use std::time::Duration;
 
 use lock_core::blocking::{LockGuard, Locks};
-use lock_core::{ErrorKind, MaybeRan};
+use lock_core::{ErrorKind, LossReason, MaybeRan};
 
 use super::{TTL, WAIT_TIMEOUT, locks};
 
@@ -53,4 +54,21 @@ fn lease_is_checked_before_and_after_the_inner_work() {
         assert_eq!(before.kind(), ErrorKind::Lost);
     };
     assert!(locks.lock("a").at_most(TTL).run(work).unwrap_err().work_finished());
+}
+
+#[test]
+fn running_reentry_outlasts_a_shutdown_and_a_new_one_fails() {
+    let locks = locks();
+    let lock = locks.lock("a").ttl(Duration::from_secs(60)).reentrant();
+    std::thread::scope(|scope| {
+        let work = |_: &LockGuard| {
+            let running = lock.run(|guard| {
+                scope.spawn(|| locks.shutdown(Duration::ZERO));
+                guard.sleep_blocking(WAIT_TIMEOUT)
+            });
+            assert_eq!(running.unwrap(), Err(LossReason::ShutDown));
+            assert_eq!(lock.run(|_| {}).unwrap_err().loss(), Some(LossReason::ShutDown));
+        };
+        lock.run(work).unwrap();
+    });
 }

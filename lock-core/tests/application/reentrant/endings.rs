@@ -7,7 +7,8 @@ use std::panic::AssertUnwindSafe;
 use futures_util::FutureExt as _;
 use lock_core::testing::{Call, TestStore};
 use lock_core::*;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
+use tokio::{join, try_join};
 
 use super::{NAME, enters, started};
 use crate::application::{SECOND, is_free, processes};
@@ -132,11 +133,68 @@ async fn shutdown_allows_reentries_until_its_grace_period_ends() {
     let work = async move {
         sleep(2 * SECOND).await;
         assert!(handle.is_shutting_down() && enters(&handle).await);
-        long_reentry(handle).await
+        let lock = handle.lock(NAME).reentrant();
+        let running = lock.run(async |_| lock.run(async |_| sleep(100 * SECOND).await).await);
+        running.await.unwrap().unwrap();
+        long_reentry(handle.clone()).await
     };
     let task = tokio::spawn(locks.lock(NAME).run_to_completion(|_| work));
     sleep(SECOND).await;
     locks.shutdown(10 * SECOND).await;
-    assert_eq!(task.await.unwrap().unwrap().loss(), Some(LossReason::ShutDown));
+    sleep(60 * SECOND).await;
+    assert!(!is_free(&other, NAME).await, "the lock was released under a running re-entry");
+
+    let refused = task.await.unwrap().unwrap();
+    assert!(refused.loss() == Some(LossReason::ShutDown) && !refused.may_have_taken_effect(), "{refused}");
     assert!(is_free(&other, NAME).await);
+}
+
+/// Ends the grace period of a shutdown two seconds from now.
+async fn shut_down_soon(locks: &FencedLocks) {
+    sleep(SECOND).await;
+    locks.shutdown(SECOND).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn shutdown_cancels_a_reentry_together_with_cancellable_work() {
+    let (locks, other) = processes();
+    let work = locks.lock(NAME).run_owned(|_| long_reentry(locks.clone()));
+    let (ended, ()) = join!(work, shut_down_soon(&locks));
+    assert_eq!(ended.unwrap_err().loss(), Some(LossReason::ShutDown));
+    assert!(is_free(&other, NAME).await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn waiting_reentry_learns_of_a_shutdown_only_at_its_turn() {
+    let (locks, _) = processes();
+    let lock = locks.lock(NAME).reentrant();
+    let start = Instant::now();
+    let work = async move {
+        let running = lock.run(async |_| sleep(60 * SECOND).await);
+        let waiting = lock.run(async |_| {});
+        try_join!(running, waiting).unwrap_err()
+    };
+    let (ended, ()) = join!(locks.lock(NAME).run_to_completion(|_| work), shut_down_soon(&locks));
+    let error = ended.unwrap();
+    assert!(error.loss() == Some(LossReason::ShutDown) && !error.may_have_taken_effect(), "{error}");
+    assert_eq!(start.elapsed().as_secs(), 60);
+}
+
+#[tokio::test(start_paused = true)]
+async fn loss_after_the_grace_period_stops_running_and_waiting_reentries() {
+    let store = TestStore::new();
+    let locks = store.locks();
+    let handle = locks.clone();
+    let start = Instant::now();
+    let work = async move {
+        let (running, waiting) = join!(long_reentry(handle.clone()), long_reentry(handle));
+        assert_eq!([running.loss(), waiting.loss()], [Some(LossReason::NotHeld); 2]);
+        assert_eq!(start.elapsed().as_secs(), 20);
+    };
+    let lose = async {
+        sleep(20 * SECOND).await;
+        assert!(store.lose(NAME, LossReason::NotHeld));
+    };
+    let (ended, (), ()) = join!(locks.lock(NAME).run_to_completion(|_| work), shut_down_soon(&locks), lose);
+    assert!(ended.unwrap_err().work_finished());
 }

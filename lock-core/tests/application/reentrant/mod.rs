@@ -4,6 +4,7 @@ mod endings;
 mod identity;
 mod modes;
 mod turns;
+mod warnings;
 
 use std::pin::Pin;
 use std::task::Poll;
