@@ -60,10 +60,10 @@ type Senders = HashMap<Topic, Weak<watch::Sender<Notifications>>>;
 
 /// The subscriptions by topic.
 #[derive(Default)]
-pub(super) struct Subscribers(Mutex<Senders>);
+pub(crate) struct Subscribers(Mutex<Senders>);
 
 impl Subscribers {
-    pub(super) fn subscribe(self: &Arc<Self>, topic: Topic) -> Subscription {
+    pub(crate) fn subscribe(self: &Arc<Self>, topic: Topic) -> Subscription {
         let mut senders = self.locked();
         let sender = senders.get(&topic).and_then(Weak::upgrade).unwrap_or_else(|| {
             let sender = Arc::new(watch::Sender::new(Notifications::default()));
@@ -76,7 +76,7 @@ impl Subscribers {
     }
 
     /// Delivers a notification from the server.
-    pub(super) fn notify(&self, payload: &str) {
+    pub(crate) fn notify(&self, payload: &str) {
         let Some(marked) = payload.strip_prefix(DEPARTURE_MARK) else {
             return self.send(&Topic::Releases(payload.to_owned()), Event::Released);
         };
