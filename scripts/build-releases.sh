@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Builds the `leasehold` command of each released commit, unless it is cached, and prints the
+# Builds the `leasehold` commands that tests/releases.txt selects, unless they are cached, and prints the
 # directory that holds them as COMMIT/leasehold. The compatibility tests of the full tier read that
 # directory from LEASEHOLD_RELEASES.
 set -euo pipefail
@@ -13,18 +13,19 @@ mkdir -p "$releases"
 exec 9>"$releases/lock"
 flock 9
 
-for commit in 1a4237d 7f04ea4 d0b672a a936a44 c64a118 13a0f63 df70faf; do
+mapfile -t rows < <(grep '^[0-9]' "$repository/tests/releases.txt" | tac)
+for row in "${rows[@]}"; do
+    read -r version commit features <<<"$row"
+    if [ "$row" = "${rows[0]}" ]; then
+        features=all-stores,torture
+    fi
+    [ -n "$features" ] || continue
     [ -x "$releases/$commit/leasehold" ] && continue
     if ! git -C "$repository" cat-file -e "$commit^{commit}" 2>/dev/null; then
         echo "commit $commit is not in $repository; use a full clone, or run: git fetch --unshallow" >&2
         exit 1
     fi
-    case $commit in
-        df70faf) features=etcd,postgres,redis,zk ;;
-        13a0f63) features=consul,etcd,mysql,postgres,redis,torture,zk ;;
-        *) features=all-stores,torture ;;
-    esac
-    echo "building the command of $commit" >&2
+    echo "building the command of $version" >&2
     rm -rf "$build/source"
     mkdir -p "$build/source" "$releases/$commit"
     # The commits share one target directory. With the commit's file times instead of -m, Cargo

@@ -1,17 +1,15 @@
 #!/usr/bin/env bash
-# Fails if the public API of a library crate breaks a program written against 13a0f63 or a later release.
+# Fails if the public API of a library crate breaks a program written against the last release.
+# That release has passed the same check, so the earlier ones are covered too.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-# Newest first, because older ones have fewer crates.
-releases=(1a4237d 7f04ea4 d0b672a a936a44 c64a118 13a0f63)
+read -r version commit _ < <(grep '^[0-9]' tests/releases.txt | tail -n 1)
 # Must read the rustdoc JSON format of the toolchain in use.
 tool_version=0.51.0
-first_crates=(leasehold lock-core lock-conformance lock-consul lock-etcd lock-fence lock-mysql lock-postgres lock-redis
-  lock-sqlite lock-testkit lock-torture lock-zk)
 # lock-sql is internal, without a stable API.
-cloud_crates=(lock-cas lock-kubernetes lock-object-store)
-crates=("${first_crates[@]}" "${cloud_crates[@]}" lock-nats)
+crates=(leasehold lock-cas lock-conformance lock-consul lock-core lock-etcd lock-fence lock-kubernetes lock-mongodb
+  lock-mysql lock-nats lock-object-store lock-postgres lock-redis lock-simulator lock-sqlite lock-testkit lock-torture lock-zk)
 
 tools=${XDG_CACHE_HOME:-$HOME/.cache}/leasehold/tools
 tool=$tools/bin/cargo-semver-checks
@@ -23,7 +21,7 @@ if [ "$("$tool" --version 2>/dev/null)" != "cargo-semver-checks $tool_version" ]
     "cargo-semver-checks@$tool_version"
 fi
 
-# All commits build in the workspace's target directory, so they share their dependencies' artifacts.
+# Both commits build in the workspace's target directory, so they share their dependencies' artifacts.
 CARGO_TARGET_DIR=$(realpath -m "${CARGO_TARGET_DIR:-target}")
 export CARGO_TARGET_DIR
 out=$CARGO_TARGET_DIR/semver
@@ -49,26 +47,22 @@ document() {
   done
 }
 
-status=0
 document "$out/current" --locked
-source=$(mktemp -d)
-trap 'rm -rf "$source"' EXIT
-for release in "${releases[@]}"; do
-  baseline=$out/$release-$(rustc --version | cut -d' ' -f2)
-  [ "$release" != d0b672a ] || crates=("${first_crates[@]}" "${cloud_crates[@]}")
-  [ "$release" != 13a0f63 ] || crates=("${first_crates[@]}")
-  if [ ! -f "$baseline/${crates[-1]}.json" ]; then
-    mkdir "$source/$release"
-    git archive "$release" | tar -x -C "$source/$release"
-    # With the same version, cargo would take the artifacts of one commit for those of another. The dependencies'
-    # artifacts are shared only under the same profile.
-    sed -i "s/^version = \"\(.*\)\"$/version = \"\1+$release\"/" "$source/$release/Cargo.toml"
-    (cd "$source/$release" && CARGO_PROFILE_DEV_DEBUG=false document "$baseline")
-  fi
-  for crate in "${crates[@]}"; do
-    echo "$crate, against $release"
-    "$tool" semver-checks --release-type minor \
-      --baseline-rustdoc "$baseline/$crate.json" --current-rustdoc "$out/current/$crate.json" || status=1
-  done
+baseline=$out/$commit-$(rustc --version | cut -d' ' -f2)
+if [ ! -f "$baseline/${crates[-1]}.json" ]; then
+  source=$(mktemp -d)
+  trap 'rm -rf "$source"' EXIT
+  git archive "$commit" | tar -x -C "$source"
+  # With the same version, cargo would take the artifacts of one commit for those of another. The dependencies'
+  # artifacts are shared only under the same profile.
+  sed -i "s/^version = \"\(.*\)\"$/version = \"\1+$commit\"/" "$source/Cargo.toml"
+  (cd "$source" && CARGO_PROFILE_DEV_DEBUG=false document "$baseline")
+fi
+
+status=0
+for crate in "${crates[@]}"; do
+  echo "$crate, against $version"
+  "$tool" semver-checks --release-type minor \
+    --baseline-rustdoc "$baseline/$crate.json" --current-rustdoc "$out/current/$crate.json" || status=1
 done
 exit "$status"

@@ -11,12 +11,24 @@ import tempfile
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-# Oldest first. A release that added API has a feature of the same name in tests/comparison/Cargo.toml.
-RELEASES = {"0.1.1": "a936a44", "0.1.2": "d0b672a", "0.1.3": "7f04ea4", "0.1.4": "1a4237d"}
+ROOT = Path(__file__).resolve().parents[2]
+
+
+def read_releases() -> dict[str, str]:
+    """The commit of each version, oldest first. The releases of 0.1.0 lack the API that the scenarios need."""
+    releases = {}
+    for line in (ROOT / "tests/releases.txt").read_text().splitlines():
+        if line and not line.startswith(("#", "0.1.0")):
+            version, commit, *_ = line.split()
+            releases[version] = commit
+    return releases
+
+
+# A release that added API has a feature of the same name in tests/comparison/Cargo.toml.
+RELEASES = read_releases()
 # The last two, newest first.
 COMPARED_RELEASES = list(reversed(RELEASES))[:2]
 
-ROOT = Path(__file__).resolve().parents[2]
 SOURCES = ROOT / "tests/comparison/src"
 CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "leasehold/comparison"
 TARGET = Path(os.environ.get("CARGO_TARGET_DIR") or ROOT / "target").resolve() / "comparison"

@@ -1,5 +1,4 @@
-//! Programs, URLs and metric names of the released commits `df70faf`, `13a0f63`, `c64a118`, `a936a44`, `d0b672a`,
-//! `7f04ea4` and `1a4237d`.
+//! Programs, URLs and metric names of the releases. `tests/releases.txt` has the version of each commit.
 //!
 //! The modules are frozen. If one stops compiling or fails, the library broke a user's program: restore the old item in
 //! that crate's `compat` module, and leave the test as it is. None of them needs a server.
@@ -18,6 +17,8 @@ mod names_a936a44;
 mod names_c64a118;
 #[rustfmt::skip]
 mod names_d0b672a;
+#[rustfmt::skip]
+mod names_e1372ec;
 mod programs_13a0f63;
 mod programs_1a4237d;
 mod programs_7f04ea4;
@@ -25,6 +26,7 @@ mod programs_a936a44;
 mod programs_c64a118;
 mod programs_d0b672a;
 mod programs_df70faf;
+mod programs_e1372ec;
 mod urls;
 
 use std::time::Duration;

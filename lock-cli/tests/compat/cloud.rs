@@ -1,4 +1,4 @@
-//! Record format 1, on Kubernetes and S3 (c64a118 and later) and on Azure (a936a44).
+//! Record format 1, on Kubernetes and S3 (0.1.0c and later) and on Azure (0.1.1).
 //!
 //! Only the full tier installs their servers.
 
@@ -15,7 +15,6 @@ mod kubernetes {
     use lock_testkit::Kubernetes;
     use serde_json::{Value, json};
 
-    use crate::compat::program::{FIFTH, FOURTH, SEVENTH, SIXTH, THIRD};
     use crate::compat::stored::{Store, store_tests};
     use crate::compat::text::{GUID, replace};
 
@@ -29,8 +28,9 @@ mod kubernetes {
 
     impl Store for Kubernetes {
         const NAME: &str = "kubernetes";
-        const QUEUE_SINCE: Option<&str> = Some(FOURTH);
-        const LISTS_WAITERS_SINCE: &str = FIFTH;
+        const SINCE: &str = "0.1.0c";
+        const QUEUE_SINCE: Option<&str> = Some("0.1.1");
+        const LISTS_WAITERS_SINCE: &str = "0.1.2";
 
         fn start() -> Kubernetes {
             let cluster = Kubernetes::start();
@@ -75,14 +75,13 @@ mod kubernetes {
         }
     }
 
-    store_tests!(Kubernetes, &[THIRD, FOURTH, FIFTH, SIXTH, SEVENTH], #[ignore = "full tier"]);
+    store_tests!(Kubernetes, #[ignore = "full tier"]);
 }
 
 #[cfg(feature = "s3")]
 mod s3 {
     use lock_testkit::Minio;
 
-    use crate::compat::program::{FIFTH, FOURTH, SEVENTH, SIXTH, THIRD};
     use crate::compat::stored::{Store, store_tests};
 
     fn call(server: &Minio, method: &str, path: &str, body: &str) -> String {
@@ -98,8 +97,9 @@ mod s3 {
 
     impl Store for Minio {
         const NAME: &str = "s3";
-        const QUEUE_SINCE: Option<&str> = Some(FOURTH);
-        const LISTS_WAITERS_SINCE: &str = FIFTH;
+        const SINCE: &str = "0.1.0c";
+        const QUEUE_SINCE: Option<&str> = Some("0.1.1");
+        const LISTS_WAITERS_SINCE: &str = "0.1.2";
 
         fn start() -> Minio {
             Minio::start()
@@ -128,7 +128,7 @@ mod s3 {
         }
     }
 
-    store_tests!(Minio, &[THIRD, FOURTH, FIFTH, SIXTH, SEVENTH], #[ignore = "full tier"]);
+    store_tests!(Minio, #[ignore = "full tier"]);
 }
 
 #[cfg(feature = "azure")]
@@ -137,7 +137,7 @@ mod azure {
 
     use lock_testkit::Azurite;
 
-    use crate::compat::program::{FIFTH, FOURTH, SEVENTH, SIXTH, stdout};
+    use crate::compat::program::stdout;
     use crate::compat::stored::{Store, store_tests};
 
     /// Sends a request for the container `locks`. `target` is the path and query below it, up to the signature.
@@ -154,9 +154,10 @@ mod azure {
 
     impl Store for Azurite {
         const NAME: &str = "azure";
-        const LAST_RECORDS_FIXTURE: &str = SIXTH;
-        const QUEUE_SINCE: Option<&str> = Some(FOURTH);
-        const LISTS_WAITERS_SINCE: &str = FIFTH;
+        const SINCE: &str = "0.1.1";
+        const LAST_RECORDS_FIXTURE: Option<&str> = Some("0.1.3");
+        const QUEUE_SINCE: Option<&str> = Some("0.1.1");
+        const LISTS_WAITERS_SINCE: &str = "0.1.2";
 
         fn start() -> Azurite {
             Azurite::start()
@@ -186,5 +187,5 @@ mod azure {
         }
     }
 
-    store_tests!(Azurite, &[FOURTH, FIFTH, SIXTH, SEVENTH], #[ignore = "full tier"]);
+    store_tests!(Azurite, #[ignore = "full tier"]);
 }

@@ -1,11 +1,12 @@
-//! The command lines of 13a0f63 and later releases, with their exit codes and piped output.
+//! The command lines of 0.1.0b and later releases, with their exit codes and piped output.
 //!
 //! In a transcript, `$` begins a shell line, and `?` its exit code after its output. All lines
 //! run in one directory, on one SQLite file. Messages for people are not part of it.
 
 use serde_json::Value;
 
-use crate::compat::program::{FIFTH, FOURTH, Program, SECOND, SEVENTH, SIXTH, THIRD, output};
+use crate::compat::program::{Program, output};
+use crate::compat::releases::{self, fixture_name};
 use crate::compat::text::{fixture, replace, without_ids};
 
 fn masked(text: &str) -> String {
@@ -39,7 +40,7 @@ fn replay(release: &str, program: impl FnOnce(&str) -> Program) {
     let directory = tempfile::tempdir().unwrap();
     let program = program("sqlite:locks.db");
     let mut failures = Vec::new();
-    for case in format!("\n{}", fixture(&format!("commands-{release}.txt"))).split("\n$ ").skip(1) {
+    for case in format!("\n{}", fixture(&fixture_name("commands", release))).split("\n$ ").skip(1) {
         let (line, rest) = case.split_once('\n').unwrap();
         let (expected, code) = rest.rsplit_once("? ").unwrap();
         let mut shell = program.shell(line);
@@ -62,12 +63,9 @@ fn replay(release: &str, program: impl FnOnce(&str) -> Program) {
 
 #[test]
 fn command_lines_give_the_same_results() {
-    replay(SECOND, Program::today);
-    replay(THIRD, Program::today);
-    replay(FOURTH, Program::today);
-    replay(FIFTH, Program::today);
-    replay(SIXTH, Program::today);
-    replay(SEVENTH, Program::today);
+    for release in releases::since("0.1.0b") {
+        replay(release, Program::today);
+    }
 }
 
 #[test]
@@ -81,8 +79,6 @@ fn the_options_of_torture_are_accepted() {
 
 #[test]
 #[ignore = "full tier"]
-fn the_transcripts_are_what_the_releases_print() {
-    for release in [SEVENTH, SIXTH, FIFTH, FOURTH, THIRD, SECOND] {
-        replay(release, |store| Program::released(release, store));
-    }
+fn last_release_prints_its_transcript() {
+    replay(releases::last(), |store| Program::released(releases::last(), store));
 }

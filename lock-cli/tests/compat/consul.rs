@@ -1,11 +1,10 @@
-//! Consul (13a0f63 and later).
+//! Consul (0.1.0b and later).
 
 use std::collections::BTreeSet;
 
 use lock_testkit::Consul;
 use serde_json::{Value, json};
 
-use crate::compat::program::{FIFTH, FOURTH, SECOND, SEVENTH, SIXTH, THIRD};
 use crate::compat::stored::{Store, assert_taken, store_tests};
 use crate::compat::text::{pinned, replace};
 
@@ -21,8 +20,9 @@ fn get(consul: &Consul, path: &str) -> Vec<Value> {
 
 impl Store for Consul {
     const NAME: &str = "consul";
+    const SINCE: &str = "0.1.0b";
     const HAS_READERS: bool = false;
-    const QUEUE_SINCE: Option<&str> = Some(FOURTH);
+    const QUEUE_SINCE: Option<&str> = Some("0.1.1");
 
     fn start() -> Consul {
         Consul::start_in_memory()
@@ -74,7 +74,7 @@ impl Store for Consul {
     }
 }
 
-store_tests!(Consul, &[SECOND, THIRD, FOURTH, FIFTH, SIXTH, SEVENTH]);
+store_tests!(Consul);
 
 #[test]
 fn an_unknown_kind_of_key_holds_the_name() {

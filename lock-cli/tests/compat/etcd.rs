@@ -1,9 +1,9 @@
-//! etcd, without a realm mark (df70faf) and with one (later releases).
+//! etcd, without a realm mark (0.1.0a) and with one (later releases).
 
 use lock_testkit::Etcd;
 use serde_json::{Value, json};
 
-use crate::compat::program::{FIFTH, FIRST, FOURTH, SECOND, SEVENTH, SIXTH, THIRD, stdout};
+use crate::compat::program::stdout;
 use crate::compat::side_by_side::{
     after_first_release, exclude_each_other, fences_adopt_the_new_realm, new_kinds_exclude,
 };
@@ -21,6 +21,7 @@ fn header(etcd: &Etcd, field: &str) -> u64 {
 
 impl Store for Etcd {
     const NAME: &str = "etcd";
+    const SINCE: &str = "0.1.0a";
 
     fn start() -> Etcd {
         Etcd::start(1)
@@ -66,7 +67,7 @@ impl Store for Etcd {
     }
 }
 
-store_tests!(Etcd, &[FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH, SEVENTH]);
+store_tests!(Etcd);
 
 #[test]
 fn an_unknown_kind_of_key_holds_the_name() {

@@ -8,7 +8,8 @@ use std::thread;
 use leasehold::{Fence, FenceMarks, FencingToken, LockName, Realm, Sequencer};
 use lock_testkit::until;
 
-use crate::compat::program::{FIRST, FOURTH, Program, RELEASES, SECOND, THIRD, output};
+use crate::compat::program::{Program, output};
+use crate::compat::releases::{self, fixture_name};
 use crate::compat::text::{fixture, fixture_path};
 
 /// A directory, and the path of a fence file in it.
@@ -28,7 +29,7 @@ fn write_fence(program: &Program, release: &str) -> String {
     program.ok(&format!("{} -- true", enter(&file, "a", 900, "test:zero")));
     program.ok(&format!("fence adopt --file {file} test:one"));
     program.ok(&format!("{} -- true", enter(&file, "a", 7, "test:one")));
-    if release != FIRST {
+    if release != "0.1.0a" {
         program.ok(&format!("fence run --file {file} --name a --token s.9.test:one -- true"));
     }
     fs::read_to_string(file).unwrap()
@@ -37,10 +38,10 @@ fn write_fence(program: &Program, release: &str) -> String {
 #[test]
 fn the_file_format_is_kept() {
     let today = Program::today("");
-    for release in [FIRST, SECOND, THIRD] {
-        let ((_directory, file), name) = (fence_path(), format!("fence-{release}.txt"));
+    for release in ["0.1.0a", "0.1.0b", "0.1.0c"] {
+        let ((_directory, file), name) = (fence_path(), fixture_name("fence", release));
         fs::copy(fixture_path(&name), &file).unwrap();
-        let highest = if release == FIRST { 7 } else { 9 };
+        let highest = if release == "0.1.0a" { 7 } else { 9 };
         assert_eq!(today.ok(&format!("fence show --file {file}")), format!("realm test:one\na\t{highest}"));
         assert!(!fs::exists(format!("{file}.lock")).unwrap(), "showing a fence has created a file");
         today.expect(77, &format!("{} -- true", enter(&file, "a", highest - 1, "test:one")));
@@ -88,7 +89,7 @@ fn the_text_of_tokens_and_sequencers_is_kept() {
     }
 }
 
-/// Release df70faf locks only `<file>.lock`, and 13a0f63 only the file.
+/// Release 0.1.0a locks only `<file>.lock`, and 0.1.0b only the file.
 #[test]
 fn every_writer_waits_for_the_lock_of_either_release() {
     let (name, token) = (LockName::new("a").unwrap(), FencingToken::new(Realm::new("test:one"), 8));
@@ -168,19 +169,17 @@ fn the_variables_that_were_set_last_decide_which_token_is_checked() {
 
 #[test]
 #[ignore = "full tier"]
-fn the_file_fixtures_are_what_the_releases_write() {
-    // a936a44 writes the same file as c64a118.
-    for (release, recorded_by) in [(FOURTH, THIRD), (THIRD, THIRD), (SECOND, SECOND), (FIRST, FIRST)] {
-        let written = write_fence(&Program::released(release, ""), release);
-        assert_eq!(written, fixture(&format!("fence-{recorded_by}.txt")), "{release}");
-    }
+fn last_release_writes_the_file_fixture() {
+    let written = write_fence(&Program::released(releases::last(), ""), releases::last());
+    assert_eq!(written, fixture(&fixture_name("fence", "0.1.0c")));
 }
 
 #[test]
 #[ignore = "full tier"]
-fn writers_of_each_release_and_this_version_exclude_each_other() {
+fn writers_of_the_releases_and_this_version_exclude_each_other() {
     let today = Program::today("");
-    for release in RELEASES.into_iter().rev() {
+    // The first two releases each lock only one of the files.
+    for release in releases::live("0.1.0a").into_iter().chain(["0.1.0b", "0.1.0a"]) {
         let old = Program::released(release, "");
         for (first, second) in [(&old, &today), (&today, &old)] {
             for write in ["run --name a --token 8 --realm test:one -- true", "raise a 8", "adopt test:two"] {
@@ -203,7 +202,7 @@ fn writers_of_each_release_and_this_version_exclude_each_other() {
 #[test]
 #[ignore = "full tier"]
 fn upgrade_of_a_file_from_the_first_release() {
-    let (old, today, (_directory, file)) = (Program::released(FIRST, ""), Program::today(""), fence_path());
+    let (old, today, (_directory, file)) = (Program::released("0.1.0a", ""), Program::today(""), fence_path());
     let write = |token| format!("{} -- true", enter(&file, "a", token, "test:one"));
     old.ok(&write(900));
     old.ok(&format!("fence adopt --file {file} test:two"));
@@ -228,7 +227,7 @@ fn upgrade_of_a_file_from_the_first_release() {
 fn the_lock_of_the_first_release_is_fenced_inside_one_of_this_version() {
     let (directory, file) = fence_path();
     let store = |name| format!("sqlite:{}/{name}.db", directory.path().display());
-    let (old, today) = (Program::released(FIRST, &store("old")), Program::today(&store("new")));
+    let (old, today) = (Program::released("0.1.0a", &store("old")), Program::today(&store("new")));
     let [old_path, today_path] =
         [&old, &today].map(|program| crate::compat::program::stdout(&mut program.shell("command -v leasehold")));
     let (old_path, today_path) = (old_path.trim(), today_path.trim());

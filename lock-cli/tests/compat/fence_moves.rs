@@ -1,9 +1,10 @@
-//! The released fences beside a move. The `fence-script` fixtures are their `FENCE_SQL` and `FENCE_SCRIPT`; c64a118 has
-//! those of a936a44, and PostgreSQL's is the same in every release.
+//! The released fences beside a move. The `fence-script` fixtures are their `FENCE_SQL` and `FENCE_SCRIPT`; 0.1.0c has
+//! those of 0.1.1, and PostgreSQL's is the same in every release.
 
 use lock_testkit::{MariaDb, PostgresServer, RedisServer};
 
-use crate::compat::program::{FOURTH, Program, RELEASES, SECOND};
+use crate::compat::program::Program;
+use crate::compat::releases::{self, fixture_name};
 use crate::compat::text::fixture;
 
 fn sequencer(tokens: &str) -> String {
@@ -58,16 +59,17 @@ fn postgres_fence_is_upgraded_in_place() {
 #[test]
 fn mysql_fence_is_upgraded_in_place() {
     let server = MariaDb::start(&[]);
-    for release in [SECOND, FOURTH] {
-        server.sql(&format!("create database of_{release}"));
-        let sql = |sql: &str| server.try_sql(&format!("use of_{release};\n{sql}"));
-        let released = fixture(&format!("fence-script-mysql-{release}.txt"));
+    let database = |release| format!("of_{}", releases::commit(release));
+    for release in ["0.1.0b", "0.1.1"] {
+        server.sql(&format!("create database {}", database(release)));
+        let sql = |sql: &str| server.try_sql(&format!("use {};\n{sql}", database(release)));
+        let released = fixture(&fixture_name("fence-script-mysql", release));
         upgrade_and_downgrade(sql, "call", &released, leasehold::mysql::FENCE_SQL);
     }
 
     // Only MariaDB can replace a procedure, which keeps its privileges.
-    server.sql(&format!("create user writer; grant execute on procedure of_{FOURTH}.enter_fence to writer"));
-    server.sql(&format!("use of_{FOURTH};\n{}", leasehold::mysql::FENCE_SQL));
+    server.sql(&format!("create user writer; grant execute on procedure {}.enter_fence to writer", database("0.1.1")));
+    server.sql(&format!("use {};\n{}", database("0.1.1"), leasehold::mysql::FENCE_SQL));
     let grants = server.sql("show grants for writer");
     let is_mariadb = server.sql("select version()").contains("MariaDB");
     assert_eq!(grants.contains("enter_fence"), is_mariadb, "{grants}");
@@ -77,8 +79,8 @@ fn mysql_fence_is_upgraded_in_place() {
 fn released_redis_scripts_share_a_fence_until_it_moves() {
     let server = RedisServer::start(&[]);
     let today = leasehold::redis::FENCE_SCRIPT;
-    for release in [SECOND, FOURTH] {
-        let released = fixture(&format!("fence-script-redis-{release}.txt"));
+    for release in ["0.1.0b", "0.1.1"] {
+        let released = fixture(&fixture_name("fence-script-redis", release));
         let enter = |script: &str, token: &str| server.cli(&["EVAL", script, "2", "a", release, token, "SET", "1"]);
         let both = sequencer("x.9.test:one+x.3.test:two");
         assert!(enter(&released, &both).starts_with("BADTOKEN"));
@@ -100,7 +102,8 @@ fn released_redis_scripts_share_a_fence_until_it_moves() {
 #[ignore = "full tier"]
 fn releases_share_a_fence_file_until_it_moves() {
     let today = Program::today("");
-    for release in RELEASES {
+    // Their fences cannot follow a move.
+    for release in ["0.1.0a", "0.1.0b", "0.1.0c", "0.1.1"] {
         let released = Program::released(release, "");
         let directory = tempfile::tempdir().unwrap();
         let run = format!("fence run --file {}/fence --name a", directory.path().display());
@@ -122,7 +125,7 @@ fn move_that_the_release_began_is_continued() {
     let directory = tempfile::tempdir().unwrap();
     let file = format!("--file {}/fence", directory.path().display());
     let write = |tokens: &str| format!("fence run {file} --sequencer {} -- true", sequencer(tokens));
-    let released = Program::released(FOURTH, "");
+    let released = Program::released("0.1.1", "");
     released.ok(&write("x.7.test:one+x.3.test:two"));
     released.ok(&format!("fence adopt {file} test:two"));
     released.ok(&write("x.8.test:one+x.4.test:two"));
@@ -134,7 +137,7 @@ fn move_that_the_release_began_is_continued() {
     today.ok(&write("x.5.test:two"));
 }
 
-/// Lets the script of d0b672a and the current one take turns on the marks of a move. `enter` gets a script and a sequencer.
+/// Lets the script of 0.1.2 and the current one take turns on the marks of a move. `enter` gets a script and a sequencer.
 fn alternate_with_d0b672a(store: &str, today: &str, enter: impl Fn(&str, &str) -> bool) {
     let released = fixture(&format!("fence-script-{store}-d0b672a.txt"));
     let lease = |number: u64| sequencer(&format!("x.{number}.test:one+x.{number}.test:two"));

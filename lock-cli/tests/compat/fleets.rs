@@ -2,7 +2,8 @@
 
 use std::{fs, thread};
 
-use crate::compat::program::{FOURTH, Program, is_at_least};
+use crate::compat::program::Program;
+use crate::compat::releases;
 use crate::compat::stored::Store;
 
 const GRANTS: usize = 36;
@@ -41,16 +42,16 @@ fn fleets<S: Store>() -> Vec<Fleet> {
 }
 
 /// Checks exclusion, and that each version gets at least a third of its equal share of the grants.
-pub(crate) fn versions_share<S: Store>(releases: &[&str]) {
+pub(crate) fn versions_share<S: Store>() {
     let store = S::start();
     let today = Program::today(&store.url());
-    for release in releases.iter().filter(|release| is_at_least(release, FOURTH)) {
+    for release in releases::live(S::SINCE) {
         let old = Program::released(release, &store.url());
         store.init(&old);
         // A new store may not grant at once.
         old.token("first");
         for (number, fleet) in fleets::<S>().iter().enumerate() {
-            let log = run(fleet, &old, &today, &format!("{release}-{number}"));
+            let log = run(fleet, &old, &today, &format!("{}-{number}", releases::commit(release)));
             check(fleet, &log, &format!("{} beside {release}", S::NAME));
         }
     }

@@ -1,8 +1,7 @@
 //! Scheduled jobs beside the released commands, and the upgrade guide's way to change their lines.
 
-use crate::compat::program::{FOURTH, Program};
+use crate::compat::program::Program;
 
-const RELEASE: &str = "c64a118";
 const SCHEDULE: &str = "run --schedule 100y --time-zone UTC";
 
 /// Runs the lines in both orders, each order on a new name, and expects one run. They end with `NAME --`.
@@ -21,7 +20,7 @@ fn assert_one_run(old: (&str, &str), new: &str) {
 fn release_beside_today_runs_no_period_twice() {
     let old = "run -E 0 --once-per 100y NAME --";
     for new in [old, "run -E 0 --once-per 100y --time-zone Europe/Berlin NAME --", &format!("{SCHEDULE} NAME --")] {
-        assert_one_run((RELEASE, old), new);
+        assert_one_run(("0.1.0c", old), new);
     }
 }
 
@@ -30,7 +29,7 @@ fn release_beside_today_runs_no_period_twice() {
 fn release_reads_records_with_a_missed_run() {
     let directory = tempfile::tempdir().unwrap();
     let store = format!("sqlite:{}", directory.path().join("locks.db").display());
-    let (old, new) = (Program::released(RELEASE, &store), Program::today(&store));
+    let (old, new) = (Program::released("0.1.0c", &store), Program::today(&store));
     let held = new.hold("run --once-for earlier job");
     new.expect(75, &format!("{SCHEDULE} --try job -- true"));
     drop(held);
@@ -43,8 +42,8 @@ fn release_reads_records_with_a_missed_run() {
 #[ignore = "full tier"]
 fn wrapped_line_excludes_both_the_old_line_and_the_new() {
     for (release, old) in [
-        ("13a0f63", "run -q --try --conflict-exit-code 0 --hold-at-least 23h NAME --"),
-        (RELEASE, "run -E 0 --once-per 100y NAME --"),
+        ("0.1.0b", "run -q --try --conflict-exit-code 0 --hold-at-least 23h NAME --"),
+        ("0.1.0c", "run -E 0 --once-per 100y NAME --"),
     ] {
         let new = "run --schedule '0 3 1 1 *' NAME-scheduled --";
         assert_one_run((release, old), &format!("{new} leasehold {old}"));
@@ -58,7 +57,7 @@ fn wrapped_line_excludes_both_the_old_line_and_the_new() {
 #[test]
 #[ignore = "full tier"]
 fn release_ignores_a_pause_but_runs_nothing_twice() {
-    for (release, line) in [(RELEASE, "run -E 0 --once-per 100y"), (FOURTH, SCHEDULE)] {
+    for (release, line) in [("0.1.0c", "run -E 0 --once-per 100y"), ("0.1.1", SCHEDULE)] {
         let directory = tempfile::tempdir().unwrap();
         let store = format!("sqlite:{}", directory.path().join("locks.db").display());
         let old = Program::released(release, &store);
@@ -86,7 +85,7 @@ fn release_ignores_a_pause_but_runs_nothing_twice() {
 fn release_reads_the_records_of_an_edit_and_of_a_repeated_run() {
     let directory = tempfile::tempdir().unwrap();
     let store = format!("sqlite:{}", directory.path().join("locks.db").display());
-    let old = Program::released(FOURTH, &store);
+    let old = Program::released("0.1.1", &store);
     let new = Program::today(&store);
     assert_eq!(old.ok(&format!("{SCHEDULE} job -- echo ran")), "ran");
     assert_eq!(new.ok(&format!("{SCHEDULE} --at 2000-01-01 --again job -- printenv LEASEHOLD_ATTEMPT")), "2");
@@ -101,7 +100,7 @@ fn release_reads_the_records_of_an_edit_and_of_a_repeated_run() {
 #[test]
 #[ignore = "full tier"]
 fn declared_schedule_survives_the_writes_of_a_release() {
-    for release in [FOURTH, "d0b672a"] {
+    for release in ["0.1.1", "0.1.2"] {
         let directory = tempfile::tempdir().unwrap();
         let store = format!("sqlite:{}", directory.path().join("locks.db").display());
         let old = Program::released(release, &store);

@@ -1,6 +1,6 @@
-//! Compatibility with the released commits, df70faf, 13a0f63, c64a118, a936a44, d0b672a, 7f04ea4 and 1a4237d.
+//! Compatibility with the releases in `tests/releases.txt`.
 //!
-//! The files in `fixtures` were written by those commits. Never edit one to make a test pass: a new
+//! The files in `fixtures` were written by those releases. Never edit one to make a test pass: a new
 //! format gets a new version and a new fixture.
 //!
 //! The ignored tests run the released commands themselves:
@@ -18,6 +18,8 @@ mod fence;
 mod fence_moves;
 mod fleets;
 mod job_lines;
+#[cfg(feature = "all-stores")]
+mod mongodb;
 mod moves;
 mod mysql;
 #[cfg(feature = "all-stores")]
@@ -27,6 +29,7 @@ mod program;
 mod records;
 mod redis;
 mod redlock;
+mod releases;
 mod restored;
 #[cfg(feature = "serve")]
 mod serve;

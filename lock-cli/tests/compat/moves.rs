@@ -1,8 +1,8 @@
-//! Moves between stores, which a936a44 added.
+//! Moves between stores, which 0.1.1 added.
 
 use leasehold::Sequencer;
 
-use crate::compat::program::{FOURTH, Program};
+use crate::compat::program::Program;
 use crate::compat::side_by_side::exclude_each_other;
 use crate::compat::text::fixture;
 
@@ -29,7 +29,7 @@ fn release_and_this_version_share_a_move() {
     let directory = tempfile::tempdir().unwrap();
     let store = |name: &str| format!("sqlite:{}/{name}.db", directory.path().display());
     let moving = format!("--move-from {}", store("old"));
-    let released = Program::released(FOURTH, &store("new"));
+    let released = Program::released("0.1.1", &store("new"));
     let today = Program::today(&store("new"));
     let only_old = format!("--store {}", store("old"));
     exclude_each_other(&released, &today, &[(&moving, &moving), (&moving, ""), (&moving, &only_old)]);

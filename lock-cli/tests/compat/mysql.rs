@@ -1,10 +1,11 @@
-//! MySQL: layout 1 (13a0f63 and later).
+//! MySQL: layout 1 (0.1.0b and later).
 
 use std::fmt::Write as _;
 
 use lock_testkit::MariaDb;
 
-use crate::compat::program::{FIFTH, FOURTH, Program, SECOND, SEVENTH, SIXTH, THIRD, stdout};
+use crate::compat::program::{Program, stdout};
+use crate::compat::releases;
 use crate::compat::side_by_side::exclude_each_other;
 use crate::compat::stored::{Store, assert_taken, load, store_tests};
 use crate::compat::text::fixture;
@@ -38,6 +39,7 @@ impl MySql {
 
 impl Store for MySql {
     const NAME: &str = "mysql";
+    const SINCE: &str = "0.1.0b";
 
     fn start() -> MySql {
         MySql(MariaDb::start(&[]))
@@ -67,12 +69,12 @@ impl Store for MySql {
     }
 }
 
-store_tests!(MySql, &[SECOND, THIRD, FOURTH, FIFTH, SIXTH, SEVENTH]);
+store_tests!(MySql);
 
 #[test]
 fn an_unknown_state_holds_the_name() {
     let store = MySql::start();
-    load(&store, SECOND);
+    load(&store, "0.1.0b");
     store.query(
         "alter table leasehold modify state enum('free', 'held', 'vacant', 'shared', 'future') not null;
         update leasehold set state = 'future' where name = 'writer'",
@@ -102,7 +104,7 @@ fn fence_marks_are_kept() {
 fn advisory_locks_of_the_releases_and_this_version_exclude_each_other() {
     let store = MySql::start();
     let url = format!("{}&mode=advisory", store.url());
-    for release in [SEVENTH, SIXTH, FIFTH, FOURTH, THIRD, SECOND] {
+    for release in releases::live(MySql::SINCE) {
         let old = Program::released(release, &url);
         store.init(&old);
         exclude_each_other(&old, &Program::today(&url), &[("", "")]);

@@ -1,11 +1,10 @@
-//! Record format 1 on NATS (7f04ea4).
+//! Record format 1 on NATS (0.1.3).
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use jiff::Timestamp;
 use lock_testkit::Nats;
 use serde_json::{Value, json};
 
-use crate::compat::program::{SEVENTH, SIXTH};
 use crate::compat::stored::{Store, store_tests};
 
 fn call(server: &Nats, operation: &str, request: &Value) -> Value {
@@ -21,6 +20,7 @@ fn creation_time(server: &Nats) -> String {
 
 impl Store for Nats {
     const NAME: &str = "nats";
+    const SINCE: &str = "0.1.3";
 
     fn start() -> Nats {
         let server = Nats::start(1);
@@ -63,4 +63,4 @@ impl Store for Nats {
     }
 }
 
-store_tests!(Nats, &[SIXTH, SEVENTH]);
+store_tests!(Nats);

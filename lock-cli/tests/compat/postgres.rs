@@ -1,11 +1,12 @@
-//! PostgreSQL: layout 1 (df70faf) and layout 2 (later releases).
+//! PostgreSQL: layout 1 (0.1.0a) and layout 2 (later releases).
 
 use std::path::Path;
 use std::process::Command;
 
 use lock_testkit::PostgresServer;
 
-use crate::compat::program::{FIFTH, FIRST, FOURTH, Program, SECOND, SEVENTH, SIXTH, THIRD, stdout};
+use crate::compat::program::{Program, stdout};
+use crate::compat::releases;
 use crate::compat::side_by_side::{after_first_release, exclude_each_other};
 use crate::compat::stored::{Store, assert_taken, load, store_tests};
 use crate::compat::text::fixture;
@@ -34,6 +35,7 @@ impl Postgres {
 
 impl Store for Postgres {
     const NAME: &str = "postgres";
+    const SINCE: &str = "0.1.0a";
 
     fn start() -> Postgres {
         Postgres { server: PostgresServer::start(&[]), mode: "rows" }
@@ -72,12 +74,12 @@ impl Store for Postgres {
     }
 }
 
-store_tests!(Postgres, &[FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH, SEVENTH]);
+store_tests!(Postgres);
 
 #[test]
 fn an_unknown_kind_of_lease_holds_the_name() {
     let store = Postgres::start();
-    load(&store, SECOND);
+    load(&store, "0.1.0b");
     store.server.psql(r#"update leasehold set info = '{"share":"future"}' where name = 'writer'"#);
     assert_taken(&store, "writer", &["", "--read"]);
 }
@@ -102,7 +104,7 @@ fn fence_marks_are_kept() {
 #[ignore = "full tier"]
 fn advisory_locks_of_the_releases_and_this_version_exclude_each_other() {
     let store = Postgres::with_mode("advisory&key_form=sqlx");
-    for release in [SEVENTH, SIXTH, FIFTH, FOURTH, THIRD, SECOND] {
+    for release in releases::live(Postgres::SINCE) {
         let old = Program::released(release, &store.url());
         store.init(&old);
         exclude_each_other(&old, &Program::today(&store.url()), &[("", "")]);

@@ -4,24 +4,7 @@ use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
-pub(crate) const FIRST: &str = "df70faf";
-pub(crate) const SECOND: &str = "13a0f63";
-pub(crate) const THIRD: &str = "c64a118";
-pub(crate) const FOURTH: &str = "a936a44";
-pub(crate) const FIFTH: &str = "d0b672a";
-pub(crate) const SIXTH: &str = "7f04ea4";
-pub(crate) const SEVENTH: &str = "1a4237d";
-
-/// All releases, oldest first.
-const ALL: [&str; 7] = [FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH, SEVENTH];
-
-/// The releases whose fences cannot follow a move.
-pub(crate) const RELEASES: [&str; 4] = [FIRST, SECOND, THIRD, FOURTH];
-
-/// Returns true if `release` is `oldest` or a later one.
-pub(crate) fn is_at_least(release: &str, oldest: &str) -> bool {
-    ALL.iter().skip_while(|other| **other != oldest).any(|other| *other == release)
-}
+use crate::compat::releases::commit;
 
 /// One version of the command, with the store that it uses.
 #[derive(Clone, Debug)]
@@ -42,11 +25,15 @@ impl Program {
         Program { path: env!("CARGO_BIN_EXE_leasehold").into(), store: store.to_owned() }
     }
 
-    pub(crate) fn released(commit: &str, store: &str) -> Program {
+    pub(crate) fn released(release: &str, store: &str) -> Program {
         let releases = std::env::var_os("LEASEHOLD_RELEASES")
             .expect("LEASEHOLD_RELEASES is not set; set it to the output of scripts/build-releases.sh");
-        let path = Path::new(&releases).join(commit).join("leasehold");
-        assert!(path.is_file(), "{} is missing; run scripts/build-releases.sh", path.display());
+        let path = Path::new(&releases).join(commit(release)).join("leasehold");
+        assert!(
+            path.is_file(),
+            "{} is missing; see tests/releases.txt, and run scripts/build-releases.sh",
+            path.display()
+        );
         Program { path, store: store.to_owned() }
     }
 

@@ -1,5 +1,6 @@
-//! Run records and wait queues, which c64a118 added; the schedules, abandonment marks and tickets of a936a44; the
-//! pauses and queue records of d0b672a; the schedule definitions of 7f04ea4; and their histories, from 1a4237d.
+//! Run records and wait queues, which 0.1.0c added; the schedules, abandonment marks and tickets of 0.1.1; the pauses
+//! and queue records of 0.1.2; the schedule definitions of 0.1.3; their histories, from 0.1.4; and the definition that
+//! a first `--at` stores, from 0.1.5.
 //!
 //! Later versions may add fields to them. So the fixtures are only read, and the released command checks what today's
 //! version writes.
@@ -9,7 +10,8 @@ use std::fs;
 use lock_testkit::until;
 use serde_json::Value;
 
-use crate::compat::program::{FIFTH, FOURTH, Held, Program, SEVENTH, SIXTH, THIRD, is_at_least};
+use crate::compat::program::{Held, Program};
+use crate::compat::releases::{self, fixture_name, is_at_least};
 use crate::compat::stored::Store;
 use crate::compat::text::{fixture, fixture_path, pinned};
 
@@ -31,42 +33,41 @@ fn enqueue(waiter: &Program, observer: &Program, name: &str, info: &str, command
     waiter
 }
 
-fn fixture_name<S: Store>(release: &str) -> String {
-    format!("{}-records-{release}.txt", S::NAME)
+fn records_fixture<S: Store>(release: &str) -> String {
+    fixture_name(&format!("{}-records", S::NAME), release)
 }
 
-/// Those of `releases` that have a fixture of run records, newest first.
-fn with_records<'a, S: Store>(releases: &[&'a str]) -> Vec<&'a str> {
-    let has_fixture = |release: &&str| is_at_least(release, THIRD) && is_at_least(S::LAST_RECORDS_FIXTURE, release);
-    releases.iter().rev().copied().filter(has_fixture).collect()
+/// The releases that have a fixture of run records, newest first.
+fn with_records<S: Store>() -> Vec<&'static str> {
+    let newest = S::LAST_RECORDS_FIXTURE.unwrap_or_else(releases::last);
+    let has_fixture = |release: &&str| is_at_least(release, "0.1.0c") && is_at_least(newest, release);
+    releases::since(S::SINCE).into_iter().rev().filter(has_fixture).collect()
 }
 
-/// Lets a release write its fixture.
-fn record<S: Store>(store: &S, release: &str) -> String {
-    let program = Program::released(release, &store.url());
+/// Lets the last release write its fixture.
+fn record<S: Store>(store: &S, program: &Program) -> String {
     store.load("");
-    store.init(&program);
+    store.init(program);
     program.ok("run --once-for good job -- true");
     program.expect(1, "run --once-for bad job -- false");
+
     let held = program.hold(&format!("run {} busy", S::TTL));
-    if is_at_least(release, FOURTH) {
-        program.ok(&format!("run {SCHEDULE} planned -- true"));
-        program.expect(75, &format!("run {SCHEDULE} --try busy -- true"));
-        abandon(&program, "crashed");
-    }
-    if is_at_least(release, FIFTH) {
-        program.ok("run --once-for earlier paused -- true");
-        program.ok("jobs pause paused --for 70y");
-    }
-    if is_at_least(release, SIXTH) {
-        program.ok("jobs declare edited --schedule 1h --time-zone Europe/Berlin");
-        program.ok(&format!("jobs declare edited {SCHEDULE} --replaces 1h"));
-    }
-    if is_at_least(release, SEVENTH) {
-        program.expect(1, "run --schedule 50y --time-zone Europe/Berlin inherited -- false");
-        program.ok(&format!("jobs declare inherited {SCHEDULE} --replaces 50y"));
-    }
-    let waiter = S::has_queue(release).then(|| enqueue(&program, &program, "busy", "fixture", "true"));
+    program.ok(&format!("run {SCHEDULE} planned -- true"));
+    program.expect(75, &format!("run {SCHEDULE} --try busy -- true"));
+    abandon(program, "crashed");
+
+    program.ok("run --once-for earlier paused -- true");
+    program.ok("jobs pause paused --for 70y");
+
+    program.ok("jobs declare edited --schedule 1h --time-zone Europe/Berlin");
+    program.ok(&format!("jobs declare edited {SCHEDULE} --replaces 1h"));
+
+    program.expect(1, "run --schedule 50y --time-zone Europe/Berlin inherited -- false");
+    program.ok(&format!("jobs declare inherited {SCHEDULE} --replaces 50y"));
+
+    program.ok(&format!("run {SCHEDULE} --at 2000-01-01 manual -- true"));
+
+    let waiter = S::has_queue(releases::last()).then(|| enqueue(program, program, "busy", "fixture", "true"));
     let dump = pinned(&(store.dump() + &store.dump_queue()));
     drop((held, waiter));
     dump
@@ -83,33 +84,37 @@ fn check_reader<S: Store>(store: &S, program: &Program, release: &str) {
         program.expect(78, "run --once-for good job -- true");
         return;
     }
-    store.load(&fixture(&fixture_name::<S>(release)));
+    store.load(&fixture(&records_fixture::<S>(release)));
     assert_eq!(shown(program, "job", "runs", "outcome"), ["failed", "succeeded"]);
     for skipped in ["good", "good --retry", "bad"] {
         program.expect(75, &format!("run --once-for {skipped} job -- true"));
     }
     program.ok("run --once-for bad --retry job -- true");
     assert_eq!(shown(program, "job", "runs", "attempt"), [2, 1]);
-    if is_at_least(release, FOURTH) {
+    if is_at_least(release, "0.1.1") {
         check_planned_run(program, "planned");
         assert_eq!(shown(program, "busy", "runs", "outcome"), ["missed"]);
         check_mark(program, "crashed");
     }
-    if is_at_least(release, FIFTH) {
+    if is_at_least(release, "0.1.2") {
         assert_eq!(program.ok(&format!("run {SCHEDULE} paused -- echo ran")), "");
         program.ok("jobs resume paused");
     }
-    if is_at_least(release, SIXTH) {
+    if is_at_least(release, "0.1.3") {
         assert_eq!(shown(program, "edited", "jobs", "schedule"), ["100y"]);
         assert_eq!(shown(program, "edited", "jobs", "time_zone"), ["Europe/Berlin"]);
         assert_eq!(program.ok("run --schedule 1h --time-zone Europe/Berlin edited -- echo ran"), "");
     }
-    if is_at_least(release, SEVENTH) {
+    if is_at_least(release, "0.1.4") {
         // The replaced schedule's failure stands until its successor repeats the run.
         program.expect(1, "jobs --check inherited");
         assert_eq!(program.ok(&format!("run {SCHEDULE} inherited -- echo ran")), "");
         program.ok(&format!("run {SCHEDULE} --at 2000-01-01 --again inherited -- true"));
         program.ok("jobs --check inherited");
+    }
+    if is_at_least(release, "0.1.5") {
+        check_planned_run(program, "manual");
+        program.ok("jobs --check manual");
     }
 }
 
@@ -135,10 +140,10 @@ fn check_mark(program: &Program, name: &str) {
     program.ok(&format!("clear --abandoned {name}"));
 }
 
-/// Today's version reads the fixtures of these releases.
-pub(crate) fn fixtures_are_read<S: Store>(releases: &[&str]) {
+/// Today's version reads every release's fixture.
+pub(crate) fn fixtures_are_read<S: Store>() {
     let store = S::start();
-    for release in with_records::<S>(releases) {
+    for release in with_records::<S>() {
         let today = Program::today(&store.url());
         check_reader(&store, &today, release);
         if is_at_least(release, S::LISTS_WAITERS_SINCE) {
@@ -147,18 +152,17 @@ pub(crate) fn fixtures_are_read<S: Store>(releases: &[&str]) {
     }
 }
 
-/// Each release reads its fixture as today's version must. A missing fixture is recorded.
-pub(crate) fn fixtures_are_genuine<S: Store>(releases: &[&str]) {
+/// The last release reads the newest fixture as today's version must. If that is missing, it is recorded.
+pub(crate) fn fixture_is_genuine<S: Store>() {
     let store = S::start();
-    for release in with_records::<S>(releases) {
-        let path = fixture_path(&fixture_name::<S>(release));
-        if S::HAS_RUNS && !path.exists() {
-            fs::write(path, record(&store, release)).unwrap();
-        }
-        let released = Program::released(release, &store.url());
-        check_reader(&store, &released, release);
-        check_waiter::<S>(&released, release);
+    let program = Program::released(releases::last(), &store.url());
+    let recorded = with_records::<S>()[0];
+    let path = fixture_path(&records_fixture::<S>(recorded));
+    if S::HAS_RUNS && recorded == releases::last() && !path.exists() {
+        fs::write(path, record(&store, &program)).unwrap();
     }
+    check_reader(&store, &program, recorded);
+    check_waiter::<S>(&program, recorded);
 }
 
 /// Checks that `second` sees a run that `first` has missed, and `first` the run that replaces it.

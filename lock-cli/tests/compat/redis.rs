@@ -3,7 +3,6 @@
 use lock_testkit::RedisServer;
 use serde_json::json;
 
-use crate::compat::program::{FIFTH, FIRST, FOURTH, SECOND, SEVENTH, SIXTH, THIRD};
 use crate::compat::side_by_side::{after_first_release, exclude_each_other, new_kinds_exclude};
 use crate::compat::stored::{Store, assert_taken, store_tests};
 use crate::compat::text::{fixture, pinned, replace};
@@ -12,6 +11,7 @@ pub(crate) struct Redis(pub(crate) RedisServer);
 
 impl Store for Redis {
     const NAME: &str = "redis";
+    const SINCE: &str = "0.1.0a";
 
     fn start() -> Redis {
         Redis(RedisServer::start(&["--appendonly", "yes", "--appendfsync", "always"]))
@@ -70,7 +70,7 @@ impl Store for Redis {
     }
 }
 
-store_tests!(Redis, &[FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH, SEVENTH]);
+store_tests!(Redis);
 
 #[test]
 fn an_unknown_kind_of_value_holds_the_name() {

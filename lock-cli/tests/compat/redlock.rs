@@ -1,8 +1,7 @@
-//! Redlock, without a membership record (df70faf) and with one (later releases).
+//! Redlock, without a membership record (0.1.0a) and with one (later releases).
 
 use std::collections::BTreeSet;
 
-use crate::compat::program::{FIFTH, FIRST, FOURTH, SECOND, SEVENTH, SIXTH, THIRD};
 use crate::compat::redis::Redis;
 use crate::compat::side_by_side::{
     after_first_release, exclude_each_other, fences_adopt_the_new_realm, new_kinds_exclude,
@@ -14,6 +13,7 @@ struct Redlock([Redis; 3]);
 
 impl Store for Redlock {
     const NAME: &str = "redlock";
+    const SINCE: &str = "0.1.0a";
     const HAS_PERMITS: bool = false;
     const HAS_ELECTIONS: bool = false;
     const HAS_RUNS: bool = false;
@@ -50,7 +50,7 @@ impl Store for Redlock {
     }
 }
 
-store_tests!(Redlock, &[FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH, SEVENTH]);
+store_tests!(Redlock);
 
 #[test]
 fn an_unknown_kind_of_value_holds_the_name() {

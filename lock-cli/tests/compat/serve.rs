@@ -1,10 +1,11 @@
-//! The paths and metrics of `serve`, which a936a44 added and later releases extended.
+//! The paths and metrics of `serve`, which 0.1.1 added and later releases extended.
 
 use std::process::Command;
 
 use lock_testkit::{Process, free_port, wait_until};
 
-use crate::compat::program::{FIFTH, FOURTH, Program, SEVENTH, SIXTH, output};
+use crate::compat::program::{Program, output};
+use crate::compat::releases;
 
 const SERIES: &str = r#"
 leasehold_job_last_duration_seconds{name="job"}
@@ -21,13 +22,13 @@ leasehold_store_up
 leasehold_store_waiters
 "#;
 
-const SERIES_OF_FIFTH: &str = r#"
+const SERIES_OF_0_1_2: &str = r#"
 leasehold_job_problems_since_success{name="job"}
 leasehold_store_abandoned_locks
 leasehold_store_jobs
 "#;
 
-const SERIES_OF_SIXTH: &str = r#"
+const SERIES_OF_0_1_3: &str = r#"
 leasehold_job_problem_streaks{name="job"}
 leasehold_store_all_schedules_read
 "#;
@@ -40,7 +41,7 @@ fn get(address: &str, path: &str) -> Result<String, String> {
     if response.code == 0 { Ok(response.stdout) } else { Err(response.stderr) }
 }
 
-fn check(series: &[&str], program: impl FnOnce(&str) -> Program) {
+fn check(program: impl FnOnce(&str) -> Program) {
     let directory = tempfile::tempdir().unwrap();
     let program = program(&format!("sqlite:{}/locks.db", directory.path().display()));
     program.ok("run --once-for first job -- true");
@@ -63,21 +64,21 @@ fn check(series: &[&str], program: impl FnOnce(&str) -> Program) {
     }
     let metrics = get(&address, "/metrics").unwrap();
     let exported: Vec<_> = metrics.lines().filter_map(|line| line.split(' ').next()).collect();
-    let missing: Vec<_> =
-        series.iter().flat_map(|list| list.split_whitespace()).filter(|series| !exported.contains(series)).collect();
+    let missing: Vec<_> = [SERIES, SERIES_OF_0_1_2, SERIES_OF_0_1_3]
+        .iter()
+        .flat_map(|list| list.split_whitespace())
+        .filter(|series| !exported.contains(series))
+        .collect();
     assert!(missing.is_empty(), "{missing:#?} are missing from\n{metrics}");
 }
 
 #[test]
 fn paths_and_metrics_are_kept() {
-    check(&[SERIES, SERIES_OF_FIFTH, SERIES_OF_SIXTH], Program::today);
+    check(Program::today);
 }
 
 #[test]
 #[ignore = "full tier"]
-fn paths_and_metrics_are_those_of_the_release() {
-    check(&[SERIES], |store| Program::released(FOURTH, store));
-    check(&[SERIES, SERIES_OF_FIFTH], |store| Program::released(FIFTH, store));
-    check(&[SERIES, SERIES_OF_FIFTH, SERIES_OF_SIXTH], |store| Program::released(SIXTH, store));
-    check(&[SERIES, SERIES_OF_FIFTH, SERIES_OF_SIXTH], |store| Program::released(SEVENTH, store));
+fn paths_and_metrics_are_those_of_the_last_release() {
+    check(|store| Program::released(releases::last(), store));
 }

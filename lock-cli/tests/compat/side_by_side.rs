@@ -1,7 +1,8 @@
 //! A released command beside today's, on one store.
 
-use crate::compat::program::{FIRST, FOURTH, Program, THIRD, is_at_least};
+use crate::compat::program::Program;
 use crate::compat::records;
+use crate::compat::releases::{self, is_at_least};
 use crate::compat::stored::Store;
 
 /// Checks, in both directions, that a holder with the first options excludes one with the second.
@@ -18,9 +19,11 @@ pub(crate) fn exclude_each_other(old: &Program, today: &Program, cases: &[(&str,
     assert!(tokens.is_sorted_by(|a, b| a < b), "{tokens:?}");
 }
 
-/// Runs each of these releases beside today's version. The first release has its own upgrade tests.
-pub(crate) fn with_releases<S: Store>(releases: &[&str]) {
-    releases.iter().rev().filter(|release| **release != FIRST).for_each(|release| with_release::<S>(release));
+/// Runs the oldest supported release and the last one beside today's version.
+pub(crate) fn with_releases<S: Store>() {
+    for release in releases::live(S::SINCE) {
+        with_release::<S>(release);
+    }
 }
 
 fn with_release<S: Store>(release: &str) {
@@ -47,11 +50,9 @@ fn with_release<S: Store>(release: &str) {
             let _leader = holder.hold(&format!("elect --value {name} leader-{name}"));
             assert_eq!(other.ok(&format!("leader leader-{name}")), name);
         }
-        if is_at_least(release, FOURTH) && S::HAS_RUNS {
+        if S::HAS_RUNS {
             records::schedules_run_once(holder, other, &format!("planned-{name}"));
             records::marks_are_shared(holder, other, &format!("marked-{name}"));
-        }
-        if is_at_least(release, THIRD) && S::HAS_RUNS {
             records::jobs_run_once(holder, other, &format!("once-{name}"));
         }
         if S::has_queue(release) && is_at_least(release, S::LISTS_WAITERS_SINCE) {
@@ -65,7 +66,7 @@ fn with_release<S: Store>(release: &str) {
 /// Returns the first release and today's version, on a store that the first release has used and
 /// that today's version has only looked at.
 pub(crate) fn after_first_release(store: &impl Store) -> (Program, Program) {
-    let (old, today) = (Program::released(FIRST, &store.url()), Program::today(&store.url()));
+    let (old, today) = (Program::released("0.1.0a", &store.url()), Program::today(&store.url()));
     store.init(&old);
     let (token, realm) = (old.token("name"), old.ok("realm"));
     for look in ["status name", "list", "leader name", "wait name", "realm", "doctor"] {

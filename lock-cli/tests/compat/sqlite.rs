@@ -1,4 +1,4 @@
-//! SQLite: layout 1 (df70faf) and layout 2 (later releases).
+//! SQLite: layout 1 (0.1.0a) and layout 2 (later releases).
 
 use std::fmt::Write as _;
 use std::fs;
@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use rusqlite::Connection;
 use rusqlite::types::Value;
 
-use crate::compat::program::{FIFTH, FIRST, FOURTH, Program, SECOND, SEVENTH, SIXTH, THIRD};
+use crate::compat::program::Program;
 use crate::compat::side_by_side::after_first_release;
 use crate::compat::stored::{Store, assert_taken, load, store_tests};
 
@@ -47,6 +47,7 @@ fn literal(column: &str, value: Value) -> String {
 
 impl Store for Sqlite {
     const NAME: &str = "sqlite";
+    const SINCE: &str = "0.1.0a";
 
     fn start() -> Sqlite {
         let store = Sqlite(tempfile::tempdir().unwrap());
@@ -60,7 +61,7 @@ impl Store for Sqlite {
 
     /// The entries of later releases last only while their process holds a kernel lock.
     fn can_load_waiters(release: &str) -> bool {
-        release == THIRD
+        release == "0.1.0c"
     }
 
     fn dump(&self) -> String {
@@ -97,12 +98,12 @@ impl Store for Sqlite {
     }
 }
 
-store_tests!(Sqlite, &[FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH, SEVENTH]);
+store_tests!(Sqlite);
 
 #[test]
 fn read_only_commands_show_layout_1_and_leave_it_unchanged() {
     let store = Sqlite::start();
-    let (realm, _) = load(&store, FIRST);
+    let (realm, _) = load(&store, "0.1.0a");
     let (today, before) = (Program::today(&store.url()), fs::read(store.path()).unwrap());
     assert!(today.ok("status plain/%").contains("fixture"));
     assert_eq!(today.ok("status released"), "free");
@@ -132,7 +133,7 @@ fn an_unavailable_store_exits_with_69() {
 #[test]
 fn an_unknown_flag_holds_the_name_until_it_is_broken() {
     let store = Sqlite::start();
-    load(&store, SECOND);
+    load(&store, "0.1.0b");
     store.connect().execute_batch("update lease set flags = 64 where name = 'released'").unwrap();
     assert_taken(&store, "released", &["", "--read"]);
     let today = Program::today(&store.url());

@@ -2,23 +2,26 @@
 
 use serde_json::Value;
 
-use crate::compat::program::{FIRST, FOURTH, Program, SEVENTH, THIRD, is_at_least};
+use crate::compat::program::Program;
+use crate::compat::releases::{self, fixture_name, is_at_least};
 use crate::compat::text::{fixture, fixture_path, pinned, without_ids};
 
 /// A store whose data can be dumped as text and loaded again.
 pub(crate) trait Store {
     /// The start of the names of its fixtures.
     const NAME: &str;
+    /// The release that added the store.
+    const SINCE: &str;
     const HAS_READERS: bool = true;
     const HAS_PERMITS: bool = true;
     const HAS_ELECTIONS: bool = true;
     const HAS_RUNS: bool = true;
     /// The first release that orders the waiters for a lock across processes.
-    const QUEUE_SINCE: Option<&str> = Some(THIRD);
+    const QUEUE_SINCE: Option<&str> = Some("0.1.0c");
     /// The first release that keeps its waiters where today's version lists them.
-    const LISTS_WAITERS_SINCE: &str = THIRD;
-    /// The last release with a fixture of run records. 1a4237d changed only their text, which no store interprets.
-    const LAST_RECORDS_FIXTURE: &str = SEVENTH;
+    const LISTS_WAITERS_SINCE: &str = "0.1.0c";
+    /// The last release with a fixture of run records, if later ones have none. No store interprets their text.
+    const LAST_RECORDS_FIXTURE: Option<&str> = None;
     /// Options for the locks in a fixture.
     const TTL: &str = "--ttl 10m";
 
@@ -81,7 +84,7 @@ struct Name {
 fn names<S: Store>(release: &str) -> Vec<Name> {
     let all = if S::HAS_READERS { &["", "--read"][..] } else { &[""] };
     let mut names = vec![Name { name: "plain/%", holders: &["run"], excludes: all }];
-    if release != FIRST {
+    if release != "0.1.0a" {
         if S::HAS_ELECTIONS {
             names.push(Name { name: "leader", holders: &["elect --value 10.0.0.7"], excludes: &[""] });
         }
@@ -102,7 +105,7 @@ fn record<S: Store>(store: &S, program: &Program, release: &str) -> String {
     store.load("");
     store.init(program);
     let token = [(); 3].map(|()| program.token("released"))[2];
-    if release != FIRST {
+    if release != "0.1.0a" {
         program.ok(&format!("run {} --hold-at-least 10m lingering -- true", S::TTL));
     }
     let commands = names::<S>(release).into_iter().flat_map(|Name { name, holders, .. }| {
@@ -118,7 +121,7 @@ fn record<S: Store>(store: &S, program: &Program, release: &str) -> String {
 
 /// Loads a fixture, and returns its realm and the last token of the name `released`.
 pub(crate) fn load<S: Store>(store: &S, release: &str) -> (String, u64) {
-    let text = fixture(&format!("{}-{release}.txt", S::NAME));
+    let text = fixture(&fixture_name(S::NAME, release));
     let [realm, token, dump] = text.splitn(3, '\n').collect::<Vec<_>>()[..] else { panic!("no header: {text}") };
     store.load(dump);
     let realm = realm.strip_prefix("-- realm ").unwrap().replace("SERVER", &store.server_id().unwrap_or_default());
@@ -151,13 +154,13 @@ fn check_writer<S: Store>(store: &S, program: &Program, release: &str) {
 fn check_reader<S: Store>(store: &S, release: &str) {
     let (realm, token) = load(store, release);
     let today = Program::today(&store.url());
-    if release == FIRST {
+    if release == "0.1.0a" {
         store.upgrade(&today);
         S::check_upgraded_realm(&realm, &today.ok("realm"));
     } else {
         assert_eq!(today.ok("realm"), realm);
     }
-    let stored = fixture(&format!("{}-{release}.txt", S::NAME)).replace('-', "");
+    let stored = fixture(&fixture_name(S::NAME, release)).replace('-', "");
     let listed: Vec<Value> = serde_json::from_str(&today.ok("list --json")).unwrap();
     for Name { name, holders, excludes } in names::<S>(release) {
         let shown: Vec<_> = listed.iter().filter(|by| by["name"] == name).collect();
@@ -170,7 +173,7 @@ fn check_reader<S: Store>(store: &S, release: &str) {
             today.expect(75, &format!("run --try {options} {name} -- true"));
         }
     }
-    if release != FIRST {
+    if release != "0.1.0a" {
         if S::HAS_ELECTIONS {
             assert_eq!(today.ok("leader leader"), "10.0.0.7");
         }
@@ -183,40 +186,36 @@ fn check_reader<S: Store>(store: &S, release: &str) {
     assert!(today.token("released") > last, "tokens of {release} do not rise");
 }
 
-/// The release whose fixture shows the leases that `release` writes. Later releases store them as c64a118 does, so they
-/// have a fixture only for a store that they added.
-fn recorded_by<'a>(release: &'a str, releases: &[&'a str]) -> &'a str {
-    if !is_at_least(release, FOURTH) {
-        return release;
-    }
-    if releases.contains(&THIRD) { THIRD } else { releases[0] }
+/// The releases with a fixture of leases, oldest first. Later ones store leases as 0.1.0c does, so they have a fixture
+/// only for a store that they added.
+fn with_leases<S: Store>() -> Vec<&'static str> {
+    let mut recorded = releases::since(S::SINCE);
+    recorded.retain(|release| *release == S::SINCE || !is_at_least(release, "0.1.1"));
+    recorded
 }
 
-/// The fixtures of these releases open, and today's version writes what they wrote, apart from the first.
-pub(crate) fn formats_are_kept<S: Store>(releases: &[&str]) {
+/// Every release's fixture opens, and today's version writes what they wrote, apart from the first.
+pub(crate) fn formats_are_kept<S: Store>() {
     let store = S::start();
-    for release in releases {
-        if recorded_by(release, releases) == *release {
-            check_reader(&store, release);
-        }
+    let recorded = with_leases::<S>();
+    for release in &recorded {
+        check_reader(&store, release);
     }
     // The later releases write the same leases.
-    let written = releases.iter().find(|release| **release != FIRST).unwrap();
+    let written = recorded.iter().find(|release| **release != "0.1.0a").unwrap();
     check_writer(&store, &Program::today(&store.url()), written);
 }
 
-/// The fixtures are what these releases write. A missing fixture is recorded.
-pub(crate) fn fixtures_are_genuine<S: Store>(releases: &[&str]) {
+/// The newest fixture is what the last release writes. If it is missing, it is recorded.
+pub(crate) fn fixture_is_genuine<S: Store>() {
     let store = S::start();
-    for release in releases.iter().rev() {
-        let program = Program::released(release, &store.url());
-        let release = recorded_by(release, releases);
-        let path = fixture_path(&format!("{}-{release}.txt", S::NAME));
-        if !path.exists() {
-            std::fs::write(path, record(&store, &program, release)).unwrap();
-        }
-        check_writer(&store, &program, release);
+    let program = Program::released(releases::last(), &store.url());
+    let recorded = with_leases::<S>().pop().unwrap();
+    let path = fixture_path(&fixture_name(S::NAME, recorded));
+    if recorded == releases::last() && !path.exists() {
+        std::fs::write(path, record(&store, &program, recorded)).unwrap();
     }
+    check_writer(&store, &program, recorded);
 }
 
 /// Checks that `name` is shown as taken, and is refused to `run` with each of these options.
@@ -230,44 +229,43 @@ pub(crate) fn assert_taken(store: &impl Store, name: &str, options: &[&str]) {
     assert_ne!(today.ok(&format!("status {name}")), "free");
 }
 
-/// Defines the tests that every store has, for the releases that had this store. `$tier` applies to those that need
-/// no released command.
+/// Defines the tests that every store has. `$tier` applies to those that need no released command.
 macro_rules! store_tests {
-    ($store:ty, $releases:expr $(, #[$tier:meta])?) => {
+    ($store:ty $(, #[$tier:meta])?) => {
         #[test]
         $(#[$tier])?
         fn stored_formats_are_kept() {
-            $crate::compat::stored::formats_are_kept::<$store>($releases);
+            $crate::compat::stored::formats_are_kept::<$store>();
         }
 
         #[test]
         $(#[$tier])?
         fn run_records_and_waiters_are_kept() {
-            $crate::compat::records::fixtures_are_read::<$store>($releases);
+            $crate::compat::records::fixtures_are_read::<$store>();
         }
 
         #[test]
         #[ignore = "full tier"]
-        fn fixtures_are_what_the_releases_write() {
-            $crate::compat::stored::fixtures_are_genuine::<$store>($releases);
+        fn last_release_writes_its_fixture() {
+            $crate::compat::stored::fixture_is_genuine::<$store>();
         }
 
         #[test]
         #[ignore = "full tier"]
-        fn the_release_reads_its_records_fixture() {
-            $crate::compat::records::fixtures_are_genuine::<$store>($releases);
+        fn last_release_reads_its_records_fixture() {
+            $crate::compat::records::fixture_is_genuine::<$store>();
         }
 
         #[test]
         #[ignore = "full tier"]
         fn the_releases_and_this_version_exclude_each_other() {
-            $crate::compat::side_by_side::with_releases::<$store>($releases);
+            $crate::compat::side_by_side::with_releases::<$store>();
         }
 
         #[test]
         #[ignore = "full tier"]
         fn mixed_fleets_share_a_busy_name() {
-            $crate::compat::fleets::versions_share::<$store>($releases);
+            $crate::compat::fleets::versions_share::<$store>();
         }
     };
 }

@@ -5,7 +5,7 @@ use serde_json::json;
 use tokio::runtime::Runtime;
 use zookeeper_client::{Acls, Client, CreateMode, Stat};
 
-use crate::compat::program::{FIFTH, FIRST, FOURTH, Program, SECOND, SEVENTH, SIXTH, THIRD};
+use crate::compat::program::Program;
 use crate::compat::side_by_side::{after_first_release, exclude_each_other};
 use crate::compat::stored::{Store, assert_taken, store_tests};
 use crate::compat::text::pinned;
@@ -33,6 +33,7 @@ impl Zk {
 
 impl Store for Zk {
     const NAME: &str = "zk";
+    const SINCE: &str = "0.1.0a";
     // The TTL is part of the fixtures. A short grace leaves most of it for a slow renewal.
     const TTL: &str = "--ttl 10s --grace 100ms";
 
@@ -84,7 +85,7 @@ impl Store for Zk {
     }
 }
 
-store_tests!(Zk, &[FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH, SEVENTH]);
+store_tests!(Zk);
 
 #[test]
 fn an_unknown_kind_of_node_holds_the_name() {

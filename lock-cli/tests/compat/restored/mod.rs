@@ -1,4 +1,4 @@
-//! Deployments and command lines that worked with 13a0f63, which c64a118 refused or mishandled.
+//! Deployments and command lines that worked with 0.1.0b, which 0.1.0c refused or mishandled.
 
 mod limits;
 mod mysql;

@@ -2,7 +2,7 @@
 
 use super::assert_can_read;
 use crate::compat::mysql::MySql;
-use crate::compat::program::{Program, SECOND, THIRD};
+use crate::compat::program::Program;
 use crate::compat::stored::{Store as _, load};
 
 const JUMP: u64 = 1_000_000_000_000;
@@ -13,9 +13,9 @@ fn as_user(store: &MySql, user: &str, privileges: &str) -> Program {
     Program::today(&store.url().replace("root@", &format!("{user}@")))
 }
 
-/// Loads the tables as 13a0f63 leaves them after `init`, with a floor of zero, or after pruning every row.
+/// Loads the tables as 0.1.0b leaves them after `init`, with a floor of zero, or after pruning every row.
 fn load_empty(store: &MySql, floor: u64) {
-    load(store, SECOND);
+    load(store, "0.1.0b");
     store.query(&format!(
         "delete from leasehold_shares; delete from leasehold; update leasehold_meta set floor = {floor}"
     ));
@@ -52,7 +52,7 @@ fn tokens_rise_after_released_tables_are_emptied_by_hand() {
     // This version has only connected to these, or never seen them.
     let truncate = "set foreign_key_checks = 0; truncate leasehold";
     for (step, loss) in [("list", "delete from leasehold"), ("--version", truncate)] {
-        let (_, before) = load(&store, SECOND);
+        let (_, before) = load(&store, "0.1.0b");
         today.ok(step);
         store.query(loss);
         assert!(today.token("released") > before, "{loss}");
@@ -63,7 +63,7 @@ fn tokens_rise_after_released_tables_are_emptied_by_hand() {
 #[ignore = "full tier"]
 fn pruning_by_a_release_is_not_taken_for_data_loss() {
     let store = MySql::start();
-    let [second, third] = [SECOND, THIRD].map(|release| Program::released(release, &store.url()));
+    let [second, third] = ["0.1.0b", "0.1.0c"].map(|release| Program::released(release, &store.url()));
     let today = Program::today(&store.url());
     for creator in [&second, &third, &today] {
         store.load("");

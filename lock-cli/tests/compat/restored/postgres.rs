@@ -3,7 +3,7 @@
 use lock_testkit::{PgBouncer, PostgresServer, until};
 
 use super::assert_can_read;
-use crate::compat::program::{Program, SECOND, output};
+use crate::compat::program::{Program, output};
 
 const TIMEOUTS: &str = "connect_timeout=30s&response_timeout=30s";
 
@@ -105,7 +105,7 @@ fn row_security_is_accepted_if_it_cannot_hide_rows() {
 fn second_release_sees_the_same_realm_once_it_may_read_the_system_identifier() {
     let (server, owner) = start();
     server.psql("revoke execute on function pg_control_system() from public");
-    let old = Program::released(SECOND, &format!("{}?{TIMEOUTS}", server.url().replace("postgres@", "app@")));
+    let old = Program::released("0.1.0b", &format!("{}?{TIMEOUTS}", server.url().replace("postgres@", "app@")));
     let realm = owner.ok("realm --new");
     assert_ne!(old.ok("realm"), realm);
     server.psql("grant execute on function pg_control_system() to app");
