@@ -1,10 +1,17 @@
-//! What the tests of shares and of jobs have in common.
+//! What several modules have in common.
 
 use std::time::Duration;
 
+use lock_conformance::Random;
 use lock_core::{Locks, MemoryStore};
 
 pub(crate) const SECOND: Duration = Duration::from_secs(1);
+
+/// Runs a test in paused time, with the same jitter in every run.
+pub(crate) fn seeded<T>(test: impl Future<Output = T>) -> T {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
+    Random::new(0).supply(|| runtime.block_on(test))
+}
 
 /// The handles of two processes on each kind of memory store: queued, polled and session-based.
 pub(crate) fn pairs() -> Vec<(Locks, Locks)> {

@@ -2,7 +2,7 @@
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::command::sandbox::{Running, Sandbox, is_running, until};
+use crate::command::sandbox::{Running, SHORT_TTL, Sandbox, is_running, until};
 
 /// Repeatedly appends the time to a file, and ignores SIGTERM and SIGHUP.
 const TICK: &str =
@@ -116,7 +116,7 @@ fn nested_run_enforces_the_outer_deadline_itself() {
     std::fs::write(sandbox.path("tick"), TICK).unwrap();
     let script = "echo $PPID > watchdog
         \"$LEASEHOLD\" run -q --ttl 1h inner -- sh tick inner 2> log; echo $? > status; exec sleep 600";
-    let holder = sandbox.run(&["--ttl", "3s", "demo"], script);
+    let holder = sandbox.run(&["--ttl", SHORT_TTL, "demo"], script);
     sandbox.line("inner");
     let waiter = sandbox.run(&["--ttl", "1h", "demo"], NEXT);
     holder.signal(Signal::STOP);
@@ -151,9 +151,10 @@ fn detached_nested_run_outlives_the_outer_run() {
     let sandbox = Sandbox::new();
     let script = "setsid \"$LEASEHOLD\" run --ttl 1h inner -- sh -c 'echo > held; while ! test -e go; do sleep 0.02; done; echo > left' >/dev/null 2>&1 &
         while ! test -e held; do sleep 0.01; done";
-    assert_eq!(sandbox.run(&["--ttl", "3s", "demo"], script).end().code, Some(0));
+    assert_eq!(sandbox.run(&["--ttl", SHORT_TTL, "demo"], script).end().code, Some(0));
     let ended = crate::command::sandbox::now();
-    until("more than a TTL", || (crate::command::sandbox::now() > ended + 3.2).then_some(()));
+    let ttl = humantime::parse_duration(SHORT_TTL).unwrap().as_secs_f64();
+    until("more than a TTL", || (crate::command::sandbox::now() > ended + ttl + 0.2).then_some(()));
     let held = sandbox.exec(&["status", "inner", "--json"]).json();
     assert_eq!(held["held"], true);
     std::fs::write(sandbox.path("go"), "").unwrap();

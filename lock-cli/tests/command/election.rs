@@ -5,7 +5,7 @@ use std::process::{ChildStdout, Stdio};
 
 use rustix::process::Signal;
 
-use crate::command::sandbox::{Running, Sandbox, WAIT_TIMEOUT, is_running, until};
+use crate::command::sandbox::{Running, SHORT_TTL, Sandbox, WAIT_TIMEOUT, is_running, until};
 
 /// Starts a candidate that publishes `value`, and appends a line to the file `value` each time it is elected.
 fn candidate(sandbox: &Sandbox, value: &str, ttl: &str, script: &str) -> Running {
@@ -124,16 +124,18 @@ fn candidate_waits_for_a_plain_lock_until_sigterm() {
 #[test]
 fn candidate_survives_a_store_outage() {
     let sandbox = Sandbox::initialized();
-    let holder = sandbox.run(&["--ttl", "4s", "scheduler"], "echo > held; exec sleep 600");
+    let holder = sandbox.run(&["--ttl", SHORT_TTL, "scheduler"], "echo > held; exec sleep 600");
     sandbox.line("held");
     let log = std::fs::File::create(sandbox.path("log")).unwrap();
-    let mut candidate = sandbox.leasehold(&["elect", "--ttl", "1s", "scheduler", "--", "echo", "elected"]);
+    let mut candidate = sandbox.leasehold(&["elect", "--ttl", SHORT_TTL, "scheduler", "--", "echo", "elected"]);
     let candidate = Running::spawn_with_stderr(&mut candidate, log.into());
     sandbox.line("log");
     // Block all writes, so that nobody can be elected after the holder dies.
     let blocker = sandbox.block_store();
     holder.signal(Signal::KILL);
     until("the outage notice", || sandbox.read("log").contains("waiting for the store: ").then_some(()));
+    // The outage lasts longer than the candidate's TTL.
+    std::thread::sleep(humantime::parse_duration(SHORT_TTL).unwrap());
     drop(blocker);
     assert_eq!(candidate.end().out, "elected\n");
 }

@@ -3,7 +3,7 @@
 
 use rustix::process::Signal;
 
-use crate::command::sandbox::{Running, Sandbox, is_running, now, state, until};
+use crate::command::sandbox::{Running, SHORT_TTL, Sandbox, is_running, now, state, until};
 
 /// The command and its child repeatedly append the time to `old` and `grand`. Both ignore SIGTERM.
 const STUBBORN: &str = "trap '' TERM
@@ -108,7 +108,7 @@ fn full_disk_is_reported_as_the_cause_of_a_loss() {
 fn command_gets_sigterm_before_sigkill() {
     let sandbox = Sandbox::new();
     let script = "trap 'echo trapped > trapped; exit 5' TERM; echo $$ > pid; while :; do sleep 0.02; done";
-    let holder = sandbox.run(&["--ttl", "3s", "demo"], script);
+    let holder = sandbox.run(&["--ttl", SHORT_TTL, "demo"], script);
     sandbox.line("pid");
     holder.signal(Signal::STOP);
     assert_eq!(sandbox.line("trapped"), "trapped");

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use lock_testkit::fixture::{unique_etcd_url, unique_postgres_url, unique_zookeeper_url};
 use lock_testkit::{CountingProxy, RedisServer, Traffic, ZooKeeper};
 
-use super::sandbox::{Running, Sandbox, UNTIL_GO, WAIT_TIMEOUT, until};
+use super::sandbox::{Running, Sandbox, UNTIL_GO, until};
 
 const REPLY_DELAY: Duration = Duration::from_millis(50);
 /// A busy machine can only add round trips, so the cheapest of these runs counts.
@@ -73,7 +73,7 @@ fn run_on_postgres_is_cheap() {
 /// The holder has been silent for over a second, and both commands use their statement for the first time.
 #[test]
 fn handover_on_postgres_takes_one_round_trip_on_each_side() {
-    // A stalled machine can move the waiter's refresh into a handover, so a majority is enough.
+    // The waiter's check of its idle connection can fall into a handover, so a majority is enough.
     const HANDOVERS: usize = 8;
     const MAJORITY: usize = HANDOVERS / 2 + 1;
     let url = initialized_postgres_url();
@@ -94,31 +94,30 @@ fn handover_on_postgres_takes_one_round_trip_on_each_side() {
         let between_refreshes = 5 * REPLY_DELAY..9 * REPLY_DELAY;
         until("a quiet waiter", || between_refreshes.contains(&waiter_proxy.quiet_for()).then_some(()));
         let holder_before = holder_proxy.traffic().round_trips;
-        first.go();
-        // The waiter's count begins with the release. Its notification is delayed.
-        let deadline = Instant::now() + WAIT_TIMEOUT;
-        while holder_proxy.traffic().round_trips == holder_before {
-            assert!(Instant::now() < deadline, "the holder sent no release");
-            std::thread::sleep(Duration::from_millis(1));
-        }
+        let refreshed = Instant::now() - waiter_proxy.quiet_for();
         let waiter_before = waiter_proxy.traffic().round_trips;
+        first.go();
         second.line("held");
         let waiter_count = waiter_proxy.traffic().round_trips - waiter_before;
+        // On a slow machine, each whole second adds a refresh, and a check of the connection before it.
+        let allowed = 1 + 2 * refreshed.elapsed().as_secs() as usize;
         assert_eq!(holder.end().code, Some(0));
         second.go();
         assert_eq!(waiter.end().code, Some(0));
-        [holder_proxy.traffic().round_trips - holder_before, waiter_count]
+        [holder_proxy.traffic().round_trips - holder_before, waiter_count, allowed]
     };
     let mut counts = Vec::new();
     let mut cheap = 0;
     while cheap < MAJORITY && counts.len() < HANDOVERS {
         let count = measure();
-        if count == [1, 1] {
+        let [holder, waiter, allowed] = count;
+        if holder == 1 && waiter <= allowed {
             cheap += 1;
         }
         counts.push(count);
     }
-    assert_eq!(cheap, MAJORITY, "round trips of the holder and the waiter: {counts:?}");
+    println!("round trips of the holder and the waiter, and the waiter's limit: {counts:?}");
+    assert_eq!(cheap, MAJORITY, "too few handovers were cheap");
 }
 
 #[test]

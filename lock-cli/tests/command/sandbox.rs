@@ -8,6 +8,9 @@ pub(crate) use lock_testkit::{WAIT_TIMEOUT, until};
 /// A script that ends after [`Sandbox::go`].
 pub(crate) const UNTIL_GO: &str = "while ! test -e go; do sleep 0.02; done";
 
+/// For a lease whose end a test waits for. Its command survives a stall of five seconds, and gets three to stop.
+pub(crate) const SHORT_TTL: &str = "12s";
+
 /// A temporary directory with a dedicated store.
 pub(crate) struct Sandbox {
     directory: tempfile::TempDir,

@@ -2,7 +2,7 @@
 
 use rustix::process::Signal;
 
-use crate::command::sandbox::{Sandbox, UNTIL_GO, is_ignored, is_running, state, until};
+use crate::command::sandbox::{SHORT_TTL, Sandbox, UNTIL_GO, is_ignored, is_running, state, until};
 
 #[test]
 fn signals_reach_the_command() {
@@ -158,7 +158,7 @@ fn lock_is_kept_until_signalled_processes_exit() {
 #[test]
 fn draining_processes_do_not_outlive_the_lease() {
     let sandbox = Sandbox::new();
-    let running = sandbox.run(&["--ttl", "3s", "demo"], START_SCRIPT);
+    let running = sandbox.run(&["--ttl", SHORT_TTL, "demo"], START_SCRIPT);
     let script = sandbox.line("script").parse().unwrap();
     running.signal(Signal::TERM);
     until("the end of the script", || (!is_running(script)).then_some(()));

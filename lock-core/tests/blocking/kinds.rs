@@ -4,7 +4,7 @@ use std::thread;
 
 use lock_core::{ErrorKind, Space};
 
-use crate::blocking::{TTL, locks};
+use crate::blocking::{RENEWED_TTL, TTL, locks};
 
 #[test]
 fn readers_share_and_writers_exclude() {
@@ -44,7 +44,7 @@ fn semaphores_and_lock_sets_work() {
 #[test]
 fn observed_leader_reruns_its_work_after_a_loss() {
     let locks = locks();
-    let election = locks.election("scheduler").ttl(TTL);
+    let election = locks.election("scheduler").ttl(RENEWED_TTL);
     let mut leaders = election.observe().unwrap();
     assert_eq!(leaders.next(), Some(None), "nobody leads yet");
     let mut terms = 0;

@@ -10,8 +10,10 @@ use std::time::Duration;
 use lock_core::blocking::Locks;
 use lock_core::{MemoryStore, Space};
 
-/// Long enough for a busy machine, and short enough to wait for several TTLs.
+/// Short enough to wait for its end.
 const TTL: Duration = Duration::from_secs(3);
+/// For a lease whose renewals a test waits for. It survives a stall of ten seconds.
+const RENEWED_TTL: Duration = Duration::from_secs(16);
 /// The limit for waits that should succeed.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 

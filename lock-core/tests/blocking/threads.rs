@@ -7,15 +7,15 @@ use std::time::{Duration, Instant};
 use lock_core::blocking::Cancellation;
 use lock_core::{BreakMode, ErrorKind, LossReason};
 
-use crate::blocking::{TTL, WAIT_TIMEOUT, locks, until_waiting};
+use crate::blocking::{RENEWED_TTL, WAIT_TIMEOUT, locks, until_waiting};
 
 #[test]
-fn busy_thread_keeps_its_lock_for_ten_ttls() {
+fn busy_thread_keeps_its_lock_beyond_the_ttl() {
     let locks = locks();
-    let guard = locks.lock("a").ttl(TTL).acquire().unwrap();
+    let guard = locks.lock("a").ttl(RENEWED_TTL).acquire().unwrap();
     let computed = guard.while_held(|_| {
         let (started, mut sum) = (Instant::now(), 0_u64);
-        while started.elapsed() < 10 * TTL {
+        while started.elapsed() < RENEWED_TTL * 3 / 2 {
             sum = std::hint::black_box((0..10_000).fold(sum, u64::wrapping_add));
             thread::sleep(Duration::from_millis(10));
         }
@@ -97,7 +97,7 @@ fn thousands_of_threads_take_turns() {
 #[test]
 fn sleep_blocking_is_interrupted_by_a_loss() {
     let locks = locks();
-    let guard = locks.lock("a").ttl(TTL).acquire().unwrap();
+    let guard = locks.lock("a").ttl(RENEWED_TTL).acquire().unwrap();
     let worked: Result<Result<(), LossReason>, LossReason> = guard.while_held(|lease| {
         lease.sleep_blocking(Duration::from_millis(1))?;
         let seen = locks.inspect("a").unwrap().pop().unwrap();

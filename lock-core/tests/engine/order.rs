@@ -13,6 +13,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::engine::watched::{ROUND_TRIP, SECOND, Watched};
+use crate::fixture::seeded;
 
 const MILLISECOND: Duration = Duration::from_millis(1);
 const PERMITS: u32 = 3;
@@ -124,81 +125,89 @@ async fn grants_of_tokio(callers: &[Caller]) -> Vec<(Duration, usize)> {
     .await
 }
 
-#[tokio::test(start_paused = true)]
-async fn grants_match_those_of_tokio() {
-    for seed in 0..60 {
-        let callers = draw_callers(&mut Random::new(seed));
-        let expected = grants_of_tokio(&callers).await;
-        for (number, store) in queued_stores().into_iter().enumerate() {
-            let locks = store.locks();
-            let ours = |caller: Caller| acquire(locks.clone(), caller.kind, caller.ttl, caller.wait_limit).boxed();
-            assert_eq!(grants(&callers, ours).await, expected, "seed {seed}, store {number}");
+#[test]
+fn grants_match_those_of_tokio() {
+    seeded(async {
+        for seed in 0..60 {
+            let callers = draw_callers(&mut Random::new(seed));
+            let expected = grants_of_tokio(&callers).await;
+            for (number, store) in queued_stores().into_iter().enumerate() {
+                let locks = store.locks();
+                let ours = |caller: Caller| acquire(locks.clone(), caller.kind, caller.ttl, caller.wait_limit).boxed();
+                assert_eq!(grants(&callers, ours).await, expected, "seed {seed}, store {number}");
+            }
         }
-    }
+    });
 }
 
-#[tokio::test(start_paused = true)]
-async fn equal_callers_keep_their_order_when_requests_overtake_each_other_or_fail() {
-    for kind in [Kind::Lock, Kind::Write, Kind::Permit] {
-        for store in queued_stores().into_iter().chain([Watched::polled(MemoryStore::new())]) {
-            let delays = (1..10).rev().map(|millis| Disturbance::Delay(millis * MILLISECOND));
-            store.script(Call::Request, [Disturbance::Fail].into_iter().chain(delays));
-            let locks = store.locks();
-            let served = Mutex::new(Vec::new());
-            let call = async |number: usize| {
-                let _guard = acquire(locks.clone(), kind, 30 * SECOND, 60 * SECOND).await;
-                served.lock().unwrap().push(number);
-                sleep(SECOND).await;
-            };
-            futures_util::future::join_all((0..10).map(call)).await;
-            assert_eq!(*served.lock().unwrap(), Vec::from_iter(0..10), "{kind:?}");
+#[test]
+fn equal_callers_keep_their_order_when_requests_overtake_each_other_or_fail() {
+    seeded(async {
+        for kind in [Kind::Lock, Kind::Write, Kind::Permit] {
+            for store in queued_stores().into_iter().chain([Watched::polled(MemoryStore::new())]) {
+                let delays = (1..10).rev().map(|millis| Disturbance::Delay(millis * MILLISECOND));
+                store.script(Call::Request, [Disturbance::Fail].into_iter().chain(delays));
+                let locks = store.locks();
+                let served = Mutex::new(Vec::new());
+                let call = async |number: usize| {
+                    let _guard = acquire(locks.clone(), kind, 30 * SECOND, 60 * SECOND).await;
+                    served.lock().unwrap().push(number);
+                    sleep(SECOND).await;
+                };
+                futures_util::future::join_all((0..10).map(call)).await;
+                assert_eq!(*served.lock().unwrap(), Vec::from_iter(0..10), "{kind:?}");
+            }
         }
-    }
+    });
 }
 
-#[tokio::test(start_paused = true)]
-async fn workers_that_retry_all_get_turns() {
-    for workers_by_handle in [&[8][..], &[7, 1], &[3, 3, 1, 1]] {
-        let store = leased_entries();
-        store.always(Call::Request, Disturbance::DelayBoth(MILLISECOND));
-        store.always(Call::Release, Disturbance::DelayBoth(MILLISECOND));
-        let end = Instant::now() + 600 * SECOND;
-        let mut workers = JoinSet::new();
-        for locks in workers_by_handle.iter().flat_map(|&count| vec![store.locks(); count]) {
-            let mut random = Random::new(workers.len() as u64);
-            workers.spawn(async move {
-                let mut turns = 0;
-                sleep(random.duration_below(SECOND)).await;
-                while Instant::now() < end {
-                    let work = SECOND * 3 / 4 + random.duration_below(SECOND / 2);
-                    if locks.lock("a").wait(5 * SECOND).run_owned(|_| sleep(work)).await.is_ok() {
-                        turns += 1;
+#[test]
+fn workers_that_retry_all_get_turns() {
+    seeded(async {
+        for workers_by_handle in [&[8][..], &[7, 1], &[3, 3, 1, 1]] {
+            let store = leased_entries();
+            store.always(Call::Request, Disturbance::DelayBoth(MILLISECOND));
+            store.always(Call::Release, Disturbance::DelayBoth(MILLISECOND));
+            let end = Instant::now() + 600 * SECOND;
+            let mut workers = JoinSet::new();
+            for locks in workers_by_handle.iter().flat_map(|&count| vec![store.locks(); count]) {
+                let mut random = Random::new(workers.len() as u64);
+                workers.spawn(async move {
+                    let mut turns = 0;
+                    sleep(random.duration_below(SECOND)).await;
+                    while Instant::now() < end {
+                        let work = SECOND * 3 / 4 + random.duration_below(SECOND / 2);
+                        if locks.lock("a").wait(5 * SECOND).run_owned(|_| sleep(work)).await.is_ok() {
+                            turns += 1;
+                        }
                     }
-                }
-                turns
-            });
+                    turns
+                });
+            }
+            let turns = workers.join_all().await;
+            assert!(turns.iter().all(|&count| count >= 50), "{workers_by_handle:?}: {turns:?} of about 75 each");
         }
-        let turns = workers.join_all().await;
-        assert!(turns.iter().all(|&count| count >= 50), "{workers_by_handle:?}: {turns:?} of about 75 each");
-    }
+    });
 }
 
-#[tokio::test(start_paused = true)]
-async fn cancelled_waiter_does_not_let_its_handle_overtake_another() {
-    for store in queued_stores() {
-        let here = store.locks();
-        let holder = store.locks().lock("a").acquire().await.unwrap();
-        let mut waiters = Vec::new();
-        for locks in [&here, &store.locks(), &here] {
-            waiters.push(tokio::spawn(locks.lock("a").acquire()));
+#[test]
+fn cancelled_waiter_does_not_let_its_handle_overtake_another() {
+    seeded(async {
+        for store in queued_stores() {
+            let here = store.locks();
+            let holder = store.locks().lock("a").acquire().await.unwrap();
+            let mut waiters = Vec::new();
+            for locks in [&here, &store.locks(), &here] {
+                waiters.push(tokio::spawn(locks.lock("a").acquire()));
+                sleep(SECOND).await;
+            }
+            waiters[0].abort();
             sleep(SECOND).await;
+            holder.release().await.unwrap();
+            sleep(SECOND).await;
+            assert!(waiters[1].is_finished() && !waiters[2].is_finished());
         }
-        waiters[0].abort();
-        sleep(SECOND).await;
-        holder.release().await.unwrap();
-        sleep(SECOND).await;
-        assert!(waiters[1].is_finished() && !waiters[2].is_finished());
-    }
+    });
 }
 
 #[tokio::test(start_paused = true)]
@@ -213,7 +222,7 @@ async fn waiter_that_is_not_polled_does_not_block_free_permits() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn lost_reply_keeps_no_later_caller_from_a_free_permit() {
+async fn lost_reply_delays_a_later_caller_by_at_most_one_call_timeout() {
     let store = Watched::remote();
     let semaphore = store.locks().semaphore("a", PERMITS);
     store.script(Call::Request, [Disturbance::LoseReply]);

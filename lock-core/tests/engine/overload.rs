@@ -13,6 +13,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::engine::watched::{SECOND, Watched};
+use crate::fixture::seeded;
 
 const LATENCY: Duration = Duration::from_millis(5);
 const WORK: Duration = Duration::from_millis(10);
@@ -199,47 +200,60 @@ async fn assert_half_of_the_rate(loads: impl IntoIterator<Item = Load>) {
     assert!(collapsed.is_empty(), "{collapsed:#?}");
 }
 
-#[tokio::test(start_paused = true)]
-async fn lock_keeps_its_rate_with_every_wait_style() {
-    let stores = [Store::Queued, Store::Sessions, Store::LeasedEntries, Store::Polled, Store::Quorum, Store::Moving];
-    assert_half_of_the_rate(stores.map(|store| Load::heavy(store, Workload::Lock))).await;
+#[test]
+fn lock_keeps_its_rate_with_every_wait_style() {
+    seeded(async {
+        let stores =
+            [Store::Queued, Store::Sessions, Store::LeasedEntries, Store::Polled, Store::Quorum, Store::Moving];
+        assert_half_of_the_rate(stores.map(|store| Load::heavy(store, Workload::Lock))).await;
+    });
 }
 
 const PRIMITIVES: [Workload; 5] =
     [Workload::ReadersAndWriters, Workload::Permits, Workload::AllOf, Workload::AnyOf, Workload::Election];
 
-#[tokio::test(start_paused = true)]
-async fn every_primitive_keeps_its_rate() {
-    assert_half_of_the_rate(PRIMITIVES.map(|workload| Load::heavy(Store::LeasedEntries, workload))).await;
+#[test]
+fn every_primitive_keeps_its_rate() {
+    seeded(async {
+        assert_half_of_the_rate(PRIMITIVES.map(|workload| Load::heavy(Store::LeasedEntries, workload))).await;
+    });
 }
 
-#[tokio::test(start_paused = true)]
+#[test]
 #[ignore = "full tier"]
-async fn every_primitive_keeps_its_rate_with_the_other_wait_styles() {
-    for store in [Store::Queued, Store::Sessions, Store::Polled, Store::Moving] {
-        assert_half_of_the_rate(PRIMITIVES.map(|workload| Load::heavy(store, workload))).await;
-    }
+fn every_primitive_keeps_its_rate_with_the_other_wait_styles() {
+    seeded(async {
+        for store in [Store::Queued, Store::Sessions, Store::Polled, Store::Moving] {
+            assert_half_of_the_rate(PRIMITIVES.map(|workload| Load::heavy(store, workload))).await;
+        }
+    });
 }
 
-#[tokio::test(start_paused = true)]
-async fn callers_with_different_options_keep_the_rate() {
-    let workloads = [Workload::DistinctTtls, Workload::OwnHolders];
-    assert_half_of_the_rate(workloads.map(|workload| Load::heavy(Store::LeasedEntries, workload))).await;
+#[test]
+fn callers_with_different_options_keep_the_rate() {
+    seeded(async {
+        let workloads = [Workload::DistinctTtls, Workload::OwnHolders];
+        assert_half_of_the_rate(workloads.map(|workload| Load::heavy(Store::LeasedEntries, workload))).await;
+    });
 }
 
-#[tokio::test(start_paused = true)]
-async fn rate_holds_for_one_handle_and_for_many() {
-    let load = Load::heavy(Store::Queued, Workload::Lock);
-    assert_half_of_the_rate([1, 50].map(|handles| Load { handles, ..load })).await;
+#[test]
+fn rate_holds_for_one_handle_and_for_many() {
+    seeded(async {
+        let load = Load::heavy(Store::Queued, Workload::Lock);
+        assert_half_of_the_rate([1, 50].map(|handles| Load { handles, ..load })).await;
+    });
 }
 
-#[tokio::test(start_paused = true)]
-async fn rate_holds_when_callers_are_served_just_before_their_timeout() {
-    for workload in [Workload::Lock, Workload::AllOf] {
-        let load = Load { handles: 1, ..Load::heavy(Store::Queued, workload) };
-        let loads = [4, 8, 12].map(|millis| Load { between_arrivals: Duration::from_millis(millis), ..load });
-        assert_half_of_the_rate(loads).await;
-    }
+#[test]
+fn rate_holds_when_callers_are_served_just_before_their_timeout() {
+    seeded(async {
+        for workload in [Workload::Lock, Workload::AllOf] {
+            let load = Load { handles: 1, ..Load::heavy(Store::Queued, workload) };
+            let loads = [4, 8, 12].map(|millis| Load { between_arrivals: Duration::from_millis(millis), ..load });
+            assert_half_of_the_rate(loads).await;
+        }
+    });
 }
 
 /// Starts callers with a timeout, far more than the lock can serve, until the task is dropped.
@@ -251,40 +265,44 @@ async fn overload(locks: Locks) {
     }
 }
 
-#[tokio::test(start_paused = true)]
-async fn patient_waiters_are_served_during_an_overload() {
-    for store in [Store::Queued, Store::LeasedEntries, Store::Polled] {
-        let handles = open(store, 2).await;
-        let load = tokio::spawn(overload(handles[0].clone()));
-        sleep(SECOND).await;
-        for locks in &handles {
-            // A second caller arrives at once, so that the first is not the newest.
-            let lock = locks.lock("a").wait(10 * PATIENCE);
-            let (first, second) = tokio::join!(lock.run(async |_| ()), lock.run(async |_| ()));
-            assert!(first.is_ok() && second.is_ok(), "{store:?}: {first:?}, {second:?}");
+#[test]
+fn patient_waiters_are_served_during_an_overload() {
+    seeded(async {
+        for store in [Store::Queued, Store::LeasedEntries, Store::Polled] {
+            let handles = open(store, 2).await;
+            let load = tokio::spawn(overload(handles[0].clone()));
+            sleep(SECOND).await;
+            for locks in &handles {
+                // A second caller arrives at once, so that the first is not the newest.
+                let lock = locks.lock("a").wait(10 * PATIENCE);
+                let (first, second) = tokio::join!(lock.run(async |_| ()), lock.run(async |_| ()));
+                assert!(first.is_ok() && second.is_ok(), "{store:?}: {first:?}, {second:?}");
+            }
+            load.abort();
         }
-        load.abort();
-    }
+    });
 }
 
-#[tokio::test(start_paused = true)]
-async fn waiters_that_are_cancelled_together_do_not_change_the_order() {
-    let locks = open(Store::Queued, 1).await.remove(0);
-    let holder = locks.lock("a").acquire().await.unwrap();
-    let served = Arc::new(Mutex::new(Vec::new()));
-    let mut waiters = Vec::new();
-    for number in 0..20 {
-        let served = served.clone();
-        let work = move |_| async move { served.lock().unwrap().push(number) };
-        waiters.push(tokio::spawn(locks.lock("a").run_owned(work)));
-        sleep(WORK).await;
-    }
-    waiters.drain(..10).for_each(|waiter| waiter.abort());
-    holder.release().await.unwrap();
-    for waiter in waiters {
-        waiter.await.unwrap().unwrap();
-    }
-    assert_eq!(*served.lock().unwrap(), (10..20).collect::<Vec<_>>());
+#[test]
+fn waiters_that_are_cancelled_together_do_not_change_the_order() {
+    seeded(async {
+        let locks = open(Store::Queued, 1).await.remove(0);
+        let holder = locks.lock("a").acquire().await.unwrap();
+        let served = Arc::new(Mutex::new(Vec::new()));
+        let mut waiters = Vec::new();
+        for number in 0..20 {
+            let served = served.clone();
+            let work = move |_| async move { served.lock().unwrap().push(number) };
+            waiters.push(tokio::spawn(locks.lock("a").run_owned(work)));
+            sleep(WORK).await;
+        }
+        waiters.drain(..10).for_each(|waiter| waiter.abort());
+        holder.release().await.unwrap();
+        for waiter in waiters {
+            waiter.await.unwrap().unwrap();
+        }
+        assert_eq!(*served.lock().unwrap(), (10..20).collect::<Vec<_>>());
+    });
 }
 
 /// Returns a waiter whose granted request will be answered after two seconds.

@@ -14,8 +14,23 @@ use tokio::runtime::{Builder, Runtime};
 
 use crate::engine::watched::SECOND;
 
-/// Long enough for a busy machine, and short enough to wait for several TTLs.
-const TTL: Duration = Duration::from_secs(3);
+/// A renewal is due after a third of it, so a lease survives a stall of ten seconds.
+const TTL: Duration = Duration::from_secs(16);
+
+/// Blocks this thread until the lease has been renewed twice. Fails if it expires instead.
+fn wait_for_renewals(guard: &LockGuard) {
+    let mut renewals = 0;
+    let mut before = guard.remaining();
+    while renewals < 2 {
+        std::thread::sleep(SECOND / 20);
+        assert!(guard.is_valid(), "{:?} after {renewals} renewals", guard.check());
+        let remaining = guard.remaining();
+        if remaining > before {
+            renewals += 1;
+        }
+        before = remaining;
+    }
+}
 
 fn runtime() -> Runtime {
     Builder::new_current_thread().enable_all().build().unwrap()
@@ -59,8 +74,7 @@ fn check_second_runtime(keep: impl FnOnce(Runtime) -> Option<Runtime>) {
     let guard = living.block_on(locks.lock("held").ttl(TTL).acquire()).unwrap();
     let _idle = keep(first);
     living.block_on(async {
-        tokio::time::sleep(4 * TTL).await;
-        assert!(guard.is_valid());
+        wait_for_renewals(&guard);
         drop(guard);
         assert!(is_free(&locks, "held").await);
         drop(locks.lock("dropped").acquire().await.unwrap());
@@ -83,8 +97,7 @@ fn guard_is_renewed_while_its_runtime_is_idle() {
     let locks = Locks::new(MemoryStore::new());
     let runtime = runtime();
     let guard = runtime.block_on(locks.lock("a").ttl(TTL).acquire()).unwrap();
-    std::thread::sleep(4 * TTL);
-    assert!(guard.is_valid());
+    wait_for_renewals(&guard);
     runtime.block_on(guard.release()).unwrap();
     runtime.block_on(locks.close());
 }
@@ -93,8 +106,7 @@ fn guard_is_renewed_while_its_runtime_is_idle() {
 fn guard_is_renewed_and_released_after_runtime_shutdown() {
     let locks = Locks::new(MemoryStore::new());
     let guard = runtime().block_on(locks.lock("a").ttl(TTL).acquire()).unwrap();
-    std::thread::sleep(4 * TTL);
-    assert!(guard.is_valid());
+    wait_for_renewals(&guard);
     drop(guard);
     assert!(runtime().block_on(is_free(&locks, "a")));
 }
@@ -121,7 +133,7 @@ fn everything_works_without_a_runtime() {
     wait_for(guard.renew()).unwrap();
     assert_eq!(wait_for(locks.inspect("a")).unwrap().pop().unwrap().holder, Some(guard.holder()));
     assert_eq!(wait_for(locks.list(None, 9)).unwrap().len(), 1);
-    wait_for(guard.while_held(async { std::thread::sleep(3 * TTL) })).unwrap();
+    wait_for(guard.while_held(async { wait_for_renewals(&guard) })).unwrap();
     let seen = wait_for(locks.inspect("a")).unwrap().pop().unwrap();
     let late = wait_for(locks.lock("a").wait(Duration::from_millis(10)).acquire()).unwrap_err();
     assert_eq!(late.kind(), ErrorKind::Contended);
@@ -141,7 +153,7 @@ fn runtime_without_timers_works() {
         let guard = locks.lock("a").ttl(TTL).acquire().await.unwrap();
         let late = locks.lock("a").wait(Duration::from_millis(10)).acquire().await.unwrap_err();
         assert_eq!(late.kind(), ErrorKind::Contended);
-        guard.while_held(async { std::thread::sleep(3 * TTL) }).await.unwrap();
+        guard.while_held(async { wait_for_renewals(&guard) }).await.unwrap();
         guard.release().await.unwrap();
         locks.close().await;
     });

@@ -6,6 +6,7 @@ use lock_conformance::faults::{Call, Disturbance};
 use lock_core::*;
 use tokio::time::{sleep, timeout};
 
+use crate::fixture::seeded;
 use crate::quorum::{ALL, Fixture, SECOND, granted, job};
 
 #[tokio::test(start_paused = true)]
@@ -28,32 +29,35 @@ async fn readers_exclude_a_writer_with_a_minority_down() {
     assert!(there.rw_lock("job").try_read().await.unwrap().is_none());
 }
 
-#[tokio::test(start_paused = true)]
-async fn overlapping_readers_do_not_starve_a_writer() {
-    let stores: Vec<_> = (0..3).map(|_| MemoryStore::new().without_queue()).collect();
-    let open = || async {
-        let members = stores.iter().map(|store| std::sync::Arc::new(store.clone()) as std::sync::Arc<dyn LockStore>);
-        Locks::new(Quorum::open(members).await.unwrap())
-    };
-    let (here, there) = (open().await, open().await);
-    let readers: Vec<_> = (0..4)
-        .map(|number| {
-            let accounts = there.rw_lock("accounts").ttl(5 * SECOND);
-            tokio::spawn(async move {
-                sleep(SECOND / 4 * number).await;
-                loop {
-                    let reader = accounts.read().await.unwrap();
-                    sleep(SECOND).await;
-                    reader.release().await.unwrap();
-                }
+#[test]
+fn overlapping_readers_do_not_starve_a_writer() {
+    seeded(async {
+        let stores: Vec<_> = (0..3).map(|_| MemoryStore::new().without_queue()).collect();
+        let open = || async {
+            let members =
+                stores.iter().map(|store| std::sync::Arc::new(store.clone()) as std::sync::Arc<dyn LockStore>);
+            Locks::new(Quorum::open(members).await.unwrap())
+        };
+        let (here, there) = (open().await, open().await);
+        let readers: Vec<_> = (0..4)
+            .map(|number| {
+                let accounts = there.rw_lock("accounts").ttl(5 * SECOND);
+                tokio::spawn(async move {
+                    sleep(SECOND / 4 * number).await;
+                    loop {
+                        let reader = accounts.read().await.unwrap();
+                        sleep(SECOND).await;
+                        reader.release().await.unwrap();
+                    }
+                })
             })
-        })
-        .collect();
-    sleep(3 * SECOND).await;
-    let writing = here.rw_lock("accounts").ttl(5 * SECOND).write();
-    let writer = timeout(10 * SECOND, writing).await.expect("the waiter acquires the lock").unwrap();
-    writer.release().await.unwrap();
-    readers.iter().for_each(|reader| reader.abort());
+            .collect();
+        sleep(3 * SECOND).await;
+        let writing = here.rw_lock("accounts").ttl(5 * SECOND).write();
+        let writer = timeout(10 * SECOND, writing).await.expect("the waiter acquires the lock").unwrap();
+        writer.release().await.unwrap();
+        readers.iter().for_each(|reader| reader.abort());
+    });
 }
 
 #[tokio::test(start_paused = true)]

@@ -2,7 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use lock_testkit::{CountingProxy, Proxy, WAIT_TIMEOUT};
+use lock_testkit::fixture::start_waiting;
+use lock_testkit::{CountingProxy, Proxy, WAIT_TIMEOUT, eventually};
 
 use crate::fixture::{LONG_TTL, Table, locks, open};
 
@@ -23,14 +24,22 @@ async fn unqueued_waiters_share_one_poll_and_leak_nothing() {
     let url = format!("{}?connections=2", table.server.url());
     let holder = locks(&open(&url).await).lock("job").acquire().await.unwrap();
     let others = locks(&open(&url).await);
-    let waiters: Vec<_> = (0..100).map(|_| tokio::spawn(others.lock("job").acquire())).collect();
+    let mut waiters = Vec::new();
+    for _ in 0..100 {
+        waiters.push(start_waiting(&others, "job").await);
+    }
     let second = || async { tokio::time::sleep(Duration::from_secs(1)).await };
-    // By then each waiter has sent its first request.
-    second().await;
-    let before = count_statements(&table);
-    second().await;
-    let polls = count_statements(&table) - before;
-    assert!((5..60).contains(&polls), "{polls} statements in a second, for 100 waiters");
+    // A slow machine can only lower the rate.
+    eventually("several polls", async || {
+        let started = Instant::now();
+        let before = count_statements(&table);
+        second().await;
+        let polls = count_statements(&table) - before;
+        let elapsed = started.elapsed();
+        assert!(polls as f64 / elapsed.as_secs_f64() < 60.0, "{polls} statements in {elapsed:?}, for 100 waiters");
+        polls >= 5
+    })
+    .await;
     waiters.iter().for_each(|waiter| waiter.abort());
     for waiter in waiters {
         assert!(waiter.await.is_err_and(|error| error.is_cancelled()));

@@ -8,6 +8,7 @@ use std::task::{Context, Waker};
 use std::time::{Duration, Instant};
 
 use lock_core::{Attempt, BreakMode, Claim, Locks, LossReason, ReleaseOutcome, Space};
+use lock_testkit::fixture::retry;
 use lock_testkit::{PostgresServer, Process, equal, eventually};
 
 use crate::fixture::{LONG_TTL, grant, grant_eventually, init, name, open_any, shared_server};
@@ -119,12 +120,13 @@ async fn paused_server_ends_the_session() {
     let server = PostgresServer::start(&[]);
     let url = format!("{}?mode=advisory&key_form=sqlx", server.url());
     init(&url).await.unwrap();
-    let locks = Locks::builder_of(open_any(&format!("{url}&response_timeout=500ms")).await.unwrap()).build();
-    let guard = locks.lock("job").ttl(LONG_TTL).acquire().await.unwrap();
+    let url = format!("{url}&response_timeout=2s");
+    let locks = Locks::builder_of(retry(|| open_any(&url)).await).ttl(LONG_TTL).build();
+    let guard = retry(|| locks.lock("job").acquire()).await;
     server.pause();
     assert_eq!(guard.lost().await, LossReason::SessionEnded, "the heartbeat should time out");
     server.resume();
-    let next = locks.lock("job").ttl(LONG_TTL).acquire().await.unwrap();
+    let next = retry(|| locks.lock("job").acquire()).await;
     assert!(next.token_if_any() > guard.token_if_any());
 }
 

@@ -77,17 +77,18 @@ async fn only_the_listener_connects_outside_the_pool() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn held_lock_survives_an_exhausted_pool() {
-    const TTL: Duration = Duration::from_secs(3);
+    const TTL: Duration = Duration::from_secs(10);
     let table = Table::new().await;
     let pool = pool(&table, 4).await;
     let locks = Locks::builder_of(borrow(&table, &pool).await).ttl(TTL).build();
     let guard = locks.lock("job").acquire().await.unwrap();
     let mut queries = tokio::task::JoinSet::new();
-    for _ in 0..16 {
+    // Even on all four connections, they take longer than the TTL.
+    for _ in 0..44 {
         let pool = pool.clone();
         queries.spawn(async move { sqlx::query("select pg_sleep(1)").execute(&pool).await.map(drop) });
     }
-    tokio::time::sleep(TTL * 3 / 2).await;
+    tokio::time::sleep(TTL * 4 / 3).await;
     assert!(guard.is_valid(), "the lease was not renewed while the pool was exhausted");
     locks.lock("another").acquire().await.unwrap().release().await.unwrap();
     guard.release().await.unwrap();

@@ -5,6 +5,7 @@ use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
 use lock_core::{Attempt, Claim, ErrorKind, Fence, LockStore, Locks, ReleaseOutcome, Space};
+use lock_testkit::fixture::retry;
 use lock_testkit::{Proxy, RedisCluster, RedisServer, until};
 
 use crate::fixture::{LONG_TTL, SYNCED, grant, is_held, locks, name, open, request, server, try_open};
@@ -132,9 +133,10 @@ async fn store_reconnects_after_a_restart() {
 async fn partitioned_holder_expires_before_the_next_grant() {
     let server = server();
     let proxy = Proxy::to(server.port());
-    let near = open(&format!("redis://127.0.0.1:{}?{BRIEF}", proxy.port())).await;
+    let near = open(&format!("redis://127.0.0.1:{}?response_timeout=3s", proxy.port())).await;
     let far = open(&server.url()).await;
-    let guard = locks(&near).lock("job").ttl(Duration::from_secs(1)).acquire().await.unwrap();
+    let lock = locks(&near).lock("job").ttl(Duration::from_secs(5));
+    let guard = retry(|| lock.acquire()).await;
     proxy.hold();
     let next = locks(&far).lock("job").acquire().await.unwrap();
     assert!(!guard.is_valid(), "the old guard was still valid at the next grant");

@@ -9,7 +9,7 @@ use lock_testkit::{CountingProxy, RedisServer, WAIT_TIMEOUT};
 use redis::AsyncConnectionConfig;
 use redis::aio::{ConnectionManager, ConnectionManagerConfig, MultiplexedConnection};
 
-use crate::fixture::{locks, open, server};
+use crate::fixture::{LONG_TTL, locks, open, server};
 
 async fn borrow(connection: impl Into<OwnConnection>) -> Arc<RedisStore> {
     Arc::new(RedisStore::from_connection(connection, RedisConfig::default()).await.unwrap())
@@ -45,7 +45,7 @@ async fn store_opens_no_additional_connection() {
     // Either may be first in the queue, so each releases by itself.
     let take_turn = async |lock: lock_core::Lock| lock.acquire().await?.release().await;
     let waiter = tokio::spawn(take_turn(locks.lock("job")));
-    let elsewhere = Locks::builder_of(store.clone()).ttl(Duration::from_secs(2)).build();
+    let elsewhere = Locks::builder_of(store.clone()).ttl(LONG_TTL).build();
     let far = tokio::spawn(take_turn(elsewhere.lock("job")));
     guard.renew().await.unwrap();
     assert_eq!(count_connections(&server), 1);

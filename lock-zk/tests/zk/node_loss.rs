@@ -35,11 +35,11 @@ async fn orphaned_node_is_deleted() {
 #[tokio::test(flavor = "multi_thread")]
 async fn session_survives_deletion_of_its_heartbeat_node() {
     let (zookeeper, name) = (ZooKeeper::start(1), unique_name("own"));
-    let (locks, client) = (locks(zookeeper.endpoints(), secs(4)).await, client(&zookeeper).await);
+    let (locks, client) = (locks(zookeeper.endpoints(), secs(12)).await, client(&zookeeper).await);
     let guard = locks.lock(&name).acquire().await.unwrap();
     let own = client.list_children("/app/%sessions").await.unwrap().remove(0);
     client.delete(&format!("/app/%sessions/{own}"), None).await.unwrap();
-    tokio::time::sleep(secs(5)).await;
+    tokio::time::sleep(secs(13)).await;
     assert!(guard.is_valid(), "{:?}", guard.check());
     guard.release().await.unwrap();
 }

@@ -48,15 +48,15 @@ async fn an_acquire_whose_reply_was_lost_retries_and_keeps_its_entry(store: &str
 per_store!(a_slow_link_costs_no_lock: etcd, zk);
 
 async fn a_slow_link_costs_no_lock(store: &str) {
-    let (delay_millis, ttl_seconds) = if store == "zk" { (20, 4) } else { (40, 10) };
+    const TTL_SECONDS: u64 = 12;
     let servers = Servers::start(store, 1);
-    servers.proxy().delay(Duration::from_millis(delay_millis));
-    let locks = locks(&servers.proxy_url(), ttl_seconds).await;
+    servers.proxy().delay(Duration::from_millis(if store == "zk" { 20 } else { 40 }));
+    let locks = locks(&servers.proxy_url(), TTL_SECONDS).await;
     let guard = locks.lock("job").acquire().await.unwrap();
     for _ in 0..3 {
         guard.renew().await.unwrap();
     }
-    assert_valid_during(&guard, tokio::time::sleep(Duration::from_secs(5))).await;
+    assert_valid_during(&guard, tokio::time::sleep(Duration::from_secs(TTL_SECONDS + 1))).await;
     guard.release().await.unwrap();
 }
 
