@@ -10,14 +10,14 @@ use lock_conformance::Random;
 use tokio::runtime::Runtime;
 
 use crate::batch::{Batch, MIN_SEEDS_FOR_COVERAGE};
-use crate::seeds;
+use crate::seeds::{self, Seeds};
 use crate::simulation::{Outcome, Plan};
 
 /// They must reach every rare path, and take less than a minute of one CPU in a debug build.
 const FIXED_SEEDS: u64 = MIN_SEEDS_FOR_COVERAGE;
 /// The first tier runs only this many of them.
 const FIRST_SEEDS: usize = 200;
-const FULL_TIER_TIME: Duration = Duration::from_secs(600);
+const FULL_TIER_TIME: Duration = Duration::from_secs(300);
 /// One seed in this many is also run twice.
 const REPLAY_INTERVAL: usize = 50;
 /// A seed that takes longer than this in real time is reported, because it may never end.
@@ -28,7 +28,7 @@ type NewRuntime = fn() -> io::Result<Runtime>;
 /// Runs the simulated stores. The caller supplies the paused runtime, because a dependency on tokio's `test-util`
 /// feature would reach the command in a build of the workspace.
 pub fn run_in_paused_time(runtime: NewRuntime) -> ExitCode {
-    let selected = || seeds::selected(FIXED_SEEDS, None).into_iter();
+    let selected = || seeds::selected(Seeds::Fixed(FIXED_SEEDS), None).into_iter();
     let fresh = || {
         let started = Instant::now();
         iter::repeat_with(seeds::fresh).take_while(move |_| started.elapsed() < FULL_TIER_TIME)
@@ -37,7 +37,9 @@ pub fn run_in_paused_time(runtime: NewRuntime) -> ExitCode {
         Trial::test("seeds_keep_the_rules", move || run_batch(selected(), runtime)),
         Trial::test("first_seeds_keep_the_rules", move || run_batch(selected().take(FIRST_SEEDS), runtime)),
         Trial::test("seed_repeats_exactly", move || replay(selected().step_by(REPLAY_INTERVAL), runtime)),
-        Trial::test("fresh_seeds_for_ten_minutes", move || run_batch(fresh(), runtime)).with_ignored_flag(true),
+        // Two tests, so that two threads run them.
+        Trial::test("fresh_seeds_keep_the_rules", move || run_batch(fresh(), runtime)).with_ignored_flag(true),
+        Trial::test("more_fresh_seeds_keep_the_rules", move || run_batch(fresh(), runtime)).with_ignored_flag(true),
     ];
     libtest_mimic::run(&Arguments::from_args(), trials).exit_code()
 }

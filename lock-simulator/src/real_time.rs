@@ -13,13 +13,13 @@ use tokio::runtime::{Builder, Runtime};
 
 use crate::batch::Batch;
 use crate::canary::Canary;
+use crate::failure;
+use crate::seeds::{self, Seeds};
 use crate::simulation::{Outcome, Plan};
 use crate::stores::RealStore;
-use crate::{failure, seeds};
 
 /// A seed mostly sleeps, so this many run at once, each on its own thread.
 const CONCURRENT_SEEDS: u64 = 16;
-const FULL_TIER_SEEDS: u64 = 64;
 /// The shortest overload of the machine that makes a missed time bound inconclusive.
 const MIN_STALL: Duration = Duration::from_millis(250);
 const MAX_ATTEMPTS: u32 = 5;
@@ -27,8 +27,8 @@ const MAX_ATTEMPTS: u32 = 5;
 /// Runs the workloads on each store in real time, as one named test per store. Return its result from `main`.
 ///
 /// It runs 16 seeds at once, each on its own deployment with up to ten handles, which takes about half a minute.
-/// `--include-ignored` runs 64 seeds, and `LEASEHOLD_SCHEDULES=N` runs N fresh ones. The other arguments of
-/// `cargo test` work too.
+/// The seeds are fixed, and are printed. `--include-ignored` draws fresh ones instead, and `LEASEHOLD_SCHEDULES=N` draws
+/// N. The other arguments of `cargo test` work too.
 ///
 /// The store must give fencing tokens, and its leases must outlast a connection. A seed that misses a time bound while
 /// the machine or server stalls prints a line that starts with `INCONCLUSIVE`, and is repeated. Order within a
@@ -37,20 +37,23 @@ const MAX_ATTEMPTS: u32 = 5;
 pub fn run_each(stores: impl IntoIterator<Item = (&'static str, Arc<dyn Factory>)>) -> ExitCode {
     let mut arguments = Arguments::from_args();
     arguments.test_threads.get_or_insert(1);
-    let count = if arguments.include_ignored { FULL_TIER_SEEDS } else { CONCURRENT_SEEDS };
+    let seeds = if arguments.include_ignored { Seeds::Fresh(CONCURRENT_SEEDS) } else { Seeds::Fixed(CONCURRENT_SEEDS) };
     let mut trials = Vec::new();
     for (name, factory) in stores {
-        trials.push(Trial::test(format!("{name}::seeds_keep_the_rules"), move || run_batch(name, &*factory, count)));
+        trials.push(Trial::test(format!("{name}::seeds_keep_the_rules"), move || run_batch(name, &*factory, seeds)));
     }
     libtest_mimic::run(&arguments, trials).exit_code()
 }
 
-fn run_batch(name: &str, factory: &dyn Factory, count: u64) -> Result<(), Failed> {
+fn run_batch(name: &str, factory: &dyn Factory, default: Seeds) -> Result<(), Failed> {
     let runtime = runtime();
     let idle = runtime.block_on(RealStore::deploy(factory))?;
     let guarantees = guarantees_of(&idle, factory)?;
     let canary = Canary::default();
-    let seeds = Mutex::new(seeds::selected(count, Some(guarantees)));
+    let seeds = seeds::selected(default, Some(guarantees));
+    // Before they run, because a seed that hangs reports nothing.
+    println!("seeds on {name}: {seeds:?}");
+    let seeds = Mutex::new(seeds);
     let next_seed = || locked(&seeds).pop();
     let batch = Mutex::new(Batch::default());
     let run_seeds = || -> Result<(), Failed> {

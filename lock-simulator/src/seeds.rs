@@ -30,9 +30,17 @@ pub(crate) fn fresh() -> u64 {
     lock_core::random::bits128() as u64
 }
 
-/// Returns `fixed` seeds, unless `LEASEHOLD_SEED` names one or `LEASEHOLD_SCHEDULES` asks for that many fresh ones.
+/// A number of seeds.
+#[derive(Clone, Copy)]
+pub(crate) enum Seeds {
+    /// The same in every run.
+    Fixed(u64),
+    Fresh(u64),
+}
+
+/// Returns the `default` seeds, unless `LEASEHOLD_SEED` names one or `LEASEHOLD_SCHEDULES` asks for that many fresh ones.
 /// `real` has the guarantees of the real store, if there is one.
-pub(crate) fn selected(fixed: u64, real: Option<Guarantees>) -> Vec<u64> {
+pub(crate) fn selected(default: Seeds, real: Option<Guarantees>) -> Vec<u64> {
     /// Ends the search for a workload that cannot run on this store.
     const MAX_TRIES_PER_SEED: u64 = 1_000;
     if let Some(seed) = only_seed() {
@@ -40,11 +48,13 @@ pub(crate) fn selected(fixed: u64, real: Option<Guarantees>) -> Vec<u64> {
     }
     let only = only_workload();
     let is_wanted = |seed: &u64| only.is_none_or(|workload| Plan::choose(*seed, real).has(workload));
-    if let Some(count) = variable("LEASEHOLD_SCHEDULES") {
-        let tries = count.saturating_mul(MAX_TRIES_PER_SEED);
-        return (0..tries).map(|_| fresh()).filter(is_wanted).take(count as usize).collect();
+    match variable("LEASEHOLD_SCHEDULES").map_or(default, Seeds::Fresh) {
+        Seeds::Fixed(count) => fixed_seeds(count).filter(is_wanted).collect(),
+        Seeds::Fresh(count) => {
+            let tries = count.saturating_mul(MAX_TRIES_PER_SEED);
+            (0..tries).map(|_| fresh()).filter(is_wanted).take(count as usize).collect()
+        }
     }
-    fixed_seeds(fixed).filter(is_wanted).collect()
 }
 
 pub(crate) fn fixed_seeds(count: u64) -> impl Iterator<Item = u64> {
