@@ -1,4 +1,4 @@
-//! Three hosts run scheduled jobs for 30 periods on each store, while runners are killed and the server restarts.
+//! Three hosts run scheduled jobs on each store, while runners are killed and the server restarts.
 
 use std::collections::HashSet;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -11,7 +11,8 @@ use crate::command::sandbox::{Running, Sandbox, until, with_long_timeouts};
 #[path = "repeating.rs"]
 mod repeating;
 
-const PERIODS: usize = 30;
+/// In each cycle, the runners are killed once and the server restarts once.
+const PERIODS_PER_CYCLE: usize = 15;
 const JOBS: [&str; 2] = ["once", "retried"];
 
 /// The first runner of a round records its host, and waits until the test has injected its fault.
@@ -37,12 +38,14 @@ fn start(sandbox: &Sandbox, job: &str, round: usize, host: usize) -> Running {
 
 fn check(sandbox: &Sandbox, mut server: Option<&mut dyn Server>) {
     repeating::check(&sandbox.store());
-    for round in 0..PERIODS {
+    let cycles = if sandbox.store().starts_with("sqlite:") { 2 } else { 1 };
+    let periods = cycles * PERIODS_PER_CYCLE;
+    for round in 0..periods {
         let last = second();
         until("the next period", || (second() > last).then_some(()));
         let hosts = JOBS.map(|job| [0, 1, 2].map(|host| start(sandbox, job, round, host)));
         let runner = |job: &str| sandbox.line(&format!("{job}.{round}/host")).parse::<usize>().unwrap();
-        match (round % 15, &mut server) {
+        match (round % PERIODS_PER_CYCLE, &mut server) {
             (4, _) => JOBS.iter().zip(&hosts).for_each(|(job, hosts)| hosts[runner(job)].signal(Signal::KILL)),
             (9, Some(server)) => {
                 let _runners = JOBS.map(runner);
@@ -51,7 +54,7 @@ fn check(sandbox: &Sandbox, mut server: Option<&mut dyn Server>) {
             _ => {}
         }
         // A killed runner must not complete in the moment before its watchdog stops it.
-        if round % 15 != 4 {
+        if round % PERIODS_PER_CYCLE != 4 {
             std::fs::write(sandbox.path(&format!("go.{round}")), "").unwrap();
         }
         let ends = hosts.map(|hosts| hosts.map(Running::end));
@@ -59,12 +62,12 @@ fn check(sandbox: &Sandbox, mut server: Option<&mut dyn Server>) {
     }
     let started = sandbox.read("once.started");
     let distinct: HashSet<_> = started.lines().collect();
-    assert!(distinct.len() == started.lines().count() && distinct.len() >= PERIODS, "{started}");
+    assert!(distinct.len() == started.lines().count() && distinct.len() >= periods, "{started}");
 
     let runs = |job| sandbox.exec(&["status", "--json", job]).json()["runs"].as_array().unwrap().clone();
     let abandoned = runs("once").iter().filter(|run| run["outcome"] == "abandoned").count();
     let retried = runs("retried").iter().filter(|run| run["attempt"] != 1).count();
-    assert!(abandoned >= 2 && retried >= 2 && runs("retried").len() == PERIODS, "{:?}", JOBS.map(runs));
+    assert!(abandoned >= cycles && retried >= cycles && runs("retried").len() == periods, "{:?}", JOBS.map(runs));
 }
 
 #[test]

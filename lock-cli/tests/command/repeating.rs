@@ -1,15 +1,16 @@
-//! Three `--repeat` processes run 20 short periods exactly once each. Every store with run records takes this test.
+//! Three `--repeat` processes run short periods exactly once each. Every store with run records takes this test.
 
 use std::process::Command;
 use std::time::Duration;
 
 use lock_testkit::{Process, wait_at_most};
 
-const PERIODS: usize = 20;
 /// Long enough for the slowest store to start a run on a busy machine.
 const PERIOD_SECONDS: i64 = 4;
 
 pub(crate) fn check(url: &str) {
+    // The loop is the same on every store, so one of them is enough for a long run.
+    let periods = if url.starts_with("sqlite:") { 20 } else { 5 };
     let directory = tempfile::tempdir().unwrap();
     let command = |args: &[&str]| {
         let mut command = Command::new(env!("CARGO_BIN_EXE_leasehold"));
@@ -24,8 +25,8 @@ pub(crate) fn check(url: &str) {
     let mut hosts = [(); 3].map(start);
 
     let read = || std::fs::read_to_string(directory.path().join("log")).unwrap_or_default();
-    wait_at_most(Duration::from_secs(300), "20 runs", || {
-        Some(read()).filter(|log| log.lines().count() >= PERIODS).ok_or_else(read)
+    wait_at_most(Duration::from_secs(300), &format!("{periods} runs"), || {
+        Some(read()).filter(|log| log.lines().count() >= periods).ok_or_else(read)
     });
     hosts.iter().for_each(Process::terminate);
     for host in &mut hosts {

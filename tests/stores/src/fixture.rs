@@ -1,9 +1,9 @@
 //! The deployments on which the scenarios run.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-use leasehold::store::LockStore;
+use leasehold::store::{LockStore, random};
 use leasehold::{Clock, MemoryStore, StoreUrl, registry};
 use lock_testkit::fixture::{
     shared_consul, shared_etcd, shared_mariadb, shared_postgres, shared_zookeeper, unique_consul_url, unique_etcd_url,
@@ -40,25 +40,25 @@ pub enum Needs {
 pub const FIXTURES: &[Fixture] = &[
     store("memory", |_| Deployment::of(Store::Memory(MemoryStore::new()))),
     store("consul", single_consul),
-    variant("consul, 3 servers", |_| consul(3)),
+    variant("consul, 3 servers", consul_cluster),
     store("etcd", single_etcd),
-    variant("etcd, 3 members", |_| etcd(3)),
+    variant("etcd, 3 members", etcd_cluster),
     store("mysql", mysql),
     store("postgres", postgres),
-    variant("postgres, standby", |_| replicated_postgres()),
-    variant("postgres, pgbouncer", |_| pooled_postgres()),
+    variant("postgres, standby", replicated_postgres),
+    variant("postgres, pgbouncer", pooled_postgres),
     store("redis", |needs| redis(SYNCED, needs)),
     variant("redis, unsynced", |needs| redis(UNSYNCED, needs)),
-    variant("redis, replica", |_| replicated_redis()),
+    variant("redis, replica", replicated_redis),
     store("redlock, 5 members", redlock),
     store("sqlite", |_| Deployment::of(Store::File(new_folder()))),
     store("zk", zk),
-    variant("zk, 3 servers", |_| zk_ensemble(ZooKeeper::start(3))),
-    variant("kubernetes", |_| kubernetes()),
-    variant("s3", |_| s3()),
-    variant("nats", |_| nats(1)),
-    variant("nats, 3 servers", |_| nats(3)),
-    variant("mongodb", |_| mongodb()),
+    variant("zk, 3 servers", zk_cluster),
+    variant("kubernetes", kubernetes),
+    variant("s3", s3),
+    variant("nats", single_nats),
+    variant("nats, 3 servers", nats_cluster),
+    variant("mongodb", mongodb),
 ];
 
 const fn store(name: &'static str, make: fn(Needs) -> Deployment) -> Fixture {
@@ -76,6 +76,11 @@ fn with_long_timeouts(url: String, server: impl Server + 'static) -> Deployment 
     Deployment::served(url + LONG_TIMEOUTS, server)
 }
 
+/// Returns an unused name for a prefix, table, bucket or namespace on a shared server.
+fn unique() -> String {
+    format!("app{}", &random::hex128()[..12])
+}
+
 fn single_consul(needs: Needs) -> Deployment {
     if needs == Needs::OnlyData {
         return Deployment::shared(unique_consul_url() + "?response_timeout=10s", shared_consul());
@@ -83,10 +88,21 @@ fn single_consul(needs: Needs) -> Deployment {
     consul(1)
 }
 
+fn consul_cluster(needs: Needs) -> Deployment {
+    static SHARED: LazyLock<Consul> = LazyLock::new(|| Consul::start(3));
+    if needs == Needs::OnlyData {
+        return Deployment::shared(consul_url(&SHARED, &unique()), &*SHARED);
+    }
+    consul(3)
+}
+
 fn consul(servers: usize) -> Deployment {
     let datacenter = Consul::start(servers);
-    let url = format!("consul://{}/app?response_timeout=10s", datacenter.endpoints().join(","));
-    Deployment::served(url, datacenter)
+    Deployment::served(consul_url(&datacenter, "app"), datacenter)
+}
+
+fn consul_url(datacenter: &Consul, prefix: &str) -> String {
+    format!("consul://{}/{prefix}?response_timeout=10s", datacenter.endpoints().join(","))
 }
 
 fn single_etcd(needs: Needs) -> Deployment {
@@ -96,21 +112,58 @@ fn single_etcd(needs: Needs) -> Deployment {
     etcd(1)
 }
 
+fn etcd_cluster(needs: Needs) -> Deployment {
+    static SHARED: LazyLock<Etcd> = LazyLock::new(|| Etcd::start(3));
+    if needs == Needs::OnlyData {
+        return Deployment::shared(format!("etcd://{}/{}", SHARED.endpoints().join(","), unique()), &*SHARED);
+    }
+    etcd(3)
+}
+
 fn etcd(members: usize) -> Deployment {
     let cluster = Etcd::start(members);
     Deployment::served(format!("etcd://{}", cluster.endpoints().join(",")), cluster)
 }
 
-fn kubernetes() -> Deployment {
+fn kubernetes(needs: Needs) -> Deployment {
+    static SHARED: LazyLock<Kubernetes> = LazyLock::new(Kubernetes::start);
+    if needs == Needs::OnlyData {
+        return Deployment::shared(kubernetes_url(&SHARED, &unique()), &*SHARED);
+    }
     let cluster = Kubernetes::start();
-    let (url, _) = cluster.deploy("locks", include_str!("../../../docs/deploy/kubernetes-role.yaml"));
-    Deployment::served(url + "&response_timeout=30s", cluster)
+    Deployment::served(kubernetes_url(&cluster, "locks"), cluster)
+}
+
+/// Creates a namespace with the documented role, and returns its URL.
+fn kubernetes_url(cluster: &Kubernetes, namespace: &str) -> String {
+    let (url, _) = cluster.deploy(namespace, include_str!("../../../docs/deploy/kubernetes-role.yaml"));
+    url + "&response_timeout=30s"
 }
 
 /// Only one server, because the clients of a replica set would discover its members and bypass the proxies.
-fn mongodb() -> Deployment {
+fn mongodb(needs: Needs) -> Deployment {
+    static SHARED: LazyLock<MongoDb> = LazyLock::new(|| MongoDb::start(1));
+    if needs == Needs::OnlyData {
+        return Deployment::shared(SHARED.url(&unique()) + LONG_TIMEOUTS, &*SHARED);
+    }
     let server = MongoDb::start(1);
     with_long_timeouts(server.url("app"), server)
+}
+
+fn single_nats(needs: Needs) -> Deployment {
+    static SHARED: LazyLock<Nats> = LazyLock::new(|| Nats::start(1));
+    if needs == Needs::OnlyData {
+        return Deployment::shared(SHARED.create_bucket(&unique()), &*SHARED);
+    }
+    nats(1)
+}
+
+fn nats_cluster(needs: Needs) -> Deployment {
+    static SHARED: LazyLock<Nats> = LazyLock::new(|| Nats::start(3));
+    if needs == Needs::OnlyData {
+        return Deployment::shared(SHARED.create_bucket(&unique()), &*SHARED);
+    }
+    nats(3)
 }
 
 fn nats(servers: usize) -> Deployment {
@@ -118,9 +171,14 @@ fn nats(servers: usize) -> Deployment {
     Deployment::served(cluster.create_bucket("locks"), cluster)
 }
 
-fn s3() -> Deployment {
+fn s3(needs: Needs) -> Deployment {
+    const PARAMETERS: &str = "&durable=true&connect_timeout=30s&response_timeout=30s";
+    static SHARED: LazyLock<Minio> = LazyLock::new(Minio::start);
+    if needs == Needs::OnlyData {
+        return Deployment::shared(SHARED.url(&unique()) + PARAMETERS, &*SHARED);
+    }
     let server = Minio::start();
-    Deployment::served(server.url("app") + "&durable=true&connect_timeout=30s&response_timeout=30s", server)
+    Deployment::served(server.url("app") + PARAMETERS, server)
 }
 
 fn mysql(needs: Needs) -> Deployment {
@@ -139,12 +197,20 @@ fn postgres(needs: Needs) -> Deployment {
     with_long_timeouts(server.url(), server)
 }
 
-fn replicated_postgres() -> Deployment {
+fn replicated_postgres(needs: Needs) -> Deployment {
+    static SHARED: LazyLock<ReplicatedPostgres> = LazyLock::new(ReplicatedPostgres::start);
+    if needs == Needs::OnlyData {
+        return Deployment::shared(format!("{}{LONG_TIMEOUTS}&table={}", SHARED.url(), unique()), &*SHARED);
+    }
     let pair = ReplicatedPostgres::start();
     with_long_timeouts(pair.url(), pair)
 }
 
-fn pooled_postgres() -> Deployment {
+fn pooled_postgres(needs: Needs) -> Deployment {
+    static SHARED: LazyLock<PooledPostgres> = LazyLock::new(PooledPostgres::start);
+    if needs == Needs::OnlyData {
+        return Deployment::shared(format!("{}{LONG_TIMEOUTS}&table={}", SHARED.url(), unique()), &*SHARED);
+    }
     let pooled = PooledPostgres::start();
     with_long_timeouts(pooled.url(), pooled)
 }
@@ -157,6 +223,7 @@ fn redis(settings: &[&str], needs: Needs) -> Deployment {
     with_long_timeouts(server.url(), server)
 }
 
+/// It starts within milliseconds, so it is never shared.
 fn redis_server(settings: &[&str], needs: Needs) -> RedisServer {
     match needs {
         Needs::Clock => RedisServer::start_with_clock(settings),
@@ -164,7 +231,11 @@ fn redis_server(settings: &[&str], needs: Needs) -> RedisServer {
     }
 }
 
-fn replicated_redis() -> Deployment {
+fn replicated_redis(needs: Needs) -> Deployment {
+    static SHARED: LazyLock<ReplicatedRedis> = LazyLock::new(|| ReplicatedRedis::start(SYNCED));
+    if needs == Needs::OnlyData {
+        return Deployment::shared(format!("{}{LONG_TIMEOUTS}&prefix={}:", SHARED.url(), unique()), &*SHARED);
+    }
     let pair = ReplicatedRedis::start(SYNCED);
     with_long_timeouts(pair.url(), pair)
 }
@@ -182,8 +253,20 @@ fn zk(needs: Needs) -> Deployment {
     }
 }
 
+fn zk_cluster(needs: Needs) -> Deployment {
+    static SHARED: LazyLock<ZooKeeper> = LazyLock::new(|| ZooKeeper::start(3));
+    if needs == Needs::OnlyData {
+        return Deployment::shared(zk_url(&SHARED, &unique()), &*SHARED);
+    }
+    zk_ensemble(ZooKeeper::start(3))
+}
+
 fn zk_ensemble(ensemble: ZooKeeper) -> Deployment {
-    Deployment::served(format!("zk://{}/app?tick=500ms", ensemble.endpoints().join(",")), ensemble)
+    Deployment::served(zk_url(&ensemble, "app"), ensemble)
+}
+
+fn zk_url(ensemble: &ZooKeeper, prefix: &str) -> String {
+    format!("zk://{}/{prefix}?tick=500ms", ensemble.endpoints().join(","))
 }
 
 /// A store with its own data.

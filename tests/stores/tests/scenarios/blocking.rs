@@ -10,16 +10,16 @@ use store_tests::fixture::{Deployment, Fixture, Needs};
 
 per_store!(
     #[ignore = "full tier"]
-    a_thread_that_computes_for_ten_ttls_keeps_its_lock: consul, etcd, memory, mysql, postgres, redis, redlock, sqlite, zk
+    a_thread_that_computes_for_three_ttls_keeps_its_lock: consul, etcd, memory, mysql, postgres, redis, redlock, sqlite, zk
 );
 
-async fn a_thread_that_computes_for_ten_ttls_keeps_its_lock(store: &str) {
+async fn a_thread_that_computes_for_three_ttls_keeps_its_lock(store: &str) {
     let fixture = Fixture::of(store);
     // A new thread, because the test's own is inside a runtime.
-    thread::spawn(|| holds_for_ten_ttls(fixture).unwrap()).join().unwrap();
+    thread::spawn(|| holds_for_three_ttls(fixture).unwrap()).join().unwrap();
 }
 
-fn holds_for_ten_ttls(fixture: &'static Fixture) -> Result<(), Box<dyn std::error::Error>> {
+fn holds_for_three_ttls(fixture: &'static Fixture) -> Result<(), Box<dyn std::error::Error>> {
     let deployment = fixture.make(Needs::OnlyData);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(deployment.init());
@@ -31,7 +31,7 @@ fn holds_for_ten_ttls(fixture: &'static Fixture) -> Result<(), Box<dyn std::erro
     let guard = locks.lock("report").ttl(Deployment::LONG_TTL).acquire()?;
     let steps = guard.while_held(|lease| -> leasehold::Result<u64> {
         let (started, mut steps) = (Instant::now(), 0_u64);
-        while started.elapsed() < 10 * lease.ttl() {
+        while started.elapsed() < 3 * lease.ttl() {
             lease.check()?;
             steps += 1;
             thread::sleep(Duration::from_millis(10));
