@@ -1,12 +1,12 @@
 #!/usr/bin/env bash
 # Installs what the tests need (on Debian and Ubuntu) and runs them. CONTRIBUTING.md describes the tiers.
 #
-#   ./test.sh                     the core, the command's main paths, and Redis, etcd, ZooKeeper, PostgreSQL and SQLite
+#   ./test.sh                     the core, the command's main paths, and Redis, Redlock, etcd, ZooKeeper, PostgreSQL and SQLite
 #   ./test.sh --all-stores        the standard tier, which CI runs: also the other stores, all regression tests and the manual
 #   ./test.sh STORE               the standard tier for one store
 #   ./test.sh --full [STORE]      also load tests, more seeds, models, mutants and every deployment variant
 #   ./test.sh --full --resume     only the programs without a pass in tests/full-tier.txt, where it records their results
-#   ./test.sh --full --part PART  only one part: tests, load, releases or platforms
+#   ./test.sh --full --part PART  only one part: tests, load or releases; or platforms, the packaging step
 #   ./test.sh --install [--full]  only install
 #   ./test.sh -p CRATE [FILTER]   only the tests of this crate that have FILTER in their name
 set -euo pipefail

@@ -1,5 +1,6 @@
 """The tracked file in which `./test.sh --full --resume` keeps each program's latest result."""
 
+import re
 import subprocess
 import sys
 from dataclasses import dataclass
@@ -10,16 +11,24 @@ FAILED = "FAILED"
 # A module with only helpers. That is known only after its program has been built.
 EMPTY = "empty"
 
+LINE = re.compile(rf"({PASSED}|{FAILED}|{EMPTY}) (\d+) s (?:(\d+) s CPU )?(\S+) (.+)")
+
 
 @dataclass
 class Entry:
     result: str
     seconds: int
+    # None if it was not measured.
+    cpu_seconds: int | None
     commit: str
+
+    def __str__(self) -> str:
+        cpu = "" if self.cpu_seconds is None else f"{self.cpu_seconds} s CPU"
+        return f"{self.result:6} {self.seconds:5} s {cpu:>11} {self.commit:9}"
 
 
 class Record:
-    """One line for each program: its result, seconds, commit and title."""
+    """One line for each program: its result, seconds, CPU seconds, commit and title."""
 
     def __init__(self, path: Path) -> None:
         self.path = path
@@ -35,20 +44,20 @@ class Record:
         entries: dict[str, Entry] = {}
         text = self.path.read_text(encoding="utf-8-sig", errors="replace") if self.path.exists() else ""
         for number, line in enumerate(text.splitlines(), 1):
-            match line.split():
-                case []:
-                    pass
-                case [result, seconds, "s", commit, *title] if result in (PASSED, FAILED, EMPTY) and seconds.isdecimal():
-                    entries[" ".join(title)] = Entry(result, int(seconds), commit)
-                case _:
-                    sys.exit(f"test.sh: line {number} of {self.path} is not a result: {line!r}; delete it")
+            if not line.strip():
+                continue
+            found = LINE.fullmatch(" ".join(line.split()))
+            if not found:
+                sys.exit(f"test.sh: line {number} of {self.path} is not a result: {line!r}; delete it")
+            result, seconds, cpu_seconds, commit, title = found.groups()
+            entries[title] = Entry(result, int(seconds), int(cpu_seconds) if cpu_seconds else None, commit)
         return entries
 
-    def write(self, title: str, result: str, seconds: float) -> None:
+    def write(self, title: str, result: str, seconds: float, cpu_seconds: float) -> None:
         # Read again, so that lines deleted during the run stay deleted.
         entries = self.read()
-        entries[title] = Entry(result, round(seconds), self.commit)
-        lines = [f"{entry.result:6} {entry.seconds:5} s {entry.commit:9} {name}\n" for name, entry in sorted(entries.items())]
+        entries[title] = Entry(result, round(seconds), round(cpu_seconds), self.commit)
+        lines = [f"{entry} {name}\n" for name, entry in sorted(entries.items())]
         # A run that is killed must not lose the earlier results.
         draft = self.path.with_suffix(".new")
         draft.write_text("".join(lines))
@@ -62,6 +71,7 @@ class Record:
     def summary(self, titles: list[str]) -> str:
         missing = self.missing(titles)
         if missing:
-            return f"{len(missing)} of the full tier's {len(titles)} programs are still missing: {', '.join(missing)}"
-        seconds = sum(entry.seconds for entry in self.read().values())
-        return f"all {len(titles)} programs of the full tier have passed; their times add up to {seconds} s"
+            return f"{len(missing)} of {len(titles)} programs are still missing: {', '.join(missing)}"
+        entries = self.read()
+        seconds = sum(entries[title].seconds for title in titles)
+        return f"all {len(titles)} programs have passed; their times add up to {seconds} s"

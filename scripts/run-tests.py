@@ -25,68 +25,33 @@ from pathlib import Path
 from typing import Any
 
 from full_tier_record import EMPTY, FAILED, PASSED, Record
+from schedule import PACKAGING_PART, PARTS, STORES, Schedule, schedule_of, start_rank
 
 ROOT = Path(__file__).resolve().parent.parent
 LOGS = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")).resolve() / "test-logs"
 RECORD = ROOT / "tests/full-tier.txt"
-STORES = ["consul", "etcd", "mongodb", "mysql", "nats", "postgres", "redis", "sqlite", "zk"]
-# Only the full tier installs their servers.
-FULL_TIER_STORES = ["azure", "kubernetes", "s3"]
 
-# The first tier runs a part of the same tests from a smaller build: these stores without TLS, and few programs.
-FIRST_TIER_STORES = ["etcd", "postgres", "redis", "sqlite", "zk"]
+# The first tier runs a part of the same tests from a smaller build: its stores without TLS, and few programs.
 FIRST_TIER_COMMAND_MODULES = {"election", "fence", "loss", "once", "operators", "run", "signals"}
 LEFT_OUT_OF_FIRST_TIER = """\
-Left out: Redlock, MySQL, MongoDB, Consul, NATS, Kubernetes and S3; TLS; each store's regression and fault tests; most
+Left out: MySQL, MongoDB, Consul, NATS, Kubernetes and S3; TLS; each store's regression and fault tests; most
 simulator seeds and command tests; compatibility; the examples and the manual. To run these: ./test.sh --all-stores
 Load tests, clusters, Azure and other server releases: ./test.sh --full"""
 
 # Packages whose tests name the store that they use.
 CROSS_STORE = {"leasehold", "lock-cli", "lock-sql", "stores"}
-# The slowest programs start first, so that none is left running alone at the end.
-SLOWEST_FIRST = [
-    "lock-cli", "lock-zk", "stores", "lock-etcd", "lock-consul", "lock-sql", "lock-postgres", "doctests", "lock-simulator",
-    "lock-redis", "lock-mysql",
-]
-# These load the whole machine, and run alone.
-EXCLUSIVE = {
-    "stores/load", "stores/replacing", "stores/simulator", "models/search", "models/places", "leasehold/hosts",
-    "lock-kubernetes/cloud-conformance", "lock-object-store/cloud-conformance", "lock-object-store/azure-conformance",
-    "lock-cli/crowd", "lock-cli/cloud_crowd",
-    "semver", "install", "macos", "windows", "features", "targets", "oldest-rust", "comparison", "cost", "seeds",
-    "code-size",
-}
-# The real-time group: programs whose short leases race the machine. At most one per CPU runs at a time.
-REAL_TIME = re.compile(r".*/(azure-|cloud-)?conformance|lock-conformance/(memory|quorum|mutants)|stores/semantics")
 # Each of these cases starts a slow server twice. Without --full, only one other crash case runs on Kubernetes and S3.
 SLOW_CLOUD_CASES = ["survive_a_crash", "survives_a_crash", "writers_rise_across_a_crash"]
 # Without --full, Redlock runs these groups of the suite. A quorum in simulated time and a single Redis run all of it.
 REDLOCK_GROUPS = ("exclusion", "guarantees", "release", "renewal", "tokens", "unknown")
 
-# Other server releases, by the store that runs on them; see `lock_testkit::Release`.
-RELEASES = {
-    "etcd": ["etcd-3.7"],
-    "mongodb": ["mongodb-5.0"],
-    "mysql": ["mysql-8.4", "mysql-9"],
-    "nats": ["nats-2.10"],
-    "postgres": ["postgres-18"],
-    "redis": ["redis-8", "valkey-9"],
-    "zk": ["zk-3.9"],
-}
-
-# These programs run whole on the other releases too, because the oldest accepted server behaves differently.
-WHOLE_ON_RELEASES = {"lock-mongodb/mongodb", "lock-nats/nats"}
-# This program runs the released commands, which take long to build.
-NEEDS_RELEASED_COMMANDS = "lock-cli/compat"
 NARROWING_VARIABLES = ["LEASEHOLD_CUTS", "LEASEHOLD_SCHEDULES", "LEASEHOLD_SEED", "LEASEHOLD_SERVER", "LEASEHOLD_WORKLOAD"]
-
-# The parts of the full tier, one for each job of the nightly workflow; see `part_of`.
-PARTS = ["tests", "load", "releases", "platforms"]
-RELEASES_PART = {NEEDS_RELEASED_COMMANDS, "comparison", "semver"}
-PLATFORMS_PART = {"leasehold/hosts", "features", "install", "macos", "oldest-rust", "targets", "windows"}
 
 # Every run but the first tier selects this, because other features would compile the dependencies again.
 WORKSPACE = ["--workspace", "--all-features"]
+CORE_FEATURES = "--features=lock-core/blocking,lock-core/metrics,lock-core/test-util"
+# The optimised programs have one selection, so that they share their libraries.
+OPTIMISED = ["--profile=simulator", "--package=lock-core", "--package=lock-simulator", CORE_FEATURES]
 # Huge pages make rustc faster. The tests do not get this variable, because Redis has the same allocator.
 COMPILER_VARIABLES = {"MALLOC_CONF": "thp:always,metadata_thp:always"}
 
@@ -143,20 +108,12 @@ class Job:
         return " ".join(filter(None, [self.name, self.word, self.release]))
 
     @property
-    def is_real_time(self) -> bool:
-        return bool(REAL_TIME.fullmatch(self.name))
+    def schedule(self) -> Schedule:
+        return schedule_of(self.name)
 
     @property
     def threads(self) -> int:
-        """Tests to run at a time. Conformance cases mostly wait for a TTL; load tests need the CPUs."""
-        if self.name.endswith("crowd"):
-            return 1
-        # Each call keeps these servers busy for milliseconds.
-        if self.name.endswith(("cloud-conformance", "azure-conformance")):
-            return 6
-        if "conformance" in self.name:
-            return 10
-        return 2 if "--include-ignored" in self.command and self.name != "stores/semantics" else 4
+        return self.schedule.full_threads if "--include-ignored" in self.command else self.schedule.threads
 
     @property
     def log(self) -> Path:
@@ -267,11 +224,13 @@ def modules_of(program: Job) -> Iterator[Job]:
 
 
 def on_releases(program: Job) -> Iterator[Job]:
-    """The program's runs on the other releases of its store. The conformance suite runs as in the standard tier."""
-    for release in RELEASES.get(program.store, []):
-        if program.name.endswith("/conformance"):
+    """The program's runs on the other releases of its store's server."""
+    if program.store not in STORES:
+        return
+    for release in STORES[program.store].other_servers:
+        if program.schedule.on_other_servers == "standard":
             yield replace(program, command=program.command[:1], release=release)
-        elif program.name in WHOLE_ON_RELEASES:
+        elif program.schedule.on_other_servers == "full":
             yield replace(program, release=release)
 
 
@@ -282,7 +241,7 @@ def checks(full: bool) -> Iterator[Job]:
     if full:
         yield Job("cost", ["cargo", "run", "--release", "--locked", "--package=cycle-cost"])
         yield Job("code-size", ["scripts/check-code-size.py"])
-        yield Job("seeds", ["cargo", "test", "--profile=simulator", "--locked", "-p", "lock-simulator", "--", "--ignored"])
+        yield Job("seeds", ["cargo", "test", "--locked", *OPTIMISED, "--test=simulator", "--", "--ignored"])
         yield Job("comparison", ["python3", "-B", "scripts/compare-releases.py", "--full"])
         yield Job("features", ["scripts/check-each-feature.sh"])
         yield Job("oldest-rust", ["scripts/check-platforms.sh"])
@@ -302,17 +261,22 @@ def jobs_of_store(programs: dict[str, Job], store: str) -> Iterator[Job]:
                 yield replace(job, word=word)
 
 
+def skip_slow_redlock_groups(conformance: Job) -> None:
+    groups = {test.split("::")[1] for test in tests_of(conformance) if test.count("::") == 2}
+    conformance.skipped.extend(f"redlock::{group}::" for group in sorted(groups.difference(REDLOCK_GROUPS)))
+
+
 def plan_first_tier() -> list[Job]:
     """The jobs of plain `./test.sh`."""
-    features = ["lock-cli/sqlite", *(f"lock-core/{feature}" for feature in ["blocking", "metrics", "test-util"])]
-    features += [f"leasehold/{store}-base" for store in FIRST_TIER_STORES]
-    core = ["--package=lock-core", "--package=lock-cli", "--no-default-features", f"--features={','.join(features)}"]
-    others = [f"--package=lock-{name}" for name in [*FIRST_TIER_STORES, "simulator"]]
+    stores = [name for name, store in STORES.items() if store.tier == "first"]
+    features = ",".join(["lock-cli/sqlite", *(f"leasehold/{store}-base" for store in stores)])
+    core = ["--package=lock-core", "--package=lock-cli", "--no-default-features", CORE_FEATURES, f"--features={features}"]
+    others = [f"--package=lock-{name}" for name in [*stores, "simulator"]]
     programs = build(*core, *others, *(f"--test={name}" for name in ["conformance", "crashes", "integration", "simulator"]))
     # Beside the other packages, `--lib` would build their unit tests too.
     programs |= build(*core, "--lib")
 
-    programs["lock-redis/conformance"].skipped.append("redlock::")
+    skip_slow_redlock_groups(programs["lock-redis/conformance"])
     programs["lock-simulator/simulator"].word = "first_seeds"
     command = programs["lock-cli/command"]
     command.tests = [test for test in command.tests or [] if test.split("::")[1] in FIRST_TIER_COMMAND_MODULES]
@@ -338,18 +302,17 @@ def outline_full_tier() -> list[Job]:
     return [*programs, *(job for program in programs for job in on_releases(program)), *checks(True)]
 
 
-def part_of(job: Job) -> str:
-    if job.name in RELEASES_PART:
-        return "releases"
-    if job.name in PLATFORMS_PART:
-        return "platforms"
-    return "load" if job.name in EXCLUSIVE else "tests"
+def in_part(jobs: list[Job], part: str | None) -> list[Job]:
+    """The jobs of one part, or of all but the packaging step."""
+    if part:
+        return [job for job in jobs if job.schedule.part == part]
+    return [job for job in jobs if job.schedule.part != PACKAGING_PART]
 
 
 def plan_full_tier(part: str | None, package: str | None, record: Record | None) -> list[Job]:
     """Builds the jobs of the full tier, or of one part or package, that the record does not show as passed."""
     outline = outline_full_tier()
-    wanted = [job for job in outline if part in (None, part_of(job))]
+    wanted = in_part(outline, part)
     if package:
         wanted = [job for job in wanted if job.target and job.directory == directory_of(package)]
     if record:
@@ -370,7 +333,7 @@ def plan_full_tier(part: str | None, package: str | None, record: Record | None)
         elif job.target != "--test=integration":
             sys.exit(f"test.sh: cargo did not build {job.title}; check its required features")
         elif record:
-            record.write(job.title, EMPTY, 0)
+            record.write(job.title, EMPTY, 0, 0)
     return jobs
 
 
@@ -392,6 +355,15 @@ def build_released_commands() -> None:
     os.environ["LEASEHOLD_RELEASES"] = built.stdout.strip()
 
 
+def build_for_full_tier(jobs: list[Job]) -> None:
+    """Builds what these jobs need besides the workspace's tests."""
+    if any(job.schedule.released_commands for job in jobs):
+        build_released_commands()
+    for job in jobs:
+        if job.schedule.optimised:
+            job.command[0] = build(*OPTIMISED, "--test=integration")[job.name].command[0]
+
+
 def plan(programs: dict[str, Job], full: bool, store: str | None, package: str | None, word: str) -> list[Job]:
     """The jobs of a later tier, for the whole workspace or for one store or package."""
     for job in programs.values():
@@ -405,8 +377,7 @@ def plan(programs: dict[str, Job], full: bool, store: str | None, package: str |
         if job.name.endswith("/cloud-conformance") and not full:
             job.skipped.extend(SLOW_CLOUD_CASES)
         if job.name == "lock-redis/conformance" and not full:
-            groups = {test.split("::")[1] for test in tests_of(job) if test.count("::") == 2}
-            job.skipped.extend(f"redlock::{group}::" for group in sorted(groups.difference(REDLOCK_GROUPS)))
+            skip_slow_redlock_groups(job)
 
     if package:
         jobs = [replace(job, word=word) for job in programs.values() if job.directory == directory_of(package)]
@@ -421,9 +392,8 @@ def plan(programs: dict[str, Job], full: bool, store: str | None, package: str |
 
 
 def in_start_order(jobs: list[Job]) -> list[Job]:
-    rank = {package: at for at, package in enumerate(SLOWEST_FIRST)}
     # The real-time group has the fewest places, so it starts first.
-    return sorted(jobs, key=lambda job: (not job.is_real_time, rank.get(job.package, len(rank)), job.name))
+    return sorted(jobs, key=lambda job: (not job.schedule.real_time, start_rank(job.package), job.name))
 
 
 def run(jobs: list[Job], at_a_time: int, record: Record | None) -> None:
@@ -433,7 +403,8 @@ def run(jobs: list[Job], at_a_time: int, record: Record | None) -> None:
     with ThreadPoolExecutor(at_a_time) as pool:
         while waiting or running:
             for job in list(waiting):
-                is_group_full = job.is_real_time and sum(other.is_real_time for other in running.values()) >= CPUS
+                real_time_jobs = sum(other.schedule.real_time for other in running.values())
+                is_group_full = job.schedule.real_time and real_time_jobs >= CPUS
                 if len(running) < at_a_time and not is_group_full:
                     waiting.remove(job)
                     running[pool.submit(run_job, job)] = job
@@ -441,7 +412,7 @@ def run(jobs: list[Job], at_a_time: int, record: Record | None) -> None:
                 job = running.pop(future)
                 future.result()
                 if record:
-                    record.write(job.title, PASSED if job.ok else FAILED, job.seconds)
+                    record.write(job.title, PASSED if job.ok else FAILED, job.seconds, job.cpu_seconds)
             if running and time.monotonic() - reported >= PROGRESS_SECONDS:
                 reported, done = time.monotonic(), len(jobs) - len(waiting) - len(running)
                 titles = ", ".join(job.title for job in running.values())
@@ -491,9 +462,9 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("word", nargs="?", default="", metavar="STORE or FILTER")
     arguments = parser.parse_args()
     store = arguments.store = None if arguments.package else arguments.word or None
-    if store and store not in STORES + FULL_TIER_STORES:
-        parser.error(f'unknown store "{store}"; give one of {", ".join(STORES + FULL_TIER_STORES)}')
-    if store in FULL_TIER_STORES and not arguments.full:
+    if store and store not in STORES:
+        parser.error(f'unknown store "{store}"; give one of {", ".join(STORES)}')
+    if store and STORES[store].tier == "full" and not arguments.full:
         parser.error(f"{store} is tested only with --full")
     if arguments.resume or arguments.part:
         if not arguments.full:
@@ -518,13 +489,15 @@ def main() -> int:
     else:
         programs = build_tier(arguments.full, arguments.store)
         jobs = plan(programs, arguments.full, arguments.store, arguments.package, arguments.word)
-    if arguments.full and any(job.name == NEEDS_RELEASED_COMMANDS for job in jobs):
-        build_released_commands()
+    if arguments.full:
+        build_for_full_tier(jobs)
 
     is_up_to_date = record is not None and not jobs
     status = 0 if is_up_to_date else run_and_report(in_start_order(jobs), started, is_first_tier, record)
     if record:
-        print(record.summary([job.title for job in outline_full_tier()]))
+        outline = outline_full_tier()
+        print(f"the full tier: {record.summary([job.title for job in in_part(outline, None)])}")
+        print(f"--part {PACKAGING_PART}: {record.summary([job.title for job in in_part(outline, PACKAGING_PART)])}")
     return status
 
 
@@ -535,8 +508,8 @@ def run_and_report(jobs: list[Job], started: float, is_first_tier: bool, record:
     LOGS.mkdir(parents=True, exist_ok=True)
     try:
         # The run is limited by CPU. A few more programs than CPUs use the time in which one waits for a TTL.
-        run([job for job in jobs if job.name not in EXCLUSIVE], CPUS + 1, record)
-        run([job for job in jobs if job.name in EXCLUSIVE], 1, record)
+        run([job for job in jobs if not job.schedule.alone], CPUS + 1, record)
+        run([job for job in jobs if job.schedule.alone], 1, record)
     finally:
         kill_leftovers(jobs)
     leftovers = [leftover for job in jobs for leftover in job.leftovers]

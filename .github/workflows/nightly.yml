@@ -15,7 +15,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        # `PARTS` in scripts/run-tests.py
+        # `PARTS` in scripts/schedule.py
         part: [tests, load, releases, platforms]
     steps:
       - uses: actions/checkout@v4
