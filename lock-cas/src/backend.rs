@@ -112,6 +112,12 @@ pub trait Backend: Debug + Send + Sync + 'static {
     /// Without it, each dead connection in a pool delays a call once.
     fn reset_connections(&self) {}
 
+    /// Returns what to check after a call has timed out, once the server has answered.
+    #[doc(hidden)]
+    fn timeout_hint(&self) -> Option<String> {
+        None
+    }
+
     /// Returns the backend's own findings for `leasehold doctor`.
     async fn diagnose(&self) -> Vec<Finding> {
         Vec::new()

@@ -146,6 +146,10 @@ impl<B: Backend> LockStore for CasStore<B> {
         locked(&self.records.realm).clone()
     }
 
+    fn timeout_hint(&self) -> Option<String> {
+        self.backend().timeout_hint()
+    }
+
     async fn request(&self, claim: &Claim) -> Result<Attempt> {
         self.prepared.get_or_try_init(|| self.prepare()).await?;
         acquire::request(&self.records, claim).await

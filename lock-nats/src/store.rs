@@ -163,6 +163,10 @@ impl Backend for Bucket {
         self.stream.reset_connection();
     }
 
+    fn timeout_hint(&self) -> Option<String> {
+        self.stream.timeout_hint()
+    }
+
     async fn diagnose(&self) -> Vec<Finding> {
         // A silent server must become a finding before the whole call times out.
         diagnose(&self.stream, self.response_timeout * 3 / 5).await

@@ -221,7 +221,7 @@ impl<B: Backend> Call<B> {
                 () = sleep_until(deadline) => {
                     return Err(match denial {
                         Some(denial) => self.with_doubt(denial, true),
-                        None => Error::no_answer(&self.action, self.timeout, self.effect),
+                        None => self.no_answer(),
                     });
                 }
                 () = sleep_until(next) => continue,
@@ -275,6 +275,10 @@ impl<B: Backend> Call<B> {
             // New connections may be failing while an earlier attempt on an old one is only slow.
             next = deadline;
         }
+    }
+
+    fn no_answer(&self) -> Error {
+        Error::no_answer(&self.action, self.timeout, self.effect).with_timeout_hint(self.backend.timeout_hint())
     }
 
     fn with_doubt(&self, error: Error, may_be_applied: bool) -> Error {

@@ -204,6 +204,10 @@ impl LockStore for Mutant {
         self.inner.migrates_on_write()
     }
 
+    fn timeout_hint(&self) -> Option<String> {
+        self.inner.timeout_hint()
+    }
+
     fn as_any(&self) -> Option<&dyn Any> {
         self.inner.as_any()
     }

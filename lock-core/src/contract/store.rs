@@ -274,6 +274,12 @@ pub trait LockStore: Debug + Send + Sync + 'static {
         false
     }
 
+    /// Returns what to check after a call has timed out. The core adds it to its own timeout errors.
+    #[doc(hidden)]
+    fn timeout_hint(&self) -> Option<String> {
+        None
+    }
+
     /// Like [`request`](LockStore::request), but the future owns its data, so it can outlive a cancelled
     /// caller. The core calls this version. An in-memory store can override it to save an allocation.
     #[cfg_attr(not(semver_checks), doc(hidden))]

@@ -293,7 +293,7 @@ impl Engine {
     }
 
     pub(crate) fn no_answer(&self, doing: &str) -> Error {
-        Error::no_answer(doing, self.call_timeout, Effect::Unknown)
+        Error::no_answer(doing, self.call_timeout, Effect::Unknown).with_timeout_hint(self.store.timeout_hint())
     }
 
     /// Makes one store call that leaves nothing to release, within the call timeout.
@@ -343,7 +343,8 @@ impl Engine {
             }
             Ending::TimedOut(effect) => {
                 timer.ended::<T>(None);
-                Err(Error::no_answer(verb.doing(), self.call_timeout, effect))
+                Err(Error::no_answer(verb.doing(), self.call_timeout, effect)
+                    .with_timeout_hint(self.store.timeout_hint()))
             }
         }
     }

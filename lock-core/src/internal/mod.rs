@@ -47,6 +47,7 @@ pub use crate::locks::locks::has_unconfirmed_release;
 pub use crate::moving::{carry_over_finding, moving_store};
 pub use crate::observe::WEAKENED_EVENT;
 pub use crate::open::login::{CredentialHelper, LastAccepted, Login, Reloading, Renewal};
+pub use crate::open::timeout_hint::TimeoutHint;
 pub use crate::open::tls::unencrypted::{refuse_tls_keys, unencrypted_finding};
 pub use crate::types::cause::Cause;
 use crate::types::{Error, LockName};

@@ -239,6 +239,15 @@ impl LockStore for Moving {
         self.stores.old.migrates_on_write() || self.stores.new.migrates_on_write()
     }
 
+    fn timeout_hint(&self) -> Option<String> {
+        match (self.stores.old.timeout_hint(), self.stores.new.timeout_hint()) {
+            (None, None) => None,
+            (Some(old), None) => Some(format!("{old}, and check the new store")),
+            (None, Some(new)) => Some(format!("{new}, and check the old store")),
+            (Some(old), Some(new)) => Some(format!("for the old store, {old}; for the new one, {new}")),
+        }
+    }
+
     fn as_any(&self) -> Option<&dyn Any> {
         Some(self)
     }

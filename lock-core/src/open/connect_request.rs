@@ -9,6 +9,7 @@ use super::login::timeout_except_login;
 use super::move_side::MoveSide;
 use super::old_store::{describe_unused, is_unused, open_used};
 use super::registry::Registry;
+use super::timeout_hint::TimeoutHint;
 use super::url::StoreUrl;
 use crate::contract::LockStore;
 use crate::engine::check_call_timeout;
@@ -140,8 +141,8 @@ impl ConnectRequest {
         opening: BoxFuture<'_, Result<Arc<dyn LockStore>>>,
     ) -> Result<Arc<dyn LockStore>> {
         let late = || Err(Error::no_answer(url, limit, Effect::None));
-        let store = timeout_except_login(limit, opening).await.unwrap_or_else(late);
-        let store = store.map_err(|error| add_timeout_hint(error, url.scheme()))?;
+        let (opened, store_hint) = TimeoutHint::collect(timeout_except_login(limit, opening)).await;
+        let store = opened.unwrap_or_else(late).map_err(|error| add_timeout_hint(error, url.scheme(), store_hint))?;
         for least in &self.least {
             self.registry.require(url.scheme(), &*store, least)?;
         }
@@ -161,8 +162,9 @@ fn warn_of_ignored_move(url: &StoreUrl) {
     ));
 }
 
-/// Adds a hint to a connection timeout. Usually the server is of another kind, or it and the URL disagree about TLS.
-fn add_timeout_hint(error: Error, scheme: &str) -> Error {
+/// Adds a hint to a connection timeout. A server that has never answered is usually of another kind, or it and the URL
+/// disagree about TLS.
+fn add_timeout_hint(error: Error, scheme: &str, store_hint: Option<String>) -> Error {
     match error.kind() {
         ErrorKind::TimedOut if runtime::is_clock_of_test() => {
             let text = format!("{error}; tokio's clock is paused, which works only with in-memory stores");
@@ -170,6 +172,7 @@ fn add_timeout_hint(error: Error, scheme: &str) -> Error {
         }
         // The address is right, and the store has given the remedy.
         ErrorKind::TimedOut if error.has_cause(Cause::SilentAfterLogin) => error,
+        ErrorKind::TimedOut if store_hint.is_some() => error.with_timeout_hint(store_hint),
         // The URLs of these stores have no host and port.
         ErrorKind::TimedOut if !["az", "kubernetes", "quorum", "s3", "sqlite"].contains(&scheme) => {
             let text = format!("{error}; check that a {scheme}: server is listening at this host and port");

@@ -12,6 +12,7 @@ mod old_store;
 mod properties;
 mod quorum_driver;
 pub(crate) mod registry;
+pub(crate) mod timeout_hint;
 pub(crate) mod tls;
 pub(crate) mod url;
 

@@ -212,6 +212,10 @@ impl LockStore for ListedMember {
         self.store.migrates_on_write()
     }
 
+    fn timeout_hint(&self) -> Option<String> {
+        self.store.timeout_hint()
+    }
+
     fn as_any(&self) -> Option<&dyn std::any::Any> {
         self.store.as_any()
     }

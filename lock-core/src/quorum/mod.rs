@@ -508,6 +508,11 @@ impl LockStore for Quorum {
         self.stores().any(|(_, store)| store.migrates_on_write())
     }
 
+    fn timeout_hint(&self) -> Option<String> {
+        // No single member can make a quorum time out.
+        None
+    }
+
     fn as_any(&self) -> Option<&dyn std::any::Any> {
         None
     }

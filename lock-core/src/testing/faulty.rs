@@ -192,6 +192,10 @@ impl LockStore for Faulty {
         self.store.migrates_on_write()
     }
 
+    fn timeout_hint(&self) -> Option<String> {
+        self.store.timeout_hint()
+    }
+
     fn realm(&self) -> Realm {
         self.store.realm()
     }

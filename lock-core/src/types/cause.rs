@@ -25,7 +25,7 @@ pub enum Cause {
     ServerFull,
     /// A connection pooler did not answer a new connection. It may keep the slot of that attempt.
     PoolerSilent,
-    /// The server or its pooler accepted the login, and then did not answer.
+    /// The server or its pooler answered at first, and then did not. The message has the remedy.
     SilentAfterLogin,
     /// The store does not recognise the server's error.
     UnknownAnswer,

@@ -201,6 +201,15 @@ impl Error {
         self.change(|inner| inner.causes.extend(cause.into()))
     }
 
+    /// Adds the remedy for a timeout of a server that has answered before, if there is one.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_timeout_hint(self, hint: Option<String>) -> Error {
+        let Some(hint) = hint else { return self };
+        let message = format!("{self}; {hint}");
+        self.change(|inner| inner.message = message).with_cause(Cause::SilentAfterLogin)
+    }
+
     /// Adds the typed causes of an error that this one restates.
     #[doc(hidden)]
     #[must_use]

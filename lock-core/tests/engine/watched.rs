@@ -273,6 +273,10 @@ impl LockStore for Watching {
         self.memory.migrates_on_write()
     }
 
+    fn timeout_hint(&self) -> Option<String> {
+        self.memory.timeout_hint()
+    }
+
     fn as_any(&self) -> Option<&dyn std::any::Any> {
         self.memory.as_any()
     }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use lock_core::Result;
-use lock_core::internal::ServerFailures;
+use lock_core::internal::{ServerFailures, TimeoutHint};
 use lock_core::kit::{SingleFlight, locked};
 use tokio::time::{Instant, timeout};
 
@@ -24,6 +24,7 @@ const MIN_CONNECTION_AGE: Duration = Duration::from_millis(500);
 
 pub(super) struct Servers {
     pub(super) addresses: Vec<String>,
+    pub(super) timeout_hint: TimeoutHint,
     login: Arc<Login>,
     current: Mutex<Option<Current>>,
     connecting: SingleFlight<Arc<Connection>>,
@@ -40,6 +41,7 @@ impl Servers {
     pub(super) fn new(config: &Config) -> Result<Servers> {
         Ok(Servers {
             addresses: config.servers.clone(),
+            timeout_hint: TimeoutHint::register(),
             login: Arc::new(Login::new(config)?),
             current: Mutex::default(),
             connecting: SingleFlight::default(),
@@ -50,6 +52,7 @@ impl Servers {
     pub(super) fn only(&self, address: &str) -> Servers {
         Servers {
             addresses: vec![address.to_owned()],
+            timeout_hint: TimeoutHint::default(),
             login: self.login.clone(),
             current: Mutex::default(),
             connecting: SingleFlight::default(),
@@ -108,6 +111,7 @@ impl Servers {
     async fn connect_to(&self, server: usize) -> Result<Current> {
         let connection = self.login.connect(&self.addresses[server]).await?;
         connection.check_version()?;
+        self.timeout_hint.set("check the network, and the NATS servers that hold the bucket's replicas");
         Ok(Current { connection: Arc::new(connection), server, opened: Instant::now(), should_be_replaced: false })
     }
 }

@@ -134,6 +134,10 @@ impl Stream {
         format!("$KV.{}.{key}", self.bucket)
     }
 
+    pub(crate) fn timeout_hint(&self) -> Option<String> {
+        self.servers.timeout_hint.get()
+    }
+
     pub(crate) fn reset_connection(&self) {
         self.servers.reset();
     }

@@ -291,3 +291,20 @@ async fn first_waiter_subscribes_to_the_name() {
     guard.release().await.unwrap();
     bounded("the grant", waiter).await.unwrap().unwrap().release().await.unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn timeout_doubts_the_address_only_until_a_server_has_answered() {
+    let server = Nats::start(1);
+    let error_through = async |proxy: Proxy| {
+        let url = format!("nats://127.0.0.1:{}/locks?connect_timeout=30s", proxy.port());
+        registry().connect(url).await.unwrap_err().to_string()
+    };
+    let silent = Proxy::to(server.ports()[0]);
+    silent.hold();
+    let answering = Proxy::to(server.ports()[0]);
+    answering.hold_at("STREAM.INFO");
+
+    let (before_login, after_login) = tokio::join!(error_through(silent), error_through(answering));
+    assert!(before_login.contains("is listening"), "{before_login}");
+    assert!(after_login.ends_with("the bucket's replicas"), "{after_login}");
+}

@@ -218,6 +218,10 @@ impl LockStore for Remote {
         self.store.migrates_on_write()
     }
 
+    fn timeout_hint(&self) -> Option<String> {
+        self.store.timeout_hint()
+    }
+
     fn as_any(&self) -> Option<&dyn Any> {
         self.store.as_any()
     }
