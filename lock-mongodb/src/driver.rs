@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use lock_cas::{CasConfig, CasStore, on_background};
+use lock_core::internal::TimeoutHint;
 use lock_core::{Clock, Driver, Error, Evidence, LockStore, Registry, Result, StoreKind, StoreUrl, async_trait};
 
 use crate::admin::collection;
@@ -13,8 +14,17 @@ use crate::config::Config;
 use crate::store::Collection;
 
 /// The codes of the store's findings, in order.
-pub const FINDING_CODES: &[&str] =
-    &["durability", "conditional-writes", "clock", "realm", "collection", "endpoint", "version"];
+pub const FINDING_CODES: &[&str] = &[
+    "durability",
+    "conditional-writes",
+    "clock",
+    "realm",
+    "collection",
+    "endpoint",
+    "replica-set",
+    "failover",
+    "version",
+];
 
 const DEFAULT_IDLE: Duration = Duration::from_secs(7 * 24 * 3600);
 
@@ -44,7 +54,7 @@ impl Driver for MongoDbDriver {
     }
 
     async fn open(&self, url: &StoreUrl, _all: &Registry, clock: &Clock) -> Result<Arc<dyn LockStore>> {
-        let (backend, config) = on_background(probe(Config::from_url(url)?, IfMissing::Create)).await?;
+        let (backend, config) = connect(url, IfMissing::Create).await?;
         let store = CasStore::open(backend, config, clock).await?;
         for fact in store.facts() {
             if fact.code == "conditional-writes" && fact.evidence == Evidence::Refuted {
@@ -70,24 +80,34 @@ impl Driver for MongoDbDriver {
 }
 
 async fn open_lazy(url: &StoreUrl, clock: &Clock) -> Result<CasStore<Collection>> {
-    let (backend, config) = on_background(probe(Config::from_url(url)?, IfMissing::Leave)).await?;
+    let (backend, config) = connect(url, IfMissing::Leave).await?;
     CasStore::open_lazy(backend, config, clock).await
 }
 
+async fn connect(url: &StoreUrl, if_missing: IfMissing) -> Result<(Collection, CasConfig)> {
+    let config = Config::from_url(url)?;
+    // This must happen in the caller's task.
+    let timeout_hint = TimeoutHint::register();
+    on_background(probe(config, timeout_hint, if_missing)).await
+}
+
 /// Connects, checks the server and the collection, and derives the guarantees.
-async fn probe(config: Config, if_missing: IfMissing) -> Result<(Collection, CasConfig)> {
+async fn probe(config: Config, timeout_hint: TimeoutHint, if_missing: IfMissing) -> Result<(Collection, CasConfig)> {
     let mut cas = CasConfig::new("mongodb");
     cas.response_timeout = config.response_timeout;
     cas.clock_resolution = Duration::from_millis(1);
     cas.clock_skew = config.clock_skew;
 
-    let client = Client::connect(config).await?;
+    let client = Client::connect(config, timeout_hint).await?;
     let build = check_server(&client).await?;
     let mut has_collection = collection::check(&client).await?;
     if !has_collection && if_missing == IfMissing::Create {
         collection::create(&client).await?;
         has_collection = true;
     }
-    cas.facts.push(durability(&client, &build, has_collection).await?);
+    let observed = durability(&client, &build, has_collection).await?;
+    // MongoDB documents its conditional updates. A server that is only declared durable may be an imitation.
+    cas.probes_writes = observed.evidence != Evidence::Confirmed;
+    cas.facts.push(observed.declared_durable(client.config.durable));
     Ok((Collection::new(client), cas))
 }

@@ -167,6 +167,10 @@ impl Backend for Collection {
         self.client.reset();
     }
 
+    fn timeout_hint(&self) -> Option<String> {
+        self.client.timeout_hint.get()
+    }
+
     async fn diagnose(&self) -> Vec<Finding> {
         diagnose(&self.client).await
     }

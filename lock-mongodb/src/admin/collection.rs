@@ -37,7 +37,12 @@ pub(crate) async fn check(client: &Arc<Client>) -> Result<bool> {
         if index.contains_key("expireAfterSeconds") {
             let index = index.get_str("name").unwrap_or_default();
             let problem = format!("has the TTL index {index:?}, but only leasehold may delete locks");
-            return refuse(&problem, "drop the index, and use `leasehold prune`");
+            // Another library may depend on the index, but leaving a collection that is in use would split the locks.
+            let remedy = format!(
+                "if the collection is another program's, {ANOTHER}; if it is leasehold's alone, replace the index \
+                 with `leasehold prune`"
+            );
+            return refuse(&problem, &remedy);
         }
     }
     Ok(true)

@@ -3,9 +3,13 @@
 use std::sync::Arc;
 
 use lock_core::{ErrorKind, Finding};
+use mongodb::bson::Document;
 
 use super::{collection, guarantees};
-use crate::client::{Client, Member, MemberState};
+use crate::client::{Client, Member, MemberState, reply};
+
+/// That of MongoDB 7.0, which resumes writes sooner after a frozen primary.
+const FAST_FAILOVER_WIRE_VERSION: i32 = 21;
 
 pub(crate) async fn diagnose(client: &Arc<Client>) -> Vec<Finding> {
     // A silent member must become a finding before the whole call times out.
@@ -13,7 +17,8 @@ pub(crate) async fn diagnose(client: &Arc<Client>) -> Vec<Finding> {
     let (collection, members, version) = tokio::join!(collection(client), client.members(limit), version(client));
     let mut findings = vec![collection];
     findings.extend(members.iter().map(endpoint));
-    findings.push(version);
+    let hello = client.hello();
+    findings.extend([replica_set(&hello, client.accepts_standalone()), failover(&hello), version]);
     findings.extend(client.config.tls_finding.clone());
     findings
 }
@@ -41,6 +46,31 @@ fn endpoint(member: &Member) -> Finding {
         }
     };
     finding.about(&member.address)
+}
+
+/// This and [`failover`] only advise, because a warning would fail the health checks of working deployments.
+fn replica_set(hello: &Document, accepts_standalone: bool) -> Finding {
+    let text = match hello.get_str("setName") {
+        Ok(name) if accepts_standalone => format!(
+            "the URL names a member without its replica set, which admits a second holder if that member is restarted \
+             alone; add replicaSet={name}"
+        ),
+        Ok(name) => format!("{name}; a member that runs alone is refused"),
+        Err(_) if reply::is_router(hello) => "not visible through mongos".to_owned(),
+        Err(_) => "none, because the server is standalone".to_owned(),
+    };
+    Finding::info("replica-set", text)
+}
+
+fn failover(hello: &Document) -> Finding {
+    let text = if reply::is_standalone(hello) {
+        "none, so locks are unavailable while the server is down"
+    } else if hello.get_i32("maxWireVersion").unwrap_or_default() >= FAST_FAILOVER_WIRE_VERSION {
+        "a frozen primary can stop writes for about 35s; leases need a TTL of at least 60s to survive that"
+    } else {
+        "a frozen primary can stop writes for about 45s; leases need a TTL of at least 120s to survive that"
+    };
+    Finding::info("failover", text)
 }
 
 async fn version(client: &Arc<Client>) -> Finding {

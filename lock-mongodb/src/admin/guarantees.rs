@@ -23,9 +23,9 @@ pub(crate) async fn check_server(client: &Arc<Client>) -> Result<Document> {
     Ok(build)
 }
 
+/// What the server shows, whatever the URL declares. It is confirmed only for WiredTiger.
 pub(crate) async fn durability(client: &Arc<Client>, build: &Document, has_collection: bool) -> Result<Fact> {
-    let hello = client.read(doc! { "hello": 1 }).await?;
-    let fact = if reply::is_router(&hello) {
+    let fact = if reply::is_router(&client.hello()) {
         Fact::unknown(
             CODE,
             "the shards behind mongos cannot be checked",
@@ -36,7 +36,7 @@ pub(crate) async fn durability(client: &Arc<Client>, build: &Document, has_colle
     } else {
         engine_of_build(build)
     };
-    Ok(fact.protects(SURVIVES).declared_durable(client.config.durable))
+    Ok(fact.protects(SURVIVES))
 }
 
 fn wired_tiger() -> Fact {

@@ -112,8 +112,13 @@ fn missing_privilege(config: &Config, effect: Effect) -> Error {
     }
     let action = if effect == Effect::None { "read or inspect" } else { "write" };
     let namespace = config.namespace();
-    let text = format!("this MongoDB user may not {action} {namespace}; grant it the role readWrite on {database}");
-    Error::refused(ErrorKind::Denied, text)
+    // A URL often ends in `/admin` only for the login, and an application should not write to the server's databases.
+    let remedy = match database.as_str() {
+        "admin" => "name another database in the URL's path, with authSource=admin for the login".to_owned(),
+        "config" => "name another database in the URL's path".to_owned(),
+        _ => format!("grant it the role readWrite on {database}, or on a separate database for the locks"),
+    };
+    Error::refused(ErrorKind::Denied, format!("this MongoDB user may not {action} {namespace}; {remedy}"))
 }
 
 fn login_failure(config: &Config, reason: &str) -> Error {

@@ -6,6 +6,7 @@
 
 mod errors;
 mod handshakes;
+mod heartbeat;
 mod pool;
 pub(crate) mod reply;
 mod topology;
@@ -14,7 +15,7 @@ use std::fmt;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use lock_core::internal::LastAccepted;
+use lock_core::internal::{LastAccepted, TimeoutHint};
 use lock_core::kit::locked;
 use lock_core::{Effect, Error, ErrorKind, Result, StoreUrl};
 use mongodb::BoxFuture;
@@ -33,6 +34,8 @@ const REPLACEMENT_PAUSE: Duration = Duration::from_secs(1);
 
 pub(crate) struct Client {
     pub(crate) config: Arc<Config>,
+    /// All pools share it, so it is set once any server has answered.
+    pub(crate) timeout_hint: TimeoutHint,
     accepted: LastAccepted<StoreUrl>,
     current: Mutex<Current>,
 }
@@ -46,12 +49,12 @@ struct Current {
 
 impl Client {
     /// Connects and logs in. It must run on the background runtime, where the driver's tasks then stay.
-    pub(crate) async fn connect(config: Config) -> Result<Arc<Client>> {
+    pub(crate) async fn connect(config: Config, timeout_hint: TimeoutHint) -> Result<Arc<Client>> {
         let config = Arc::new(config);
         let accepted = LastAccepted::default();
-        let pool = log_in(&config, &accepted).await?;
+        let pool = log_in(&config, &accepted, &timeout_hint).await?;
         let current = Current { pool, replaceable_at: Some(Instant::now() + MIN_POOL_AGE), should_be_replaced: false };
-        Ok(Arc::new(Client { config, accepted, current: Mutex::new(current) }))
+        Ok(Arc::new(Client { config, timeout_hint, accepted, current: Mutex::new(current) }))
     }
 
     /// Runs a command that changes nothing.
@@ -67,6 +70,16 @@ impl Client {
     /// The servers as the driver last saw them. It waits up to `limit` for those that it has not checked yet.
     pub(crate) async fn members(&self, limit: Duration) -> Vec<Member> {
         self.pool().topology.checked_members(limit).await
+    }
+
+    /// The primary's reply to the current pool's first `hello`.
+    pub(crate) fn hello(&self) -> Document {
+        self.pool().hello.clone()
+    }
+
+    /// Returns true if a new client with this URL would use a member that runs outside its replica set.
+    pub(crate) fn accepts_standalone(&self) -> bool {
+        self.pool().topology.accepts_standalone
     }
 
     /// Makes the next call try a new pool. The old one stays in use until that has opened.
@@ -109,12 +122,12 @@ impl Client {
     }
 
     async fn replace_pool(self: Arc<Self>) {
-        let opened = log_in(&self.config, &self.accepted).await;
+        let opened = log_in(&self.config, &self.accepted, &self.timeout_hint).await;
         let mut current = locked(&self.current);
         current.replaceable_at = Some(Instant::now() + REPLACEMENT_PAUSE);
         let Ok(pool) = opened else { return };
         // A member that runs alone for maintenance has an outdated copy of the locks.
-        if pool.is_standalone && !current.pool.is_standalone {
+        if pool.is_standalone() && !current.pool.is_standalone() {
             return;
         }
         current.pool = pool;
@@ -123,7 +136,11 @@ impl Client {
 }
 
 /// Opens a pool with the current credentials, or else with those that have worked before.
-fn log_in<'a>(config: &'a Arc<Config>, accepted: &'a LastAccepted<StoreUrl>) -> BoxFuture<'a, Result<Arc<Pool>>> {
+fn log_in<'a>(
+    config: &'a Arc<Config>,
+    accepted: &'a LastAccepted<StoreUrl>,
+    timeout_hint: &'a TimeoutHint,
+) -> BoxFuture<'a, Result<Arc<Pool>>> {
     Box::pin(async move {
         let mut url = config.driver_url.clone();
         if let Some(provider) = config.driver_url.credentials() {
@@ -133,7 +150,7 @@ fn log_in<'a>(config: &'a Arc<Config>, accepted: &'a LastAccepted<StoreUrl>) -> 
             };
             url = url.with_user(user, Some(given.password().to_owned()));
         }
-        accepted.log_in(&config.hosts, url, |url| Pool::open(config.clone(), url)).await
+        accepted.log_in(&config.hosts, url, |url| Pool::open(config.clone(), url, timeout_hint.clone())).await
     })
 }
 

@@ -5,6 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use lock_core::internal::TimeoutHint;
 use lock_core::{Effect, Error, ErrorKind, Result, StoreUrl};
 use mongodb::Database;
 use mongodb::bson::{Document, doc};
@@ -31,12 +32,13 @@ pub(super) struct Pool {
     primary: SelectionCriteria,
     handshakes: Handshakes,
     pub(super) topology: Topology,
-    pub(super) is_standalone: bool,
+    /// The primary's first reply.
+    pub(super) hello: Document,
 }
 
 impl Pool {
     /// Finds the primary, and logs in with the credentials in `url`.
-    pub(super) async fn open(config: Arc<Config>, url: StoreUrl) -> Result<Arc<Pool>> {
+    pub(super) async fn open(config: Arc<Config>, url: StoreUrl, timeout_hint: TimeoutHint) -> Result<Arc<Pool>> {
         let limit = config.connect_timeout;
         // This looks up the hosts of a `mongodb+srv` URL.
         let Ok(parsed) = timeout(limit, ClientOptions::parse(url.reveal())).await else {
@@ -45,7 +47,7 @@ impl Pool {
         let mut options = parsed.map_err(|error| errors::classify(&config, &error, Effect::None))?;
         configure(&mut options, &config);
         let handshakes = Handshakes::follow(&mut options);
-        let topology = Topology::follow(&mut options);
+        let topology = Topology::follow(&mut options, timeout_hint);
         let primary = if options.direct_connection == Some(true) {
             // A direct connection ignores the read preference, and would read from a secondary.
             SelectionCriteria::Predicate(Arc::new(|server| takes_writes(server.server_type())))
@@ -55,15 +57,18 @@ impl Pool {
         let client =
             mongodb::Client::with_options(options).map_err(|error| errors::classify(&config, &error, Effect::None))?;
         let database = client.database(&config.database);
-        let mut pool = Pool { config, database, primary, handshakes, topology, is_standalone: false };
+        let mut pool = Pool { config, database, primary, handshakes, topology, hello: Document::new() };
 
-        let hello = pool.first_hello().await?;
-        if hello.get_i32("maxWireVersion").unwrap_or_default() < MIN_WIRE_VERSION {
+        pool.hello = pool.first_hello().await?;
+        if pool.hello.get_i32("maxWireVersion").unwrap_or_default() < MIN_WIRE_VERSION {
             let hosts = &pool.config.hosts;
             return Err(Error::invalid_config(format!("MongoDB at {hosts} is older than 5.0; upgrade it")));
         }
-        pool.is_standalone = !hello.contains_key("setName") && !reply::is_router(&hello);
         Ok(Arc::new(pool))
+    }
+
+    pub(super) fn is_standalone(&self) -> bool {
+        reply::is_standalone(&self.hello)
     }
 
     /// Waits for a primary, for as long as one may still appear.
@@ -91,7 +96,7 @@ impl Pool {
         errors::check_write_concern(&self.config, &reply)?;
         // Only a standalone server omits this. After a restart in the other role, the write concern was the wrong one.
         let is_from_standalone = !reply.contains_key("operationTime");
-        if is_from_standalone != self.is_standalone {
+        if is_from_standalone != self.is_standalone() {
             let hosts = &self.config.hosts;
             let text =
                 format!("MongoDB at {hosts} has joined or left a replica set; if this lasts, restart the program");
@@ -101,7 +106,7 @@ impl Pool {
     }
 
     fn write_concern(&self) -> Document {
-        if self.is_standalone {
+        if self.is_standalone() {
             // A standalone 8.x acknowledges a majority write before it has synced, even with `j`.
             doc! { "w": 1, "j": true }
         } else {
@@ -115,7 +120,8 @@ impl Pool {
         // The driver has no timeout for a reply. Dropping the call closes its connection, which frees its place.
         let Ok(reply) = timeout(config.response_timeout, call).await else {
             self.handshakes.outlast(self.database.clone(), config.connect_timeout);
-            return Err(Error::no_answer(format_args!("MongoDB at {}", config.hosts), config.response_timeout, effect));
+            let error = Error::no_answer(format_args!("MongoDB at {}", config.hosts), config.response_timeout, effect);
+            return Err(error.with_timeout_hint(self.topology.timeout_hint.get()));
         };
         reply.map_err(|error| match *error.kind {
             DriverErrorKind::ServerSelection { .. } => self.topology.explain_missing_primary(&config.hosts),

@@ -19,6 +19,13 @@ pub(crate) fn is_router(hello: &Document) -> bool {
     matches!(hello.get_str("msg"), Ok("isdbgrid"))
 }
 
+/// Returns true if this reply to `hello` is from neither a member of a replica set nor `mongos`.
+pub(crate) fn is_standalone(hello: &Document) -> bool {
+    // A member that has not loaded its configuration does not know the set's name.
+    let is_member = hello.contains_key("setName") || hello.contains_key("isreplicaset");
+    !is_member && !is_router(hello)
+}
+
 pub(crate) fn missing(field: &str) -> Error {
     Error::unexpected_reply(format!("a reply lacks a valid {field:?}; check that the server is MongoDB 5.0 or later"))
 }

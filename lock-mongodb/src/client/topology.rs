@@ -3,6 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
+use lock_core::internal::TimeoutHint;
 use lock_core::internal::erased::sort_by;
 use lock_core::kit::certificate_refusal;
 use lock_core::{Error, ErrorKind};
@@ -14,16 +15,21 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 use super::errors::one_line;
+use super::heartbeat::Heartbeat;
 
 pub(super) struct Topology {
     view: watch::Receiver<View>,
     is_direct: bool,
+    pub(super) accepts_standalone: bool,
+    pub(super) timeout_hint: TimeoutHint,
 }
 
 struct View {
     members: Vec<Member>,
     /// Why the driver cannot talk to a server of this version.
     incompatibility: Option<String>,
+    /// The latest answer of any server.
+    heartbeat: Option<Heartbeat>,
 }
 
 #[derive(Clone)]
@@ -50,19 +56,31 @@ pub(super) fn takes_writes(server: ServerType) -> bool {
 }
 
 impl Topology {
-    /// Follows the client that is built from these options.
-    pub(super) fn follow(options: &mut ClientOptions) -> Topology {
+    /// Follows the client that is built from these options, and keeps the hint up to date.
+    pub(super) fn follow(options: &mut ClientOptions, timeout_hint: TimeoutHint) -> Topology {
         let mut members = Vec::new();
         for host in &options.hosts {
             members.push(Member { address: host.to_string(), state: MemberState::Unchecked });
         }
-        let (sender, view) = watch::channel(View { members, incompatibility: None });
+        let (sender, view) = watch::channel(View { members, incompatibility: None, heartbeat: None });
+        let hint = timeout_hint.clone();
         options.sdam_event_handler = Some(EventHandler::callback(move |event| {
-            if let SdamEvent::TopologyDescriptionChanged(change) = event {
-                sender.send_replace(View::of(&change.new_description));
+            match event {
+                SdamEvent::TopologyDescriptionChanged(change) => {
+                    sender.send_modify(|view| view.update(&change.new_description));
+                }
+                SdamEvent::ServerHeartbeatSucceeded(check) => {
+                    sender.send_modify(|view| view.heartbeat = Some(Heartbeat::of(&check.reply)));
+                }
+                _ => return,
+            }
+            if let Some(text) = sender.borrow().timeout_hint() {
+                hint.set(text);
             }
         }));
-        Topology { view, is_direct: options.direct_connection == Some(true) }
+        // Among several hosts, the driver ignores a standalone server.
+        let accepts_standalone = options.repl_set_name.is_none() && options.hosts.len() == 1;
+        Topology { view, is_direct: options.direct_connection == Some(true), accepts_standalone, timeout_hint }
     }
 
     pub(super) fn have_all_failed(&self) -> bool {
@@ -77,7 +95,7 @@ impl Topology {
     }
 
     pub(super) fn explain_missing_primary(&self, hosts: &str) -> Error {
-        let View { members, incompatibility } = &*self.view.borrow();
+        let View { members, incompatibility, heartbeat } = &*self.view.borrow();
         if let Some(reason) = incompatibility {
             return Error::invalid_config(format!("cannot use MongoDB at {hosts}: {reason}; use 5.0 or later"));
         }
@@ -87,16 +105,21 @@ impl Topology {
                 "MongoDB at {hosts} is not the replica set that the URL describes; correct replicaSet and the hosts"
             ));
         }
-        if self.is_direct && members[0].state == MemberState::Secondary {
+        // A secondary without a primary may be elected next, as a single member is at each start.
+        if self.is_direct
+            && members[0].state.has_answered()
+            && let Some(Heartbeat { other_primary: Some(primary), .. }) = heartbeat
+        {
             return Error::invalid_config(format!(
                 "MongoDB at {hosts} is a secondary, whose locks may be outdated; remove directConnection, or name the \
-                 primary"
+                 primary, {primary}"
             ));
         }
         let states: Vec<_> = members.iter().map(|member| format!("{} {}", member.address, member.state)).collect();
         let states = states.join(", ");
         if members.iter().any(|member| member.state.has_answered()) {
-            let text = format!("MongoDB has no primary: {states}; start a majority of the replica set");
+            let remedy = "if this outlasts a start or an election, check the replica set's members";
+            let text = format!("MongoDB has no primary: {states}; {remedy}");
             return Error::refused(ErrorKind::Unavailable, text);
         }
         for Member { address, state } in members {
@@ -107,19 +130,48 @@ impl Topology {
                 return Error::refused(ErrorKind::Denied, text);
             }
         }
-        let remedy = "check the address, that the server is running, and whether it needs tls=true or a certificate";
+        let has_ever_answered = self.timeout_hint.get().is_some();
+        let remedy = if has_ever_answered {
+            "check that the server is running and ready, and that this machine can reach it"
+        } else {
+            "check the address, that the server is running, and whether it needs tls=true or a certificate"
+        };
         Error::refused(ErrorKind::Unavailable, format!("cannot connect to MongoDB: {states}; {remedy}"))
     }
 }
 
 impl View {
-    fn of(description: &TopologyDescription) -> View {
+    fn update(&mut self, description: &TopologyDescription) {
         let mut members = Vec::new();
         for (address, server) in description.servers() {
             members.push(Member { address: address.to_string(), state: MemberState::of(&server) });
         }
         sort_by(&mut members, |a, b| a.address.cmp(&b.address));
-        View { members, incompatibility: description.compatibility_error().cloned() }
+        self.members = members;
+        self.incompatibility = description.compatibility_error().cloned();
+    }
+
+    /// Returns `None` while this view would add nothing to an earlier hint.
+    fn timeout_hint(&self) -> Option<String> {
+        let heartbeat = self.heartbeat.as_ref()?;
+        // A client that is closing forgets its servers.
+        if self.members.is_empty() {
+            return None;
+        }
+        if heartbeat.is_standalone {
+            return Some("check the network, and MongoDB's load and disk".to_owned());
+        }
+        let mut failed = Vec::new();
+        for Member { address, state } in &self.members {
+            if matches!(state, MemberState::Failed(_)) {
+                failed.push(address.as_str());
+            }
+        }
+        let remedy = "check the members of MongoDB's replica set";
+        if failed.is_empty() {
+            return Some(remedy.to_owned());
+        }
+        Some(format!("{remedy}, especially {}", failed.join(" and ")))
     }
 }
 

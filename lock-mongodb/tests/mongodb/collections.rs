@@ -6,7 +6,7 @@ use lock_core::{ErrorKind, Locks, Severity};
 use mongodb::bson::doc;
 
 use crate::fixture::{
-    LONG_TIMEOUTS, administer, assert_refused, connect, cycle, open, open_existing, registry, shared_server,
+    LONG_TIMEOUTS, administer, assert_refused, connect, cycle, open, open_existing, registry, shared_server, was_probed,
 };
 
 /// The URLs of a database, for the administrator and for the store.
@@ -28,7 +28,8 @@ async fn collection_that_breaks_exclusion_is_refused() {
     ] {
         let url = format!("{url}&collection={}", command.values().next().unwrap().as_str().unwrap());
         administer(&admin, command).await;
-        assert_refused(open(&url).await, ErrorKind::InvalidConfig, problem);
+        let error = assert_refused(open(&url).await, ErrorKind::InvalidConfig, problem);
+        assert!(error.to_string().contains("collection=NAME"), "{error}");
         assert_refused(open_existing(&url).await, ErrorKind::InvalidConfig, problem);
     }
 }
@@ -53,6 +54,20 @@ async fn inspecting_an_unused_store_creates_nothing() {
     assert!(Locks::builder_of(store).build().list_all().await.unwrap().locks.is_empty());
     let listing = administer(&admin, doc! { "listCollections": 1 }).await;
     assert!(listing.get_document("cursor").unwrap().get_array("firstBatch").unwrap().is_empty(), "{listing}");
+}
+
+#[tokio::test]
+async fn wired_tiger_is_not_probed_whatever_the_url_declares() {
+    let (admin, url) = urls("unprobed");
+    for declaration in ["", "&durable=true", "&durable=false"] {
+        let url = format!("{url}{declaration}");
+        for store in [open_existing(&url).await.unwrap(), open(&url).await.unwrap()] {
+            let locks = Locks::builder_of(store).build();
+            cycle(&locks, "report").await;
+            locks.diagnose().await.unwrap();
+            assert!(!was_probed(&admin).await, "{url}");
+        }
+    }
 }
 
 #[tokio::test]

@@ -7,7 +7,7 @@ use lock_core::{Clock, Error, ErrorKind, FencingToken, LockStore, Locks, Registr
 use lock_mongodb::MongoDbDriver;
 use lock_testkit::MongoDb;
 use lock_testkit::fixture::{retry, secs};
-use mongodb::bson::Document;
+use mongodb::bson::{Document, doc};
 
 /// For a busy machine.
 pub(crate) const LONG_TIMEOUTS: &str = "connect_timeout=30s&response_timeout=30s";
@@ -17,6 +17,16 @@ pub(crate) const FAIL_POINTS: [&str; 2] = ["--setParameter", "enableTestCommands
 pub(crate) fn shared_server() -> &'static MongoDb {
     static SERVER: OnceLock<MongoDb> = OnceLock::new();
     SERVER.get_or_init(|| MongoDb::start(1))
+}
+
+/// The replica set `test`, with one member.
+pub(crate) fn shared_replica_set() -> &'static MongoDb {
+    static SET: OnceLock<MongoDb> = OnceLock::new();
+    SET.get_or_init(|| {
+        let server = MongoDb::start_with(&["--replSet", "test"]);
+        server.initiate();
+        server
+    })
 }
 
 pub(crate) fn registry() -> Registry {
@@ -47,6 +57,12 @@ pub(crate) async fn cycle(locks: &Locks, name: &str) -> FencingToken {
 pub(crate) async fn administer(url: &str, command: Document) -> Document {
     let client = mongodb::Client::with_uri_str(url).await.unwrap();
     client.default_database().unwrap().run_command(command).await.unwrap()
+}
+
+/// Returns true if the conditional writes have been tested in the URL's database.
+pub(crate) async fn was_probed(url: &str) -> bool {
+    let count = doc! { "count": "leasehold", "query": { "_id": { "$regex": "^lh-probe" } } };
+    administer(url, count).await.get_i32("n").unwrap() > 0
 }
 
 /// The number of this process's sockets that are connected to the port.

@@ -10,7 +10,9 @@ use lock_testkit::fixture::create_ca;
 use lock_testkit::{Cluster as _, MongoDb, Server as _};
 use mongodb::bson::doc;
 
-use crate::fixture::{LONG_TIMEOUTS, administer, assert_refused, connect, cycle, open, open_existing, registry};
+use crate::fixture::{
+    LONG_TIMEOUTS, administer, assert_refused, connect, cycle, open, open_existing, registry, was_probed,
+};
 
 /// A server with users that are named after their roles. Returns it with the administrator's URL.
 async fn with_users() -> (MongoDb, String) {
@@ -44,6 +46,12 @@ async fn documented_roles_suffice_and_other_logins_get_a_remedy() {
     assert_refused(open(&url(&server, "read:s3cret@")).await, ErrorKind::Denied, "check the user and the password");
     assert_refused(open(&url(&server, "root:s3cret@")).await, ErrorKind::Denied, "authSource");
 
+    let in_database =
+        |name| url(&server, "readWrite:s3cret%2F%40@").replace("app?", &format!("{name}?authSource=app&"));
+    assert_refused(open(&in_database("other")).await, ErrorKind::Denied, "a separate database");
+    let error = assert_refused(open(&in_database("admin")).await, ErrorKind::Denied, "name another database");
+    assert!(!error.to_string().contains("grant"), "{error}");
+
     // The guide to changing stores shuts a deployment out in this way.
     administer(&admin, doc! { "dropUser": "readWrite" }).await;
     writer.lock("other").try_acquire().await.unwrap_err();
@@ -58,8 +66,9 @@ async fn hidden_storage_engine_must_be_declared() {
     administer(&admin, doc! { "createRole": "narrow", "privileges": [privilege], "roles": [] }).await;
     administer(&admin, doc! { "createUser": "narrow", "pwd": "s3cret", "roles": ["narrow"] }).await;
     let url = url(&server, "narrow:s3cret@");
+    assert_ne!(connect(&format!("{url}&durable=true")).await.guarantees().records_survive, Faults::NONE);
+    assert!(was_probed(&admin).await, "a declaration has replaced the test of conditional writes");
     assert_eq!(connect(&url).await.guarantees().records_survive, Faults::NONE);
-    assert_ne!(connect(&(url + "&durable=true")).await.guarantees().records_survive, Faults::NONE);
 }
 
 #[tokio::test]

@@ -5,5 +5,6 @@
 mod collections;
 mod fixture;
 mod logins;
+mod members;
 mod replica_set;
 mod standalone;

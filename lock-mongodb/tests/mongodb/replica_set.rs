@@ -150,6 +150,11 @@ async fn secondary_is_refused_and_a_stopped_one_is_reported() {
     let primary = set.leader();
     let secondary = (primary + 1) % 3;
     let direct = format!("{}&{LONG_TIMEOUTS}", direct_url(&set, secondary));
+    // Until it has heard of the primary, the error is temporary.
+    eventually("the secondary to know its primary", async || {
+        administer(&direct_url(&set, secondary), doc! { "hello": 1 }).await.contains_key("primary")
+    })
+    .await;
     assert_refused(open_existing(&direct).await, ErrorKind::InvalidConfig, "is a secondary");
     // Without `directConnection`, it leads to the primary.
     let seed = format!("mongodb://{}/app?readPreference=secondary", set.endpoints()[secondary]);

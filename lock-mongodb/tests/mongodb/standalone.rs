@@ -8,7 +8,8 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use crate::fixture::{
-    FAIL_POINTS, LONG_TIMEOUTS, administer, assert_refused, connect, connections_to, cycle, open, shared_server,
+    FAIL_POINTS, LONG_TIMEOUTS, administer, assert_refused, connect, connections_to, cycle, open, registry,
+    shared_server,
 };
 
 /// The write concerns with which the store takes and releases a lock, according to the server's profiler.
@@ -55,6 +56,31 @@ async fn missed_write_concern_grants_nothing() {
         .await;
     let error = locks.lock("report").try_acquire().await.unwrap_err();
     assert!(error.is_retryable() && error.may_have_taken_effect(), "{error:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn timeout_does_not_doubt_the_address_of_a_server_that_has_answered() {
+    let assert_hint = async |held_command, call_timeout, response_timeout| {
+        let proxy = Proxy::to(shared_server().ports()[0]);
+        proxy.hold_at(held_command);
+        let url = format!(
+            "mongodb://127.0.0.1:{}/silent?connect_timeout=60s&response_timeout={response_timeout}s",
+            proxy.port()
+        );
+        let result = async {
+            let locks = registry().connect(url).call_timeout(secs(call_timeout)).await?;
+            locks.lock("unanswered").try_acquire().await
+        };
+        let text = assert_refused(result.await, ErrorKind::TimedOut, "load and disk").to_string();
+        assert_eq!(text.matches("check").count(), 1, "{text}");
+    };
+    // The core's limit or the store's ends first, while connecting or in a later call.
+    tokio::join!(
+        assert_hint("buildInfo", 5, 60),
+        assert_hint("buildInfo", 60, 5),
+        assert_hint("unanswered", 5, 60),
+        assert_hint("unanswered", 60, 5),
+    );
 }
 
 #[tokio::test]
