@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "tests fail by panicking")]
 
 mod collections;
+mod fencing;
 mod fixture;
 mod logins;
 mod members;

@@ -315,6 +315,7 @@ fn fencing_guide_shows_only_tested_code() {
     let run = concat!(
         include_str!("fencing.rs"),
         include_str!("../../../recipes/transactions.rs"),
+        include_str!("../../../../lock-mongodb/tests/mongodb/fencing.rs"),
         include_str!("../../../../examples/http_fence.rs")
     );
     let tested_imports = imports(run);
