@@ -38,7 +38,7 @@ use crate::client::connection::Reply;
 use crate::client::watch::current_version;
 use crate::config::RedisConfig;
 use crate::layout::queue::waiter;
-use crate::layout::record::{holder_prefix, information, millis, share_with_limit, with_since};
+use crate::layout::record::{LockValue, holder_prefix, information, millis, share_with_limit, with_since};
 use crate::layout::reply::{Outcome, QueuePosition, status};
 use crate::layout::script::{self, Call};
 
@@ -88,27 +88,11 @@ pub(crate) async fn request(cx: &Context, claim: &Claim) -> Result<Attempt> {
             if !is_plausible {
                 warn_of_implausible_token(cx, name, by.token, counter);
             }
-            let rank = position.and_then(|position| position.rank);
-            let is_behind = rank.is_some_and(|rank| rank > 0);
-            // Another program publishes no release, so its lock is polled, unless a waiter ahead does that.
-            let mut retry_after = match remaining {
-                Some(remaining) if by.is_ours() || is_behind => remaining,
-                Some(remaining) => remaining.min(FOREIGN_POLL_INTERVAL),
-                None if is_behind => Contention::ENTRY_TTL,
-                None => FOREIGN_POLL_INTERVAL,
-            };
-            let may_have_mark = !is_plain && !is_behind && claim.share().is_exclusive();
-            if may_have_mark {
-                retry_after = retry_after.min(mark_interval(claim));
-            }
-            if is_plain && !by.is_text {
-                // The key has no text value, so sharers may hold the name. Only the general script reads them.
-                state(claim).has_met_sharers = true;
-                match Box::pin(request(cx, claim)).await {
-                    // Without the privileges to read sharers, treat the key as another program's lock.
-                    Err(error) if error.kind() == ErrorKind::Denied => state(claim).has_met_sharers = false,
-                    attempt => return attempt,
-                }
+            let retry_after = retry_after_held(claim, is_plain, &by, remaining, position);
+            // A key without a text value belongs to sharers or another program. The plain script cannot tell which.
+            let may_have_sharers = is_plain && !by.is_text;
+            if may_have_sharers && let Some(attempt) = Box::pin(request_beside_sharers(cx, claim)).await? {
+                return Ok(attempt);
             }
             let share = share_with_limit(claim.share().space(), share_limit);
             let holder = by.into_held_by(&cx.tokens.realm(), share, remaining);
@@ -133,6 +117,49 @@ pub(crate) async fn request(cx: &Context, claim: &Claim) -> Result<Attempt> {
         }
         Some(Outcome::Refused) | None => Err(reply.unexpected()),
     }
+}
+
+/// Repeats a plain claim's request with the general script, which reads the sharers. The claim is no longer plain, so
+/// that request does not lead here again.
+///
+/// Returns `None` if this user may not read sharers. The caller then reports the key as another program's lock.
+async fn request_beside_sharers(cx: &Context, claim: &Claim) -> Result<Option<Attempt>> {
+    // Set before sending: the script may leave a mark, which a release must delete even if the reply is lost.
+    state(claim).has_met_sharers = true;
+    match request(cx, claim).await {
+        Ok(attempt) => Ok(Some(attempt)),
+        Err(error) if error.kind() == ErrorKind::Denied => {
+            // The claim's later calls need the plain scripts, which this user may run.
+            state(claim).has_met_sharers = false;
+            Ok(None)
+        }
+        Err(error) => Err(error),
+    }
+}
+
+/// When to request again after finding a lease with this time `remaining`, or without an expiry.
+fn retry_after_held(
+    claim: &Claim,
+    is_plain: bool,
+    by: &LockValue,
+    remaining: Option<Duration>,
+    position: Option<QueuePosition>,
+) -> Duration {
+    let rank = position.and_then(|position| position.rank);
+    if rank.is_some_and(|rank| rank > 0) {
+        // Only the first waiter polls, or leaves a mark.
+        return remaining.unwrap_or(Contention::ENTRY_TTL);
+    }
+    let mut retry_after = remaining.unwrap_or(FOREIGN_POLL_INTERVAL);
+    if !by.is_ours() {
+        // Another program publishes no release.
+        retry_after = retry_after.min(FOREIGN_POLL_INTERVAL);
+    }
+    let may_have_mark = !is_plain && claim.share().is_exclusive();
+    if may_have_mark {
+        retry_after = retry_after.min(mark_interval(claim));
+    }
+    retry_after
 }
 
 /// Warns that a lock's token is above its counter, at most once per store.
