@@ -17,6 +17,7 @@ use super::endpoint::Endpoint;
 use super::node::{Node, run_detached};
 use super::server::{Servers, Traffic};
 use super::slot_map::SlotMap;
+use crate::error::CallError;
 use crate::layout::keys::SLOT_COUNT;
 use crate::layout::script::Call;
 
@@ -103,6 +104,8 @@ impl Cluster {
 
     /// Runs a call and follows redirections. A node that redirects, or whose slot is migrating or has no owner, has
     /// done nothing, so the call is retried within the response timeout.
+    ///
+    /// If the caller `may_split` the call, this returns `None` when a migration has split its keys between two nodes.
     pub(crate) async fn run(
         self: &Arc<Self>,
         call: &Call,
@@ -113,30 +116,49 @@ impl Cluster {
         let mut backoff = Backoff::new(MIN_RETRY_PAUSE, MAX_RETRY_PAUSE);
         loop {
             let mut node = self.node(call.slot).await?;
-            let mut asking = false;
-            let mut redirections = 0;
-            let failure = loop {
-                let failure = match node.run_bounded(call, asking, started).await {
-                    Ok(reply) => return Ok(Some(reply)),
-                    Err(failure) => failure,
-                };
-                match failure.redirection() {
-                    Some((host, port)) if redirections < MAX_REDIRECTIONS => node = self.node_at(host, port, &node),
-                    _ => break failure,
-                }
-                // `ASK` redirects only this call; `MOVED` means that the slot has a new owner.
-                asking = failure.code() == "ASK";
-                self.state().stale |= !asking;
-                redirections += 1;
+            let failure = match self.follow_redirections(&mut node, call, started).await {
+                Ok(reply) => return Ok(Some(reply)),
+                Err(failure) => failure,
             };
             self.state().stale = true;
             let pause = backoff.next_delay();
-            match failure.code() {
-                "TRYAGAIN" if may_split => return Ok(None),
-                "TRYAGAIN" | "CLUSTERDOWN" | "MOVED" | "ASK" if Instant::now() + pause < deadline => {}
-                _ => return Err(node.error(call.script.action, failure)),
+            if may_split && failure.code() == "TRYAGAIN" {
+                return Ok(None);
+            }
+            let was_not_run = matches!(failure.code(), "TRYAGAIN" | "CLUSTERDOWN" | "MOVED" | "ASK");
+            let should_retry = was_not_run && Instant::now() + pause < deadline;
+            if !should_retry {
+                return Err(node.error(call.script.action, failure));
             }
             tokio::time::sleep(pause).await;
+        }
+    }
+
+    /// Runs a call at `node`, and at each node to which it is redirected. `node` is then the last one that was asked.
+    async fn follow_redirections(
+        &self,
+        node: &mut Arc<Node>,
+        call: &Call,
+        started: &AtomicBool,
+    ) -> Result<Reply, CallError> {
+        let mut asking = false;
+        let mut redirections = 0;
+        loop {
+            let failure = match node.run_bounded(call, asking, started).await {
+                Ok(reply) => return Ok(reply),
+                Err(failure) => failure,
+            };
+            let Some((host, port)) = failure.redirection() else { return Err(failure) };
+            if redirections == MAX_REDIRECTIONS {
+                return Err(failure);
+            }
+            redirections += 1;
+            *node = self.node_at(host, port, node);
+            // `ASK` redirects only this call; `MOVED` means that the slot has a new owner.
+            asking = failure.code() == "ASK";
+            if !asking {
+                self.state().stale = true;
+            }
         }
     }
 
