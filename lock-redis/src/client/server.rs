@@ -223,49 +223,68 @@ impl Server {
     /// Reads the server's state and settings, and loads the scripts, in one round trip. A store's first connection
     /// sends its opening queries instead of the scripts, which the server usually has.
     async fn prepare(&self, connection: &Connection) -> Result<ServerInfo> {
-        let config = &self.connector.config;
         let opening_queries = locked(&self.connector.opening_queries).take();
+        let server = match opening_queries {
+            Some(queries) => self.prepare_first(connection, &queries).await?,
+            None => {
+                let (server, loaded) = self.inspect_and_send(connection, &script_loads()).await?;
+                // Without `SCRIPT`, as behind some proxies, each script is loaded by its first `EVAL`.
+                error::check_not_interrupted(&self.name, PREPARING, &loaded)?;
+                server
+            }
+        };
+        self.check_mode(&server)?;
+        self.record_retention(connection, &server);
+        Ok(server)
+    }
+
+    /// Inspects the server, and leaves the replies to the opening `queries` with the connection.
+    async fn prepare_first(&self, connection: &Connection, queries: &Pipeline) -> Result<ServerInfo> {
+        let (server, mut answers) = self.inspect_and_send(connection, queries).await?;
+        if answers.iter().any(lacks_script) {
+            let mut again = script_loads();
+            append(&mut again, queries);
+            let mut loaded = self.ask(connection, &again).await?;
+            answers = loaded.split_off(AT_CONNECT.len().min(loaded.len()));
+        }
+        *locked(&connection.opening_replies) = Some(OpeningReplies { server: server.clone(), answers });
+        Ok(server)
+    }
+
+    /// Reads the server's state and settings, and sends `commands` in the same round trip. Also returns their replies.
+    async fn inspect_and_send(&self, connection: &Connection, commands: &Pipeline) -> Result<(ServerInfo, Vec<Value>)> {
         let mut pipeline = ServerInfo::queries();
         let query_count = pipeline.len();
-        match &opening_queries {
-            Some(queries) => append(&mut pipeline, queries),
-            None => append_script_loads(&mut pipeline),
-        }
+        append(&mut pipeline, commands);
         let asked = SystemTime::now();
         let mut answers = self.ask(connection, &pipeline).await?;
-        let mut others = answers.split_off(query_count.min(answers.len()));
+        let replies = answers.split_off(query_count.min(answers.len()));
         // Only a refusal is tolerated. A server that refuses a query has no known retention, and no vote in a quorum.
         error::check_not_interrupted(&self.name, PREPARING, &answers)?;
-        let server = ServerInfo::read(&self.name, asked, answers);
-        if let Some(queries) = opening_queries {
-            if others.iter().any(lacks_script) {
-                let mut again = redis::pipe();
-                append_script_loads(&mut again);
-                append(&mut again, &queries);
-                let mut loaded = self.ask(connection, &again).await?;
-                others = loaded.split_off(AT_CONNECT.len().min(loaded.len()));
-            }
-            *locked(&connection.opening_replies) = Some(OpeningReplies { server: server.clone(), answers: others });
-        } else {
-            // Without `SCRIPT`, as behind some proxies, each script is loaded by its first `EVAL`.
-            error::check_not_interrupted(&self.name, PREPARING, &others)?;
-        }
+        Ok((ServerInfo::read(&self.name, asked, answers), replies))
+    }
+
+    /// Refuses a server that needs another URL scheme.
+    fn check_mode(&self, server: &ServerInfo) -> Result<()> {
         match server.mode.as_deref() {
-            Some("cluster") if !config.is_cluster() => {
-                return Err(Error::invalid_config(self.connector.endpoint.cluster_hint()));
+            Some("cluster") if !self.connector.config.is_cluster() => {
+                Err(Error::invalid_config(self.connector.endpoint.cluster_hint()))
             }
             Some("sentinel") => {
                 let text = format!("{} is a sentinel; use redis-sentinel://HOST,HOST,HOST/SERVICE", self.name);
-                return Err(Error::invalid_config(text));
+                Err(Error::invalid_config(text))
             }
-            _ => {}
+            _ => Ok(()),
         }
-        // The application's connection can reconnect unnoticed, so the server's uptime proves nothing there.
-        let is_known = |retention: &Retention| self.connector.own.is_none() || *retention == Retention::Complete;
-        if let Some(retention) = server.retention(config.durable).filter(is_known) {
-            let _ = connection.retention.set(KnownRetention { retention, read_at: Instant::now() });
+    }
+
+    fn record_retention(&self, connection: &Connection, server: &ServerInfo) {
+        let Some(retention) = server.retention(self.connector.config.durable) else { return };
+        if self.connector.own.is_some() && retention != Retention::Complete {
+            // The application's connection can reconnect unnoticed, so the server's uptime proves nothing there.
+            return;
         }
-        Ok(server)
+        let _ = connection.retention.set(KnownRetention { retention, read_at: Instant::now() });
     }
 
     async fn ask(&self, connection: &Connection, pipeline: &Pipeline) -> Result<Vec<Value>> {
@@ -282,10 +301,12 @@ fn append(pipeline: &mut Pipeline, commands: &Pipeline) {
     }
 }
 
-fn append_script_loads(pipeline: &mut Pipeline) {
+fn script_loads() -> Pipeline {
+    let mut pipeline = redis::pipe();
     for script in AT_CONNECT {
         pipeline.cmd("SCRIPT").arg("LOAD").arg(&*script.text());
     }
+    pipeline
 }
 
 fn lacks_script(answer: &Value) -> bool {
