@@ -78,40 +78,25 @@ impl ServerInfo {
                 answer => info.push_str(&redis::from_redis_value::<String>(answer).unwrap_or_default()),
             }
         }
-        let field =
-            |name: &str| info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':')).map(str::trim);
-        server.version = field("redis_version").map(str::to_owned);
-        server.valkey_version = field("valkey_version").map(str::to_owned);
-        server.run_id = field("run_id").map(str::to_owned);
-        server.uptime = field("uptime_in_seconds").and_then(|seconds| seconds.parse().ok()).map(Duration::from_secs);
-        // Backups use SYNC and announce no port; replicas use PSYNC. A reset of the statistics would hide one.
-        let has_run = |command: &str| field(&format!("cmdstat_{command}")).is_some();
-        let has_only_backups = has_run("sync") && !["psync", "config|resetstat", "config"].into_iter().any(has_run);
-        let is_backup = |line: &&str| has_only_backups && line.starts_with("slave") && line.contains(",port=0,");
-        let backups = u32::try_from(info.lines().filter(is_backup).count()).unwrap_or(0);
-        let connected = field("connected_slaves").and_then(|count| count.parse::<u32>().ok());
-        server.replicas = connected.map(|connected| connected.saturating_sub(backups));
-        server.is_replica = field("role").is_some_and(|role| role != "master");
-        server.mode = field("redis_mode").or_else(|| field("server_mode")).map(str::to_owned);
-        let bytes = |name: &str| field(name).and_then(|bytes| bytes.parse::<u64>().ok());
-        let buffers = bytes("mem_not_counted_for_evict").unwrap_or(0);
-        server.used_memory = bytes("used_memory").map(|used| used.saturating_sub(buffers));
-        server.max_memory = bytes("maxmemory");
+        let info = Info(&info);
+        server.version = info.field("redis_version").map(str::to_owned);
+        server.valkey_version = info.field("valkey_version").map(str::to_owned);
+        server.run_id = info.field("run_id").map(str::to_owned);
+        server.uptime = info.number("uptime_in_seconds").map(Duration::from_secs);
+        server.replicas = info.replicas();
+        server.has_had_replicas = info.has_had_replicas();
+        server.is_replica = info.field("role").is_some_and(|role| role != "master");
+        server.mode = info.field("redis_mode").or_else(|| info.field("server_mode")).map(str::to_owned);
+        let buffers = info.number("mem_not_counted_for_evict").unwrap_or(0);
+        server.used_memory = info.number("used_memory").map(|used| used.saturating_sub(buffers));
+        server.max_memory = info.number("maxmemory");
         // Managed services block CONFIG.
-        let appendonly = field("aof_enabled").map(|enabled| if enabled == "1" { "yes" } else { "no" });
-        for (name, value) in [("maxmemory-policy", field("maxmemory_policy")), ("appendonly", appendonly)] {
+        let appendonly = info.field("aof_enabled").map(|enabled| if enabled == "1" { "yes" } else { "no" });
+        for (name, value) in [("maxmemory-policy", info.field("maxmemory_policy")), ("appendonly", appendonly)] {
             if let Some(value) = value {
                 server.settings.entry(name.to_owned()).or_insert_with(|| value.to_owned());
             }
         }
-        // Former replicas leave three traces: the backlog (for an hour by default), the previous replication ID of a
-        // promoted replica, and, before 7.2, a nonzero replication offset.
-        let is_set =
-            |name: &str| field(name).is_some_and(|value| value.bytes().any(|byte| !matches!(byte, b'0' | b'-')));
-        let sent = is_set("master_repl_offset")
-            && server.version.as_deref().is_none_or(|version| is_older_than(version, 7, 2));
-        server.has_had_replicas =
-            is_set("master_replid2") || !has_only_backups && (is_set("repl_backlog_active") || sent);
         server
     }
 
@@ -148,6 +133,64 @@ impl ServerInfo {
             (Some("yes"), Some("always" | "no"), _) => Fault::Crash.into(),
             _ => Faults::NONE,
         }
+    }
+}
+
+/// The text of `INFO`, with a `name:value` on each line.
+struct Info<'a>(&'a str);
+
+impl Info<'_> {
+    fn field(&self, name: &str) -> Option<&str> {
+        self.0.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':')).map(str::trim)
+    }
+
+    fn number(&self, name: &str) -> Option<u64> {
+        self.field(name)?.parse().ok()
+    }
+
+    /// True if a number or a hexadecimal ID is present, and is not zero.
+    fn is_set(&self, name: &str) -> bool {
+        self.field(name).is_some_and(|value| value.bytes().any(|byte| !matches!(byte, b'0' | b'-')))
+    }
+
+    fn has_run(&self, command: &str) -> bool {
+        self.field(&format!("cmdstat_{command}")).is_some()
+    }
+
+    /// True if only backups have replicated from this server. They use `SYNC`, and replicas use `PSYNC`.
+    fn has_only_backups(&self) -> bool {
+        // A reset of the statistics would hide a replica.
+        let may_be_reset = self.has_run("config|resetstat") || self.has_run("config");
+        self.has_run("sync") && !self.has_run("psync") && !may_be_reset
+    }
+
+    /// The number of connected replicas, without backups.
+    fn replicas(&self) -> Option<u32> {
+        let connected: u32 = self.field("connected_slaves")?.parse().ok()?;
+        if !self.has_only_backups() {
+            return Some(connected);
+        }
+        // A backup announces no port.
+        let backups = self.0.lines().filter(|line| line.starts_with("slave") && line.contains(",port=0,")).count();
+        Some(connected.saturating_sub(u32::try_from(backups).unwrap_or(0)))
+    }
+
+    fn has_had_replicas(&self) -> bool {
+        if self.is_set("master_replid2") {
+            // A promoted replica keeps its previous replication ID.
+            return true;
+        }
+        if self.has_only_backups() {
+            // A backup leaves the two traces below as well.
+            return false;
+        }
+        if self.is_set("repl_backlog_active") {
+            // By default, the backlog outlasts the last replica by an hour.
+            return true;
+        }
+        // From 7.2, the offset can rise without a replica.
+        let is_offset_a_trace = self.field("redis_version").is_none_or(|version| is_older_than(version, 7, 2));
+        is_offset_a_trace && self.is_set("master_repl_offset")
     }
 }
 
