@@ -63,8 +63,33 @@ impl Watch {
         self.reply.send(result);
     }
 
+    /// Also true shortly before the next poll, so that the thread wakes less often.
+    fn is_due(&self, now: Instant) -> bool {
+        self.polled_at + self.interval * 3 / 4 <= now
+    }
+
     fn is_outdated(&self, generation: u64, now: Instant) -> bool {
         self.last.is_none_or(|last| last.generation != generation || now - last.at >= last.unmet.valid_for)
+    }
+
+    /// Checks the condition. Returns the answer for the caller, or `None` if it keeps waiting.
+    fn answer(&mut self, tx: &mut Transaction<'_>, now: Instant) -> Option<Result<()>> {
+        match self.run(tx, now) {
+            // The snapshot stays open for the next watch.
+            Ok(false) => None,
+            Ok(true) => {
+                tx.roll_back();
+                Some(Ok(()))
+            }
+            Err(failure) if failure.is_busy() => {
+                tx.roll_back();
+                None
+            }
+            Err(failure) => {
+                tx.roll_back();
+                Some(Err(failure.into_error(&tx.open.file.path)))
+            }
+        }
     }
 
     /// Returns true if the condition holds.
@@ -122,26 +147,18 @@ impl Watches {
         let mut checks = 0;
         self.0.sort_by_key(|watch| watch.interval);
         for mut watch in std::mem::take(&mut self.0) {
-            // Those that are due soon are included, so that the thread wakes less often.
-            if checks < MAX_CHECKS && watch.polled_at + watch.interval * 3 / 4 <= now {
-                let mut outcome = Ok(false);
-                if !is_known || watch.is_outdated(tx.generation, now) {
-                    checks += 1;
-                    outcome = watch.run(tx, now);
-                }
-                match outcome {
-                    Ok(false) => watch.schedule(now, longest),
-                    Err(failure) if failure.is_busy() => {
-                        tx.roll_back();
-                        watch.schedule(now, longest);
-                    }
-                    outcome => {
-                        tx.roll_back();
-                        watch.finish(outcome.map(drop).map_err(|failure| failure.into_error(&tx.open.file.path)));
-                        continue;
-                    }
+            if checks == MAX_CHECKS || !watch.is_due(now) {
+                self.0.push(watch);
+                continue;
+            }
+            if !is_known || watch.is_outdated(tx.generation, now) {
+                checks += 1;
+                if let Some(answer) = watch.answer(tx, now) {
+                    watch.finish(answer);
+                    continue;
                 }
             }
+            watch.schedule(now, longest);
             self.0.push(watch);
         }
         tx.roll_back();
