@@ -4,6 +4,7 @@ pub(crate) mod acquire;
 mod claim;
 pub(crate) mod hold;
 pub(crate) mod holders;
+mod nudge;
 pub(crate) mod publish;
 mod queue;
 pub(crate) mod realm;

@@ -1,8 +1,9 @@
 //! Joining and leaving a queue, and getting past waiters that are gone.
 //!
 //! Waiters prove that they are alive only when the queue stalls. A client that finds that the first waiter does not
-//! take its turn, or that is refused only because of it, *calls* that ticket. Live waiters *answer* by rewriting theirs, and two seconds after the call all
-//! other tickets are *swept*. A slow waiter whose ticket was swept restores it at its old position.
+//! take its turn, or that is refused only because of it, *calls* that ticket. Live waiters *answer* by rewriting
+//! theirs, and two seconds after the call all other tickets are *swept*. A slow waiter whose ticket was swept restores
+//! it at its old position. [`StalledTicket`] decides when each step is due.
 
 use std::time::Duration;
 
@@ -14,6 +15,7 @@ use tokio::time::Instant;
 use super::Context;
 use super::claim::{Stall, WatchedTicket, state};
 use super::holders::Holders;
+use super::nudge::{Nudge, StalledTicket};
 use crate::client::CallKind;
 use crate::layout::kv::{KvOp, TxnOutcome};
 use crate::layout::queue::{Position, Queue, Ticket, flag_key, ticket_key};
@@ -28,12 +30,6 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 const FAR_BACK: usize = 20;
 /// The first waiter of a lock has to read only to notice an eviction.
 const FIRST_RETRY_INTERVAL: Duration = Duration::from_secs(5);
-/// A shorter stall is an ordinary handover, and is neither called nor answered.
-const HANDOVER_TIME: Duration = Duration::from_millis(400);
-/// How long a waiter is kept out by a ticket whose turn has not come, before it calls it. That can last for hours.
-const BLOCKED_CALL_DELAY: Duration = Duration::from_secs(2);
-/// Such a ticket's waiter answers within its retry interval, and the others need to answer only if it does not.
-const BLOCKED_ANSWER_DELAY: Duration = Duration::from_millis(1200);
 /// A holder that waited and releases within this time leaves the call to the waiters, which saves a busy lock a write.
 const BUSY_HOLD_TIME: Duration = Duration::from_secs(1);
 
@@ -98,36 +94,21 @@ pub(super) fn refuse<'a>(
             held.by = obstacle.describe();
         }
         let mut must_write = own.is_none_or(Ticket::needs_rewrite);
-        let has_turn = ahead.first().is_some_and(|first| holders.admit(&[first.limit()]));
-        // Any call can end in a sweep, so every waiter follows it.
-        let stalled = ahead
-            .first()
-            .copied()
-            .filter(|first| has_turn || is_blocked_only_by_waiters || first.called_for().is_some());
-        let call_delay = if has_turn { HANDOVER_TIME } else { BLOCKED_CALL_DELAY };
-        let answer_delay = if has_turn { HANDOVER_TIME } else { BLOCKED_ANSWER_DELAY };
-        if let Some((first, time)) = stalled.zip(note_stall(claim, stalled)) {
-            let is_called = first.called_for().is_some();
-            let grace = Contention::entry_ttl(claim.name());
-            if is_called && time >= grace {
-                _ = write(cx, "passing waiters", &queue.sweep(first, claim.holder())).await?;
-                return Ok(None);
-            }
-            if is_called {
-                must_write |= time >= answer_delay && own.is_some_and(|own| own.index < first.index);
-            } else if time >= call_delay || !claim.queues() {
-                _ = write(cx, "calling a waiter", &[first.call()]).await?;
+        if let Some(stalled) = observe_stall(claim, holders, &ahead, is_blocked_only_by_waiters) {
+            let first = ahead[0];
+            match stalled.nudge(claim.queues()) {
+                Nudge::Wait => {}
+                Nudge::Call => _ = write(cx, "calling a waiter", &[first.call()]).await?,
+                // A ticket that was written after the call has answered it.
+                Nudge::Answer => must_write |= own.is_some_and(|own| own.index < first.index),
+                Nudge::Sweep => {
+                    _ = write(cx, "passing waiters", &queue.sweep(first, claim.holder())).await?;
+                    return Ok(None);
+                }
             }
             // Polling waiters see many ordinary handovers, and must not retry early for each.
-            if is_called || time >= call_delay || ahead.len() <= MAX_FOLLOWERS {
-                let next_step = if !is_called {
-                    call_delay
-                } else if time < answer_delay {
-                    answer_delay
-                } else {
-                    grace
-                };
-                held.retry_after = held.retry_after.min(next_step.saturating_sub(time));
+            if !stalled.may_be_handover() || ahead.len() <= MAX_FOLLOWERS {
+                held.retry_after = held.retry_after.min(stalled.next_step_in());
             }
         }
         if !claim.queues() {
@@ -144,16 +125,36 @@ pub(super) fn refuse<'a>(
     })
 }
 
-/// Returns how long the `stalled` ticket has been stalled, or how long ago it was called.
-fn note_stall(claim: &Claim, stalled: Option<&Ticket>) -> Option<Duration> {
+/// Describes the first ticket `ahead` if it is stalled, and otherwise forgets any earlier stall.
+fn observe_stall(
+    claim: &Claim,
+    holders: &Holders<'_>,
+    ahead: &[&Ticket],
+    is_blocked_only_by_waiters: bool,
+) -> Option<StalledTicket> {
+    if let Some(first) = ahead.first() {
+        let has_turn = holders.admit(&[first.limit()]);
+        // Any call can end in a sweep, so every waiter follows it.
+        if has_turn || is_blocked_only_by_waiters || first.called_for().is_some() {
+            let time = note_stall(claim, first);
+            let is_called = first.called_for().is_some();
+            return Some(StalledTicket { has_turn, is_called, time, grace: Contention::entry_ttl(claim.name()) });
+        }
+    }
+    state(claim).stall = None;
+    None
+}
+
+/// Returns how long the `first` ticket has been stalled, or how long ago it was called.
+fn note_stall(claim: &Claim, first: &Ticket) -> Duration {
     let mut state = state(claim);
-    state.stall.take_if(|stall| stalled.is_none_or(|first| first.index != stall.index));
-    let first = stalled?;
+    // A call or an answer changes the index, and so restarts the time.
+    state.stall.take_if(|stall| stall.index != first.index);
     // A newcomer has only the wall clock. A waiter sees every stall, so a wrong clock must not make it sweep at once.
     let trusted = if state.position.is_some() { RETRY_INTERVAL } else { Duration::MAX };
     let before = first.called_for().unwrap_or_default().min(trusted);
     let stall = state.stall.get_or_insert(Stall { index: first.index, seen: Instant::now(), before });
-    Some(stall.before.saturating_add(stall.seen.elapsed()))
+    stall.before.saturating_add(stall.seen.elapsed())
 }
 
 /// Chooses what the waiter watches, and when it reads again.
