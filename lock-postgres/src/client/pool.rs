@@ -87,55 +87,90 @@ impl RunStatement for PooledConnection {
     }
 }
 
+/// Why a statement is sent again.
+enum Resend {
+    /// It conflicted with another transaction, and was rolled back.
+    Conflict,
+    /// The server refused to write, so another one may be the primary.
+    ReadOnly,
+    /// The server has ended a connection that was idle. Only in this case may the statement have been executed.
+    Terminated,
+}
+
+/// The failures of one statement so far.
+#[derive(Default)]
+struct Failures {
+    conflicts: usize,
+    was_read_only: bool,
+    /// The error of the last [`Resend::Terminated`].
+    termination: Option<StepError>,
+}
+
+impl Failures {
+    /// Returns `None` if this failure is final. The flags describe the connection before the statement was sent.
+    fn reason_to_resend(&self, failed: &sqlx::Error, was_idle: bool, is_unchecked: bool) -> Option<Resend> {
+        if error::is_serialization_conflict(failed) && self.conflicts < MAX_CONFLICT_RETRIES {
+            return Some(Resend::Conflict);
+        }
+        if error::is_read_only(failed) && !self.was_read_only {
+            return Some(Resend::ReadOnly);
+        }
+        // After a crash, the server sends no notice.
+        let may_have_crashed = is_unchecked && matches!(failed, sqlx::Error::Io(_));
+        if was_idle && (error::is_termination_notice(failed) || may_have_crashed) {
+            return Some(Resend::Terminated);
+        }
+        None
+    }
+}
+
 async fn run_with_retries(
     pooled: &mut PooledConnection,
     statement: &Statement,
     values: &[Value],
 ) -> Result<Reply, StepError> {
-    let mut conflicts = 0;
-    let mut termination = None;
-    let mut has_moved = false;
+    let mut failures = Failures::default();
     loop {
         // This future now owns the connection, so dropping it closes the connection.
         let (mut connection, was_idle) = match take_for(pooled, statement, values).await {
             Ok(taken) => taken,
             // The statement that was sent before may have been executed.
-            Err(error) => return Err(termination.unwrap_or_else(|| StepError::from(error))),
+            Err(error) => return Err(failures.termination.unwrap_or_else(|| StepError::from(error))),
         };
-        let PrimaryConnector { config, kind, .. } = pooled.connector();
-        let kind = *kind;
-        let limit = config.response_timeout;
+        let kind = pooled.connector().kind;
+        let limit = pooled.connector().config.response_timeout;
         let deadline = Instant::now() + limit;
-        // A release skips the ping that would have revealed a crash, after which the server sends no notice.
+        // A release skips the ping that would have revealed a crash.
         let is_unchecked = statement.form == Form::Release && connection.checks_with(statement, values);
-        let has_ended = |failed: &sqlx::Error| {
-            error::is_termination_notice(failed) || (is_unchecked && matches!(failed, sqlx::Error::Io(_)))
-        };
-        match timeout_at(deadline, connection.run(kind, statement, values)).await {
+        let failed = match timeout_at(deadline, connection.run(kind, statement, values)).await {
             Ok(Ok(rows)) => {
                 confirm_commit(&mut connection, kind, statement, deadline).await?;
-                let reply = Reply { was_resent: termination.is_some(), ..Reply::new(&connection, statement, rows) };
+                let was_resent = failures.termination.is_some();
+                let reply = Reply { was_resent, ..Reply::new(&connection, statement, rows) };
                 pooled.put_back(connection);
                 return Ok(reply);
             }
-            Ok(Err(failed)) if error::is_serialization_conflict(&failed) && conflicts < MAX_CONFLICT_RETRIES => {
-                conflicts += 1;
-                pooled.put_back(connection);
-            }
-            Ok(Err(failed)) if error::is_read_only(&failed) && !has_moved => {
-                has_moved = true;
-                connection.backend.check.demote();
-                pooled.close_idle();
-            }
-            Ok(Err(failed)) if was_idle && has_ended(&failed) => {
-                termination = Some(StepError::classify(&connection.server, statement.action, failed));
-                pooled.close_idle();
-            }
-            Ok(Err(failed)) => return Err(fail(pooled, connection, statement, failed)),
+            Ok(Err(failed)) => failed,
             Err(_) => {
                 let what = format_args!("{}: {}", connection.server, statement.action);
                 return Err(StepError::from(Error::no_answer(what, limit, Effect::Unknown)));
             }
+        };
+        match failures.reason_to_resend(&failed, was_idle, is_unchecked) {
+            Some(Resend::Conflict) => {
+                failures.conflicts += 1;
+                pooled.put_back(connection);
+            }
+            Some(Resend::ReadOnly) => {
+                failures.was_read_only = true;
+                connection.backend.check.demote();
+                pooled.close_idle();
+            }
+            Some(Resend::Terminated) => {
+                failures.termination = Some(StepError::classify(&connection.server, statement.action, failed));
+                pooled.close_idle();
+            }
+            None => return Err(fail(pooled, connection, statement, failed)),
         }
     }
 }
