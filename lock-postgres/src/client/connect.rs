@@ -154,13 +154,13 @@ async fn connect_to_host(attempt: Attempt<'_>, host: Host<'_>) -> Result<Connect
     let addresses = timeout(limit, resolve(host)).await.unwrap_or_default();
     match connect_to_addresses(attempt, host, &addresses, deadline).await {
         Ok(connection) => Ok(connection),
-        Err(Some(error)) => Err(error),
+        Err(AddressError::Failed(error)) => Err(error),
         // A paused PgBouncer keeps this attempt's slot, so waiters slow down. Holders do not, because the same silence
         // comes from a dead server behind it.
-        Err(None) if attempt.kind == ConnectionKind::Pooled => {
+        Err(AddressError::Silent) if attempt.kind == ConnectionKind::Pooled => {
             Err(connect_timed_out(config, host).with_cause(Cause::PoolerSilent))
         }
-        Err(None) => Err(connect_timed_out(config, host)),
+        Err(AddressError::Silent) => Err(connect_timed_out(config, host)),
     }
 }
 
@@ -179,52 +179,88 @@ async fn resolve(host: Host<'_>) -> Vec<SocketAddr> {
     if found.len() > 1 { found } else { Vec::new() }
 }
 
-/// Tries the addresses in order until one is the primary's. Each gets an equal share of the remaining time. `Err(None)`
-/// means that all timed out before the login.
-///
-/// A refusal outweighs an unreachable address, because that is usually another address of the same server.
+/// Why no connection was opened at an address.
+#[derive(Debug)]
+enum AddressError {
+    /// The time ran out before the login. Only the caller knows the whole limit, so it makes the error.
+    Silent,
+    Failed(Error),
+}
+
+impl From<Error> for AddressError {
+    fn from(error: Error) -> AddressError {
+        AddressError::Failed(error)
+    }
+}
+
+/// The outcomes at those addresses of a host that gave no writable connection.
+#[derive(Default)]
+struct AddressOutcomes {
+    /// The first permanent error.
+    refusal: Option<Error>,
+    read_only: Vec<Connection>,
+    /// The first temporary error, or that of a silent pooler.
+    failure: Option<Error>,
+}
+
+impl AddressOutcomes {
+    fn add_error(&mut self, error: Error) {
+        if !error.is_retryable() {
+            self.refusal.get_or_insert(error);
+        } else if self.failure.is_none() || error.has_cause(Cause::PoolerSilent) {
+            self.failure = Some(error);
+        }
+    }
+
+    /// The outcome for the whole host.
+    fn conclude(self) -> Result<Connection, AddressError> {
+        // A refusal outweighs an unreachable address, because that is usually another address of the same server.
+        if let Some(refusal) = self.refusal {
+            return Err(AddressError::Failed(refusal));
+        }
+        let latest = self.read_only.into_iter().min_by_key(|connection| Reverse(connection.read_only_timeline()));
+        if let Some(connection) = latest {
+            return Ok(connection);
+        }
+        Err(self.failure.map_or(AddressError::Silent, AddressError::Failed))
+    }
+}
+
+/// Tries the addresses in order until one is the primary's. Each gets an equal share of the remaining time.
 async fn connect_to_addresses(
     attempt: Attempt<'_>,
     host: Host<'_>,
     addresses: &[SocketAddr],
     deadline: Instant,
-) -> Result<Connection, Option<Error>> {
-    let mut failure = None;
-    let mut read_only = Vec::new();
-    let mut refusal = None;
-    for number in 0..addresses.len().max(1) {
+) -> Result<Connection, AddressError> {
+    let mut outcomes = AddressOutcomes::default();
+    // The list is empty for a host with only one address.
+    let count = addresses.len().max(1);
+    for number in 0..count {
         let remaining = deadline.saturating_duration_since(Instant::now());
-        let share = remaining / u32::try_from(addresses.len().max(1) - number).unwrap_or(u32::MAX);
+        let share = remaining / u32::try_from(count - number).unwrap_or(u32::MAX);
         // The client itself connects to the first address of a name.
-        let address = if number == 0 { None } else { addresses.get(number).copied() };
-        let host = Host { address: address.or(host.address), ..host };
-        let is_last = number + 1 >= addresses.len();
+        let host = if number == 0 { host } else { Host { address: addresses.get(number).copied(), ..host } };
+        // Waiting in a pooler's queue would take the time of the remaining addresses.
+        let is_last = number + 1 == count;
         let attempt = if is_last { attempt } else { Attempt { first: None, ..attempt } };
         match connect_to_address(attempt, host, share).await {
-            Ok(connection) if connection.read_only_timeline().is_some() => read_only.push(connection),
+            Ok(connection) if connection.read_only_timeline().is_some() => outcomes.read_only.push(connection),
             Ok(connection) => return Ok(connection),
-            Err(Some(error)) if error.kind() == ErrorKind::TooWeak => return Err(Some(error)),
-            Err(Some(error)) if !error.is_retryable() => drop(refusal.get_or_insert(error)),
-            Err(Some(error)) if error.has_cause(Cause::PoolerSilent) => failure = Some(error),
-            Err(Some(error)) => drop(failure.get_or_insert(error)),
-            Err(None) => {}
+            // A pooler was detected, which needs another kind of connection.
+            Err(AddressError::Failed(error)) if error.kind() == ErrorKind::TooWeak => return Err(error.into()),
+            Err(AddressError::Failed(error)) => outcomes.add_error(error),
+            Err(AddressError::Silent) => {}
         }
     }
-    if refusal.is_some() {
-        return Err(refusal);
-    }
-    read_only.into_iter().min_by_key(|connection| Reverse(connection.read_only_timeline())).ok_or(failure)
+    outcomes.conclude()
 }
 
-/// Logs in and checks the server. `Err(None)` means that `limit` has passed before the login.
+/// Logs in and checks the server.
 ///
 /// A pooler without a free connection accepts the login and queues the first statement. PgBouncer keeps that slot even
 /// after the client has left, so a store's first connection stays in the queue instead of making further attempts.
-async fn connect_to_address(
-    attempt: Attempt<'_>,
-    host: Host<'_>,
-    limit: Duration,
-) -> Result<Connection, Option<Error>> {
+async fn connect_to_address(attempt: Attempt<'_>, host: Host<'_>, limit: Duration) -> Result<Connection, AddressError> {
     let Attempt { config, kind, logins, first } = attempt;
     let started = Instant::now();
     let mark = random::hex128();
@@ -232,19 +268,21 @@ async fn connect_to_address(
     let endpoint = endpoint(config, host, kind, &mark)?;
     let login = Login::at(config, host.name, host.port);
     let open = |endpoint| connect_by_ssl_mode(attempt, host, endpoint);
-    let Ok(logged_in) = timeout(limit, logins.log_in(&server, &endpoint, login, open)).await else { return Err(None) };
+    let Ok(logged_in) = timeout(limit, logins.log_in(&server, &endpoint, login, open)).await else {
+        return Err(AddressError::Silent);
+    };
     let (client, endpoint) = logged_in?;
 
     let client = Socket::Plain(RawConnection::Own(client));
     let limit = if first.is_some() { FirstConnection::TIMEOUT } else { limit };
     let time_left = limit.saturating_sub(started.elapsed());
     if let Ok(checked) = timeout(time_left, check_server(config, client, endpoint, &server, kind, &mark)).await {
-        return checked.map_err(Some);
+        return checked.map_err(AddressError::Failed);
     }
     if let Some(first) = first {
         first.mark_reached();
     }
-    Err(Some(silent_after_login(attempt, &server)))
+    Err(AddressError::Failed(silent_after_login(attempt, &server)))
 }
 
 /// The error for a connection whose first statement timed out.
@@ -570,7 +608,7 @@ mod tests {
         config: &PostgresConfig,
         addresses: &[SocketAddr],
         deadline: Instant,
-    ) -> Result<Connection, Option<Error>> {
+    ) -> Result<Connection, AddressError> {
         let logins = &Logins::new(config).unwrap();
         let attempt = Attempt { config, kind: ConnectionKind::Direct, logins, first: None };
         connect_to_addresses(attempt, Host::at(config, 0), addresses, deadline).await
@@ -608,6 +646,6 @@ mod tests {
             PostgresConfig::from_url(&format!("postgres://postgres@{silent}/postgres").parse().unwrap()).unwrap();
         let deadline = Instant::now() + Duration::from_millis(200);
         let none = connect_directly(&config, &[silent, silent], deadline).await;
-        assert!(none.is_err_and(|error| error.is_none()));
+        assert!(matches!(none, Err(AddressError::Silent)));
     }
 }
