@@ -24,6 +24,14 @@ pub(crate) struct Endpoint {
     pub(crate) has_inherited_ca: bool,
 }
 
+/// What does the TLS handshake of a connection.
+enum Handshake {
+    Sqlx,
+    Relay,
+    /// TLS is optional, and this build lacks it for the given reason.
+    Skipped(Error),
+}
+
 impl Endpoint {
     /// The endpoint of the application's own pool.
     pub(crate) fn of_pool(options: PgConnectOptions) -> Endpoint {
@@ -46,30 +54,43 @@ impl Endpoint {
         let Some(files) = self.tls.as_ref() else {
             return connect(self.addressed_options()).await;
         };
-        // sqlx reads these variables itself, and cannot be told to forget them.
-        let is_set = |variable| std::env::var_os(variable).is_some();
-        let has_stray_identity = files.identity.is_none() && (is_set("PGSSLCERT") || is_set("PGSSLKEY"));
-        let has_stray_file = has_stray_identity || is_set("PGSSLROOTCERT");
-        let sqlx_has_tls = sqlx_core::net::tls::available();
-        let suits_sqlx = sqlx_has_tls && files.ca.is_none() && !self.needs_tls13 && !has_stray_file;
-        match Tls::provider() {
-            // For `verify-ca`, sqlx would need a default provider for the whole process.
-            Ok(_) if suits_sqlx && self.address.is_none() && !matches!(mode, PgSslMode::VerifyCa) => {}
-            // Boxed, because the TLS state would enlarge every future that may connect.
-            Ok(_) => return Box::pin(relay::open(self, files, connect)).await,
-            // The application's sqlx has native-tls.
-            Err(_) if suits_sqlx && self.name_resolves_to_address().await => {}
-            Err(why) if !sqlx_has_tls && matches!(mode, PgSslMode::Prefer) && files.ca.is_none() => {
-                warn_unencrypted(&why);
-                return connect(self.addressed_options()).await;
+        match self.choose_handshake(files).await? {
+            Handshake::Sqlx => {
+                let mut options = self.options.clone();
+                if let Some((certificate, key)) = &files.identity {
+                    options = options.ssl_client_cert_from_pem(certificate.bytes());
+                    options = options.ssl_client_key_from_pem(key.bytes());
+                }
+                connect(options).await
             }
-            Err(why) => return Err(invalid(why)),
+            // Boxed, because the TLS state would enlarge every future that may connect.
+            Handshake::Relay => Box::pin(relay::open(self, files, connect)).await,
+            Handshake::Skipped(why) => {
+                warn_unencrypted(&why);
+                connect(self.addressed_options()).await
+            }
         }
-        let mut options = self.options.clone();
-        if let Some((certificate, key)) = &files.identity {
-            options = options.ssl_client_cert_from_pem(certificate.bytes()).ssl_client_key_from_pem(key.bytes());
+    }
+
+    /// Prefers sqlx to the relay. Fails if neither can do what the settings demand.
+    async fn choose_handshake(&self, files: &TlsFiles) -> sqlx::Result<Handshake> {
+        let mode = self.options.get_ssl_mode();
+        let sqlx_has_tls = sqlx_core::net::tls::available();
+        let suits_sqlx = sqlx_has_tls && files.ca.is_none() && !self.needs_tls13 && !has_stray_file(files);
+        let Err(no_provider) = Tls::provider() else {
+            // For `verify-ca`, sqlx would need a default provider for the whole process.
+            let needs_relay = !suits_sqlx || self.address.is_some() || matches!(mode, PgSslMode::VerifyCa);
+            return Ok(if needs_relay { Handshake::Relay } else { Handshake::Sqlx });
+        };
+        // The relay needs a provider, but the application's sqlx may have native-tls.
+        if suits_sqlx && self.name_resolves_to_address().await {
+            return Ok(Handshake::Sqlx);
         }
-        connect(options).await
+        let is_tls_optional = matches!(mode, PgSslMode::Prefer) && files.ca.is_none();
+        if is_tls_optional && !sqlx_has_tls {
+            return Ok(Handshake::Skipped(no_provider));
+        }
+        Err(invalid(no_provider))
     }
 
     /// The options, with the address in place of the host's name.
@@ -86,6 +107,14 @@ impl Endpoint {
         let found = tokio::net::lookup_host((self.options.get_host(), self.options.get_port())).await;
         found.is_ok_and(|mut found| found.any(|found| found == address))
     }
+}
+
+/// True if sqlx would take a file from the environment. It reads these variables itself, and cannot be told to forget
+/// them.
+fn has_stray_file(files: &TlsFiles) -> bool {
+    let is_set = |variable| std::env::var_os(variable).is_some();
+    let has_stray_identity = files.identity.is_none() && (is_set("PGSSLCERT") || is_set("PGSSLKEY"));
+    has_stray_identity || is_set("PGSSLROOTCERT")
 }
 
 fn invalid(error: Error) -> sqlx::Error {
