@@ -1,4 +1,6 @@
 //! Waiting for a release.
+//!
+//! A release sends a notification only if a waiter has *registered*, by setting `waited_for` in the lease's row.
 
 use std::time::Duration;
 
@@ -9,6 +11,7 @@ use lock_sql::Obstacle;
 use tokio::time::{sleep, timeout};
 
 use crate::client::connection::ConnectionKind;
+use crate::client::reply::Reply;
 use crate::client::subscribers::Topic;
 use crate::layout::statement::Value;
 use crate::protocol::Context;
@@ -37,14 +40,7 @@ pub(super) async fn wait<F: Future<Output = Result<Vec<HeldBy>>>>(
     let name = row_name_of(claim);
     let mut subscription = cx.wakeups.subscribe(Topic::Releases(name.clone()));
     if !listen(cx).await {
-        loop {
-            sleep(cx.client.config().poll_interval).await;
-            let holders = holders().await?;
-            let limit = holders.iter().map(|by| by.share.limit()).fold(claim.share().limit(), u32::min);
-            if holders.len() < limit as usize {
-                return Ok(());
-            }
-        }
+        return poll(cx, claim, holders).await;
     }
     let mut values = vec![Value::text(&name), Value::text(holder)];
     let mut statement = &cx.statements.register_waiter;
@@ -57,15 +53,56 @@ pub(super) async fn wait<F: Future<Output = Result<Vec<HeldBy>>>>(
     let mut backoff = Backoff::new(Duration::from_millis(1), MAX_PAUSE);
     loop {
         let reply = cx.client.run(statement, &values).await?;
+        match Registration::read(&reply)? {
+            Registration::Registered => {
+                subscription.recv().await;
+                return Ok(());
+            }
+            Registration::Outdated => return Ok(()),
+            Registration::RowLocked => {
+                // Another waiter may register meanwhile, so a notification can end the pause.
+                if timeout(backoff.next_delay(), subscription.recv()).await.is_ok() {
+                    return Ok(());
+                }
+            }
+        }
+    }
+}
+
+/// Reads the `holders` at intervals, until they leave room for the claim.
+async fn poll<F: Future<Output = Result<Vec<HeldBy>>>>(
+    cx: &Context,
+    claim: &Claim,
+    holders: impl Fn() -> F,
+) -> Result<()> {
+    loop {
+        sleep(cx.client.config().poll_interval).await;
+        let holders = holders().await?;
+        let limit = holders.iter().map(|by| by.share.limit()).fold(claim.share().limit(), u32::min);
+        if holders.len() < limit as usize {
+            return Ok(());
+        }
+    }
+}
+
+/// The outcome of registering a waiter on the leases that block it.
+enum Registration {
+    /// Their release will send a notification.
+    Registered,
+    /// A lease has ended, so the claim should request again.
+    Outdated,
+    /// The lease is still held, but another transaction has locked its row.
+    RowLocked,
+}
+
+impl Registration {
+    fn read(reply: &Reply) -> Result<Registration> {
         let row = reply.first()?;
         if reply.get(row, "announced")? {
-            subscription.recv().await;
-            return Ok(());
+            return Ok(Registration::Registered);
         }
-        // A lease that is held but not announced has a locked row.
-        if !reply.get(row, "held").unwrap_or(false) || timeout(backoff.next_delay(), subscription.recv()).await.is_ok()
-        {
-            return Ok(());
-        }
+        // The statement for shares waits for locked rows, and has no such column.
+        let is_held = reply.get(row, "held").unwrap_or(false);
+        Ok(if is_held { Registration::RowLocked } else { Registration::Outdated })
     }
 }
