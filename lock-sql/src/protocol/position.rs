@@ -1,4 +1,8 @@
 //! [`QueuePosition`]: a claim's position in the queue, and the admission rule.
+//!
+//! Each share has a *limit* on the holders of its name: one for a lock, the number of permits for a semaphore, and
+//! practically none for a reader. The queue *admits* a claim if the holders and the entries ahead are together fewer
+//! than the smallest limit among them and the claim. So it never takes what an earlier waiter needs.
 
 use std::time::Duration;
 
@@ -21,14 +25,20 @@ pub(crate) struct QueuePosition {
     pub(crate) is_evicted: bool,
     /// The reply left out the shares, and the name may have some.
     pub(crate) may_be_shared: bool,
+    /// The holders are in the shares table.
     is_share: bool,
+    /// The reply left out the holder, but the name is held exclusively.
     is_taken: bool,
+    /// The number of live entries ahead, up to [`MAX_AHEAD`].
     pub(crate) ahead: u64,
     pub(crate) predecessor: Option<String>,
     /// When a blocking lease or entry expires, unless it is extended.
     pub(crate) changes_in: Option<Duration>,
+    /// The claim is one of the holders, as after a lost reply.
     is_holder: bool,
+    /// The smallest limit among the holders, if there are any.
     least_held: Option<u64>,
+    /// The smallest limit among the entries ahead, if there are any.
     least_ahead: Option<u64>,
 }
 
@@ -39,11 +49,13 @@ impl QueuePosition {
         let holders = number("holders").unwrap_or(0);
         let ahead = number("ahead")?;
         let least_held = number("least_held");
-        let is_behind_waiters = ahead > 0 && holders < least_held.unwrap_or(u64::MAX).min(share.limit().into());
-        let by = match reply.rows().find(|row| reply.number(row, "holders").is_some()) {
-            _ if is_behind_waiters => reply.rows().find_map(|row| read_waiter(reply, row)).unwrap_or(unknown_waiter()),
-            Some(row) => dialect.held_by(reply, row)?,
-            None => HeldBy::default(),
+        let holders_leave_room = holders < smaller_limit(share.limit().into(), least_held);
+        let by = if ahead > 0 && holders_leave_room {
+            reply.rows().find_map(|row| read_waiter(reply, row)).unwrap_or(unknown_waiter())
+        } else if let Some(row) = reply.rows().find(|row| reply.number(row, "holders").is_some()) {
+            dialect.held_by(reply, row)?
+        } else {
+            HeldBy::default()
         };
         Some(QueuePosition {
             holders,
@@ -63,8 +75,19 @@ impl QueuePosition {
 
     /// Returns true if the queue lets the claim be granted now.
     pub(crate) fn admits(&self, share: Share) -> bool {
-        let limit = [self.least_held, self.least_ahead].into_iter().flatten().fold(share.limit().into(), u64::min);
-        self.is_holder || !self.is_taken && self.ahead < MAX_AHEAD && self.holders + self.ahead < limit
+        if self.is_holder {
+            return true;
+        }
+        if self.is_taken {
+            return false;
+        }
+        if self.ahead >= MAX_AHEAD {
+            // The entries that were not read may have any limit.
+            return false;
+        }
+        let limit = smaller_limit(share.limit().into(), self.least_held);
+        let limit = smaller_limit(limit, self.least_ahead);
+        self.holders + self.ahead < limit
     }
 
     /// Returns true if at least two others must be served before the claim.
@@ -72,6 +95,7 @@ impl QueuePosition {
         self.ahead > 1 && !self.is_at_front(share)
     }
 
+    /// Returns true if the claim is distant, with at least [`FAR_AHEAD`] entries ahead.
     pub(crate) fn is_far(&self, share: Share) -> bool {
         self.ahead >= FAR_AHEAD && !self.is_at_front(share)
     }
@@ -82,9 +106,16 @@ impl QueuePosition {
 
     /// Returns true if only holders can block the claim: it is first, or a reader behind readers.
     pub(crate) fn is_at_front(&self, share: Share) -> bool {
-        let are_readers = share == Share::Read && self.least_ahead == Some(share.limit().into());
-        self.ahead == 0 || are_readers && self.ahead < MAX_AHEAD
+        if self.ahead == 0 {
+            return true;
+        }
+        let are_all_readers = share == Share::Read && self.least_ahead == Some(share.limit().into());
+        are_all_readers && self.ahead < MAX_AHEAD
     }
+}
+
+fn smaller_limit(limit: u64, other: Option<u64>) -> u64 {
+    other.map_or(limit, |other| limit.min(other))
 }
 
 /// Describes an unidentified waiter, such as the writer that left a mark.
