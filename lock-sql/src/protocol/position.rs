@@ -90,6 +90,11 @@ impl QueuePosition {
         self.holders + self.ahead < limit
     }
 
+    /// The number of entries that the claim waits for: zero at the front, and otherwise all those ahead.
+    pub(crate) fn rank(&self, share: Share) -> u32 {
+        if self.is_at_front(share) { 0 } else { u32::try_from(self.ahead).unwrap_or(u32::MAX) }
+    }
+
     /// Returns true if at least two others must be served before the claim.
     pub(crate) fn is_distant(&self, share: Share) -> bool {
         self.ahead > 1 && !self.is_at_front(share)

@@ -6,7 +6,7 @@
 use std::future::pending;
 use std::time::Duration;
 
-use lock_core::{Claim, Contention, HeldBy, LockName, PollInterval, Result};
+use lock_core::{Claim, Contention, HeldBy, LockName, PollInterval, Result, Share};
 use tokio::time::sleep;
 
 use crate::protocol::claim::{Position, WaitOutcome, state};
@@ -78,43 +78,57 @@ async fn wait_at<D: Waits>(dialect: &D, claim: &Claim, held: &Contention, positi
 }
 
 /// Polls until the queue admits the claim, or until the holders may have let it in at the front. It only reads.
+///
+/// | [rank](QueuePosition::rank) | the claim polls |
+/// |---|---|
+/// | 0 | if it is one of the store's few fast pollers, and until its pauses have grown to the poll interval |
+/// | 1 | after each pause |
+/// | more | after each pause, unless too many distant waiters are polling |
 async fn poll<D: Waits>(dialect: &D, claim: &Claim, held: &Contention, first: &QueuePosition) -> Result<()> {
     let queue = dialect.queue();
     let share = claim.share();
     let interval = PollInterval::new(SHORTEST_PAUSE, queue.poll_interval);
-    let mut ahead = first.ahead;
-    let mut is_at_front = first.is_at_front(share);
-    let mut permit = None;
+    let mut rank = first.rank(share);
+    let mut fast_poller = None;
     loop {
-        let rank = if is_at_front { 0 } else { u32::try_from(ahead).unwrap_or(u32::MAX) };
         let pause = state::<D>(claim).poll.next_pause(rank, interval);
-        if is_at_front && permit.is_none() {
-            permit = queue.fast_pollers.try_acquire().ok();
-        }
-        if is_at_front && (permit.is_none() || pause == queue.poll_interval) {
-            drop(permit);
-            // The dialect can serve many names with one statement.
-            return dialect.wait(claim, held, first.obstacle()).await;
+        if rank == 0 {
+            if fast_poller.is_none() {
+                fast_poller = queue.fast_pollers.try_acquire().ok();
+            }
+            if fast_poller.is_none() || pause == queue.poll_interval {
+                drop(fast_poller);
+                // The dialect can serve many names with one statement.
+                return dialect.wait(claim, held, first.obstacle()).await;
+            }
         }
         sleep(pause.min(LONGEST_PAUSE)).await;
-        let slot = (rank > 1).then(|| queue.distant_polls.try_acquire());
-        if matches!(slot, Some(Err(_))) {
-            continue;
-        }
-        // Shares can only keep a claim out, so they need not be read while something else already does.
-        let mut position = look(dialect, &queue.statements.look_ahead, claim).await?;
-        if position.may_be_shared && position.admits(share) {
-            position = look(dialect, &queue.statements.look, claim).await?;
-        }
+        let _distant_poll = if rank > 1 {
+            let Ok(permit) = queue.distant_polls.try_acquire() else { continue };
+            Some(permit)
+        } else {
+            None
+        };
+        let position = poll_position(dialect, claim, share).await?;
         if position.admits(share) || position.is_evicted {
             return Ok(());
         }
-        ahead = position.ahead;
-        is_at_front = position.is_at_front(share);
+        rank = position.rank(share);
+        // Recorded after each poll, because the wait is dropped when it is time to refresh the entry.
         let mut state = state::<D>(claim);
         if !position.is_distant(share) {
             state.far_behind = None;
         }
-        state.last_wait = if ahead == first.ahead { WaitOutcome::Unchanged } else { WaitOutcome::Unknown };
+        state.last_wait = if position.ahead == first.ahead { WaitOutcome::Unchanged } else { WaitOutcome::Unknown };
     }
+}
+
+/// Reads the claim's position. Shares can only keep it out, so they are not read while something else already does.
+async fn poll_position<D: Waits>(dialect: &D, claim: &Claim, share: Share) -> Result<QueuePosition> {
+    let statements = &dialect.queue().statements;
+    let position = look(dialect, &statements.look_ahead, claim).await?;
+    if position.may_be_shared && position.admits(share) {
+        return look(dialect, &statements.look, claim).await;
+    }
+    Ok(position)
 }
