@@ -27,56 +27,59 @@ const SHARED_READ_THRESHOLD: usize = 3;
 /// The queue after a creation, if it was read in the same round trip.
 type Listing = Option<CallResult<Arc<Queue>>>;
 
-/// Enters the queue at its end. With `create_dir`, and on every retry, the directory is created too.
+/// Enters the queue at its end. If the caller knows that it `lacks_dir`, the directory is created too.
+///
+/// The creation is repeated if the directory was missing, or had used up its sequence numbers.
 pub(super) async fn enter(
     cx: &Arc<Context>,
     claim: &Claim,
     entry: &QueueEntry,
-    mut create_dir: bool,
+    lacks_dir: bool,
 ) -> CallResult<Attempt> {
     let session = &entry.session;
     let dir = &entry.dir;
-    // A claim that does not queue has just read the queue, so it knows whether the directory exists.
-    let may_be_new = claim.queues() && dir.space == Space::Locks;
-    if may_be_new && session.uncontended.is_probably_new(&dir.path) {
-        create_dir = true;
-    }
-    for _ in 0..MAX_CREATE_ATTEMPTS {
+    // A claim that does not queue has just read the queue, so it knows whether the directory exists. One that queues
+    // for a lock goes by the session's last new name, and records what it finds for the next.
+    let guesses = claim.queues() && dir.space == Space::Locks;
+    let is_probably_new = guesses && session.uncontended.is_probably_new(&dir.path);
+    for tried in 0..MAX_CREATE_ATTEMPTS {
+        let creates_dir = lacks_dir || is_probably_new || tried > 0;
         entry.update(claim, QueueEntry::creating);
         let (_interest, others) = session.queue_reader.register(dir, false);
         let plan = plan(claim, entry, others);
-        let (reply, listing) = create(entry, node_spec(cx, claim, entry, create_dir), plan).await?;
-        let created = record_creation(claim, entry, reply)?;
-        let dir_was_missing = match &created {
-            Some((new, _)) => new.has_new_dir,
-            None => true,
+        let (reply, listing) = create(entry, node_spec(cx, claim, entry, creates_dir), plan).await?;
+        let Some((new, node)) = record_creation(claim, entry, reply)? else {
+            if guesses {
+                session.uncontended.set_last_was_new(true);
+            }
+            if creates_dir {
+                create_dir_with_ancestors(cx, entry).await?;
+            }
+            continue;
         };
-        if may_be_new && (dir_was_missing || create_dir) {
-            session.uncontended.set_last_was_new(dir_was_missing);
+        if guesses && creates_dir {
+            session.uncontended.set_last_was_new(new.has_new_dir);
         }
-        match created {
-            Some((new, node)) if overflow::is_overflowed(new.number) => {
-                if let Some(attempt) = overflow::leave(cx, claim, entry, &node).await? {
-                    return Ok(attempt);
-                }
-            }
-            Some((new, node)) => match follow_last_entry(claim, &new) {
+        if overflow::is_overflowed(new.number) {
+            match overflow::leave(cx, claim, entry, &node).await? {
                 Some(held) => return Ok(held),
-                None => return settle(cx, claim, entry, &new, &node, listing).await,
-            },
-            // The directory's ancestors are missing too.
-            None if create_dir => {
-                let path = dir.path.clone();
-                let acls = cx.acls;
-                let make = move |client| async move { make_container(&client, &path, acls).await };
-                session.client.call(make).await?;
+                None => continue,
             }
-            None => {}
         }
-        create_dir = true;
+        if let Some(held) = follow_last_entry(claim, &new) {
+            return Ok(held);
+        }
+        return settle(cx, claim, entry, &new, &node, listing).await;
     }
     let text = format!("the node of \"{}\" was deleted repeatedly", claim.name());
     Err(Error::refused(ErrorKind::Unavailable, text).into())
+}
+
+/// For a directory that could not be created together with the node, because its parent is missing too.
+async fn create_dir_with_ancestors(cx: &Context, entry: &QueueEntry) -> CallResult<()> {
+    let path = entry.dir.path.clone();
+    let acls = cx.acls;
+    entry.session.client.call(move |client| async move { make_container(&client, &path, acls).await }).await
 }
 
 /// Chooses the requests that accompany the creation.
