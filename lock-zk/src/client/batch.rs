@@ -149,10 +149,13 @@ impl WriteSender {
                     return;
                 }
                 // One operation failed, so none was applied.
-                Err(MultiWriteError::OperationFailed { index, .. }) => {
-                    let is_write_failure = leave_out(&mut batch, index, &mut alone);
-                    self.has_session_node.fetch_and(is_write_failure, Ordering::Relaxed);
-                }
+                Err(MultiWriteError::OperationFailed { index, .. }) => match operation_at(&mut batch, index) {
+                    // The parent usually exists already, so the write stays in the batch without it.
+                    Operation::CreateParent(node) => node.lacks_dir = false,
+                    // Sent alone, the write gets its own error.
+                    Operation::Write { position } => alone.push(batch.remove(position)),
+                    Operation::TouchSessionNode => self.has_session_node.store(false, Ordering::Relaxed),
+                },
             }
         }
         let send = |PendingWrite { op, reply, .. }: PendingWrite| async move {
@@ -176,20 +179,34 @@ impl WriteSender {
     }
 }
 
-/// Moves the write whose operation at `index` failed to `alone`. If only the creation of its parent failed, it
-/// stays in the batch without that. Returns `false` if the operation belongs to none of the writes.
-fn leave_out(batch: &mut Vec<PendingWrite>, index: usize, alone: &mut Vec<PendingWrite>) -> bool {
-    let mut end = 0;
-    let failed = batch.iter().position(|pending| {
-        end += pending.op.operations();
-        index < end
-    });
-    let Some(position) = failed else { return false };
-    match &mut batch[position].op {
-        Write::Create(node) if node.lacks_dir && index + 2 == end => node.lacks_dir = false,
-        _ => alone.push(batch.remove(position)),
+/// One operation of a [`transaction`].
+enum Operation<'a> {
+    /// Creates the missing parent of this node, directly before the node itself.
+    CreateParent(&'a mut NodeSpec),
+    /// Creates or deletes the node of the write at this position in the batch.
+    Write { position: usize },
+    /// Comes last, and yields the transaction's id.
+    TouchSessionNode,
+}
+
+/// Finds the operation with this index, by counting them in the order in which [`transaction`] adds them.
+fn operation_at(batch: &mut [PendingWrite], index: usize) -> Operation<'_> {
+    let mut next = 0;
+    for (position, pending) in batch.iter_mut().enumerate() {
+        if let Write::Create(node) = &mut pending.op
+            && node.lacks_dir
+        {
+            if next == index {
+                return Operation::CreateParent(node);
+            }
+            next += 1;
+        }
+        if next == index {
+            return Operation::Write { position };
+        }
+        next += 1;
     }
-    true
+    Operation::TouchSessionNode
 }
 
 fn transaction<'c>(
