@@ -66,19 +66,32 @@ impl Heartbeat {
         clock: &'a Clock,
         not_before: Option<Moment>,
     ) -> BoxFuture<'a, CallResult<Option<Moment>>> {
-        Box::pin(async move {
-            let confirming = async {
-                let mut last = self.last.lock().await;
-                let earlier = match last.filter(|last| Some(last.sent) >= not_before) {
-                    Some(last) if clock.now().since(last.answered) < self.tick => last,
-                    _ => *last.insert(self.write(clock).await?),
-                };
-                clock.sleep_until(earlier.answered.after(self.tick)).await;
-                *last = Some(self.write(clock).await?);
-                Ok(earlier.sent)
-            };
-            unless_session_gone(confirming.await)
-        })
+        Box::pin(async move { unless_session_gone(self.write_pair(clock, not_before).await) })
+    }
+
+    /// Completes two writes that are a tick apart, and returns when the earlier one was sent.
+    async fn write_pair(&self, clock: &Clock, not_before: Option<Moment>) -> CallResult<Moment> {
+        let mut last = self.last.lock().await;
+        let earlier = match *last {
+            Some(write) if self.can_reuse(write, clock, not_before) => write,
+            _ => self.write(clock).await?,
+        };
+        // Stored before the wait, so that the next heartbeat can use it if this one is cancelled.
+        *last = Some(earlier);
+        // Within this tick, the server reports the session to the leader.
+        clock.sleep_until(earlier.answered.after(self.tick)).await;
+        let later = self.write(clock).await?;
+        *last = Some(later);
+        Ok(earlier.sent)
+    }
+
+    /// Returns `true` if a previous write can be the earlier one of a pair.
+    fn can_reuse(&self, write: AnsweredWrite, clock: &Clock, not_before: Option<Moment>) -> bool {
+        if not_before.is_some_and(|not_before| write.sent < not_before) {
+            return false;
+        }
+        // An older write would be safe too, but would extend the session by too little.
+        clock.now().since(write.answered) < self.tick
     }
 
     async fn write(&self, clock: &Clock) -> CallResult<AnsweredWrite> {
