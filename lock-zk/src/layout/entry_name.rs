@@ -73,49 +73,44 @@ impl EntryName {
     /// like one of ours, or ends in a sequence number. Other nodes are directories, such as Curator's
     /// `leases` and `locks`, or the nodes of nested locks.
     pub(crate) fn parse(node: String, space: Space) -> Option<EntryName> {
-        if let Some(rest) = node.strip_prefix(VACANCY_PREFIX) {
-            let Some((share, sequence)) = parse_vacancy(rest) else {
-                // Vacancies of both spaces share a directory, so its number may be of either queue.
-                return Some(EntryName::unknown(node, space, Form::Vacancy, None));
-            };
-            let (marker, _) = marker_of(share);
-            // The vacancy of a permit does not keep `leases` from being deleted, after which the numbers restart.
-            // It takes the place of a holder, so it is ahead of every waiter anyway.
-            let is_numbered = space == Space::Locks;
-            let entry = EntryName { node, sequence, share, form: Form::Vacancy, is_numbered, marker };
-            return Some(entry).filter(|entry| entry.share.space() == space);
+        if node.starts_with(VACANCY_PREFIX) {
+            return EntryName::of_vacancy(node, space);
         }
-        if let Some((sequence, share, form, marker)) = EntryName::parse_known(&node, space) {
+        if let Some(MarkedName { start, marker, share, sequence }) = MarkedName::split(&node, space) {
+            let (form, share) = match parse_form(start) {
+                Some((form, stated_share)) => (form, stated_share.unwrap_or(share)),
+                // An unknown form keeps its marker, so that other programs see a replacement of this entry.
+                None => (Form::Record, exclusive(space)),
+            };
             return Some(EntryName { node, sequence, share, form, is_numbered: true, marker });
         }
-        let digits = node.len().checked_sub(SEQUENCE_LENGTH).filter(|at| *at > 0).and_then(|at| node.get(at..));
-        let digits = digits.filter(|digits| digits.bytes().all(|byte| byte.is_ascii_digit()));
-        let sequence = digits.and_then(|digits| digits.parse().ok());
-        (sequence.is_some() || node.starts_with("_c_")).then(|| EntryName::unknown(node, space, Form::Record, sequence))
+        let sequence = appended_sequence(&node);
+        if sequence.is_none() && !node.starts_with("_c_") {
+            return None;
+        }
+        Some(EntryName::unknown(node, space, Form::Record, sequence))
+    }
+
+    /// Returns `None` for a vacancy of the other space.
+    fn of_vacancy(node: String, space: Space) -> Option<EntryName> {
+        let Some((share, sequence)) = node.strip_prefix(VACANCY_PREFIX).and_then(parse_vacancy) else {
+            // Vacancies of both spaces share a directory, so its number may be of either queue.
+            return Some(EntryName::unknown(node, space, Form::Vacancy, None));
+        };
+        if share.space() != space {
+            return None;
+        }
+        let (marker, _) = marker_of(share);
+        // The vacancy of a permit does not keep `leases` from being deleted, after which the numbers restart.
+        // It takes the place of a holder, so it is ahead of every waiter anyway.
+        let is_numbered = space == Space::Locks;
+        Some(EntryName { node, sequence, share, form: Form::Vacancy, is_numbered, marker })
     }
 
     fn unknown(node: String, space: Space, form: Form, sequence: Option<i32>) -> EntryName {
         let share = exclusive(space);
         let (marker, _) = marker_of(share);
         EntryName { node, sequence: sequence.unwrap_or(0), share, form, is_numbered: sequence.is_some(), marker }
-    }
-
-    fn parse_known(node: &str, space: Space) -> Option<(i32, Share, Form, &'static str)> {
-        let markers: &[_] = match space {
-            Space::Locks => &LOCK_MARKERS,
-            Space::Permits => &PERMIT_MARKERS,
-        };
-        let digits = node.bytes().rev().take_while(u8::is_ascii_digit).count();
-        let text = &node[..node.len() - digits];
-        // The sign of an overflowed number is not part of the marker.
-        let before = |marker: &str| text.strip_suffix(marker).or_else(|| text.strip_suffix('-')?.strip_suffix(marker));
-        let (start, (marker, share)) = markers.iter().find_map(|found| Some((before(found.0)?, *found)))?;
-        let sequence = node[start.len() + marker.len()..].parse().ok()?;
-        let Some((form, own_share)) = parse_form(start) else {
-            // Keep the marker, so that other programs see a replacement of this entry.
-            return Some((sequence, exclusive(space), Form::Record, marker));
-        };
-        Some((sequence, own_share.unwrap_or(share), form, marker))
     }
 
     /// The holder in the name. A Curator entry has one too, since its GUID is equally random.
@@ -149,6 +144,48 @@ impl EntryName {
         };
         format!("{VACANCY_PREFIX}{}_{share}_{:010}", guid(nobody), self.sequence)
     }
+}
+
+/// The parts of a name that ends in a known marker and a number.
+struct MarkedName<'a> {
+    /// The text before the marker.
+    start: &'a str,
+    marker: &'static str,
+    /// The share that the marker stands for.
+    share: Share,
+    sequence: i32,
+}
+
+impl MarkedName<'_> {
+    fn split(node: &str, space: Space) -> Option<MarkedName<'_>> {
+        let markers: &[_] = match space {
+            Space::Locks => &LOCK_MARKERS,
+            Space::Permits => &PERMIT_MARKERS,
+        };
+        let digits = node.bytes().rev().take_while(u8::is_ascii_digit).count();
+        let text = &node[..node.len() - digits];
+        // A final dash either ends the marker, or is the sign of an overflowed number.
+        let without_sign = text.strip_suffix('-').unwrap_or(text);
+        for &(marker, share) in markers {
+            let Some(start) = text.strip_suffix(marker).or_else(|| without_sign.strip_suffix(marker)) else { continue };
+            let sequence = node[start.len() + marker.len()..].parse().ok()?;
+            return Some(MarkedName { start, marker, share, sequence });
+        }
+        None
+    }
+}
+
+/// The number that ZooKeeper has appended to a name without a known marker.
+fn appended_sequence(node: &str) -> Option<i32> {
+    if node.len() <= SEQUENCE_LENGTH {
+        return None;
+    }
+    let digits = node.get(node.len() - SEQUENCE_LENGTH..)?;
+    // `parse` would also accept a sign.
+    if !digits.bytes().all(|byte| byte.is_ascii_digit()) {
+        return None;
+    }
+    digits.parse().ok()
 }
 
 /// The name prefix of all entries of this holder. It is used to find an entry whose creation or conversion got no
