@@ -49,78 +49,158 @@ pub(super) struct Limits {
 pub(super) async fn fail_over<'a, T>(
     Limits { members, member_timeout, deadline, timed_out }: Limits,
     first: usize,
-    mut failure: Failure,
+    failure: Failure,
     in_flight: Option<AttemptFuture<'a, T>>,
     attempt: impl Fn(usize) -> AttemptFuture<'a, T>,
 ) -> Result<Answer<T>, Failure> {
     // The only member gets its whole timeout before it is tried again.
     let interval = if members == 1 { member_timeout } else { member_timeout / RETRY_INTERVAL_DIVISOR };
-    let mut busy = vec![false; members];
-    busy[first] = in_flight.is_some();
-    let mut errors = vec![None; members];
-    errors[first] = Some(failure.error.clone());
+    let mut progress = Progress::new(members, first, failure, in_flight.is_some());
     let mut attempts: FuturesUnordered<_> = in_flight.into_iter().collect();
-    let mut in_doubt = failure.error.may_have_taken_effect();
-    let mut reached = failure.reached;
-    let mut started = 1;
-    let mut next = first + 1;
     let mut next_at = Instant::now();
     loop {
-        // Until a member is reached, there is no election to wait for.
-        let may_start = if reached { Instant::now() < deadline } else { started < members * TIMEOUTS_PER_MEMBER };
-        let is_denied_by_all = errors.iter().all(|error| error.as_ref().is_some_and(is_denied));
-        if !failure.fail_over || is_denied_by_all || (!may_start && attempts.is_empty()) {
-            if failure.fail_over
-                && let Some(error) = error_of_all(errors)
-            {
-                failure.error = error;
-            }
-            return Err(failure.in_doubt_if(in_doubt || !attempts.is_empty()));
-        }
-        if !may_start && reached {
-            return Err(timed_out);
-        }
-        let idle = (next..next + members).map(|index| index % members).find(|index| !busy[*index]);
+        let next_member = match progress.next_step(deadline) {
+            Step::Try(member) => Some(member),
+            Step::Wait => None,
+            Step::Fail => return Err(progress.into_failure()),
+            Step::TimeOut => return Err(timed_out),
+        };
         let (member, result) = tokio::select! {
             Some(ended) = attempts.next(), if !attempts.is_empty() => ended,
-            () = sleep_until(next_at), if may_start && idle.is_some() => {
-                let index = idle.unwrap_or(first);
-                busy[index] = true;
-                attempts.push(attempt(index));
-                started += 1;
-                next = index + 1;
+            () = sleep_until(next_at), if next_member.is_some() => {
+                let member = next_member.expect("BUG: this branch is disabled without a member");
+                progress.start(member);
+                attempts.push(attempt(member));
                 next_at = Instant::now() + interval;
                 continue;
             }
-            () = sleep_until(deadline), if reached => continue,
+            () = sleep_until(deadline), if progress.has_reached_any => continue,
         };
-        failure = match result {
-            Ok(value) => return Ok(Answer { value, in_doubt: in_doubt || !attempts.is_empty(), member }),
+        progress.members[member].is_busy = false;
+        let failure = match result {
+            Ok(value) => return Ok(Answer { value, in_doubt: progress.is_in_doubt(), member }),
             Err(failure) => failure,
         };
         tracing::debug!(error = %failure.error, "trying the next etcd member");
-        busy[member] = false;
-        in_doubt |= failure.error.may_have_taken_effect();
-        reached |= failure.reached;
-        // A refused certificate often shows only as a broken connection, so a later attempt would hide the reason.
-        if !errors[member].as_ref().is_some_and(is_denied) {
-            errors[member] = Some(failure.error.clone());
-        }
-        let backoff = if started.is_multiple_of(members) { member_timeout / BACKOFF_DIVISOR } else { Duration::ZERO };
+        progress.record_failure(member, failure);
+        let has_ended_round = progress.started.is_multiple_of(members);
+        let backoff = if has_ended_round { member_timeout / BACKOFF_DIVISOR } else { Duration::ZERO };
         next_at = next_at.min(Instant::now() + backoff);
     }
 }
 
-fn is_denied(error: &Error) -> bool {
-    error.kind() == ErrorKind::Denied
+/// What a call does next.
+enum Step {
+    /// Start an attempt at this member when the next one is due.
+    Try(usize),
+    /// Wait for the attempts in flight.
+    Wait,
+    /// Report the members' errors.
+    Fail,
+    /// The deadline has passed with an attempt in flight.
+    TimeOut,
 }
 
-fn error_of_all(errors: Vec<Option<Error>>) -> Option<Error> {
-    let mut failures = ServerFailures::default();
-    for error in errors.into_iter().flatten() {
-        failures.add(error);
+/// The attempts of one call so far.
+struct Progress {
+    members: Vec<MemberProgress>,
+    /// The number of attempts.
+    started: usize,
+    /// The member of the newest attempt.
+    last_tried: usize,
+    last_failure: Failure,
+    has_reached_any: bool,
+    /// An attempt that failed may have been applied.
+    may_have_taken_effect: bool,
+}
+
+#[derive(Clone, Default)]
+struct MemberProgress {
+    /// An attempt is in flight. A member has one at most.
+    is_busy: bool,
+    /// Its first denial, or else its latest error.
+    error: Option<Error>,
+}
+
+impl MemberProgress {
+    fn has_denied(&self) -> bool {
+        self.error.as_ref().is_some_and(|error| error.kind() == ErrorKind::Denied)
     }
-    failures.into_error()
+}
+
+impl Progress {
+    fn new(count: usize, first: usize, failure: Failure, is_in_flight: bool) -> Progress {
+        let mut members = vec![MemberProgress::default(); count];
+        members[first] = MemberProgress { is_busy: is_in_flight, error: Some(failure.error.clone()) };
+        Progress {
+            members,
+            started: 1,
+            last_tried: first,
+            has_reached_any: failure.reached,
+            may_have_taken_effect: failure.error.may_have_taken_effect(),
+            last_failure: failure,
+        }
+    }
+
+    fn next_step(&self, deadline: Instant) -> Step {
+        let count = self.members.len();
+        let may_start = if self.has_reached_any {
+            Instant::now() < deadline
+        } else {
+            // Until a member is reached, there is no election to wait for.
+            self.started < count * TIMEOUTS_PER_MEMBER
+        };
+        if !self.last_failure.fail_over || self.members.iter().all(MemberProgress::has_denied) {
+            return Step::Fail;
+        }
+        if may_start {
+            let mut in_turn = (1..=count).map(|offset| (self.last_tried + offset) % count);
+            return in_turn.find(|member| !self.members[*member].is_busy).map_or(Step::Wait, Step::Try);
+        }
+        if !self.is_any_busy() {
+            return Step::Fail;
+        }
+        if self.has_reached_any { Step::TimeOut } else { Step::Wait }
+    }
+
+    fn start(&mut self, member: usize) {
+        self.members[member].is_busy = true;
+        self.started += 1;
+        self.last_tried = member;
+    }
+
+    fn record_failure(&mut self, member: usize, failure: Failure) {
+        self.may_have_taken_effect |= failure.error.may_have_taken_effect();
+        self.has_reached_any |= failure.reached;
+        // A refused certificate often shows only as a broken connection, so a later attempt would hide the reason.
+        if !self.members[member].has_denied() {
+            self.members[member].error = Some(failure.error.clone());
+        }
+        self.last_failure = failure;
+    }
+
+    fn is_any_busy(&self) -> bool {
+        self.members.iter().any(|member| member.is_busy)
+    }
+
+    /// True if an attempt without a reply may have been applied, or may still be.
+    fn is_in_doubt(&self) -> bool {
+        self.may_have_taken_effect || self.is_any_busy()
+    }
+
+    /// The failure of the whole call: one that no member can avoid, or else the errors of all members.
+    fn into_failure(self) -> Failure {
+        let in_doubt = self.is_in_doubt();
+        let mut failure = self.last_failure;
+        if failure.fail_over {
+            let mut failures = ServerFailures::default();
+            for error in self.members.into_iter().filter_map(|member| member.error) {
+                failures.add(error);
+            }
+            failure.error = failures.into_error().unwrap_or(failure.error);
+        }
+        failure.in_doubt_if(in_doubt)
+    }
 }
 
 #[cfg(test)]
