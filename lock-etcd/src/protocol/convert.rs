@@ -6,7 +6,7 @@ use lock_core::{Claim, Effect, Error, ErrorKind, Lease, Result, Share, Space};
 
 use super::Context;
 use super::claim::{ClaimState, Entry, Rewrite};
-use crate::client::txn::{absent, delete, get, modified_at, on_lease, put, txn};
+use crate::client::txn::{TxnReply, absent, delete, get, modified_at, on_lease, put, txn};
 use crate::layout::keys::{candidate_record, dir, range_end};
 use crate::layout::record::with_share;
 
@@ -68,46 +68,100 @@ pub(super) fn change_key<'a>(
 ) -> BoxFuture<'a, Result<Option<i64>>> {
     Box::pin(async move {
         let mut known = entry.rewrite.as_ref().map_or(entry.create_revision, |rewrite| rewrite.mod_revision);
-        let is_moved = change.key != entry.key;
-        let other_key = is_moved.then(|| change.key.clone()).or_else(|| entry.rewrite.as_ref()?.other_key.clone());
-        let pending = Rewrite { value: entry.value().to_vec(), mod_revision: known, share: entry.share(), other_key };
+        // Recorded before sending, so that renewals and releases find the key even if the reply is lost.
+        let pending = change.pending(entry, known);
         state.update(&entry.key, |stored| stored.rewrite = Some(Box::new(pending)));
         for _ in 0..MAX_TRIES {
             let reply = cx.run_in_realm("changing a lease", TxnOp::txn(change.transaction(entry, known))).await?;
-            let own = |index| reply.key(index).filter(|key| key.lease_id == entry.lease.id);
-            let (created, modified) = match (own(0), own(1)) {
-                _ if reply.succeeded => (reply.revision, reply.revision),
-                (_, Some(moved)) => (moved.create_revision, moved.mod_revision),
-                (None, _) => return Ok(None),
-                (Some(current), _) if current.mod_revision == known => return Ok(None),
-                (Some(current), _) if current.value == change.value && !is_moved => {
-                    (current.create_revision, current.mod_revision)
+            match change.outcome(entry, known, &reply) {
+                Outcome::Rewritten { modified } => {
+                    state.update(&entry.key, |stored| change.record_rewrite(stored, modified));
+                    return Ok(Some(modified));
                 }
-                (Some(current), _) => {
-                    known = current.mod_revision;
-                    continue;
+                Outcome::Moved { created, modified } => {
+                    state.update(&entry.key, |stored| change.record_move(stored, created, modified));
+                    return Ok(Some(modified));
                 }
-            };
-            state.update(&entry.key, |stored| {
-                let other_key = stored.rewrite.take().and_then(|rewrite| rewrite.other_key);
-                let other_key = if is_moved { Some(entry.key.clone()) } else { other_key };
-                let value = change.value.clone();
-                let share = change.share;
-                stored.rewrite = Some(Box::new(Rewrite { value, mod_revision: modified, share, other_key }));
-                if is_moved {
-                    stored.key = change.key.clone();
-                    stored.dir = Share::Lock;
-                    stored.create_revision = created;
-                }
-            });
-            return Ok(Some(modified));
+                Outcome::Lost | Outcome::Blocked => return Ok(None),
+                Outcome::Outdated { modified } => known = modified,
+            }
         }
         let text = "earlier calls whose responses were lost may still be changing this lease";
         Err(Error::new(ErrorKind::Unavailable, Effect::Unknown, text))
     })
 }
 
+/// What the reply to a change shows. The numbers are revisions of the claim's key.
+enum Outcome {
+    /// The key has the new value.
+    Rewritten { modified: i64 },
+    /// The new key has replaced the old one.
+    Moved { created: i64, modified: i64 },
+    /// The claim no longer owns a key.
+    Lost,
+    /// The change needs an otherwise empty queue.
+    Blocked,
+    /// Another change of this claim, whose reply was lost, came first. This one has to be sent again.
+    Outdated { modified: i64 },
+}
+
 impl KeyChange {
+    fn moves(&self, entry: &Entry) -> bool {
+        self.key != entry.key
+    }
+
+    /// The state of the entry's key while this change is unanswered.
+    fn pending(&self, entry: &Entry, known: i64) -> Rewrite {
+        let other_key = if self.moves(entry) {
+            Some(self.key.clone())
+        } else {
+            entry.rewrite.as_ref().and_then(|rewrite| rewrite.other_key.clone())
+        };
+        Rewrite { value: entry.value().to_vec(), mod_revision: known, share: entry.share(), other_key }
+    }
+
+    /// Decodes the reply to the [`transaction`](KeyChange::transaction).
+    fn outcome(&self, entry: &Entry, known: i64, reply: &TxnReply) -> Outcome {
+        if reply.succeeded && self.moves(entry) {
+            return Outcome::Moved { created: reply.revision, modified: reply.revision };
+        }
+        if reply.succeeded {
+            return Outcome::Rewritten { modified: reply.revision };
+        }
+        // This attempt wrote nothing, but an earlier one may have made the same change.
+        let owned = |index| reply.key(index).filter(|key| key.lease_id == entry.lease.id);
+        if let Some(new) = owned(1) {
+            return Outcome::Moved { created: new.create_revision, modified: new.mod_revision };
+        }
+        let Some(old) = owned(0) else { return Outcome::Lost };
+        if old.mod_revision == known {
+            return Outcome::Blocked;
+        }
+        if old.value == self.value && !self.moves(entry) {
+            return Outcome::Rewritten { modified: old.mod_revision };
+        }
+        Outcome::Outdated { modified: old.mod_revision }
+    }
+
+    fn record_rewrite(&self, entry: &mut Entry, modified: i64) {
+        let other_key = entry.rewrite.take().and_then(|rewrite| rewrite.other_key);
+        entry.rewrite = Some(self.applied(modified, other_key));
+    }
+
+    fn record_move(&self, entry: &mut Entry, created: i64, modified: i64) {
+        let old_key = std::mem::replace(&mut entry.key, self.key.clone());
+        entry.rewrite = Some(self.applied(modified, Some(old_key)));
+        // Only an upgrade moves a key.
+        entry.dir = Share::Lock;
+        entry.create_revision = created;
+    }
+
+    fn applied(&self, mod_revision: i64, other_key: Option<Vec<u8>>) -> Box<Rewrite> {
+        Box::new(Rewrite { value: self.value.clone(), mod_revision, share: self.share, other_key })
+    }
+
+    /// Makes the change if the key still has the `known` revision. Otherwise it reads the old key, and then the new
+    /// one if that differs.
     fn transaction(&self, entry: &Entry, known: i64) -> Txn {
         let mut unchanged = vec![modified_at(&entry.key, known), on_lease(&entry.key, entry.lease.id)];
         if self.if_alone {
