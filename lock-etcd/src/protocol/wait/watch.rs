@@ -99,33 +99,42 @@ impl Watch {
         created: i64,
         seen: i64,
     ) -> Result<Woken> {
-        let mut has_waited = false;
-        loop {
-            let (mut woken, has_gap) = {
+        // The first stage lasts until the watch is live.
+        let (mut woken, has_gap) = loop {
+            let mut opened = {
                 let mut state = locked(&self.state);
+                // Subscribed under the same lock as the checks, so that no change is missed.
                 let woken = state.subscribe(key);
-                let deletion = state.changes.iter().rfind(|change| change.revision > seen && change.key == key);
-                match (deletion, &state.phase) {
-                    // The reply to a pending deletion is still to come, with the next head.
-                    (Some(it), _) if it.next_head.is_some() || !state.pending_deletions.contains_key(key) => {
-                        return Ok(Woken::Deleted(it.clone()));
-                    }
-                    (_, Phase::Failed(error)) => return Err(error.clone()),
-                    _ if has_waited => return Ok(Woken::Unknown),
-                    (_, Phase::Closed) => return Ok(Woken::Closed),
-                    (_, Phase::Opening) => {}
-                    (_, Phase::Live) => has_waited = true,
+                if let Some(deletion) = state.settled_deletion(key, seen) {
+                    return Ok(Woken::Deleted(deletion.clone()));
                 }
-                (woken, has_waited && deletion.is_none() && state.complete_from > seen)
+                match &state.phase {
+                    Phase::Failed(error) => return Err(error.clone()),
+                    Phase::Closed => return Ok(Woken::Closed),
+                    Phase::Live => break (woken, state.may_have_missed(key, seen)),
+                    Phase::Opening => woken,
+                }
             };
-            if has_gap {
-                // The key may have been deleted, and even created again, before the watch began.
-                let reply = client.get("reading the previous queue entry", key, None).await?;
-                if LockKey::first(&reply).is_none_or(|found| found.create_revision != created) {
-                    return Ok(Woken::Unknown);
-                }
+            _ = opened.changed().await;
+        };
+        if has_gap {
+            // The key may have been deleted, and even created again, before the watch began.
+            let reply = client.get("reading the previous queue entry", key, None).await?;
+            if LockKey::first(&reply).is_none_or(|found| found.create_revision != created) {
+                return Ok(Woken::Unknown);
             }
-            _ = woken.changed().await;
+        }
+        // From now on, any notification ends the wait.
+        _ = woken.changed().await;
+        drop(woken);
+        let mut state = locked(&self.state);
+        state.is_idle = false;
+        if let Some(deletion) = state.settled_deletion(key, seen) {
+            return Ok(Woken::Deleted(deletion.clone()));
+        }
+        match &state.phase {
+            Phase::Failed(error) => Err(error.clone()),
+            _ => Ok(Woken::Unknown),
         }
     }
 
@@ -182,6 +191,23 @@ impl State {
     /// True if no claim uses the watch, other than the one with this create revision.
     pub(super) fn serves_only(&self, created: i64) -> bool {
         self.queue.keys().all(|other| *other == created) && self.subscribers.values().all(Sender::is_closed)
+    }
+
+    /// The last recorded change of this key after revision `seen`.
+    fn last_change(&self, key: &[u8], seen: i64) -> Option<&Change> {
+        self.changes.iter().rfind(|change| change.revision > seen && change.key == key)
+    }
+
+    /// The key's deletion after `seen`, unless the reply to a local release is still to come with the next head.
+    fn settled_deletion(&self, key: &[u8], seen: i64) -> Option<&Change> {
+        let deletion = self.last_change(key, seen)?;
+        let awaits_reply = deletion.next_head.is_none() && self.pending_deletions.contains_key(key);
+        if awaits_reply { None } else { Some(deletion) }
+    }
+
+    /// True if the key may have changed after `seen`, although no such change is recorded.
+    fn may_have_missed(&self, key: &[u8], seen: i64) -> bool {
+        self.complete_from > seen && self.last_change(key, seen).is_none()
     }
 
     fn subscribe(&mut self, key: &[u8]) -> Receiver<()> {
