@@ -13,7 +13,7 @@
 mod watch;
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use etcd_client::{WatchFilterType, WatchOptions, WatchResponse};
 use lock_core::kit::locked;
@@ -30,7 +30,15 @@ use crate::layout::keys::limit_of_dir;
 const MIN_AHEAD_TO_WATCH_KEY: u32 = 3;
 
 /// Watches by key range. Lock order: the map first, then the state of a watch.
-type WatchMap = Arc<Mutex<HashMap<Vec<u8>, Arc<Watch>>>>;
+type WatchMap = Arc<Mutex<ByRange>>;
+type ByRange = HashMap<Vec<u8>, Arc<Watch>>;
+
+/// What a watch reports.
+#[derive(Clone, Copy)]
+enum Events {
+    Deletions,
+    Changes,
+}
 
 /// The watches of one handle.
 pub(crate) struct Watches {
@@ -63,7 +71,7 @@ impl Watches {
                 !change.is_creation && (entry.dir != Share::Read || limit_of_dir(&entry.range, &change.key).is_none())
             };
             let count = entry.awaited_changes.max(1) as usize;
-            while !self.find_or_open(&entry.range, None)?.wait(seen, count, matters).await? {}
+            while !self.watch_changes(&entry.range)?.wait(seen, count, matters).await? {}
             return Ok(());
         }
         let deletion = self.wait_for_predecessor(&entry, seen).await?;
@@ -84,7 +92,7 @@ impl Watches {
     async fn wait_for_predecessor(&self, entry: &Entry, seen: i64) -> Result<Option<Change>> {
         let Some((key, created)) = &entry.predecessor else { return Ok(None) };
         loop {
-            let watch = self.find_or_open(&entry.range, Some(entry))?;
+            let watch = self.watch_deletions(entry)?;
             match watch.wait_for_deletion(&self.client, key, *created, seen).await? {
                 Woken::Deleted(deletion) => return Ok(Some(deletion)),
                 Woken::Unknown => return Ok(None),
@@ -95,7 +103,7 @@ impl Watches {
 
     /// Waits until any key of this range may have changed after revision `seen`.
     pub(super) async fn wait_for_any_change(&self, range: &[u8], seen: i64) -> Result<()> {
-        while !self.find_or_open(range, None)?.wait(seen, 1, |_| true).await? {}
+        while !self.watch_changes(range)?.wait(seen, 1, |_| true).await? {}
         Ok(())
     }
 
@@ -136,47 +144,83 @@ impl Watches {
     }
 
     fn find(&self, range: &[u8]) -> Option<Arc<Watch>> {
-        locked(&self.deletions).get(range).filter(|watch| !locked(&watch.state).is_over()).cloned()
+        current_watch(&locked(&self.deletions), range).cloned()
     }
 
-    /// The watch that suits an exclusive `waiter`, or without one the watch of all changes.
-    fn find_or_open(&self, range: &[u8], waiter: Option<&Entry>) -> Result<Arc<Watch>> {
-        let map = if waiter.is_some() { &self.deletions } else { &self.changes };
-        let mut watches = locked(map);
-        let current = watches.get(range).filter(|watch| !locked(&watch.state).is_over());
-        let only_key = waiter.and_then(|entry| key_to_watch(entry, current));
-        let found = current.filter(|watch| watch.only_key.as_ref() == only_key).cloned();
-        let is_new = found.is_none();
-        let watch = found.unwrap_or_else(|| Arc::new(Watch { only_key: only_key.cloned(), ..Watch::default() }));
-        if let Some(entry) = waiter.filter(|entry| entry.create_revision != 0) {
-            let mut state = locked(&watch.state);
-            state.queue.insert(entry.create_revision, entry.key.clone());
-            state.known_holder = entry.known_holder.clone();
+    /// Finds or opens the watch of all changes in this range.
+    fn watch_changes(&self, range: &[u8]) -> Result<Arc<Watch>> {
+        let watches = locked(&self.changes);
+        if let Some(watch) = current_watch(&watches, range) {
+            return Ok(watch.clone());
         }
-        if is_new {
-            if let Some(replaced) = watches.insert(range.to_vec(), watch.clone()) {
-                replaced.advance(Phase::Closed);
-            }
-            // A feed locks the map when it is dropped.
-            drop(watches);
-            let reports_writes = waiter.is_none();
-            self.stream.watch(Feed {
-                watch: watch.clone(),
-                map: map.clone(),
-                range: range.to_vec(),
-                reports_writes,
-            })?;
+        self.open(Events::Changes, watches, range, Watch::default())
+    }
+
+    /// Finds or opens the watch that suits an exclusive waiter, and adds the waiter to it.
+    fn watch_deletions(&self, entry: &Entry) -> Result<Arc<Watch>> {
+        let watches = locked(&self.deletions);
+        let current = current_watch(&watches, &entry.range);
+        let only_key = key_to_watch(entry, current);
+        if let Some(watch) = current
+            && watch.only_key.as_ref() == only_key
+        {
+            add_waiter(watch, entry);
+            return Ok(watch.clone());
         }
+        let watch = Watch { only_key: only_key.cloned(), ..Watch::default() };
+        add_waiter(&watch, entry);
+        self.open(Events::Deletions, watches, &entry.range, watch)
+    }
+
+    /// Starts a watch, in place of any other for its range. `watches` is the locked map for these `events`.
+    fn open(
+        &self,
+        events: Events,
+        mut watches: MutexGuard<'_, ByRange>,
+        range: &[u8],
+        watch: Watch,
+    ) -> Result<Arc<Watch>> {
+        let watch = Arc::new(watch);
+        if let Some(replaced) = watches.insert(range.to_vec(), watch.clone()) {
+            replaced.advance(Phase::Closed);
+        }
+        // A feed locks the map when it is dropped.
+        drop(watches);
+        let map = match events {
+            Events::Deletions => self.deletions.clone(),
+            Events::Changes => self.changes.clone(),
+        };
+        self.stream.watch(Feed { watch: watch.clone(), map, range: range.to_vec(), events })?;
         Ok(watch)
     }
+}
+
+/// The watch of this range, unless it is over.
+fn current_watch<'a>(watches: &'a ByRange, range: &[u8]) -> Option<&'a Arc<Watch>> {
+    watches.get(range).filter(|watch| !locked(&watch.state).is_over())
+}
+
+/// Records a waiter that has a key, so that later claims of this process can queue behind it.
+fn add_waiter(watch: &Watch, entry: &Entry) {
+    if entry.create_revision == 0 {
+        return;
+    }
+    let mut state = locked(&watch.state);
+    state.queue.insert(entry.create_revision, entry.key.clone());
+    state.known_holder = entry.known_holder.clone();
 }
 
 /// The predecessor's key, if watching it alone is enough and worth a new watch. `None` for the whole queue.
 fn key_to_watch<'a>(entry: &'a Entry, current: Option<&Arc<Watch>>) -> Option<&'a Vec<u8>> {
     let (key, _) = entry.predecessor.as_ref()?;
     let is_alone = current.is_none_or(|watch| locked(&watch.state).serves_only(entry.create_revision));
+    if !is_alone {
+        // A range has one watch, which must serve the other waiters too.
+        return None;
+    }
     let is_open = current.is_some_and(|watch| watch.only_key.as_ref() == Some(key));
-    (is_alone && (is_open || entry.known_holder.ahead >= Some(MIN_AHEAD_TO_WATCH_KEY))).then_some(key)
+    let is_worth_opening = entry.known_holder.ahead.is_some_and(|ahead| ahead >= MIN_AHEAD_TO_WATCH_KEY);
+    if is_open || is_worth_opening { Some(key) } else { None }
 }
 
 /// Connects a watch to the stream. When the stream drops it, the watch ends.
@@ -184,12 +228,15 @@ struct Feed {
     watch: Arc<Watch>,
     map: WatchMap,
     range: Vec<u8>,
-    reports_writes: bool,
+    events: Events,
 }
 
 impl Sink for Feed {
     fn request(&self) -> (Vec<u8>, WatchOptions) {
-        let filters = if self.reports_writes { vec![] } else { vec![WatchFilterType::NoPut] };
+        let filters = match self.events {
+            Events::Deletions => vec![WatchFilterType::NoPut],
+            Events::Changes => vec![],
+        };
         let options = WatchOptions::new().with_filters(filters);
         match &self.watch.only_key {
             Some(key) => (key.clone(), options),
