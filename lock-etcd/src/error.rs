@@ -139,66 +139,136 @@ pub(crate) fn classify(action: &str, member: &str, failure: &etcd_client::Error)
 }
 
 fn classify_text(action: &str, member: &str, code: i32, causes: &[String]) -> Failure {
-    let all = causes.join(": ");
-    let contains = |pattern: &str| all.contains(pattern);
-    let server_error =
-        SERVER_ERRORS.iter().find(|(pattern, _)| contains(pattern)).map(|(_, server_error)| *server_error);
-    let from_server = contains("etcdserver: ") || server_error.is_some();
+    let status = Status::new(code, causes);
     let refusal = causes.iter().find_map(|cause| certificate_refusal(cause));
-    let is_unknown = from_server
-        && server_error.is_none()
-        && matches!(code, UNKNOWN | INTERNAL)
-        && !INVALID_REQUESTS.into_iter().any(contains);
-    let (kind, effect, fail_over) = match (server_error, code) {
-        _ if refusal.is_some() => (ErrorKind::Denied, Effect::None, true),
-        (Some(ServerError::Unavailable(effect)), _) => (ErrorKind::Unavailable, effect, true),
-        (Some(ServerError::TimedOut), _) => (ErrorKind::TimedOut, Effect::Unknown, true),
-        (Some(ServerError::OutOfSpace), _) => (ErrorKind::Unavailable, Effect::None, false),
-        (Some(ServerError::Denied | ServerError::LoginExpired), _) => (ErrorKind::Denied, Effect::None, false),
-        (Some(ServerError::NoSystemCas), _) => (ErrorKind::InvalidConfig, Effect::None, false),
-        (Some(ServerError::LeaseNotFound | ServerError::TooLarge), _) => (ErrorKind::Protocol, Effect::None, false),
-        (None, UNAUTHENTICATED | PERMISSION_DENIED) => (ErrorKind::Denied, Effect::None, false),
-        // Never sent: nothing listens at the address, or the handshake did not complete.
-        (None, UNAVAILABLE) if !from_server && never_sent(&all) => (ErrorKind::Unavailable, Effect::None, true),
-        (None, DEADLINE_EXCEEDED) => (ErrorKind::TimedOut, Effect::Unknown, true),
-        (None, UNAVAILABLE) if contains("timed out") => (ErrorKind::TimedOut, Effect::Unknown, true),
-        (None, UNAVAILABLE | CANCELLED) => (ErrorKind::Unavailable, Effect::Unknown, true),
-        (None, RESOURCE_EXHAUSTED) => (ErrorKind::Unavailable, Effect::None, false),
-        (None, _) if is_unknown => (ErrorKind::Unavailable, Effect::Unknown, false),
-        (None, _) if from_server => (ErrorKind::Protocol, Effect::None, false),
-        // A broken connection is reported with various codes.
-        (None, _) => (ErrorKind::Unavailable, Effect::Unknown, true),
-    };
-    let reached = kind != ErrorKind::Denied && (from_server || !never_sent(&all));
-    let cause = if contains("user name is empty") {
-        Some(Cause::LoginRequired)
-    } else if contains(LOGIN_DISABLED) {
-        Some(Cause::LoginDisabled)
-    } else if is_unknown {
-        Some(Cause::UnknownAnswer)
-    } else {
-        None
-    };
-    let hint = match server_error {
-        Some(ServerError::NoSystemCas) => "; set ca to a CA file",
-        _ if cause == Some(Cause::LoginRequired) => "; etcd requires a login, use etcd://USER:PASSWORD@HOST",
-        _ if cause == Some(Cause::LoginDisabled) => "; remove the login from the URL",
-        _ if contains("etcdserver: permission denied") => "; the user needs readwrite on the prefix",
-        _ => "",
+    let (kind, effect, scope) = match refusal {
+        // Another member may have other certificates.
+        Some(_) => (ErrorKind::Denied, Effect::None, Scope::Member),
+        None => status.consequences(),
     };
     let mut reason = refusal.unwrap_or_else(|| message(causes));
-    if is_unknown {
+    if status.is_unknown() {
         reason = format!("{UNKNOWN_ANSWER}: {reason}");
     }
-    let text = format!("{action} failed at etcd member {member}: {reason}{hint}");
+    let text = format!("{action} failed at etcd member {member}: {reason}{}", status.hint());
     Failure {
-        error: Error::new(kind, effect, text).with_cause(cause),
-        fail_over,
-        reached,
-        is_reply: contains("etcdserver: "),
-        lease_is_gone: server_error == Some(ServerError::LeaseNotFound),
-        login_expired: server_error == Some(ServerError::LoginExpired)
-            || (server_error.is_none() && code == UNAUTHENTICATED),
+        error: Error::new(kind, effect, text).with_cause(status.cause()),
+        fail_over: scope == Scope::Member,
+        reached: kind != ErrorKind::Denied && !status.was_never_sent(),
+        is_reply: status.is_reply(),
+        lease_is_gone: status.server_error == Some(ServerError::LeaseNotFound),
+        login_expired: status.is_login_expired(),
+    }
+}
+
+/// Where a failure applies.
+#[derive(PartialEq, Eq)]
+enum Scope {
+    /// The call fails over to the other members.
+    Member,
+    /// Another member would not do better.
+    Cluster,
+}
+
+/// What the client has reported about a failed attempt.
+struct Status {
+    /// The gRPC status code.
+    code: i32,
+    /// The messages of the error and of all its causes.
+    text: String,
+    /// The first of the [`SERVER_ERRORS`] that the text contains.
+    server_error: Option<ServerError>,
+}
+
+impl Status {
+    fn new(code: i32, causes: &[String]) -> Status {
+        let text = causes.join(": ");
+        let listed = SERVER_ERRORS.iter().find(|(pattern, _)| text.contains(pattern));
+        Status { code, server_error: listed.map(|(_, server_error)| *server_error), text }
+    }
+
+    /// The first arm that matches decides, so the text outweighs the code.
+    fn consequences(&self) -> (ErrorKind, Effect, Scope) {
+        match (self.server_error, self.code) {
+            (Some(ServerError::Unavailable(effect)), _) => (ErrorKind::Unavailable, effect, Scope::Member),
+            (Some(ServerError::TimedOut), _) => (ErrorKind::TimedOut, Effect::Unknown, Scope::Member),
+            (Some(ServerError::OutOfSpace), _) => (ErrorKind::Unavailable, Effect::None, Scope::Cluster),
+            (Some(ServerError::Denied | ServerError::LoginExpired), _) => {
+                (ErrorKind::Denied, Effect::None, Scope::Cluster)
+            }
+            (Some(ServerError::NoSystemCas), _) => (ErrorKind::InvalidConfig, Effect::None, Scope::Cluster),
+            (Some(ServerError::LeaseNotFound | ServerError::TooLarge), _) => {
+                (ErrorKind::Protocol, Effect::None, Scope::Cluster)
+            }
+            (None, UNAUTHENTICATED | PERMISSION_DENIED) => (ErrorKind::Denied, Effect::None, Scope::Cluster),
+            // Never sent: nothing listens at the address, or the handshake did not complete.
+            (None, UNAVAILABLE) if self.was_never_sent() => (ErrorKind::Unavailable, Effect::None, Scope::Member),
+            (None, DEADLINE_EXCEEDED) => (ErrorKind::TimedOut, Effect::Unknown, Scope::Member),
+            (None, UNAVAILABLE) if self.text.contains("timed out") => {
+                (ErrorKind::TimedOut, Effect::Unknown, Scope::Member)
+            }
+            (None, UNAVAILABLE | CANCELLED) => (ErrorKind::Unavailable, Effect::Unknown, Scope::Member),
+            (None, RESOURCE_EXHAUSTED) => (ErrorKind::Unavailable, Effect::None, Scope::Cluster),
+            (None, _) if self.is_unknown() => (ErrorKind::Unavailable, Effect::Unknown, Scope::Cluster),
+            (None, _) if self.is_from_server() => (ErrorKind::Protocol, Effect::None, Scope::Cluster),
+            // A broken connection is reported with various codes.
+            (None, _) => (ErrorKind::Unavailable, Effect::Unknown, Scope::Member),
+        }
+    }
+
+    /// True if the text has etcd's prefix, which proves that a member sent it.
+    fn is_reply(&self) -> bool {
+        self.text.contains("etcdserver: ")
+    }
+
+    /// Also true for a listed error without that prefix.
+    fn is_from_server(&self) -> bool {
+        self.is_reply() || self.server_error.is_some()
+    }
+
+    fn was_never_sent(&self) -> bool {
+        !self.is_from_server() && never_sent(&self.text)
+    }
+
+    /// True for a reply that neither its text nor its code explains.
+    fn is_unknown(&self) -> bool {
+        if !self.is_reply() || self.server_error.is_some() {
+            return false;
+        }
+        let is_invalid_request = INVALID_REQUESTS.iter().any(|pattern| self.text.contains(pattern));
+        matches!(self.code, UNKNOWN | INTERNAL) && !is_invalid_request
+    }
+
+    fn is_login_expired(&self) -> bool {
+        match self.server_error {
+            Some(server_error) => server_error == ServerError::LoginExpired,
+            None => self.code == UNAUTHENTICATED,
+        }
+    }
+
+    fn cause(&self) -> Option<Cause> {
+        if self.text.contains("user name is empty") {
+            Some(Cause::LoginRequired)
+        } else if self.text.contains(LOGIN_DISABLED) {
+            Some(Cause::LoginDisabled)
+        } else if self.is_unknown() {
+            Some(Cause::UnknownAnswer)
+        } else {
+            None
+        }
+    }
+
+    /// The remedy to append to the message, if one is known.
+    fn hint(&self) -> &'static str {
+        if self.server_error == Some(ServerError::NoSystemCas) {
+            return "; set ca to a CA file";
+        }
+        match self.cause() {
+            Some(Cause::LoginRequired) => "; etcd requires a login, use etcd://USER:PASSWORD@HOST",
+            Some(Cause::LoginDisabled) => "; remove the login from the URL",
+            _ if self.text.contains("etcdserver: permission denied") => "; the user needs readwrite on the prefix",
+            _ => "",
+        }
     }
 }
 
