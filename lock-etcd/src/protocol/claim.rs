@@ -1,4 +1,15 @@
 //! The state of one claim: its entry in the queue, and the etcd lease of that entry.
+//!
+//! A claim learns about its key in these steps, and [starts again](Entry::reset) if the key is lost:
+//!
+//! | state | what the [`Entry`] gains | the key is still the claim's if it has |
+//! |---|---|---|
+//! | no known key | a key and a lease | that lease, and one of the claim's two values |
+//! | waiting | `create_revision` | not been written since that revision |
+//! | granted | `token` | not been written since its creation |
+//! | rewritten by the claim | `rewrite` | the claim's lease, and the create revision if that is known |
+//!
+//! [`ClaimState::entry`] returns a copy, so a change lasts only if it is also made with [`ClaimState::update`].
 
 use std::collections::HashSet;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -7,10 +18,11 @@ use std::time::Duration;
 
 use etcd_client::Compare;
 use lock_core::kit::{SessionHandle, locked};
-use lock_core::{Claim, FencingToken, HeldBy, Lease, Realm, Retention, Session, Share, Space};
+use lock_core::{Claim, FencingToken, Lease, Realm, Retention, Session, Share, Space};
 
 use super::key_pool::{KeyPool, PooledKey};
 use super::unchecked::UncheckedRenewals;
+use super::waiting::Waiting;
 use crate::client::session::KeepAliveStream;
 use crate::client::txn::{created_at, modified_at, on_lease};
 use crate::layout::keys::{Keys, LockKey, candidate_key, dir};
@@ -103,20 +115,11 @@ pub(crate) struct Entry {
     pub(crate) value_if_queued: Vec<u8>,
     pub(crate) lease: EtcdLease,
     pub(crate) placement: Placement,
-    /// The key's create revision; 0 while it is unknown.
-    pub(crate) create_revision: i64,
+    /// The key's create revision, once a reply has shown the key.
+    pub(crate) create_revision: Option<i64>,
     /// The revision of the first read that found the key at the head of the queue.
     pub(crate) token: Option<u64>,
-    /// The revision of a local release that found this key at the head. Cleared when it is used.
-    pub(crate) handed_over_at: Option<i64>,
-    /// The waiter has seen its predecessor's deletion, so its key is probably the head. Cleared when it is used.
-    pub(crate) expects_grant: bool,
-    /// The key whose deletion may make this claim the holder, and its create revision.
-    pub(crate) predecessor: Option<(Vec<u8>, i64)>,
-    /// The number of changes ahead that a waiting sharer needs before it can be admitted.
-    pub(crate) awaited_changes: u32,
-    /// The holder that the waiter last saw, with the number of keys ahead.
-    pub(crate) known_holder: HeldBy,
+    pub(crate) waiting: Waiting,
     /// The key that a candidate writes when it is elected, or `None` for other claims.
     pub(crate) leader_key: Option<Vec<u8>>,
     /// Set once a conversion or publication rewrites the key.
@@ -178,13 +181,9 @@ impl Entry {
             value_if_queued,
             lease,
             placement,
-            create_revision: 0,
+            create_revision: None,
             token: None,
-            handed_over_at: None,
-            expects_grant: false,
-            predecessor: None,
-            awaited_changes: 0,
-            known_holder: HeldBy::default(),
+            waiting: Waiting::default(),
             leader_key: candidate.map(|_| keys.leader_key(claim.name())),
             rewrite: None,
         }
@@ -202,7 +201,7 @@ impl Entry {
 
     /// Forgets a key that is gone, and with it the place in the queue.
     pub(crate) fn reset(&mut self) {
-        self.create_revision = 0;
+        self.create_revision = None;
         self.token = None;
         self.rewrite = None;
     }
@@ -223,7 +222,7 @@ impl Entry {
     /// The entry at the key in the other directory, if it may be there.
     pub(crate) fn moved(&self) -> Option<Entry> {
         let key = self.rewrite.as_ref()?.other_key.clone()?;
-        let mut moved = Entry { key, create_revision: 0, ..self.clone() };
+        let mut moved = Entry { key, create_revision: None, ..self.clone() };
         moved.rewrite.as_mut()?.other_key = None;
         Some(moved)
     }
@@ -234,20 +233,22 @@ impl Entry {
     }
 
     /// The conditions under which the claim still owns the key, or `None` if only the value can identify it.
-    pub(crate) fn is_unchanged(&self) -> Option<Vec<Compare>> {
+    pub(crate) fn ownership_conditions(&self) -> Option<Vec<Compare>> {
         match (&self.rewrite, self.create_revision) {
-            (None, 0) => None,
+            (None, None) => None,
             // The claim wrote the key only once, so any later change took it away.
-            (None, revision) => Some(vec![modified_at(&self.key, revision)]),
-            (Some(_), 0) => Some(vec![on_lease(&self.key, self.lease.id)]),
-            (Some(_), revision) => Some(vec![on_lease(&self.key, self.lease.id), created_at(&self.key, revision)]),
+            (None, Some(revision)) => Some(vec![modified_at(&self.key, revision)]),
+            (Some(_), None) => Some(vec![on_lease(&self.key, self.lease.id)]),
+            (Some(_), Some(revision)) => {
+                Some(vec![on_lease(&self.key, self.lease.id), created_at(&self.key, revision)])
+            }
         }
     }
 
     /// The conditions that the key is still on the short lease; `None` unless the entry is leaving it.
-    pub(crate) fn is_not_moved(&self) -> Option<[Compare; 2]> {
+    pub(crate) fn unmoved_conditions(&self) -> Option<[Compare; 2]> {
         let Placement::Leaving(short) = self.placement else { return None };
-        Some([created_at(&self.key, self.create_revision), on_lease(&self.key, short)])
+        Some([created_at(&self.key, self.etcd_create_revision()), on_lease(&self.key, short)])
     }
 
     /// The value that the key of a granted claim has now.
@@ -264,6 +265,11 @@ impl Entry {
         self.rewrite.as_ref().map_or(self.dir, |rewrite| rewrite.share)
     }
 
+    /// The create revision as etcd's messages state it, where 0 stands for a missing key.
+    pub(crate) fn etcd_create_revision(&self) -> i64 {
+        self.create_revision.unwrap_or(0)
+    }
+
     /// The entry's key with this value, created at `revision` and unchanged since.
     pub(crate) fn key_with(&self, value: &[u8], revision: i64) -> LockKey {
         let key = self.key.clone();
@@ -278,19 +284,19 @@ impl Entry {
 
     /// True if the key shows the revision of the grant.
     pub(crate) fn is_granted_at_once(&self) -> bool {
-        self.token == Some(self.create_revision.unsigned_abs())
+        self.create_revision.is_some_and(|created| self.token == Some(created.unsigned_abs()))
     }
 
     /// True if this key is the claim's own, with the create revision that the claim knows.
     pub(crate) fn is_current(&self, key: &LockKey) -> bool {
-        key.key == self.key && key.create_revision == self.create_revision && self.owns(key)
+        key.key == self.key && Some(key.create_revision) == self.create_revision && self.owns(key)
     }
 
     /// True for a waiter that had more than [`MAX_SHORT_QUEUE`] keys ahead when it last read the
     /// queue.
     pub(crate) fn is_far_back(&self) -> bool {
-        let is_waiting = self.token.is_none() && self.create_revision != 0;
-        is_waiting && self.known_holder.ahead.is_some_and(|ahead| ahead > MAX_SHORT_QUEUE)
+        let is_waiting = self.token.is_none() && self.create_revision.is_some();
+        is_waiting && self.waiting.known_holder.ahead.is_some_and(|ahead| ahead > MAX_SHORT_QUEUE)
     }
 }
 

@@ -67,7 +67,7 @@ pub(super) fn change_key<'a>(
     change: &'a KeyChange,
 ) -> BoxFuture<'a, Result<Option<i64>>> {
     Box::pin(async move {
-        let mut known = entry.rewrite.as_ref().map_or(entry.create_revision, |rewrite| rewrite.mod_revision);
+        let mut known = entry.rewrite.as_ref().map_or(entry.etcd_create_revision(), |rewrite| rewrite.mod_revision);
         // Recorded before sending, so that renewals and releases find the key even if the reply is lost.
         let pending = change.pending(entry, known);
         state.update(&entry.key, |stored| stored.rewrite = Some(Box::new(pending)));
@@ -153,7 +153,7 @@ impl KeyChange {
         entry.rewrite = Some(self.applied(modified, Some(old_key)));
         // Only an upgrade moves a key.
         entry.dir = Share::Lock;
-        entry.create_revision = created;
+        entry.create_revision = Some(created);
     }
 
     fn applied(&self, mod_revision: i64, other_key: Option<Vec<u8>>) -> Box<Rewrite> {

@@ -13,6 +13,7 @@ mod renew;
 pub(crate) mod runs;
 mod unchecked;
 pub(crate) mod wait;
+mod waiting;
 
 use std::sync::{Arc, Mutex};
 

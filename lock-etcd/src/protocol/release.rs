@@ -51,7 +51,7 @@ pub(super) fn discard<'a>(cx: &'a Context, claim: &'a Claim) -> BoxFuture<'a, Re
     Box::pin(async move {
         let state = ClaimState::of(claim);
         let Some(entry) = state.entry() else { return Ok(()) };
-        let may_have_key = entry.create_revision != 0 || is_in_doubt(claim);
+        let may_have_key = entry.create_revision.is_some() || is_in_doubt(claim);
         if may_have_key {
             withdraw(cx, claim, &entry, tombstone(cx, claim, &entry).as_ref()).await?;
         } else {
@@ -94,8 +94,8 @@ async fn vacate(cx: &Context, entry: &Entry, linger: Duration, tombstone: Option
     let with_tombstone = |op| Vec::from_iter(std::iter::once(op).chain(tombstone.cloned()));
     // After an upgrade, the key may be in either directory.
     for entry in std::iter::once(entry.clone()).chain(entry.moved()) {
-        let Some(unchanged) = entry.is_unchanged() else { continue };
-        let record = encode_vacant(&entry.key_with(entry.value(), entry.create_revision));
+        let Some(unchanged) = entry.ownership_conditions() else { continue };
+        let record = encode_vacant(&entry.key_with(entry.value(), entry.etcd_create_revision()));
         let replace =
             txn(unchanged, with_tombstone(put(&entry.key, &record, lease_id)), with_tombstone(get(&entry.key)));
         let reply = match cx.send_release(&entry, replace).await {
@@ -115,7 +115,7 @@ async fn vacate(cx: &Context, entry: &Entry, linger: Duration, tombstone: Option
 
 /// Deletes the key of an entry that is leaving the short lease, if it is still there. A late move then changes nothing.
 pub(super) async fn abandon_promotion(cx: &Context, entry: &Entry) -> Result<(), Failure> {
-    let Some(not_moved) = entry.is_not_moved() else { return Ok(()) };
+    let Some(not_moved) = entry.unmoved_conditions() else { return Ok(()) };
     cx.send_release(entry, txn(not_moved, [delete(&entry.key)], [])).await?;
     Ok(())
 }
@@ -157,7 +157,7 @@ pub(super) fn withdraw<'a>(
             return withdraw(cx, claim, &moved, tombstone).await;
         }
         // A known key that was not found may be on another lease, where an operator has put it.
-        let is_known = entry.create_revision != 0 || entry.rewrite.is_some();
+        let is_known = entry.create_revision.is_some() || entry.rewrite.is_some();
         let is_gone = reply.succeeded || !is_known;
         entry.pooled_key.set_reusable(is_gone && !is_in_doubt(claim));
         if !reply.succeeded && reply.in_doubt && entry.token.is_some() {
@@ -189,7 +189,7 @@ fn delete_own(entry: &Entry, tombstone: Option<&TxnOp>, hands_over: bool) -> Txn
         ops.extend(leader::delete_record(entry));
         txn(is_own, ops, Vec::from_iter(otherwise))
     };
-    if let Some(unchanged) = entry.is_unchanged() {
+    if let Some(unchanged) = entry.ownership_conditions() {
         return delete_if(unchanged, tombstone.cloned());
     }
     // A reply was lost, so the key is recognised by its value.

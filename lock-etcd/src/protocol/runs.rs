@@ -84,7 +84,7 @@ fn holds(claim: &Claim, name: &LockName) -> Option<Vec<Compare>> {
     if claim.name() != name || claim.share().space() != Space::Locks {
         return None;
     }
-    entry.is_unchanged()
+    entry.ownership_conditions()
 }
 
 /// Reads linearizably, and fails in another realm.

@@ -94,18 +94,18 @@ async fn enqueue_behind(
     claim: &Claim,
     entry: &mut Entry,
 ) -> Result<Option<View>, Failure> {
-    let Some((last, created, known_holder)) = cx.watches.last_of_long_queue(&entry.range) else { return Ok(None) };
+    let Some((last, known_holder)) = cx.watches.last_of_long_queue(&entry.range) else { return Ok(None) };
     let may_enter = [absent(&entry.key), absent(&cx.keys.tombstone(entry.lease.id, claim.holder()))];
     let count = get_prefix(&entry.range, GetOptions::new().with_count_only());
-    let enqueue = [put(&entry.key, &entry.value_if_queued, entry.lease.id), get(&last), count];
+    let enqueue = [put(&entry.key, &entry.value_if_queued, entry.lease.id), get(&last.key), count];
     let reply = cx.send_request(claim, entry, txn(may_enter, enqueue, [])).await?;
     let [Put(_), Get(_), Get(queue)] = &reply.ops[..] else { return Ok(None) };
-    entry.create_revision = reply.revision;
-    entry.known_holder = known_holder;
-    ClaimState::of(claim).update(&entry.key, |stored| stored.create_revision = reply.revision);
-    let Some(predecessor) = reply.key(1).filter(|key| key.create_revision == created) else {
+    entry.create_revision = Some(reply.revision);
+    entry.waiting.known_holder = known_holder;
+    ClaimState::of(claim).update(&entry.key, |stored| stored.create_revision = Some(reply.revision));
+    let Some(predecessor) = reply.key(1).filter(|key| key.create_revision == last.create_revision) else {
         // The expected predecessor has left the queue.
-        return read_position(cx, permit, entry).await.map(Some);
+        return read_position(cx, permit, entry, reply.revision).await.map(Some);
     };
     let view = View::new(reply.revision, Some(entry.key_with(&entry.value_if_queued, reply.revision)));
     Ok(Some(View { predecessor: Some(predecessor), ahead: u32::try_from(queue.count() - 1).ok(), ..view }))
@@ -124,22 +124,26 @@ pub(super) async fn confirm_head(cx: &Context, permit: &Permit, entry: &Entry) -
     Ok(own.map(|own| View::of_head(reply.revision, own)))
 }
 
-/// Reads the queue position of an existing entry.
+/// Reads the queue position of an entry whose key was `created` at this revision.
 ///
 /// While an older key is known to exist, only two keys are read. Otherwise etcd visits the whole queue to find the
 /// next older one. So polling costs the same however long the queue is.
-pub(super) async fn read_position(cx: &Context, permit: &Permit, entry: &mut Entry) -> Result<View, Failure> {
-    let older =
-        |options: GetOptions| get_prefix(&entry.range, options.with_max_create_revision(entry.create_revision - 1));
+pub(super) async fn read_position(
+    cx: &Context,
+    permit: &Permit,
+    entry: &mut Entry,
+    created: i64,
+) -> Result<View, Failure> {
+    let older = |options: GetOptions| get_prefix(&entry.range, options.with_max_create_revision(created - 1));
     let mut view = View::default();
-    if let Some((known, _)) = entry.predecessor.clone().or_else(|| cx.watches.predecessor_of(entry)) {
-        view = read_pair(cx, permit, entry, || get(&known)).await?;
+    if let Some(known) = entry.waiting.predecessor.clone().or_else(|| cx.watches.predecessor_of(entry)) {
+        view = read_pair(cx, permit, entry, || get(&known.key)).await?;
     }
     if view.predecessor.is_none() {
         view = read_pair(cx, permit, entry, || older(newest(1))).await?;
     }
     // The position is unknown if the queue was too long to count.
-    let is_near_head = entry.known_holder.ahead.is_some() && !entry.is_far_back();
+    let is_near_head = entry.waiting.known_holder.ahead.is_some() && !entry.is_far_back();
     if view.predecessor.is_none() {
         view.head = view.own.clone();
     } else if view.own.is_some() && is_near_head {
@@ -152,8 +156,8 @@ pub(super) async fn read_position(cx: &Context, permit: &Permit, entry: &mut Ent
             && let Some(ahead) = count(keys_ahead)
             && ahead > 0
         {
-            entry.known_holder = held_by(&head, &cx.realm());
-            entry.known_holder.ahead = Some(ahead);
+            entry.waiting.known_holder = held_by(&head, &cx.realm());
+            entry.waiting.known_holder.ahead = Some(ahead);
         }
     }
     Ok(view)
@@ -169,7 +173,7 @@ async fn read_pair(
     let reply = cx.read_queue(permit, || vec![get(&entry.key), older()]).await?;
     let [Get(_), Get(_)] = &reply.ops[..] else { return Err(unexpected_results().into()) };
     // A later claim may have reused the older key.
-    let predecessor = reply.key(1).filter(|key| key.create_revision < entry.create_revision);
+    let predecessor = reply.key(1).filter(|key| entry.create_revision.is_some_and(|own| key.create_revision < own));
     let own = reply.key(0).filter(|own| entry.is_current(own));
     Ok(View { predecessor, ..View::new(reply.revision, own) })
 }

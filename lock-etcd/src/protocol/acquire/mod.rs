@@ -6,7 +6,7 @@
 //!
 //! | state | recorded as | the next request |
 //! |---|---|---|
-//! | no known key | `create_revision` is 0 | creates the key, or finds it after a lost reply |
+//! | no known key | no create revision | creates the key, or finds it after a lost reply |
 //! | waiting | a create revision, but no token | reads the key's position |
 //! | moving to its final lease | [`Placement::Leaving`] | repeats the move; see [`promotion`] |
 //! | granted | a token | checks that the claim still owns the key |
@@ -39,6 +39,7 @@ use self::view::View;
 use super::claim::{ClaimState, Entry, Placement};
 use super::holders::read_queue;
 use super::release::{abandon_promotion, discard, withdraw};
+use super::waiting::{Predecessor, Turn};
 use super::{Context, leader};
 use crate::client::connect::CallKind;
 use crate::client::txn::get;
@@ -196,27 +197,26 @@ async fn advance(cx: &Context, claim: &Claim, entry: &mut Entry) -> Result<Optio
 /// Reads the entry's position in the queue, or tries to create the entry if it has none.
 async fn enter_or_read(cx: &Context, claim: &Claim, entry: &mut Entry, queues: bool) -> Result<View, Failure> {
     let state = ClaimState::of(claim);
-    // A release in this process has already found the key at the head, so no read is needed.
-    if let Some(revision) = entry.handed_over_at.take() {
-        state.update(&entry.key, |stored| stored.handed_over_at = None);
-        return Ok(View::of_head(revision, entry.key_with(&entry.value_if_queued, entry.create_revision)));
+    if let Some(turn @ Turn::HandedOver { revision }) = entry.waiting.turn {
+        use_turn(state, entry, turn);
+        // A release in this process has already found the key at the head, so no read is needed.
+        return Ok(View::of_head(revision, entry.key_with(&entry.value_if_queued, entry.etcd_create_revision())));
     }
     // The permit comes first, because the right transaction depends on the queue when it is sent.
     let permit = request_permit(cx, claim, entry).await?;
-    if entry.expects_grant {
-        entry.expects_grant = false;
-        state.update(&entry.key, |stored| stored.expects_grant = false);
+    if let Some(turn @ Turn::Likely) = entry.waiting.turn {
+        use_turn(state, entry, turn);
         if let Some(view) = Box::pin(exclusive::confirm_head(cx, &permit, entry)).await? {
             return Ok(view);
         }
     }
-    if entry.create_revision != 0 {
+    if let Some(created) = entry.create_revision {
         let view = if entry.is_sharer() {
             Box::pin(shared::read_position(cx, &permit, entry)).await?
         } else {
-            Box::pin(exclusive::read_position(cx, &permit, entry)).await?
+            Box::pin(exclusive::read_position(cx, &permit, entry, created)).await?
         };
-        let key_exists = view.own.as_ref().is_some_and(|own| own.create_revision == entry.create_revision);
+        let key_exists = view.own.as_ref().is_some_and(|own| own.create_revision == created);
         if key_exists {
             return Ok(view);
         }
@@ -232,6 +232,12 @@ async fn enter_or_read(cx: &Context, claim: &Claim, entry: &mut Entry, queues: b
     } else {
         exclusive::enter(cx, &permit, claim, entry, queues).await
     }
+}
+
+/// Clears the turn in the request's copy of the entry, and in the stored one.
+fn use_turn(state: &ClaimState, entry: &mut Entry, turn: Turn) {
+    entry.waiting.turn = None;
+    state.update(&entry.key, |stored| stored.waiting.clear_turn(turn));
 }
 
 async fn request_permit(cx: &Context, claim: &Claim, entry: &Entry) -> Result<Permit> {
@@ -301,7 +307,8 @@ fn record_view(claim: &Claim, entry: &Entry, view: &View) -> Option<u64> {
     let state = ClaimState::of(claim);
     let own = view.owned(entry);
     // An admitted claim stays admitted, whatever the queue looks like now.
-    let was_granted = entry.token.is_some() && own.is_some_and(|own| own.create_revision == entry.create_revision);
+    let was_granted =
+        entry.token.is_some() && own.is_some_and(|own| Some(own.create_revision) == entry.create_revision);
     let is_granted = was_granted || view.admitted(entry).is_some();
     let blocking = if is_granted {
         None
@@ -317,9 +324,10 @@ fn record_view(claim: &Claim, entry: &Entry, view: &View) -> Option<u64> {
     };
     let mut token = None;
     state.update(&entry.key, |stored| {
-        stored.create_revision = own.map_or(0, |own| own.create_revision);
-        stored.predecessor = blocking.map(|key| (key.key.clone(), key.create_revision));
-        stored.awaited_changes = view.awaited_changes;
+        stored.create_revision = own.map(|own| own.create_revision);
+        stored.waiting.predecessor =
+            blocking.map(|key| Predecessor { key: key.key.clone(), create_revision: key.create_revision });
+        stored.waiting.awaited_changes = view.awaited_changes;
         if own.is_none() {
             stored.token = None;
         }
@@ -342,11 +350,11 @@ fn record_contention(cx: &Context, claim: &Claim, entry: &Entry, view: &View) ->
     let mut by = match obstacle {
         Some(key) => held_by(key, &cx.realm()),
         // Only the claim's key and its predecessor were read.
-        None => entry.known_holder.clone(),
+        None => entry.waiting.known_holder.clone(),
     };
     by.waiting = view.blocking_waiter.is_some();
-    by.ahead = view.ahead.or(entry.known_holder.ahead);
-    state.update(&entry.key, |stored| stored.known_holder = by.clone());
+    by.ahead = view.ahead.or(entry.waiting.known_holder.ahead);
+    state.update(&entry.key, |stored| stored.waiting.known_holder = by.clone());
     // An entry without a session is renewed by the next request.
     let poll_interval = if session.is_some() { POLL_INTERVAL.min(entry.lease.ttl) } else { entry.lease.ttl / 3 };
     let contention = Contention::new(by, poll_interval).with_version(view.revision.unsigned_abs());

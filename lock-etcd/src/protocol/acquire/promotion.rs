@@ -57,7 +57,7 @@ pub(super) async fn promote(
     // The claim leaves the short lease's session before its key does.
     let _departure = short.shared.as_deref().map(|lease| Departure::begin(lease, &own.key));
     entry.placement = Placement::Leaving(short.id);
-    entry.create_revision = own.create_revision;
+    entry.create_revision = Some(own.create_revision);
     let value = entry.value_if_queued.clone();
     let share = entry.share();
     entry.rewrite = Some(Box::new(Rewrite { value, mod_revision: own.mod_revision, share, other_key: None }));
@@ -72,7 +72,7 @@ pub(super) async fn promote(
 
 /// Sends the move of an entry that is [leaving](Placement::Leaving). It is idempotent.
 pub(super) async fn finish(cx: &Context, claim: &Claim, entry: &mut Entry) -> Result<Option<View>, Failure> {
-    let Some(not_moved) = entry.is_not_moved() else { return Ok(None) };
+    let Some(not_moved) = entry.unmoved_conditions() else { return Ok(None) };
     let moves = txn(not_moved, [put(&entry.key, &entry.value_if_queued, entry.lease.id)], [get(&entry.key)]);
     let reply = cx.send_request(claim, entry, moves).await?;
     let mod_revision = if reply.succeeded {
@@ -93,5 +93,5 @@ pub(super) async fn finish(cx: &Context, claim: &Claim, entry: &mut Entry) -> Re
     };
     record_move(entry);
     ClaimState::of(claim).update(&entry.key, record_move);
-    Ok(Some(View::of_head(reply.revision, entry.key_with(&entry.value_if_queued, entry.create_revision))))
+    Ok(Some(View::of_head(reply.revision, entry.key_with(&entry.value_if_queued, entry.etcd_create_revision()))))
 }

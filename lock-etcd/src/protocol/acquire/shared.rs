@@ -73,7 +73,7 @@ async fn create(
     let is_new = matches!(reply.ops[..], [Put(_), ..]);
     if !is_new && let Some(own) = view.owned(entry) {
         // An earlier request, whose reply was lost, created the key. Its position decides whether it is admitted.
-        entry.create_revision = own.create_revision;
+        entry.create_revision = Some(own.create_revision);
         // A failure is in doubt, so that the core withdraws the key.
         return read_position(cx, permit, entry).await.map_err(|failed| failed.in_doubt_if(true));
     }
@@ -98,9 +98,9 @@ fn blocking_ranges(entry: &Entry) -> Vec<(Vec<u8>, Vec<u8>)> {
 /// is unknown, every other key is ahead.
 fn and_read_queue(own: TxnOp, entry: &Entry) -> Vec<TxnOp> {
     let mut ops = vec![own, get_prefix(&entry.range, oldest(1))];
-    let is_placed = entry.create_revision != 0;
+    let is_placed = entry.create_revision.is_some();
     // etcd ignores a maximum create revision of 0, so an entry without a key reads keys of any age.
-    let older = |limit| oldest(limit).with_max_create_revision((entry.create_revision - 1).max(0));
+    let older = |limit| oldest(limit).with_max_create_revision(entry.create_revision.map_or(0, |own| own - 1));
     let ahead = |limit| get_prefix(&entry.range, older(limit).with_keys_only());
     match entry.dir {
         Share::Permit(permits) if is_placed => {
@@ -137,7 +137,7 @@ fn parse(entry: &Entry, reply: &TxnReply) -> Result<View> {
     }
     view.head = LockKey::first(head);
     view.ahead = match blocking.last() {
-        Some(Get(ahead)) if entry.create_revision != 0 => count(ahead),
+        Some(Get(ahead)) if entry.create_revision.is_some() => count(ahead),
         _ => u32::try_from(head.count() - i64::from(is_new)).ok(),
     };
     match (entry.dir, blocking) {

@@ -21,6 +21,7 @@ use lock_core::{Claim, Contention, HeldBy, Result, Share};
 
 use self::watch::{Change, PendingDeletion, Phase, Watch, Woken};
 use super::claim::{ClaimState, Entry, MAX_SHORT_QUEUE};
+use super::waiting::{Predecessor, Turn};
 use crate::client::Client;
 use crate::client::watch::{SharedStream, Sink, watch_ended};
 use crate::layout::keys::limit_of_dir;
@@ -70,30 +71,36 @@ impl Watches {
             let matters = |change: &Change| {
                 !change.is_creation && (entry.dir != Share::Read || limit_of_dir(&entry.range, &change.key).is_none())
             };
-            let count = entry.awaited_changes.max(1) as usize;
+            let count = entry.waiting.awaited_changes.max(1) as usize;
             while !self.watch_changes(&entry.range)?.wait(seen, count, matters).await? {}
             return Ok(());
         }
         let deletion = self.wait_for_predecessor(&entry, seen).await?;
         // A dedicated lease is renewed before each read, which waits for the disk anyway.
-        let expects_grant = deletion.is_some() && entry.create_revision != 0 && entry.lease.shared.is_some();
+        let expects_grant = deletion.is_some() && entry.create_revision.is_some() && entry.lease.shared.is_some();
         // The release has read that the key exists and is the head, as the claim's own read would.
         let handover = deletion.filter(|it| it.next_head.as_ref().is_some_and(|head| entry.is_current(head)));
         state.update(&entry.key, |stored| {
-            stored.predecessor = None;
-            stored.handed_over_at =
-                if stored.create_revision == entry.create_revision { handover.map(|it| it.revision) } else { None };
-            stored.expects_grant = expects_grant && stored.handed_over_at.is_none();
+            stored.waiting.predecessor = None;
+            stored.waiting.turn = if let Some(handover) = handover
+                && stored.create_revision == entry.create_revision
+            {
+                Some(Turn::HandedOver { revision: handover.revision })
+            } else if expects_grant {
+                Some(Turn::Likely)
+            } else {
+                None
+            };
         });
         Ok(())
     }
 
     /// Waits until the entry's predecessor may be gone, and returns its deletion if that was seen.
     async fn wait_for_predecessor(&self, entry: &Entry, seen: i64) -> Result<Option<Change>> {
-        let Some((key, created)) = &entry.predecessor else { return Ok(None) };
+        let Some(Predecessor { key, create_revision }) = &entry.waiting.predecessor else { return Ok(None) };
         loop {
             let watch = self.watch_deletions(entry)?;
-            match watch.wait_for_deletion(&self.client, key, *created, seen).await? {
+            match watch.wait_for_deletion(&self.client, key, *create_revision, seen).await? {
                 Woken::Deleted(deletion) => return Ok(Some(deletion)),
                 Woken::Unknown => return Ok(None),
                 Woken::Closed => {}
@@ -113,28 +120,30 @@ impl Watches {
     }
 
     /// The last local entry and the holder that it saw, if many claims of this process are waiting.
-    pub(super) fn last_of_long_queue(&self, range: &[u8]) -> Option<(Vec<u8>, i64, HeldBy)> {
+    pub(super) fn last_of_long_queue(&self, range: &[u8]) -> Option<(Predecessor, HeldBy)> {
         let watch = self.find(range)?;
         let state = locked(&watch.state);
         if state.queue.len() <= MAX_SHORT_QUEUE as usize {
             return None;
         }
         let (create_revision, key) = state.queue.last_key_value()?;
-        Some((key.clone(), *create_revision, state.known_holder.clone()))
+        Some((Predecessor { key: key.clone(), create_revision: *create_revision }, state.known_holder.clone()))
     }
 
     /// The next older entry of this process.
-    pub(super) fn predecessor_of(&self, entry: &Entry) -> Option<(Vec<u8>, i64)> {
+    pub(super) fn predecessor_of(&self, entry: &Entry) -> Option<Predecessor> {
         let watch = self.find(&entry.range)?;
         let state = locked(&watch.state);
-        let older = state.queue.range(..entry.create_revision).next_back();
-        older.map(|(create_revision, key)| (key.clone(), *create_revision))
+        let older = state.queue.range(..entry.create_revision?).next_back();
+        older.map(|(create_revision, key)| Predecessor { key: key.clone(), create_revision: *create_revision })
     }
 
     /// Removes an entry that is being withdrawn, or no longer exists.
     pub(super) fn remove_entry(&self, entry: &Entry) {
-        if let Some(watch) = self.find(&entry.range) {
-            locked(&watch.state).queue.remove(&entry.create_revision);
+        if let Some(watch) = self.find(&entry.range)
+            && let Some(created) = entry.create_revision
+        {
+            locked(&watch.state).queue.remove(&created);
         }
     }
 
@@ -202,24 +211,22 @@ fn current_watch<'a>(watches: &'a ByRange, range: &[u8]) -> Option<&'a Arc<Watch
 
 /// Records a waiter that has a key, so that later claims of this process can queue behind it.
 fn add_waiter(watch: &Watch, entry: &Entry) {
-    if entry.create_revision == 0 {
-        return;
-    }
+    let Some(created) = entry.create_revision else { return };
     let mut state = locked(&watch.state);
-    state.queue.insert(entry.create_revision, entry.key.clone());
-    state.known_holder = entry.known_holder.clone();
+    state.queue.insert(created, entry.key.clone());
+    state.known_holder = entry.waiting.known_holder.clone();
 }
 
 /// The predecessor's key, if watching it alone is enough and worth a new watch. `None` for the whole queue.
 fn key_to_watch<'a>(entry: &'a Entry, current: Option<&Arc<Watch>>) -> Option<&'a Vec<u8>> {
-    let (key, _) = entry.predecessor.as_ref()?;
+    let key = &entry.waiting.predecessor.as_ref()?.key;
     let is_alone = current.is_none_or(|watch| locked(&watch.state).serves_only(entry.create_revision));
     if !is_alone {
         // A range has one watch, which must serve the other waiters too.
         return None;
     }
     let is_open = current.is_some_and(|watch| watch.only_key.as_ref() == Some(key));
-    let is_worth_opening = entry.known_holder.ahead.is_some_and(|ahead| ahead >= MIN_AHEAD_TO_WATCH_KEY);
+    let is_worth_opening = entry.waiting.known_holder.ahead.is_some_and(|ahead| ahead >= MIN_AHEAD_TO_WATCH_KEY);
     if is_open || is_worth_opening { Some(key) } else { None }
 }
 

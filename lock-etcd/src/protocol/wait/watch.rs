@@ -189,8 +189,8 @@ impl State {
     }
 
     /// True if no claim uses the watch, other than the one with this create revision.
-    pub(super) fn serves_only(&self, created: i64) -> bool {
-        self.queue.keys().all(|other| *other == created) && self.subscribers.values().all(Sender::is_closed)
+    pub(super) fn serves_only(&self, created: Option<i64>) -> bool {
+        self.queue.keys().all(|other| Some(*other) == created) && self.subscribers.values().all(Sender::is_closed)
     }
 
     /// The last recorded change of this key after revision `seen`.
