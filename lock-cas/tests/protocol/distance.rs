@@ -415,7 +415,8 @@ async fn role_without_access_to_the_queue_still_waits_and_excludes() {
 
 #[test]
 fn releases_outlast_a_burst_of_requests_for_free_names() {
-    for count in [400, 600] {
+    // Most of the larger burst's requests time out in the backlog, and are repeated.
+    for count in [400, 800] {
         seeded(async {
             let locks = Locks::new(store(&Memory::new(true), Duration::from_millis(200)).await);
             let mut cycles = JoinSet::new();

@@ -55,6 +55,8 @@ pub(super) struct Pending<'e> {
     /// The last refusal of this claim.
     pub(super) refusal: Option<Arc<Contention>>,
     hint_runtime: Option<runtime::Id>,
+    /// When it sent a request that has timed out in a backlog. The retry can inherit that place, ahead of later releases.
+    in_backlog_since: Option<Moment>,
     /// True if the store may have a lease or a queue entry of this claim.
     may_be_known: bool,
     /// True if it is registered among the engine's waiters.
@@ -88,6 +90,7 @@ impl<'e> Pending<'e> {
             step: Step::Idle,
             refusal: None,
             hint_runtime: None,
+            in_backlog_since: None,
             may_be_known: false,
             is_registered: false,
             is_decided: false,
@@ -227,9 +230,10 @@ impl<'e> Pending<'e> {
         let answer = answer_within(timeout, "a request", request).await;
         call.ended(answer.as_ref());
         self.step = Step::Idle;
+        let first_sent = self.in_backlog_since.take().unwrap_or(sent);
         if matches!(answer, Some(Ok(_))) {
             self.engine.outage.store_answered();
-            self.engine.note_answered_request(sent);
+            self.engine.note_answered_request(first_sent);
         }
         match answer {
             Some(Ok(Attempt::Granted(lease))) => {
@@ -254,6 +258,9 @@ impl<'e> Pending<'e> {
                 Err(error)
             }
             None => {
+                if self.engine.withdrawals.progress().is_in_backlog(&self.engine.clock, first_sent) {
+                    self.in_backlog_since = Some(first_sent);
+                }
                 self.mark_in_doubt();
                 Err(self.engine.no_answer(&format!("acquiring \"{}\"", self.claim.name())))
             }

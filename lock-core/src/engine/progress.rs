@@ -97,6 +97,11 @@ impl Progress {
         }
     }
 
+    /// True if the store is still answering requests from before `sent`, which it would not do in an outage.
+    pub(super) fn is_in_backlog(&self, clock: &Clock, sent: Moment) -> bool {
+        !self.time_left_behind_requests(clock, sent).is_zero()
+    }
+
     fn time_left_behind_requests(&self, clock: &Clock, began: Moment) -> Duration {
         let requests = locked(&self.requests);
         let earlier_count = requests.partition_point(|request| request.sent <= began);

@@ -153,3 +153,18 @@ async fn lost_release_times_out_after_the_last_answer_to_an_earlier_request() {
         assert_eq!(release.await.unwrap(), (ErrorKind::TimedOut, 4 * SECOND + Locks::DEFAULT_CALL_TIMEOUT));
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn request_that_is_repeated_after_an_outage_does_not_extend_a_lost_release() {
+    let store = Watched::new(MemoryStore::new());
+    let locks = store.locks();
+    let guard = locks.lock("lost").acquire().await.unwrap();
+    store.script(Call::Request, [Disturbance::Hang]);
+    store.script(Call::Release, [Disturbance::Hang]);
+    let earlier = tokio::spawn(locks.lock("earlier").acquire());
+    sleep(3 * SECOND).await;
+    let began = Instant::now();
+    assert_eq!(guard.release().await.unwrap_err().kind(), ErrorKind::TimedOut);
+    assert_eq!(began.elapsed(), Locks::DEFAULT_CALL_TIMEOUT);
+    assert!(earlier.is_finished());
+}
