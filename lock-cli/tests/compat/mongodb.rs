@@ -39,8 +39,10 @@ impl Store for MongoDb {
         }
     }
 
+    /// `lh-probe` is only a scratch record. A version that tests the server creates it if it is missing.
     fn mask(dump: &str) -> String {
-        super::cloud::mask_record(dump)
+        let kept: Vec<_> = dump.lines().filter(|line| !line.contains(r#""_id":"lh-probe""#)).collect();
+        super::cloud::mask_record(&kept.join("\n"))
     }
 }
 
