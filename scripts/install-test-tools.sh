@@ -22,6 +22,7 @@ needed_by_first_tier=(
   mount:mount
   kill:procps
   timeout:coreutils
+  strace:strace
   redis-server:redis-server
   redis-cli:redis-tools
   etcd:etcd-server
@@ -64,7 +65,6 @@ needed_by_full=(
   valgrind:valgrind
   mvn:maven
   sqlite3:sqlite3
-  strace:strace
   cron:cron
   git:git
   node:nodejs

@@ -1,9 +1,11 @@
 //! What several modules have in common.
 
+pub(crate) mod basic_store;
+
 use std::time::Duration;
 
 use lock_conformance::Random;
-use lock_core::{Locks, MemoryStore};
+use lock_core::{BreakMode, Locks, MemoryStore};
 
 pub(crate) const SECOND: Duration = Duration::from_secs(1);
 
@@ -18,4 +20,19 @@ pub(crate) fn pairs() -> Vec<(Locks, Locks)> {
     let clock = lock_core::Clock::system;
     let stores = [MemoryStore::new(), MemoryStore::new().without_queue(), MemoryStore::with_sessions(clock())];
     stores.into_iter().map(|store| (Locks::new(store.clone()), Locks::new(store))).collect()
+}
+
+/// Frees a held lock in the store, without telling its holder.
+pub(crate) async fn break_now(locks: &Locks, name: &str) {
+    let seen = locks.inspect(name).await.unwrap().remove(0);
+    locks.break_lock(name, &seen, BreakMode::Now).await.unwrap().unwrap();
+}
+
+/// Runs `call`, and starts `event` one second into it.
+pub(crate) async fn interrupted<T>(call: impl Future<Output = T>, event: impl Future<Output = ()>) -> T {
+    let (output, ()) = tokio::join!(call, async {
+        tokio::time::sleep(SECOND).await;
+        event.await;
+    });
+    output
 }

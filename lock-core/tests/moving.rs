@@ -1,5 +1,6 @@
 //! Processes on the old store, on both and on the new one, and what they leave for each other.
 
+mod either_store;
 mod late_calls;
 
 use std::sync::Arc;

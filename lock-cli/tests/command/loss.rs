@@ -1,6 +1,9 @@
 //! What happens to the command when the lease is lost, and to `leasehold` when it is killed or
 //! stopped.
 
+#[cfg(target_os = "linux")]
+mod deadlines;
+
 use rustix::process::Signal;
 
 use crate::command::sandbox::{Running, SHORT_TTL, Sandbox, is_running, now, state, until};

@@ -13,6 +13,8 @@ pub(crate) mod run_store;
 pub(crate) mod schedule;
 pub(crate) mod session;
 pub(crate) mod store;
+#[cfg(test)]
+mod tests;
 pub(crate) mod token_raiser;
 
 pub use self::answer::{

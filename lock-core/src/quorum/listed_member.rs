@@ -228,3 +228,32 @@ impl LockStore for ListedMember {
         Box::pin(async move { self.release(&claim, linger).await })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::memory::MemoryStore;
+    use crate::testing::{Call, Disturbance, Faulty};
+
+    #[tokio::test(start_paused = true)]
+    async fn only_one_of_two_writers_replaces_the_record() {
+        for delayed in [Call::ReadRuns, Call::ReplaceRuns] {
+            let store = Faulty::new(Arc::new(MemoryStore::new()));
+            let member = ListedMember { store: store.clone(), seen_in: Mutex::default() };
+            let before = member.read_record().await.unwrap();
+            store.script(delayed, [Disturbance::Delay(Duration::from_secs(1))]);
+            let (slow, fast) = tokio::join!(member.replace_record(&before, "a"), member.replace_record(&before, "b"));
+            assert_eq!((slow.unwrap(), fast.unwrap()), (false, true), "{delayed:?}");
+        }
+    }
+
+    #[tokio::test]
+    async fn member_that_lost_its_record_is_unavailable_in_the_same_realm() {
+        let member = ListedMember { store: Arc::new(MemoryStore::new()), seen_in: Mutex::default() };
+        assert!(member.replace_record(&member.read_record().await.unwrap(), "a").await.unwrap());
+        let name = LockName::new(RECORD_NAME).unwrap();
+        let stored = member.runs().read_runs(&name).await.unwrap();
+        assert!(member.runs().replace_runs(&name, None, stored.as_ref(), None).await.unwrap());
+        assert_eq!(member.read_record().await.unwrap_err().kind(), ErrorKind::Unavailable);
+    }
+}

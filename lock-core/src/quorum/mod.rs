@@ -29,6 +29,8 @@ mod release;
 mod renewal;
 mod rules;
 mod seat_map;
+#[cfg(test)]
+mod tests;
 mod vote;
 mod withdrawal;
 

@@ -1,11 +1,14 @@
 //! The core's public API, in paused time, on a store that can inject faults and count calls.
 
 mod cancellation;
+mod deadlines;
 mod denials;
+mod late_calls;
 mod obstacles;
 mod order;
 mod overload;
 mod panics;
+mod pauses;
 mod releases;
 mod runtimes;
 mod scale;

@@ -164,9 +164,10 @@ async fn loss_cancels_the_work() {
 
 #[tokio::test(start_paused = true)]
 async fn work_finishing_after_a_loss_is_reported_as_lost() {
-    let guard = watched().locks().lock("a").ttl(SECOND).fixed().acquire().await.unwrap();
+    let (clock, machine) = Clock::for_tests();
+    let guard = watched().builder().clock(clock).build().lock("a").ttl(SECOND).fixed().acquire().await.unwrap();
     // One step that blocks past the deadline, as a pause of the process does.
-    let ended = guard.while_held(advance(2 * SECOND)).await;
+    let ended = guard.while_held(async { machine.suspend(2 * SECOND) }).await;
     assert_eq!(ended, Err(LossReason::Expired));
 }
 

@@ -20,6 +20,8 @@ mod moves;
 mod outages;
 mod periods;
 #[cfg(feature = "test-util")]
+mod races;
+#[cfg(feature = "test-util")]
 mod repeating;
 #[cfg(feature = "test-util")]
 mod retention;

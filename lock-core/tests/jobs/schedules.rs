@@ -32,11 +32,11 @@ pub(crate) fn fail_all_calls(store: &TestStore) {
 }
 
 /// A store whose clock shows Monday 2027-03-01 at 03:00 UTC.
-fn store() -> TestStore {
+pub(crate) fn store() -> TestStore {
     TestStore::new().at_time(time("2027-03-01T03:00Z"))
 }
 
-fn job(store: &TestStore, text: &str) -> Job<FencedGuard> {
+pub(crate) fn job(store: &TestStore, text: &str) -> Job<FencedGuard> {
     store.locks().lock("job").on_schedule(schedule(text, "UTC"))
 }
 
@@ -44,7 +44,7 @@ async fn runs(job: &Job<FencedGuard>) -> bool {
     job.run_once(async |_| Ok::<_, Infallible>(())).await.unwrap().into_option().is_some()
 }
 
-async fn started(job: &Job<FencedGuard>) -> Run<FencedGuard> {
+pub(crate) async fn started(job: &Job<FencedGuard>) -> Run<FencedGuard> {
     match job.start().await.unwrap() {
         Start::Started(run) => run,
         Start::Skipped(run) => panic!("skipped for {run:?}"),

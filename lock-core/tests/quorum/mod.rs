@@ -2,12 +2,13 @@
 
 mod detached;
 mod diagnosis;
+mod majorities;
 mod membership;
 mod opening;
 mod readers;
 mod rejoining;
 mod tokens;
-mod with_guarantees;
+pub(crate) mod with_guarantees;
 mod withdrawal;
 
 use std::sync::Arc;

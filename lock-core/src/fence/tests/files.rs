@@ -132,3 +132,60 @@ fn rewrite_keeps_the_acl() {
     rustix::fs::getxattr(&path, ACL, &mut kept[..]).unwrap();
     assert_eq!(kept, acl);
 }
+
+#[test]
+fn replacement_that_lacks_a_reader_or_a_writer_is_refused() {
+    for kept in [token(3), reader(7)] {
+        let (_directory, path) = temp_path();
+        let fence = Fence::open(&path).unwrap();
+        fence.raise(&name("a"), &token(3)).unwrap();
+        fence.raise(&name("a"), &reader(7)).unwrap();
+        let backup = with_suffix(&path, ".backup");
+        Fence::open(&backup).unwrap().raise(&name("a"), &kept).unwrap();
+        fs::rename(backup, &path).unwrap();
+        assert!(fence.raise(&name("a"), &token(8)).is_err(), "only {kept} was kept");
+    }
+}
+
+#[test]
+fn slower_of_two_creators_keeps_the_tokens_of_the_faster() {
+    let (_directory, path) = temp_path();
+    Fence::open(&path).unwrap().raise(&name("a"), &token(5)).unwrap();
+    crate::fence::path::create(&path).unwrap();
+    assert_eq!(kind(Fence::open(&path).unwrap().raise(&name("a"), &token(4))), ErrorKind::Fenced);
+}
+
+#[test]
+fn replacement_that_lacks_the_adopted_realm_is_refused() {
+    let (_directory, path) = temp_path();
+    let fence = Fence::open(&path).unwrap();
+    fence.adopt(token(0).realm()).unwrap();
+    fs::remove_file(&path).unwrap();
+    Fence::open(&path).unwrap();
+    fence.raise(&name("a"), &foreign(1)).unwrap_err();
+}
+
+#[test]
+fn rewrite_through_a_symlink_replaces_its_target() {
+    let (_directory, path) = temp_path();
+    let fence = Fence::open(&path).unwrap();
+    let link = with_suffix(&path, ".link");
+    std::os::unix::fs::symlink(&path, &link).unwrap();
+    File::options().append(true).open(&path).unwrap().write_all(b"0badc0de").unwrap();
+    Fence::open(link).unwrap().raise(&name("a"), &token(5)).unwrap();
+    assert_eq!(kind(fence.raise(&name("a"), &token(4))), ErrorKind::Fenced);
+}
+
+#[test]
+fn repair_keeps_the_records_that_it_has_not_read_yet() {
+    let (_directory, path) = temp_path();
+    let fence = Fence::open(&path).unwrap();
+    let Ok(mut journal) = crate::fence::journal::Journal::open(&path) else { panic!("cannot open the journal") };
+    fence.raise(&name("a"), &token(5)).unwrap();
+    fence.raise(&name("b"), &token(6)).unwrap();
+    let whole = fs::read_to_string(&path).unwrap();
+    // The last one lacks only its newline.
+    fs::write(&path, whole.trim_end()).unwrap();
+    journal.repair_in_place(&path).unwrap();
+    assert_eq!(fs::read_to_string(&path).unwrap(), whole);
+}

@@ -3,7 +3,9 @@
 mod damage;
 mod files;
 mod moves;
+mod passes;
 mod processes;
+#[cfg(target_os = "linux")]
 mod syncs;
 
 use std::fs::{self, File};
@@ -18,10 +20,14 @@ use std::task::{Context, Waker};
 use std::thread;
 
 use super::*;
-use crate::types::{Error, ErrorKind};
+use crate::types::{Error, ErrorKind, Share};
 
 fn name(text: &str) -> LockName {
     LockName::new(text).unwrap()
+}
+
+fn reader(number: u64) -> FencingToken {
+    token(number).of_share(Share::Read)
 }
 
 fn token(number: u64) -> FencingToken {

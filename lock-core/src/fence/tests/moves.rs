@@ -99,3 +99,13 @@ fn rewriting_a_file_changes_no_answer() {
         }
     }
 }
+
+#[test]
+fn lease_is_recorded_if_only_one_of_its_tokens_is_new() {
+    for (reader, stale) in [("s.7.old+s.5.new", "x.6.old"), ("s.5.old+s.7.new", "x.6.new")] {
+        let fence = Fence::in_memory();
+        assert!(admits(&fence, "s.5.old+s.5.new"));
+        assert!(admits(&fence, reader));
+        assert!(!admits(&fence, stale), "{stale} after {reader}");
+    }
+}

@@ -1,8 +1,8 @@
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use super::*;
-use crate::contract::RenewalBatch;
-use crate::types::{Holder, LockName};
+use crate::contract::{Lease, RenewalBatch, Retention};
+use crate::types::{FencingToken, Holder, LockName, Realm};
 
 /// An in-memory server that logs its calls.
 struct Recorder {
@@ -13,6 +13,8 @@ struct Recorder {
     has_ended: AtomicBool,
     /// The session whose heartbeats bring no answer.
     silent: Mutex<Option<Session>>,
+    /// When the heartbeat was sent, if it was already in flight.
+    heartbeat_sent: Mutex<Option<Moment>>,
 }
 
 struct Handle(Session);
@@ -62,7 +64,8 @@ impl SessionBackend for Recorder {
             return Ok(Heartbeat::Gone);
         }
         let entries = Arc::new(locked(&self.entries).clone());
-        Ok(Heartbeat::Alive { since: clock.now(), ttl: handle.0.ttl(), granted: Arc::new(granted), entries })
+        let since = locked(&self.heartbeat_sent).unwrap_or_else(|| clock.now());
+        Ok(Heartbeat::Alive { since, ttl: handle.0.ttl(), granted: Arc::new(granted), entries })
     }
 
     async fn confirm_lost(&self, handle: &Arc<Handle>, missing: Vec<(Claim, &Holder)>) -> Result<Vec<Claim>> {
@@ -91,6 +94,7 @@ impl Recorder {
             opened: AtomicUsize::new(0),
             has_ended: AtomicBool::new(false),
             silent: Mutex::default(),
+            heartbeat_sent: Mutex::default(),
         })
     }
 
@@ -164,4 +168,45 @@ async fn session_is_shared_until_half_its_ttl_is_over() {
     tokio::time::sleep(TTL / 2).await;
     sessions.for_claim(&server, &claim()).await.expect("a session");
     assert_eq!(server.opened.load(Ordering::SeqCst), 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn grant_that_a_renewal_may_have_missed_is_requested_until_its_token_repeats() {
+    let (server, sessions) = (Recorder::new(), Sessions::new());
+    let handle = sessions.for_claim(&server, &claim()).await.expect("a session");
+    let numbers = Mutex::new(vec![1, 2, 2]);
+    let request = || async {
+        let token = FencingToken::new(Realm::new("test"), locked(&numbers).remove(0));
+        renew(&sessions, &server, &handle.0).await;
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        Ok(Attempt::Granted(Lease::on_session(handle.0.clone(), Some(token), Retention::Complete)))
+    };
+    sessions.request(&server.clock, request).await.expect("a grant");
+    assert_eq!(locked(&numbers).len(), 0, "an unconfirmed grant was accepted");
+}
+
+#[tokio::test(start_paused = true)]
+async fn claims_with_different_lock_delays_get_different_sessions() {
+    let (server, sessions) = (Recorder::new(), Sessions::new());
+    let short = sessions.for_claim(&server, &claim().with_lock_delay(TTL / 10)).await.expect("a session");
+    let long = sessions.for_claim(&server, &claim().with_lock_delay(TTL / 2)).await.expect("a session");
+    assert_ne!(short.0, long.0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn unknown_session_is_not_renewed() {
+    let server = Recorder::new();
+    let session = Session::start(&server.clock).established(1, TTL);
+    renew(&Sessions::new(), &server, &session).await;
+    assert_eq!(session.loss(), Some(LossReason::SessionEnded));
+}
+
+#[tokio::test(start_paused = true)]
+async fn shared_heartbeat_counts_from_its_own_send() {
+    let (server, sessions) = (Recorder::new(), Sessions::new());
+    let handle = sessions.for_claim(&server, &claim()).await.expect("a session");
+    *locked(&server.heartbeat_sent) = Some(server.clock.now());
+    tokio::time::sleep(TTL / 2).await;
+    renew(&sessions, &server, &handle.0).await;
+    assert_eq!(handle.0.remaining(), TTL / 2);
 }
