@@ -59,6 +59,8 @@ pub(super) struct WatchedCommand {
     background_jobs: BackgroundJobs,
     /// When to tell the user that the rest of the group has not ended.
     notice_at: Option<u64>,
+    /// True while Ctrl-Z has suspended the rest of the group.
+    is_rest_suspended: bool,
     /// True once the exit was reported to the supervisor. Any remaining processes are then left alone.
     pub(super) has_reported: bool,
 }
@@ -90,6 +92,7 @@ impl WatchedCommand {
             forwarded: Forwarded::default(),
             background_jobs: BackgroundJobs::default(),
             notice_at: None,
+            is_rest_suspended: false,
             has_reported: false,
         };
         // Write the file first, because a nested run may read it at once.
@@ -232,6 +235,21 @@ impl WatchedCommand {
             self.notice_at = None;
             link.send(Report::Draining.to_frame());
         }
+        self.report_suspended_rest(link);
+    }
+
+    /// Reports a Ctrl-Z after the command has ended. The rest of its group still has the terminal, and if a background
+    /// job survives SIGTERM, no other key returns the prompt.
+    fn report_suspended_rest(&mut self, link: &FrameSocket) {
+        let signal = Signal::TSTP.as_raw();
+        // One key stops several orphans, so their state is compared instead of reporting each stop.
+        let options = WaitIdOptions::STOPPED | WaitIdOptions::NOWAIT | WaitIdOptions::NOHANG;
+        let stopped = waitid(WaitId::Pgid(Some(self.group)), options);
+        let is_suspended = matches!(stopped, Ok(Some(status)) if status.stopping_signal() == Some(signal));
+        if is_suspended && !self.is_rest_suspended {
+            link.send(Report::Suspended(signal).to_frame());
+        }
+        self.is_rest_suspended = is_suspended;
     }
 
     /// Tells the supervisor how the command ended, which lets it release the lock.

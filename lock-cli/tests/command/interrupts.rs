@@ -6,6 +6,7 @@ use crate::command::sandbox::{Sandbox, is_ignored, is_running, state, until};
 use crate::command::terminal::Screen;
 
 const CTRL_C: &str = "\x03";
+const CTRL_Z: &str = "\x1a";
 const CTRL_BACKSLASH: &str = "\x1c";
 
 /// A job that never ends by itself. Append the name of the file for its process ID.
@@ -77,6 +78,25 @@ fn one_key_stops_background_jobs_and_returns_the_prompt() {
         assert_eq!(sandbox.exec(&["status", "demo"]).out, "free\n");
         close(screen);
     }
+}
+
+#[test]
+fn ctrl_z_returns_the_prompt_if_jobs_survive_sigterm() {
+    let sandbox = Sandbox::new();
+    let script = format!("trap '' TERM; {ENDLESS_JOB} first & {ENDLESS_JOB} second & wait");
+    let mut screen = run_at_prompt(&sandbox, "sh", &script);
+    let jobs = ["first", "second"].map(|name| Job::in_file(&sandbox, name));
+    screen.press(CTRL_C);
+    screen.shows("keeping the lock");
+    screen.press(CTRL_Z);
+    screen.shows("Stopped");
+    assert!(sandbox.exec(&["status", "demo"]).out.starts_with("held by"));
+
+    drop(jobs);
+    screen.press("fg; echo $? > resumed\n");
+    assert_eq!(sandbox.line("resumed"), "130");
+    assert_eq!(sandbox.exec(&["status", "demo"]).out, "free\n");
+    close(screen);
 }
 
 #[test]
