@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use rustix::process::{Pid, Signal};
 
-use super::descendants::{Member, ProcessId};
+use super::descendants::{self, Member, ProcessId};
 use super::frame::Report;
 use super::signals::{KEYBOARD_SIGNALS, STOP_SIGNALS};
 use super::terminal::Terminal;
@@ -49,6 +49,10 @@ impl Forwarded {
         }
         if let Report::Killed(number) = end {
             return TERMINAL_SIGNALS.into_iter().find(|signal| signal.as_raw() == number);
+        }
+        // Where background jobs cannot be found and stopped, waiting for them would block the terminal.
+        if !descendants::are_visible() {
+            return None;
         }
         // Only the foreground group gets a key's signal. If a script traps it, the exit code is its only trace.
         let signal = KEYBOARD_SIGNALS.into_iter().find(|signal| end == Report::Exited(128 + signal.as_raw()))?;
