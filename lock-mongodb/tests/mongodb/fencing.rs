@@ -5,7 +5,7 @@
 use lock_core::testing::TestStore;
 use lock_core::{Error, ErrorKind, FenceMarks, FencedGuard, LossReason};
 use lock_testkit::{Proxy, Server as _, eventually};
-use mongodb::bson::{Document, doc};
+use mongodb::bson::{Bson, Document, doc};
 use mongodb::error::{Error as DriverError, TRANSIENT_TRANSACTION_ERROR};
 use mongodb::options::{ReadConcern, WriteConcern};
 use mongodb::{Client, ClientSession, Collection, Database};
@@ -17,7 +17,10 @@ type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error + Send + 
 async fn set_fields(orders: &Collection<Document>, id: i64, guard: &FencedGuard, fields: Document) -> Result<Document> {
     loop {
         let order = orders.find_one(doc! { "_id": id }).await?.ok_or("no such order")?;
-        let seen = if order.contains_key("fence") { Some(order.get_str("fence")?) } else { None };
+        let seen = match order.get("fence") {
+            None | Some(Bson::Null) => None,
+            Some(_) => Some(order.get_str("fence")?),
+        };
         let marks = seen.unwrap_or("").parse::<FenceMarks>()?.admit(guard.token())?; // fails if the token is stale
         let mut fields = fields.clone();
         fields.insert("fence", marks.to_string());
@@ -121,6 +124,17 @@ async fn document_rejects_a_stale_holder() -> Result {
         set_fields(&orders, ORDER, &next, doc! { "by": "next" }).await?;
     }
     assert_eq!(last_writer(&orders).await?, "next");
+    Ok(())
+}
+
+/// serde stores an empty `Option` as null.
+#[tokio::test]
+async fn document_with_null_marks_has_none() -> Result {
+    let (_, orders) = with_order("document-null").await?;
+    orders.update_one(doc! { "_id": ORDER }, doc! { "$set": { "fence": null } }).await?;
+    let (stale, next) = holders().await?;
+    set_fields(&orders, ORDER, &next, doc! {}).await?;
+    assert_fenced(set_fields(&orders, ORDER, &stale, doc! {}).await);
     Ok(())
 }
 
