@@ -7,7 +7,7 @@ use lock_conformance::faults::{Call, Disturbance, Faulty};
 use lock_core::*;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::fixture::{SECOND, pairs};
+use crate::fixture::{SECOND, pairs, seeded};
 
 const GATE: &str = "a.leasehold-gate";
 
@@ -25,21 +25,23 @@ async fn held(locks: &Locks, name: &str) -> usize {
     locks.inspect_in(Space::Permits, name).await.unwrap().len()
 }
 
-#[tokio::test(start_paused = true)]
-async fn weighted_callers_neither_deadlock_nor_starve() {
-    let store = slow_store();
-    let end = Instant::now() + 100 * SECOND;
-    let take_turns = async |count| {
-        let semaphore = connect(&store).semaphore("a", 3);
-        let mut turns = 0;
-        while Instant::now() < end {
-            semaphore.run_many(count, async |_| sleep(SECOND).await).await.unwrap();
-            turns += 1;
-        }
-        turns
-    };
-    let turns = join_all([2, 2, 3, 1, 1, 1, 1].map(take_turns)).await;
-    assert!(turns.iter().all(|&turns| turns >= 10), "{turns:?}");
+#[test]
+fn weighted_callers_neither_deadlock_nor_starve() {
+    seeded(async {
+        let store = slow_store();
+        let end = Instant::now() + 100 * SECOND;
+        let take_turns = async |count| {
+            let semaphore = connect(&store).semaphore("a", 3);
+            let mut turns = 0;
+            while Instant::now() < end {
+                semaphore.run_many(count, async |_| sleep(SECOND).await).await.unwrap();
+                turns += 1;
+            }
+            turns
+        };
+        let turns = join_all([2, 2, 3, 1, 1, 1, 1].map(take_turns)).await;
+        assert!(turns.iter().all(|&turns| turns >= 10), "{turns:?}");
+    });
 }
 
 #[tokio::test(start_paused = true)]

@@ -11,7 +11,7 @@ use lock_conformance::faults::{Call, Disturbance, Faulty};
 use lock_core::*;
 use tokio::time::{Instant, sleep};
 
-use crate::fixture::SECOND;
+use crate::fixture::{SECOND, seeded};
 
 const MILLISECOND: Duration = Duration::from_millis(1);
 
@@ -123,72 +123,79 @@ async fn order_of_polling_costs_no_permit() {
     }
 }
 
-#[tokio::test(start_paused = true)]
-async fn equal_workers_get_equal_turns() {
-    // Without a queue, there is order only within a process.
-    for (has_queue, processes) in [(true, 1), (true, 3), (true, 6), (false, 1)] {
-        for count in [1, 2, 3] {
-            let memory = if has_queue { MemoryStore::new() } else { MemoryStore::new().without_queue() };
-            let store = uneven(memory, count.into());
-            let handles = Vec::from_iter((0..processes).map(|_| connect(&store)));
-            let end = Instant::now() + 20 * SECOND;
-            let work = async |worker: usize| {
-                let semaphore = handles[worker % processes].semaphore("a", 3 * count);
-                sleep(worker as u32 * MILLISECOND).await;
-                let mut turns = 0;
-                while Instant::now() < end {
-                    semaphore.run_many(count, async |_| sleep(SECOND).await).await.unwrap();
-                    turns += 1;
+#[test]
+fn equal_workers_get_equal_turns() {
+    seeded(async {
+        // Without a queue, there is order only within a process.
+        for (has_queue, processes) in [(true, 1), (true, 3), (true, 6), (false, 1)] {
+            for count in [1, 2, 3] {
+                let memory = if has_queue { MemoryStore::new() } else { MemoryStore::new().without_queue() };
+                let store = uneven(memory, count.into());
+                let handles = Vec::from_iter((0..processes).map(|_| connect(&store)));
+                let end = Instant::now() + 20 * SECOND;
+                let work = async |worker: usize| {
+                    let semaphore = handles[worker % processes].semaphore("a", 3 * count);
+                    sleep(worker as u32 * MILLISECOND).await;
+                    let mut turns = 0;
+                    while Instant::now() < end {
+                        semaphore.run_many(count, async |_| sleep(SECOND).await).await.unwrap();
+                        turns += 1;
+                    }
+                    turns
+                };
+                let turns: Vec<u32> = join_all((0..6).map(work)).await;
+                let spread = turns.iter().max().unwrap() - turns.iter().min().unwrap();
+                assert!(spread <= 1, "{turns:?} with {count} permits each, {processes} processes, queue: {has_queue}");
+            }
+        }
+    });
+}
+
+#[test]
+fn overdue_waiters_get_the_permits_within_their_head_start() {
+    seeded(async {
+        for limit in [Duration::ZERO, 200 * MILLISECOND, SECOND] {
+            for arrival in 0..60 {
+                let store = Faulty::new(Arc::new(MemoryStore::new()));
+                for call in [Call::Request, Call::Release, Call::Inspect] {
+                    store.always(call, Disturbance::DelayBoth(3 * MILLISECOND));
                 }
-                turns
-            };
-            let turns: Vec<u32> = join_all((0..6).map(work)).await;
-            let spread = turns.iter().max().unwrap() - turns.iter().min().unwrap();
-            assert!(spread <= 1, "{turns:?} with {count} permits each, {processes} processes, queue: {has_queue}");
-        }
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn overdue_waiters_get_the_permits_within_their_head_start() {
-    for limit in [Duration::ZERO, 200 * MILLISECOND, SECOND] {
-        for arrival in 0..60 {
-            let store = Faulty::new(Arc::new(MemoryStore::new()));
-            for call in [Call::Request, Call::Release, Call::Inspect] {
-                store.always(call, Disturbance::DelayBoth(3 * MILLISECOND));
-            }
-            let semaphore = || connect(&store).semaphore("a", 8);
-            let all = semaphore().acquire_many(8).await.unwrap();
-            let waiters = [2, 4, 2].map(|count| tokio::spawn(semaphore().acquire_many(count)));
-            sleep(SECOND).await;
-            drop(all);
-            sleep(arrival * MILLISECOND).await;
-            let result = semaphore().wait(limit).acquire_many(2).await;
-            assert!(result.is_err(), "a call with a limit of {limit:?} was served {arrival} ms after the release");
-            for waiter in join_all(waiters).await {
-                assert!(waiter.unwrap().unwrap().is_valid());
+                let semaphore = || connect(&store).semaphore("a", 8);
+                let all = semaphore().acquire_many(8).await.unwrap();
+                let waiters = [2, 4, 2].map(|count| tokio::spawn(semaphore().acquire_many(count)));
+                sleep(SECOND).await;
+                drop(all);
+                sleep(arrival * MILLISECOND).await;
+                let result = semaphore().wait(limit).acquire_many(2).await;
+                assert!(result.is_err(), "a call with a limit of {limit:?} was served {arrival} ms after the release");
+                for waiter in join_all(waiters).await {
+                    assert!(waiter.unwrap().unwrap().is_valid());
+                }
             }
         }
-    }
+    });
 }
 
-#[tokio::test(start_paused = true)]
-async fn callers_that_arrive_faster_than_the_gate_serves_are_not_refused() {
-    let store = Faulty::new(Arc::new(MemoryStore::new()));
-    for call in [Call::Request, Call::Release, Call::Inspect] {
-        store.always(call, Disturbance::DelayBoth(5 * MILLISECOND));
-    }
-    let semaphore = connect(&store).semaphore("a", 64).wait(SECOND);
-    let mut calls = Vec::new();
-    for number in 0..300 {
-        // The first call fills the semaphore, which starts a queue at the gate.
-        let count = if number == 0 { 64 } else { 2 };
-        let semaphore = semaphore.clone();
-        calls.push(tokio::spawn(async move { semaphore.run_many(count, async |_| sleep(SECOND / 10).await).await }));
-        sleep(20 * MILLISECOND).await;
-    }
-    let results = join_all(calls).await;
-    assert_eq!(results.iter().filter(|result| !matches!(result, Ok(Ok(())))).count(), 0);
+#[test]
+fn callers_that_arrive_faster_than_the_gate_serves_are_not_refused() {
+    seeded(async {
+        let store = Faulty::new(Arc::new(MemoryStore::new()));
+        for call in [Call::Request, Call::Release, Call::Inspect] {
+            store.always(call, Disturbance::DelayBoth(5 * MILLISECOND));
+        }
+        let semaphore = connect(&store).semaphore("a", 64).wait(SECOND);
+        let mut calls = Vec::new();
+        for number in 0..300 {
+            // The first call fills the semaphore, which starts a queue at the gate.
+            let count = if number == 0 { 64 } else { 2 };
+            let semaphore = semaphore.clone();
+            calls
+                .push(tokio::spawn(async move { semaphore.run_many(count, async |_| sleep(SECOND / 10).await).await }));
+            sleep(20 * MILLISECOND).await;
+        }
+        let results = join_all(calls).await;
+        assert_eq!(results.iter().filter(|result| !matches!(result, Ok(Ok(())))).count(), 0);
+    });
 }
 
 #[tokio::test(start_paused = true)]

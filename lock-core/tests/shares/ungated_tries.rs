@@ -8,7 +8,7 @@ use lock_conformance::faults::{Call, Disturbance, Faulty};
 use lock_core::*;
 use tokio::time::{Instant, sleep};
 
-use crate::fixture::SECOND;
+use crate::fixture::{SECOND, seeded};
 
 const GATE: &str = "a.leasehold-gate";
 const ROUND_TRIP: Duration = Duration::from_millis(20);
@@ -95,25 +95,27 @@ async fn unanswered_try_is_reported_as_an_outage() {
     assert_eq!(call.await.unwrap().unwrap_err().kind(), ErrorKind::TimedOut);
 }
 
-#[tokio::test(start_paused = true)]
-async fn calls_are_prompt_again_after_a_burst() {
-    let semaphore = connect(&distant_store()).semaphore("a", 100).wait(4 * SECOND);
-    let mut calls = Vec::new();
-    for number in 0..340 {
-        let semaphore = semaphore.clone();
-        calls.push(tokio::spawn(async move {
-            let began = Instant::now();
-            let _permits = semaphore.acquire_many(2 + number % 8).await.unwrap();
-            let waited = began.elapsed();
-            sleep(5 * ROUND_TRIP).await;
-            waited
-        }));
-        if number >= 40 {
-            sleep(ROUND_TRIP).await;
+#[test]
+fn calls_are_prompt_again_after_a_burst() {
+    seeded(async {
+        let semaphore = connect(&distant_store()).semaphore("a", 100).wait(4 * SECOND);
+        let mut calls = Vec::new();
+        for number in 0..340 {
+            let semaphore = semaphore.clone();
+            calls.push(tokio::spawn(async move {
+                let began = Instant::now();
+                let _permits = semaphore.acquire_many(2 + number % 8).await.unwrap();
+                let waited = began.elapsed();
+                sleep(5 * ROUND_TRIP).await;
+                waited
+            }));
+            if number >= 40 {
+                sleep(ROUND_TRIP).await;
+            }
         }
-    }
-    let waits = Vec::from_iter(join_all(calls).await.into_iter().map(Result::unwrap));
-    assert_eq!(waits[300..], [2 * ROUND_TRIP; 40]);
+        let waits = Vec::from_iter(join_all(calls).await.into_iter().map(Result::unwrap));
+        assert_eq!(waits[300..], [2 * ROUND_TRIP; 40]);
+    });
 }
 
 #[tokio::test(start_paused = true)]
