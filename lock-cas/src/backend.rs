@@ -118,6 +118,13 @@ pub trait Backend: Debug + Send + Sync + 'static {
         None
     }
 
+    /// Returns true if a timeout for each call is enough to end a diagnosis, so that the core need not limit the whole.
+    /// Those timeouts cannot end a call that blocks its thread.
+    #[doc(hidden)]
+    fn bounds_diagnosis(&self) -> bool {
+        false
+    }
+
     /// Returns the backend's own findings for `leasehold doctor`.
     async fn diagnose(&self) -> Vec<Finding> {
         Vec::new()

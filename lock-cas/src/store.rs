@@ -220,7 +220,7 @@ impl<B: Backend> LockStore for CasStore<B> {
     }
 
     fn bounds_diagnosis(&self) -> bool {
-        true
+        self.backend().bounds_diagnosis()
     }
 }
 

@@ -178,6 +178,10 @@ impl Backend for Leases {
         self.0.transport.reset();
     }
 
+    fn bounds_diagnosis(&self) -> bool {
+        true
+    }
+
     async fn diagnose(&self) -> Vec<Finding> {
         let mut missing = Vec::new();
         for verb in ["get", "create", "update", "watch", "list", "delete"] {

@@ -171,6 +171,10 @@ impl Backend for Collection {
         self.client.timeout_hint.get()
     }
 
+    fn bounds_diagnosis(&self) -> bool {
+        true
+    }
+
     async fn diagnose(&self) -> Vec<Finding> {
         diagnose(&self.client).await
     }

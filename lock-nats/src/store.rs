@@ -167,6 +167,10 @@ impl Backend for Bucket {
         self.stream.timeout_hint()
     }
 
+    fn bounds_diagnosis(&self) -> bool {
+        true
+    }
+
     async fn diagnose(&self) -> Vec<Finding> {
         // A silent server must become a finding before the whole call times out.
         diagnose(&self.stream, self.response_timeout * 3 / 5).await

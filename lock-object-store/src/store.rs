@@ -111,6 +111,10 @@ impl Backend for Bucket {
         self.client.transport.reset();
     }
 
+    fn bounds_diagnosis(&self) -> bool {
+        true
+    }
+
     async fn diagnose(&self) -> Vec<Finding> {
         let mut findings = retention::diagnose(&self.client).await;
         findings.extend(self.client.tls_finding.clone());

@@ -330,6 +330,10 @@ impl Backend for Memory {
         self.over_network(delete).await
     }
 
+    fn bounds_diagnosis(&self) -> bool {
+        true
+    }
+
     fn reset_connections(&self) {
         self.state().resets += 1;
     }

@@ -3,13 +3,35 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use lock_cas::{Backend, CasStore, Read, Stamp, Update};
 use lock_core::internal::moving_store;
 use lock_core::testing::{Call, Disturbance, Faulty};
-use lock_core::{ErrorKind, Finding, LockStore, Locks, MemoryStore, Quorum, Result, Severity};
+use lock_core::{Clock, ErrorKind, Finding, LockStore, Locks, MemoryStore, Quorum, Result, Severity, async_trait};
 use tokio::time::Instant;
 
 use crate::memory::Memory;
 use crate::protocol::{LONG, open_at};
+
+/// A backend with only the required methods.
+#[derive(Debug)]
+struct Minimal(Memory);
+
+#[async_trait]
+impl Backend for Minimal {
+    type Version = u64;
+
+    async fn read(&self, key: &str) -> Result<Read<u64>> {
+        self.0.read(key).await
+    }
+
+    async fn write(&self, key: &str, before: Option<&u64>, update: &Update) -> Result<Option<(u64, Stamp)>> {
+        self.0.write(key, before, update).await
+    }
+
+    async fn keys(&self) -> Result<Vec<String>> {
+        self.0.keys().await
+    }
+}
 
 async fn distant(memory: &Memory) -> Arc<dyn LockStore> {
     Arc::new(open_at(memory, Duration::from_millis(450), false).await)
@@ -37,6 +59,16 @@ async fn diagnosis_of_a_distant_server_may_outlast_the_call_timeout() {
     let findings = diagnose(store).await.unwrap();
     assert_eq!(severities(&findings, "conditional-writes"), [Severity::Info]);
     assert!(started.elapsed() > Locks::DEFAULT_CALL_TIMEOUT, "{:?}", started.elapsed());
+}
+
+#[tokio::test(start_paused = true)]
+async fn backend_keeps_the_call_timeout_by_default() {
+    let memory = Memory::new(true);
+    let store = CasStore::open(Minimal(memory.clone()), memory.config(), &Clock::system()).await.unwrap();
+    memory.state().latency = Duration::from_millis(900);
+    let started = Instant::now();
+    assert_eq!(diagnose(Arc::new(store)).await.unwrap_err().kind(), ErrorKind::TimedOut);
+    assert_eq!(started.elapsed(), Locks::DEFAULT_CALL_TIMEOUT);
 }
 
 #[tokio::test(start_paused = true)]
