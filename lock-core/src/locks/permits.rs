@@ -311,8 +311,12 @@ impl Permits {
             if permits.guards().is_empty() {
                 return Ok(None);
             }
-            // Simultaneous tries may each have taken a part of the free permits, so they try again in turn.
+            // Simultaneous tries may each have taken a part of the free permits, so they try again in turn. Each reads
+            // after its release, so the last of them sees all the room.
             let _ = permits.leases().release(ReleaseWait::FirstAttempt).await;
+            if !self.has_room().await? {
+                return Ok(None);
+            }
         }
         self.try_with_gate().await
     }
@@ -357,15 +361,21 @@ impl Permits {
             if let Some(gate) = tried.await? {
                 return Ok(Some(gate));
             }
-            let holders = engine.bounded(Verb::Inspect, engine.store.inspect(&self.name, Space::Permits)).await?;
-            let limit = holders.iter().map(|by| by.share.limit()).fold(self.share.limit(), u32::min);
-            let has_room = holders.len() + self.count as usize <= limit as usize;
+            let has_room = self.has_room().await?;
             let retry_at = engine.clock.now().after(backoff.next_jittered());
             if !has_room || retry_at > until {
                 return Ok(None);
             }
             engine.clock.sleep_until(retry_at).await;
         }
+    }
+
+    /// Reads whether enough permits are free.
+    async fn has_room(&self) -> Result<bool> {
+        let engine = self.owner.engine();
+        let holders = engine.bounded(Verb::Inspect, engine.store.inspect(&self.name, Space::Permits)).await?;
+        let limit = holders.iter().map(|by| by.share.limit()).fold(self.share.limit(), u32::min);
+        Ok(holders.len() + self.count as usize <= limit as usize)
     }
 
     fn gate_options(&self) -> LockOptions {

@@ -135,3 +135,15 @@ async fn tries_that_split_the_free_permits_try_again_in_turn() {
     let tries = join_all((0..2).map(|_| connect(&store).semaphore("a", 4).try_acquire_many(2))).await;
     assert_eq!(tries.iter().filter(|tried| tried.as_ref().unwrap().is_some()).count(), 1);
 }
+
+#[tokio::test(start_paused = true)]
+async fn try_that_does_not_fit_takes_the_free_permits_only_once() {
+    let store = distant_store();
+    let semaphore = connect(&store).semaphore("a", 8);
+    let _others = semaphore.acquire_many(5).await.unwrap();
+    let earlier_requests = store.calls(Call::Request);
+    let began = Instant::now();
+    assert!(semaphore.try_acquire_many(4).await.unwrap().is_none());
+    assert_eq!(store.calls(Call::Request) - earlier_requests, 4);
+    assert_eq!(began.elapsed(), 4 * ROUND_TRIP);
+}
