@@ -68,6 +68,19 @@ enum Event {
     NestingDue,
 }
 
+/// What a waiter does with a claim that the store has refused.
+#[derive(Clone, Copy)]
+enum AfterRefusal {
+    /// Wait for a hint, or for this long.
+    Wait(Duration),
+    /// Request it again at once, to see whether the claims ahead of it keep leaving.
+    RequestAgain,
+    /// Withdraw this inherited claim, and continue with the waiter's own.
+    ResumeOwnClaim,
+    /// End the wait, which is already past its limit.
+    GiveUp,
+}
+
 impl<'e> WaitingAcquire<'e> {
     pub(super) fn new(
         engine: &'e Arc<Engine>,
@@ -326,35 +339,48 @@ impl<'e> WaitingAcquire<'e> {
         self.report_wait(held.by.holder, || held.by.clone());
 
         let now = self.engine.clock.now();
-        let mut retry_after = held.retry_after.max(MIN_RETRY_AFTER);
-        // A claim whose caller's time is over stays only while those ahead of it are leaving. Otherwise a free name
-        // could serve nobody, and if it stayed longer, it would take the turn of another process.
-        let mut must_leave = false;
-        if self.is_overdue || place.set_aside.is_some() {
-            if place.pending.refusal.as_ref().is_none_or(|earlier| has_advanced(&earlier.by, &held.by)) {
-                retry_after = Duration::ZERO;
-            } else if !self.is_overdue && self.may_advance(&held.by) {
-                retry_after = retry_after.min(self.advance_backoff.next_delay());
-            } else {
-                must_leave = true;
-            }
-        }
-        place.pending.begin_wait(held, now.after(retry_after));
+        let usual_pause = held.retry_after.max(MIN_RETRY_AFTER);
+        let next = self.decide_after_refusal(place, &held.by, usual_pause);
+        let pause = match next {
+            AfterRefusal::Wait(pause) => pause,
+            AfterRefusal::RequestAgain => Duration::ZERO,
+            AfterRefusal::ResumeOwnClaim | AfterRefusal::GiveUp => usual_pause,
+        };
+        // Also for a claim that leaves: the error names this refusal, and another waiter may continue the wait.
+        place.pending.begin_wait(held, now.after(pause));
         if now < self.hints_resume_at {
             place.pending.wait_without_hint(self.hints_resume_at);
         }
 
-        if must_leave && self.is_overdue {
-            return Err(self.gave_up(place));
-        }
-        if must_leave {
-            place.discard_claim();
-        } else if self.deadline().is_some_and(|deadline| now >= deadline) {
-            self.handle_limit(place)?;
-        } else if retry_after.is_zero() {
-            place.pending.end_wait();
+        let is_out_of_time = self.deadline().is_some_and(|deadline| now >= deadline);
+        match next {
+            AfterRefusal::GiveUp => return Err(self.gave_up(place)),
+            AfterRefusal::ResumeOwnClaim => place.discard_claim(),
+            AfterRefusal::Wait(_) | AfterRefusal::RequestAgain if is_out_of_time => self.handle_limit(place)?,
+            AfterRefusal::RequestAgain => place.pending.end_wait(),
+            AfterRefusal::Wait(_) => {}
         }
         Ok(())
+    }
+
+    /// Compares the `obstacle` with the claim's previous refusal, so it must be called before that is replaced.
+    fn decide_after_refusal(&mut self, place: &Place<'e>, obstacle: &HeldBy, usual_pause: Duration) -> AfterRefusal {
+        if !self.is_overdue && place.set_aside.is_none() {
+            return AfterRefusal::Wait(usual_pause);
+        }
+        // A claim whose caller's time is over stays only while those ahead of it are leaving. Otherwise a free name
+        // could serve nobody, and if it stayed longer, it would take the turn of another process.
+        let Some(earlier) = &place.pending.refusal else { return AfterRefusal::RequestAgain };
+        if has_advanced(&earlier.by, obstacle) {
+            return AfterRefusal::RequestAgain;
+        }
+        if self.is_overdue {
+            return AfterRefusal::GiveUp;
+        }
+        if self.may_advance(obstacle) {
+            return AfterRefusal::Wait(usual_pause.min(self.advance_backoff.next_delay()));
+        }
+        AfterRefusal::ResumeOwnClaim
     }
 
     /// True if the claims ahead may be leaving, although none has left since the last request. A withdrawal can take
