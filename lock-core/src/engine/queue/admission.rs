@@ -1,6 +1,7 @@
 //! [`Admission`]: which of a process's waiters for one name send requests, and which of them gets a grant.
 //!
-//! The [parent module](super) has the states, rules and invariants.
+//! The [parent module](super) has the states, rules and invariants. A *creditor* has passed its grant to an older
+//! waiter, and is owed a claim in exchange. An *heir* continues the claim of a waiter that gave up.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -57,6 +58,11 @@ impl Waiter {
 
     fn is_stalled(&self, now: Moment) -> bool {
         self.stalls_at.is_some_and(|stalls_at| now >= stalls_at)
+    }
+
+    /// Consumes a [`turn`](Wakeups::turn) notification that it has not seen. Returns false if there is none.
+    fn take_turn_wakeup(&self) -> bool {
+        self.wakeups.turn.notified().now_or_never().is_some()
     }
 
     fn has_grant(&self) -> bool {
@@ -287,46 +293,57 @@ impl Admission {
     /// continues, to be withdrawn.
     pub(super) fn remove(&mut self, number: u64, departure: Departure, claims: Vec<Handover>) -> Vec<Handover> {
         let was_oldest = self.is_head(number) && self.active_before(number).next().is_none();
-        match departure {
-            Departure::GaveUp if was_oldest && self.heads.len() > MAX_ENTRIES => {
-                // This store has no limit of heads, so their present number becomes the limit.
-                self.vacancies = self.max_heads - (self.heads.len() - 1);
-            }
-            Departure::GaveUp if self.is_head(number) && !self.has_room() => {
-                self.vacancies = (self.vacancies + 1).min(self.max_heads - 1);
-            }
-            Departure::ServedByOwnClaim => self.vacancies = self.vacancies.saturating_sub(1),
-            Departure::GaveUp | Departure::ServedByInheritedClaim => {}
-        }
+        self.update_vacancies(number, departure, was_oldest);
         let leaving = self.heads.remove(&number).or_else(|| self.parked.remove(&number));
         let mut leaving = leaving.expect("BUG: a waiter must leave its queue only once");
         self.owed.remove(&number);
 
         let mut unused = Vec::new();
-        let mut keeps_place = departure == Departure::GaveUp;
+        // Only a waiter that gives up leaves its place in the store's queue to another, and only its foremost one.
+        let mut may_pass_place = departure == Departure::GaveUp;
         for claim in std::mem::take(&mut leaving.handovers).into_iter().chain(claims) {
-            if !claim.has_place() {
-                unused.push(claim);
-                continue;
-            }
-            let mut heir = self.creditor_of(&leaving);
-            if heir.is_none() && claim.is_granted() {
-                heir = self.oldest_if_like(&leaving);
-            } else if heir.is_none() && keeps_place {
-                keeps_place = false;
-                heir = self.choose_heir(&leaving, was_oldest);
-            }
-            match heir {
-                Some(heir) => self.give(heir, claim),
+            let receiver = if !claim.has_place() {
+                None
+            } else if let Some(creditor) = self.creditor_of(&leaving) {
+                Some(creditor)
+            } else if claim.is_granted() {
+                self.oldest_if_like(&leaving)
+            } else if may_pass_place {
+                may_pass_place = false;
+                self.choose_heir(&leaving, was_oldest)
+            } else {
+                None
+            };
+            match receiver {
+                Some(receiver) => self.give(receiver, claim),
                 None => unused.push(claim),
             }
         }
         self.admit();
         // The news of a local release must not leave with the waiter.
-        if departure == Departure::GaveUp && was_oldest && leaving.wakeups.turn.notified().now_or_never().is_some() {
+        if departure == Departure::GaveUp && was_oldest && leaving.take_turn_wakeup() {
             self.wake_first_head();
         }
         unused
+    }
+
+    /// Lowers the limit of heads when one gives up, and raises it when a waiter is served by its own claim. The
+    /// departing waiter must still be in the queue.
+    fn update_vacancies(&mut self, number: u64, departure: Departure, was_oldest: bool) {
+        match departure {
+            Departure::ServedByOwnClaim => self.vacancies = self.vacancies.saturating_sub(1),
+            Departure::ServedByInheritedClaim => {}
+            Departure::GaveUp => {
+                if was_oldest && self.heads.len() > MAX_ENTRIES {
+                    // This store has no limit of heads, so the number that remain becomes the limit.
+                    let remaining_heads = self.heads.len() - 1;
+                    self.vacancies = self.max_heads - remaining_heads;
+                } else if self.is_head(number) && !self.has_room() {
+                    // The limit stays at least one.
+                    self.vacancies = (self.vacancies + 1).min(self.max_heads - 1);
+                }
+            }
+        }
     }
 
     /// The waiter that continues the claim of one that gave up. If it is parked, it becomes a head.
