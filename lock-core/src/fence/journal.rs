@@ -36,9 +36,15 @@ pub(super) struct Journal {
     pub(super) clean: bool,
     /// The last record and its position, if it was read from the file: its writer may have failed
     /// to sync it. Each writer syncs the records before its own.
-    unsynced: Option<(u64, Vec<u8>)>,
+    unsynced: Option<UnsyncedLine>,
     /// True if this handle has synced the file's directory entry.
     is_entry_synced: bool,
+}
+
+#[derive(Default)]
+struct UnsyncedLine {
+    at: u64,
+    bytes: Vec<u8>,
 }
 
 impl Journal {
@@ -172,10 +178,10 @@ impl Journal {
             sync_directory(path, &self.file)?;
             self.is_entry_synced = true;
         }
-        if let Some((at, record)) = &self.unsynced {
+        if let Some(unsynced) = &self.unsynced {
             // After a failed sync Linux marks the pages clean, and the next sync would skip them.
             if self.is_writable {
-                self.file.write_all_at(record, *at)?;
+                self.file.write_all_at(&unsynced.bytes, unsynced.at)?;
             }
             self.file.sync_data()?;
             self.unsynced = None;
@@ -239,35 +245,81 @@ impl Journal {
                 break;
             }
             left -= length;
-            let text = line.strip_suffix(b"\n").unwrap_or(&line);
-            // Records contain no NUL, but a file that was extended before its data reached the disk does.
-            let is_torn = left == 0 && (text.len() == line.len() || text.contains(&0));
-            // Only one record is in flight at a time, so a longer run of zeros has destroyed synced data.
-            let after_zeros = text.iter().rposition(|byte| *byte == 0).map_or(&text[..0], |last| &text[last + 1..]);
-            if is_torn && (line.len() > MAX_APPEND_BYTES || parse(after_zeros).is_some()) {
-                return Err(unreadable(text, path, self.end));
-            }
-            let padding = text.iter().rev().take_while(|byte| is_torn && **byte == 0).count();
-            let written = &text[..text.len() - padding];
-            match parse(written) {
-                Some(record) => {
-                    self.tokens.apply(record);
-                    self.lines += 1;
-                    let (at, record) = self.unsynced.get_or_insert_default();
-                    *at = self.end;
-                    record.clone_from(&line);
+            let is_last = left == 0;
+            match Line::classify(&line, is_last) {
+                Line::Complete(record) => {
+                    self.apply_read(record, &line);
+                    self.end += length;
                 }
-                // A complete record with a damaged newline is not a torn write: its pass was issued.
-                None if is_torn && written.split_last().is_none_or(|(_, record)| parse(record).is_none()) => {}
-                None => return Err(unreadable(written, path, self.end)),
+                Line::Torn(record) => {
+                    if let Some(record) = record {
+                        self.apply_read(record, &line);
+                    }
+                    self.clean = false;
+                    break;
+                }
+                Line::Unreadable(text) => return Err(unreadable(text, path, self.end)),
             }
-            if is_torn {
-                self.clean = false;
-                break;
-            }
-            self.end += length;
         }
         Ok(())
+    }
+
+    /// Applies the record of the `line` that begins at `end`, and remembers to sync it.
+    fn apply_read(&mut self, record: Record, line: &[u8]) {
+        self.tokens.apply(record);
+        self.lines += 1;
+        // The buffer is reused, because a file can have millions of lines.
+        let unsynced = self.unsynced.get_or_insert_default();
+        unsynced.at = self.end;
+        line.clone_into(&mut unsynced.bytes);
+    }
+}
+
+/// What one line of the file contains.
+enum Line<'a> {
+    Complete(Record),
+    /// An append that was interrupted. It has a record if only the newline is missing.
+    Torn(Option<Record>),
+    /// This text is damaged, or is from a newer version.
+    Unreadable(&'a [u8]),
+}
+
+impl<'a> Line<'a> {
+    /// `line` includes its newline, if it has one. Only the last line of a file can be torn.
+    fn classify(line: &'a [u8], is_last: bool) -> Line<'a> {
+        let text = line.strip_suffix(b"\n").unwrap_or(line);
+        // Records contain no NUL, but a file that was extended before its data reached the disk does.
+        let looks_torn = is_last && (!line.ends_with(b"\n") || text.contains(&0));
+        if !looks_torn {
+            return match parse(text) {
+                Some(record) => Line::Complete(record),
+                None => Line::Unreadable(text),
+            };
+        }
+
+        // Only one record is in flight at a time. So zeros have destroyed synced data if the line is longer than one
+        // record, or if a whole record follows them.
+        if line.len() > MAX_APPEND_BYTES {
+            return Line::Unreadable(text);
+        }
+        if let Some(last_zero) = text.iter().rposition(|byte| *byte == 0)
+            && parse(&text[last_zero + 1..]).is_some()
+        {
+            return Line::Unreadable(text);
+        }
+
+        let padding = text.iter().rev().take_while(|byte| **byte == 0).count();
+        let written = &text[..text.len() - padding];
+        if let Some(record) = parse(written) {
+            return Line::Torn(Some(record));
+        }
+        // A complete record with a damaged newline is not a torn write: its pass was issued.
+        if let Some((_newline, record)) = written.split_last()
+            && parse(record).is_some()
+        {
+            return Line::Unreadable(written);
+        }
+        Line::Torn(None)
     }
 }
 
