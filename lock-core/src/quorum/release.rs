@@ -3,16 +3,100 @@
 use std::time::Duration;
 
 use super::Quorum;
-use super::call::{bounded, undecided};
+use super::call::{bounded, too_few, undecided};
+use super::rules::Rules;
 use super::vote::Votes;
 use crate::contract::{Claim, LockStore, ReleaseOutcome};
-use crate::types::{Effect, Result};
+use crate::types::{Effect, Error, Result};
 
 /// One member's answer to a release.
 enum Answer {
     Released(ReleaseOutcome),
     /// It keeps a lease of this holder, because that has a greater token than the released one.
     Spared,
+}
+
+/// The members' answers to one release. It does no I/O.
+struct Tally {
+    rules: Rules,
+    /// Indexed by member: true if it may have had the lease before the release.
+    had: Vec<bool>,
+    /// The members that may still have the lease.
+    unconfirmed: Vec<usize>,
+    held: usize,
+    not_held: usize,
+    spared: usize,
+    failed: Vec<Error>,
+    /// True if a member that may have had the lease found nothing to release.
+    is_forgotten: bool,
+}
+
+impl Tally {
+    /// A foreign lease was acquired by another process, so any member may have it.
+    fn new(rules: Rules, had: Vec<bool>, is_foreign: bool) -> Tally {
+        let unconfirmed = (0..rules.members).filter(|at| had[*at] || is_foreign).collect();
+        Tally { rules, had, unconfirmed, held: 0, not_held: 0, spared: 0, failed: Vec::new(), is_forgotten: false }
+    }
+
+    fn count(&mut self, at: usize, answer: Result<Answer>) {
+        if matches!(answer, Ok(Answer::Released(_))) {
+            self.unconfirmed.retain(|other| *other != at);
+        }
+        match answer {
+            Ok(Answer::Released(ReleaseOutcome::Held)) => self.held += 1,
+            Ok(Answer::Released(ReleaseOutcome::NotHeld)) => {
+                self.not_held += 1;
+                if self.had[at] {
+                    self.is_forgotten = true;
+                }
+            }
+            Ok(Answer::Spared) => self.spared += 1,
+            Err(error) => self.failed.push(error),
+        }
+    }
+
+    /// True if so many members may still have the lease that no other holder could get a majority.
+    fn may_block_name(&self) -> bool {
+        self.unconfirmed.len() >= self.rules.too_many()
+    }
+
+    /// The outcome, if the answers so far decide it.
+    fn early_outcome(&self) -> Option<ReleaseOutcome> {
+        if self.held >= self.rules.majority {
+            return Some(ReleaseOutcome::Held);
+        }
+        // Half of an even quorum shows that the lease has ended, but the other half can still block the name.
+        let has_ended = self.not_held + self.spared >= self.rules.too_many();
+        if has_ended && !self.may_block_name() {
+            return Some(ReleaseOutcome::NotHeld);
+        }
+        // A majority had the released token, so these members have a later lease.
+        if self.spared >= self.rules.too_many() {
+            return Some(ReleaseOutcome::NotHeld);
+        }
+        None
+    }
+
+    /// The outcome after the last answer, if there was no early one.
+    fn final_outcome(&self) -> Result<ReleaseOutcome> {
+        let Rules { members, majority, .. } = self.rules;
+        let answered = self.held + self.not_held + self.spared;
+        debug_assert!(answered + self.failed.len() <= members, "each member answers a release once");
+        if answered < majority {
+            return Err(too_few(answered, members, &self.failed, Effect::Unknown));
+        }
+        if self.may_block_name() {
+            let text = format!("{} of {members} members may still have the lease", self.unconfirmed.len());
+            return Err(undecided(text, &self.failed, Effect::Unknown));
+        }
+        // A majority no longer has the lease. Some granting members are unreachable, and all the others still
+        // had it. The core has checked that its TTL has not expired, so it was held.
+        if !self.is_forgotten {
+            return Ok(ReleaseOutcome::Held);
+        }
+        let text = format!("{} of the {answered} responding members held the lease, {majority} required", self.held);
+        Err(undecided(text, &self.failed, Effect::Unknown))
+    }
 }
 
 impl Quorum {
@@ -49,58 +133,14 @@ impl Quorum {
                 votes.release(at, &*store, token, linger, limit).await.map(Answer::Released)
             }
         });
-        let mut held = 0;
-        let mut not_held = 0;
-        let mut spared = 0;
-        let too_many = self.rules().too_many();
-        // True if a member that may have had the lease no longer has it.
-        let mut forgotten = false;
-        let mut failed = Vec::new();
-        // The members that may still have the lease.
-        let mut unconfirmed: Vec<_> = (0..self.len()).filter(|at| had[*at] || is_foreign).collect();
+        let mut tally = Tally::new(self.rules(), had, is_foreign);
         while let Some((at, answer)) = answers.recv().await {
-            if matches!(answer, Ok(Answer::Released(_))) {
-                unconfirmed.retain(|other| *other != at);
-            }
-            match answer {
-                Ok(Answer::Released(ReleaseOutcome::Held)) => held += 1,
-                Ok(Answer::Released(ReleaseOutcome::NotHeld)) => {
-                    not_held += 1;
-                    if had[at] {
-                        forgotten = true;
-                    }
-                }
-                Ok(Answer::Spared) => spared += 1,
-                Err(error) => failed.push(error),
-            }
-            if held >= self.majority() {
-                return Ok(ReleaseOutcome::Held);
-            }
-            // Half of an even quorum shows that the lease has ended, but the other half can still block the name.
-            if not_held + spared >= too_many && unconfirmed.len() < too_many {
-                return Ok(ReleaseOutcome::NotHeld);
-            }
-            // A majority had the released token, so these members have a later lease.
-            if spared >= too_many {
-                return Ok(ReleaseOutcome::NotHeld);
+            tally.count(at, answer);
+            if let Some(outcome) = tally.early_outcome() {
+                return Ok(outcome);
             }
         }
-        let answered = held + not_held + spared;
-        debug_assert!(answered + failed.len() <= self.len(), "each member answers a release once");
-        if answered < self.majority() {
-            return Err(self.too_few(answered, &failed, Effect::Unknown));
-        }
-        if unconfirmed.len() >= too_many {
-            let text = format!("{} of {} members may still have the lease", unconfirmed.len(), self.len());
-            return Err(undecided(text, &failed, Effect::Unknown));
-        }
-        // A majority no longer has the lease. Some granting members are unreachable, and all the others still
-        // had it. The core has checked that its TTL has not expired, so it was held.
-        if !forgotten {
-            return Ok(ReleaseOutcome::Held);
-        }
-        let text = format!("{held} of the {answered} responding members held the lease, {} required", self.majority());
-        Err(undecided(text, &failed, Effect::Unknown))
+        tally.final_outcome()
     }
 }
 
