@@ -43,54 +43,84 @@ impl FormingState {
     /// Derives the state from the `reachable` members, out of `members`. `is_durable` means that tokens are
     /// guaranteed to survive a crash; data loss is then exceptional, and an operator must decide.
     pub(super) fn of(members: usize, reachable: &[MemberRecord<'_>], is_durable: bool) -> FormingState {
-        let enough = majority(members);
+        let survey = Survey { reachable, majority: majority(members), is_durable };
         let seat_maps = seat_maps(reachable);
-        let seated = |seat_map: &SeatMap| reachable.iter().filter(|(member, _)| seat_map.has(member)).count();
-        let founders = |seat_map: &SeatMap| reachable.iter().filter(|(member, _)| seat_map.is_founder(member)).count();
+        let Some(&latest) = seat_maps.first() else {
+            return FormingState { active: None, next: survey.form() };
+        };
+        let active = seat_maps.iter().copied().find(|seat_map| survey.is_active(seat_map));
+        FormingState { active: active.cloned(), next: survey.next_for(active.unwrap_or(latest)) }
+    }
+}
 
-        let mut latest = 0;
-        for (_, record) in reachable {
-            latest = latest.max(record.generation());
-            // An accepted seat map whose founders have since lost their data would be proposed forever, because no
-            // reachable member learns it. Skip its generation.
-            if let Some((_, accepted)) = &record.forming.accepted {
-                let may_stand = seated(accepted) >= enough || accepted.is_decided_by(founders(accepted));
-                if !is_durable && !may_stand {
-                    latest = latest.max(accepted.generation);
-                }
+/// The reachable members, and what they can decide.
+struct Survey<'a> {
+    reachable: &'a [MemberRecord<'a>],
+    /// A majority of all members, reachable or not.
+    majority: usize,
+    is_durable: bool,
+}
+
+impl Survey<'_> {
+    fn seated(&self, seat_map: &SeatMap) -> usize {
+        self.reachable.iter().filter(|(member, _)| seat_map.has(member)).count()
+    }
+
+    fn is_active(&self, seat_map: &SeatMap) -> bool {
+        self.seated(seat_map) >= self.majority
+    }
+
+    fn can_founders_decide(&self, seat_map: &SeatMap) -> bool {
+        let founders = self.reachable.iter().filter(|(member, _)| seat_map.is_founder(member)).count();
+        seat_map.is_decided_by(founders)
+    }
+
+    /// The next decision for an existing quorum: to seat more members, or to replace it.
+    fn next_for(&self, seat_map: &SeatMap) -> Option<Next> {
+        let newcomers = self.newcomers(seat_map);
+        let joining: Vec<_> = newcomers.iter().take(seat_map.free()).cloned().collect();
+        let would_be_active = self.seated(seat_map) + joining.len() >= self.majority;
+        if !joining.is_empty() && self.can_founders_decide(seat_map) && would_be_active {
+            return Some(Next::Join { seat_map: seat_map.clone(), joining });
+        }
+        // Only an operator replaces a durable quorum.
+        if self.is_durable {
+            return None;
+        }
+        // Members without persistence lose their seats at each restart, and these losses must not accumulate.
+        let lacks_seats = newcomers.len() > seat_map.free();
+        if !self.is_active(seat_map) || lacks_seats { self.form() } else { None }
+    }
+
+    /// The members that could take a free seat.
+    fn newcomers(&self, seat_map: &SeatMap) -> Vec<Realm> {
+        let mut newcomers = Vec::new();
+        for &(member, record) in self.reachable {
+            // A member of another quorum of this generation, or of a later one, cannot join.
+            if !seat_map.has(member) && record.generation() < seat_map.generation {
+                newcomers.push(member.clone());
             }
         }
-        let form = || {
-            if reachable.len() < enough {
-                return None;
-            }
-            Some(Next::Form(latest + 1))
-        };
+        newcomers
+    }
 
-        let active = seat_maps.iter().find(|seat_map| seated(seat_map) >= enough).copied();
-        let Some(seat_map) = active.or_else(|| seat_maps.first().copied()) else {
-            return FormingState { active: None, next: form() };
-        };
-        // A member of another quorum of this generation, or of a later one, cannot join.
-        let newcomers: Vec<_> = reachable
-            .iter()
-            .filter(|(member, record)| !seat_map.has(member) && record.generation() < seat_map.generation)
-            .map(|(member, _)| (*member).clone())
-            .collect();
-        let joining: Vec<_> = newcomers.iter().take(seat_map.free()).cloned().collect();
-        let joins = !joining.is_empty()
-            && seat_map.is_decided_by(founders(seat_map))
-            && seated(seat_map) + joining.len() >= enough;
-        let next = if joins {
-            Some(Next::Join { seat_map: seat_map.clone(), joining })
-        } else if !is_durable && (active.is_none() || newcomers.len() > seat_map.free()) {
-            // Members without persistence lose their seats at each restart, and these losses must
-            // not accumulate.
-            form()
-        } else {
-            None
-        };
-        FormingState { active: active.cloned(), next }
+    /// The decision to form a quorum of the next generation, if enough members are reachable.
+    fn form(&self) -> Option<Next> {
+        if self.reachable.len() < self.majority {
+            return None;
+        }
+        let mut latest = 0;
+        for (_, record) in self.reachable {
+            latest = latest.max(record.generation());
+            let Some((_, accepted)) = &record.forming.accepted else { continue };
+            // An accepted seat map whose founders have since lost their data would be proposed forever, because no
+            // reachable member learns it. Skip its generation.
+            let may_stand = self.is_active(accepted) || self.can_founders_decide(accepted);
+            if !self.is_durable && !may_stand {
+                latest = latest.max(accepted.generation);
+            }
+        }
+        Some(Next::Form(latest + 1))
     }
 }
 
