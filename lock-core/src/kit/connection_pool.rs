@@ -55,6 +55,12 @@ pub struct PooledConnection<C: Connector> {
     _turn: Option<OwnedSemaphorePermit>,
 }
 
+/// Where a caller's connection comes from.
+enum Source {
+    Idle,
+    Opened,
+}
+
 /// A connection that was idle for longer may have closed unnoticed, and is checked before use.
 const MAX_UNCHECKED_IDLE: Duration = Duration::from_secs(1);
 
@@ -157,39 +163,51 @@ impl<C: Connector> ConnectionPool<C> {
     ) -> Result<PooledConnection<C>> {
         loop {
             let permit = permit_of(&self.permits).await;
-            let found = match self.take_idle(max_unchecked).await {
-                Some(connection) => Ok((connection, true)),
-                None => {
-                    let pool = self.clone();
-                    let mut opening = Box::pin(async move { pool.connector.connect().await });
-                    let Some(opened) = self.unless_slow(&mut opening).await else {
+            if let Some(connection) = self.take_idle(max_unchecked).await {
+                return Ok(self.lend(connection, Source::Idle, permit, turn));
+            }
+
+            let error = {
+                let pool = self.clone();
+                let mut opening = Box::pin(async move { pool.connector.connect().await });
+                match self.unless_slow(&mut opening).await {
+                    Some(Ok(connection)) => return Ok(self.lend(connection, Source::Opened, permit, turn)),
+                    Some(Err(error)) => error,
+                    None => {
                         tokio::spawn(self.clone().finish_opening(opening, permit));
                         continue;
-                    };
-                    opened.map(|connection| (connection, false))
+                    }
                 }
             };
-            // A connection is made idle before it stops counting as in use, so checking in this order misses
-            // none.
-            let is_shared = self.in_use.load(Ordering::Acquire) > 0;
-            let found = match found {
-                Err(error) => self.take_idle(max_unchecked).await.map(|connection| (connection, true)).ok_or(error),
-                found => found,
-            };
-            match found {
-                Ok((connection, is_reused)) => {
-                    self.in_use.fetch_add(1, Ordering::Relaxed);
-                    let (pool, connection) = (self.clone(), Some(connection));
-                    return Ok(PooledConnection { pool, connection, is_reused, _permit: permit, _turn: turn });
-                }
-                // Shrink the pool temporarily, so that this caller waits for an open connection.
-                Err(_) if is_shared => drop(tokio::spawn(async move {
-                    sleep(GROWTH_BACKOFF).await;
-                    drop(permit);
-                })),
-                Err(error) => return Err(error),
+
+            // The caller fails only if the pool has no open connection. A connection is made idle before it stops
+            // counting as in use, so checking in this order misses none.
+            let is_any_in_use = self.in_use.load(Ordering::Acquire) > 0;
+            if let Some(connection) = self.take_idle(max_unchecked).await {
+                return Ok(self.lend(connection, Source::Idle, permit, turn));
             }
+            if !is_any_in_use {
+                return Err(error);
+            }
+            // Shrink the pool temporarily, so that this caller waits for an open connection.
+            tokio::spawn(async move {
+                sleep(GROWTH_BACKOFF).await;
+                drop(permit);
+            });
         }
+    }
+
+    /// Counts a connection as in use until the result is dropped.
+    fn lend(
+        self: &Arc<Self>,
+        connection: C::Connection,
+        source: Source,
+        permit: OwnedSemaphorePermit,
+        turn: Option<OwnedSemaphorePermit>,
+    ) -> PooledConnection<C> {
+        self.in_use.fetch_add(1, Ordering::Relaxed);
+        let is_reused = matches!(source, Source::Idle);
+        PooledConnection { pool: self.clone(), connection: Some(connection), is_reused, _permit: permit, _turn: turn }
     }
 
     /// Awaits a new connection. Returns `None` if that is slow, and the pool has an open one to wait for instead.
