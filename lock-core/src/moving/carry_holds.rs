@@ -33,6 +33,15 @@ struct Gap {
     covered_for: Option<Duration>,
 }
 
+/// What a pass could do about a [`Gap`].
+enum GapOutcome {
+    Copied,
+    /// Only a pass that is not read-only copies it.
+    Copyable,
+    /// The store cannot be dropped before the entry has ended.
+    MustEnd,
+}
+
 /// The entries of one name in the store that is dropped, compared with the other store's.
 #[derive(Default)]
 struct Comparison {
@@ -44,6 +53,46 @@ struct Comparison {
 
 impl Pass<'_> {
     pub(super) async fn carry_holds(&self, name: &LockName, space: Space) -> Result<Outcome> {
+        let comparison = self.confirmed_comparison(name, space).await?;
+        let mut has_copied = false;
+        let mut last_awaited = None;
+        let mut first_copyable = None;
+        for gap in &comparison.gaps {
+            match self.close_gap(name, gap, &comparison).await? {
+                GapOutcome::Copied => has_copied = true,
+                GapOutcome::Copyable => first_copyable = first_copyable.or(Some(gap)),
+                GapOutcome::MustEnd => last_awaited = Some(gap),
+            }
+        }
+
+        // A name has one outcome, so the most important comes first.
+        if let Some(gap) = last_awaited {
+            return Ok(Outcome::Pending(self.describe(gap, WAIT_FOR_END)));
+        }
+        if let Some(gap) = first_copyable {
+            return Ok(Outcome::Pending(self.describe(gap, "a move that is not read-only copies it")));
+        }
+        if !comparison.unverified.is_empty() {
+            return Ok(Outcome::Unverified(comparison.unverified));
+        }
+        Ok(if has_copied { Outcome::Copied } else { Outcome::Same })
+    }
+
+    /// Copies the entry of a gap, if it is a hold that the other store lacks and this pass may write.
+    async fn close_gap(&self, name: &LockName, gap: &Gap, comparison: &Comparison) -> Result<GapOutcome> {
+        let is_missing_hold = gap.entry.vacant && gap.covered_for.is_none();
+        if !is_missing_hold || comparison.has_other_lease {
+            return Ok(GapOutcome::MustEnd);
+        }
+        if !self.may_copy {
+            return Ok(if self.can_copy(&gap.entry) { GapOutcome::Copyable } else { GapOutcome::MustEnd });
+        }
+        let is_copied = self.copy_hold(name, &gap.entry).await?;
+        Ok(if is_copied { GapOutcome::Copied } else { GapOutcome::MustEnd })
+    }
+
+    /// Compares the entries, and confirms any gaps.
+    async fn confirmed_comparison(&self, name: &LockName, space: Space) -> Result<Comparison> {
         let mut comparison = self.compare_entries(name, space).await?;
         if !comparison.gaps.is_empty() {
             // A second look skips the requests, renewals and releases that were between the two stores.
@@ -53,27 +102,7 @@ impl Pass<'_> {
             // A hold has no holder to recognize it by.
             comparison.gaps.retain(|gap| gap.entry.vacant || was_seen(gap));
         }
-        let mut outcome = Outcome::Same;
-        let mut pending = None;
-        for gap in &comparison.gaps {
-            let is_missing_hold = gap.entry.vacant && gap.covered_for.is_none();
-            let may_copy = self.may_copy && is_missing_hold && !comparison.has_other_lease;
-            if may_copy && self.copy_hold(name, &gap.entry).await? {
-                outcome = Outcome::Copied;
-            } else if !self.may_copy && is_missing_hold && !comparison.has_other_lease && self.can_copy(&gap.entry) {
-                // A gap that needs waiting is more important.
-                pending.get_or_insert(self.describe(gap, "a move that is not read-only copies it"));
-            } else {
-                pending = Some(self.describe(gap, WAIT_FOR_END));
-            }
-        }
-        if let Some(why) = pending {
-            return Ok(Outcome::Pending(why));
-        }
-        if !comparison.unverified.is_empty() {
-            return Ok(Outcome::Unverified(comparison.unverified));
-        }
-        Ok(outcome)
+        Ok(comparison)
     }
 
     async fn compare_entries(&self, name: &LockName, space: Space) -> Result<Comparison> {
