@@ -174,36 +174,55 @@ impl Rules {
         }
         let RunId::Planned(schedule, interval) = &self.id else { return None };
         let definition = contents.definitions.get(schedule.text());
-        if self.trigger.is_manual() {
-            let is_known_not_to_have_run = contents.runs.iter().any(|run| self.id.matches(run));
-            let is_forgotten = self.histories(contents).iter().any(|history| history.may_have_dropped(interval));
-            return if is_forgotten && !is_known_not_to_have_run { Some(Bar::Forgotten) } else { None };
+        match self.trigger {
+            Trigger::Manual | Trigger::Again => self.bar_by_retention(contents, interval),
+            Trigger::Regular => {
+                let is_due = definition.is_some_and(|definition| definition.is_due(interval));
+                self.bar_by_replacement(contents, definition, interval, is_due)
+            }
+            Trigger::CatchUp { max_lateness } => {
+                let is_due = self.may_catch_up(contents, interval, now);
+                if let Some(bar) = self.bar_by_replacement(contents, definition, interval, is_due) {
+                    return Some(bar);
+                }
+                if !is_due {
+                    return Some(Bar::Inactive);
+                }
+                let lateness = now.duration_since(interval.start).unwrap_or_default();
+                if lateness > max_lateness { Some(Bar::TooLate) } else { None }
+            }
         }
-        let is_due = match self.trigger {
-            Trigger::CatchUp { .. } => self.may_catch_up(contents, interval, now),
-            _ => definition.is_some_and(|definition| definition.is_due(interval)),
-        };
+    }
+
+    /// Bars a time that may have run, and lost its record since.
+    fn bar_by_retention(&self, contents: &Contents, interval: &Interval) -> Option<Bar> {
+        // The period has had no attempt, so any record of it shows that it did not run.
+        if contents.runs.iter().any(|run| self.id.matches(run)) {
+            return None;
+        }
+        let is_forgotten = self.histories(contents).iter().any(|history| history.may_have_dropped(interval));
+        if is_forgotten { Some(Bar::Forgotten) } else { None }
+    }
+
+    /// Bars a time that a change of schedule has given to another schedule.
+    fn bar_by_replacement(
+        &self,
+        contents: &Contents,
+        definition: Option<&Definition>,
+        interval: &Interval,
+        is_due: bool,
+    ) -> Option<Bar> {
         if let Some(definition) = definition {
             if definition.is_replaced() {
                 return Some(Bar::Replaced);
             }
-            if definition.is_active()
-                && definition.belongs_to_predecessor(record::unix_millis(interval.start))
-                && !is_due
-            {
+            // The lineage takes precedence: it can make a time before the successor's first run due.
+            let is_before_first_run = definition.belongs_to_predecessor(record::unix_millis(interval.start));
+            if definition.is_active() && is_before_first_run && !is_due {
                 return Some(Bar::Predecessor);
             }
         }
-        if self.substitute(contents).is_some() {
-            return Some(Bar::Predecessor);
-        }
-
-        let Trigger::CatchUp { max_lateness } = self.trigger else { return None };
-        if !is_due {
-            return Some(Bar::Inactive);
-        }
-        let lateness = now.duration_since(interval.start).unwrap_or_default();
-        if lateness > max_lateness { Some(Bar::TooLate) } else { None }
+        if self.substitute(contents).is_some() { Some(Bar::Predecessor) } else { None }
     }
 
     /// The histories that include this start's schedule.
