@@ -28,6 +28,19 @@ use crate::types::{Effect, Error, ErrorKind, Moment, Result, WaitStyle};
 /// How often a claim that has left a store's queue asks again.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
+/// How often a waiter asks within the shortest TTL that its requests must extend.
+const REQUESTS_PER_TTL: u32 = 4;
+
+/// What becomes of a claim's entry in the queue of the store that has refused it.
+enum QueueEntry {
+    /// It has none, or both stores have a queue.
+    Unchanged,
+    /// It stays, to keep shared holders from starving the claim.
+    KeptAsMark,
+    /// The claim polls instead.
+    Withdrawn,
+}
+
 /// One store's answer to a request.
 enum Answer {
     Granted(Grant),
@@ -208,38 +221,56 @@ impl Moving {
     /// Turns one store's refusal into the answer for the engine, and notes where the claim waits.
     async fn refusal(&self, claim: &Claim, side: Side, held: Contention) -> Result<Attempt> {
         let parts = self.parts(claim);
-        let mut shown = Contention { session: None, ..held.clone() };
-
         let part = parts.get(side);
         if !claim.queues() && !part.may_be_known {
             // Nobody renews the session of a refused try, so a repeated one must not be granted on it.
             part.claim.settle();
             *parts.lock(side) = Part::new(claim, side);
         }
-
-        // Only a repeated request extends a waiter's old lease and its sessions, so it must come before they expire.
-        let sessions = parts.store_sessions();
-        if side == Side::New || !sessions.is_empty() {
-            let mut shortest_ttl = claim.ttl();
-            for session in sessions {
-                shortest_ttl = shortest_ttl.min(session.ttl());
-            }
-            shown.retry_after = shown.retry_after.min(shortest_ttl / 4);
+        let mut shown = Contention { session: None, ..held.clone() };
+        if let Some(interval) = self.keep_alive_interval(claim, side) {
+            shown.retry_after = shown.retry_after.min(interval);
         }
-
-        if claim.queues() && !self.has_queue() && self.stores[side].guarantees().waiting == WaitStyle::Queued {
-            // With no queue promised, an entry stays only where a mark would: to keep shared holders from starving it.
-            let keeps_entry = !held.by.share.is_exclusive();
-            shown.has_leased_entry = keeps_entry;
-            if !keeps_entry {
+        let refusal = match self.queue_entry(claim, side, &held) {
+            QueueEntry::Unchanged => Some(Refusal { side, held }),
+            QueueEntry::KeptAsMark => {
+                shown.has_leased_entry = true;
+                Some(Refusal { side, held })
+            }
+            QueueEntry::Withdrawn => {
                 self.withdraw_part(claim, side).await?;
+                shown.has_leased_entry = false;
                 shown.retry_after = shown.retry_after.min(POLL_INTERVAL);
-                *locked(&parts.refusal) = None;
-                return Ok(Attempt::Held(shown));
+                None
             }
-        }
-        *locked(&parts.refusal) = Some(Refusal { side, held });
+        };
+        *locked(&parts.refusal) = refusal;
         Ok(Attempt::Held(shown))
+    }
+
+    /// The longest pause between the requests of a waiter, which alone extend its old lease and its sessions. Returns
+    /// `None` if it can have neither.
+    fn keep_alive_interval(&self, claim: &Claim, refused_by: Side) -> Option<Duration> {
+        let sessions = self.parts(claim).store_sessions();
+        if refused_by == Side::Old && sessions.is_empty() {
+            return None;
+        }
+        let mut shortest_ttl = claim.ttl();
+        for session in sessions {
+            shortest_ttl = shortest_ttl.min(session.ttl());
+        }
+        Some(shortest_ttl / REQUESTS_PER_TTL)
+    }
+
+    fn queue_entry(&self, claim: &Claim, refused_by: Side, held: &Contention) -> QueueEntry {
+        if !claim.queues() || self.has_queue() {
+            return QueueEntry::Unchanged;
+        }
+        if self.stores[refused_by].guarantees().waiting != WaitStyle::Queued {
+            return QueueEntry::Unchanged;
+        }
+        // Only this store has a queue, so none is promised, and an entry stays only where a mark would.
+        if held.by.share.is_exclusive() { QueueEntry::Withdrawn } else { QueueEntry::KeptAsMark }
     }
 }
 
