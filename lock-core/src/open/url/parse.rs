@@ -28,69 +28,76 @@ impl FromStr for StoreUrl {
                 .map_err(|why| Error::invalid_config(format!("invalid PostgreSQL connection string: {why}")))?;
             return Ok(pairs.into_iter().fold(StoreUrl::new("postgres"), |url, (key, value)| url.with_key(key, value)));
         }
-        if ["DefaultEndpointsProtocol=", "BlobEndpoint=", "AccountName="].iter().any(|key| text.starts_with(key)) {
-            return Err(Error::invalid_config(
-                "an Azure connection string is not a store URL; put it in AZURE_STORAGE_CONNECTION_STRING, and use \
-                 az://CONTAINER/PREFIX",
-            ));
-        }
-        if is_go_dsn(text) {
-            return Err(Error::invalid_config(
-                "a Go MySQL DSN is not a store URL; write USER:PASSWORD@tcp(HOST:PORT)/DATABASE as \
-                 mysql://USER:PASSWORD@HOST:PORT/DATABASE",
-            ));
-        }
+        refuse_other_formats(text)?;
         if let Some(url) = without_insecure_fragment(text) {
             return Ok(url.parse::<StoreUrl>()?.with_key("insecure", "true"));
         }
-        let is_sql = |url: &&str| ["postgresql:", "mysql:", "mariadb:", "sqlite:"].iter().any(|of| url.starts_with(of));
-        let text = text.strip_prefix("jdbc:").filter(is_sql).unwrap_or(text);
-        let (scheme, rest) = text.split_once(':').ok_or_else(|| Error::invalid_config(without_colon(text)))?;
-        if is_host(scheme) && is_port(rest) {
-            return Err(Error::invalid_config(without_scheme(text)));
-        }
-        check_scheme(scheme)?;
-        let refuse = |why: &str| refuse(scheme, why);
-        let decode = |text: &str| decode(scheme, text);
-
-        let (location, keys) = rest.split_once('?').unwrap_or((rest, ""));
-        let mut url = StoreUrl::new(scheme);
-        let path = match location.strip_prefix("//") {
-            None => location,
-            Some(location) => {
-                let (authority, path) = location.split_at(location.find('/').unwrap_or(location.len()));
-                if authority.ends_with(':') && authority.contains(',') && path.starts_with("//") {
-                    return Err(refuse("write the scheme only once, as in etcd://a:2379,b:2379"));
-                }
-                let is_login = |pair: &str| ["user=", "username=", "password="].iter().any(|of| pair.starts_with(of));
-                let has_stray_at =
-                    keys.split('&').any(|pair| pair.contains('@') && (path.is_empty() || !is_login(pair)));
-                if !authority.is_empty() && (path.contains('@') || has_stray_at) {
-                    return Err(refuse(
-                        "unexpected @ after the hosts; percent-encode it as %40, and in a user name or password \
-                         encode / as %2F, ? as %3F and @ as %40",
-                    ));
-                }
-                url = url.with_authority(authority)?;
-                path
-            }
-        };
-        url.path = decode(path)?;
-        for pair in keys.split('&').filter(|pair| !pair.is_empty()) {
-            let (key, value) = pair.split_once('=').ok_or_else(|| refuse("a parameter has no value; use key=value"))?;
-            let key = decode(key)?;
-            // MongoDB's URLs repeat this parameter, which the store ignores.
-            let may_repeat = key.eq_ignore_ascii_case("readPreferenceTags");
-            if url.keys.contains_key(&key) && !may_repeat {
-                return Err(refuse(&format!("the parameter {key:?} is given twice")));
-            }
-            url = url.with_key(key, decode(value)?);
-        }
-        if let Some(mistake) = stray_text::find(&url, text, path, keys) {
-            warn_of_other_locks(mistake);
-        }
-        Ok(url)
+        parse_url(without_jdbc_prefix(text))
     }
+}
+
+/// Refuses the connection strings of other clients, with the URL to write instead.
+fn refuse_other_formats(text: &str) -> Result<()> {
+    if ["DefaultEndpointsProtocol=", "BlobEndpoint=", "AccountName="].iter().any(|key| text.starts_with(key)) {
+        return Err(Error::invalid_config(
+            "an Azure connection string is not a store URL; put it in AZURE_STORAGE_CONNECTION_STRING, and use \
+             az://CONTAINER/PREFIX",
+        ));
+    }
+    if is_go_dsn(text) {
+        return Err(Error::invalid_config(
+            "a Go MySQL DSN is not a store URL; write USER:PASSWORD@tcp(HOST:PORT)/DATABASE as \
+             mysql://USER:PASSWORD@HOST:PORT/DATABASE",
+        ));
+    }
+    Ok(())
+}
+
+fn without_jdbc_prefix(text: &str) -> &str {
+    let Some(url) = text.strip_prefix("jdbc:") else { return text };
+    let is_sql = ["postgresql:", "mysql:", "mariadb:", "sqlite:"].iter().any(|scheme| url.starts_with(scheme));
+    if is_sql { url } else { text }
+}
+
+/// Parses `scheme:[//authority]path[?query]`.
+fn parse_url(text: &str) -> Result<StoreUrl> {
+    let (scheme, rest) = text.split_once(':').ok_or_else(|| Error::invalid_config(without_colon(text)))?;
+    if is_host(scheme) && is_port(rest) {
+        return Err(Error::invalid_config(without_scheme(text)));
+    }
+    check_scheme(scheme)?;
+    let (location, query) = rest.split_once('?').unwrap_or((rest, ""));
+    let (authority, path) = match location.strip_prefix("//") {
+        Some(location) => location.split_at(location.find('/').unwrap_or(location.len())),
+        None => ("", location),
+    };
+
+    let mut url = StoreUrl::new(scheme);
+    if !authority.is_empty() {
+        check_end_of_authority(authority, path, query).map_err(|why| refuse(scheme, why))?;
+        url = url.with_authority(authority)?;
+    }
+    url.path = decode(scheme, path)?;
+    url = url.with_query(query)?;
+    if let Some(mistake) = stray_text::find(&url, text, path, query) {
+        warn_of_other_locks(mistake);
+    }
+    Ok(url)
+}
+
+/// Fails if a `/` or `?` seems to have ended the authority early. A part of a password could then pass for a host.
+fn check_end_of_authority(authority: &str, path: &str, query: &str) -> Result<(), &'static str> {
+    if authority.ends_with(':') && authority.contains(',') && path.starts_with("//") {
+        return Err("write the scheme only once, as in etcd://a:2379,b:2379");
+    }
+    // Only a login parameter after a path may contain an @, as in `/db?user=app@example.com`.
+    let is_login = |pair: &str| ["user=", "username=", "password="].iter().any(|key| pair.starts_with(key));
+    let may_have_at = |pair: &str| !path.is_empty() && is_login(pair);
+    if path.contains('@') || query.split('&').any(|pair| pair.contains('@') && !may_have_at(pair)) {
+        return Err("unexpected @ after the hosts; percent-encode it as %40, and in a user name or password \
+                    encode / as %2F, ? as %3F and @ as %40");
+    }
+    Ok(())
 }
 
 impl StoreUrl {
@@ -115,6 +122,23 @@ impl StoreUrl {
                 parse_host(host).map_err(|why| refuse(&self.scheme, why))?
             };
             self = self.with_host(host, port);
+        }
+        Ok(self)
+    }
+
+    /// Sets the parameters from `key=value[&key=value…]`.
+    fn with_query(mut self, query: &str) -> Result<StoreUrl> {
+        for pair in query.split('&').filter(|pair| !pair.is_empty()) {
+            let Some((key, value)) = pair.split_once('=') else {
+                return Err(refuse(&self.scheme, "a parameter has no value; use key=value"));
+            };
+            let key = decode(&self.scheme, key)?;
+            // MongoDB's URLs repeat this parameter, which the store ignores.
+            let may_repeat = key.eq_ignore_ascii_case("readPreferenceTags");
+            if self.keys.contains_key(&key) && !may_repeat {
+                return Err(refuse(&self.scheme, &format!("the parameter {key:?} is given twice")));
+            }
+            self.keys.insert(key, decode(&self.scheme, value)?);
         }
         Ok(self)
     }
