@@ -274,25 +274,38 @@ impl Profile {
 
     /// Returns this profile with another store. `has_own_password` means that the password file was set for that store.
     fn with_store(&self, name: &str, url: String, has_own_password: bool) -> Profile {
-        let mut profile = Profile { url: None, url_env: None, store: None, members: Vec::new(), ..self.clone() };
+        let password_file = self.password_file_for(name, &url, has_own_password).cloned();
+        Profile { url: Some(url), url_env: None, store: None, members: Vec::new(), password_file, ..self.clone() }
+    }
+
+    /// Returns the password file that remains when `url` overrides this profile's store. One server's password must not
+    /// be sent to another.
+    fn password_file_for(&self, name: &str, url: &str, has_own_password: bool) -> Option<&PathBuf> {
+        // Parsed even without a file, because parsing warns of stray text.
+        let parsed = url.parse::<StoreUrl>();
+        let file = self.password_file.as_ref()?;
         // An invalid URL is reported when it is used.
-        if let (Some(file), Ok(new)) = (&self.password_file, url.parse::<StoreUrl>()) {
-            let is_local = ["sqlite", "memory"].contains(&new.scheme());
-            let had_no_store = self.has_no_store() && self.members.is_empty();
-            let is_same = || self.configured_url().is_ok_and(|old| is_same_server(&old, &new));
-            if is_local || !(has_own_password || had_no_store || is_same()) {
-                profile.password_file = None;
-                if !is_local && new.password().is_none() {
-                    warn_of_mistake(format_args!(
-                        "the password file {} is not used, because the environment names another server for the \
-                         profile {name:?}; if that server needs a password, set {}",
-                        file.display(),
-                        environment::password_file_variable(name)
-                    ));
-                }
-            }
+        let Ok(new) = parsed else { return Some(file) };
+        // These stores have no login.
+        if ["sqlite", "memory"].contains(&new.scheme()) {
+            return None;
         }
-        Profile { url: Some(url), ..profile }
+        let had_no_store = self.has_no_store() && self.members.is_empty();
+        if has_own_password || had_no_store {
+            return Some(file);
+        }
+        if self.configured_url().is_ok_and(|old| is_same_server(&old, &new)) {
+            return Some(file);
+        }
+        if new.password().is_none() {
+            warn_of_mistake(format_args!(
+                "the password file {} is not used, because the environment names another server for the \
+                 profile {name:?}; if that server needs a password, set {}",
+                file.display(),
+                environment::password_file_variable(name)
+            ));
+        }
+        None
     }
 
     /// Returns the old store that remains when `url` overrides this profile's store. It belongs to the store that was
