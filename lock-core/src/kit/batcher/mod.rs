@@ -80,6 +80,12 @@ pub struct Permit<E: BatchExecutor> {
     executor: Arc<E>,
 }
 
+/// How a submitted operation will be sent.
+enum Admission<E: BatchExecutor> {
+    Alone(Permit<E>),
+    Queued(ReplyReceiver<E::Reply>),
+}
+
 /// Flush interval. A caller whose future is not polled keeps its permit, and a server may be slow;
 /// operations that wait are then sent after at most two intervals.
 const FLUSH_INTERVAL: Duration = Duration::from_millis(10);
@@ -144,27 +150,27 @@ impl<Op: Send + 'static, Reply: Send + 'static> Batcher<Op, Reply> {
         E: BatchExecutor<Op = Op, Reply = Reply>,
     {
         let reply = match Self::enqueue_unless_alone(executor, op) {
-            Ok(permit) => return Ok(Submission::Alone(permit)),
-            Err(reply) => reply,
+            Admission::Alone(permit) => return Ok(Submission::Alone(permit)),
+            Admission::Queued(reply) => reply,
         };
         executor.batcher().recv(reply).await.map(Submission::Batched)
     }
 
-    fn enqueue_unless_alone<E>(executor: &Arc<E>, op: impl FnOnce() -> Op) -> Result<Permit<E>, ReplyReceiver<Reply>>
+    fn enqueue_unless_alone<E>(executor: &Arc<E>, op: impl FnOnce() -> Op) -> Admission<E>
     where
         E: BatchExecutor<Op = Op, Reply = Reply>,
     {
         let batcher = executor.batcher();
         let mut state = locked(&batcher.state);
-        let runtime = (state.in_flight >= batcher.limits.target_in_flight).then(batcher.runtime);
+        let is_busy = state.in_flight >= batcher.limits.target_in_flight;
         // Without a runtime no task could send the queue.
-        let Some(Ok(runtime)) = runtime else {
-            state.begin_call_of_caller();
-            return Ok(Permit { executor: executor.clone() });
-        };
-        let (pending, reply) = PendingOp::new(op(), &runtime);
-        Self::push(executor, state, pending, Priority::Normal);
-        Err(reply)
+        if is_busy && let Ok(runtime) = (batcher.runtime)() {
+            let (pending, reply) = PendingOp::new(op(), &runtime);
+            Self::push(executor, state, pending, Priority::Normal);
+            return Admission::Queued(reply);
+        }
+        state.begin_call_of_caller();
+        Admission::Alone(Permit { executor: executor.clone() })
     }
 
     fn enqueue<E>(executor: &Arc<E>, op: Op, priority: Priority) -> Result<ReplyReceiver<Reply>>
@@ -187,16 +193,18 @@ impl<Op: Send + 'static, Reply: Send + 'static> Batcher<Op, Reply> {
     ) where
         E: BatchExecutor<Op = Op, Reply = Reply>,
     {
-        let (batcher, runtime) = (executor.batcher(), pending.runtime.clone());
+        let batcher = executor.batcher();
+        let runtime = pending.runtime.clone();
         state.queue.push(pending, priority);
         let lane = state.begin_call(priority, &batcher.limits);
-        let needs_flusher = lane.is_none() && batcher.needs_flusher(&mut state);
+        let starts_flusher =
+            if lane.is_none() && state.may_be_overdue(&batcher.limits) { state.begin_flusher() } else { false };
         // Not under the lock: on a runtime that has ended, `spawn` drops the task immediately.
         drop(state);
         if let Some(lane) = lane {
             Sender::spawn(executor.clone(), lane, &runtime);
         }
-        if needs_flusher {
+        if starts_flusher {
             Flusher::spawn(executor, &runtime);
         }
     }
@@ -210,10 +218,6 @@ impl<Op: Send + 'static, Reply: Send + 'static> Batcher<Op, Reply> {
             Error::new(ErrorKind::Unavailable, effect, format!("{}: {what}", self.store))
         };
         reply.recv(no_reply).await
-    }
-
-    fn needs_flusher(&self, state: &mut State<Op, Reply>) -> bool {
-        state.may_be_overdue(&self.limits) && state.begin_flusher()
     }
 
     fn end_call_above_target(&self) -> bool {
@@ -313,17 +317,15 @@ impl<E: BatchExecutor> Flusher<E> {
     }
 
     async fn run(self) {
-        let mut batches_sent = None;
+        let mut sent_before = None;
         loop {
             tokio::time::sleep(FLUSH_INTERVAL).await;
-            let pending = locked(&self.executor.batcher().state).progress();
-            if pending.is_none() {
-                return;
-            }
-            if pending == batches_sent {
+            let Some(sent) = locked(&self.executor.batcher().state).progress() else { return };
+            let is_stalled = sent_before == Some(sent);
+            if is_stalled {
                 Batcher::flush(&self.executor);
             }
-            batches_sent = pending;
+            sent_before = Some(sent);
         }
     }
 }

@@ -1,4 +1,9 @@
 //! [`State`]: the waiting operations and the calls in flight.
+//!
+//! A *call* is a slot for one request at a time. It is counted once, from a `begin_` method until it finds nothing to
+//! send or is no longer needed. A caller that sends by itself passes its slot to a task if operations are waiting.
+//!
+//! A call's *lane* says which operations it takes: a normal call takes all, and the one urgent call only urgent ones.
 
 use tokio::runtime::{Handle, Id};
 
@@ -53,11 +58,14 @@ impl<Op, Reply> State<Op, Reply> {
             self.in_flight += 1;
             return Some(Priority::Normal);
         }
-        let begins = priority == Priority::Urgent && !std::mem::replace(&mut self.has_urgent_call, true);
-        begins.then_some(Priority::Urgent)
+        if priority == Priority::Urgent && !self.has_urgent_call {
+            self.has_urgent_call = true;
+            return Some(Priority::Urgent);
+        }
+        None
     }
 
-    /// Begins a call of a caller, if the target is not reached.
+    /// Begins a call that a caller makes by itself.
     pub(super) fn begin_call_of_caller(&mut self) {
         self.in_flight += 1;
         self.callers_in_flight += 1;
@@ -72,9 +80,11 @@ impl<Op, Reply> State<Op, Reply> {
     /// if all calls belong to callers, which may not be polled.
     pub(super) fn begin_overdue_call(&mut self, limits: &Limits) -> bool {
         let is_allowed = self.in_flight < limits.max_in_flight || self.in_flight == self.callers_in_flight;
-        let begins = is_allowed && !self.queue.is_empty();
-        self.in_flight += usize::from(begins);
-        begins
+        if !is_allowed || self.queue.is_empty() {
+            return false;
+        }
+        self.in_flight += 1;
+        true
     }
 
     /// True if an operation may wait for calls that do not end.
