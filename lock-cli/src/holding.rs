@@ -3,7 +3,6 @@
 use std::future::Future;
 use std::pin::Pin;
 
-use leasehold::internal::erased;
 use leasehold::{
     Error, FencingToken, HeldBy, Leader, LockGuard, LockName, Permit, ReadGuard, Run, Sequencer, Validity,
 };
@@ -114,7 +113,7 @@ impl Holding {
     /// Holds several locks, and puts `name` first.
     pub(crate) fn several(guards: Vec<LockGuard>, name: &str) -> Holding {
         let mut guards: Vec<Box<dyn AnyGuard>> = guards.into_iter().map(|guard| Box::new(guard) as _).collect();
-        erased::sort_by_key(&mut guards, |guard| guard.lease().name().as_str() != name);
+        guards.sort_by_key(|guard| guard.lease().name().as_str() != name);
         Holding(guards)
     }
 

@@ -1,10 +1,9 @@
-//! Spawning, joining and sorting through trait objects, so that their code is compiled once.
+//! Spawning and joining through trait objects, so that their code is compiled once.
 //!
 //! The generic originals are compiled again for each future or closure, and add 5 to 20 kB to a program each time.
 //! These versions allocate instead, so the calls of an uncontended lock use the originals.
 
 use std::any::Any;
-use std::cmp::Ordering;
 use std::fmt;
 use std::future::poll_fn;
 use std::marker::PhantomData;
@@ -106,26 +105,6 @@ fn try_join_boxed(calls: Vec<BoxFuture<'_, Result<()>>>) -> BoxFuture<'_, Result
     Box::pin(future::try_join_all(calls))
 }
 
-/// Like [`slice::sort_by`]: equal items keep their order.
-pub fn sort_by<T>(items: &mut Vec<T>, compare: impl Fn(&T, &T) -> Ordering) {
-    let order = sorted_indices(items.len(), &|a, b| compare(&items[a], &items[b]));
-    let mut unsorted: Vec<Option<T>> = items.drain(..).map(Some).collect();
-    for at in order {
-        items.push(unsorted[at].take().expect("BUG: each index occurs once"));
-    }
-}
-
-/// Like [`slice::sort_by_key`]: equal items keep their order.
-pub fn sort_by_key<T, K: Ord>(items: &mut Vec<T>, key: impl Fn(&T) -> K) {
-    sort_by(items, |a, b| key(a).cmp(&key(b)));
-}
-
-fn sorted_indices(count: usize, compare: &dyn Fn(usize, usize) -> Ordering) -> Vec<usize> {
-    let mut indices: Vec<usize> = (0..count).collect();
-    indices.sort_by(|a, b| compare(*a, *b));
-    indices
-}
-
 #[cfg(test)]
 mod tests {
     use std::sync::Arc;
@@ -139,17 +118,6 @@ mod tests {
     async fn after(seconds: u64) -> u64 {
         sleep(Duration::from_secs(seconds)).await;
         seconds
-    }
-
-    #[test]
-    fn sort_keeps_the_order_of_equal_items() {
-        for count in [0, 1, 2, 100] {
-            let mut items: Vec<_> = (0..count).map(|at| (at * 7 % 5, at.to_string())).collect();
-            let mut expected = items.clone();
-            expected.sort_by_key(|item| item.0);
-            sort_by_key(&mut items, |item| item.0);
-            assert_eq!(items, expected);
-        }
     }
 
     #[tokio::test(start_paused = true)]

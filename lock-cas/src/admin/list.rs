@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use futures_util::{StreamExt as _, TryStreamExt as _, future, stream};
-use lock_core::internal::erased::sort_by;
 use lock_core::{HeldBy, Listing, LockName, Moment, Result, Space};
 
 use super::inspect::holders;
@@ -146,7 +145,7 @@ async fn names<B: Backend>(
     let names = stream::iter(index.keys.clone()).map(|listed| name_of(records, range.space, listed));
     let mut names: Vec<_> = names.buffered(CONCURRENT_READS).try_filter_map(future::ok).try_collect().await?;
     names.retain(|named| Some(&named.name) > range.after);
-    sort_by(&mut names, |a, b| a.name.cmp(&b.name));
+    names.sort_by(|a, b| a.name.cmp(&b.name));
     Ok(names)
 }
 

@@ -7,7 +7,6 @@ use std::time::{Duration, Instant};
 use anstyle::{AnsiColor, Style};
 use leasehold::connecting::{CarryOver, CarryOverReport};
 use leasehold::internal::carry_over_finding;
-use leasehold::internal::erased;
 use leasehold::{ErrorKind, Finding, Guarantees, LeaseLimits, Locks, Severity, StoreUrl};
 use serde_json::{Value, json};
 
@@ -75,7 +74,7 @@ impl Diagnosis {
         // The store's own comparison has a time limit, which a large store exceeds.
         diagnosis.findings.retain(|finding| finding.code != carried.code);
         diagnosis.findings.insert(0, carried);
-        erased::sort_by_key(&mut diagnosis.findings, |finding| Reverse(finding.severity));
+        diagnosis.findings.sort_by_key(|finding| Reverse(finding.severity));
         Ok(diagnosis)
     }
 
@@ -90,7 +89,7 @@ impl Diagnosis {
         if !is_read_only && !locks.migrates_on_write() {
             findings.push(test_lock(locks, name).await);
         }
-        erased::sort_by_key(&mut findings, |finding| Reverse(finding.severity));
+        findings.sort_by_key(|finding| Reverse(finding.severity));
         let guarantees = locks.guarantees();
         let shortfalls = guarantees.shortfalls(&Guarantees::FOR_CORRECTNESS).iter().map(ToString::to_string).collect();
         Ok(Diagnosis { guarantees: Some(guarantees), shortfalls, findings })

@@ -1,7 +1,6 @@
 //! Reads holders and waiters across locks and semaphores.
 
 use leasehold::inspecting::Listing;
-use leasehold::internal::erased;
 use leasehold::{Error, HeldBy, LockName, Locks, Space};
 
 use crate::failure;
@@ -43,6 +42,6 @@ pub(super) fn of_listing(listing: &Listing) -> Vec<(LockName, HeldBy)> {
         all.extend(holders.iter().map(|by| (name.clone(), by.clone())));
     }
     // The sort is stable, so the holders of a lock stay together.
-    erased::sort_by(&mut all, |(name, _), (other, _)| name.cmp(other));
+    all.sort_by(|(name, _), (other, _)| name.cmp(other));
     all
 }

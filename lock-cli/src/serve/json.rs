@@ -1,7 +1,6 @@
 //! A scan as JSON.
 
 use leasehold::HeldBy;
-use leasehold::internal::erased;
 use serde_json::{Value, json};
 
 use super::monitor::{Monitor, State};
@@ -46,7 +45,7 @@ fn page_scan(scan: &Scan, filter: &str) -> Value {
     let locks: Vec<_> = order.into_iter().map(|at| &scan.locks[at]).filter(|lock| lock.name.matches(filter)).collect();
     let records = &scan.records;
     let mut jobs: Vec<_> = records.jobs.iter().filter(|job| job.name.matches(filter)).collect();
-    erased::sort_by_key(&mut jobs, |job| (job.status.state.is_healthy(), job.status.paused_until.is_none()));
+    jobs.sort_by_key(|job| (job.status.state.is_healthy(), job.status.paused_until.is_none()));
     let unhealthy = records.jobs.iter().filter(|job| !job.status.state.is_healthy());
     let missing = records.missing.iter().filter(|name| name.matches(filter));
     let abandoned: Vec<_> = records.abandoned.iter().filter(|lock| lock.name.matches(filter)).collect();

@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use leasehold::internal::erased;
 use leasehold::scheduling::JobStatus;
 use leasehold::{Error, HeldBy, LockName, Locks};
 use serde_json::Value;
@@ -138,7 +137,7 @@ impl RecordReader {
         for (job, statuses) in kept {
             records.jobs.extend(statuses.into_iter().map(|status| (self.describe)(&job.name, status)));
         }
-        erased::sort_by(&mut records.jobs, |job, other| job.name.stored.as_str().cmp(other.name.stored.as_str()));
+        records.jobs.sort_by(|job, other| job.name.stored.as_str().cmp(other.name.stored.as_str()));
         records.missing = missing.into_iter().map(|name| name.clone().into()).collect();
         Ok(records)
     }

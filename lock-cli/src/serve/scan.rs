@@ -4,7 +4,6 @@ use std::cmp::Reverse;
 use std::collections::HashMap;
 use std::time::{Duration, Instant, SystemTime};
 
-use leasehold::internal::erased;
 use leasehold::{FencingToken, HeldBy, Holder, LockName, Space};
 use serde_json::Value;
 
@@ -48,7 +47,7 @@ impl Scan {
     pub(super) fn longest_holds(&self) -> Vec<(&str, Duration)> {
         let locks = self.locks.iter().filter(|lock| !lock.is_lasting);
         let mut holds: Vec<_> = locks.filter_map(|lock| Some((lock.name.shown.as_str(), lock.held_for()?))).collect();
-        erased::sort_by_key(&mut holds, |(_, time)| Reverse(*time));
+        holds.sort_by_key(|(_, time)| Reverse(*time));
         holds
     }
 

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use lock_core::internal::erased::sort_by;
 use lock_core::internal::listing_step;
 use lock_core::{HeldBy, Listing, LockName, Result, Space};
 
@@ -42,7 +41,7 @@ fn names_in(cx: &Context, space: Space, keys: &[String]) -> Vec<LockName> {
     };
     let mut names: Vec<_> = keys.iter().filter_map(name_of).collect();
     // Consul sorts by the encoded names.
-    sort_by(&mut names, Ord::cmp);
+    names.sort();
     names
 }
 

@@ -6,7 +6,6 @@
 use std::num::NonZeroU32;
 use std::time::Duration;
 
-use lock_core::internal::erased::sort_by_key;
 use lock_core::kit::{HolderRecord, unix_seconds};
 use lock_core::{Claim, HeldBy, Holder, Share, Space};
 use serde::{Deserialize, Serialize};
@@ -158,7 +157,7 @@ impl Queue {
         let flag_key = flag_key(&prefix);
         let flag = pairs.iter().position(|pair| pair.key == flag_key).map(|at| pairs.swap_remove(at));
         let mut tickets: Vec<_> = pairs.into_iter().filter_map(Ticket::parse).collect();
-        sort_by_key(&mut tickets, |ticket| ticket.position.place);
+        tickets.sort_by_key(|ticket| ticket.position.place);
         Queue { prefix, tickets, flag }
     }
 

@@ -1,6 +1,5 @@
 //! The run records of jobs: one key per name, without a session.
 
-use lock_core::internal::erased::sort_by;
 use lock_core::{Claim, Error, LockName, Result, StoredRuns};
 
 use super::Context;
@@ -61,6 +60,6 @@ pub(crate) fn names_in(cx: &Context, keys: &[String]) -> Vec<LockName> {
     let runs = cx.keys.runs();
     let mut names: Vec<_> = keys.iter().filter_map(|key| runs.name_of_lock(key)).collect();
     // Consul sorts by the encoded names.
-    sort_by(&mut names, Ord::cmp);
+    names.sort();
     names
 }

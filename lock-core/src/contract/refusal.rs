@@ -1,7 +1,6 @@
 //! [`require`]: refuses a store that lacks a guarantee, with the cause.
 
 use super::store::LockStore;
-use crate::erased;
 use crate::types::{Error, ErrorKind, Guarantees, Result};
 
 /// Checks that `store` provides at least `least`. `subject` names the store in the error.
@@ -21,7 +20,7 @@ pub(crate) fn require(
     let facts = store.facts();
     let mut causes: Vec<_> = facts.iter().filter(|fact| shortfalls.iter().any(|short| fact.explains(short))).collect();
     // The servers of a cluster usually share a cause; `doctor` lists each of them.
-    erased::sort_by_key(&mut causes, |fact| fact.code);
+    causes.sort_by_key(|fact| fact.code);
     causes.dedup_by_key(|fact| fact.code);
     let causes: Vec<_> = causes.iter().map(|fact| format!(" ({}: {})", fact.code, fact.finding().text)).collect();
     let mut text = shortfalls.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ") + &causes.concat();

@@ -14,7 +14,6 @@ use super::shared::Engine;
 use super::timers::{earliest, renewal_slack};
 use super::withdrawal::Withdrawal;
 use crate::contract::Session;
-use crate::erased;
 use crate::sync::locked;
 use crate::types::{LossReason, Moment};
 
@@ -97,7 +96,7 @@ impl EngineTask {
         let now = engine.clock.now();
         let mut due = locked(&engine.timers).due(now);
         due.retain(|session| self.is_due(session, now));
-        erased::sort_by_key(&mut due, |session| session.schedule().failures());
+        due.sort_by_key(|session| session.schedule().failures());
         // This limits the number of batches, because the store is down if no entry gets a response.
         let min_entries = due.len().div_ceil(MAX_BATCH_PARTS).min(MAX_BATCH_ENTRIES);
         while !due.is_empty() {

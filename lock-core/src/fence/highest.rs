@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::rule::{self, Marks, NameMarks};
-use crate::erased;
 use crate::types::{FencingToken, LockName, Realm, Result};
 
 /// The marks of each name, and the realm whose tokens are admitted.
@@ -53,7 +52,7 @@ impl Record {
     /// The record of one lease's marks in its one or two realms.
     fn of_lease(name: &LockName, mut raised: Vec<(Realm, Marks)>, current: &[Realm]) -> Record {
         // The record's realm becomes the current one, so it goes first.
-        erased::sort_by_key(&mut raised, |(realm, _)| current.first() != Some(realm));
+        raised.sort_by_key(|(realm, _)| current.first() != Some(realm));
         let mut raised = raised.into_iter();
         let (realm, marks) = raised.next().expect("BUG: a lease has a token");
         let exclusive = (marks.exclusive != marks.all).then_some(marks.exclusive);
@@ -150,7 +149,7 @@ impl HighestTokens {
             last_leases.push(Record::of_lease(name, last_lease, &self.current));
         }
         // Release df70faf forgets its marks whenever the realm changes, so those of the current realm go last.
-        erased::sort_by_key(&mut last_leases, |record| Some(&record.realm) == self.realm());
+        last_leases.sort_by_key(|record| Some(&record.realm) == self.realm());
         records.append(&mut last_leases);
         if let Some(realm) = self.realm()
             && records.last().is_none_or(|last| last.realm != *realm)

@@ -4,8 +4,6 @@ use std::ops::Range;
 
 use percent_encoding::percent_decode_str;
 
-use crate::erased;
-
 pub(crate) const HIDDEN: &str = "***";
 
 /// Schemes of the stores and of their other clients, without suffixes such as `s` and `+unix`.
@@ -229,7 +227,7 @@ fn private_key(text: &str) -> Option<Range<usize>> {
 
 fn hide(text: &str, spans: impl IntoIterator<Item = Range<usize>>) -> String {
     let mut spans: Vec<_> = spans.into_iter().collect();
-    erased::sort_by_key(&mut spans, |span| span.start);
+    spans.sort_by_key(|span| span.start);
     let (mut shown, mut end) = (String::new(), 0);
     for span in spans {
         if span.start >= end {

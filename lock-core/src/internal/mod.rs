@@ -14,9 +14,9 @@ mod simulated_time;
 mod unknown_answer;
 mod unknown_effect;
 
-/// Joining and sorting with little generated code, for calls that are not on the path of an uncontended lock.
+/// Spawning and joining with little generated code, for calls that are not on the path of an uncontended lock.
 pub mod erased {
-    pub use crate::erased::{TaskSet, join_all, sort_by, sort_by_key, try_join_all};
+    pub use crate::erased::{TaskSet, join_all, try_join_all};
 }
 
 pub use self::backoff::Backoff;

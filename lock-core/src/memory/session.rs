@@ -10,7 +10,6 @@ use async_trait::async_trait;
 use super::queue::Wakeup;
 use super::state::{Key, Memory, key};
 use crate::contract::{Claim, RenewalOutcome, Session};
-use crate::erased;
 use crate::kit::{Heartbeat, SessionBackend, SessionHandle};
 use crate::sync::locked;
 use crate::types::{Clock, Holder, Result};
@@ -101,7 +100,7 @@ impl SessionBackend for Memory {
         let owners: HashSet<Holder> = handle.session.claims().iter().map(Claim::holder).collect();
         let mut orphans: Vec<_> = entries.iter().filter(|(_, holder)| !owners.contains(holder)).collect();
         // Sorted, so that waiters wake in the same order in every run of a seeded test.
-        erased::sort_by(&mut orphans, Ord::cmp);
+        orphans.sort();
         for (key, holder) in orphans {
             state.delete_entry(key, *holder, handle.id, self.clock.now());
         }

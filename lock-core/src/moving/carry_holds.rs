@@ -10,7 +10,6 @@ use super::report::{Outcome, Unverified};
 use super::sides::Side;
 use crate::contract::listing::listing_step;
 use crate::contract::{Attempt, Claim};
-use crate::erased;
 use crate::locks::settings::DEFAULT_TTL;
 use crate::observe::ClassMeter;
 use crate::types::{Expiry, FencingToken, HeldBy, Holder, HolderInfo, LockName, Moment, Offer, Result, Space};
@@ -119,8 +118,8 @@ impl Pass<'_> {
         let may_be_extended = matches!(source.guarantees().expiry, Some(Expiry::Ttl(_)));
 
         // Holds have no holder to match them by, so the longest are paired first.
-        erased::sort_by_key(&mut entries, |entry| Reverse(entry.remaining));
-        erased::sort_by_key(&mut others, |entry| Reverse(entry.remaining));
+        entries.sort_by_key(|entry| Reverse(entry.remaining));
+        others.sort_by_key(|entry| Reverse(entry.remaining));
         let mut comparison = Comparison::default();
         for entry in entries {
             let Some(at) = others.iter().position(|other| is_counterpart(&entry, other)) else {

@@ -10,7 +10,6 @@ use super::pairs::{self, Pair};
 use super::sides::{Side, Sides, try_both};
 use crate::contract::listing::listing_step;
 use crate::contract::{BreakMode, Eviction, Listing, LockStore as _};
-use crate::erased;
 use crate::types::{Effect, Error, HeldBy, LockName, Result, Space};
 
 /// Names with their holders, as a store lists them.
@@ -159,7 +158,7 @@ fn has_holder(entries: &[HeldBy], entry: &HeldBy) -> bool {
 /// The names of both lists, each once and in byte order.
 pub(super) fn sorted_union(mut names: Vec<LockName>, mut others: Vec<LockName>) -> Vec<LockName> {
     names.append(&mut others);
-    erased::sort_by(&mut names, Ord::cmp);
+    names.sort();
     names.dedup();
     names
 }

@@ -1,11 +1,11 @@
 //! Breaking a lock at every member.
 
+use std::cmp::Reverse;
 use std::time::Duration;
 
 use super::Quorum;
 use super::rules::Rules;
 use crate::contract::{BreakMode, Eviction, LockStore};
-use crate::erased;
 use crate::types::{Effect, FencingToken, HeldBy, LockName, Result};
 
 impl Quorum {
@@ -56,14 +56,14 @@ fn eviction_token(rules: &Rules, evicted: &[Eviction], known: Option<u64>) -> Op
     // The minimum of a majority's highest tokens. Every later majority overlaps this one, and so issues a
     // greater token.
     let mut used: Vec<_> = evicted.iter().filter_map(|broken| rules.number(broken.token.as_ref()?)).collect();
-    erased::sort_by(&mut used, |a, b| b.cmp(a));
+    used.sort_by_key(|number| Reverse(*number));
     let used = *used.get(rules.majority - 1)?;
 
     // Fallback if no majority reports the holder's token. A majority acknowledged it, and at least this
     // many of those members evicted the holder, each with that number or a greater one.
     let acknowledged = evicted.len() + rules.majority - rules.members;
     let mut shown: Vec<_> = evicted.iter().filter_map(|broken| rules.number(broken.evicted.token.as_ref()?)).collect();
-    erased::sort_by(&mut shown, |a, b| b.cmp(a));
+    shown.sort_by_key(|number| Reverse(*number));
     let before = known.or(shown.get(acknowledged - 1).copied()).unwrap_or(0);
     if used <= before {
         return None;

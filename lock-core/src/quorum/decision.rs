@@ -12,7 +12,7 @@ use super::forming::{FormingState, Next};
 use super::reachable::{Change, ReachableMember};
 use super::record::Record;
 use super::seat_map::SeatMap;
-use crate::erased::{self, TaskSet};
+use crate::erased::TaskSet;
 
 /// Maximum number of rounds before the caller continues without a decision.
 const MAX_ROUNDS: u32 = 12;
@@ -171,7 +171,7 @@ async fn change_records(reachable: &mut Vec<ReachableMember>, which: &[usize], c
         }
         reachable.push(member);
     }
-    erased::sort_by_key(reachable, |member| member.at);
+    reachable.sort_by_key(|member| member.at);
     done
 }
 
@@ -186,6 +186,6 @@ async fn refreshed(reachable: Vec<ReachableMember>) -> Vec<ReachableMember> {
         let Ok(member) = answer else { continue };
         all.push(member);
     }
-    erased::sort_by_key(&mut all, |member| member.at);
+    all.sort_by_key(|member| member.at);
     all
 }

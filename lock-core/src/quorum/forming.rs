@@ -2,7 +2,6 @@
 
 use super::record::{Decision, Record};
 use super::seat_map::SeatMap;
-use crate::erased;
 use crate::types::Realm;
 
 /// The state of a quorum, derived from its reachable members.
@@ -127,7 +126,7 @@ impl Survey<'_> {
 /// The seat maps that members have learned: the latest of each quorum, and the latest quorum first.
 fn seat_maps<'a>(reachable: &[MemberRecord<'a>]) -> Vec<&'a SeatMap> {
     let mut seat_maps: Vec<&SeatMap> = reachable.iter().filter_map(|(_, record)| record.seat_map.as_ref()).collect();
-    erased::sort_by(&mut seat_maps, |a, b| b.age(a).then_with(|| a.realm.as_str().cmp(b.realm.as_str())));
+    seat_maps.sort_by(|a, b| b.age(a).then_with(|| a.realm.as_str().cmp(b.realm.as_str())));
     let mut seen: Vec<&Realm> = Vec::new();
     seat_maps.retain(|seat_map| {
         let is_first = !seen.contains(&&seat_map.realm);

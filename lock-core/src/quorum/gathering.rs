@@ -7,7 +7,7 @@ use tokio::time::Instant;
 use super::call::explained;
 use super::member_set::MemberSet;
 use super::reachable::ReachableMember;
-use crate::erased::{self, TaskSet};
+use crate::erased::TaskSet;
 use crate::internal::FirstConnection;
 use crate::types::{Effect, Error, ErrorKind};
 
@@ -76,7 +76,7 @@ impl MemberSet {
                 Err(error) => exclusions[at] = Some(error),
             }
         }
-        erased::sort_by_key(&mut reachable, |member| member.at);
+        reachable.sort_by_key(|member| member.at);
         Gathered { reachable, exclusions }
     }
 }

@@ -1,7 +1,6 @@
 //! The guarantees of a quorum, and the realm of its tokens.
 
 use crate::contract::LockStore;
-use crate::erased;
 use crate::types::{
     ClockKind, Error, ErrorKind, Expiry, Fault, Faults, Guarantees, Offer, Offers, Realm, Result, WaitStyle,
 };
@@ -94,7 +93,7 @@ fn weaker(a: ClockKind, b: ClockKind) -> ClockKind {
 /// The realm of a quorum whose members keep no seat map and have these realms, in any order.
 pub(super) fn realm(members: impl Iterator<Item = Realm>) -> Realm {
     let mut realms: Vec<_> = members.collect();
-    erased::sort_by(&mut realms, |a, b| a.as_str().cmp(b.as_str()));
+    realms.sort_by(|a, b| a.as_str().cmp(b.as_str()));
     // 128-bit FNV-1a prevents accidental collisions, and forging a realm gains nothing. Each realm is
     // terminated by a byte that is invalid in UTF-8, so different lists never hash the same bytes.
     const FNV_OFFSET_BASIS: u128 = 0x6c62_272e_07bb_0142_62b8_2175_6295_c58d;

@@ -350,7 +350,7 @@ impl MemberSet {
             }
             exclusions[member.at] = Some(error);
         }
-        erased::sort_by_key(&mut different, |member| member.at);
+        different.sort_by_key(|member| member.at);
         Ok(different)
     }
 

@@ -1,11 +1,11 @@
 //! [`Rules`]: which votes count, and how the holders that members report are combined.
 
+use std::cmp::Reverse;
 use std::sync::Arc;
 use std::time::Duration;
 
 use super::seat_map::Membership;
 use crate::contract::{Lease, Retention};
-use crate::erased;
 use crate::types::{FencingToken, HeldBy, Holder, Realm};
 
 /// The rules of one attempt: the number of members, and whose votes count.
@@ -91,7 +91,7 @@ impl Rules {
             }
         }
         groups.retain(|group| group.reports.len() >= least);
-        erased::sort_by_key(&mut groups, |group| std::cmp::Reverse(group.reports.len()));
+        groups.sort_by_key(|group| Reverse(group.reports.len()));
         groups.into_iter().map(|group| self.combined(group.reports)).collect()
     }
 
@@ -121,7 +121,7 @@ impl Rules {
 
     /// The longest duration reached by a majority of the members, or by all of `times` if there are fewer.
     fn of_majority(&self, mut times: Vec<Duration>) -> Option<Duration> {
-        erased::sort_by(&mut times, |a, b| b.cmp(a));
+        times.sort_by_key(|time| Reverse(*time));
         times.get(self.majority.min(times.len()).saturating_sub(1)).copied()
     }
 }

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use lock_core::internal::erased::{sort_by, try_join_all};
+use lock_core::internal::erased::try_join_all;
 use lock_core::internal::listing_step;
 use lock_core::{HeldBy, Holder, LockName, Result, Space};
 
@@ -73,7 +73,7 @@ pub(super) fn describe_with_times<'a>(
 ) -> BoxFuture<'a, Result<Vec<Vec<HeldBy>>>> {
     Box::pin(async move {
         let mut leases: Vec<_> = names.iter().flat_map(|(_, keys)| keys).map(|key| key.lease_id).collect();
-        sort_by(&mut leases, Ord::cmp);
+        leases.sort();
         leases.dedup();
         let reads = leases.iter().map(|lease_id| lease_times(&cx.client, *lease_id));
         let times = listing_step(timeout, try_join_all(reads)).await?;

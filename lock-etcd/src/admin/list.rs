@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use etcd_client::{GetOptions, GetResponse};
 use futures_util::future::BoxFuture;
-use lock_core::internal::erased::{sort_by, try_join_all};
+use lock_core::internal::erased::try_join_all;
 use lock_core::internal::listing_step;
 use lock_core::{Error, HeldBy, Listing, LockName, Result, Space};
 
@@ -66,7 +66,7 @@ fn read_held(
 ) -> BoxFuture<'_, Result<Vec<HeldName>>> {
     Box::pin(async move {
         // etcd sorts by encoded key, not by name, and a name can have many keys.
-        sort_by(&mut names, Ord::cmp);
+        names.sort();
         names.dedup();
         let mut held = Vec::new();
         for names in names.chunks(MAX_IN_FLIGHT) {

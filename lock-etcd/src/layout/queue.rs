@@ -1,6 +1,5 @@
 //! The queue of one name: which keys belong to it, and which of them are admitted.
 
-use lock_core::internal::erased::sort_by_key;
 use lock_core::{Error, Result, Share};
 
 use super::keys::{LockKey, candidate_record, limit_of_dir};
@@ -21,7 +20,7 @@ pub(crate) struct Queue {
 impl Queue {
     /// Builds the queue from the keys of one range.
     pub(crate) fn new(range: &[u8], mut keys: Vec<LockKey>) -> Queue {
-        sort_by_key(&mut keys, |key| key.create_revision);
+        keys.sort_by_key(|key| key.create_revision);
         let mut queue = Queue::default();
         let mut limit = u32::MAX;
         for (ahead, key) in (0..).zip(keys) {
@@ -35,7 +34,7 @@ impl Queue {
     pub(crate) fn blockers(&self, range: &[u8], waiter: &LockKey) -> Vec<&LockKey> {
         let keys = self.admitted.iter().chain(self.waiting.iter().map(|(_, key)| key));
         let mut ahead: Vec<_> = keys.filter(|key| key.create_revision < waiter.create_revision).rev().collect();
-        sort_by_key(&mut ahead, |key| limit_of(range, key));
+        ahead.sort_by_key(|key| limit_of(range, key));
         let limit = ahead.first().map_or(0, |key| limit_of(range, key)).min(limit_of(range, waiter));
         ahead.truncate(limit as usize);
         ahead

@@ -4,7 +4,6 @@ use std::fmt;
 use std::time::Duration;
 
 use lock_core::internal::TimeoutHint;
-use lock_core::internal::erased::sort_by;
 use lock_core::kit::certificate_refusal;
 use lock_core::{Error, ErrorKind};
 use mongodb::event::EventHandler;
@@ -146,7 +145,7 @@ impl View {
         for (address, server) in description.servers() {
             members.push(Member { address: address.to_string(), state: MemberState::of(&server) });
         }
-        sort_by(&mut members, |a, b| a.address.cmp(&b.address));
+        members.sort_by(|a, b| a.address.cmp(&b.address));
         self.members = members;
         self.incompatibility = description.compatibility_error().cloned();
     }

@@ -81,7 +81,7 @@ pub(super) fn holders_of<'a>(
             holders_by_script(cx, space, names).await?
         };
         holders.retain(|(_, holders)| !holders.is_empty());
-        erased::sort_by(&mut holders, |(a, _), (b, _)| a.cmp(b));
+        holders.sort_by(|(a, _), (b, _)| a.cmp(b));
         Ok(holders)
     })
 }
@@ -149,6 +149,6 @@ async fn sharers(cx: &Context, space: Space, name: &LockName, remaining: Option<
     };
     let holders = reply.value.as_sequence().and_then(|parts| parts.chunks(3).map(holder).collect());
     let mut holders: Vec<_> = holders.ok_or_else(|| reply.unexpected())?;
-    erased::sort_by_key(&mut holders, |by| (by.token.as_ref().map(|token| token.number()), by.holder));
+    holders.sort_by_key(|by| (by.token.as_ref().map(|token| token.number()), by.holder));
     Ok(holders)
 }

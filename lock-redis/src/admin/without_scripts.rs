@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use futures_util::future::try_join;
-use lock_core::internal::erased;
 use lock_core::{ErrorKind, HeldBy, LockName, Result, Share, Space};
 
 use crate::layout::record::{LockValue, share_with_limit};
@@ -76,7 +75,7 @@ async fn sharers(cx: &Context, space: Space, name: &LockName) -> Result<Option<V
         let value = LockValue::parse(format!("{holder}.{rest}").as_bytes());
         sharers.push(value.into_held_by(&cx.tokens.realm(), share, remaining_from_pttl(remaining)));
     }
-    erased::sort_by_key(&mut sharers, |by| (by.token.as_ref().map(|token| token.number()), by.holder));
+    sharers.sort_by_key(|by| (by.token.as_ref().map(|token| token.number()), by.holder));
     Ok(Some(sharers))
 }
 

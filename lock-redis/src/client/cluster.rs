@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use futures_util::future::BoxFuture;
-use lock_core::internal::erased::{self, TaskSet};
+use lock_core::internal::erased::TaskSet;
 use lock_core::internal::{Backoff, ServerFailures};
 use lock_core::kit::locked;
 use lock_core::{Error, ErrorKind, Result};
@@ -248,7 +248,7 @@ impl Cluster {
             .into_iter()
             .map(|(first, last, host, port)| (first, last, self.node_at(&host, port, source)))
             .collect();
-        erased::sort_by_key(&mut ranges, |(first, ..)| *first);
+        ranges.sort_by_key(|(first, ..)| *first);
         let mut state = self.state();
         let mut masters = Vec::new();
         state.nodes.retain(|address, node| {

@@ -2,7 +2,6 @@
 
 use std::borrow::Cow;
 
-use lock_core::internal::erased::sort_by;
 use lock_core::kit::{decode_name, encode_name};
 use lock_core::{Error, Holder, LockName, Result, Space};
 
@@ -99,7 +98,7 @@ impl Layout {
     pub(crate) fn names_after(&self, nodes: &[String], after: Option<&LockName>) -> Vec<LockName> {
         let names = nodes.iter().filter_map(|node| self.name_of(node));
         let mut names: Vec<_> = names.filter(|name| Some(name) > after).collect();
-        sort_by(&mut names, Ord::cmp);
+        names.sort();
         names
     }
 

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use lock_core::internal::erased::sort_by_key;
 use lock_core::{Holder, Share, Space};
 
 use super::entry_name::{EntryName, Form, holder_prefix};
@@ -95,7 +94,7 @@ impl Queue {
         let limit_of =
             |entry: &EntryName| if matches!(entry.form, Form::Upgrade(_)) { u32::MAX } else { entry.share.limit() };
         let mut ahead: Vec<_> = self.entries[..position].iter().rev().filter(|it| it.form != Form::Vacancy).collect();
-        sort_by_key(&mut ahead, |entry| limit_of(entry));
+        ahead.sort_by_key(|entry| limit_of(entry));
         let limit = limit_of(ahead.first()?).min(self.entries[position].share.limit());
         ahead.get(..limit as usize).map(<[_]>::to_vec)
     }

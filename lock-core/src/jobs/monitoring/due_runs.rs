@@ -5,7 +5,6 @@ use std::time::{Duration, SystemTime};
 
 use super::observation::Observation;
 use super::status::{DueRun, JobState};
-use crate::erased;
 use crate::jobs::calendar::{Interval, PlannedTime, Schedule};
 use crate::jobs::records::record::{self, RunOutcome, RunRecord};
 use crate::jobs::schedules::history::History;
@@ -286,7 +285,7 @@ impl DueRuns<'_> {
                 due_runs.push(older);
             }
         }
-        erased::sort_by_key(&mut due_runs, |due| Reverse(due.scheduled_time));
+        due_runs.sort_by_key(|due| Reverse(due.scheduled_time));
         Judged { due_runs, horizon: self.horizon }
     }
 }

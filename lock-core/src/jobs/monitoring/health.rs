@@ -12,7 +12,6 @@ use std::time::{Duration, SystemTime};
 use super::due_runs::{self, Judged};
 use super::observation::Observation;
 use super::status::{self, DueRun, JobState, JobStatus};
-use crate::erased;
 use crate::jobs::calendar::{PlannedTime, Schedule};
 use crate::jobs::records::identity::{self, RunId};
 use crate::jobs::records::record::{self, RunOutcome, RunRecord};
@@ -43,7 +42,7 @@ pub(in crate::jobs) fn statuses(seen: &Observation<'_>) -> Result<Vec<JobStatus>
         }
     }
     // New schedules come first, and then the one that ran last.
-    erased::sort_by_key(&mut statuses, |status| latest_first().position(|run| run.is(&status.runs[0])));
+    statuses.sort_by_key(|status| latest_first().position(|run| run.is(&status.runs[0])));
 
     // What is left are periods that name no schedule, and IDs that the caller gave.
     let unnamed: Vec<_> = left.extract_if(.., |run| run.period_end_ms.is_some()).collect();

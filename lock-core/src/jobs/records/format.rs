@@ -12,7 +12,6 @@ use super::pause::Pauses;
 use super::record::{RunOutcome, RunRecord};
 use super::retention::Retained;
 use crate::contract::StoredRuns;
-use crate::erased;
 use crate::jobs::schedules::definition::{Definition, Definitions};
 use crate::types::{Error, FencingToken, HeldBy, Holder, HolderInfo, LockName, Result};
 
@@ -75,7 +74,7 @@ impl Contents {
                 None => runs.push(run),
             }
         }
-        erased::sort_by_key(&mut runs, |run| run.started_ms);
+        runs.sort_by_key(|run| run.started_ms);
         let definitions = Definitions::merge(a.definitions, b.definitions);
         let pauses = Pauses::merge(a.pauses, b.pauses);
         let mark = match (a.mark, b.mark) {
@@ -141,7 +140,7 @@ fn decode(name: &LockName, text: &str) -> Result<Contents> {
     let mut not_started = stored.missed;
     not_started.extend(stored.skipped);
     // Each position counts the records before it, so those are inserted first.
-    erased::sort_by_key(&mut not_started, |(position, _)| *position);
+    not_started.sort_by_key(|(position, _)| *position);
     for (position, run) in not_started {
         runs.insert(position.min(runs.len()), run);
     }

@@ -6,7 +6,6 @@
 use serde::{Deserialize, Serialize};
 
 use super::span::Span;
-use crate::erased;
 use crate::types::Holder;
 
 /// The number of pauses that are remembered for each job.
@@ -108,7 +107,7 @@ impl Pauses {
 
     /// The ID breaks ties, so that both stores of a move get the same order.
     fn sort(&mut self) {
-        erased::sort_by_key(&mut self.0, |pause| (pause.from_ms, pause.id));
+        self.0.sort_by_key(|pause| (pause.from_ms, pause.id));
     }
 
     fn keep_latest(&mut self, count: usize) -> Vec<Span> {

@@ -7,7 +7,6 @@ use std::cmp::Reverse;
 
 use super::record::RunRecord;
 use super::span::Span;
-use crate::erased;
 use crate::jobs::schedules::definition::Definitions;
 
 /// The number of missed and skipped runs that are remembered for each job.
@@ -96,7 +95,7 @@ impl<'a> Retained<'a> {
         }
 
         // Of two histories with as many records, the one with the oldest record loses it.
-        erased::sort_by_key(&mut histories, |history| (Reverse(history.positions.len()), history.positions[0]));
+        histories.sort_by_key(|history| (Reverse(history.positions.len()), history.positions[0]));
         for history in &histories {
             if let Some(position) = self.oldest(&history.positions, &spared) {
                 return Some(position);

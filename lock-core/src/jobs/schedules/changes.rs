@@ -6,7 +6,6 @@ use std::time::SystemTime;
 use super::definition::{Declaration, Definition, Definitions, Standing};
 use super::history::History;
 use super::term::{Lineage, Term};
-use crate::erased;
 use crate::jobs::calendar::{PlannedTime, Schedule};
 use crate::jobs::records::format::Contents;
 use crate::jobs::records::record;
@@ -146,7 +145,7 @@ fn earlier_terms(definitions: &Definitions, definition: &Definition) -> Vec<Term
     // Version 0.1.3 does not store what a schedule replaced, and has ended the problems of that predecessor. It was
     // replaced in the write that created the schedule, or last changed it.
     let mut replaced: Vec<_> = definitions.iter().filter(|old| old.is_replaced() && *old != definition).collect();
-    erased::sort_by_key(&mut replaced, |old| Reverse(old.changed_ms));
+    replaced.sort_by_key(|old| Reverse(old.changed_ms));
     let mut writes_ms = vec![definition.created_ms, definition.changed_ms];
     let mut terms = Vec::new();
     for old in replaced {
@@ -158,7 +157,7 @@ fn earlier_terms(definitions: &Definitions, definition: &Definition) -> Vec<Term
             writes_ms.push(old.created_ms);
         }
     }
-    erased::sort_by(&mut terms, Ord::cmp);
+    terms.sort();
     retired(terms)
 }
 

@@ -15,7 +15,6 @@ use std::time::{Duration, SystemTime};
 use serde::{Deserialize, Serialize};
 
 use super::term::{Lineage, Term};
-use crate::erased;
 use crate::jobs::calendar::{Interval, Schedule, StoredZone};
 use crate::jobs::records::record;
 use crate::jobs::records::span::Span;
@@ -171,7 +170,7 @@ impl Definition {
 
     pub(in crate::jobs) fn add_excuse(&mut self, paused: Span) {
         self.excused.push(paused);
-        erased::sort_by(&mut self.excused, Ord::cmp);
+        self.excused.sort();
         self.excused.dedup();
         let excess = self.excused.len().saturating_sub(EXCUSES_KEPT);
         self.excused.drain(..excess);
@@ -339,10 +338,10 @@ impl Definitions {
 
     /// Applies the limits, and sorts the definitions so that both stores of a move have the same order.
     pub(in crate::jobs) fn normalize(&mut self) {
-        erased::sort_by_key(&mut self.0, |definition| (definition.is_active(), definition.changed_ms));
+        self.0.sort_by_key(|definition| (definition.is_active(), definition.changed_ms));
         let excess = self.0.len().saturating_sub(MAX_DEFINITIONS);
         self.0.drain(..excess);
-        erased::sort_by(&mut self.0, |one, other| one.text.cmp(&other.text));
+        self.0.sort_by(|one, other| one.text.cmp(&other.text));
         debug_assert!(self.0.windows(2).all(|pair| pair[0].text != pair[1].text), "a schedule has two definitions");
 
         let terms: usize = self.iter().map(|definition| definition.earlier_terms().len()).sum();

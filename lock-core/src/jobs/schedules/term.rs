@@ -4,7 +4,6 @@ use std::time::{Duration, SystemTime};
 
 use serde::{Deserialize, Serialize};
 
-use crate::erased;
 use crate::jobs::calendar::{Interval, Schedule, StoredZone};
 use crate::jobs::records::record;
 use crate::jobs::records::span::Span;
@@ -106,6 +105,6 @@ impl Lineage {
                 None => self.terms.push(term),
             }
         }
-        erased::sort_by(&mut self.terms, Ord::cmp);
+        self.terms.sort();
     }
 }

@@ -5,7 +5,6 @@ use std::time::Duration;
 use super::rules::{Bar, Trigger, Verdict};
 use super::run::Run;
 use super::start::{Attempt, Starter};
-use crate::erased;
 use crate::jobs::records::format::Contents;
 use crate::jobs::records::identity::{self, RunId};
 use crate::jobs::records::older_versions;
@@ -47,7 +46,7 @@ impl<G: Guard> Starter<'_, G> {
 
     async fn record_or_release(&mut self, mut guards: Vec<G>) -> Result<Attempt<G>> {
         // The job's own lock comes first, because the write depends on its lease.
-        erased::sort_by_key(&mut guards, |guard| *guard.lease().validity().name() != self.log.name);
+        guards.sort_by_key(|guard| *guard.lease().validity().name() != self.log.name);
         let guards = MultiGuard::join(guards);
         let own_guard = &guards.guards()[0];
         let lease = own_guard.lease().validity();

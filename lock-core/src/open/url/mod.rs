@@ -12,7 +12,6 @@ use std::fmt;
 
 pub(crate) use self::parse::parse_host;
 use super::credentials::CredentialsProvider;
-use crate::erased;
 use crate::input::redact::{HIDDEN, is_secret, redact_value};
 use crate::quorum::{OpenQuorum, open_listed};
 use crate::types::{Error, Result};
@@ -271,7 +270,7 @@ impl StoreUrl {
     pub fn is_same_store(&self, other: &StoreUrl) -> bool {
         let address = |url: &StoreUrl| {
             let mut url = url.clone().with_standard_scheme();
-            erased::sort_by(&mut url.hosts, Ord::cmp);
+            url.hosts.sort();
             url.keys.retain(|key, _| {
                 !key.ends_with("_timeout") && !["password", "token", "session_token"].contains(&&**key)
             });
