@@ -187,7 +187,7 @@ impl<'e> Pending<'e> {
         };
         tokio::select! {
             biased;
-            () = self.engine.holders.enter(&self.claim) => {}
+            () = self.engine.reused_holders.enter(&self.claim) => {}
             () = self.engine.closing() => return Err(closed()),
             () = gives_up => return Err(release_under_way(&self.claim)),
         }
@@ -199,14 +199,14 @@ impl<'e> Pending<'e> {
     fn register_waiter(&mut self) {
         if !self.is_registered {
             self.is_registered = true;
-            locked(&self.engine.waiters).insert(self.claim.holder(), self.claim.clone());
+            locked(&self.engine.waiting_claims).insert(self.claim.holder(), self.claim.clone());
         }
     }
 
     fn unregister_waiter(&mut self) {
         if self.is_registered {
             self.is_registered = false;
-            locked(&self.engine.waiters).remove(&self.claim.holder());
+            locked(&self.engine.waiting_claims).remove(&self.claim.holder());
         }
     }
 

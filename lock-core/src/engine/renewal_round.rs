@@ -100,7 +100,7 @@ impl Drop for RenewalRound {
             observe::renewed(self.batch.len() - not_held, not_held);
         }
         if must_wake {
-            self.engine.work.notify_one();
+            self.engine.task_wakeup.notify_one();
         }
     }
 }

@@ -34,7 +34,7 @@ const STORE_CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The task belongs to no caller: it runs on the background runtime (see [`runtime`]). It starts at
 /// the first acquire, and ends when no new acquire is possible and no work is left.
 ///
-/// Lock order: `waiters` before `withdrawals`, and `timers` or `queues` before the mutexes of a
+/// Lock order: `waiting_claims` before `withdrawals`, and `timers` or `queues` before the mutexes of a
 /// [`Session`]; never the other way round.
 pub(crate) struct Engine {
     pub(crate) store: Arc<dyn LockStore>,
@@ -45,7 +45,7 @@ pub(crate) struct Engine {
     pub(crate) outage: Outage,
     pub(crate) queues: WaitQueues,
     pub(crate) guards: Guards,
-    pub(super) holders: Arc<ReusedHolders>,
+    pub(super) reused_holders: Arc<ReusedHolders>,
     /// The warning that the store can stretch a minimum hold has been logged.
     pub(crate) has_reported_hold: AtomicBool,
     /// A run record has been updated, so this user has had access to them.
@@ -53,29 +53,29 @@ pub(crate) struct Engine {
     /// A shortened TTL has been logged.
     pub(super) has_reported_ttl: AtomicBool,
     pub(super) timers: Mutex<Timers>,
-    pub(super) limits: Mutex<Limits>,
+    pub(super) hold_limits: Mutex<Limits>,
     pub(super) withdrawals: Withdrawals,
     /// `None` if the store takes any number of calls for run records at once.
     record_queue: Option<Arc<RecordQueue>>,
     /// Number of acquisitions that have neither a lease nor an error yet.
-    acquiring: AtomicUsize,
+    acquisition_count: AtomicUsize,
     /// Claims of the acquisitions that wait. They are ordered, so that a seeded test repeats exactly.
-    pub(super) waiters: Mutex<BTreeMap<Holder, Claim>>,
-    /// Notified when `acquiring` reaches zero.
+    pub(super) waiting_claims: Mutex<BTreeMap<Holder, Claim>>,
+    /// Notified when `acquisition_count` reaches zero.
     acquisitions_ended: Notify,
     /// Wakes the task: there is new work.
-    pub(super) work: Notify,
+    pub(super) task_wakeup: Notify,
     /// True from the spawning of the task until it is dropped, so that there is at most one.
-    pub(super) runs: AtomicBool,
+    pub(super) is_task_running: AtomicBool,
     pub(crate) lifecycle: Arc<Lifecycle>,
     left_behind: Mutex<Vec<LeftBehind>>,
-    /// True once no new acquire is possible.
-    pub(super) abandoned: AtomicBool,
-    task: Task,
+    /// True once its handle is dropped, so that no new acquire is possible.
+    pub(super) is_orphaned: AtomicBool,
+    make_task: MakeTask,
 }
 
-/// An engine's background task. It is passed in to avoid an import cycle.
-pub(super) type Task = fn(Arc<Engine>) -> Pin<Box<dyn Future<Output = ()> + Send>>;
+/// Creates an engine's background task. It is passed in to avoid an import cycle.
+pub(super) type MakeTask = fn(Arc<Engine>) -> Pin<Box<dyn Future<Output = ()> + Send>>;
 
 /// A lease whose task was dropped with its runtime. It has no guard, but its blocking work may still run.
 struct LeftBehind {
@@ -94,7 +94,7 @@ impl Engine {
         clock: Clock,
         call_timeout: Duration,
         info: HolderInfo,
-        task: Task,
+        make_task: MakeTask,
     ) -> Arc<Engine> {
         let meter = Meter::new(store_kind(&store.realm()));
         let record_places = store.run_store().and_then(RunStore::max_concurrent_calls);
@@ -107,23 +107,23 @@ impl Engine {
             outage: Outage::new(meter.clone()),
             meter,
             guards: Guards::default(),
-            holders: Arc::default(),
+            reused_holders: Arc::default(),
             has_reported_hold: AtomicBool::new(false),
             has_updated_runs: AtomicBool::new(false),
             has_reported_ttl: AtomicBool::new(false),
             timers: Mutex::default(),
-            limits: Mutex::default(),
+            hold_limits: Mutex::default(),
             withdrawals: Withdrawals::new(),
             record_queue: record_places.map(|places| RecordQueue::new(places, call_timeout)),
-            acquiring: AtomicUsize::new(0),
-            waiters: Mutex::default(),
+            acquisition_count: AtomicUsize::new(0),
+            waiting_claims: Mutex::default(),
             acquisitions_ended: Notify::new(),
-            work: Notify::new(),
-            runs: AtomicBool::new(false),
+            task_wakeup: Notify::new(),
+            is_task_running: AtomicBool::new(false),
             lifecycle: Arc::default(),
             left_behind: Mutex::default(),
-            abandoned: AtomicBool::new(false),
-            task,
+            is_orphaned: AtomicBool::new(false),
+            make_task,
         })
     }
 
@@ -131,14 +131,14 @@ impl Engine {
     pub(crate) fn admit(&self) -> Result<AcquireCount<'_>> {
         // Counted before the check: closing sets the flag before it reads the count, so that one of
         // the two sees the other.
-        self.acquiring.fetch_add(1, Ordering::SeqCst);
+        self.acquisition_count.fetch_add(1, Ordering::SeqCst);
         // Created before the checks, so that a refusal undoes the count.
         let admitted = AcquireCount { engine: self };
         if self.is_closed() {
             return Err(closed());
         }
         check_call_timeout(self.call_timeout)?;
-        if !self.runs.load(Ordering::Relaxed) {
+        if !self.is_task_running.load(Ordering::Relaxed) {
             // A lease must not be granted if there is no runtime to renew it.
             runtime::for_engine()?;
         }
@@ -216,7 +216,7 @@ impl Engine {
         loop {
             // Subscribed before the check, so that a change in between is not missed.
             let ended = self.acquisitions_ended.notified();
-            if self.acquiring.load(Ordering::SeqCst) == 0 {
+            if self.acquisition_count.load(Ordering::SeqCst) == 0 {
                 return;
             }
             // The task may have ended with its runtime, and left withdrawals behind.
@@ -227,7 +227,7 @@ impl Engine {
 
     /// Withdraws waiters on idle runtimes, whose futures are neither polled nor dropped.
     fn withdraw_waiters(self: &Arc<Self>) {
-        let waiters = std::mem::take(&mut *locked(&self.waiters));
+        let waiters = std::mem::take(&mut *locked(&self.waiting_claims));
         for claim in waiters.into_values() {
             // If the waiter is polled again, it must not accept a grant that this withdrawal undoes.
             claim.deadline().end(LossReason::Released);
@@ -254,16 +254,16 @@ impl Engine {
     }
 
     /// Notes that no new acquire is possible: the task ends when all guards are gone.
-    pub(crate) fn abandon(&self) {
-        self.abandoned.store(true, Ordering::Release);
-        self.work.notify_one();
+    pub(crate) fn orphan(&self) {
+        self.is_orphaned.store(true, Ordering::Release);
+        self.task_wakeup.notify_one();
     }
 
     /// Renews `session` from now on, unless it is renewed already.
     pub(crate) fn track(self: &Arc<Self>, session: &Session) {
         let must_wake = locked(&self.timers).keep(session);
         if must_wake {
-            self.work.notify_one();
+            self.task_wakeup.notify_one();
         }
         self.ensure_running();
     }
@@ -280,16 +280,16 @@ impl Engine {
     pub(crate) fn limit(self: &Arc<Self>, claim: &Claim, end: Moment) {
         // The deadline is set first, because the claim is filed under it.
         claim.deadline().limit(end);
-        let is_earliest = locked(&self.limits).add(claim);
+        let is_earliest = locked(&self.hold_limits).add(claim);
         if is_earliest {
-            self.work.notify_one();
+            self.task_wakeup.notify_one();
         }
         self.ensure_running();
     }
 
     /// Forgets the limit of a lease that is released.
     pub(crate) fn unlimit(&self, claim: &Claim) {
-        locked(&self.limits).remove(claim);
+        locked(&self.hold_limits).remove(claim);
     }
 
     pub(crate) fn no_answer(&self, doing: &str) -> Error {
@@ -387,23 +387,23 @@ impl Engine {
     pub(super) fn resume_withdrawal(self: &Arc<Self>, mut state: WithdrawalState) {
         // The caller may acquire as the same holder before the task has started the release.
         if !state.settled && state.releasing.is_none() {
-            state.releasing = self.holders.begin_release(&state.claim).ok();
+            state.releasing = self.reused_holders.begin_release(&state.claim).ok();
         }
         self.withdrawals.enqueue(state);
-        self.work.notify_one();
+        self.task_wakeup.notify_one();
         self.ensure_running();
     }
 
     /// Starts the task unless it is running. Its events go to the tracing subscriber of this caller.
     pub(super) fn ensure_running(self: &Arc<Self>) {
-        if self.runs.load(Ordering::SeqCst) {
+        if self.is_task_running.load(Ordering::SeqCst) {
             return;
         }
         let Ok(runtime) = runtime::for_engine() else { return };
         // Several callers can get here at once, and only one of them may spawn the task.
-        let is_first = self.runs.compare_exchange(false, true, Ordering::SeqCst, Ordering::SeqCst).is_ok();
+        let is_first = self.is_task_running.compare_exchange(false, true, Ordering::SeqCst, Ordering::SeqCst).is_ok();
         if is_first {
-            let task = (self.task)(self.clone());
+            let task = (self.make_task)(self.clone());
             runtime.spawn(task.with_current_subscriber());
         }
     }
@@ -428,7 +428,7 @@ pub(super) fn closed() -> Error {
 
 impl Drop for AcquireCount<'_> {
     fn drop(&mut self) {
-        let acquiring = self.engine.acquiring.fetch_sub(1, Ordering::SeqCst);
+        let acquiring = self.engine.acquisition_count.fetch_sub(1, Ordering::SeqCst);
         // Only closing waits for this count, so an open engine skips the notification.
         if acquiring == 1 && self.engine.is_closed() {
             self.engine.acquisitions_ended.notify_waiters();

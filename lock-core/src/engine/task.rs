@@ -32,7 +32,7 @@ pub(super) fn run(engine: Arc<Engine>) -> Pin<Box<dyn Future<Output = ()> + Send
 /// The engine while its task runs.
 ///
 /// Each round starts the work that is due, and then sleeps until more is. Store calls run in child tasks, so one that
-/// hangs delays no other. The task ends when the engine is abandoned and has no work. If it is dropped with its runtime
+/// hangs delays no other. The task ends when the engine is orphaned and has no work. If it is dropped with its runtime
 /// before that, another runtime can start it again.
 struct EngineTask {
     engine: Arc<Engine>,
@@ -48,18 +48,18 @@ impl EngineTask {
             self.start_renewals(&mut tasks);
             self.end_limited();
             self.start_withdrawals(&mut tasks);
-            let is_abandoned = self.engine.abandoned.load(Ordering::Acquire);
-            if is_abandoned && !self.engine.has_work() && tasks.is_empty() {
+            let is_orphaned = self.engine.is_orphaned.load(Ordering::Acquire);
+            if is_orphaned && !self.engine.has_work() && tasks.is_empty() {
                 self.finished = true;
                 return;
             }
             let next_check = locked(&self.engine.timers).next(self.engine.clock.now());
-            let next_limit = locked(&self.engine.limits).next();
+            let next_limit = locked(&self.engine.hold_limits).next();
             let next = earliest(next_check, next_limit);
             tokio::select! {
                 biased;
                 Some(_) = tasks.join_next(), if !tasks.is_empty() => {}
-                () = self.engine.work.notified() => {}
+                () = self.engine.task_wakeup.notified() => {}
                 () = self.sleep_until(next) => {}
             }
         }
@@ -74,7 +74,7 @@ impl EngineTask {
 
     /// Releases the leases that have reached their deadline.
     fn end_limited(&self) {
-        let due = locked(&self.engine.limits).due(self.engine.clock.now());
+        let due = locked(&self.engine.hold_limits).due(self.engine.clock.now());
         for claim in due {
             if !claim.is_settled() {
                 self.engine.release_lease(claim);
@@ -125,7 +125,7 @@ impl EngineTask {
             {
                 // A fixed lease is released when its validity ends, one margin before the store would expire
                 // it.
-                locked(&engine.limits).delay(claim.clone(), now);
+                locked(&engine.hold_limits).delay(claim.clone(), now);
             }
             return false;
         }
@@ -149,7 +149,7 @@ fn batch_size(failures: u32) -> usize {
 
 impl Drop for EngineTask {
     fn drop(&mut self) {
-        self.engine.runs.store(false, Ordering::SeqCst);
+        self.engine.is_task_running.store(false, Ordering::SeqCst);
         // Work may have arrived between the last check and this point, when its sender saw a
         // running task. If the runtime is ending, the next one starts the task.
         if self.finished && self.engine.has_work() {

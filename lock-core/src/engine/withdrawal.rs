@@ -229,8 +229,8 @@ impl Withdrawal {
 
     /// One attempt, unless the holder has acquired the name again.
     async fn attempt(&mut self) -> Result<ReleaseOutcome> {
-        if self.state.releasing.is_none() && self.engine.holders.is_used() {
-            let Ok(releasing) = self.engine.holders.begin_release(&self.state.claim) else {
+        if self.state.releasing.is_none() && self.engine.reused_holders.is_used() {
+            let Ok(releasing) = self.engine.reused_holders.begin_release(&self.state.claim) else {
                 self.settle(Settlement::Confirmed);
                 return Ok(ReleaseOutcome::NotHeld);
             };
@@ -293,8 +293,8 @@ impl Withdrawal {
     fn settle(&mut self, how: Settlement) {
         let was_last = self.engine.withdrawals.settle(&mut self.state, how);
         // A guard may outlive the last handle. The task then waits only for its release, and has no timer left.
-        if was_last && self.engine.abandoned.load(Ordering::SeqCst) {
-            self.engine.work.notify_one();
+        if was_last && self.engine.is_orphaned.load(Ordering::SeqCst) {
+            self.engine.task_wakeup.notify_one();
         }
     }
 }

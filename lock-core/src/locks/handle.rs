@@ -110,6 +110,6 @@ impl EngineHandle {
 
 impl Drop for EngineHandle {
     fn drop(&mut self) {
-        self.engine.abandon();
+        self.engine.orphan();
     }
 }
