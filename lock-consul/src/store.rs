@@ -134,6 +134,10 @@ impl LockStore for ConsulStore {
         true
     }
 
+    fn races_for_permits(&self) -> bool {
+        true
+    }
+
     async fn break_lock(&self, name: &LockName, seen: &HeldBy, mode: BreakMode) -> Result<Option<Eviction>> {
         if seen.waiting {
             return waiters::evict(&self.cx, name, seen).await;

@@ -204,6 +204,10 @@ impl LockStore for Mutant {
         self.inner.migrates_on_write()
     }
 
+    fn races_for_permits(&self) -> bool {
+        self.inner.races_for_permits()
+    }
+
     fn timeout_hint(&self) -> Option<String> {
         self.inner.timeout_hint()
     }

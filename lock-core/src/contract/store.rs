@@ -274,6 +274,13 @@ pub trait LockStore: Debug + Send + Sync + 'static {
         false
     }
 
+    /// Returns true if simultaneous requests for the permits of one semaphore make each other start again, even within
+    /// one process. Calls for several permits then take turns more strictly.
+    #[doc(hidden)]
+    fn races_for_permits(&self) -> bool {
+        false
+    }
+
     /// Returns what to check after a call has timed out. The core adds it to its own timeout errors.
     #[doc(hidden)]
     fn timeout_hint(&self) -> Option<String> {

@@ -235,6 +235,10 @@ impl Permits {
             let is_idle = holders.is_empty() && waiters.is_empty();
             return Ok(if is_idle { UngatedTry::AtOnce } else { UngatedTry::Never });
         }
+        if engine.store.races_for_permits() && !waiters.is_empty() {
+            // The store is slower than the gate, and further requests would only slow it down.
+            return Ok(UngatedTry::Never);
+        }
         let has_overdue_waiter = self.owner.gate_readings().record(&gate, sent, &waiters);
         Ok(if has_overdue_waiter { UngatedTry::AfterHeadStart } else { UngatedTry::AtOnce })
     }
@@ -297,6 +301,10 @@ impl Permits {
     }
 
     pub(super) async fn try_acquire<P: Held + Send + Sync + 'static>(self) -> Result<Option<MultiGuard<P>>> {
+        if self.owner.engine().store.races_for_permits() {
+            // Without the gate, a burst of tries could all time out with a part of their permits.
+            return self.try_with_gate().await;
+        }
         let ungated = match self.look_ahead().await {
             Ok(ungated) => ungated,
             Err(error) if error.is_retryable() => return Err(error),

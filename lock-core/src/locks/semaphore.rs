@@ -137,7 +137,7 @@ impl<G: Guard> Semaphore<G> {
     ///
     /// It never waits for a permit. It lets concurrent calls for several permits finish first, for at most the call
     /// timeout, if one of them has waited for half a second, if it got only a part of its permits, or if it wants more
-    /// than half of all.
+    /// than half of all. On Consul it always does.
     ///
     /// # Errors
     ///

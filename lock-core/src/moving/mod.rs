@@ -239,6 +239,10 @@ impl LockStore for Moving {
         self.stores.old.migrates_on_write() || self.stores.new.migrates_on_write()
     }
 
+    fn races_for_permits(&self) -> bool {
+        self.stores.old.races_for_permits() || self.stores.new.races_for_permits()
+    }
+
     fn timeout_hint(&self) -> Option<String> {
         match (self.stores.old.timeout_hint(), self.stores.new.timeout_hint()) {
             (None, None) => None,

@@ -510,6 +510,10 @@ impl LockStore for Quorum {
         self.stores().any(|(_, store)| store.migrates_on_write())
     }
 
+    fn races_for_permits(&self) -> bool {
+        self.stores().any(|(_, store)| store.races_for_permits())
+    }
+
     fn timeout_hint(&self) -> Option<String> {
         // No single member can make a quorum time out.
         None

@@ -192,6 +192,10 @@ impl LockStore for Faulty {
         self.store.migrates_on_write()
     }
 
+    fn races_for_permits(&self) -> bool {
+        self.store.races_for_permits()
+    }
+
     fn timeout_hint(&self) -> Option<String> {
         self.store.timeout_hint()
     }

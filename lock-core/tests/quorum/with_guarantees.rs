@@ -138,6 +138,10 @@ impl LockStore for WithGuarantees {
         self.memory.migrates_on_write()
     }
 
+    fn races_for_permits(&self) -> bool {
+        self.memory.races_for_permits()
+    }
+
     fn timeout_hint(&self) -> Option<String> {
         self.memory.timeout_hint()
     }

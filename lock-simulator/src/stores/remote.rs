@@ -218,6 +218,10 @@ impl LockStore for Remote {
         self.store.migrates_on_write()
     }
 
+    fn races_for_permits(&self) -> bool {
+        self.store.races_for_permits()
+    }
+
     fn timeout_hint(&self) -> Option<String> {
         self.store.timeout_hint()
     }

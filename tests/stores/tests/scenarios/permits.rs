@@ -86,3 +86,17 @@ async fn simultaneous_tries_get_exactly_the_free_permits(store: &str) {
     drop(permits);
     locks.close().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "full tier"]
+async fn burst_of_tries_for_several_permits_serves_somebody_on_consul() {
+    let deployment = Fixture::of("consul").make(Needs::OnlyData);
+    let (url, proxies) = deployment.proxied();
+    let locks = leasehold::connect(url).await.unwrap();
+    proxies[0].delay(Duration::from_millis(10));
+    let semaphore = locks.semaphore("uploads", 100);
+    let tries: JoinSet<_> = (0..24).map(|_| semaphore.try_acquire_many(4)).collect();
+    let results = tries.join_all().await;
+    assert!(results.iter().all(Result::is_ok), "{results:?}");
+    assert!(results.iter().any(|tried| matches!(tried, Ok(Some(_)))));
+}
