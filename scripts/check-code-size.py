@@ -16,22 +16,22 @@ ROOT = Path(__file__).resolve().parent.parent
 # In KiB, with Rust 1.95 on x86-64. The command's size includes its dependencies.
 # After a deliberate change, copy the new size from the output.
 MEASURED = {
-    "lock-cas": 122,
-    "lock-cli": 65370,
-    "lock-consul": 2095,
-    "lock-core": 5652,
-    "lock-etcd": 2727,
+    "lock-cas": 123,
+    "lock-cli": 66115,
+    "lock-consul": 2106,
+    "lock-core": 6148,
+    "lock-etcd": 2763,
     "lock-fence": 117,
-    "lock-kubernetes": 2123,
-    "lock-mongodb": 1925,
-    "lock-mysql": 1741,
-    "lock-nats": 2529,
-    "lock-object-store": 3622,
-    "lock-postgres": 2290,
-    "lock-redis": 1868,
-    "lock-sql": 53,
+    "lock-kubernetes": 2150,
+    "lock-mongodb": 1970,
+    "lock-mysql": 1746,
+    "lock-nats": 2532,
+    "lock-object-store": 3631,
+    "lock-postgres": 2300,
+    "lock-redis": 1917,
+    "lock-sql": 52,
     "lock-sqlite": 940,
-    "lock-zk": 2188,
+    "lock-zk": 2196,
 }
 SPARE_PERCENT = 15
 SHOWN_FUNCTIONS = 10
