@@ -1,13 +1,13 @@
 //! An in-memory backend whose writes can be lost, late or duplicated.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, LazyLock, Mutex, MutexGuard};
 use std::time::{Duration, SystemTime};
 
 use lock_cas::{Backend, CasConfig, CasStore, MAX_TOKENS_PER_WRITE, Read, Rival, Stamp, Stored, Update};
 use lock_conformance::Random;
 use lock_core::kit::locked;
-use lock_core::{Clock, Effect, Error, ErrorKind, PollInterval, Result, async_trait};
+use lock_core::{Clock, Effect, Error, ErrorKind, HolderInfo, PollInterval, Result, async_trait};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
@@ -120,6 +120,10 @@ impl State {
         self.revision
     }
 
+    fn size_of(&self, key: &str) -> usize {
+        self.records.get(key).map_or(0, |(_, body)| portable_size(body))
+    }
+
     fn next_fault(&mut self) -> Option<WriteFault> {
         self.planned_faults.pop_front().or_else(|| {
             let (random, faults) = self.random_faults.as_mut()?;
@@ -168,7 +172,7 @@ impl Memory {
     }
 
     async fn wait_for_cpu(&self, key: &str) {
-        let bytes = self.state().records.get(key).map_or(0, |(_, body)| body.len());
+        let bytes = self.state().size_of(key);
         let done = self.state().cpu.as_mut().map(|cpu| cpu.enqueue(bytes));
         if let Some(done) = done {
             tokio::time::sleep_until(done).await;
@@ -231,7 +235,7 @@ impl Memory {
         self.arrive(key).await?;
         let mut state = self.state();
         check_access(key, self.is_restricted || state.denies_auxiliary_reads)?;
-        state.bytes += state.records.get(key).map_or(0, |(_, body)| body.len());
+        state.bytes += state.size_of(key);
         Ok(self.stored(&state, key))
     }
 
@@ -246,7 +250,7 @@ impl Memory {
 
     async fn serve_write(&self, key: &str, before: Option<&u64>, update: &Update) -> Result<Option<(u64, Stamp)>> {
         self.state().writes += 1;
-        self.state().bytes += update.body.len();
+        self.state().bytes += portable_size(&update.body);
         self.arrive(key).await?;
         check_access(key, self.is_restricted || self.state().denies_auxiliary_writes)?;
         if self.state().has_slow_write {
@@ -289,6 +293,18 @@ impl Memory {
         let date = self.is_full_featured.then(|| last_tick(now));
         Stamp { date, token_floor: state.revision * MAX_TOKENS_PER_WRITE }
     }
+}
+
+/// The size that a body would have with a fixed host name and process ID. Sizes decide the simulated timing, so a
+/// seeded test would otherwise differ between machines.
+fn portable_size(body: &str) -> usize {
+    const FIXED: &str = r#""host":"vm","pid":1234"#;
+    static ACTUAL: LazyLock<String> = LazyLock::new(|| {
+        let info = HolderInfo::of_this_process("");
+        format!(r#""host":{:?},"pid":{}"#, info.host, info.pid)
+    });
+    let holders = body.matches(ACTUAL.as_str()).count();
+    body.len() - holders * ACTUAL.len() + holders * FIXED.len()
 }
 
 fn check_access(key: &str, denies_auxiliary: bool) -> Result<()> {

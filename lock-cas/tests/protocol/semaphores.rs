@@ -47,8 +47,8 @@ fn callers_that_fit_need_no_wait() {
     }
 }
 
-async fn turns_of_workers(count: u32, processes: usize) -> Vec<u32> {
-    let handles = connect(processes, 0).await;
+async fn turns_of_workers(count: u32, processes: usize, seed: u64) -> Vec<u32> {
+    let handles = connect(processes, seed).await;
     let end = Instant::now() + 20 * WORK;
     let mut workers = JoinSet::new();
     for locks in handles.iter().cycle().take(6) {
@@ -69,12 +69,20 @@ async fn turns_of_workers(count: u32, processes: usize) -> Vec<u32> {
 
 #[test]
 fn equal_workers_get_equal_turns() {
-    for count in [1, 2] {
-        for processes in [1, 6] {
-            let turns = seeded(turns_of_workers(count, processes));
-            let spread = turns.iter().max().unwrap() - turns.iter().min().unwrap();
-            assert!(spread <= 1, "{turns:?} with {count} permits each in {processes} processes");
-        }
+    for (count, processes) in [(1, 1), (1, 6), (2, 1)] {
+        let turns = seeded(turns_of_workers(count, processes, 0));
+        let spread = turns.iter().max().unwrap() - turns.iter().min().unwrap();
+        assert!(spread <= 1, "{turns:?} with {count} permits each in {processes} processes");
+    }
+}
+
+/// A new call can pass one that has just got the gate and has not yet asked for its permits.
+#[test]
+fn each_process_that_takes_several_permits_gets_most_of_its_share() {
+    for seed in 0..8 {
+        let turns = seeded(turns_of_workers(2, 6, seed));
+        // An equal share is ten turns.
+        assert!(turns.iter().all(|&turns| turns >= 8), "{turns:?} with seed {seed}");
     }
 }
 
