@@ -108,6 +108,10 @@ async fn probe(config: Config, timeout_hint: TimeoutHint, if_missing: IfMissing)
     let observed = durability(&client, &build, has_collection).await?;
     // MongoDB documents its conditional updates. A server that is only declared durable may be an imitation.
     cas.probes_writes = observed.evidence != Evidence::Confirmed;
+    // A handle that leaves the collection alone must not write, and the probe's own writes would show an outage.
+    if if_missing == IfMissing::Create && !cas.probes_writes {
+        collection::check_writes(&client).await?;
+    }
     cas.facts.push(observed.declared_durable(client.config.durable));
     Ok((Collection::new(client), cas))
 }

@@ -1,8 +1,8 @@
-//! Creates the collection, and refuses one that would break exclusion.
+//! Creates and checks the collection, and refuses one that would break exclusion.
 
 use std::sync::Arc;
 
-use lock_core::{Error, Result};
+use lock_core::{Error, ErrorKind, Result};
 use mongodb::bson::doc;
 
 use crate::client::{Client, is_existing_collection, reply};
@@ -54,6 +54,23 @@ pub(crate) async fn create(client: &Arc<Client>) -> Result<()> {
         Ok(_) => Ok(()),
         // Somebody else was first, perhaps with other options.
         Err(error) if is_existing_collection(&error) => check(client).await.map(drop),
+        Err(error) => Err(error),
+    }
+}
+
+/// Fails while the server cannot confirm writes, although it may answer reads. A command would otherwise connect, and
+/// then wait for its lock without a limit.
+pub(crate) async fn check_writes(client: &Arc<Client>) -> Result<()> {
+    // No record has an empty key. A write that changes nothing still waits until the server's last write is confirmed.
+    let command = doc! {
+        "findAndModify": &client.config.collection,
+        "query": { "_id": "" },
+        "update": [{ "$set": { "_id": "$_id" } }],
+    };
+    match client.write(command).await {
+        Ok(_) => Ok(()),
+        // A user who may only read can still inspect locks.
+        Err(error) if error.kind() == ErrorKind::Denied => Ok(()),
         Err(error) => Err(error),
     }
 }

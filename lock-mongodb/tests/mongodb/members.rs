@@ -6,7 +6,8 @@ use lock_testkit::{Cluster as _, MongoDb, Release, eventually};
 use mongodb::bson::doc;
 
 use crate::fixture::{
-    LONG_TIMEOUTS, administer, assert_refused, connect, cycle, open, registry, shared_replica_set, shared_server,
+    LONG_TIMEOUTS, administer, assert_refused, connect, cycle, open, open_existing, registry, shared_replica_set,
+    shared_server,
 };
 
 async fn advice(url: &str, code: &str) -> String {
@@ -86,26 +87,32 @@ async fn timeouts_and_the_diagnosis_name_a_missing_member() {
     administer(&admin, doc! { "replSetInitiate": { "_id": "test", "members": members } }).await;
     let url = primary.url("app") + "?replicaSet=test";
     cycle(&connect(&url).await, "report").await;
-    secondary.kill(0);
-
-    let findings = connect(&format!("{url}&{LONG_TIMEOUTS}")).await.diagnose().await.unwrap();
-    let is_about_it = |finding: &&Finding| finding.subject.as_ref() == Some(&missing);
-    assert_eq!(findings.iter().find(is_about_it).unwrap().severity, Severity::Warning);
-
     // First the core's limit ends each call, and then the store's.
+    let mut handles = Vec::new();
     for (call_timeout, response_timeout) in [(5, 60), (60, 5)] {
         let url = format!("{url}&response_timeout={response_timeout}s");
         let locks = Locks::builder_of(retry(|| open(&url)).await).call_timeout(secs(call_timeout)).build();
+        handles.push((url, call_timeout, locks));
+    }
+    secondary.kill(0);
+
+    let reader = Locks::builder_of(open_existing(&format!("{url}&{LONG_TIMEOUTS}")).await.unwrap()).build();
+    let findings = reader.diagnose().await.unwrap();
+    let is_about_it = |finding: &&Finding| finding.subject.as_ref() == Some(&missing);
+    assert_eq!(findings.iter().find(is_about_it).unwrap().severity, Severity::Warning);
+
+    for (url, call_timeout, locks) in handles {
         let acquired = locks.lock("report").try_acquire().await;
         let error = assert_refused(acquired, ErrorKind::TimedOut, "check the members");
         assert!(error.may_have_taken_effect(), "{error:?}");
 
-        // Connecting has to create this collection.
-        let unused = format!("{url}&collection=unused{call_timeout}");
-        let error = registry().connect(unused).call_timeout(secs(call_timeout)).await.unwrap_err();
-        // The server's own time limit can end first, and its error names no member.
-        let expected = if error.kind() == ErrorKind::TimedOut { missing.as_str() } else { "members" };
-        let text = error.to_string();
-        assert!(text.contains(expected) && !text.contains("listening"), "{text}");
+        // Connecting fails whether or not it has to create the collection.
+        for url in [format!("{url}&collection=unused{call_timeout}"), url] {
+            let error = registry().connect(url).call_timeout(secs(call_timeout)).await.unwrap_err();
+            // The server's own time limit can end first, and its error names no member.
+            let expected = if error.kind() == ErrorKind::TimedOut { missing.as_str() } else { "members" };
+            let text = error.to_string();
+            assert!(text.contains(expected) && !text.contains("listening"), "{text}");
+        }
     }
 }

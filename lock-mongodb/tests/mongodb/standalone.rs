@@ -46,7 +46,7 @@ async fn held_lock_survives_a_crash() {
 }
 
 #[tokio::test]
-async fn missed_write_concern_grants_nothing() {
+async fn missed_write_concern_grants_nothing_and_fails_a_connect() {
     let server = MongoDb::start_with(&FAIL_POINTS);
     let locks = connect(&server.url("app")).await;
     cycle(&locks, "report").await;
@@ -56,6 +56,7 @@ async fn missed_write_concern_grants_nothing() {
         .await;
     let error = locks.lock("report").try_acquire().await.unwrap_err();
     assert!(error.is_retryable() && error.may_have_taken_effect(), "{error:?}");
+    assert_refused(open(&server.url("app")).await, ErrorKind::Unavailable, "did not confirm a write");
 }
 
 #[tokio::test(flavor = "multi_thread")]
