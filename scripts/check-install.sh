@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Rehearses a release outside the checkout: publishes the crates as a dry run, builds the release archive from their
-# packages, and installs the command from a git URL. Both commands must run a lock.
+# packages, and installs the command from a git URL, with and without Cargo.lock. Each command must run a lock.
 # The packages are of the working tree, and the git URL is of HEAD. LEASEHOLD_INSTALL_TARGET_DIR sets the build directory.
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -64,3 +64,7 @@ done
 commit=$(git -C "$repository" rev-parse HEAD)
 cargo install --quiet --locked --debug --root "$work/git" --git "file://$repository" --rev "$commit" lock-cli
 run_lock git
+
+# A user of the library gets the newest dependencies too, so this build has every store.
+cargo install --quiet --debug --all-features --root "$work/newest" --git "file://$repository" --rev "$commit" lock-cli
+run_lock newest
