@@ -54,12 +54,14 @@ struct Progress {
 }
 
 /// When a call makes its one try without the gate.
-#[derive(Clone, Copy, PartialEq, Eq)]
 enum UngatedTry {
     /// No waiter is overdue. The store's queue for the permits protects the gate's holder.
     AtOnce,
     /// A waiter is overdue. The call queues behind it, and tries if it is still waiting after the [`HEAD_START`].
     AfterHeadStart,
+    /// The gate is busy, and the store's requests for permits race with each other, so a try would slow its holder
+    /// down. The call queues behind these waiters, and tries at its limit if they have all gone.
+    AtLimit { earlier: Vec<HeldBy> },
     /// A try could starve or obstruct another call, or the call needs no gate anyway.
     Never,
 }
@@ -117,9 +119,41 @@ impl Permits {
             // Like `try_acquire`, a call that does not wait passes no overdue waiter.
             UngatedTry::AfterHeadStart if limit == Some(Duration::ZERO) => {}
             UngatedTry::AfterHeadStart => return self.queue_then_try(started).await,
+            UngatedTry::AtLimit { earlier } => return self.queue_until_limit(&earlier, started).await,
             UngatedTry::Never => {}
         }
         Ok(Entry::Collect(self.acquire_gate(started).await?))
+    }
+
+    /// Waits for the gate, and tries without it at the limit, unless one of the `earlier` waiters is still there.
+    async fn queue_until_limit<P: Held + Send + 'static>(
+        &self,
+        earlier: &[HeldBy],
+        started: CallStart<'_>,
+    ) -> Result<Entry<P>> {
+        let refusal = match self.acquire_gate(started).await {
+            Ok(gate) => return Ok(Entry::Collect(gate)),
+            Err(error) if is_busy(&error) => error,
+            Err(error) => return Err(error),
+        };
+        if self.is_any_still_waiting(earlier).await.map_err(final_error)? {
+            return Err(refusal);
+        }
+        match self.try_without_gate(started).await? {
+            Some(permits) => Ok(Entry::Served(permits)),
+            None => Err(refusal),
+        }
+    }
+
+    async fn is_any_still_waiting(&self, earlier: &[HeldBy]) -> Result<bool> {
+        if earlier.is_empty() {
+            return Ok(false);
+        }
+        let engine = self.owner.engine();
+        let gate = gate_of(&self.name)?;
+        let waiters = engine.bounded(Verb::Inspect, engine.store.waiters(&gate, Space::Permits));
+        let waiters = self.until_closed(Box::pin(waiters)).await?;
+        Ok(waiters.iter().any(|waiter| earlier.iter().any(|by| by.holder == waiter.holder)))
     }
 
     /// Waits for the gate, and tries without it after the head start. The call keeps its place during the try.
@@ -230,14 +264,13 @@ impl Permits {
         let holders = engine.bounded(Verb::Inspect, engine.store.inspect(&gate, Space::Permits));
         let waiters = engine.bounded(Verb::Inspect, engine.store.waiters(&gate, Space::Permits));
         let (holders, waiters) = self.until_closed(Box::pin(try_join(holders, waiters))).await?;
+        let is_idle = holders.is_empty() && waiters.is_empty();
         if !has_queue {
             // Such a store keeps no freed permit for the gate's holder, so tries could starve it.
-            let is_idle = holders.is_empty() && waiters.is_empty();
             return Ok(if is_idle { UngatedTry::AtOnce } else { UngatedTry::Never });
         }
-        if engine.store.races_for_permits() && !waiters.is_empty() {
-            // The store is slower than the gate, and further requests would only slow it down.
-            return Ok(UngatedTry::Never);
+        if engine.store.races_for_permits() && !is_idle {
+            return Ok(UngatedTry::AtLimit { earlier: waiters });
         }
         let has_overdue_waiter = self.owner.gate_readings().record(&gate, sent, &waiters);
         Ok(if has_overdue_waiter { UngatedTry::AfterHeadStart } else { UngatedTry::AtOnce })
@@ -311,7 +344,7 @@ impl Permits {
             // The gate needs no read, and its request reports any error that matters.
             Err(_) => UngatedTry::Never,
         };
-        if ungated == UngatedTry::AtOnce {
+        if matches!(ungated, UngatedTry::AtOnce) {
             let permits = self.try_each::<P>(Step::of_try(Role::Part)).await?;
             if self.is_complete(&permits) {
                 return Ok(Some(self.start_times(permits)));

@@ -9,6 +9,7 @@ mod order;
 mod overload;
 mod panics;
 mod pauses;
+mod racing_permits;
 mod releases;
 mod runtimes;
 mod scale;

@@ -41,6 +41,8 @@ pub(crate) struct Seen {
     pub(crate) leased_entries: Mutex<Option<Duration>>,
     /// Requests retire their claim, as a slow member of a quorum can at any time.
     pub(crate) retires_claims: AtomicBool,
+    /// The store declares that requests for permits race with each other, as on Consul.
+    pub(crate) races_for_permits: AtomicBool,
     waits: AtomicUsize,
     releases: AtomicUsize,
     release_turn: tokio::sync::Mutex<()>,
@@ -274,7 +276,7 @@ impl LockStore for Watching {
     }
 
     fn races_for_permits(&self) -> bool {
-        self.memory.races_for_permits()
+        self.seen.races_for_permits.load(Ordering::SeqCst)
     }
 
     fn timeout_hint(&self) -> Option<String> {
