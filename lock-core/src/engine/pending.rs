@@ -258,7 +258,8 @@ impl<'e> Pending<'e> {
                 Err(error)
             }
             None => {
-                if self.engine.withdrawals.progress().is_in_backlog(&self.engine.clock, first_sent) {
+                let progress = self.engine.withdrawals.progress();
+                if progress.is_in_backlog(&self.engine.clock, self.engine.call_timeout, first_sent) {
                     self.in_backlog_since = Some(first_sent);
                 }
                 self.mark_in_doubt();

@@ -97,9 +97,10 @@ impl Progress {
         }
     }
 
-    /// True if the store is still answering requests from before `sent`, which it would not do in an outage.
-    pub(super) fn is_in_backlog(&self, clock: &Clock, sent: Moment) -> bool {
-        !self.time_left_behind_requests(clock, sent).is_zero()
+    /// True if the store has answered a request from before `sent` within the last half of `limit`. An older answer
+    /// may have been on its way when an outage began.
+    pub(super) fn is_in_backlog(&self, clock: &Clock, limit: Duration, sent: Moment) -> bool {
+        self.time_left_behind_requests(clock, sent) > limit / 2
     }
 
     fn time_left_behind_requests(&self, clock: &Clock, began: Moment) -> Duration {

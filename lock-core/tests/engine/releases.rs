@@ -168,3 +168,19 @@ async fn request_that_is_repeated_after_an_outage_does_not_extend_a_lost_release
     assert_eq!(began.elapsed(), Locks::DEFAULT_CALL_TIMEOUT);
     assert!(earlier.is_finished());
 }
+
+#[tokio::test(start_paused = true)]
+async fn reply_from_the_start_of_an_outage_is_no_sign_of_a_backlog() {
+    let store = Watched::new(MemoryStore::new());
+    let locks = store.locks();
+    let guard = locks.lock("lost").acquire().await.unwrap();
+    store.script(Call::Request, [Disturbance::DelayReply(SECOND), Disturbance::Hang]);
+    store.script(Call::Release, [Disturbance::Hang]);
+    let began = Instant::now();
+    let _answered = tokio::spawn(locks.lock("answered").acquire());
+    let repeated = tokio::spawn(locks.lock("repeated").acquire());
+    sleep(SECOND / 10).await;
+    assert_eq!(guard.release().await.unwrap_err().kind(), ErrorKind::TimedOut);
+    assert_eq!(began.elapsed(), SECOND + Locks::DEFAULT_CALL_TIMEOUT);
+    assert!(repeated.is_finished());
+}
