@@ -4,6 +4,7 @@ use std::time::Instant;
 
 use lock_core::{Attempt, Claim, LockStore as _, Locks, ReleaseOutcome, Space};
 use lock_testkit::{Etcd, Process, bounded, equal, eventually};
+use tokio::task::JoinSet;
 
 use crate::fixture::{keys, locks, locks_on, non_retrying_store, secs, shared_server, store, unique_name};
 use crate::go::GoMutex;
@@ -223,4 +224,22 @@ async fn shares_and_their_order_survive_the_loss_of_the_leader() {
     for permit in permits {
         permit.release().await.unwrap();
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn tries_that_lose_the_last_permit_write_nothing() {
+    // A dedicated server, because the tokens count its writes.
+    let etcd = Etcd::start(1);
+    let locks = locks(etcd.endpoints(), secs(60)).await;
+    let semaphore = locks.semaphore("uploads", 3);
+    let _others = [semaphore.acquire().await.unwrap(), semaphore.acquire().await.unwrap()];
+    let before = locks.lock("before").acquire().await.unwrap();
+
+    let tries: JoinSet<_> = (0..32).map(|_| semaphore.try_acquire()).collect();
+    let granted: Vec<_> = tries.join_all().await.into_iter().filter_map(Result::unwrap).collect();
+    assert_eq!(granted.len(), 1);
+
+    let after = locks.lock("after").acquire().await.unwrap();
+    let writes_between = after.token_if_any().unwrap().number() - before.token_if_any().unwrap().number() - 1;
+    assert_eq!(writes_between, 1);
 }

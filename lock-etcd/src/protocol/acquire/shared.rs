@@ -34,10 +34,16 @@ pub(super) async fn enter(
     entry: &mut Entry,
     queues: bool,
 ) -> Result<View, Failure> {
-    let view = create(cx, permit, claim, entry, 0, queues).await?;
-    let has_room = view.owned(entry).is_none() && view.is_admitted == Some(true);
-    if has_room && !claim.queues() {
-        return create(cx, permit, claim, entry, view.revision, true).await;
+    let mut view = create(cx, permit, claim, entry, 0, queues).await?;
+    if claim.queues() {
+        return Ok(view);
+    }
+    if view.has_room_for(entry) && view.is_last_permit {
+        // Only one try can win, so each enters only if nobody else has. On a full semaphore, most then write nothing.
+        view = create(cx, permit, claim, entry, view.revision, false).await?;
+    }
+    if view.has_room_for(entry) {
+        view = create(cx, permit, claim, entry, view.revision, true).await?;
     }
     Ok(view)
 }
@@ -159,6 +165,7 @@ fn decide_permit(view: &mut View, entry: &Entry, own_limit: u32, head: &GetRespo
     let head_limit = view.head.as_ref().map_or(1, |head| limit_of(&head.key));
     view.has_smaller_limit = smallest_limit < own_limit.min(head_limit);
     view.is_admitted = Some(view.ahead.is_some_and(|ahead| ahead < smallest_limit));
+    view.is_last_permit = view.ahead == smallest_limit.checked_sub(1);
 
     // If the read was cut off, the number of keys that it returned is a lower bound.
     let keys_read = u32::try_from(keys.kvs().len()).unwrap_or(u32::MAX);

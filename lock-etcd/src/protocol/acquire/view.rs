@@ -22,6 +22,8 @@ pub(super) struct View {
     pub(super) ahead: Option<u32>,
     /// Whether a sharer is admitted. Any other claim is admitted if its key is the head.
     pub(super) is_admitted: Option<bool>,
+    /// An admitted permit is the last one that fits.
+    pub(super) is_last_permit: bool,
     /// The number of changes that must happen before a sharer can be admitted.
     pub(super) awaited_changes: u32,
     /// The waiter that blocks a sharer which the holders alone would admit.
@@ -43,6 +45,11 @@ impl View {
     /// The claim's key, if it still owns it.
     pub(super) fn owned(&self, entry: &Entry) -> Option<&LockKey> {
         self.own.as_ref().filter(|own| entry.owns(own))
+    }
+
+    /// True if a sharer has no key, but one would have been admitted.
+    pub(super) fn has_room_for(&self, entry: &Entry) -> bool {
+        self.owned(entry).is_none() && self.is_admitted == Some(true)
     }
 
     /// The claim's key, if it has the lock or its share of it.
