@@ -17,6 +17,7 @@ needed_to_build=(
 )
 needed_by_first_tier=(
   "${needed_to_build[@]}"
+  flock:util-linux
   unshare:util-linux
   setpriv:util-linux
   mount:mount

@@ -24,17 +24,21 @@ impl BackgroundJobs {
         if !KEYBOARD_SIGNALS.contains(&cause) {
             return;
         }
-        let has_begun = !self.terminated.is_empty();
+        let mut just_terminated: Vec<&Member> = Vec::new();
         for member in members {
             if !member.ignores(cause) || member.ignores(Signal::HUP) {
                 continue;
             }
-            // A later process may be part of a job's cleanup, so it is left to its parent while that lives.
-            if has_begun && !member.is_own_child() {
+            // A parent that handles the interrupt or an earlier SIGTERM may need its workers to finish. They are
+            // terminated once it has gone.
+            let has_parent = members.iter().any(|other| other.is_parent_of(member));
+            let ends_with_parent = just_terminated.iter().any(|other| other.is_parent_of(member));
+            if has_parent && !ends_with_parent {
                 continue;
             }
             if self.terminated.insert(member.id()) {
                 member.terminate();
+                just_terminated.push(member);
             }
         }
     }

@@ -84,9 +84,8 @@ impl Member {
         self.0.id()
     }
 
-    /// True if this process is its parent, as it is for every orphan that it has [adopted](adopt).
-    pub(crate) fn is_own_child(&self) -> bool {
-        self.0.parent == Some(getpid())
+    pub(crate) fn is_parent_of(&self, other: &Member) -> bool {
+        other.0.parent == Some(self.0.pid)
     }
 
     /// Sends SIGTERM and SIGCONT.
@@ -99,7 +98,7 @@ impl Member {
     }
 }
 
-/// The processes of this group below `root`. Some are listed twice.
+/// The processes of this group below `root`, parents before their children. Some are listed twice.
 pub(crate) fn members(root: Pid, group: Pid) -> Vec<Member> {
     // Two walks, as in `is_empty`.
     let mut members = Vec::new();

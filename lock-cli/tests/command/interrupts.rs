@@ -112,6 +112,26 @@ fn daemons_survive_ctrl_c() {
 }
 
 #[test]
+fn workers_are_left_to_a_parent_that_handles_the_interrupt() {
+    let sandbox = Sandbox::new();
+    let parent = "trap 'wait $!; echo $? > worked; exit' INT
+        sh -c 'echo $$ > worker; until test -e go; do sleep 0.02; done' & wait";
+    std::fs::write(sandbox.path("parent.sh"), parent).unwrap();
+    // Unlike a shell, `flock` dies at once, and does not wait for its child.
+    let mut screen = run_at_prompt(&sandbox, "sh", "exec flock file sh parent.sh");
+    let _worker = Job::in_file(&sandbox, "worker");
+    screen.press(CTRL_C);
+    until("the notice or the worker's end", || {
+        let has_ended = sandbox.path("worked").exists();
+        (has_ended || screen.text().contains("keeping the lock")).then_some(())
+    });
+    sandbox.go();
+    assert_eq!(sandbox.line("worked"), "0");
+    assert_eq!(sandbox.line("code"), "130");
+    close(screen);
+}
+
+#[test]
 fn process_that_a_stopping_job_leaves_behind_is_stopped() {
     let sandbox = Sandbox::new();
     let job = format!(
