@@ -3,10 +3,12 @@
 use std::io::{self, IsTerminal as _};
 use std::time::Duration;
 
+use rustix::process::{WaitId, WaitIdOptions, waitid};
 use tokio::time::{Instant, timeout};
 
 use super::boxed::Boxed;
 use crate::output;
+use crate::supervise::Terminal;
 
 /// Faster commands show nothing.
 const FIRST_DELAY: Duration = Duration::from_secs(2);
@@ -24,7 +26,18 @@ pub(super) async fn show<T>(doing: &str, mut work: Boxed<'_, T>) -> T {
             output::erase_transient();
             return result;
         }
-        output::show_transient(&format!("still {doing} after {}", output::format_duration(started.elapsed())));
+        if !may_hide_a_prompt() {
+            output::show_transient(&format!("still {doing} after {}", output::format_duration(started.elapsed())));
+        }
         delay = REDRAW_INTERVAL;
     }
+}
+
+/// Returns true if the shell or a credential helper may be prompting on the terminal's current line.
+fn may_hide_a_prompt() -> bool {
+    let is_in_background = Terminal::open().is_some_and(|terminal| !terminal.is_ours());
+    // These commands start no other children than credential helpers. The call fails if there is none.
+    let options = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
+    let has_helper = waitid(WaitId::All, options).is_ok();
+    is_in_background || has_helper
 }

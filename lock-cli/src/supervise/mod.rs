@@ -44,5 +44,6 @@ pub(crate) use self::program::check_program;
 pub(crate) use self::signals::Signals;
 pub(crate) use self::stop_policy::StopPolicy;
 pub(crate) use self::supervisor::supervise;
+pub(crate) use self::terminal::Terminal;
 pub(crate) use self::watchdog::watch;
 pub(crate) use self::watchdog_args::WatchdogArgs;

@@ -119,6 +119,38 @@ fn slow_commands_on_redis_show_that_they_are_working_only_on_a_terminal() {
     assert_eq!(piped.end().err, "");
 }
 
+#[cfg(all(feature = "redis", feature = "s3"))]
+#[test]
+fn slow_command_hides_no_prompt_of_the_shell_or_a_credential_helper() {
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = silent.local_addr().unwrap();
+    let sandbox = Sandbox::at(format!("redis://{address}?connect_timeout=60s&response_timeout=60s"));
+    let mut shell = Screen::run(&sandbox, "bash", &["--norc", "--noprofile", "-i"]);
+    shell.press("\"$LEASEHOLD\" list &\n");
+    shell.shows("[1]");
+
+    let profile = "[default]\ncredential_process = sh -c 'printf \"Code: \" >&2; read _'\n";
+    std::fs::write(sandbox.path("aws"), profile).unwrap();
+    let url = format!("s3://locks/test?endpoint=http://{address}&region=us-east-1");
+    let program = assert_cmd::cargo::cargo_bin!("leasehold").to_str().unwrap();
+    let arguments = ["-i", "PATH=/usr/bin:/bin", "AWS_CONFIG_FILE=aws", "AWS_PROFILE=default", program];
+    let mut login = Screen::run(&sandbox, "env", &[&arguments[..], &["--store", &url, "list"]].concat());
+    login.shows("Code:");
+
+    // This one starts last, so the others would show their line by now.
+    let mut plain = Screen::leasehold(&sandbox, &["list"]);
+    plain.counts_on("still listing locks after ", 2);
+    assert!(!shell.text().contains("still"), "{}", shell.text());
+    assert_eq!(login.text().trim(), "Code:");
+
+    plain.press("\x03");
+    login.press("\x03");
+    shell.press("kill %1; wait; exit\n");
+    for screen in [plain, login, shell] {
+        screen.end();
+    }
+}
+
 #[test]
 fn status_watch_updates_its_last_line() {
     let sandbox = Sandbox::initialized();
