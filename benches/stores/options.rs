@@ -29,7 +29,7 @@ pub(crate) struct Options {
 impl Options {
     pub(crate) fn parse(arguments: &[String]) -> Result<Options, String> {
         let (mut stores, mut parts, mut data) = (Vec::new(), Vec::new(), None);
-        let (mut peers, mut is_trial, mut time_limit) = (false, false, Duration::from_secs(40 * 60));
+        let (mut peers, mut is_trial, mut time_limit) = (false, false, Duration::from_secs(60 * 60));
         let mut is_idle = false;
         let mut arguments = arguments.iter();
         while let Some(argument) = arguments.next() {

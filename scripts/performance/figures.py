@@ -12,6 +12,8 @@ MISSING = "–"
 SIZES = [16, 64]
 # A window with fewer rounds cannot show that a lock is unfair.
 FEW_ROUNDS = 3
+# A lock counts as fair if no wait is longer than this many rounds.
+MAX_WAIT = 3
 
 
 def values(row: Row | None, figure: str) -> list[float]:

@@ -7,6 +7,7 @@ DIRECTORY has the layout of docs, with figures.json and idle.json in its subdire
 
 import datetime
 import json
+import statistics
 import string
 import sys
 from collections.abc import Callable, Iterable
@@ -17,6 +18,7 @@ import chart
 import summary
 from figures import (
     FEW_ROUNDS,
+    MAX_WAIT,
     MISSING,
     SIZES,
     Row,
@@ -38,6 +40,7 @@ FORMAT = 2
 CYCLES = {"1 task": "serial", "64 tasks on 64 names": "names"}
 # Ends the name of a store that the idle workload runs with `poll_interval=1s`.
 SLOW_POLLS = "-1s"
+DISTURBED = "‡"
 NOT_MEASURED = "This run did not measure it."
 # The library whose version a client reports, if that is not the client's title. `None` if it reports no library's.
 LIBRARIES = {
@@ -77,16 +80,42 @@ def joined(figures: list[str]) -> str:
     return MISSING if set(figures) == {MISSING} else " / ".join(figures)
 
 
-def rate_table(rows: list[Row]) -> str:
-    """leasehold's own rates, in fleets and without contention."""
+def best_fair_peer(rows: list[Row]) -> Row | None:
+    """The fastest other client in a store's smallest fleet, of those that starved no process."""
+    fair = []
+    for row in select(rows, processes=SIZES[0]):
+        if values(row, "speedup") and max(values(row, "longest")) <= MAX_WAIT:
+            fair.append(row)
+    return min(fair, key=lambda row: statistics.median(values(row, "speedup")), default=None)
+
+
+def peer_cells(rows: list[Row]) -> list[str]:
+    peer = best_fair_peer(rows)
+    if peer is None:
+        return [MISSING, MISSING]
+    fleets = [find(rows, client=peer["client"], processes=size) for size in SIZES]
+    return [peer["client_title"], joined([median(row, "speedup", hundredths) for row in fleets])]
+
+
+def rate_table(run: dict[str, Any], rows: list[Row]) -> str:
+    """leasehold's own rates, in fleets and without contention, and its ratio to the best fair peer."""
     lines = []
-    for store, own in grouped(select(rows, client="leasehold"), "store_title").items():
-        columns = [find(own, processes=size) for size in SIZES] + [find(own, part=part) for part in CYCLES.values()]
+    for title, own in grouped(select(rows, client="leasehold"), "store_title").items():
+        store = own[0]["store"]
+        mark = DISTURBED if run.get("host", {}).get(store, {}).get("disturbed") else ""
         # The proxy is calibrated once for each store, before its first workload.
         round_trip = own[0].get("round_trip_ms")
         delay = tenths(round_trip) if round_trip else MISSING
-        lines.append([store, delay, *(median(row, "rate", count) for row in columns)])
-    return table(["Store", "Round trip, ms", *(f"{size} processes" for size in SIZES), *CYCLES], lines)
+        fleets = [median(find(own, processes=size), "rate", count) for size in SIZES]
+        cycles = [median(find(own, part=part), "rate", count) for part in CYCLES.values()]
+        lines.append([title + mark, delay, *fleets, *peer_cells(select(rows, store=store)), *cycles])
+    sizes = [f"{size} processes" for size in SIZES]
+    text = table(["Store", "Round trip, ms", *sizes, "Best fair peer", "Ratio, 16 / 64", *CYCLES], lines)
+    if DISTURBED in text:
+        text += f"\n\n{DISTURBED} Other load on the host [disturbed](../internals/benchmarks.md#method) this row, so its figures are unreliable."
+    if "host" not in run:
+        text += "\n\nThis run did not check for other load on the host, which can make a row far too low."
+    return text
 
 
 def idle_table(rows: list[Row]) -> str:
@@ -235,7 +264,7 @@ def speed_fields(run: dict[str, Any], rows: list[Row]) -> dict[str, str]:
         "date": str(datetime.datetime.fromtimestamp(run["started"], datetime.timezone.utc).date()),
         "machine": machine(run),
         "file_system": run["file_system"] or "an unknown file system",
-        "rates": rate_table(rows),
+        "rates": rate_table(run, rows),
         "fleets": fleet_table(fleets),
         "fleet_turns": turns(fleets),
         "delay": span([row["round_trip_ms"] for row in rows if row.get("round_trip_ms")], hundredths, "ms"),

@@ -3,7 +3,17 @@
 import statistics
 from collections.abc import Iterator
 
-from figures import FEW_ROUNDS, SIZES, Row, find, hundredths, select, values, with_range
+from figures import (
+    FEW_ROUNDS,
+    MAX_WAIT,
+    SIZES,
+    Row,
+    find,
+    hundredths,
+    select,
+    values,
+    with_range,
+)
 
 # What is measured, its store, client and number of processes (`None` without contention), figure, and bound.
 Aim = tuple[str, str, str, int | None, str, float]
@@ -21,7 +31,6 @@ AT_LEAST: list[Aim] = [
     ("etcd against the Lock RPC, 16 processes", "etcd", "lock-rpc", 16, "speedup", 0.9),
     ("MariaDB against GET_LOCK, 16 processes", "mysql", "get-lock", 16, "speedup", 0.7),
 ]
-MAX_WAIT = 3
 # A ratio whose range is wider than this share of its median says little.
 MAX_SPREAD = 0.15
 QUEUED_STORES = [
