@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use lock_core::{ErrorKind, Locks, Severity};
+use lock_testkit::Release;
 use mongodb::bson::doc;
 
 use crate::fixture::{
@@ -59,6 +60,10 @@ async fn inspecting_an_unused_store_creates_nothing() {
 #[tokio::test]
 async fn wired_tiger_is_not_probed_whatever_the_url_declares() {
     let (admin, url) = urls("unprobed");
+    if Release::selected(&[Release::MongoDb50]).is_some() {
+        // This release has a second storage engine, so only an existing collection shows which one it uses.
+        administer(&admin, doc! { "create": "leasehold" }).await;
+    }
     for declaration in ["", "&durable=true", "&durable=false"] {
         let url = format!("{url}{declaration}");
         for store in [open_existing(&url).await.unwrap(), open(&url).await.unwrap()] {
