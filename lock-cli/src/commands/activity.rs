@@ -16,7 +16,9 @@ const REDRAW_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Awaits the work, and meanwhile shows what it is `doing` and for how long.
 pub(super) async fn show<T>(doing: &str, mut work: Boxed<'_, T>) -> T {
-    if output::is_quiet() || !io::stderr().is_terminal() {
+    // In a pipeline, a pager or a password prompt may be using the terminal.
+    let has_terminal = io::stdout().is_terminal() && io::stderr().is_terminal();
+    if output::is_quiet() || !has_terminal {
         return work.await;
     }
     let started = Instant::now();

@@ -121,13 +121,17 @@ fn slow_commands_on_redis_show_that_they_are_working_only_on_a_terminal() {
 
 #[cfg(all(feature = "redis", feature = "s3"))]
 #[test]
-fn slow_command_hides_no_prompt_of_the_shell_or_a_credential_helper() {
+fn slow_command_hides_no_prompt_of_the_shell_a_pipeline_or_a_credential_helper() {
     let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let address = silent.local_addr().unwrap();
     let sandbox = Sandbox::at(format!("redis://{address}?connect_timeout=60s&response_timeout=60s"));
     let mut shell = Screen::run(&sandbox, "bash", &["--norc", "--noprofile", "-i"]);
     shell.press("\"$LEASEHOLD\" list &\n");
     shell.shows("[1]");
+
+    let script = "trap exit INT; \"$LEASEHOLD\" list | { printf 'Password: '; cat; }";
+    let mut pipeline = Screen::run(&sandbox, "sh", &["-c", script]);
+    pipeline.shows("Password:");
 
     let profile = "[default]\ncredential_process = sh -c 'printf \"Code: \" >&2; read _'\n";
     std::fs::write(sandbox.path("aws"), profile).unwrap();
@@ -142,11 +146,13 @@ fn slow_command_hides_no_prompt_of_the_shell_or_a_credential_helper() {
     plain.counts_on("still listing locks after ", 2);
     assert!(!shell.text().contains("still"), "{}", shell.text());
     assert_eq!(login.text().trim(), "Code:");
+    assert_eq!(pipeline.text().trim(), "Password:");
 
     plain.press("\x03");
+    pipeline.press("\x03");
     login.press("\x03");
     shell.press("kill %1; wait; exit\n");
-    for screen in [plain, login, shell] {
+    for screen in [plain, pipeline, login, shell] {
         screen.end();
     }
 }
