@@ -94,8 +94,16 @@ impl Member {
     }
 
     pub(crate) fn ignores(&self, signal: Signal) -> bool {
-        self.0.ignored & (1 << (signal.as_raw() - 1)) != 0
+        self.0.ignored & bit_of(signal) != 0
     }
+
+    pub(crate) fn handles(&self, signal: Signal) -> bool {
+        self.0.handled & bit_of(signal) != 0
+    }
+}
+
+fn bit_of(signal: Signal) -> u64 {
+    1 << (signal.as_raw() - 1)
 }
 
 /// The processes of this group below `root`, parents before their children. Some are listed twice.
@@ -174,6 +182,7 @@ mod process {
     const THREADS: usize = 17;
     const START_TIME: usize = 19;
     const IGNORED_SIGNALS: usize = 30;
+    const HANDLED_SIGNALS: usize = 31;
 
     /// A snapshot of a process.
     #[derive(Debug)]
@@ -184,6 +193,8 @@ mod process {
         pub(super) started: u64,
         /// The signals that it ignores, one bit for each.
         pub(super) ignored: u64,
+        /// The signals for which it has a handler.
+        pub(super) handled: u64,
         /// True for a zombie.
         pub(super) is_dead: bool,
         /// True for the watchdog of another `leasehold`.
@@ -206,6 +217,7 @@ mod process {
                 group: number(GROUP)? as i32,
                 started: number(START_TIME)?,
                 ignored: number(IGNORED_SIGNALS).unwrap_or_default(),
+                handled: number(HANDLED_SIGNALS).unwrap_or_default(),
                 // A process whose main thread has exited is alive as long as another thread runs.
                 is_dead: matches!(*fields.get(STATE)?, "Z" | "X") && number(THREADS)? <= 1,
                 is_watchdog: name == "lock-watchdog",

@@ -288,12 +288,18 @@ impl WatchedCommand {
         if !descendants::are_visible() {
             return self.is_group_gone();
         }
-        // Both steps use one list, so that a job that starts between them cannot be missed.
+        // All steps use one list, so that a job that starts between them cannot be missed.
         let members = descendants::members(getpid(), self.group);
         if let Some(cause) = self.cause {
             self.background_jobs.terminate(&members, cause);
         }
-        !members.iter().any(|member| self.forwarded.awaits(member, self.cause) || self.background_jobs.awaits(member))
+        let is_stopping = |member| self.forwarded.awaits(member, self.cause) || self.background_jobs.awaits(member);
+        if members.iter().any(is_stopping) {
+            return false;
+        }
+        // The grace period starts only now, because a spared `tee` must log the others' cleanup, however long it takes.
+        self.background_jobs.start_grace(self.policy.grace);
+        !members.iter().any(|member| self.background_jobs.has_spared(member))
     }
 
     /// Whether the group of the ended command is empty, where its processes cannot be listed.

@@ -45,11 +45,15 @@ impl Drop for Job {
 
 /// Runs a script under the lock from an interactive shell, which keeps the terminal open afterwards.
 fn run_at_prompt(sandbox: &Sandbox, shell: &str, script: &str) -> Screen {
+    run_at_prompt_with(sandbox, "", shell, script)
+}
+
+fn run_at_prompt_with(sandbox: &Sandbox, options: &str, shell: &str, script: &str) -> Screen {
     // A script that has read a line has the terminal.
     std::fs::write(sandbox.path("script"), format!("ulimit -c 0; echo > started; read _; {script}")).unwrap();
     let mut screen = Screen::run(sandbox, "bash", &["--norc", "--noprofile", "-i"]);
     screen.shows("$ ");
-    screen.press(&format!("\"$LEASEHOLD\" run demo -- {shell} script; echo $? > code\n"));
+    screen.press(&format!("\"$LEASEHOLD\" run {options} demo -- {shell} script; echo $? > code\n"));
     sandbox.line("started");
     screen.press("\n");
     screen
@@ -128,6 +132,55 @@ fn workers_are_left_to_a_parent_that_handles_the_interrupt() {
     sandbox.go();
     assert_eq!(sandbox.line("worked"), "0");
     assert_eq!(sandbox.line("code"), "130");
+    close(screen);
+}
+
+#[test]
+fn tee_that_ignores_the_interrupt_logs_a_cleanup_longer_than_the_grace_period() {
+    let sandbox = Sandbox::new();
+    let job = "trap 'until test -e go; do sleep 0.02; done; echo cleaned; exit' TERM
+        echo $$ > job; while :; do sleep 0.02; done";
+    std::fs::write(sandbox.path("job.sh"), job).unwrap();
+    let mut screen = run_at_prompt_with(&sandbox, "--grace 1s", "bash", "exec > >(tee -i log); sh job.sh & wait");
+    let _job = Job::in_file(&sandbox, "job");
+    // `tee` opens its file after it has begun to ignore the signal.
+    until("the log", || sandbox.path("log").exists().then_some(()));
+    screen.press(CTRL_C);
+    screen.shows("keeping the lock");
+    sandbox.go();
+    assert_eq!(sandbox.line("code"), "130");
+    assert_eq!(sandbox.read("log"), "cleaned\n");
+    close(screen);
+}
+
+#[test]
+fn step_that_ignores_the_interrupt_finishes_under_the_lock() {
+    let sandbox = Sandbox::new();
+    let step = "trap '' INT; echo $$ > step; until test -e go; do sleep 0.02; done; echo finished > result";
+    std::fs::write(sandbox.path("step.sh"), step).unwrap();
+    let mut screen = run_at_prompt_with(&sandbox, "--ttl 5m --grace 1m", "sh", "exec flock file sh step.sh");
+    let step = Job::in_file(&sandbox, "step");
+    screen.press(CTRL_C);
+    until("the notice or the step's end", || {
+        (!step.is_running() || screen.text().contains("keeping the lock")).then_some(())
+    });
+    assert!(step.is_running(), "the step was stopped");
+    assert!(sandbox.exec(&["status", "demo"]).out.starts_with("held by"));
+    sandbox.go();
+    assert_eq!(sandbox.line("code"), "130");
+    assert_eq!(sandbox.read("result"), "finished\n");
+    close(screen);
+}
+
+#[test]
+fn endless_step_that_ignores_the_interrupt_is_stopped_after_the_grace_period() {
+    let sandbox = Sandbox::new();
+    std::fs::write(sandbox.path("step.sh"), format!("trap '' INT; {ENDLESS_JOB} child; true")).unwrap();
+    let mut screen = run_at_prompt_with(&sandbox, "--grace 1s", "sh", "exec flock file sh step.sh");
+    let child = Job::in_file(&sandbox, "child");
+    screen.press(CTRL_C);
+    assert_eq!(sandbox.line("code"), "130");
+    assert!(!child.is_running(), "the step outlived the lock");
     close(screen);
 }
 
