@@ -48,7 +48,8 @@ PROGRAMS = {
     "lock-cli/logins": Schedule(full_threads=6),
     "lock-zk/*": Schedule(),
     "stores/load": LOAD,
-    "stores/outages": Schedule(full_threads=4),
+    # Its clients have the default timeouts, and each test starts its own servers, so more threads would disturb them.
+    "stores/outages": Schedule(),
     "stores/replacing": LOAD,
     "stores/scenarios": Schedule(full_threads=4),
     "stores/semantics": Schedule(real_time=True, full_threads=4),
