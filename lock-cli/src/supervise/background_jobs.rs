@@ -4,8 +4,8 @@
 //! holder, and only waiting for it would block the terminal, where Ctrl-C cannot end it. A process that also ignores
 //! SIGHUP, as under `nohup`, is meant to outlive the script.
 //!
-//! A process that ignores only one of the two signals, such as `tee -i`, has asked to finish its work. It is *spared*:
-//! it keeps the lock, and gets SIGTERM only if it outlasts the rest of the group by the grace period.
+//! A process that ignores only one of the two signals, such as `tee -i`, has asked to finish its work. It is *spared*, and
+//! so are its descendants: they keep the lock, and get SIGTERM only if they outlast the rest by the grace period.
 
 use std::collections::HashSet;
 use std::time::Duration;
@@ -34,10 +34,33 @@ impl BackgroundJobs {
         if !KEYBOARD_SIGNALS.contains(&cause) {
             return;
         }
-        let is_grace_over = self.grace_end.is_some_and(|at| boot_time::until(at).is_zero());
+        self.spare(members, cause);
+        self.terminate_jobs(members, cause);
+        if self.grace_end.is_some_and(|at| boot_time::until(at).is_zero()) {
+            self.terminate_spared(members);
+        }
+    }
+
+    fn spare(&mut self, members: &[Member], cause: Signal) {
+        for member in members {
+            if member.ignores(Signal::HUP) || self.has_terminated(member) {
+                continue;
+            }
+            let is_spared = match members.iter().find(|other| other.is_parent_of(member)) {
+                // A child that starts after its parent's SIGTERM is part of the cleanup, and is left to that parent.
+                Some(parent) => self.has_spared(parent) && !self.has_terminated(parent),
+                None => member.ignores(cause) && wants_to_finish(member),
+            };
+            if is_spared {
+                self.spared.insert(member.id());
+            }
+        }
+    }
+
+    fn terminate_jobs(&mut self, members: &[Member], cause: Signal) {
         let mut just_terminated: Vec<&Member> = Vec::new();
         for member in members {
-            if !member.ignores(cause) || member.ignores(Signal::HUP) {
+            if !member.ignores(cause) || member.ignores(Signal::HUP) || self.has_spared(member) {
                 continue;
             }
             // A parent that handles the interrupt or an earlier SIGTERM may need its workers to finish. They are
@@ -47,10 +70,6 @@ impl BackgroundJobs {
             if has_parent && !ends_with_parent {
                 continue;
             }
-            if !has_parent && !is_grace_over && wants_to_finish(member) {
-                self.spared.insert(member.id());
-                continue;
-            }
             if self.terminated.insert(member.id()) {
                 member.terminate();
                 just_terminated.push(member);
@@ -58,8 +77,15 @@ impl BackgroundJobs {
         }
     }
 
-    /// Returns true if the lock is kept until this process exits.
-    pub(super) fn awaits(&self, member: &Member) -> bool {
+    fn terminate_spared(&mut self, members: &[Member]) {
+        for member in members {
+            if self.has_spared(member) && self.terminated.insert(member.id()) {
+                member.terminate();
+            }
+        }
+    }
+
+    pub(super) fn has_terminated(&self, member: &Member) -> bool {
         self.terminated.contains(&member.id())
     }
 

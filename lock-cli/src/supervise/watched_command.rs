@@ -293,13 +293,16 @@ impl WatchedCommand {
         if let Some(cause) = self.cause {
             self.background_jobs.terminate(&members, cause);
         }
-        let is_stopping = |member| self.forwarded.awaits(member, self.cause) || self.background_jobs.awaits(member);
-        if members.iter().any(is_stopping) {
-            return false;
+        let (spared, others): (Vec<_>, Vec<_>) =
+            members.iter().partition(|member| self.background_jobs.has_spared(member));
+        for member in others {
+            if self.forwarded.awaits(member, self.cause) || self.background_jobs.has_terminated(member) {
+                return false;
+            }
         }
         // The grace period starts only now, because a spared `tee` must log the others' cleanup, however long it takes.
         self.background_jobs.start_grace(self.policy.grace);
-        !members.iter().any(|member| self.background_jobs.has_spared(member))
+        spared.is_empty()
     }
 
     /// Whether the group of the ended command is empty, where its processes cannot be listed.

@@ -185,6 +185,26 @@ fn endless_step_that_ignores_the_interrupt_is_stopped_after_the_grace_period() {
 }
 
 #[test]
+fn child_that_a_step_starts_after_the_interrupt_is_stopped_with_it() {
+    let sandbox = Sandbox::new();
+    // Like Node, the child does not inherit the ignored signal. The slow job postpones the grace period.
+    let step = format!(
+        "trap '' INT; echo $$ > step; until test -e stopping; do sleep 0.02; done
+         env --default-signal=INT {ENDLESS_JOB} child; true"
+    );
+    std::fs::write(sandbox.path("step.sh"), step).unwrap();
+    std::fs::write(sandbox.path("job.sh"), SLOW_JOB).unwrap();
+    let mut screen = run_at_prompt_with(&sandbox, "--grace 1s", "sh", "sh job.sh & exec flock file sh step.sh");
+    let _started = ["job", "step"].map(|name| Job::in_file(&sandbox, name));
+    screen.press(CTRL_C);
+    let child = Job::in_file(&sandbox, "child");
+    sandbox.go();
+    assert_eq!(sandbox.line("code"), "130");
+    assert!(!child.is_running(), "the child outlived the lock");
+    close(screen);
+}
+
+#[test]
 fn process_that_a_stopping_job_leaves_behind_is_stopped() {
     let sandbox = Sandbox::new();
     let job = format!(
