@@ -6,6 +6,7 @@
 //!
 //! A process that ignores only one of the two signals, such as `tee -i`, has asked to finish its work. It is *spared*, and
 //! so are its descendants: they keep the lock, and get SIGTERM only if they outlast the rest by the grace period.
+//! A descendant that is handling the interrupt belongs to the rest, so its cleanup has no time limit.
 
 use std::collections::HashSet;
 use std::time::Duration;
@@ -17,9 +18,11 @@ use super::descendants::{Member, ProcessId};
 use super::signals::KEYBOARD_SIGNALS;
 use super::stop_policy::nanos;
 
-/// The processes that have ignored the interrupt.
+/// The processes that have outlived an interrupted command.
 #[derive(Debug, Default)]
 pub(super) struct BackgroundJobs {
+    /// Those that were running when it ended, and do not ignore the signal. `None` until then.
+    interrupted: Option<HashSet<ProcessId>>,
     /// Those that were sent SIGTERM. Each gets it once.
     terminated: HashSet<ProcessId>,
     spared: HashSet<ProcessId>,
@@ -34,6 +37,10 @@ impl BackgroundJobs {
         if !KEYBOARD_SIGNALS.contains(&cause) {
             return;
         }
+        if self.interrupted.is_none() {
+            let interrupted = members.iter().filter(|member| !member.ignores(cause));
+            self.interrupted = Some(interrupted.map(Member::id).collect());
+        }
         self.spare(members, cause);
         self.terminate_jobs(members, cause);
         if self.grace_end.is_some_and(|at| boot_time::until(at).is_zero()) {
@@ -43,7 +50,10 @@ impl BackgroundJobs {
 
     fn spare(&mut self, members: &[Member], cause: Signal) {
         for member in members {
-            if member.ignores(Signal::HUP) || self.has_terminated(member) {
+            // If a handler begins to ignore the signal, its process keeps the lock only by being spared.
+            let was_interrupted = self.interrupted.as_ref().is_some_and(|ids| ids.contains(&member.id()));
+            let is_handling = was_interrupted && !member.ignores(cause);
+            if is_handling || member.ignores(Signal::HUP) || self.has_terminated(member) {
                 continue;
             }
             let is_spared = match members.iter().find(|other| other.is_parent_of(member)) {

@@ -146,6 +146,7 @@ fn tee_that_ignores_the_interrupt_logs_a_cleanup_longer_than_the_grace_period() 
     // `tee` opens its file after it has begun to ignore the signal.
     until("the log", || sandbox.path("log").exists().then_some(()));
     screen.press(CTRL_C);
+    // The notice takes longer than the grace period.
     screen.shows("keeping the lock");
     sandbox.go();
     assert_eq!(sandbox.line("code"), "130");
@@ -201,6 +202,23 @@ fn child_that_a_step_starts_after_the_interrupt_is_stopped_with_it() {
     sandbox.go();
     assert_eq!(sandbox.line("code"), "130");
     assert!(!child.is_running(), "the child outlived the lock");
+    close(screen);
+}
+
+#[test]
+fn child_of_a_step_may_handle_the_interrupt_for_longer_than_the_grace_period() {
+    let sandbox = Sandbox::new();
+    std::fs::write(sandbox.path("step.sh"), "trap '' INT; env --default-signal=INT sh job.sh; true").unwrap();
+    std::fs::write(sandbox.path("job.sh"), SLOW_JOB.replace("TERM", "INT")).unwrap();
+    let mut screen = run_at_prompt_with(&sandbox, "--grace 1s", "sh", "exec flock file sh step.sh");
+    let child = Job::in_file(&sandbox, "job");
+    screen.press(CTRL_C);
+    until("the notice or the child's end", || {
+        (!child.is_running() || screen.text().contains("keeping the lock")).then_some(())
+    });
+    sandbox.go();
+    assert_eq!(sandbox.line("code"), "130");
+    assert_eq!(sandbox.read("cleaned"), "0\n");
     close(screen);
 }
 

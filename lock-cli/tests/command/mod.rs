@@ -25,6 +25,7 @@ mod flock;
 mod hosts;
 mod init;
 mod input;
+#[cfg(target_os = "linux")]
 mod interrupts;
 #[cfg(feature = "redis")]
 mod job_cost;
