@@ -223,11 +223,13 @@ impl Link {
         } else {
             20.0
         };
-        // During a fault, each waiter that has given up repeats its withdrawal for one TTL.
+        // During a fault, each withdrawal is repeated for one TTL.
         let since = last_event.saturating_sub(scenario.ttl);
         let had_fault = !process.is_healthy_since(since) || self.server.was_down_since(since);
         let withdrawals = if had_fault { process.withdrawals_since(since) } else { 0 };
-        let callers = OTHER_CALLERS + process.open_waits.load(Ordering::Relaxed) + withdrawals;
+        // A failed batch of renewals is split, so each permit may then be renewed separately.
+        let renewals = if had_fault { process.held_permits.load(Ordering::Relaxed) } else { 0 };
+        let callers = OTHER_CALLERS + process.open_waits.load(Ordering::Relaxed) + withdrawals + renewals;
         // A request of `lock-cas` reads two records.
         let has_cas = scenario.store.is_cas() || scenario.second_store.is_some_and(|store| store.is_cas());
         let calls_per_request = if has_cas { 2 } else { 1 };

@@ -25,6 +25,8 @@ pub(crate) struct Process {
     pub(crate) proxies: Proxies,
     /// The number of names that its callers are waiting for.
     pub(crate) open_waits: AtomicU32,
+    /// The number of permits that it holds from `acquire_many`.
+    pub(crate) held_permits: AtomicU32,
     state: Mutex<State>,
     stopping: Notify,
 }
@@ -58,8 +60,8 @@ struct State {
     last_conflict: Option<Duration>,
     /// When each of its waits and holds ended.
     departures: Vec<Duration>,
-    /// When each of its waits ended without a lease.
-    given_up: Vec<Duration>,
+    /// When each of its waits ended without a lease, and when it released each of several permits.
+    withdrawals: Vec<Duration>,
     /// When its last fault stops having an effect.
     troubled_until: Option<Duration>,
 }
@@ -72,6 +74,7 @@ impl Process {
             deployment,
             proxies: Proxies::default(),
             open_waits: AtomicU32::new(0),
+            held_permits: AtomicU32::new(0),
             state: Mutex::default(),
             stopping: Notify::new(),
         })
@@ -221,8 +224,8 @@ impl Process {
         locked(&self.state).departures.iter().any(|time| times.contains(time))
     }
 
-    pub(crate) fn note_giving_up(&self) {
-        locked(&self.state).given_up.push(self.timeline.now());
+    pub(crate) fn note_withdrawal(&self) {
+        locked(&self.state).withdrawals.push(self.timeline.now());
     }
 
     pub(crate) fn note_faulty_release(&self, repair_time: Duration) {
@@ -239,9 +242,9 @@ impl Process {
         }
     }
 
-    /// The number of waits that have ended without a lease since `time`.
+    /// The number of withdrawals that have begun since `time`.
     pub(crate) fn withdrawals_since(&self, time: Duration) -> u32 {
-        locked(&self.state).given_up.iter().rev().take_while(|ended| **ended >= time).count() as u32
+        locked(&self.state).withdrawals.iter().rev().take_while(|ended| **ended >= time).count() as u32
     }
 
     pub(crate) fn trouble_until(&self, end: Duration) {

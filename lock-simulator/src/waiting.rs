@@ -253,7 +253,7 @@ impl Drop for Waiting {
         self.process.note_departure();
         if !self.is_served {
             for _ in 0..self.wait.steps() {
-                self.process.note_giving_up();
+                self.process.note_withdrawal();
             }
         }
         self.world.progress().end_wait(&self.wait, self.is_served);

@@ -1,5 +1,7 @@
 //! Callers take several permits of one semaphore at once, and must not deadlock.
 
+use std::sync::atomic::Ordering;
+
 use lock_core::{Offer, Semaphore};
 
 use super::workload::{Caller, Workload, run_callers};
@@ -41,9 +43,15 @@ async fn take_permits(mut caller: Caller) {
             let token = permit.token_if_any().unwrap();
             tenures.push(Tenure::begin(world, &app.process, permit, token, share, invoked, Terms::default()));
         }
+        app.process.held_permits.fetch_add(count, Ordering::Relaxed);
         tenures[0].work(caller.random.duration_below(world.scenario.pace)).await;
+        app.process.held_permits.fetch_sub(count, Ordering::Relaxed);
         let endings: Vec<_> = tenures.iter().map(Tenure::ending).collect();
         drop(tenures);
+        // Each permit retries its release separately.
+        for _ in 0..count {
+            app.process.note_withdrawal();
+        }
         Ending::check(&endings, permits.release().await.as_ref().err());
     }
 }
