@@ -1,8 +1,9 @@
 //! [`Timeline`]: the time, the events and the rare paths of one run.
 
 use std::borrow::Cow;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::ops::Range;
 use std::sync::Mutex;
 use std::time::{Duration, SystemTime};
 
@@ -76,6 +77,8 @@ pub(crate) struct Timeline {
     staged_repair: Mutex<Duration>,
     /// When a writer of `lock-cas` last asked the others to pause.
     last_priority_request: Mutex<Option<Duration>>,
+    /// For each process, the first and last race for a queue record that it has lost since it last won one.
+    lost_queue_races: Mutex<BTreeMap<usize, Range<Duration>>>,
     /// Notified when a simulated server has handled a message, or an operator has broken a lease.
     pub(crate) server_changed: Notify,
     /// The holders whose late write of run records was applied, because a late request had granted them the lock again.
@@ -103,6 +106,7 @@ impl Timeline {
             single_fault: Mutex::new(SingleFaultState::Pending { counted_calls: 0 }),
             staged_repair: Mutex::default(),
             last_priority_request: Mutex::default(),
+            lost_queue_races: Mutex::default(),
             server_changed: Notify::new(),
             revived_writers: Mutex::default(),
         }
@@ -194,6 +198,24 @@ impl Timeline {
 
     pub(crate) fn has_priority_request_since(&self, time: Duration) -> bool {
         *locked(&self.last_priority_request) >= Some(time)
+    }
+
+    pub(crate) fn note_queue_write(&self, process: usize, is_applied: bool) {
+        let now = self.now();
+        let mut races = locked(&self.lost_queue_races);
+        if is_applied {
+            races.remove(&process);
+        } else {
+            races.entry(process).or_insert(now..now).end = now;
+        }
+    }
+
+    /// For how long after `since` the process has kept losing races for a queue record, unless it has won one again.
+    pub(crate) fn losing_time(&self, process: usize, since: Duration) -> Duration {
+        match locked(&self.lost_queue_races).get(&process) {
+            Some(races) => races.end.saturating_sub(races.start.max(since)),
+            None => Duration::ZERO,
+        }
     }
 
     /// Removes the events, and returns those up to `end`.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use lock_core::Share;
+use lock_core::{Contention, Share};
 
 use super::wait::Wait;
 use crate::failure::assert_timely;
@@ -78,6 +78,10 @@ impl Arrivals {
             let was_queued = *queued_by < self.entries[position].claim_start && !may_lapse;
             let has_precedence = is_equal || (was_queued && (is_local || has_known_order));
             if !has_precedence {
+                continue;
+            }
+            // A waiter of `lock-cas` shows that it is alive with a write, so it looks dead while it loses every race.
+            if !is_local && timeline.losing_time(wait.process, *queued_by) >= Contention::entry_ttl(&wait.names[0]) {
                 continue;
             }
 

@@ -186,12 +186,16 @@ impl Backend for RemoteBucket {
 
     async fn write(&self, key: &str, before: Option<&u64>, update: &Update) -> Result<Option<(u64, Stamp)>> {
         self.note_rare_write(key, &update.body);
+        let is_queue = key.starts_with("lh-queue.");
         let key = key.to_owned();
         let before = before.copied();
         let body = update.body.clone();
         let process = &self.link.process;
         process.timeline.note_call(process.id, format_args!("{key} after version {before:?}: {body}"));
         let written = self.call("write", move |bucket| bucket.write(key, before, body)).await?;
+        if is_queue {
+            process.timeline.note_queue_write(process.id, written.is_some());
+        }
         if written.is_none() {
             process.timeline.note_call(process.id, format_args!("conflict"));
             process.note_conflict();

@@ -50,19 +50,33 @@ async fn outlast(mut stage: Stage) {
     stage.world.settle().await;
     stage.let_calls_settle().await;
     stage.disrupt_for(second, tolerated_time(&stage, request, second)).await;
-    if stage.random.one_in(2) {
+    let has_third = stage.random.one_in(2);
+    if has_third {
         stage.world.settle().await;
         stage.let_calls_settle().await;
-        let disruption = stage.disrupt(Symptom::Refused);
-        blockade.release().await;
-        sleep(stage.scenario.slowest_round_trip()).await;
-        disruption.end();
-    } else {
-        blockade.release().await;
     }
-    let guards = call.granted().await;
-    assert!(guards.iter().all(|guard| guard.is_valid()), "{request:?} was granted a lease that had ended");
-    call.finish().await.unwrap();
+    let unblock = async {
+        if has_third {
+            let disruption = stage.disrupt(Symptom::Refused);
+            blockade.release().await;
+            sleep(stage.scenario.slowest_round_trip()).await;
+            disruption.end();
+        } else {
+            blockade.release().await;
+        }
+    };
+    // The grant can come long before the last permit of the blockade is released.
+    let check_grant = async {
+        let guards = call.granted().await;
+        assert!(guards.iter().all(|guard| guard.is_valid()), "{request:?} was granted a lease that had ended");
+        guards.iter().any(|guard| guard.remaining() < guard.ttl() / 5)
+    };
+    let ((), is_nearly_expired) = tokio::join!(unblock, check_grant);
+    // A permit that was collected before the disruption may expire before its next renewal.
+    let may_be_lost = is_nearly_expired && matches!(request.primitive, Primitive::Permits { .. });
+    if let Err(error) = call.finish().await {
+        assert!(may_be_lost && error.kind() == ErrorKind::Lost, "{request:?} failed after its grant: {error}");
+    }
     stage.check_nothing_is_left(request.primitive).await;
     if let StoreKind::Cas { has_clock: false, .. } = stage.scenario.store {
         // A lease that expired during a disruption stays stored until the next write, and looks live to a new process.
