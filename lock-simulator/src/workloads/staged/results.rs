@@ -190,9 +190,11 @@ async fn check_hold_times(stage: &mut Stage, request: Request, blockade: Option<
         // A release that leaves a minimum hold wakes nobody, so an earlier waiter learns of it at its next poll.
         latest += stage.scenario.ttl / 3;
     }
+    let mut second_observation = Duration::ZERO;
     if stage.scenario.observes_holds_twice() {
-        latest += terms.hold_at_least.unwrap_or_default();
+        second_observation = terms.hold_at_least.unwrap_or_default();
     }
+    latest += second_observation;
     stage.world.timeline.expect_repair_at(latest);
     // On `lock-cas`, a waiter may have to observe the whole hold. Elsewhere, a late start saves its polls.
     if !stage.scenario.store.is_cas() {
@@ -206,5 +208,5 @@ async fn check_hold_times(stage: &mut Stage, request: Request, blockade: Option<
         stage.let_calls_settle().await;
         assert!(call.finish().await.is_err(), "{request:?} did not report the end of its maximum hold time");
     }
-    stage.outwait_leftovers(primitive).await;
+    stage.outwait_leftovers_and(second_observation, primitive).await;
 }

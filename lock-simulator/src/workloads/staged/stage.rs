@@ -170,8 +170,13 @@ impl Stage {
 
     /// Outwaits what a process has left because it could not reach the store any more.
     pub(super) async fn outwait_leftovers(&self, primitive: Primitive) {
+        self.outwait_leftovers_and(Duration::ZERO, primitive).await;
+    }
+
+    /// The same, if each name may be blocked for `extra_time` longer.
+    pub(super) async fn outwait_leftovers_and(&self, extra_time: Duration, primitive: Primitive) {
         for name in stored_names(primitive) {
-            self.allow(2 * self.scenario.ttl);
+            self.allow(2 * self.scenario.ttl + extra_time);
             self.take_over(&name, primitive).await;
         }
         self.world.settle().await;

@@ -78,8 +78,9 @@ async fn outlast(mut stage: Stage) {
         assert!(may_be_lost && error.kind() == ErrorKind::Lost, "{request:?} failed after its grant: {error}");
     }
     stage.check_nothing_is_left(request.primitive).await;
-    if let StoreKind::Cas { has_clock: false, .. } = stage.scenario.store {
+    if let StoreKind::Cas { .. } = stage.scenario.store {
         // A lease that expired during a disruption stays stored until the next write, and looks live to a new process.
+        // Even with a server clock, that lasts for the clock's resolution and skew.
         stage.outwait_leftovers(request.primitive).await;
     }
 
