@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Installs what the tests need (on Debian and Ubuntu) and runs them. CONTRIBUTING.md describes the tiers.
+# Installs what the tests need (on Debian and Ubuntu) and runs them. docs/internals/testing.md describes the tiers.
 #
 #   ./test.sh                     the core, the command's main paths, and Redis, Redlock, etcd, ZooKeeper, PostgreSQL and SQLite
 #   ./test.sh --all-stores        the standard tier, which CI runs: also the other stores, all regression tests and the manual
