@@ -1,9 +1,13 @@
 //! [`Filesystem`]: how durable a file is, by its file system.
 
+#[cfg(target_os = "linux")]
+mod mounts;
+
 use std::io;
 use std::path::Path;
 
 use crate::contract::Fact;
+use crate::input::likely_mistake::MISTAKE_TARGET;
 use crate::types::Fault;
 
 /// The durability of a file system, which determines the guarantees of a file-based store or fence.
@@ -157,6 +161,26 @@ impl Filesystem {
     }
 }
 
+/// Returns a warning if the file at `path` is in a systemd service's private `/tmp` or `/var/tmp`.
+pub fn private_tmp_warning(path: &Path) -> Option<String> {
+    if !mounts::is_private_tmp(path) {
+        return None;
+    }
+    Some(format!(
+        "{} is in this service's private temporary directory, so it excludes nobody outside the service, and systemd \
+         deletes it when the service stops; move it to a directory in StateDirectory= or ReadWritePaths=",
+        path.display()
+    ))
+}
+
+/// Logs the [`private_tmp_warning`] for `path`, if there is one.
+pub fn warn_of_private_tmp(path: &Path) {
+    if let Some(warning) = private_tmp_warning(path) {
+        // The field makes the command print the warning without a terminal too.
+        tracing::warn!(target: MISTAKE_TARGET, may_not_exclude = true, "{warning}");
+    }
+}
+
 #[cfg(target_os = "linux")]
 fn probe(path: &Path) -> io::Result<Probed> {
     let found = number(path)?;
@@ -196,65 +220,6 @@ fn number(path: &Path) -> io::Result<u32> {
     Ok(rustix::fs::statfs(path)?.f_type as u32)
 }
 
-#[cfg(target_os = "linux")]
-mod mounts {
-    use std::ffi::OsString;
-    use std::io;
-    use std::os::unix::ffi::OsStringExt;
-    use std::path::{Path, PathBuf};
-
-    use rustix::fs::{AtFlags, CWD, StatxFlags, statx};
-    use rustix::io::Errno;
-
-    /// The number of the mount that `path` is on, as `mountinfo` has it; `None` if the kernel does
-    /// not say.
-    pub(super) fn id(path: &Path) -> io::Result<Option<u64>> {
-        let stat = match statx(CWD, path, AtFlags::SYMLINK_NOFOLLOW, StatxFlags::MNT_ID) {
-            // An old kernel, or a seccomp filter.
-            Err(Errno::NOSYS | Errno::PERM) => return Ok(None),
-            stat => stat?,
-        };
-        let known = StatxFlags::from_bits_retain(stat.stx_mask).contains(StatxFlags::MNT_ID);
-        Ok(known.then_some(stat.stx_mnt_id))
-    }
-
-    /// The options of the file system of `path`, if they are known.
-    pub(super) fn options(path: &Path) -> Option<Vec<Vec<u8>>> {
-        let id = id(path).ok()??;
-        options_in(&std::fs::read("/proc/self/mountinfo").ok()?, id)
-    }
-
-    pub(super) fn options_in(mountinfo: &[u8], id: u64) -> Option<Vec<Vec<u8>>> {
-        let id = id.to_string();
-        let mut lines = mountinfo.split(|byte| *byte == b'\n').map(|line| line.split(|byte| *byte == b' '));
-        let words = lines.find_map(|mut words| (words.next()? == id.as_bytes()).then_some(words))?;
-        // After a lone "-" come the type, the source and the options of the file system.
-        let options = words.skip_while(|word| *word != b"-").nth(3)?;
-        Some(options.split(|byte| *byte == b',').map(unescaped).collect())
-    }
-
-    /// The upper layer of an overlay with these options, if it is known.
-    pub(super) fn upper_layer(options: &[Vec<u8>]) -> Option<PathBuf> {
-        let upper = options.iter().find_map(|option| option.strip_prefix(b"upperdir="))?;
-        let upper = PathBuf::from(OsString::from_vec(upper.to_vec()));
-        // A relative path is relative to the directory from which it was mounted.
-        upper.is_absolute().then_some(upper)
-    }
-
-    /// Spaces and the like are written as `\040`.
-    fn unescaped(text: &[u8]) -> Vec<u8> {
-        let mut plain = Vec::with_capacity(text.len());
-        let mut rest = text;
-        while let [byte, after @ ..] = rest {
-            let octal = (*byte == b'\\').then(|| after.get(..3)).flatten();
-            let code = octal.and_then(|octal| u8::from_str_radix(std::str::from_utf8(octal).ok()?, 8).ok());
-            plain.push(code.unwrap_or(*byte));
-            rest = if code.is_some() { &after[3..] } else { after };
-        }
-        plain
-    }
-}
-
 #[cfg(not(target_os = "linux"))]
 mod mounts {
     use std::io;
@@ -263,9 +228,14 @@ mod mounts {
     pub(super) fn id(_path: &Path) -> io::Result<Option<u64>> {
         Ok(None)
     }
+
+    pub(super) fn is_private_tmp(_path: &Path) -> bool {
+        false
+    }
 }
 
 #[cfg(test)]
+#[cfg(target_os = "linux")]
 mod tests {
     use super::*;
 

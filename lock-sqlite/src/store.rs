@@ -4,6 +4,7 @@ use std::fmt;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use lock_core::internal::warn_of_private_tmp;
 use lock_core::{
     Attempt, BreakMode, Claim, Contention, Converter, Eviction, Fact, Finding, Guarantees, HandOver, HeldBy, Lease,
     LockName, LockStore, Publisher, RaiseOutcome, Realm, RecordStore, ReleaseOutcome, RenewalBatch, Result, RunStore,
@@ -69,6 +70,7 @@ impl SqliteStore {
         config.check()?;
         let durable = config.durable;
         let (client, (facts, waiting, was_old)) = Client::open(config, move |open| {
+            warn_of_private_tmp(&open.file.path);
             (
                 guarantees::probe(&open.file.path, &open.connection, durable),
                 guarantees::waiting(&open.connection),

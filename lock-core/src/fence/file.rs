@@ -20,7 +20,7 @@ use super::highest::{HighestTokens, Record};
 use super::journal::Journal;
 use super::path::{create, resolve};
 use crate::block_on::block_on;
-use crate::filesystem::Filesystem;
+use crate::filesystem::{Filesystem, warn_of_private_tmp};
 use crate::types::{Error, ErrorKind, FencingToken, LockName, Realm, Result};
 
 /// Maximum number of outdated records before the file is rewritten, in addition to one for each
@@ -61,6 +61,7 @@ impl FenceFile {
         if filesystem != Filesystem::Disk {
             tracing::warn!(path = %path.display(), ?filesystem, "the fence is not on a local disk: see Fence::filesystem");
         }
+        warn_of_private_tmp(&path);
         let state = State { path: path.clone(), journal, file_lock: Weak::new() };
         Ok(FenceFile { path, filesystem, state: Arc::new(Mutex::new(state)) })
     }

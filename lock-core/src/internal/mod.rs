@@ -35,6 +35,7 @@ pub use self::unknown_answer::{UNKNOWN_ANSWER, is_interruption, opening_error};
 pub use self::unknown_effect::with_unknown_effect;
 use crate::contract::Claim;
 pub use crate::contract::listing::listing_step;
+pub use crate::filesystem::{private_tmp_warning, warn_of_private_tmp};
 pub use crate::jobs::{
     Origin, at_wall_time, is_schedule_replaced, keep_previous_mark, missed_after_option, recorded_names,
     watch_recording,

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use lock_core::internal::private_tmp_warning;
 use lock_core::{Fact, Finding, Result};
 
 use crate::client::file::presence::{Users, users_of};
@@ -58,6 +59,9 @@ fn read_findings(tx: &Transaction<'_>, path: &Path, [filesystem, synchronous]: &
 }
 
 fn file_finding(path: &Path) -> Finding {
+    if let Some(warning) = private_tmp_warning(path) {
+        return Finding::warning("file", warning);
+    }
     match std::fs::metadata(path) {
         Ok(file) => Finding::info("file", format!("{} bytes", file.len())),
         Err(error) => Finding::error("file", format!("cannot inspect the file: {error}")),
