@@ -87,9 +87,13 @@ fn create_sidecar(fence: &fs::Metadata, path: &Path) -> io::Result<File> {
         Err(error) if error.kind() == Io::AlreadyExists => return open_for_locking(path),
         file => file?,
     };
-    // Every user of the fence needs access. Only root can change the owner; a member of the fence's
-    // group can still set the group.
-    let _ = fchown(&file, Some(fence.uid()), Some(fence.gid())).or_else(|_| fchown(&file, None, Some(fence.gid())));
+    let created = file.metadata()?;
+    // A system call filter can kill the process for a `fchown`, even for one that changes nothing.
+    if (created.uid(), created.gid()) != (fence.uid(), fence.gid()) {
+        // Every user of the fence needs access. Only root can change the owner; a member of the fence's
+        // group can still set the group.
+        let _ = fchown(&file, Some(fence.uid()), Some(fence.gid())).or_else(|_| fchown(&file, None, Some(fence.gid())));
+    }
     file.set_permissions(fence.permissions())?;
     Ok(file)
 }

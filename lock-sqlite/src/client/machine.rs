@@ -67,7 +67,11 @@ fn has_boottime_offset(offsets: &str) -> bool {
 #[cfg(target_os = "linux")]
 fn boot_id() -> Result<String> {
     const SOURCE: &str = "/proc/sys/kernel/random/boot_id";
-    checked_boot_id(SOURCE, std::fs::read_to_string(SOURCE))
+    checked_boot_id(
+        SOURCE,
+        "mount /proc, and remove ProcSubset=pid from a systemd unit",
+        std::fs::read_to_string(SOURCE),
+    )
 }
 
 /// The kernel's random identity of this boot. `kern.boottime` would change when the clock is set.
@@ -76,15 +80,23 @@ fn boot_id() -> Result<String> {
     use sysctl::Sysctl as _;
 
     const SOURCE: &str = "kern.bootsessionuuid";
-    checked_boot_id(SOURCE, sysctl::Ctl::new(SOURCE).and_then(|value| value.value_string()))
+    checked_boot_id(
+        SOURCE,
+        "allow this process to read it",
+        sysctl::Ctl::new(SOURCE).and_then(|value| value.value_string()),
+    )
 }
 
 fn checked_boot_id(
     source: &str,
+    remedy: &str,
     read: Result<String, impl std::error::Error + Send + Sync + 'static>,
 ) -> Result<String> {
-    let missing =
-        || Error::invalid_config(format!("the sqlite: store needs {source} to detect leases from before a reboot"));
+    let missing = || {
+        Error::invalid_config(format!(
+            "the sqlite: store needs {source} to detect leases from before a reboot; {remedy}"
+        ))
+    };
     let id = read.map_err(|error| missing().with_source(error))?;
     // An empty ID would be the same after every reboot.
     Some(id.trim().to_owned()).filter(|id| !id.is_empty()).ok_or_else(missing)
@@ -191,7 +203,7 @@ mod tests {
 
     #[test]
     fn empty_boot_id_is_refused() {
-        let check = |text: &str| checked_boot_id("source", Ok::<_, std::io::Error>(text.to_owned()));
+        let check = |text: &str| checked_boot_id("source", "remedy", Ok::<_, std::io::Error>(text.to_owned()));
         assert_eq!(check("8A1F\n").unwrap(), "8A1F");
         assert!(check("\n").unwrap_err().to_string().contains("needs source"));
     }
