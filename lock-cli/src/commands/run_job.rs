@@ -136,7 +136,7 @@ pub(super) fn shared_store(args: &StoreArgs, is_required: bool) -> Result<Profil
         return store::named(args)?.ok_or_else(|| {
             Failure::config(
                 "--schedule needs a store that all hosts share; set LEASEHOLD_STORE, in the crontab itself for cron, or \
-                 pass --store (sqlite:/PATH for a single host)",
+                 pass --store (sqlite:/PATH for a single host); with a password, use LEASEHOLD_CONFIG",
             )
         });
     }

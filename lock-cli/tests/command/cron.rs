@@ -35,8 +35,10 @@ fn shipped_crontab_runs_the_job_once_on_two_hosts() {
     let home = sandbox.path("").display().to_string();
     std::fs::set_permissions(&home, std::fs::Permissions::from_mode(0o777)).unwrap();
     let crontab = include_str!("../../../docs/deploy/nightly-report.cron");
-    let store = crontab.lines().find_map(|line| line.strip_prefix("LEASEHOLD_STORE=")).unwrap();
-    write("cron.d/nightly-report", &crontab.replace("0 3 * * *", "* * * * *").replace(store, &redis.url()), 0o600);
+    let config = crontab.lines().find_map(|line| line.strip_prefix("LEASEHOLD_CONFIG=")).unwrap();
+    let crontab = crontab.replace("0 3 * * *", "* * * * *").replace(config, &format!("{home}locks.toml"));
+    write("cron.d/nightly-report", &crontab, 0o600);
+    write("locks.toml", &format!("[locks.reports]\nurl = \"{}\"\n", redis.url()), 0o644);
     let users = std::fs::read_to_string("/etc/passwd").unwrap();
     write("passwd", &format!("{users}report:x:64321:64321::{home}:/bin/sh\n"), 0o644);
     write("shadow", "report:*:20000:0:99999:7:::\n", 0o600);
