@@ -36,6 +36,10 @@ use crate::{observe, runtime};
 ///
 /// It cannot stop a process that is paused between a check and a write. For that, send the fencing token
 /// with the write.
+///
+/// A paused virtual machine's clocks can stop. After it resumes, an expired lease looks valid until the next
+/// renewal is answered. That renewal is sent within a third of the TTL. If the store is unreachable, the lease
+/// looks valid for up to a whole TTL. Only a fence rejects the writes of that time.
 pub struct Validity {
     claim: Claim,
     session: Session,
@@ -98,7 +102,8 @@ impl Validity {
         self.session.validity_ttl()
     }
 
-    /// Returns the time until the lease expires unless renewed, or zero if it is lost.
+    /// Returns the time until the lease expires unless renewed, or zero if it is lost. It can be too long after a
+    /// virtual machine was paused; see [`Validity`].
     pub fn remaining(&self) -> Duration {
         let now = self.session.now();
         if self.loss_at(now).is_some() || self.is_revoked() { Duration::ZERO } else { self.remaining_at(now) }
@@ -111,7 +116,7 @@ impl Validity {
         session_end.min(claim_end).since(now)
     }
 
-    /// True if the lease is valid now.
+    /// True if the lease is valid now, by this machine's clock. See [`Validity`] for paused virtual machines.
     pub fn is_valid(&self) -> bool {
         self.loss().is_none()
     }
