@@ -7,7 +7,8 @@ use crate::command::sandbox::Sandbox;
 const RUN: &str = "$LEASEHOLD -q --store sqlite:$PWD/data/locks.db run job -- true";
 const RUN_BY_LINK: &str = "ln -s data/locks.db link.db; $LEASEHOLD -q --store sqlite:$PWD/link.db run job -- true";
 const FENCE: &str = "$LEASEHOLD -q fence run --file data/fence --name job --realm test --token 1 -- true";
-const DOCTOR: &str = "$LEASEHOLD doctor sqlite:$PWD/data/locks.db 2>/dev/null";
+/// It exits with 1 after any warning, such as the one for a tmpfs.
+const DOCTOR: &str = "$LEASEHOLD doctor sqlite:$PWD/data/locks.db 2>/dev/null || [ $? = 1 ]";
 
 /// Runs a script that must succeed, in a new directory with the subdirectory `data`. Returns all its output.
 fn run_under(wrapper: &[&str], script: &str) -> String {
