@@ -5,8 +5,9 @@
 //! Callers that take one permit ignore the gate. They cannot starve the collector, which queues like them and keeps
 //! what it has.
 //!
-//! The gate serves one caller at a time, in about three round trips, so a call also tries once without it. That try
-//! can pass the gate's waiters, so [overdue](super::overdue) ones get a head start; see [`UngatedTry`].
+//! The gate serves one caller at a time, in about three round trips, so a call also tries without it. That try can pass
+//! the gate's waiters, so [overdue](super::overdue) ones get a head start; see [`UngatedTry`]. A call that is still
+//! waiting for the gate at its limit makes a last try, because permits may have been freed since its first.
 
 use std::future::{pending, poll_fn};
 use std::num::NonZeroU32;
@@ -53,7 +54,7 @@ struct Progress {
     blocked: Notify,
 }
 
-/// When a call makes its one try without the gate.
+/// When a call makes its first try without the gate.
 enum UngatedTry {
     /// No waiter is overdue. The store's queue for the permits protects the gate's holder.
     AtOnce,
@@ -89,54 +90,71 @@ impl Permits {
 
     pub(super) async fn acquire<P: Held + Send + Sync + 'static>(self) -> Result<MultiGuard<P>> {
         let started = CallStart::now(&self.owner.engine().clock);
-        let mut gate = match self.enter(started).await? {
-            Entry::Collect(gate) => gate,
-            Entry::Served(permits) => return Ok(self.start_times(permits)),
-        };
+        let ungated = self.plan_try(started).await?;
+        let mut entry = self.enter(&ungated, started).await?;
         loop {
+            let gate = match entry {
+                Entry::Collect(gate) => gate,
+                Entry::Served(permits) => return Ok(self.start_times(permits)),
+            };
             if let Some(permits) = self.take_turn(gate, started).await? {
                 return Ok(self.start_times(permits));
             }
-            gate = self.acquire_gate(started).await?;
+            let waited = self.acquire_gate(started).await;
+            entry = self.end_wait(waited, &ungated, started).await?;
         }
     }
 
-    /// Makes the call's try without the gate, and waits for the gate unless the try succeeds.
-    async fn enter<P: Held + Send + 'static>(&self, started: CallStart<'_>) -> Result<Entry<P>> {
+    /// Decides when a call that may wait tries without the gate.
+    async fn plan_try(&self, started: CallStart<'_>) -> Result<UngatedTry> {
         let limit = self.options.wait;
-        let ungated = match self.look_ahead().await {
-            Ok(ungated) => ungated,
-            Err(error) if error.is_retryable() && started.has_reached(limit) => return Err(final_error(error)),
+        match self.look_ahead().await {
+            // Like `try_acquire`, a call that does not wait passes no overdue waiter.
+            Ok(UngatedTry::AfterHeadStart) if limit == Some(Duration::ZERO) => Ok(UngatedTry::Never),
+            Ok(ungated) => Ok(ungated),
+            Err(error) if error.is_retryable() && started.has_reached(limit) => Err(final_error(error)),
             // The gate needs no read, and its request reports any error that matters.
-            Err(_) => UngatedTry::Never,
-        };
+            Err(_) => Ok(UngatedTry::Never),
+        }
+    }
+
+    /// Makes the call's first try without the gate, and waits for the gate unless the try succeeds.
+    async fn enter<P: Held + Send + 'static>(&self, ungated: &UngatedTry, started: CallStart<'_>) -> Result<Entry<P>> {
         match ungated {
             UngatedTry::AtOnce => {
                 if let Some(permits) = self.try_without_gate(started).await? {
                     return Ok(Entry::Served(permits));
                 }
+                if started.has_reached(self.options.wait) {
+                    // That try was also the last one.
+                    return Ok(Entry::Collect(self.acquire_gate(started).await?));
+                }
             }
-            // Like `try_acquire`, a call that does not wait passes no overdue waiter.
-            UngatedTry::AfterHeadStart if limit == Some(Duration::ZERO) => {}
             UngatedTry::AfterHeadStart => return self.queue_then_try(started).await,
-            UngatedTry::AtLimit { earlier } => return self.queue_until_limit(&earlier, started).await,
-            UngatedTry::Never => {}
+            UngatedTry::AtLimit { .. } | UngatedTry::Never => {}
         }
-        Ok(Entry::Collect(self.acquire_gate(started).await?))
+        let waited = self.acquire_gate(started).await;
+        self.end_wait(waited, ungated, started).await
     }
 
-    /// Waits for the gate, and tries without it at the limit, unless one of the `earlier` waiters is still there.
-    async fn queue_until_limit<P: Held + Send + 'static>(
+    /// Continues after a wait for the gate. If that has reached the limit, the call makes its last try.
+    async fn end_wait<P: Held + Send + 'static>(
         &self,
-        earlier: &[HeldBy],
+        waited: Result<Option<Permit>>,
+        ungated: &UngatedTry,
         started: CallStart<'_>,
     ) -> Result<Entry<P>> {
-        let refusal = match self.acquire_gate(started).await {
+        let refusal = match waited {
             Ok(gate) => return Ok(Entry::Collect(gate)),
             Err(error) if is_busy(&error) => error,
             Err(error) => return Err(error),
         };
-        if self.is_any_still_waiting(earlier).await.map_err(final_error)? {
+        let may_try = match ungated {
+            UngatedTry::AtOnce | UngatedTry::AfterHeadStart => true,
+            UngatedTry::AtLimit { earlier } => !self.is_any_still_waiting(earlier).await.map_err(final_error)?,
+            UngatedTry::Never => false,
+        };
+        if !may_try {
             return Err(refusal);
         }
         match self.try_without_gate(started).await? {
@@ -167,7 +185,7 @@ impl Permits {
         let mut waiting = pin!(self.acquire_gate(started));
         tokio::select! {
             biased;
-            gate = &mut waiting => return Ok(Entry::Collect(gate?)),
+            waited = &mut waiting => return self.end_wait(waited, &UngatedTry::AfterHeadStart, started).await,
             () = clock.sleep_until(clock.now().after(head_start)) => {}
         }
 
@@ -177,7 +195,9 @@ impl Permits {
             waited = &mut waiting => waited,
             tried = &mut trying => match tried? {
                 Some(permits) => return Ok(Entry::Served(permits)),
-                None => return Ok(Entry::Collect(waiting.await?)),
+                // That try was also the last one.
+                None if started.has_reached(self.options.wait) => return Ok(Entry::Collect(waiting.await?)),
+                None => return self.end_wait(waiting.await, &UngatedTry::AfterHeadStart, started).await,
             },
         };
         // The wait has ended first. The try is finished, because the store may already have granted its permits.
@@ -371,13 +391,23 @@ impl Permits {
             }
         }
         let permits = self.try_each::<P>(Step::of_try(Role::Part)).await?;
-        let is_complete = permits.guards().len() == self.count as usize;
-        if !is_complete {
+        let has_all = permits.guards().len() == self.count as usize;
+        if !has_all {
             // Before the gate, so that the next caller finds them free.
             let _ = permits.leases().release(ReleaseWait::FirstAttempt).await;
         }
         let _ = MultiGuard::join(gate).leases().release(ReleaseWait::FirstAttempt).await;
-        Ok(if is_complete { Some(self.start_times(permits)) } else { None })
+        if !has_all {
+            return Ok(None);
+        }
+        // Checked last, because a silent store can delay the gate's release beyond the permits' validity.
+        if let Err(reason) = permits.check() {
+            self.owner.engine().lifecycle.refuse_from(Phase::Closed)?;
+            let name = &self.name;
+            let text = format!("a permit of \"{name}\" was lost before the call ended ({reason}); use a longer TTL");
+            return Err(Error::refused(ErrorKind::TimedOut, text));
+        }
+        Ok(Some(self.start_times(permits)))
     }
 
     /// Waits for the gate. Returns `None` for a single permit, which needs none.

@@ -95,9 +95,9 @@ impl<G: Guard> Semaphore<G> {
     /// Acquires `count` permits, all or none. The wait limit applies to the whole call.
     ///
     /// Callers that have to wait take turns, so they cannot deadlock. A call for up to half of the permits also tries
-    /// once to take free permits out of turn. It tries at once, unless another call has waited half a second for its
-    /// turn; it then queues, and tries after a quarter of a second. Callers of one permit can overtake a call until its
-    /// turn begins, so it is served less often than they are, but is not starved.
+    /// to take free permits out of turn: soon after it arrives, and again at its wait limit. So calls are served only
+    /// roughly in order. Callers of one permit can overtake a call until its turn begins, so it is served less often
+    /// than they are, but is not starved.
     /// The turn is a permit of the semaphore `NAME.leasehold-gate`, which listings and metrics leave out.
     ///
     /// Simultaneous callers that do not fit together can each get a part of the free permits. They release it, and take

@@ -1,4 +1,4 @@
-//! A call for several permits tries once without the gate, and gives overdue waiters a head start.
+//! A call for several permits tries without the gate, on arrival and at its limit, and gives overdue waiters a head start.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -146,4 +146,39 @@ async fn try_that_does_not_fit_takes_the_free_permits_only_once() {
     assert!(semaphore.try_acquire_many(4).await.unwrap().is_none());
     assert_eq!(store.calls(Call::Request) - earlier_requests, 4);
     assert_eq!(began.elapsed(), 4 * ROUND_TRIP);
+}
+
+#[tokio::test(start_paused = true)]
+async fn last_try_takes_permits_that_were_freed_during_the_wait() {
+    for waited in [SECOND / 10, SECOND] {
+        let store = distant_store();
+        let whole = connect(&store).semaphore("a", 1).acquire().await.unwrap();
+        let _gate = block_gate(&store, waited).await;
+        let call = tokio::spawn(connect(&store).semaphore("a", 8).wait(2 * SECOND).acquire_many(2));
+        sleep(SECOND).await;
+        whole.release().await.unwrap();
+        let result = call.await.unwrap();
+        assert!(result.is_ok(), "behind a wait of {waited:?}: {result:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn failed_last_try_keeps_no_permit() {
+    let store = distant_store();
+    let locks = connect(&store);
+    let _others = locks.semaphore("a", 4).acquire_many(3).await.unwrap();
+    let _gate = block_gate(&store, SECOND / 10).await;
+    let error = connect(&store).semaphore("a", 4).wait(SECOND).acquire_many(2).await.unwrap_err();
+    assert_eq!(error.kind(), ErrorKind::Contended);
+    sleep(ROUND_TRIP).await;
+    assert_eq!(locks.inspect_in(Space::Permits, "a").await.unwrap().len(), 3);
+}
+
+#[tokio::test(start_paused = true)]
+async fn try_returns_no_permit_that_expired_during_the_release_of_the_gate() {
+    let store = distant_store();
+    store.always(Call::Release, Disturbance::Hang);
+    store.always(Call::Renew, Disturbance::Hang);
+    let tried = connect(&store).semaphore("a", 4).ttl(4 * SECOND).try_acquire_many(3).await;
+    assert_eq!(tried.unwrap_err().kind(), ErrorKind::TimedOut);
 }
