@@ -73,6 +73,11 @@ impl Limits {
         due
     }
 
+    /// True if a claim has yet to be released.
+    pub(super) fn has_unsettled(&self) -> bool {
+        self.held.values().chain(self.delayed.values()).any(|claim| !claim.is_settled())
+    }
+
     /// The first moment at which a claim is due.
     pub(super) fn next(&self) -> Option<Moment> {
         let held = self.held.keys().next().map(|first| first.at);

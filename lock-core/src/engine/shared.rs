@@ -255,8 +255,17 @@ impl Engine {
 
     /// Notes that no new acquire is possible: the task ends when all guards are gone.
     pub(crate) fn orphan(&self) {
-        self.is_orphaned.store(true, Ordering::Release);
+        self.is_orphaned.store(true, Ordering::SeqCst);
         self.task_wakeup.notify_one();
+    }
+
+    /// Stops counting a guard, whose release has begun if it needs one.
+    pub(crate) fn remove_lease(&self) {
+        self.lifecycle.remove_lease();
+        // The task may have waited only for this guard, and have no timer left that would wake it.
+        if self.is_orphaned.load(Ordering::SeqCst) {
+            self.task_wakeup.notify_one();
+        }
     }
 
     /// Renews `session` from now on, unless it is renewed already.
@@ -408,8 +417,23 @@ impl Engine {
         }
     }
 
+    /// True if the task of an orphaned engine must continue.
     pub(super) fn has_work(&self) -> bool {
-        !locked(&self.timers).is_idle() || self.withdrawals.has_unsettled(Releases::All)
+        // Leases are read first, because a guard begins its withdrawal before it stops counting.
+        self.has_lease_to_keep() || self.withdrawals.has_unsettled(Releases::All)
+    }
+
+    fn has_lease_to_keep(&self) -> bool {
+        let has_own_claim = self.lifecycle.leases() > 0
+            || !locked(&self.left_behind).is_empty()
+            || locked(&self.hold_limits).has_unsettled();
+        let timers = locked(&self.timers);
+        if has_own_claim {
+            return !timers.is_idle();
+        }
+        // The claims on a shared session belong to other engines on the same store, which renew it themselves. Only
+        // a detached lease can be left.
+        timers.has_single_lease()
     }
 }
 

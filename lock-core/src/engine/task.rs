@@ -1,5 +1,6 @@
 //! [`run`]: the one task of an engine, which renews, detects losses and withdraws dropped claims.
 
+use std::collections::BTreeMap;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -48,7 +49,7 @@ impl EngineTask {
             self.start_renewals(&mut tasks);
             self.end_limited();
             self.start_withdrawals(&mut tasks);
-            let is_orphaned = self.engine.is_orphaned.load(Ordering::Acquire);
+            let is_orphaned = self.engine.is_orphaned.load(Ordering::SeqCst);
             if is_orphaned && !self.engine.has_work() && tasks.is_empty() {
                 self.finished = true;
                 return;
@@ -96,21 +97,22 @@ impl EngineTask {
         let now = engine.clock.now();
         let mut due = locked(&engine.timers).due(now);
         due.retain(|session| self.is_due(session, now));
-        due.sort_by_key(|session| session.schedule().failures());
         // This limits the number of batches, because the store is down if no entry gets a response.
         let min_entries = due.len().div_ceil(MAX_BATCH_PARTS).min(MAX_BATCH_ENTRIES);
-        while !due.is_empty() {
-            let failures = due[0].schedule().failures();
-            let size = batch_size(failures).max(min_entries);
-            let alike = due.iter().take_while(|session| session.schedule().failures() == failures);
-            let entries = alike.take(size).count();
-            debug_assert!((1..=MAX_BATCH_ENTRIES).contains(&entries), "a batch has {entries} entries");
-            let sessions = due.drain(..entries).collect();
-            // The round begins before it is spawned, or this task would find its sessions due again.
-            let mut round = RenewalRound::begin(engine, sessions);
-            let span = tracing::debug_span!("renew", leasehold.sessions = entries);
-            let renewal = async move { round.run().await };
-            tasks.spawn(renewal.instrument(span).with_current_subscriber());
+        // Each count is read once, because a renewal on another thread can change it at any time.
+        let mut by_failures: BTreeMap<u32, Vec<Session>> = BTreeMap::new();
+        for session in due {
+            let failures = session.schedule().failures();
+            by_failures.entry(failures).or_default().push(session);
+        }
+        for (failures, sessions) in by_failures {
+            for batch in sessions.chunks(batch_size(failures).max(min_entries)) {
+                // The round begins before it is spawned, or this task would find its sessions due again.
+                let mut round = RenewalRound::begin(engine, batch.to_vec());
+                let span = tracing::debug_span!("renew", leasehold.sessions = batch.len());
+                let renewal = async move { round.run().await };
+                tasks.spawn(renewal.instrument(span).with_current_subscriber());
+            }
         }
     }
 

@@ -152,8 +152,16 @@ impl Timers {
 
     /// Returns true if no session has a claim. A shared one without claims only waits for its expiry.
     pub(crate) fn is_idle(&self) -> bool {
-        let has_claim = |session: &Session| session.only_claim().is_some() || session.is_renewed();
-        !self.unplanned.iter().chain(self.queue.values()).any(has_claim)
+        !self.has_single_lease() && !self.sessions().any(Session::is_renewed)
+    }
+
+    /// Returns true if there is a single-lease session. Unlike a shared one, it belongs to this engine alone.
+    pub(crate) fn has_single_lease(&self) -> bool {
+        self.sessions().any(|session| session.only_claim().is_some())
+    }
+
+    fn sessions(&self) -> impl Iterator<Item = &Session> {
+        self.unplanned.iter().chain(self.queue.values())
     }
 }
 

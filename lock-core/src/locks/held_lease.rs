@@ -345,7 +345,7 @@ impl HeldLease {
         // After the release has begun, so that a shutdown that sees no lease also waits for the release.
         if self.is_counted.swap(false, Ordering::AcqRel) {
             self.leave_task();
-            self.engine.lifecycle.remove_lease();
+            self.engine.remove_lease();
         }
     }
 

@@ -3,6 +3,7 @@
 mod cancellation;
 mod deadlines;
 mod denials;
+mod dropped_handles;
 mod late_calls;
 mod obstacles;
 mod order;
