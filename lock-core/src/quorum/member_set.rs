@@ -59,6 +59,21 @@ struct Retry {
     backoff: Backoff,
 }
 
+/// A refresh in progress. Unless it finds all members, its end marks the set as incomplete. Otherwise a refresh that
+/// fails or is cancelled would never be retried.
+struct Refresh<'a> {
+    is_complete: &'a AtomicBool,
+    has_all_members: bool,
+}
+
+impl Drop for Refresh<'_> {
+    fn drop(&mut self) {
+        if !self.has_all_members {
+            self.is_complete.store(false, Ordering::Release);
+        }
+    }
+}
+
 const MIN_RETRY_DELAY: Duration = Duration::from_millis(500);
 
 fn retry_backoff() -> Backoff {
@@ -223,13 +238,13 @@ impl MemberSet {
     async fn refresh(&self, trigger: Trigger) -> Result<()> {
         // Anything suspected from here on is checked by the next call.
         self.is_complete.store(true, Ordering::Release);
+        let mut refresh = Refresh { is_complete: &self.is_complete, has_all_members: false };
         // Read before the members, whose answers say nothing about a membership that is adopted later.
         let known = self.membership();
         let gathered = self.gather().await;
         let reachable = gathered.reachable;
         let mut exclusions = gathered.exclusions;
         if reachable.len() < self.majority {
-            self.is_complete.store(false, Ordering::Release);
             let failed: Vec<_> = exclusions.iter().flatten().cloned().collect();
             self.report(exclusions);
             return Err(too_few(reachable.len(), self.len(), &failed, Effect::None));
@@ -247,9 +262,8 @@ impl MemberSet {
             self.membership_of_all(&reachable, &exclusions)?
         };
         self.adopt(membership, lost);
-        if exclusions.iter().any(Option::is_some) {
-            self.is_complete.store(false, Ordering::Release);
-        }
+        refresh.has_all_members = exclusions.iter().all(Option::is_none);
+        drop(refresh);
         self.warn_of_mistakes(&exclusions);
         self.report(exclusions);
         Ok(())

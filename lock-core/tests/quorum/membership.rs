@@ -389,3 +389,22 @@ async fn members_without_a_record_must_all_be_reachable() {
     assert_ne!(Quorum::open(members()).await.unwrap().realm(), *token.realm());
     drop(clock);
 }
+
+#[tokio::test(start_paused = true)]
+async fn failed_refresh_is_retried() {
+    let replaced = MemoryStore::new();
+    let unreachable = Faulty::new(Arc::new(MemoryStore::new()));
+    let members: [Arc<dyn LockStore>; 3] =
+        [Arc::new(WithGuarantees::without_record(replaced.clone())), Arc::new(MemoryStore::new()), unreachable.clone()];
+    let quorum = Quorum::open(members.clone()).await.unwrap();
+    replaced.forget();
+    tokio::time::sleep(2 * Quorum::DEFAULT_LONGEST_TTL).await;
+
+    // The replaced member's vote starts a refresh, which needs all members because one keeps no record.
+    unreachable.always(Call::Record, Disturbance::Fail);
+    next_token(&quorum).await.unwrap();
+    unreachable.heal();
+    tokio::time::sleep(60 * SECOND).await;
+    next_token(&quorum).await.unwrap();
+    assert_eq!(quorum.realm(), Quorum::open(members).await.unwrap().realm());
+}
