@@ -55,7 +55,15 @@ impl ClaimState {
     }
 
     pub(super) fn forget_entry(&self) {
-        locked(&self.entry).take();
+        let Some(entry) = locked(&self.entry).take() else { return };
+        entry.session.last_entries.forget(&entry.dir.path, &entry.end);
+    }
+}
+
+impl Drop for ClaimState {
+    /// A broken lock is never released, so its session would otherwise remember the name for as long as it lasts.
+    fn drop(&mut self) {
+        self.forget_entry();
     }
 }
 

@@ -85,13 +85,17 @@ impl LastEntries {
 
     /// Records that the entry with this end is deleted, and whether it was the only holder.
     pub(super) fn end(&self, dir: &str, end: &Arc<EntryEnd>, was_sole_holder: bool) {
+        self.forget(dir, end);
+        // It may have ended before.
+        let _ = end.was_sole_holder.set(was_sole_holder);
+    }
+
+    /// Removes the entry with this end, without telling its successor that the node is gone.
+    pub(super) fn forget(&self, dir: &str, end: &Arc<EntryEnd>) {
         let mut all = locked(&self.0);
         if all.get(dir).is_some_and(|last| Arc::ptr_eq(&last.end, end)) {
             all.remove(dir);
         }
-        drop(all);
-        // It may have ended before.
-        let _ = end.was_sole_holder.set(was_sole_holder);
     }
 }
 
