@@ -63,15 +63,19 @@ async fn read_locks(cx: &Context, session: &str, keys: &[String]) -> Result<Hash
 pub(crate) async fn close(cx: &Context) {
     let opened: Vec<_> = locked(&cx.opened).iter().filter_map(Weak::upgrade).collect();
     let destroy = |shared: Arc<SharedSession>| async move {
-        if !shared.end_if_unused() {
-            return;
-        }
-        let Ok(locks) = read_locks(cx, &shared.id, &shared.keys()).await else { return };
-        if locks.is_empty() {
-            cx.client.destroy_session(&shared.id).await;
+        if shared.end_if_unused() {
+            destroy_unless_locked(cx, &shared).await;
         }
     };
     join_all(opened.into_iter().map(destroy)).await;
+}
+
+/// Destroys a session that has ended in this process. One that still has a lock is left to expire.
+async fn destroy_unless_locked(cx: &Context, shared: &SharedSession) {
+    let Ok(locks) = read_locks(cx, &shared.id, &shared.keys()).await else { return };
+    if locks.is_empty() {
+        cx.client.destroy_session(&shared.id).await;
+    }
 }
 
 fn wanted_locks(cx: &Context, shared: &SharedSession) -> HashSet<HeldLock> {
@@ -95,6 +99,10 @@ impl SessionBackend for Context {
         opened.retain(|shared| shared.strong_count() > 0);
         opened.push(Arc::downgrade(&shared));
         Ok(shared)
+    }
+
+    async fn close_idle(&self, shared: Arc<SharedSession>) {
+        destroy_unless_locked(self, &shared).await;
     }
 
     fn granted_entry(&self, shared: &Arc<SharedSession>, claim: &Claim) -> Option<HeldLock> {

@@ -1,7 +1,7 @@
 //! Breaking locks, and what commands leave behind.
 
 use lock_core::{BreakMode, ErrorKind, Result};
-use lock_testkit::Consul;
+use lock_testkit::{Consul, equal, eventually};
 
 use crate::fixture::{locks, locks_at, secs, shared_acl_server, shared_server, unique_name, value};
 use crate::privileges;
@@ -42,7 +42,6 @@ async fn break_refuses_a_non_lock_key_with_a_session() -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn close_destroys_only_sessions_without_locks() -> Result<()> {
     let consul = Consul::start(1);
-    let count = || consul.server(0).http("GET", "/v1/session/list?consistent", "").unwrap().1.matches("\"ID\"").count();
     let (holder, other) = (locks(consul.endpoints(), secs(3600)).await, locks(consul.endpoints(), secs(3600)).await);
     let guard = holder.lock("job").acquire().await?;
     assert!(other.lock("job").try_acquire().await?.is_none());
@@ -52,6 +51,22 @@ async fn close_destroys_only_sessions_without_locks() -> Result<()> {
     other.break_lock("fixed", &other.inspect("fixed").await?[0], BreakMode::Now).await?.unwrap();
     other.close().await;
     holder.close().await;
-    assert_eq!(count(), 1);
+    assert_eq!(count_sessions(&consul), 1);
     guard.renew().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn computed_ttls_leave_few_sessions() -> Result<()> {
+    let consul = Consul::start(1);
+    let locks = locks(consul.endpoints(), secs(500)).await;
+    let held = locks.lock("held").acquire().await?;
+    for seconds in (600..900).step_by(15) {
+        locks.lock("job").ttl(secs(seconds)).run(async |_| ()).await?;
+    }
+    eventually("six idle sessions and one in use", async || equal(count_sessions(&consul), 7)).await;
+    held.release().await
+}
+
+fn count_sessions(consul: &Consul) -> usize {
+    consul.server(0).http("GET", "/v1/session/list?consistent", "").unwrap().1.matches("\"ID\"").count()
 }

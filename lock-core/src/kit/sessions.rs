@@ -1,19 +1,25 @@
 //! [`Sessions`]: the sessions of one process at one store, and their renewal.
 
-use std::collections::{HashMap, HashSet};
+mod pool;
+
+use std::collections::HashSet;
 use std::fmt;
 use std::hash::Hash;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use futures_util::future::{join, join_all};
 
-use super::single_flight::SingleFlight;
+use self::pool::{MAX_IDLE_SESSIONS, Pool, PoolKey};
 use crate::contract::{Attempt, Claim, Renewal, RenewalBatch, RenewalOutcome, Session};
 use crate::internal::with_unknown_effect;
 use crate::sync::locked;
 use crate::types::{Clock, LossReason, Moment, Result};
+use crate::{erased, runtime};
+
+/// How often a large pool is checked for idle sessions. A claim does not tell its session when it ends.
+const TRIM_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A store's side of a session: its id, its connection, and the core's [`Session`].
 pub trait SessionHandle: Send + Sync + 'static {
@@ -83,6 +89,16 @@ pub trait SessionBackend: Send + Sync + 'static {
     ///
     /// After an error, the next round deletes the rest.
     async fn delete_orphans(&self, handle: &Arc<Self::Handle>, entries: &HashSet<Self::Entry>) -> Result<()>;
+
+    /// True if a session without claims must stay open, for example because it keeps a revoked lock blocked. It must
+    /// not call [`Sessions`], whose mutex is held.
+    fn needs_session(&self, _handle: &Self::Handle) -> bool {
+        false
+    }
+
+    /// Frees an idle session at the server, in the background. Its [`Session`] has already ended. The default only
+    /// drops the handle. A failure is not reported, because the session then expires.
+    async fn close_idle(&self, _handle: Arc<Self::Handle>) {}
 }
 
 /// The outcome of a heartbeat.
@@ -105,29 +121,20 @@ pub enum Heartbeat<E> {
 
 /// The sessions of one process at one store: one for each TTL, opened when a claim needs it and
 /// renewed while it carries claims. Cloning gives the same sessions.
-pub struct Sessions<B: SessionBackend>(Arc<Inner<B::Handle>>);
-
-/// The TTL, and the lock-delay, which shortens the validity of all leases on a session.
-type PoolKey = (Duration, Duration);
-
-struct Inner<H> {
-    slots: Mutex<HashMap<PoolKey, Arc<PoolSlot<H>>>>,
-    handles: Mutex<HashMap<Session, Arc<H>>>,
-}
-
-struct PoolSlot<H> {
-    current: Mutex<Option<Arc<H>>>,
-    opening: SingleFlight<Arc<H>>,
-}
+///
+/// A few of the most recently used idle sessions stay open until they expire, and the others are
+/// [closed](SessionBackend::close_idle).
+pub struct Sessions<B: SessionBackend>(Arc<Mutex<Pool<B::Handle>>>);
 
 impl<B: SessionBackend> Sessions<B> {
     /// No sessions yet.
     pub fn new() -> Sessions<B> {
-        Sessions(Arc::new(Inner { slots: Mutex::default(), handles: Mutex::default() }))
+        Sessions(Arc::new(Mutex::new(Pool::new())))
     }
 
     /// Returns the session for this claim's TTL and lock-delay. Opens a new one unless the current one has room and
-    /// half of its TTL left.
+    /// half of its TTL left. Keep the handle until the session [carries](Session::carry) the claim, or the session
+    /// may be closed as idle.
     ///
     /// # Errors
     ///
@@ -137,26 +144,30 @@ impl<B: SessionBackend> Sessions<B> {
     ///
     /// A session that is being opened is there for the next caller.
     pub async fn for_claim(&self, backend: &Arc<B>, claim: &Claim) -> Result<Arc<B::Handle>> {
-        let ttl = backend.session_ttl(claim.ttl());
-        let slot = locked(&self.0.slots).entry((ttl, claim.lock_delay())).or_default().clone();
-        if let Some(handle) = slot.usable() {
+        let key = PoolKey { ttl: backend.session_ttl(claim.ttl()), lock_delay: claim.lock_delay() };
+        if let Some(handle) = self.usable(key) {
             return Ok(handle);
         }
+        let opening = locked(&self.0).opening(key);
         let open = || {
-            let (sessions, backend, slot) = (self.clone(), backend.clone(), slot.clone());
+            let sessions = self.clone();
+            let backend = backend.clone();
+            let opening = opening.clone();
             async move {
                 // A call that has just finished may have opened it.
-                if let Some(handle) = slot.usable() {
+                if let Some(handle) = sessions.usable(key) {
                     return Ok(handle);
                 }
-                let handle = backend.open(ttl).await?;
-                sessions.add(&handle);
-                *locked(&slot.current) = Some(handle.clone());
+                // Before the opening, which fails if idle sessions have used up the server's connections.
+                sessions.trim(&backend);
+                let handle = backend.open(key.ttl).await?;
+                locked(&sessions.0).add(key, &opening, handle.session(), handle.clone());
+                sessions.keep_trimming(&backend);
                 Ok(handle)
             }
         };
         // Boxed, so that the future of a request on a session that is open stays small.
-        Box::pin(slot.opening.run(open)).await
+        Box::pin(opening.run(open)).await
     }
 
     /// Runs a store's `request` step, and repeats it if a renewal may have extended its grant without checking it.
@@ -201,7 +212,7 @@ impl<B: SessionBackend> Sessions<B> {
 
     /// The store's side of a session.
     pub fn find(&self, session: &Session) -> Option<Arc<B::Handle>> {
-        locked(&self.0.handles).get(session).cloned()
+        locked(&self.0).find(session)
     }
 
     /// Renews a batch, all entries at the same time: one that gets no answer must not delay the
@@ -261,31 +272,60 @@ impl<B: SessionBackend> Sessions<B> {
 
     /// Ends and forgets every session. Use it when the server or its data has been replaced.
     pub fn end_all(&self, why: LossReason) {
-        locked(&self.0.slots).clear();
-        let ended: Vec<_> = locked(&self.0.handles).drain().map(|(session, _)| session).collect();
-        ended.iter().for_each(|session| session.end(why));
+        let ended = locked(&self.0).clear();
+        for session in ended {
+            session.end(why);
+        }
     }
 
-    fn add(&self, handle: &Arc<B::Handle>) {
-        let mut handles = locked(&self.0.handles);
-        handles.retain(|session, _| session.is_valid());
-        handles.insert(handle.session().clone(), handle.clone());
+    /// Returns the current session of this key, if it can carry another lease.
+    fn usable(&self, key: PoolKey) -> Option<Arc<B::Handle>> {
+        let handle = locked(&self.0).hand_out(key)?;
+        let session = handle.session();
+        let is_fresh = session.is_valid() && session.remaining() > session.validity_ttl() / 2;
+        if is_fresh && handle.has_room() { Some(handle) } else { None }
     }
-}
 
-impl<H: SessionHandle> PoolSlot<H> {
-    fn usable(&self) -> Option<Arc<H>> {
-        let is_usable = |handle: &Arc<H>| {
-            let session = handle.session();
-            session.is_valid() && session.remaining() > session.validity_ttl() / 2 && handle.has_room()
-        };
-        locked(&self.current).clone().filter(is_usable)
+    /// Forgets the ended sessions, and closes the idle ones that the pool does not keep.
+    fn trim(&self, backend: &Arc<B>) {
+        let Ok(runtime) = runtime::for_engine() else { return };
+        let surplus = locked(&self.0).trim(|handle| backend.needs_session(handle));
+        for handle in surplus {
+            handle.session().end(LossReason::SessionEnded);
+            let backend = backend.clone();
+            erased::spawn(&runtime, Box::pin(async move { backend.close_idle(handle).await }));
+        }
     }
-}
 
-impl<H> Default for PoolSlot<H> {
-    fn default() -> PoolSlot<H> {
-        PoolSlot { current: Mutex::new(None), opening: SingleFlight::default() }
+    /// Trims the pool in the background until it is small. Otherwise the sessions of a burst would stay open until the
+    /// next opening.
+    fn keep_trimming(&self, backend: &Arc<B>) {
+        let Ok(runtime) = runtime::for_engine() else { return };
+        let mut pool = locked(&self.0);
+        if pool.len() <= MAX_IDLE_SESSIONS || pool.trimmer.strong_count() > 0 {
+            return;
+        }
+        let trimmer = Arc::new(());
+        pool.trimmer = Arc::downgrade(&trimmer);
+        drop(pool);
+        let trimming = Self::trim_until_small(Arc::downgrade(&self.0), Arc::downgrade(backend), trimmer);
+        erased::spawn(&runtime, Box::pin(trimming));
+    }
+
+    /// The references are weak, so that this task does not keep a dropped store connected.
+    async fn trim_until_small(pool: Weak<Mutex<Pool<B::Handle>>>, backend: Weak<B>, trimmer: Arc<()>) {
+        loop {
+            tokio::time::sleep(TRIM_INTERVAL).await;
+            let Some(sessions) = pool.upgrade().map(Self) else { return };
+            let Some(backend) = backend.upgrade() else { return };
+            sessions.trim(&backend);
+            let trimmed = locked(&sessions.0);
+            if trimmed.len() <= MAX_IDLE_SESSIONS {
+                // Under the mutex, or the next opening could rely on this task just as it ends.
+                drop(trimmer);
+                return;
+            }
+        }
     }
 }
 
@@ -303,7 +343,7 @@ impl<B: SessionBackend> Default for Sessions<B> {
 
 impl<B: SessionBackend> fmt::Debug for Sessions<B> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Sessions").field("open", &locked(&self.0.handles).len()).finish_non_exhaustive()
+        f.debug_struct("Sessions").field("open", &locked(&self.0).len()).finish_non_exhaustive()
     }
 }
 

@@ -335,3 +335,6 @@ impl fmt::Debug for MemoryStore {
         f.debug_struct("MemoryStore").field("realm", &self.realm()).finish_non_exhaustive()
     }
 }
+
+#[cfg(test)]
+mod tests;

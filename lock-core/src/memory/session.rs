@@ -50,7 +50,7 @@ impl SessionBackend for Memory {
 
     async fn open(&self, ttl: Duration) -> Result<Arc<MemorySession>> {
         let pending = Session::start(&self.clock);
-        let id = locked(&self.state).open_session(self.clock.now().after(ttl));
+        let id = locked(&self.state).open_session(self.clock.now(), ttl);
         Ok(Arc::new(MemorySession { session: pending.established(id, ttl), id }))
     }
 
@@ -105,5 +105,13 @@ impl SessionBackend for Memory {
             state.delete_entry(key, *holder, handle.id, self.clock.now());
         }
         Ok(())
+    }
+
+    async fn close_idle(&self, handle: Arc<MemorySession>) {
+        let mut state = locked(&self.state);
+        // An entry that is left may block a revoked lock, so it lasts until the session expires.
+        if state.entries(handle.id).is_empty() {
+            state.sessions.remove(&handle.id);
+        }
     }
 }

@@ -90,10 +90,11 @@ impl State {
         }
     }
 
-    /// Opens a session that lasts until then; returns its id.
-    pub(super) fn open_session(&mut self, until: Moment) -> u64 {
+    /// Opens a session and returns its id. Forgets those that have expired.
+    pub(super) fn open_session(&mut self, now: Moment, ttl: Duration) -> u64 {
+        self.sessions.retain(|_, until| *until > now);
         self.last_session += 1;
-        self.sessions.insert(self.last_session, until);
+        self.sessions.insert(self.last_session, now.after(ttl));
         self.last_session
     }
 

@@ -65,6 +65,12 @@ impl SessionBackend for Renewer {
         }))
     }
 
+    /// Revoked locks and minimum holds are on other leases. The tombstones may go, because etcd refuses a late request
+    /// whose lease has ended.
+    async fn close_idle(&self, lease: Arc<SharedLease>) {
+        session::revoke(&self.client, lease.id).await;
+    }
+
     fn granted_entry(&self, lease: &Arc<SharedLease>, claim: &Claim) -> Option<Vec<u8>> {
         entry_on(lease, claim).filter(|entry| entry.token.is_some()).map(|entry| entry.key)
     }

@@ -3,9 +3,9 @@
 use std::time::Instant;
 
 use lock_core::{LockGuard, LossReason};
-use lock_testkit::eventually;
+use lock_testkit::{Etcd, equal, eventually};
 
-use crate::fixture::{keys, lease_of, locks, locks_on, secs, shared_server, store, unique_name};
+use crate::fixture::{ctl, keys, lease_of, locks, locks_on, secs, shared_server, store, unique_name};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn orphaned_key_is_deleted() {
@@ -56,4 +56,18 @@ async fn many_locks_cost_one_heartbeat() {
     assert!(guards.iter().zip(ends).all(is_later), "one heartbeat did not renew every lock");
     drop(guards);
     locks.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn computed_ttls_leave_few_leases() {
+    let etcd = Etcd::start(1);
+    let locks = locks(etcd.endpoints(), secs(500)).await;
+    let held = locks.lock("held").acquire().await.unwrap();
+    for seconds in (600..900).step_by(15) {
+        locks.lock("job").ttl(secs(seconds)).run(async |_| ()).await.unwrap();
+    }
+    // The first line is a heading.
+    let count = || ctl(&etcd, "lease list").lines().count() - 1;
+    eventually("six idle leases and one in use", async || equal(count(), 7)).await;
+    held.release().await.unwrap();
 }

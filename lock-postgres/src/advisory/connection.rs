@@ -1,6 +1,7 @@
 //! [`LockConnection`]: the handle of a connection that holds advisory locks.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use lock_core::{Claim, Error, ErrorKind, LossReason, Result, Session};
@@ -26,6 +27,7 @@ pub(super) struct LockConnection {
     /// The session whose leases it carries.
     pub(super) session: Session,
     commands: mpsc::UnboundedSender<Command>,
+    has_locks: Arc<AtomicBool>,
 }
 
 impl LockConnection {
@@ -39,7 +41,8 @@ impl LockConnection {
     ) -> LockConnection {
         let (commands, inbox) = mpsc::unbounded_channel();
         let end_session = EndOnDrop(session.clone());
-        let locks = HeldLocks::new(connection, statements, limit);
+        let has_locks = Arc::new(AtomicBool::new(false));
+        let locks = HeldLocks::new(connection, statements, limit, has_locks.clone());
         let task = Task::new(locks, session.clone(), ends_with_session);
         // This runs on the background runtime, which opened the connection.
         let running = Box::pin(async move {
@@ -48,7 +51,12 @@ impl LockConnection {
             task.run(inbox).await;
         });
         spawn(running);
-        LockConnection { session, commands }
+        LockConnection { session, commands, has_locks }
+    }
+
+    /// True if the connection may have an advisory lock, even one that was revoked.
+    pub(super) fn has_locks(&self) -> bool {
+        self.has_locks.load(Ordering::Acquire)
     }
 
     /// True if the task still runs, so that the connection may be alive.

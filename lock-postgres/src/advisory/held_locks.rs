@@ -19,6 +19,7 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use lock_core::{Claim, Effect, Error, ErrorKind, Holder, Result, Share};
@@ -42,6 +43,8 @@ pub(super) struct HeldLocks {
     statements: Arc<AdvisoryStatements>,
     limit: Duration,
     held: HashMap<AdvisoryKey, HeldLock>,
+    /// Tells the connection's handles whether `held` has an entry.
+    has_locks: Arc<AtomicBool>,
 }
 
 /// One lock of this connection.
@@ -53,8 +56,23 @@ struct HeldLock {
 }
 
 impl HeldLocks {
-    pub(super) fn new(connection: Connection, statements: Arc<AdvisoryStatements>, limit: Duration) -> HeldLocks {
-        HeldLocks { connection, statements, limit, held: HashMap::new() }
+    pub(super) fn new(
+        connection: Connection,
+        statements: Arc<AdvisoryStatements>,
+        limit: Duration,
+        has_locks: Arc<AtomicBool>,
+    ) -> HeldLocks {
+        HeldLocks { connection, statements, limit, held: HashMap::new(), has_locks }
+    }
+
+    fn record(&mut self, id: LockId) {
+        self.held.insert(id.key, HeldLock { id, evicted: false });
+        self.has_locks.store(true, Ordering::Release);
+    }
+
+    fn forget(&mut self, key: AdvisoryKey) {
+        self.held.remove(&key);
+        self.has_locks.store(!self.held.is_empty(), Ordering::Release);
     }
 
     /// Returns true if this connection holds the key for any holder.
@@ -71,7 +89,7 @@ impl HeldLocks {
     pub(super) async fn acquire(&mut self, requests: &[PendingAcquire]) -> Result<Vec<Acquisition>, StepError> {
         for PendingAcquire { claim, key, .. } in requests {
             // Recorded first, so that a heartbeat releases any lock that an error leaves behind.
-            self.held.insert(*key, HeldLock { id: LockId::of(claim, *key), evicted: false });
+            self.record(LockId::of(claim, *key));
         }
         let acquired = match self.lock_and_write(requests).await {
             Ok(acquired) => acquired,
@@ -85,7 +103,7 @@ impl HeldLocks {
         };
         for (request, acquisition) in requests.iter().zip(&acquired) {
             if matches!(acquisition, Acquisition::Held) {
-                self.held.remove(&request.key);
+                self.forget(request.key);
             }
         }
         Ok(acquired)
@@ -173,7 +191,7 @@ impl HeldLocks {
                 released[index] = Err(error::row_locked(&self.connection.server, statement.action));
             } else {
                 let (lock, _) = locks[index];
-                self.held.remove(&lock.key);
+                self.forget(lock.key);
                 released[index] = Ok(true);
             }
         }
@@ -190,7 +208,7 @@ impl HeldLocks {
         ];
         self.run(&self.statements.clone().unlock, &values).await?;
         for key in &keys {
-            self.held.remove(key);
+            self.forget(*key);
         }
         Ok(())
     }

@@ -112,4 +112,9 @@ impl SessionBackend for LockConnections {
     async fn delete_orphans(&self, _: &Arc<LockConnection>, _: &HashSet<Holder>) -> Result<()> {
         Ok(())
     }
+
+    /// A revoked lock outlasts its claim, and closing the connection would free it early.
+    fn needs_session(&self, connection: &LockConnection) -> bool {
+        connection.has_locks()
+    }
 }

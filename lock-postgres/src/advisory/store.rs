@@ -250,12 +250,10 @@ impl AdvisoryStore {
             self.connections.open_single(claim.ttl()).await?
         } else {
             let shared = self.sessions.for_claim(&self.connections, claim).await?;
+            // Register the claim before requesting its lock, or a heartbeat would release the lock as unwanted.
+            shared.session.carry(claim);
             (*shared).clone()
         };
-        if !claim.is_fixed() {
-            // Register the claim before requesting its lock, or a heartbeat would release the lock as unwanted.
-            connection.session.carry(claim);
-        }
         state.set_connection(&connection);
         Ok(connection)
     }

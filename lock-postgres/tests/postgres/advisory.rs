@@ -347,3 +347,24 @@ async fn idle_waiter_rarely_reads_pg_locks_and_learns_of_a_new_holder() {
     assert_eq!(holder_seen_by(&trying).await, Some(second.holder()), "a try must always read the holder");
     eventually("the new holder", async || equal(holder_seen_by(&waiting).await, Some(second.holder()))).await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn computed_ttls_keep_few_connections_and_free_no_lock() {
+    let (server, url, table) = new_table("raw").await;
+    let locks = Locks::builder_of(open_any(&url).await.unwrap()).build();
+    let held = locks.lock("8801").ttl(Duration::from_secs(500)).acquire().await.unwrap();
+    let revoked = locks.lock("8802").ttl(Duration::from_secs(501)).acquire().await.unwrap();
+    let seen = locks.inspect("8802").await.unwrap().remove(0);
+    locks.break_lock("8802", &seen, BreakMode::Revoke).await.unwrap().unwrap();
+    revoked.renew().await.unwrap_err();
+    drop(revoked);
+
+    for seconds in (600..900).step_by(10) {
+        locks.lock("8803").ttl(Duration::from_secs(seconds)).run(async |_| ()).await.unwrap();
+    }
+    let count = format!("select count(*) from pg_stat_activity where application_name = 'leasehold {table}'");
+    // Six are idle, two have a lock, and up to two serve other calls.
+    eventually("8 to 10 connections", async || (8..=10).contains(&server.psql(&count).parse::<u32>().unwrap())).await;
+    assert_eq!(server.psql("select pg_try_advisory_lock(8802)"), "f", "the revoked lock was freed early");
+    held.release().await.unwrap();
+}

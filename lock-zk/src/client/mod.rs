@@ -225,6 +225,11 @@ impl Client {
         Box::pin(async move { Ok(self.open(MAX_SESSION_TTL, false).await?.ttl) })
     }
 
+    /// Returns `true` if this is the read session.
+    pub(crate) fn reads_on(&self, session: &SessionClient) -> bool {
+        self.reader.current().is_some_and(|reader| reader.is_same(session))
+    }
+
     /// Returns the read session. If there is none or it has ended, opens a dedicated one.
     pub(crate) fn reader(self: &Arc<Self>) -> BoxFuture<'_, Result<SessionClient>> {
         Box::pin(async move {

@@ -158,3 +158,6 @@ impl Context {
         })
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -33,6 +33,11 @@ impl SessionBackend for Context {
         self.open_session(ttl, false).await
     }
 
+    /// Closing the session that reads share would interrupt their calls and watches.
+    fn needs_session(&self, session: &ZkSession) -> bool {
+        self.client.reads_on(&session.client)
+    }
+
     fn granted_entry(&self, session: &Arc<ZkSession>, claim: &Claim) -> Option<String> {
         granted_path(session, claim)
     }

@@ -210,3 +210,49 @@ async fn shared_heartbeat_counts_from_its_own_send() {
     renew(&sessions, &server, &handle.0).await;
     assert_eq!(handle.0.remaining(), TTL / 2);
 }
+
+/// Returns the session for a TTL that is this many minutes longer than the usual one.
+async fn with_longer_ttl(sessions: &Sessions<Recorder>, server: &Arc<Recorder>, minutes: u64) -> Arc<Handle> {
+    let claim = Claim::new(LockName::new("job").expect("a name"), TTL + Duration::from_secs(60 * minutes));
+    sessions.for_claim(server, &claim).await.expect("a session")
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_idle_sessions_without_a_recent_use_are_closed() {
+    let (server, sessions) = (Recorder::new(), Sessions::new());
+    let handed_out = with_longer_ttl(&sessions, &server, 0).await;
+    let carrying = with_longer_ttl(&sessions, &server, 1).await.0.clone();
+    let carried = claim();
+    carrying.carry(&carried);
+    let frequent = with_longer_ttl(&sessions, &server, 2).await.0.clone();
+    let idle = with_longer_ttl(&sessions, &server, 3).await.0.clone();
+    for minutes in 4..40 {
+        with_longer_ttl(&sessions, &server, minutes).await;
+        assert_eq!(with_longer_ttl(&sessions, &server, 2).await.0, frequent);
+    }
+    assert!(handed_out.0.is_valid());
+    assert!(carrying.is_valid());
+    assert!(!idle.is_valid());
+}
+
+#[tokio::test(start_paused = true)]
+async fn sessions_of_a_burst_are_closed_without_a_further_call() {
+    let (server, sessions) = (Recorder::new(), Sessions::new());
+    for _ in 0..2 {
+        let handles = join_all((0..40).map(|minutes| with_longer_ttl(&sessions, &server, minutes))).await;
+        tokio::time::sleep(2 * TRIM_INTERVAL).await;
+        assert_eq!(locked(&sessions.0).len(), 40);
+        drop(handles);
+        tokio::time::sleep(2 * TRIM_INTERVAL).await;
+        assert_eq!(locked(&sessions.0).len(), MAX_IDLE_SESSIONS);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn ended_session_is_forgotten() {
+    let (server, sessions) = (Recorder::new(), Sessions::new());
+    let ended = Arc::downgrade(&with_longer_ttl(&sessions, &server, 0).await);
+    tokio::time::sleep(TTL).await;
+    with_longer_ttl(&sessions, &server, 1).await;
+    assert_eq!(ended.strong_count(), 0);
+}

@@ -1,0 +1,48 @@
+//! What a store keeps of the sessions and names that it no longer uses.
+
+use std::sync::Arc;
+
+use lock_core::{Attempt, Claim, Clock};
+use lock_testkit::fixture::{secs, shared_zookeeper, unique_name};
+use lock_testkit::{ZooKeeper, equal, eventually};
+
+use super::claim::QueueEntry;
+use super::{Context, acquire, release};
+use crate::admin::init;
+use crate::config::ZkConfig;
+
+async fn connect() -> Arc<Context> {
+    let mut config = ZkConfig::new(shared_zookeeper().endpoints(), format!("/{}", unique_name("app")));
+    config.tick = Some(ZooKeeper::TICK);
+    Arc::new(init::connect(config, &Clock::system()).await.unwrap().0)
+}
+
+async fn grant(cx: &Arc<Context>, ttl_seconds: u64) -> Claim {
+    let claim = Claim::new(unique_name("job"), secs(ttl_seconds));
+    assert!(matches!(acquire::request(cx, &claim).await.unwrap(), Attempt::Granted(_)));
+    claim
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn name_is_forgotten_with_a_claim_that_was_never_released() {
+    let cx = connect().await;
+    let claim = grant(&cx, 60).await;
+    let entry = QueueEntry::of(&claim).unwrap();
+    assert!(entry.session.last_entries.contains(&entry.dir.path));
+    drop(claim);
+    assert!(!entry.session.last_entries.contains(&entry.dir.path));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn computed_ttls_leave_few_sessions_and_spare_the_read_session() {
+    let cx = connect().await;
+    let mut states = Vec::new();
+    for seconds in (600..900).step_by(15) {
+        let claim = grant(&cx, seconds).await;
+        states.push(QueueEntry::of(&claim).unwrap().session.client.unlimited().unwrap().state_watcher());
+        release::release(&cx, &claim, secs(0)).await.unwrap();
+    }
+    let count = || states.iter().filter(|state| !state.peek_state().is_terminated()).count();
+    eventually("six idle sessions and one for reads", async || equal(count(), 7)).await;
+    assert!(!states[0].peek_state().is_terminated(), "the read session was closed");
+}
