@@ -26,6 +26,7 @@ mod resharding;
 mod resumed_holders;
 mod runs;
 mod runtimes;
+mod script_dialects;
 mod security;
 mod shares;
 mod switchover;

@@ -29,7 +29,7 @@ elseif limit ~= '1' and before == '1' then
   -- first of them, a server that is out of memory accepts the remaining writes.
   for _, call in ipairs({{'ZREM', lock, holder}, {'ZADD', lock, 0, holder}, {'ZRANGE', lock, 0, 0}}) do
     local failed = redis.pcall(unpack(call))
-    if not string.find(failed.err, '^WRONGTYPE') then
+    if not string.find(failed.err, "^[^']*WRONGTYPE") then
       return failed
     end
   end

@@ -2,6 +2,8 @@
 -- sorted set there: each holder is scored by its expiry, in ms on the server's clock. The hash `shares`
 -- maps each holder to `<limit>.<token>[.<information>]`, and the field '' to a lower bound of their
 -- limits.
+--
+-- Redis expires no key while a script runs, but Kvrocks does. So a key that was just read may be gone.
 
 -- The server's clock in ms: rounded down for checking expiry, and rounded up for granting, so that no
 -- lease is shorter than its TTL.
@@ -33,33 +35,38 @@ local function find_lease(lock, shares, holder)
 end
 
 -- Sets a sharer's lease to `ttl` ms from now; its record must exist. Both keys expire with the last
--- lease, so an exclusive request only needs to check the lock's key.
+-- lease, so an exclusive request only needs to check the lock's key. Returns false if one of them has
+-- expired meanwhile.
 local function extend_share(lock, shares, holder, ttl)
   local now, from = clock()
   local last = tonumber(redis.call('ZRANGE', lock, -1, -1, 'WITHSCORES')[2] or 0)
   last = math.max(last, from + ttl)
   -- Start with a write that allocates nothing, or a server that is out of memory refuses the rest.
   -- Write the set after everything that may be denied, so that it is never left without an expiry.
-  redis.call('PEXPIRE', shares, last - now)
+  if redis.call('PEXPIRE', shares, last - now) == 0 then
+    return false
+  end
   redis.call('ZADD', lock, from + ttl, holder)
-  redis.call('PEXPIRE', lock, last - now)
+  return redis.call('PEXPIRE', lock, last - now) ~= 0
 end
 
 -- Renews a holder's lease, and returns its value; nil if it has none.
 local function renew_lease(lock, shares, holder, ttl)
   local value, limit = find_lease(lock, shares, holder)
+  local is_extended = false
   if value and limit == '1' then
-    redis.call('PEXPIRE', lock, ttl)
+    is_extended = redis.call('PEXPIRE', lock, ttl) ~= 0
   elseif value then
-    extend_share(lock, shares, holder, ttl)
+    is_extended = extend_share(lock, shares, holder, ttl)
   end
-  return value
+  return is_extended and value or nil
 end
 
 -- Replaces the value of a lease, and keeps its expiry.
 local function replace_text(lock, shares, limit, value)
   if limit == '1' then
-    redis.call('SET', lock, value, 'KEEPTTL')
+    -- Without XX, a lease that has just expired would return, and never expire again.
+    redis.call('SET', lock, value, 'XX', 'KEEPTTL')
   else
     redis.call('HSET', shares, string.sub(value, 1, 32), limit .. string.sub(value, 33))
   end

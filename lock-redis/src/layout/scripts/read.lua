@@ -4,7 +4,8 @@ local function read(key)
   if type(value) ~= 'table' then
     return value
   end
-  if string.find(value.err, '^WRONGTYPE') then
+  -- Kvrocks and Dragonfly put text before the code. Quoted text may be the name of a lock.
+  if string.find(value.err, "^[^']*WRONGTYPE") then
     return ''
   end
   return nil, value

@@ -22,7 +22,10 @@ if redis.call('EXISTS', lock, tombstone, queue_key) > 0 then
     queue = open_queue(queue_key, place ~= '' and entry or '')
   end
   if is_own then
-    redis.call('PEXPIRE', lock, ttl)
+    if redis.call('PEXPIRE', lock, ttl) == 0 then
+      -- On Kvrocks, a key can expire during a script. Nobody else can have taken it since it was read.
+      redis.call('SET', lock, value, 'PX', ttl)
+    end
     if queue then
       queue.grant()
     end

@@ -36,13 +36,14 @@ end
 -- The smallest of this claim's limit and the sharers' limits. The sharers are read only if the stored
 -- lower bound would block the claim.
 local function smallest_limit(taken)
-  local least = math.min(limit, redis.call('HGET', shares, '') or limit)
+  -- In Lua 5.4, which Dragonfly has, `math.min` does not convert strings.
+  local least = math.min(tonumber(limit), tonumber(redis.call('HGET', shares, '') or limit))
   if taken < least or taken >= tonumber(limit) then
     return least
   end
   least = tonumber(limit)
   for _, record in ipairs(redis.call('HVALS', shares)) do
-    least = math.min(least, string.match(record, '^(%d+)%.') or limit)
+    least = math.min(least, tonumber(string.match(record, '^(%d+)%.') or limit))
   end
   return least
 end
@@ -66,8 +67,14 @@ end
 if count == 0 then
   redis.call('DEL', shares)
 end
-redis.call('HSET', shares, holder, limit .. '.' .. text .. ending, '', least)
-extend_share(lock, shares, holder, ttl)
+-- If the earlier sharers' keys expire just now, they take the new lease with them. That can happen once
+-- for each of the two keys.
+for _ = 1, 3 do
+  redis.call('HSET', shares, holder, limit .. '.' .. text .. ending, '', least)
+  if extend_share(lock, shares, holder, ttl) then
+    break
+  end
+end
 if queue then
   queue.grant(lock)
 end
