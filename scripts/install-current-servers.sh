@@ -90,6 +90,7 @@ is_selected --full || exit 0
 install azurite-3.35 from_npm azurite@3.35.0
 install valkey-9 from_conda valkey-server=9
 install redis-8 from_conda redis-server=8
+install kvrocks-2.14 from_conda kvrocks=2.14
 install postgres-18 from_conda postgresql=18
 install mysql-8.4 from_conda mysql-server=8.4 mysql-client=8.4
 install mysql-9 from_conda mysql-server=9 mysql-client=9

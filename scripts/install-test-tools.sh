@@ -60,6 +60,7 @@ needed_by_full=(
   curl:curl
   promtool:prometheus
   /usr/sbin/haproxy:haproxy
+  /usr/sbin/pgpool:pgpool2
   chromium:chromium
   chromedriver:chromium-driver
   systemd-analyze:systemd

@@ -23,6 +23,8 @@ pub enum Release {
     Redis8,
     /// Valkey 9, instead of Redis.
     Valkey9,
+    /// Kvrocks 2.14, for [`RedisServer::kvrocks`](crate::RedisServer::kvrocks).
+    Kvrocks214,
     /// ZooKeeper 3.9.
     ZooKeeper39,
     /// Kubernetes 1.34, which Debian does not have.
@@ -41,13 +43,14 @@ pub enum Release {
     MongoDb50,
 }
 
-const NAMES: [(Release, &str); 14] = [
+const NAMES: [(Release, &str); 15] = [
     (Release::Etcd37, "etcd-3.7"),
     (Release::MySql84, "mysql-8.4"),
     (Release::MySql9, "mysql-9"),
     (Release::Postgres18, "postgres-18"),
     (Release::Redis8, "redis-8"),
     (Release::Valkey9, "valkey-9"),
+    (Release::Kvrocks214, "kvrocks-2.14"),
     (Release::ZooKeeper39, "zk-3.9"),
     (Release::Kubernetes134, "kubernetes-1.34"),
     (Release::Minio2025, "minio-2025"),

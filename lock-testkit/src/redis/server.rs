@@ -35,7 +35,7 @@ impl RedisServer {
     /// If it does not start.
     #[track_caller]
     pub fn start(settings: &[&str]) -> RedisServer {
-        RedisServer::start_with(None, settings)
+        RedisServer::start_with(selected_program(), None, settings)
     }
 
     /// Starts a server with an adjustable wall clock; see [`set_clock`](RedisServer::set_clock).
@@ -45,15 +45,24 @@ impl RedisServer {
     /// If it does not start.
     #[track_caller]
     pub fn start_with_clock(settings: &[&str]) -> RedisServer {
-        RedisServer::start_with(Some(WallClock::new()), settings)
+        RedisServer::start_with(selected_program(), Some(WallClock::new()), settings)
+    }
+
+    /// Starts Kvrocks, which speaks the protocol of Redis, with its defaults. Only the full tier installs it.
+    ///
+    /// # Panics
+    ///
+    /// If it does not start.
+    #[track_caller]
+    pub fn kvrocks() -> RedisServer {
+        RedisServer::start_with(Release::Kvrocks214.program("kvrocks"), None, &[])
     }
 
     #[track_caller]
-    fn start_with(clock: Option<WallClock>, settings: &[&str]) -> RedisServer {
+    fn start_with(program: PathBuf, clock: Option<WallClock>, settings: &[&str]) -> RedisServer {
         let port = free_port();
         let folder = new_folder();
         let settings: Vec<_> = settings.iter().map(|setting| (*setting).to_owned()).collect();
-        let program = selected_program();
         let process = spawn(&program, port, &folder, &settings, clock.as_ref());
         let kill_on_exit = Some(KillOnExit::kill_and_remove(process.id(), folder.path()));
         let mut server = RedisServer { port, settings, program, clock, kill_on_exit, process, folder };
@@ -218,8 +227,11 @@ fn spawn(program: &Path, port: u16, folder: &TempDir, settings: &[String], clock
     let folder = folder.path().to_str().expect("the directory name is UTF-8");
     let mut command = Command::new(program);
     command.args(["--port", &port.to_string(), "--bind", "127.0.0.1", "--dir", folder]);
-    // The delay is only a timer: a master waits for more replicas before it syncs the first.
-    command.args(["--logfile", "server.log", "--repl-diskless-sync-delay", "0"]);
+    // Kvrocks has neither of these settings.
+    if !program.ends_with("kvrocks") {
+        // The delay is only a timer: a master waits for more replicas before it syncs the first.
+        command.args(["--logfile", "server.log", "--repl-diskless-sync-delay", "0"]);
+    }
     command.args(settings);
     if let Some(clock) = clock {
         clock.preload_into(&mut command);
