@@ -105,9 +105,31 @@ pub(crate) fn is_read_only(error: &RedisError) -> bool {
 
 /// True if the server is not a cluster node.
 pub(crate) fn is_cluster_disabled(error: &RedisError) -> bool {
-    unquoted_text(error).contains("cluster support disabled")
+    // The second wording is Kvrocks's.
+    ["cluster support disabled", "Cluster mode is not enabled"].iter().any(|words| unquoted_text(error).contains(words))
 }
 
+/// True if the server or a proxy does not offer a command to any user.
+pub(crate) fn is_unsupported(error: &RedisError) -> bool {
+    const PHRASES: [&str; 6] = [
+        "unknown command",
+        "unknown subcommand",
+        "unknown redis command",
+        "unsupported",
+        "not supported",
+        "not allowed",
+    ];
+    // Envoy's errors have no code, so their first word is taken for one.
+    let text = format!("{} {}", code(error), unquoted_text(error)).to_ascii_lowercase();
+    !code(error).is_empty() && PHRASES.iter().any(|phrase| text.contains(phrase))
+}
+
+/// True if a connection was accepted, and then closed without a reply.
+pub(crate) fn is_closed_by_server(error: &RedisError) -> bool {
+    error.is_connection_dropped() && !error.is_connection_refusal()
+}
+
+const REJECTED: &str = "the server or a proxy rejected a command that leasehold needs";
 const UNAVAILABLE: &str = "the server is temporarily unavailable";
 const DENIED: &str = "permission denied; grant the user the keys and channels of the prefix (by default ~lock:* &lock:*) \
     and the commands that `ACL LOG` shows as refused";
@@ -133,13 +155,15 @@ fn is_permanent(error: &RedisError) -> bool {
 /// Classifies a failed call. An error code means that the call had no effect. Without one, the connection broke and the
 /// outcome is unknown.
 pub(crate) fn classify(server: &str, action: &str, error: RedisError) -> Error {
+    let unexpected = if is_unsupported(&error) { REJECTED } else { UNKNOWN_ANSWER };
     let (kind, what) = match code(&error) {
         "" => {
             let text = format!("{server}: the connection broke while {action}; the outcome is unknown");
             return Error::new(ErrorKind::Unavailable, Effect::Unknown, text).with_source(error);
         }
         _ if is_denied_in_script(&error) => (ErrorKind::Denied, DENIED),
-        "NOPERM" | "NOAUTH" | "WRONGPASS" => (ErrorKind::Denied, DENIED),
+        "NOPERM" => (ErrorKind::Denied, DENIED),
+        "NOAUTH" | "WRONGPASS" => (ErrorKind::Denied, "permission denied; check the user name and password"),
         "MOVED" | "ASK" => (ErrorKind::Unavailable, UNAVAILABLE),
         _ => match retryable_code(&error) {
             Some("READONLY") => (ErrorKind::Unavailable, "the server is now a read-only replica"),
@@ -155,9 +179,9 @@ pub(crate) fn classify(server: &str, action: &str, error: RedisError) -> Error {
                 let text = format!("{server}: {action}: {UNAVAILABLE}; the outcome is unknown");
                 return Error::new(ErrorKind::Unavailable, Effect::Unknown, text).with_source(error);
             }
-            None if is_permanent(&error) => (ErrorKind::Protocol, UNKNOWN_ANSWER),
+            None if is_permanent(&error) => (ErrorKind::Protocol, unexpected),
             None => {
-                let text = format!("{server}: {action}: {UNKNOWN_ANSWER}; the outcome is unknown");
+                let text = format!("{server}: {action}: {unexpected}; the outcome is unknown");
                 return Error::new(ErrorKind::Unavailable, Effect::Unknown, text)
                     .with_cause(Cause::UnknownAnswer)
                     .with_source(error);
@@ -182,29 +206,40 @@ pub(crate) fn check_not_interrupted(server: &str, action: &str, replies: &[Value
     Ok(())
 }
 
-/// Classifies a connection error. Only the code of the server's error is shown, because old servers echo the arguments
-/// of an unknown login command.
+/// The server's words about a failed login. A server may echo the arguments of a command that it does not know, so the
+/// text ends before a quote or `AUTH`. If the password appears elsewhere, only the code is left.
+fn login_reply(error: &RedisError, password: Option<&str>) -> String {
+    let text = unquoted_text(error);
+    let mut end = text.to_ascii_uppercase().find("AUTH ").unwrap_or(text.len());
+    if let Some(start) = password.and_then(|password| error.detail()?.find(password))
+        && start < end
+    {
+        end = 0;
+    }
+    format!("{} {}", code(error), &text[..end]).trim_end().to_owned()
+}
+
+/// Classifies a connection error. The message never contains the `password` that was sent.
 ///
 /// An error is permanent only if it is known to need an operator. A plain `ERR` can be transient, such as a reached
 /// connection limit.
-pub(crate) fn classify_connect(server: &str, error: &RedisError) -> Error {
+pub(crate) fn classify_connect(server: &str, error: &RedisError, password: Option<&str>) -> Error {
     const LOGIN: &str = "invalid user name or password";
     let mentions = |words: &str| unquoted_text(error).contains(words);
     let is_login = error.kind() == redis::ErrorKind::AuthenticationFailed;
+    let reply = login_reply(error, password);
+    let lacks_resp3 = format!("{REJECTED} ({reply}); {NEEDS_RESP3}");
     let (kind, what) = match code(error) {
-        "NOAUTH" => (
-            ErrorKind::Denied,
-            "the server requires a password; use redis://:PASSWORD@HOST or redis://USER:PASSWORD@HOST, or set \
-             REDISCLI_AUTH"
-                .to_owned(),
-        ),
+        "NOAUTH" => (ErrorKind::Denied, "the server requires a password".to_owned()),
         "WRONGPASS" | "NOPERM" => (ErrorKind::Denied, LOGIN.to_owned()),
         _ if is_login => (ErrorKind::Denied, LOGIN.to_owned()),
         "ERR" if mentions("AUTH") || mentions("invalid password") => (ErrorKind::Denied, LOGIN.to_owned()),
         "ERR" if mentions("DB index") => (ErrorKind::InvalidConfig, "the database does not exist".to_owned()),
-        "NOPROTO" => (ErrorKind::InvalidConfig, TOO_OLD.to_owned()),
-        "ERR" if mentions("unknown command") => (ErrorKind::InvalidConfig, TOO_OLD.to_owned()),
-        "" if error.kind() == redis::ErrorKind::RESP3NotSupported => (ErrorKind::InvalidConfig, TOO_OLD.to_owned()),
+        "NOPROTO" => (ErrorKind::InvalidConfig, lacks_resp3),
+        "ERR" if mentions("unknown command") => (ErrorKind::InvalidConfig, lacks_resp3),
+        "" if error.kind() == redis::ErrorKind::RESP3NotSupported => {
+            (ErrorKind::InvalidConfig, format!("{REJECTED} (unknown command); {NEEDS_RESP3}"))
+        }
         "ERR" if mentions("max number of clients") => {
             return Error::refused(ErrorKind::Unavailable, format!("{server}: {SERVER_FULL}"))
                 .with_cause(Cause::ServerFull);
@@ -216,18 +251,18 @@ pub(crate) fn classify_connect(server: &str, error: &RedisError) -> Error {
                 ErrorKind::InvalidConfig,
                 "invalid TLS settings or address; check the host name, ca, certificate and key".to_owned(),
             ),
-            None if error.is_connection_dropped() && !error.is_connection_refusal() => {
-                let text = format!("the server closed the connection: {error}; if it requires TLS, use rediss:");
-                (ErrorKind::Unavailable, text)
+            None if is_closed_by_server(error) => {
+                (ErrorKind::Unavailable, format!("the server closed the connection: {error}"))
             }
             None => (ErrorKind::Unavailable, format!("cannot connect: {error}")),
         },
-        other => (ErrorKind::Unavailable, format!("the server responded with {other}")),
+        _ if is_unsupported(error) => (ErrorKind::Unavailable, lacks_resp3),
+        _ => (ErrorKind::Unavailable, format!("the server or a proxy rejected the connection ({reply})")),
     };
     Error::refused(kind, format!("{server}: {what}"))
 }
 
-const TOO_OLD: &str = "Redis 6 or later is required";
+const NEEDS_RESP3: &str = "Redis 6 or later is required, and a proxy must support HELLO 3 (RESP3)";
 
 /// True if the server refused the user name or password.
 pub(crate) fn is_wrong_password(error: &RedisError) -> bool {
@@ -318,7 +353,7 @@ mod tests {
             ("WRONGPASS invalid username-password pair", ErrorKind::Denied),
             ("NOAUTH HELLO must be called with the client already authenticated", ErrorKind::Denied),
         ] {
-            let error = classify_connect("redis", &server_error(words));
+            let error = classify_connect("redis", &server_error(words), None);
             assert_eq!(error.kind(), kind, "{words}: {error}");
             assert!(!error.may_have_taken_effect(), "{words}");
         }
@@ -333,14 +368,30 @@ mod tests {
         }
         assert!(!ends_connection(&server_error("ERR ACL failure in script: User -READONLY has no permissions")));
         let old = server_error("ERR unknown command `HELLO`, with args beginning with: `3`, `AUTH`, `DB index`");
-        assert!(classify_connect("redis", &old).to_string().contains(TOO_OLD));
+        assert!(classify_connect("redis", &old, None).to_string().contains(NEEDS_RESP3));
     }
 
     #[test]
-    fn refused_connection_does_not_suggest_tls() {
-        let text = |kind: std::io::ErrorKind| classify_connect("redis", &std::io::Error::from(kind).into()).to_string();
-        assert_eq!(text(std::io::ErrorKind::ConnectionRefused), "redis: cannot connect: connection refused");
-        assert!(text(std::io::ErrorKind::ConnectionReset).contains("if it requires TLS, use rediss:"));
+    fn refused_connection_was_not_closed_by_the_server() {
+        let refused = std::io::Error::from(std::io::ErrorKind::ConnectionRefused).into();
+        assert_eq!(classify_connect("redis", &refused, None).to_string(), "redis: cannot connect: connection refused");
+        assert!(!is_closed_by_server(&refused));
+        assert!(is_closed_by_server(&std::io::Error::from(std::io::ErrorKind::ConnectionReset).into()));
+    }
+
+    #[test]
+    fn rejected_login_has_the_servers_words_without_the_password() {
+        for (words, shown) in [
+            ("unsupported command 'HELLO'", "leasehold needs (unsupported command)"),
+            ("NOPROTO unsupported protocol version", "leasehold needs (NOPROTO unsupported protocol version)"),
+            ("ERR unknown command 'HELLO', with args: 'hunter2'", "leasehold needs (ERR unknown command)"),
+            ("unsupported request hello 3 auth default hunt...", "leasehold needs (unsupported request hello 3)"),
+            ("no upstream host", "the connection (no upstream host)"),
+            ("ERR hunter2 has expired", "the connection (ERR)"),
+        ] {
+            let text = classify_connect("redis", &server_error(words), Some("hunter2")).to_string();
+            assert!(text.contains(shown) && !text.contains("hunt"), "{words}: {text}");
+        }
     }
 
     #[test]

@@ -128,9 +128,7 @@ impl RedisStore {
             let mut cx = Context::new(&connector)?;
             let Opening { servers, known } = opening::probe(&cx, &connector).await?;
             let _sentinel_watch = watch_sentinels(&connector)?;
-            for finding in servers.iter().flat_map(|server| server.warnings(&cx.config)) {
-                tracing::warn!(target: "leasehold", store = "redis", "{finding}");
-            }
+            diagnose::log_warnings(&servers, &cx.config);
             let access = if let Some((realm_id, access)) = known {
                 cx.tokens.adopt(&realm_id);
                 Ok(access)
@@ -152,6 +150,7 @@ impl RedisStore {
             let ping_interval = idle_timeouts.map(|timeout| timeout / 2).fold(KeepAlive::INTERVAL, Duration::min);
             let pinged = cx.servers.clone();
             let keep_alive = KeepAlive::start(ping_interval, move || pinged.clone().ping())?;
+            cx.queue.open(cx.is_notified());
             cx.queue.set_enabled(has_queue);
             let (facts, guarantees) = guarantees::assess(&servers, &cx.config, has_queue);
             Ok(RedisStore { cx, guarantees, facts, keep_alive, _sentinel_watch })

@@ -2,12 +2,13 @@
 
 use futures_util::future::join3;
 use lock_core::internal::erased;
+use lock_core::kit::MISTAKE_TARGET;
 use lock_core::{Fact, Finding, Guarantees, Result, Severity, WaitStyle};
 
 use super::guarantees::{Access, REPLICAS, assess};
 use super::sentinels::sentinels_finding;
 use crate::config::RedisConfig;
-use crate::layout::server_info::{ServerInfo, is_older_than};
+use crate::layout::server_info::{Query, ServerInfo, is_older_than};
 use crate::protocol::tokens::realm_from_id;
 use crate::protocol::{Context, realm};
 
@@ -53,6 +54,22 @@ pub(crate) async fn diagnose(cx: &Context, declared: &Guarantees) -> Result<Vec<
     Ok(findings)
 }
 
+/// Logs what endangers locks on the servers of a new store.
+pub(crate) fn log_warnings(servers: &[ServerInfo], config: &RedisConfig) {
+    for server in servers {
+        let garnet = server.garnet_fact();
+        for finding in server.warnings(config) {
+            if garnet.as_ref().is_some_and(|fact| fact.code == finding.code) {
+                // It takes no fault to go wrong, so the command prints this warning even without a log.
+                let text = format!("{}: {}", server.name, finding.text);
+                tracing::warn!(target: MISTAKE_TARGET, store = "redis", may_not_exclude = true, "{text}");
+            } else {
+                tracing::warn!(target: "leasehold", store = "redis", "{finding}");
+            }
+        }
+    }
+}
+
 async fn realm_finding(cx: &Context) -> Finding {
     let known = cx.tokens.realm();
     match realm::read(cx).await.map(|id| realm_from_id(&id)) {
@@ -80,7 +97,11 @@ fn shares_finding(access: &Access) -> Finding {
 fn queue_finding(access: &Access, config: &RedisConfig) -> Finding {
     const CODE: &str = "queue";
     const UNORDERED: &str = "waiters are served in order within a process only";
-    if !access.allows_queue() {
+    if access.lacks_inbox
+        && let Some(error) = &access.inbox_error
+    {
+        Finding::warning(CODE, format!("{UNORDERED}, because the server rejected PUBLISH in a script: {error}"))
+    } else if !access.allows_queue() {
         let channels = access.lacks_inbox.then(|| format!("+publish &{}*", config.prefix));
         let missing: Vec<_> = access.missing_commands.iter().cloned().chain(channels).collect();
         Finding::warning(CODE, format!("{UNORDERED}; to use the queue, grant {} and reconnect", missing.join(" ")))
@@ -99,7 +120,7 @@ impl ServerInfo {
         let about = |finding: Finding| finding.about(&self.name);
         let state = [self.server_finding(), self.version_finding(), self.role_finding()].map(about);
         let facts = self.facts(config).map(|fact| self.fact_finding(&fact, config.wait));
-        let unknown_clock = || Finding::info("clock", "unknown: this user may not run TIME");
+        let unknown_clock = || Finding::info("clock", format!("unknown: {}", self.why_unknown(Query::Time)));
         let clock = self.clock.map_or_else(unknown_clock, |clock| clock.finding());
         state.into_iter().chain(facts).chain([about(clock)]).collect()
     }
@@ -119,10 +140,8 @@ impl ServerInfo {
         const CODE: &str = "memory";
         const REMEDY: &str = "free memory or raise maxmemory";
         let (Some(used), Some(limit)) = (self.used_memory, self.max_memory) else {
-            return Finding::warning(
-                CODE,
-                "unknown: this user may not run INFO memory, so a full server goes unnoticed",
-            );
+            let reason = self.why_unknown(Query::Info);
+            return Finding::warning(CODE, format!("unknown: {reason}, so a full server goes unnoticed"));
         };
         if limit == 0 {
             return Finding::info(CODE, format!("{used} bytes, without a limit"));
@@ -140,11 +159,17 @@ impl ServerInfo {
     }
 
     fn version_finding(&self) -> Finding {
+        if let Some(fact) = self.garnet_fact() {
+            return fact.finding();
+        }
+        if let Some(version) = &self.kvrocks_version {
+            return Finding::info("version", format!("Kvrocks {version}, on which waiters poll"));
+        }
         if let Some(version) = &self.valkey_version {
             return Finding::info("version", format!("Valkey {version}"));
         }
         match self.version.as_deref() {
-            None => Finding::info("version", "unknown: this user may not run INFO"),
+            None => Finding::info("version", format!("unknown: {}", self.why_unknown(Query::Info))),
             Some(version) if is_older_than(version, 7, 0) => {
                 Finding::warning("version", format!("{version} is older than 7.0, the oldest tested version"))
             }
@@ -154,7 +179,7 @@ impl ServerInfo {
 
     fn role_finding(&self) -> Finding {
         match self.replicas {
-            None => Finding::warning("role", "unknown: this user may not run INFO"),
+            None => Finding::warning("role", format!("unknown: {}", self.why_unknown(Query::Info))),
             Some(_) if self.is_replica => {
                 Finding::error("role", "the server is now a read-only replica; use the address of its master")
             }

@@ -6,7 +6,7 @@ use lock_core::{ClockKind, Error, ErrorKind, Expiry, Fact, Fault, Faults, Guaran
 
 use crate::config::{RedisConfig, Topology};
 use crate::layout::script::{self, Call};
-use crate::layout::server_info::{CRASH_AND_POWER_LOSS, ServerInfo};
+use crate::layout::server_info::{CRASH_AND_POWER_LOSS, Query, ServerInfo};
 use crate::protocol::{Context, Rights};
 
 /// The guarantees of a single server that syncs every write before it replies and has no replica. Keys expire by its
@@ -21,25 +21,30 @@ pub(crate) const BEST_GUARANTEES: Guarantees = Guarantees::NONE
 
 /// The facts about all these servers, and the guarantees that follow from them.
 pub(crate) fn assess(servers: &[ServerInfo], config: &RedisConfig, has_queue: bool) -> (Vec<Fact>, Guarantees) {
-    let facts: Vec<_> = match servers {
+    let mut facts: Vec<_> = match servers {
         [] => ServerInfo::default().facts(config).into(),
         _ => servers.iter().flat_map(|server| server.facts(config)).collect(),
     };
-    let waiting = match config.topology {
-        _ if has_queue => WaitStyle::Queued,
-        // Push messages on the application's connection go to the application.
-        Topology::OwnConnection => WaitStyle::Polled,
-        _ => WaitStyle::Notified,
+    facts.extend(servers.iter().filter_map(|server| Some(server.garnet_fact()?.about(&server.name))));
+    let waiting = if has_queue {
+        WaitStyle::Queued
+    } else if servers.iter().all(|server| server.sends_pushes || server.is_down) {
+        WaitStyle::Notified
+    } else {
+        WaitStyle::Polled
     };
     let guarantees = BEST_GUARANTEES.given(&facts).waiting(waiting);
     (facts, guarantees)
 }
 
 /// What this user can do beyond exclusive locks.
+#[derive(Default)]
 pub(crate) struct Access {
     /// The ACL rules that shares and the queue lack.
     pub(super) missing_commands: Vec<String>,
     pub(super) lacks_inbox: bool,
+    /// The server's words, if it refuses the inbox for another reason than a privilege.
+    pub(super) inbox_error: Option<String>,
     pub(super) is_out_of_memory: bool,
     /// The user cannot take any lock.
     pub(crate) is_read_only: bool,
@@ -49,8 +54,7 @@ impl Access {
     /// Needs the realm key, which reading the realm creates.
     pub(crate) async fn probe(cx: &Context) -> Result<Access> {
         if cx.rights() == Rights::ReadWithoutScripts {
-            let missing_commands = Vec::new();
-            return Ok(Access { missing_commands, lacks_inbox: false, is_out_of_memory: false, is_read_only: true });
+            return Ok(Access { is_read_only: true, ..Access::default() });
         }
         Access::ask(cx).await
     }
@@ -64,10 +68,11 @@ impl Access {
         Call::new(&script::MISSING_PRIVILEGES, cx.keys.slot(&key), &[&key], &cx.queue.inbox)
     }
 
-    pub(super) fn decode(cx: &Context, reply: (Vec<String>, bool, bool)) -> Access {
-        let (missing_commands, has_inbox, is_out_of_memory) = reply;
+    pub(super) fn decode(cx: &Context, reply: (Vec<String>, bool, bool, Option<String>)) -> Access {
+        let (missing_commands, has_inbox, is_out_of_memory, inbox_error) = reply;
         let is_read_only = missing_commands.iter().any(|command| command == "+set");
-        Access { missing_commands, lacks_inbox: !has_inbox && cx.is_notified(), is_out_of_memory, is_read_only }
+        let lacks_inbox = !has_inbox && cx.is_notified();
+        Access { missing_commands, lacks_inbox, inbox_error, is_out_of_memory, is_read_only }
     }
 
     /// A read-only user never waits, so its privileges do not weaken the store's guarantees.
@@ -132,7 +137,14 @@ pub(crate) async fn probe(cx: &Context) -> Result<Vec<ServerInfo>> {
 pub(super) fn refuse_replicas(servers: &[ServerInfo]) -> Result<()> {
     if let Some(replica) = servers.iter().find(|server| server.is_replica) {
         // During a failover, an address leads to the demoted master for a while.
-        let text = format!("{} is a read-only replica; use the address of its master", replica.name);
+        let name = &replica.name;
+        let text = match replica.role.as_deref() {
+            None | Some("slave" | "replica") => format!("{name} is a read-only replica; use the address of its master"),
+            // KeyDB's active replicas accept writes, so each of them would grant the same lock.
+            Some(role) => {
+                format!("{name} has the role {role}, but leasehold needs a single master; use another server")
+            }
+        };
         return Err(Error::refused(ErrorKind::Unavailable, text));
     }
     Ok(())
@@ -140,8 +152,6 @@ pub(super) fn refuse_replicas(servers: &[ServerInfo]) -> Result<()> {
 
 /// The code of the fact that no server can take over without the last writes.
 pub(crate) const REPLICAS: &str = "replicas";
-
-const NO_INFO: &str = "the server did not respond, or this user may not run INFO";
 
 impl ServerInfo {
     /// The facts about this server, with the operator's declarations.
@@ -153,10 +163,50 @@ impl ServerInfo {
         if self.is_down { facts.map(Fact::unanswered) } else { facts }
     }
 
+    /// On Garnet, the fact that rules out correctness. No declaration overrides it.
+    pub(super) fn garnet_fact(&self) -> Option<Fact> {
+        let version = self.garnet_version.as_ref()?;
+        let reason = format!(
+            "Garnet {version} can admit two holders: its scripts are not atomic by default, and a writer can replace \
+             readers"
+        );
+        let remedy = "use Redis or Valkey, or start Garnet with --lua-transaction-mode and take only exclusive \
+            efficiency locks";
+        let mut fact = Fact::refuted("version", reason, remedy).protects_records(CRASH_AND_POWER_LOSS);
+        // Not all faults for the records too: to a quorum, that means a member that can never vote.
+        fact.tokens = Faults::ALL;
+        Some(fact)
+    }
+
+    /// Why something that `query` usually reports is unknown.
+    pub(super) fn why_unknown(&self, query: Query) -> String {
+        if self.is_down {
+            "the server did not respond".to_owned()
+        } else if self.denied.contains(&query) {
+            format!("this user may not run {}", query.command())
+        } else {
+            format!("the server does not report it through {}", query.command())
+        }
+    }
+
+    /// A fact that `query` did not report. A privilege is advised only if one was denied.
+    fn unknown_fact(&self, code: &'static str, query: Query, alternative: &str) -> Fact {
+        let remedy = if self.is_down {
+            format!("start it, or {alternative}")
+        } else if self.denied.contains(&query) {
+            let privilege = query.command().to_lowercase().replace(' ', "|");
+            format!("grant +{privilege}, or {alternative}")
+        } else {
+            alternative.to_owned()
+        };
+        Fact::unknown(code, self.why_unknown(query), remedy)
+    }
+
     fn eviction_fact(&self) -> Fact {
         const CODE: &str = "maxmemory-policy";
         let Some(policy) = self.setting(CODE) else {
-            return Fact::unknown(CODE, NO_INFO, "grant +info").protects(Faults::ALL);
+            let alternative = "use this server only for efficiency locks, and not in a quorum";
+            return self.unknown_fact(CODE, Query::Info, alternative).protects(Faults::ALL);
         };
         let evicts = Fact::refuted(CODE, format!("{policy} may evict held locks"), "set it to noeviction");
         match policy {
@@ -169,7 +219,7 @@ impl ServerInfo {
 
     fn persistence_fact(&self, durable: Option<bool>) -> Fact {
         const CODE: &str = "persistence";
-        const DECLARE: &str = "or declare durable=true if the service makes every write durable";
+        const DECLARE: &str = "declare durable=true if the service makes every write durable";
         let names = ["appendonly", "appendfsync", "no-appendfsync-on-rewrite"];
         let known: Vec<_> = names.iter().filter_map(|name| Some(format!("{name} {}", self.setting(name)?))).collect();
         let seen = known.join(", ");
@@ -177,11 +227,11 @@ impl ServerInfo {
         let fact = if lost.is_empty() {
             Fact::confirmed(CODE, seen)
         } else if known.len() < names.len() && self.setting("appendonly") != Some("no") {
-            let reason = "the server did not respond, or this user may not run CONFIG GET";
-            Fact::unknown(CODE, reason, format!("grant +config|get, {DECLARE}"))
+            self.unknown_fact(CODE, Query::Config, DECLARE)
         } else {
             let faults = if lost == CRASH_AND_POWER_LOSS { "a crash or a power loss" } else { "a power loss" };
-            let remedy = format!("set appendonly yes, appendfsync always and no-appendfsync-on-rewrite no, {DECLARE}");
+            let remedy =
+                format!("set appendonly yes, appendfsync always and no-appendfsync-on-rewrite no, or {DECLARE}");
             Fact::refuted(CODE, format!("{seen}: locks and tokens may not survive {faults}"), remedy)
         };
         let protected = if durable.is_some() || lost.is_empty() { CRASH_AND_POWER_LOSS } else { lost };
@@ -196,7 +246,7 @@ impl ServerInfo {
             _ => format!("{NARROW}; declare failover=none or failover=synchronous if that is how the service works"),
         };
         match self.replicas {
-            None => Fact::unknown(REPLICAS, NO_INFO, "grant +info, or declare failover="),
+            None => self.unknown_fact(REPLICAS, Query::Info, "declare failover="),
             Some(replicas @ 1..) if config.wait > 0 => {
                 let reason = format!("{replicas} connected, {} must acknowledge", config.wait);
                 Fact::refuted(REPLICAS, reason, "a failover can still lose locks, so use them for efficiency only")
@@ -267,6 +317,23 @@ mod tests {
         assert_eq!(guarantees(std::slice::from_ref(&silent), false).records_survive, Faults::NONE);
         assert_eq!(tokens(std::slice::from_ref(&silent)), Faults::NONE);
         assert_eq!(codes(&silent), ["role", "maxmemory-policy", "persistence", "replicas"]);
+    }
+
+    #[test]
+    fn garnet_is_never_for_correctness() {
+        let parsed = ServerInfo::parse("s", vec![Value::BulkString(b"garnet_version:2.0.0".into())]);
+        let garnet = ServerInfo { garnet_version: parsed.garnet_version, ..server("always", Some(0), "noeviction") };
+        assert_eq!(codes(&garnet), ["version"]);
+        let declared = RedisConfig { durable: Some(true), failover: Some(FailOver::None), ..RedisConfig::default() };
+        let (_, guarantees) = assess(&[garnet], &declared, true);
+        assert!(!guarantees.shortfalls(&Guarantees::FOR_CORRECTNESS).is_empty());
+    }
+
+    #[test]
+    fn active_replica_is_refused_by_its_role() {
+        let server = ServerInfo::parse("s", vec![Value::BulkString(b"role:active-replica".into())]);
+        let text = refuse_replicas(&[server]).unwrap_err().to_string();
+        assert!(text.contains("active-replica") && !text.contains("read-only"), "{text}");
     }
 
     #[test]

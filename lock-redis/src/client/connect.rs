@@ -1,6 +1,7 @@
 //! Opening connections: address, login, TLS, and finding the master through sentinels.
 
 use std::collections::HashMap;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -15,6 +16,7 @@ use redis::{
 };
 use tokio_rustls::TlsConnector;
 
+use super::advice;
 use super::connection::{Handle, Multiplexed};
 use super::endpoint::Endpoint;
 use super::primary::Primary;
@@ -35,6 +37,9 @@ pub(crate) struct Connector {
     pub(super) first: Arc<FirstConnection>,
     /// The application's connection, which is used instead of new ones.
     pub(super) own: Option<Handle>,
+    /// Set for good when any connection of the store cannot receive pushes. That includes the application's
+    /// connection, whose pushes go to the application.
+    pub(crate) must_poll: Arc<AtomicBool>,
     /// Commands without effect, which the next connection sends with its own queries. It then loads the scripts only
     /// if one of these commands lacks its script.
     pub(crate) opening_queries: Arc<Mutex<Option<Pipeline>>>,
@@ -69,6 +74,7 @@ impl Connector {
             accepted: Arc::default(),
             first,
             own: None,
+            must_poll: Arc::default(),
             opening_queries: Arc::default(),
         })
     }
@@ -188,19 +194,33 @@ impl Connector {
 
     /// Classifies a connection error, and adds the likely cause that the settings suggest.
     fn explain(&self, error: &RedisError, login: &RedisConnectionInfo, from_env: Option<&EnvPassword>) -> Error {
-        let failure = error::classify_connect(&self.endpoint.to_string(), error);
+        let failure = error::classify_connect(&self.endpoint.to_string(), error, login.password());
         let hint = match (error::tls_cause(error), from_env) {
             (Some(rustls::Error::InvalidCertificate(why)), _) => self.tls.as_ref().and_then(|tls| tls.remedy(why)),
             _ if error.kind() == redis::ErrorKind::InvalidClientConfig && self.lacks_authorities() => {
                 Some("no system CA certificates were found; set ca to a CA file".to_owned())
             }
+            _ if error.code() == Some("NOAUTH") => Some(advice::missing_password(&self.config, &self.endpoint)),
+            (None, _) if error::is_closed_by_server(error) => Some(advice::closed_connection(&self.config)),
             _ if !error::is_wrong_password(error) => None,
             (_, Some(env)) => Some(format!("the password is from {}", env.variable)),
-            (_, None) => likely_mistake(login).map(str::to_owned),
+            (_, None) => self.likely_mistake(login),
         };
         match hint {
             Some(hint) => Error::refused(failure.kind(), format!("{failure}; {hint}")).with_causes_of(&failure),
             None => failure,
+        }
+    }
+
+    /// The likely mistake in a login that the server has refused.
+    fn likely_mistake(&self, login: &RedisConnectionInfo) -> Option<String> {
+        match login.password()? {
+            "" => Some("the password is empty".to_owned()),
+            password if password.trim() != password => {
+                Some("the password starts or ends with whitespace or a line end".to_owned())
+            }
+            _ if login.username().is_none() => Some(advice::missing_user(&self.config, &self.endpoint)),
+            _ => None,
         }
     }
 
@@ -304,7 +324,14 @@ impl Connector {
     /// Queries the sentinel at this address over a dedicated connection.
     pub(crate) async fn ask_sentinel<T: FromRedisValue>(&self, query: &Cmd) -> Result<T> {
         let answer = query.query_async(&mut *self.open_sentinel(Arc::default()).await?).await;
-        answer.map_err(|error| error::classify_connect(&self.endpoint.to_string(), &error))
+        answer.map_err(|error| {
+            let failure = error::classify_connect(&self.endpoint.to_string(), &error, None);
+            if !error::is_unsupported(&error) {
+                return failure;
+            }
+            let text = format!("{} rejected the command SENTINEL; give the addresses of the sentinels", self.endpoint);
+            Error::refused(failure.kind(), text).with_source(error)
+        })
     }
 
     /// Connects to the sentinel at this address.
@@ -341,14 +368,4 @@ fn login_as(user: Option<&str>, password: Option<&str>) -> RedisConnectionInfo {
         login = login.set_password(password);
     }
     login
-}
-
-/// The likely mistake in a login that the server has refused.
-fn likely_mistake(login: &RedisConnectionInfo) -> Option<&'static str> {
-    match login.password()? {
-        "" => Some("the password is empty"),
-        password if password.trim() != password => Some("the password starts or ends with whitespace or a line end"),
-        _ if login.username().is_none() => Some("no user is named; for an ACL user, write redis://USER:PASSWORD@HOST"),
-        _ => None,
-    }
 }

@@ -117,6 +117,8 @@ pub(crate) struct Connection {
     pub(super) primary: Option<Arc<Primary>>,
     pub(super) role: Role,
     pub(super) subscriptions: Arc<Subscriptions>,
+    /// Set once the server is known to send pushes. Only then may this connection subscribe.
+    pub(super) has_pushes: AtomicBool,
     pub(super) subscribing: Batcher<String, Arc<Channel>>,
     /// A call has timed out. The connection is not used until it answers a ping.
     pub(super) is_stalled: AtomicBool,

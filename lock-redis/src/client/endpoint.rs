@@ -17,17 +17,6 @@ pub(crate) enum Endpoint {
     Own,
 }
 
-impl Endpoint {
-    /// The error text for a cluster node that was configured as a single server.
-    pub(crate) fn cluster_hint(&self) -> String {
-        let host = match self {
-            Endpoint::Address(host, port) => host_and_port(host, *port),
-            _ => "HOST:PORT".to_owned(),
-        };
-        format!("{self} is a cluster node; use redis-cluster://{host}")
-    }
-}
-
 impl fmt::Display for Endpoint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

@@ -3,6 +3,7 @@
 //! The `redis` crate's cluster client and connection manager are not used for routing or reconnecting. A call that
 //! may have run must never be resent, and each reply must be traceable to the connection that carried it.
 
+mod advice;
 mod cluster;
 pub(crate) mod connect;
 pub(crate) mod connection;
@@ -152,7 +153,8 @@ impl Client {
 
 fn single_outcome(node: &Node, call: &Call, outcome: Result<Reply, CallError>) -> Result<Option<Reply>> {
     outcome.map(Some).map_err(|failure| match failure.code() {
-        "MOVED" | "ASK" | "CROSSSLOT" | "CLUSTERDOWN" => Error::invalid_config(node.endpoint().cluster_hint()),
+        "MOVED" | "ASK" | "CLUSTERDOWN" => advice::cluster_node(node.config(), node.endpoint()),
+        "CROSSSLOT" => advice::sharded(node.config(), node.endpoint()),
         _ => node.error(call.script.action, failure),
     })
 }

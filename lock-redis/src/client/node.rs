@@ -15,6 +15,7 @@ use tokio::time::timeout;
 use super::connection::{Connection, Reply};
 use super::endpoint::Endpoint;
 use super::server::Server;
+use crate::config::RedisConfig;
 use crate::error::{self, CallError};
 use crate::layout::script::Call;
 use crate::layout::server_info::ServerInfo;
@@ -48,6 +49,10 @@ impl Node {
 
     pub(super) fn endpoint(&self) -> &Endpoint {
         &self.server.connector.endpoint
+    }
+
+    pub(super) fn config(&self) -> &RedisConfig {
+        &self.server.connector.config
     }
 
     pub(super) fn error(&self, action: &'static str, failure: CallError) -> Error {
@@ -164,7 +169,8 @@ impl Node {
         Box::pin(async move {
             const ACTION: &str = "inspecting the server";
             let asked = SystemTime::now();
-            let answers = self.commands(ACTION, &ServerInfo::queries()).await?;
+            let queries = ServerInfo::queries(self.server.connector.own.is_some());
+            let answers = self.commands(ACTION, &queries).await?;
             error::check_not_interrupted(&self.name, ACTION, &answers)?;
             Ok(ServerInfo::read(&self.name, asked, answers))
         })

@@ -1,6 +1,7 @@
 //! [`Server`]: the main connection to one server, which all runtimes share.
 
 use std::collections::HashMap;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant, SystemTime};
 
@@ -11,6 +12,7 @@ use lock_core::runtime::background;
 use lock_core::{Error, ErrorKind, Result, Retention};
 use redis::{Pipeline, Value};
 
+use super::advice;
 use super::connect::Connector;
 use super::connection::{Connection, KnownRetention, OpeningReplies, Role};
 use super::watch::Subscriptions;
@@ -199,6 +201,7 @@ impl Server {
                 primary: primary.clone(),
                 role,
                 subscribing: role.subscription_batcher(),
+                has_pushes: false.into(),
                 is_stalled: false.into(),
                 retention: Default::default(),
                 opening_replies: Mutex::default(),
@@ -235,6 +238,11 @@ impl Server {
         };
         self.check_mode(&server)?;
         self.record_retention(connection, &server);
+        if server.sends_pushes {
+            connection.has_pushes.store(true, Ordering::Relaxed);
+        } else {
+            self.connector.must_poll.store(true, Ordering::Relaxed);
+        }
         Ok(server)
     }
 
@@ -253,7 +261,7 @@ impl Server {
 
     /// Reads the server's state and settings, and sends `commands` in the same round trip. Also returns their replies.
     async fn inspect_and_send(&self, connection: &Connection, commands: &Pipeline) -> Result<(ServerInfo, Vec<Value>)> {
-        let mut pipeline = ServerInfo::queries();
+        let mut pipeline = ServerInfo::queries(self.connector.own.is_some());
         let query_count = pipeline.len();
         append(&mut pipeline, commands);
         let asked = SystemTime::now();
@@ -266,14 +274,10 @@ impl Server {
 
     /// Refuses a server that needs another URL scheme.
     fn check_mode(&self, server: &ServerInfo) -> Result<()> {
+        let Connector { config, endpoint, .. } = &self.connector;
         match server.mode.as_deref() {
-            Some("cluster") if !self.connector.config.is_cluster() => {
-                Err(Error::invalid_config(self.connector.endpoint.cluster_hint()))
-            }
-            Some("sentinel") => {
-                let text = format!("{} is a sentinel; use redis-sentinel://HOST,HOST,HOST/SERVICE", self.name);
-                Err(Error::invalid_config(text))
-            }
+            Some("cluster") if !config.is_cluster() => Err(advice::cluster_node(config, endpoint)),
+            Some("sentinel") => Err(advice::sentinel(config, endpoint)),
             _ => Ok(()),
         }
     }

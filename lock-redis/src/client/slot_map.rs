@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
-use lock_core::{Error, Result};
+use lock_core::Result;
 use redis::Value;
 
+use super::advice;
 use super::node::Node;
 use crate::error;
 use crate::layout::keys::SLOT_COUNT;
@@ -44,7 +45,7 @@ impl SlotMap {
         let slots = answers.next().unwrap_or(Value::Nil).extract_error();
         let slots = slots.map_err(|failure| {
             if error::is_cluster_disabled(&failure) {
-                Error::invalid_config(format!("{} is not a cluster node; use redis://", node.name))
+                advice::not_a_cluster_node(node.config(), node.endpoint())
             } else {
                 error::classify(&node.name, ACTION, failure)
             }

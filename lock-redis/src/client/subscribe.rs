@@ -1,10 +1,11 @@
 //! Subscribing to the channels of a node.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use futures_util::future::{BoxFuture, join};
 use lock_core::kit::{BatchExecutor, Batcher, PendingOp, Priority};
-use lock_core::{ErrorKind, Result};
+use lock_core::{Error, ErrorKind, Result};
 
 use super::connection::Connection;
 use super::node::Node;
@@ -62,6 +63,12 @@ impl Connection {
 
     async fn subscribe_to(&self, idle: &[String], channels: &[String]) -> Result<Vec<Arc<Channel>>> {
         const ACTION: &str = "subscribing";
+        // A message that is not a push would be read as the reply to a call, and shift all later replies. The `1` of a
+        // release would then pass for a grant. A caller gets here only if it began before this server was met.
+        if !self.has_pushes.load(Ordering::Relaxed) {
+            let text = format!("{} is not known to send push messages, so waiters poll from now on", self.server);
+            return Err(Error::refused(ErrorKind::Unavailable, text));
+        }
         let subscribed: Vec<_> = channels.iter().map(|channel| self.subscriptions.add(channel)).collect();
         // In this order, so that an idle channel that is wanted again ends up subscribed.
         let both = async {

@@ -11,6 +11,7 @@ use lock_core::kit::{TIMEOUT_RANGE, check_duration};
 use lock_core::{CredentialsProvider, Error, Result, StoreUrl, Tls};
 
 pub use self::topology::Topology;
+pub(crate) use self::topology::suggested_url;
 
 /// Settings for the Redis store, equivalent to a URL such as `redis://app:secret@10.0.0.1/0?prefix=lock:`.
 ///
@@ -185,7 +186,9 @@ impl RedisConfig {
         self.verify_certificate = certificate.unwrap_or(true);
         self.verify_hostname = hostname.unwrap_or(true);
         let is_tls = match (url.scheme(), url.flag("tls")?) {
-            ("rediss", Some(false)) => return Err(Error::invalid_config("tls=false contradicts rediss:; use redis:")),
+            ("rediss", Some(false)) => {
+                return Err(Error::invalid_config("tls=false contradicts rediss:; remove the parameter"));
+            }
             ("redis+unix", Some(true)) => {
                 return Err(Error::invalid_config("a Unix socket has no TLS; remove tls=true, or use rediss://HOST"));
             }
@@ -314,6 +317,20 @@ mod tests {
         assert!(!urls.is_empty(), "the table lists no URL");
         for url in urls {
             read(url).expect(url);
+        }
+    }
+
+    #[test]
+    fn examples_in_errors_keep_tls() {
+        for (url, example) in [
+            ("rediss://a,b", "rediss://host:6379/0"),
+            ("rediss://a?master_name=m", "redis-sentinel://HOST,HOST/m?tls=true"),
+            ("rediss://a?addr=b", "tls=true"),
+            ("redis-sentinel://a?ssl=True", "/service?tls=true"),
+            ("redis-cluster://a/1?tls=true", "h3?tls=true"),
+        ] {
+            let error = read(url).unwrap_err().to_string();
+            assert!(error.contains(example), "{url}: {error}");
         }
     }
 

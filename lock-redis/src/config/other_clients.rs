@@ -22,6 +22,8 @@ enum Rule {
 
 use Rule::{Flag, Insecure, Timeout, Verification};
 
+use super::topology::{asks_for_tls, suggested_url};
+
 const SECONDS: Option<Duration> = Some(Duration::from_secs(1));
 const MILLIS: Option<Duration> = Some(Duration::from_millis(1));
 
@@ -56,7 +58,10 @@ const PARAMETERS: ParameterTable<Rule> = ParameterTable(&[
          enableOfflineQueue enableAutoPipelining persistent",
     ),
     (Refused("use prefix, which replaces the default lock:"), "keyPrefix"),
-    (Refused("list the hosts with commas in a redis-cluster:// or redis-sentinel:// URL"), "addr"),
+    (
+        Refused("list the hosts with commas in a redis-cluster:// or redis-sentinel:// URL, with tls=true for TLS"),
+        "addr",
+    ),
     (Refused("remove it, and decrypt the key with `openssl pkey -in FILE -out plain.key`"), "ssl_password"),
     (Refused("put the CA certificates in one file, and name it with ca"), "ssl_ca_path ssl_ca_data"),
     (Refused("remove it to use TLS 1.2 or 1.3 with the default ciphers"), "ssl_ciphers ssl_min_version"),
@@ -167,7 +172,8 @@ fn with_login(url: StoreUrl) -> Result<StoreUrl> {
 fn with_service(url: StoreUrl) -> Result<StoreUrl> {
     let Some(service) = url.value("service").map(|service| format!("/{service}")) else { return Ok(url) };
     if url.scheme() != "redis-sentinel" {
-        let text = format!("a {}: URL has no sentinels; use redis-sentinel://HOST,HOST{service}", url.scheme());
+        let suggested = suggested_url("redis-sentinel", &format!("HOST,HOST{service}"), asks_for_tls(&url));
+        let text = format!("a {}: URL has no sentinels; use {suggested}", url.scheme());
         return Err(Error::invalid_config(text));
     }
     let database = url.path().trim_matches('/').to_owned();

@@ -48,10 +48,11 @@ impl Topology {
             (one, other) => Ok(one.or(other).unwrap_or(0)),
         };
         let refuse = |form: &str| Err(Error::invalid_config(format!("{url} is invalid: expected {form}")));
+        let example = |rest: &str| suggested_url(url.scheme(), rest, asks_for_tls(url));
         match url.scheme() {
             "redis" | "rediss" => match &url.endpoints(DEFAULT_PORT)[..] {
                 [(host, port)] => Ok((Topology::Server(host.clone(), *port), database(path)?)),
-                _ => refuse("one host, as in redis://host:6379/0"),
+                _ => refuse(&format!("one host, as in {}", example("host:6379/0"))),
             },
             "redis+unix" => match (url.hosts(), url.path()) {
                 ([], path) if path.starts_with('/') => Ok((Topology::Socket(path.into()), database("")?)),
@@ -60,7 +61,7 @@ impl Topology {
             "redis-sentinel" => {
                 let hosts = url.endpoints(DEFAULT_SENTINEL_PORT);
                 if hosts.is_empty() || path.is_empty() {
-                    return refuse("sentinels and a service, as in redis-sentinel://h1,h2,h3/service");
+                    return refuse(&format!("sentinels and a service, as in {}", example("h1,h2,h3/service")));
                 }
                 let topology = Topology::Sentinels { hosts, service: path.to_owned() };
                 Ok((topology, database("")?))
@@ -69,7 +70,7 @@ impl Topology {
                 hosts if !hosts.is_empty() && matches!(path, "" | "0") => {
                     Ok((Topology::Cluster(hosts), database(path)?))
                 }
-                _ => refuse("some of the cluster's hosts and no path, as in redis-cluster://h1,h2,h3"),
+                _ => refuse(&format!("some of the cluster's hosts and no path, as in {}", example("h1,h2,h3"))),
             },
         }
     }
@@ -77,5 +78,18 @@ impl Topology {
     /// True if the deployment can fail over, regardless of its current replicas.
     pub(crate) fn may_fail_over(&self) -> bool {
         matches!(self, Topology::Sentinels { .. } | Topology::Cluster(_))
+    }
+}
+
+pub(super) fn asks_for_tls(url: &StoreUrl) -> bool {
+    url.scheme() == "rediss" || matches!(url.flag("tls"), Ok(Some(true)))
+}
+
+/// A URL for an error message. If it dropped the user's TLS, following the advice would send the password in clear.
+pub(crate) fn suggested_url(scheme: &str, rest: &str, has_tls: bool) -> String {
+    match scheme {
+        _ if !has_tls => format!("{scheme}://{rest}"),
+        "redis" | "rediss" => format!("rediss://{rest}"),
+        _ => format!("{scheme}://{rest}?tls=true"),
     }
 }

@@ -16,6 +16,12 @@ pub(crate) struct ServerInfo {
     /// The version of Redis, or the one with which Valkey is compatible.
     pub(crate) version: Option<String>,
     pub(crate) valkey_version: Option<String>,
+    pub(crate) kvrocks_version: Option<String>,
+    pub(crate) garnet_version: Option<String>,
+    /// The server is known to mark published messages as pushes, so that they cannot be taken for replies.
+    pub(crate) sends_pushes: bool,
+    /// The queries for which this user lacks a privilege.
+    pub(crate) denied: Vec<Query>,
     /// Identifies the server's process.
     pub(crate) run_id: Option<String>,
     pub(crate) uptime: Option<Duration>,
@@ -23,6 +29,7 @@ pub(crate) struct ServerInfo {
     /// The server has had replicas, which may reconnect.
     pub(crate) has_had_replicas: bool,
     pub(crate) is_replica: bool,
+    pub(crate) role: Option<String>,
     /// `standalone`, `cluster` or `sentinel`.
     pub(crate) mode: Option<String>,
     pub(crate) clock: Option<ClockOffset>,
@@ -32,6 +39,24 @@ pub(crate) struct ServerInfo {
     pub(crate) max_memory: Option<u64>,
     /// The replies to `CONFIG GET`, supplemented from `INFO`.
     pub(crate) settings: HashMap<String, String>,
+}
+
+/// A command that inspects the server, and that needs a privilege.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Query {
+    Info,
+    Config,
+    Time,
+}
+
+impl Query {
+    pub(crate) fn command(self) -> &'static str {
+        match self {
+            Query::Info => "INFO",
+            Query::Config => "CONFIG GET",
+            Query::Time => "TIME",
+        }
+    }
 }
 
 pub(crate) const CRASH_AND_POWER_LOSS: Faults = Faults::of(&[Fault::Crash, Fault::PowerLoss]);
@@ -44,7 +69,7 @@ const CONFIG_SETTINGS: [&str; 5] =
 
 impl ServerInfo {
     /// The pipeline whose replies [`read`](ServerInfo::read) parses.
-    pub(crate) fn queries() -> Pipeline {
+    pub(crate) fn queries(is_own_connection: bool) -> Pipeline {
         let mut queries = redis::pipe();
         for section in INFO_SECTIONS {
             queries.cmd("INFO").arg(section);
@@ -53,15 +78,54 @@ impl ServerInfo {
             queries.cmd("CONFIG").arg("GET").arg(setting);
         }
         queries.cmd("TIME");
+        // The client crate discards the reply to its own `HELLO`. On the application's connection, the command could
+        // switch the protocol.
+        if !is_own_connection {
+            queries.cmd("HELLO").arg(3);
+        }
         queries
     }
 
     /// Parses the replies of the server `name`, including its clock offset from the time when it was `asked`.
-    pub(crate) fn read(name: &str, asked: SystemTime, mut answers: Vec<Value>) -> ServerInfo {
-        let time = answers.pop().and_then(|time| redis::from_redis_value::<(u64, u64)>(time).ok());
+    pub(crate) fn read(name: &str, asked: SystemTime, answers: Vec<Value>) -> ServerInfo {
+        let mut answers = answers.into_iter();
+        let info: Vec<_> = answers.by_ref().take(INFO_SECTIONS.len()).collect();
+        let config: Vec<_> = answers.by_ref().take(CONFIG_SETTINGS.len()).collect();
+        let time = answers.next();
+        let hello = answers.next();
+
+        let mut denied = Vec::new();
+        for (query, replies) in [(Query::Info, &*info), (Query::Config, &*config), (Query::Time, time.as_slice())] {
+            if replies.iter().any(|reply| matches!(reply, Value::ServerError(error) if error.code() == "NOPERM")) {
+                denied.push(query);
+            }
+        }
+        let time = time.and_then(|time| redis::from_redis_value::<(u64, u64)>(time).ok());
         let shown = time.map(|(seconds, micros)| Duration::from_secs(seconds) + Duration::from_micros(micros));
         let clock = shown.map(|shown| ClockOffset::of(shown, asked));
-        ServerInfo { clock, ..ServerInfo::parse(name, answers) }
+        let mut server = ServerInfo { clock, denied, ..ServerInfo::parse(name, [info, config].concat()) };
+        if let Some(hello) = hello {
+            server.sends_pushes = server.is_known_to_push(&hello);
+            server.garnet_version = server.garnet_version.or_else(|| hello_field(&hello, "garnet_version"));
+        }
+        server
+    }
+
+    /// Decides from `INFO` and the reply to `HELLO 3`. Either suffices, because the other may be denied.
+    fn is_known_to_push(&self, hello: &Value) -> bool {
+        if self.kvrocks_version.is_some() {
+            // Kvrocks accepts RESP3, but sends messages as plain arrays, whichever version of Redis it claims.
+            return false;
+        }
+        if matches!(hello, Value::Array(_)) {
+            // The connection has stayed on RESP2, which has no pushes.
+            return false;
+        }
+        if self.version.as_deref().is_some_and(has_resp3) {
+            return true;
+        }
+        let is_genuine = matches!(hello_field(hello, "server").as_deref(), Some("redis" | "valkey"));
+        is_genuine && hello_field(hello, "version").as_deref().is_some_and(has_resp3)
     }
 
     /// Parses the `INFO` and `CONFIG GET` replies of the server `name`. Error replies are ignored.
@@ -81,6 +145,9 @@ impl ServerInfo {
         let info = Info(&info);
         server.version = info.field("redis_version").map(str::to_owned);
         server.valkey_version = info.field("valkey_version").map(str::to_owned);
+        server.kvrocks_version = info.field("kvrocks_version").map(str::to_owned);
+        server.garnet_version = info.field("garnet_version").map(str::to_owned);
+        server.role = info.field("role").map(str::to_owned);
         server.run_id = info.field("run_id").map(str::to_owned);
         server.uptime = info.number("uptime_in_seconds").map(Duration::from_secs);
         server.replicas = info.replicas();
@@ -188,10 +255,26 @@ impl Info<'_> {
             // By default, the backlog outlasts the last replica by an hour.
             return true;
         }
+        if self.field("kvrocks_version").is_some() {
+            // Its offset rises with every write.
+            return false;
+        }
         // From 7.2, the offset can rise without a replica.
         let is_offset_a_trace = self.field("redis_version").is_none_or(|version| is_older_than(version, 7, 2));
         is_offset_a_trace && self.is_set("master_repl_offset")
     }
+}
+
+fn hello_field(hello: &Value, name: &str) -> Option<String> {
+    let text = |value: &Value| redis::from_redis_value_ref::<String>(value).ok();
+    let (_, value) = hello.as_map_iter()?.find(|(key, _)| text(key).as_deref() == Some(name))?;
+    text(value)
+}
+
+/// True for Redis 6 or later, and false for a version that cannot be parsed.
+fn has_resp3(version: &str) -> bool {
+    let major = version.split('.').next().and_then(|major| major.parse::<u32>().ok());
+    major.is_some_and(|major| major >= 6)
 }
 
 /// True if a version is before `major.minor`.
@@ -237,6 +320,28 @@ pub(crate) mod tests {
         assert_eq!(ServerInfo::default().retention(None), None);
         assert_eq!(server("", Some(0), "noeviction").retention(Some(true)), Some(Retention::Complete));
         assert_ne!(server("always", Some(0), "noeviction").retention(Some(false)), Some(Retention::Complete));
+    }
+
+    #[test]
+    fn only_known_servers_send_pushes() {
+        let hello = |server: &str, version: &str| format!("%2\r\n+server\r\n+{server}\r\n+version\r\n+{version}\r\n");
+        let denied = "-NOPERM no permissions\r\n".to_owned();
+        for (info, hello, expected) in [
+            ("redis_version:6.0.0", denied.clone(), true),
+            ("", hello("redis", "10.0.0"), true),
+            ("", hello("valkey", "9.0.0"), true),
+            ("", denied, false),
+            ("", hello("redis", "4.0.0"), false),
+            ("", hello("miniredis", "6.0.5"), false),
+            ("redis_version:unstable", hello("redis", ""), false),
+            ("redis_version:7.0.0\nkvrocks_version:3.0.0", hello("redis", "7.0.0"), false),
+            ("redis_version:7.0.0", hello("redis", "7.0.0").replace("%2", "*4"), false),
+        ] {
+            let mut answers = vec![Value::BulkString(info.into())];
+            answers.resize(ServerInfo::queries(false).len() - 1, Value::Nil);
+            answers.push(redis::parse_redis_value(hello.as_bytes()).unwrap());
+            assert_eq!(ServerInfo::read("s", SystemTime::now(), answers).sends_pushes, expected, "{info} {hello:?}");
+        }
     }
 
     #[test]

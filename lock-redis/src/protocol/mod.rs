@@ -28,7 +28,7 @@ use crate::client::Client;
 use crate::client::connect::Connector;
 use crate::client::connection::Reply;
 use crate::client::server::Servers;
-use crate::config::{RedisConfig, Topology};
+use crate::config::RedisConfig;
 use crate::layout::keys::Keys;
 use crate::layout::record::InfoSuffixCache;
 
@@ -52,6 +52,7 @@ pub(crate) struct Context {
     /// The batchers of each runtime, with its client.
     batchers: PerRuntime<Batchers>,
     pub(crate) servers: Arc<Servers>,
+    must_poll: Arc<AtomicBool>,
     info_suffixes: InfoSuffixCache,
     has_warned_of_token: AtomicBool,
 }
@@ -61,7 +62,7 @@ impl Context {
         let config = connector.config.clone();
         let keys = Keys::new(&config.prefix, config.is_cluster())?;
         let tokens = Arc::new(Tokens::default());
-        let queue = Arc::new(Queue::new(&keys, config.topology != Topology::OwnConnection));
+        let queue = Arc::new(Queue::new(&keys));
         let servers = Arc::new(Servers::default());
         let batchers = {
             let servers = servers.clone();
@@ -83,6 +84,7 @@ impl Context {
             queue,
             batchers,
             servers,
+            must_poll: connector.must_poll.clone(),
             info_suffixes,
             has_warned_of_token,
         })
@@ -102,9 +104,9 @@ impl Context {
         Ok(self.batchers.get()?.client.clone())
     }
 
-    /// False on the application's connection, whose push messages go to the application.
+    /// False once any connection has turned out to receive no push messages.
     pub(crate) fn is_notified(&self) -> bool {
-        self.config.topology != Topology::OwnConnection
+        !self.must_poll.load(Ordering::Relaxed)
     }
 
     /// Counts the replicas that have the write behind `reply`; 0 without `wait`.

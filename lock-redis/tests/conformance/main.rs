@@ -1,4 +1,4 @@
-//! The conformance suite on Redis, in every topology and over the application's connection.
+//! The conformance suite on Redis, in every topology and over the application's connection, and on Kvrocks.
 
 mod shared;
 mod single;
@@ -6,7 +6,7 @@ mod single;
 use std::process::ExitCode;
 use std::sync::Arc;
 
-use lock_testkit::{RedisCluster, RedisSentinels, RedisServer, RedisUser, redlock_url};
+use lock_testkit::{RedisCluster, RedisSentinels, RedisServer, RedisUser, Release, redlock_url};
 
 use self::shared::Shared;
 use self::single::Single;
@@ -42,5 +42,11 @@ fn main() -> ExitCode {
         #[cfg(feature = "redis-connection")]
         ("own connection", Shared::over_connection(&single.url())),
     ]);
+    // This program runs again for each current release, and Kvrocks needs only one run.
+    let kvrocks = Release::selected(&[Release::Redis8, Release::Valkey9]).is_none().then(RedisServer::kvrocks);
+    if let Some(kvrocks) = &kvrocks {
+        // The cases that inflict a fault do not apply, because the store promises to survive none there.
+        deployments.push(("kvrocks", Shared::without_login(&kvrocks.url())));
+    }
     lock_conformance::run_each(deployments)
 }

@@ -49,13 +49,18 @@ fn over_connection(url: StoreUrl) -> BoxFuture<'static, lock_core::Result<Arc<dy
 impl Shared {
     /// Uses the servers at `url`. `keys` are extra URL parameters, each followed by `&`.
     pub(crate) fn at(url: &str, keys: &str) -> Arc<dyn Factory> {
-        Arc::new(Shared { url: format!("{url}?{keys}"), open: by_url })
+        Arc::new(Shared { url: format!("{}?{keys}", RedisUser::login(url)), open: by_url })
+    }
+
+    /// Uses the server at `url`, which has no ACL users.
+    pub(crate) fn without_login(url: &str) -> Arc<dyn Factory> {
+        Arc::new(Shared { url: format!("{url}?"), open: by_url })
     }
 
     /// Uses the server at `url` over application connections.
     #[cfg(feature = "redis-connection")]
     pub(crate) fn over_connection(url: &str) -> Arc<dyn Factory> {
-        Arc::new(Shared { url: format!("{url}?"), open: over_connection })
+        Arc::new(Shared { url: format!("{}?", RedisUser::login(url)), open: over_connection })
     }
 }
 
@@ -64,7 +69,7 @@ impl Factory for Shared {
     async fn deploy(&self) -> Result<Arc<dyn Deployment>, Failure> {
         // Generous, for a busy machine.
         let timeouts = "connect_timeout=30s&response_timeout=30s";
-        let url = format!("{}{timeouts}&prefix=lock:{}", RedisUser::login(&self.url), unique_prefix());
+        let url = format!("{}{timeouts}&prefix=lock:{}", self.url, unique_prefix());
         Ok(Arc::new(Prefix { url, open: self.open }))
     }
 

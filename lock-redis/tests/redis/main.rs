@@ -5,6 +5,7 @@
 mod batch;
 mod batch_tokens;
 mod batching;
+mod compatible;
 mod credentials;
 mod diagnosis;
 mod facts;

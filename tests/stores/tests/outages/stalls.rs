@@ -70,7 +70,12 @@ async fn on_postgres() -> u64 {
 
 async fn on_redis() -> u64 {
     let server = RedisServer::start(&["--user", "app", "on", ">secret", "~*", "&*", "+@all"]);
-    let count = async || number_after(&server.cli(&["INFO", "commandstats"]), "cmdstat_hello:");
+    let count = async || {
+        let statistics = server.cli(&["INFO", "commandstats"]);
+        // After a login, the store inspects the server with five `CONFIG GET` and a `HELLO` that has no password.
+        let inspections = number_after(&statistics, "cmdstat_config|get:") / 5;
+        number_after(&statistics, "cmdstat_hello:") - inspections
+    };
     logins_of_stall(&server, &format!("redis://app:secret@127.0.0.1:{}", server.port()), count).await
 }
 
