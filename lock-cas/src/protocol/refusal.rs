@@ -1,7 +1,8 @@
 //! [`Refusal`]: what a request does when it cannot be granted.
 //!
 //! [`refuse`] runs in the transaction on the holders' record, and only plans a change of the queue. [`update_queue`]
-//! then writes that change in a second transaction, and decides how the claim waits.
+//! then writes that change in a second transaction, and decides how the claim waits. The [parent module](super)
+//! defines the terms.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -162,12 +163,17 @@ pub(super) fn refuse<V>(
     position: usize,
     round_trip: Duration,
 ) -> Refusal {
+    // Find whom to report as the obstacle. If the holders and the queue record would admit the claim, only an embedded
+    // ticket can have refused it.
     let limit = claim.share().limit();
     let mut by = obstacle(draft, limit, position);
     let is_blocked_only_by_embedded = draft.queue.admits(&draft.record, limit, position);
     if is_blocked_only_by_embedded && let Some(embedded) = embedded::obstacle(draft, waiter.since) {
         by = embedded;
     }
+
+    // A process that does not read the queue record would pass its waiters again and again. So a waiter that sees the
+    // front passed embeds a copy of its ticket, where that process looks.
     let front = draft.queue.live.tickets.first().map(|first| Front { ticket: first.id, counter: draft.record.counter });
     let is_passed = is_front_passed(draft, waiter.front);
     // These steps write the holders' record, so they wait while it is congested.
@@ -180,6 +186,8 @@ pub(super) fn refuse<V>(
         }
     }
 
+    // Plan the claim's own write, which joins the queue or answers a call. A try has no `since` and gets no ticket, and
+    // a waiter that has yielded gets none until its pause is over.
     let until_join = waiter.until_join(draft.times.as_of);
     let own = match waiter.since {
         Some(since) if until_join.is_zero() => ticket_to_write(draft, claim, since, round_trip),
@@ -192,6 +200,7 @@ pub(super) fn refuse<V>(
         retry_after = retry_after.min(until_join);
     }
 
+    // Plan the calls. Without them, a dead waiter ahead would keep this claim from a free lock.
     let blockers = blockers(draft, claim, position);
     let uncalled: Vec<u64> = blockers.iter().filter(|ticket| ticket.call.is_none()).map(|ticket| ticket.id).collect();
     let until_call = until_call(draft, waiter, blockers.first());
@@ -208,6 +217,9 @@ pub(super) fn refuse<V>(
     {
         change.calls.push(first.id);
     }
+
+    // Decide what the waiter polls. While the queue moves, it can count the spent tickets in the small holders' record,
+    // instead of reading the whole queue.
     let held = Contention::new(by, retry_after);
     let embedded_ahead = embedded::ahead(draft, waiter.since).count();
     // While nothing is granted, only the queue record shows that waiters ahead have left.

@@ -1,7 +1,37 @@
 //! Sessions that block a name without a holder, and the end of minimum holds.
 //!
-//! Consul keeps a session for one to two TTLs, and earlier versions respect nothing but the session. So a
-//! blocker has the full hold as its TTL, and clients end it early when the [`Hold`] is over.
+//! A minimum hold must outlast the process that released the lock, and a session is all that other clients respect.
+//! Consul promises to keep a session for one TTL, but really keeps it for two. A TTL of half the hold might therefore
+//! end too soon. So the session gets the whole hold as its TTL, and clients end it when the hold is over.
+//!
+//! # Terms
+//!
+//! | term | meaning |
+//! |---|---|
+//! | **hold** | the time for which a name stays blocked after its release; a [`Hold`] has its end by the wall clock |
+//! | **blocker** | a session that nobody renews, which takes over the holder's key at the release |
+//! | **timer** | something on the servers that ends with the hold: a second session, or a lock-delay |
+//! | **lock-delay** | the time, at most 60 s, for which Consul lets nobody lock a key whose session has ended |
+//!
+//! Another client ends a hold only if its wall clock **and** the timer say that it is over. With the clock alone, a
+//! client whose clock is fast would cut the hold short. The timer alone is not enough either: Consul does not promise
+//! to double a TTL, and can forget a lock-delay in a restart.
+//!
+//! # Example
+//!
+//! A releases at 0 s, with 60 s of its hold left.
+//!
+//! 1. [`open_hold`] opens a blocker with a TTL of 60 s, which Consul keeps until 120 s. The timer is a session with a
+//!    TTL of 30 s, which Consul keeps until 60 s.
+//! 2. If A still runs at 60 s, it destroys the blocker, which frees the name ([`end_later`]). Suppose that it has
+//!    exited.
+//! 3. At 40 s, B requests the lock. Its clock is 30 s fast, so the hold seems to be over. But the timer's session still
+//!    exists, and B is refused.
+//! 4. At 61 s, C requests the lock. Its clock has passed the end, and the timer is gone. It deletes the key and
+//!    destroys the blocker ([`end_holds`]), and can then acquire.
+//!
+//! A hold of 5 s would need a timer with a TTL of 2.5 s, but by default Consul accepts none below 10 s. Its timer is a
+//! lock-delay of 5 s on a separate key, and has ended when that key can be locked again.
 
 use std::time::Duration;
 
@@ -52,15 +82,18 @@ pub(super) async fn open_hold(cx: &Context, time: Duration) -> Result<Blocker> {
     Ok(Blocker { hold: Some(hold), ..blocker })
 }
 
+/// Starts a timer on the servers that ends after `time`, and returns its kind.
 async fn start_timer(cx: &Context, blocker: &str, time: Duration) -> Result<Timer> {
-    // Sessions take whole milliseconds.
     let name = timer_name(blocker);
+    // Sessions take whole milliseconds, and rounding half of the time down must not shorten the timer.
     let time = time + Duration::from_millis(2);
     // Consul doubles a TTL. If it ever stops doing so, the wall clock still keeps the hold.
     if time / 2 >= cx.ttl_range.shortest || time > MAX_LOCK_DELAY {
         cx.client.open_session(CallKind::Release, &cx.new_session(name, time / 2, Duration::ZERO)).await?;
         return Ok(Timer::Session);
     }
+    // The hold is too short for a session, so a lock-delay is the timer. Consul starts one when a session ends while it
+    // has a key. So open a session whose lock-delay is `time`, lock the timer's key, and destroy the session.
     let session = cx.client.open_session(CallKind::Release, &cx.new_session(name, time, time)).await?;
     let ops = [KvOp::lock(&cx.keys.timer_key(blocker), &session, b"", 0)];
     let locked = cx.client.transact(CallKind::Release, "timing a hold", &ops, true).await;
@@ -79,10 +112,13 @@ pub(super) fn end_holds<'a>(cx: &'a Context, pairs: Vec<&'a Pair>) -> BoxFuture<
         for &(pair, timer) in &due {
             let mut ops = vec![KvOp::check_index(&pair.key, pair.modify_index), KvOp::delete(&pair.key)];
             if timer == Timer::LockDelay {
+                // Locking the timer's key fails while its lock-delay runs. The whole transaction then fails, and the
+                // blocker keeps the name.
                 let key = cx.keys.timer_key(&pair.session);
                 ops.extend([KvOp::lock(&key, &pair.session, b"", 0), KvOp::delete(&key)]);
             } else {
-                // A token that cannot see the blocker cannot see its timer either.
+                // The timer has ended if its session is gone. But Consul also omits sessions that the ACL token may not
+                // read, so its absence counts only if the blocker is listed.
                 let name = timer_name(&pair.session);
                 let is_visible = sessions.iter().any(|s| s.id == pair.session);
                 if !is_visible || sessions.iter().any(|session| session.name == name) {

@@ -1,9 +1,38 @@
 //! Joining and leaving a queue, and getting past waiters that are gone.
 //!
-//! Waiters prove that they are alive only when the queue stalls. A client that finds that the first waiter does not
-//! take its turn, or that is refused only because of it, *calls* that ticket. Live waiters *answer* by rewriting
-//! theirs, and two seconds after the call all other tickets are *swept*. A slow waiter whose ticket was swept restores
-//! it at its old position. [`StalledTicket`] decides when each step is due.
+//! Consul has no queue, so clients keep one in ordinary keys. It only decides who goes first; exclusion never depends
+//! on it. These keys have no session, because Consul would take 20 seconds or more to remove a dead waiter's. Instead,
+//! waiters prove that they are alive when the queue stalls.
+//!
+//! # Terms
+//!
+//! | term | meaning |
+//! |---|---|
+//! | **ticket** | a waiter's key; a *try*, which does not wait, writes none |
+//! | **position** | the create index of the waiter's first ticket, which orders the queue |
+//! | **index** | a ticket's modify index, which shows without a clock which of two writes came later |
+//! | **flag** | a key that exists while a lock has tickets, so that one transaction can check that nobody waits |
+//! | **turn** | the first ticket has its turn when the holders leave room for it |
+//! | **stall** | the first ticket does not take its turn, or a claim is refused only because of waiters |
+//! | **call** | another client marks the first ticket, to ask whether the waiters are alive |
+//! | **answer** | a waiter rewrites its own ticket after a call |
+//! | **sweep** | a client deletes the called ticket, and the other waiters' tickets that were not written since the call |
+//! | **follower** | a waiter near the front, which watches the ticket before its own instead of polling |
+//!
+//! # Example
+//!
+//! A holds a lock. B, C, D and E wait in that order, but B and C have been killed.
+//!
+//! 1. At 0 s, A releases, and calls B's ticket ([`call_first`]). If A does not, D or E does so after it has seen the
+//!    stall for 0.4 s. A live B would now take the lock, which deletes its ticket and so ends the call.
+//! 2. Within about a second, D and E read the queue. They are refused, because the tickets ahead count as holders
+//!    ([`admits`]). Once the call is 0.4 s old, both answer, although only B's ticket is marked ([`refuse`]).
+//! 3. At 2 s, D or E sweeps the tickets of B and C. This is why everybody answers: calling one ticket after another
+//!    would cost 2 s for each dead waiter.
+//! 4. D reads again, finds nobody ahead, and is granted.
+//!
+//! If C was only slow, it finds its ticket gone, and writes a new one with its old position. It has missed one turn,
+//! but is still ahead of E. [`StalledTicket`] decides when each step is due.
 
 use std::time::Duration;
 

@@ -99,8 +99,11 @@ impl Marker {
             }
         }
         match &contents.mark {
-            // Each attempt changes the text, so only a confirmed write ends the retries. The time stays, because a
-            // move identifies a mark by it, and each store may be left with another attempt.
+            // This is a retry, which has found the mark of an unconfirmed write. An unchanged text would not be
+            // written, and the retries would end without any confirmed write. So `rewrites` changes it.
+            //
+            // The time must stay. During a move, the first attempt may reach only one store, and the retry only the
+            // other. A move identifies a mark by its holder and time, so it would take two times for two marks.
             Some(stored) if is_own => {
                 mark.written_ms = stored.written_ms;
                 mark.rewrites = stored.rewrites.wrapping_add(1);

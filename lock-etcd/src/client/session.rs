@@ -36,6 +36,8 @@ const MIN_PROXIED_TTL: Duration = Duration::from_secs(5);
 /// Grants a lease for a claim. Behind a proxy, a short one gets an extra second that the returned TTL omits. So does
 /// one whose renewals must confirm the whole TTL.
 pub(crate) async fn grant_renewable(client: &Client, ttl: Duration, needs_whole: bool) -> Result<(i64, Duration)> {
+    // One second if the condition holds, and otherwise zero. Behind a proxy, a lease of 2 s that was just renewed reads
+    // as 1 s, so without the margin each renewal would confirm only half of it.
     let margin = Duration::from_secs(u64::from(client.is_proxied() && (needs_whole || ttl < MIN_PROXIED_TTL)));
     let (lease_id, granted) = grant(client, ttl + margin).await?;
     Ok((lease_id, granted.saturating_sub(margin)))
@@ -143,6 +145,8 @@ impl Heartbeat {
                 Opened::Confirmed(_, reply) if reply.ttl() <= 0 => None,
                 Opened::Confirmed(mut stream, reply) => {
                     check_term(reply.header(), &read)?;
+                    // Keep the stream for the next heartbeat only if it has or gets a permit; otherwise drop it. If
+                    // every lease kept one, idle streams could use up the connection's limit and block renewals.
                     stream.permit = stream.permit.take().or_else(|| self.idle_streams.clone().try_acquire_owned().ok());
                     *locked(slot) = stream.permit.is_some().then_some(*stream);
                     Some(Duration::from_secs(reply.ttl().unsigned_abs()))

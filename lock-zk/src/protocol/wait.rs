@@ -43,6 +43,8 @@ async fn wait_for_permit(entry: &QueueEntry, node: &str, held: &Contention) -> C
     let moved = async {
         loop {
             let (queue, changed) = entry.session.dir_watcher.watch(&entry.session.client, &entry.dir).await?;
+            // The refused request stored the number of entries ahead in `held.version`. The watch also fires for
+            // changes behind this node, which cannot admit it. So return only if the node has moved or is gone.
             if queue.position_of(node).is_none_or(|ahead| ahead as u64 != held.version) {
                 return Ok(());
             }

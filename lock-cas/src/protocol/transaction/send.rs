@@ -101,6 +101,21 @@ impl<B: Backend> Transaction<'_, B> {
     }
 
     /// Requests priority or pauses, after a write that was sent at `sent` has lost a race.
+    ///
+    /// | the writer | pauses | unless |
+    /// |---|---|---|
+    /// | has priority, or should first read again ([`Retry::After`]) | briefly or not at all | |
+    /// | only renews leases | for its backoff | a holder adds another kind of step |
+    /// | does anything else | for its backoff, up to a limit | an urgent step is added |
+    ///
+    /// A waiter must not sit out a long backoff here, or its request would time out on a healthy server. So this also
+    /// sets `yield_for`, which tells a waiter's step what to do in the next round:
+    ///
+    /// - `None`: race again.
+    /// - `Some(rest)`: change nothing, report contention, and request again after `rest`. With a backoff of 3 s and a
+    ///   limit of 1 s, the transaction sleeps for 1 s, and `rest` is 2 s.
+    /// - `Some(Duration::ZERO)`: this request has taken long enough, but no backoff is left, so the next follows at
+    ///   once.
     async fn back_off(&mut self, before: &Snapshot<B::Version>, write: &Write, sent: Moment) {
         let earlier_conflicts = self.conflicts;
         self.conflicts += 1;

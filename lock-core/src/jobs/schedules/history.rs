@@ -1,6 +1,37 @@
 //! [`History`]: the terms and records of a schedule and of all that it replaced, directly or not.
 //!
-//! Starts, declarations and monitors all ask it which run stands for a planned time, so they agree.
+//! When an operator moves a daily job to another time, that day's run must neither happen twice nor count as missed.
+//! But its record names the old schedule. Starts, declarations and monitors all ask the history which run stands for a
+//! planned time, so they agree.
+//!
+//! # Terms
+//!
+//! | word | meaning |
+//! |---|---|
+//! | **definition** | the stored facts about one schedule; a job's name can have several |
+//! | **spelling** | one text for a schedule: `@daily` and `0 0 * * *` have the same definition |
+//! | **term** | the time for which one schedule was in force in one zone |
+//! | **successor** | a schedule that replaced another, its *predecessor*, and keeps a copy of that one's terms |
+//! | **sibling** | another successor of the same term, after a *split* of one schedule into several |
+//! | **same run** | two planned times of different schedules, each of which is the other's nearest ([`PlannedTime`]) |
+//! | **substitute** | a run of another schedule or zone in the history that *stands for* a planned time, which then counts as run |
+//!
+//! A run is a substitute if it was started, belongs to a term of this history, is the same run as the planned time, and
+//! is not nearer to a sibling's time. Its outcome does not matter.
+//!
+//! # Example
+//!
+//! A job runs daily at 09:00, and has done so on Monday.
+//!
+//! 1. **A replacement.** On Monday at 10:30, an operator replaces the schedule with 11:00. Its history has two terms:
+//!    09:00 until Monday 10:30, and 11:00 from then on. Monday's 11:00 has no record, but is the same run as Monday's
+//!    09:00. That run is its substitute, so a start at 11:00 is skipped, and monitors report no miss. Tuesday's 11:00
+//!    is nearest to Tuesday's 09:00, which never ran, so it runs.
+//! 2. **A split.** Suppose that the operator also declares 15:00 at 10:30, again replacing 09:00. Monday's 09:00 is the
+//!    same run as both new times. If it stood for both, a job that is now due twice a day would run once. So it stands
+//!    only for the nearer sibling, 11:00, and the job runs at 15:00.
+//! 3. **A schedule in use again.** On Wednesday, the operator adds 09:00 again, replacing nothing. That begins a new
+//!    term, which is not in the history of 11:00. So Thursday's run at 09:00 is no substitute, and 11:00 runs too.
 
 use std::time::SystemTime;
 
@@ -82,6 +113,8 @@ impl<'a> History<'a> {
         let Some(term) = self.terms.iter().filter(is_of_schedule).rfind(has_begun) else {
             return self.terms.iter().find(is_of_schedule);
         };
+        // If a later term of that schedule has begun outside this history, the time belongs there. Otherwise, in the
+        // module's third example, every run at 09:00 would prevent that day's run at 11:00.
         let mut elsewhere = self.others.iter().flatten().filter(is_of_schedule).filter(has_begun);
         let is_used_again = elsewhere.any(|other| other.since_ms > term.since_ms && other.until_ms > term.until_ms);
         if is_used_again { None } else { Some(term) }
@@ -115,14 +148,17 @@ impl<'a> History<'a> {
         self.record_of(planned).is_some_and(RunRecord::was_started) || self.substitute(planned).is_some()
     }
 
+    /// True if `run` is a substitute for `planned`.
     fn stands_for(&self, run: &RunRecord, planned: &PlannedTime) -> bool {
         let Some(text) = &run.schedule else { return false };
         let Some(period) = run.planned_period() else { return false };
         if !run.was_started() || !planned.overlaps(&period) {
             return false;
         }
-        // Between the zones of one schedule, the wall clock decides which start a run prevents. It must not prevent
-        // a second one, but it can make up for a time that has passed.
+        // After a change of zone, `record_of` already matches a run to the same date and time of day in the new zone.
+        // It must not prevent a second start as well. For example, Monday's 09:00 in Los Angeles counts as Monday's in
+        // Auckland, so Tuesday's must run there, although it is only a few hours later. A run can still make up for a
+        // time that had passed when it started.
         if self.is_same_schedule(text, planned.schedule.text())
             && (period.start == planned.time() || run.started() < planned.time())
         {
