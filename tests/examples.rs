@@ -41,6 +41,7 @@ examples! {
     service: "../examples/service.rs",
     threads: "../examples/threads.rs",
     worker_pool: "../examples/worker_pool.rs",
+    wrapping_store: "../examples/wrapping_store.rs",
 }
 
 fn main() -> ExitCode {

@@ -52,7 +52,8 @@ use crate::types::{FencingToken, Guarantees, HeldBy, LockName, Offer, Realm, Res
 /// within one call.
 ///
 /// A store that wraps another must also implement the methods that have defaults, including hidden ones.
-/// `#[deny(clippy::missing_trait_methods)]` lists them.
+/// `#[deny(clippy::missing_trait_methods)]` lists them. Start from `examples/wrapping_store.rs` in the crate
+/// `leasehold`, which shows each one.
 #[async_trait]
 pub trait LockStore: Debug + Send + Sync + 'static {
     /// The guarantees of this store as configured. It must not claim more than the suite can prove.
