@@ -24,35 +24,6 @@
 //!   between its last check and its write.
 //! - Each acquisition is a separate holder. Only a [`Reentrant`] call can use the lease of the work around it.
 //!
-//! # The files, in reading order
-//!
-//! Each module uses only those listed before it. `kit/` and `internal/` also re-export items from other modules.
-//!
-//! | file | contents |
-//! |---|---|
-//! | `sync.rs` | locking a mutex without regard to poisoning |
-//! | `block_on.rs` | waiting for a future on a thread |
-//! | `types/` | names, holders, tokens, guarantees, errors, the clock |
-//! | `erased.rs` | spawning, joining and sorting with little generated code |
-//! | `runtime.rs` | the background runtime, and one value per runtime |
-//! | `observe.rs`, `observe/` | tracing events and spans, and metrics |
-//! | `input/` | checks, warnings and redaction for user input |
-//! | `contract/` | [`LockStore`], and its arguments and results: claims, sessions, batches of renewals |
-//! | `filesystem.rs` | [`Filesystem`]: how durable a file is |
-//! | `internal/` | unstable helpers for this workspace's crates, such as backoff |
-//! | `engine/` | the acquire loop, and the task that renews and withdraws; the same for every store |
-//! | `locks/` | [`Locks`], [`Lock`], guards and [`Validity`] |
-//! | `jobs/` | [`Job`]: work that runs once per period, and its records |
-//! | `moving/` | two stores as one, while a fleet [moves](Connect::move_from) |
-//! | `quorum/` | [`Quorum`], a store over several stores |
-//! | `open/` | URLs, configuration, and the registry of stores |
-//! | `kit/` | building blocks for stores: sessions, batching, connection pools, encodings |
-//! | `memory/` | [`MemoryStore`], the reference model of the contract |
-//! | `blocking/` | the synchronous API |
-//! | `fence/` | [`Fence`], in memory or in a file |
-//! | `testing/` | [`TestStore`](testing::TestStore), and fault injection for any store |
-//! | `compat.rs` | deprecated names |
-//!
 //! # Glossary
 //!
 //! | word | meaning |
