@@ -15,7 +15,7 @@ use super::deadline_file::OuterDeadline;
 use super::frame::{FrameSocket, Instruction, Report};
 use super::job::{Ending, Job, StopReason};
 use super::leases::Leases;
-use super::signals::Signals;
+use super::signals::{KEYBOARD_SIGNALS, Signals};
 use super::stop_policy::{KILL_TIMEOUT, StopPolicy, nanos};
 use super::terminal::Terminal;
 use super::watchdog_args::WatchdogArgs;
@@ -45,6 +45,7 @@ pub(crate) async fn supervise(
     let inherited_children = descendants::children();
     let deadline = deadline_of(leases);
     let Watchdog { link, process: watchdog } = start_watchdog(&job, policy, deadline, signals).map_err(failed)?;
+    let starts_in_foreground = Terminal::is_wanted() && !job.defers_terminal;
     let mut supervisor = Supervisor {
         job,
         link,
@@ -54,7 +55,7 @@ pub(crate) async fn supervise(
         group: None,
         inherited_children,
         terminal: Terminal::open(),
-        had_terminal: Terminal::is_wanted(),
+        had_terminal: starts_in_foreground,
         suspend_by: None,
         stopped: None,
         interrupted: None,
@@ -63,6 +64,11 @@ pub(crate) async fn supervise(
     let ending = supervisor.run(leases, signals, &mut children).await;
     if let Some(signal) = supervisor.interrupted {
         signals.request_stop(signal);
+    } else if let Ok(ending) = &ending
+        && let Some(signal) = supervisor.fatal_key(ending)
+    {
+        // The key has bypassed this process, which would otherwise start the next attempt or run.
+        signals.request_stop(signal.as_raw());
     }
     supervisor.end(watchdog).await;
     ending
@@ -261,8 +267,11 @@ impl Supervisor {
                 self.stopped = Some(StopReason::NotRenewed(leases.renewal_failure()));
             }
             Report::Draining => {
-                let group = self.group.map_or(0, |group| group.as_raw_nonzero().get());
-                output::print_notice(&format!("keeping the lock until the command's process group {group} has ended"));
+                let group = self.group?.as_raw_nonzero();
+                output::print_notice(&format!(
+                    "keeping the lock until the command's process group {group} has ended; to end it now, run \
+                     `kill -s KILL -- -{group}`"
+                ));
             }
             Report::Interrupted(signal) => self.interrupted = Some(signal),
             Report::Suspended(signal) => self.on_suspended(signal),
@@ -285,6 +294,20 @@ impl Supervisor {
             Report::Killed(signal) => return Some(Ending::Killed(signal)),
         }
         None
+    }
+
+    /// The signal of Ctrl-C or Ctrl-\, if it has ended the command while that had the terminal.
+    fn fatal_key(&self, ending: &Ending) -> Option<Signal> {
+        let terminal = self.terminal.as_ref()?;
+        if !terminal.is_at(self.group?) {
+            return None;
+        }
+        let number = match ending {
+            Ending::Killed(signal) => *signal,
+            Ending::Exited(code) => code - 128,
+            _ => return None,
+        };
+        KEYBOARD_SIGNALS.into_iter().find(|signal| signal.as_raw() == number)
     }
 
     /// Forwards a signal to the group of the command.

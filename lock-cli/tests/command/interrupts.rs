@@ -1,4 +1,6 @@
-//! An interrupted script's background jobs end before its lock is released.
+//! What Ctrl-C reaches, and how the processes of a signalled command end before its lock is released.
+
+mod endings;
 
 use rustix::process::{Pid, Signal, kill_process};
 
@@ -9,12 +11,15 @@ const CTRL_C: &str = "\x03";
 const CTRL_Z: &str = "\x1a";
 const CTRL_BACKSLASH: &str = "\x1c";
 
+/// Printed three seconds after the end of a command whose group still runs.
+const NOTICE: &str = "keeping the lock";
+
 /// A job that never ends by itself. Append the name of the file for its process ID.
 const ENDLESS_JOB: &str = "sh -c 'echo $$ > $0; exec tail -f /dev/null'";
 
 /// A job that cleans up after SIGTERM, in another process, until the file `go` exists.
 const SLOW_JOB: &str = r#"
-    trap 'sh -c "echo > stopping; until test -e go; do sleep 0.02; done"; echo $? >> cleaned; exit' TERM
+    trap 'sh -c "echo >> stopping; until test -e go; do sleep 0.02; done"; echo $? >> cleaned; exit' TERM
     echo $$ > job
     while :; do sleep 0.02; done"#;
 
@@ -45,17 +50,24 @@ impl Drop for Job {
 
 /// Runs a script under the lock from an interactive shell, which keeps the terminal open afterwards.
 fn run_at_prompt(sandbox: &Sandbox, shell: &str, script: &str) -> Screen {
-    run_at_prompt_with(sandbox, "", shell, script)
+    run_at_prompt_with(sandbox, "--grace 1s", shell, script)
 }
 
 fn run_at_prompt_with(sandbox: &Sandbox, options: &str, shell: &str, script: &str) -> Screen {
-    // A script that has read a line has the terminal.
-    std::fs::write(sandbox.path("script"), format!("ulimit -c 0; echo > started; read _; {script}")).unwrap();
-    let mut screen = Screen::run(sandbox, "bash", &["--norc", "--noprofile", "-i"]);
-    screen.shows("$ ");
-    screen.press(&format!("\"$LEASEHOLD\" run {options} demo -- {shell} script; echo $? > code\n"));
+    // A script that has read a line has the terminal. With redirected output, it is not meant to get it.
+    let script = format!("ulimit -c 0; echo > started; test -t 1 && read _; {script}");
+    std::fs::write(sandbox.path("script"), script).unwrap();
+    let mut screen = type_at_prompt(sandbox, &format!("\"$LEASEHOLD\" run {options} demo -- {shell} script"));
     sandbox.line("started");
     screen.press("\n");
+    screen
+}
+
+/// Enters a line in a new interactive shell, which then writes the exit code to the file `code`.
+fn type_at_prompt(sandbox: &Sandbox, line: &str) -> Screen {
+    let mut screen = Screen::run(sandbox, "bash", &["--norc", "--noprofile", "+o", "history", "-i"]);
+    screen.shows("$ ");
+    screen.press(&format!("{line}; echo $? > code\n"));
     screen
 }
 
@@ -65,73 +77,24 @@ fn close(mut screen: Screen) {
 }
 
 #[test]
-fn one_key_stops_background_jobs_and_returns_the_prompt() {
-    for (shell, trap, key, code) in [
-        ("sh", "", CTRL_C, "130"),
-        ("bash", "", CTRL_C, "130"),
-        ("bash", "trap 'exit 130' INT;", CTRL_C, "130"),
-        ("sh", "trap 'exit 131' QUIT;", CTRL_BACKSLASH, "131"),
-    ] {
-        let sandbox = Sandbox::new();
-        let script = format!("{trap} {ENDLESS_JOB} plain & ({ENDLESS_JOB} nested; true) & wait");
-        let mut screen = run_at_prompt(&sandbox, shell, &script);
-        let jobs = ["plain", "nested"].map(|name| Job::in_file(&sandbox, name));
-        screen.press(key);
-        assert_eq!(sandbox.line("code"), code, "{shell}: {script}");
-        assert!(!jobs.iter().any(Job::is_running), "{shell}: {script}: a job outlived the lock");
-        assert_eq!(sandbox.exec(&["status", "demo"]).out, "free\n");
-        close(screen);
-    }
-}
-
-#[test]
 fn ctrl_z_returns_the_prompt_if_jobs_survive_sigterm() {
     let sandbox = Sandbox::new();
     let script = format!("trap '' TERM; {ENDLESS_JOB} first & {ENDLESS_JOB} second & wait");
-    let mut screen = run_at_prompt(&sandbox, "sh", &script);
+    let mut screen = run_at_prompt_with(&sandbox, "--ttl 5m --grace 1s", "sh", &script);
     let jobs = ["first", "second"].map(|name| Job::in_file(&sandbox, name));
     screen.press(CTRL_C);
-    screen.shows("keeping the lock");
+    screen.shows(NOTICE);
     screen.press(CTRL_Z);
     screen.shows("Stopped");
     assert!(sandbox.exec(&["status", "demo"]).out.starts_with("held by"));
 
-    drop(jobs);
+    let text = screen.text();
+    let remedy = text.split('`').nth(1).unwrap_or_else(|| panic!("the notice has no remedy: {text}"));
+    screen.press(&format!("{remedy}\n"));
+    until("the end of the jobs", || (!jobs.iter().any(Job::is_running)).then_some(()));
     screen.press("fg; echo $? > resumed\n");
     assert_eq!(sandbox.line("resumed"), "130");
     assert_eq!(sandbox.exec(&["status", "demo"]).out, "free\n");
-    close(screen);
-}
-
-#[test]
-fn daemons_survive_ctrl_c() {
-    let sandbox = Sandbox::new();
-    let script = format!("nohup {ENDLESS_JOB} nohup & setsid {ENDLESS_JOB} setsid & wait");
-    let mut screen = run_at_prompt(&sandbox, "sh", &script);
-    let daemons = ["nohup", "setsid"].map(|name| Job::in_file(&sandbox, name));
-    screen.press(CTRL_C);
-    assert_eq!(sandbox.line("code"), "130");
-    assert_eq!(daemons.each_ref().map(Job::is_running), [true, true]);
-    close(screen);
-}
-
-#[test]
-fn workers_are_left_to_a_parent_that_handles_the_interrupt() {
-    let sandbox = Sandbox::new();
-    let parent = "trap 'wait $!; echo $? > worked; exit' INT
-        sh -c 'echo $$ > worker; until test -e go; do sleep 0.02; done' & wait";
-    std::fs::write(sandbox.path("parent.sh"), parent).unwrap();
-    // Unlike a shell, `flock` dies at once, and does not wait for its child.
-    let mut screen = run_at_prompt(&sandbox, "sh", "exec flock file sh parent.sh");
-    let _worker = Job::in_file(&sandbox, "worker");
-    screen.press(CTRL_C);
-    until("the notice or the worker's end", || {
-        let has_ended = sandbox.path("worked").exists();
-        (has_ended || screen.text().contains("keeping the lock")).then_some(())
-    });
-    sandbox.go();
-    assert_eq!(sandbox.line("worked"), "0");
-    assert_eq!(sandbox.line("code"), "130");
     close(screen);
 }
 
@@ -147,7 +110,7 @@ fn tee_that_ignores_the_interrupt_logs_a_cleanup_longer_than_the_grace_period() 
     until("the log", || sandbox.path("log").exists().then_some(()));
     screen.press(CTRL_C);
     // The notice takes longer than the grace period.
-    screen.shows("keeping the lock");
+    screen.shows(NOTICE);
     sandbox.go();
     assert_eq!(sandbox.line("code"), "130");
     assert_eq!(sandbox.read("log"), "cleaned\n");
@@ -162,26 +125,12 @@ fn step_that_ignores_the_interrupt_finishes_under_the_lock() {
     let mut screen = run_at_prompt_with(&sandbox, "--ttl 5m --grace 1m", "sh", "exec flock file sh step.sh");
     let step = Job::in_file(&sandbox, "step");
     screen.press(CTRL_C);
-    until("the notice or the step's end", || {
-        (!step.is_running() || screen.text().contains("keeping the lock")).then_some(())
-    });
+    until("the notice or the step's end", || (!step.is_running() || screen.text().contains(NOTICE)).then_some(()));
     assert!(step.is_running(), "the step was stopped");
     assert!(sandbox.exec(&["status", "demo"]).out.starts_with("held by"));
     sandbox.go();
     assert_eq!(sandbox.line("code"), "130");
     assert_eq!(sandbox.read("result"), "finished\n");
-    close(screen);
-}
-
-#[test]
-fn endless_step_that_ignores_the_interrupt_is_stopped_after_the_grace_period() {
-    let sandbox = Sandbox::new();
-    std::fs::write(sandbox.path("step.sh"), format!("trap '' INT; {ENDLESS_JOB} child; true")).unwrap();
-    let mut screen = run_at_prompt_with(&sandbox, "--grace 1s", "sh", "exec flock file sh step.sh");
-    let child = Job::in_file(&sandbox, "child");
-    screen.press(CTRL_C);
-    assert_eq!(sandbox.line("code"), "130");
-    assert!(!child.is_running(), "the step outlived the lock");
     close(screen);
 }
 
@@ -202,23 +151,6 @@ fn child_that_a_step_starts_after_the_interrupt_is_stopped_with_it() {
     sandbox.go();
     assert_eq!(sandbox.line("code"), "130");
     assert!(!child.is_running(), "the child outlived the lock");
-    close(screen);
-}
-
-#[test]
-fn child_of_a_step_may_handle_the_interrupt_for_longer_than_the_grace_period() {
-    let sandbox = Sandbox::new();
-    std::fs::write(sandbox.path("step.sh"), "trap '' INT; env --default-signal=INT sh job.sh; true").unwrap();
-    std::fs::write(sandbox.path("job.sh"), SLOW_JOB.replace("TERM", "INT")).unwrap();
-    let mut screen = run_at_prompt_with(&sandbox, "--grace 1s", "sh", "exec flock file sh step.sh");
-    let child = Job::in_file(&sandbox, "job");
-    screen.press(CTRL_C);
-    until("the notice or the child's end", || {
-        (!child.is_running() || screen.text().contains("keeping the lock")).then_some(())
-    });
-    sandbox.go();
-    assert_eq!(sandbox.line("code"), "130");
-    assert_eq!(sandbox.read("cleaned"), "0\n");
     close(screen);
 }
 
@@ -249,13 +181,13 @@ fn lock_is_kept_while_a_suspended_job_resumes_and_cleans_up() {
         let sandbox = Sandbox::new();
         std::fs::write(sandbox.path("job.sh"), SLOW_JOB).unwrap();
         let log = std::fs::File::create(sandbox.path("log")).unwrap();
-        let running = sandbox.run_with_stderr(&["demo"], "ulimit -c 0; sh job.sh & wait", log.into());
+        let running = sandbox.run_with_stderr(&["--grace", "1s", "demo"], "ulimit -c 0; sh job.sh & wait", log.into());
         let job = Job::in_file(&sandbox, "job");
         job.signal(Signal::STOP);
         until("a suspended job", || (state(job.0) == Some('T')).then_some(()));
         running.signal(signal);
         sandbox.line("stopping");
-        until("the notice", || sandbox.read("log").contains("keeping the lock").then_some(()));
+        until("the notice", || sandbox.read("log").contains(NOTICE).then_some(()));
         let next = sandbox.exec(&["run", "--try", "demo", "--", "true"]);
         sandbox.go();
         assert_eq!(next.code, Some(75), "the lock was released during the cleanup");
@@ -265,16 +197,85 @@ fn lock_is_kept_while_a_suspended_job_resumes_and_cleans_up() {
 }
 
 #[test]
-fn exit_without_an_interrupt_leaves_background_jobs() {
-    let start = format!("{ENDLESS_JOB} job >/dev/null 2>&1 & until test -s job; do sleep 0.02; done");
-
+fn cleanup_that_the_script_has_started_gets_no_second_sigterm() {
     let sandbox = Sandbox::new();
-    assert_eq!(sandbox.run(&["demo"], &format!("{start}; exit 130")).end().code, Some(130));
-    assert!(Job::in_file(&sandbox, "job").is_running(), "without a terminal, 130 is an ordinary exit code");
-
-    let sandbox = Sandbox::new();
-    let screen = run_at_prompt(&sandbox, "sh", &format!("{start}; exit 1"));
-    assert_eq!(sandbox.line("code"), "1");
-    assert!(Job::in_file(&sandbox, "job").is_running());
+    std::fs::write(sandbox.path("job.sh"), SLOW_JOB).unwrap();
+    let script = "trap 'kill $!; until test -e stopping; do sleep 0.02; done; exit 130' INT; sh job.sh & wait";
+    let mut screen = run_at_prompt_with(&sandbox, "--ttl 5m --grace 2m", "sh", script);
+    let _job = Job::in_file(&sandbox, "job");
+    screen.press(CTRL_C);
+    until("the notice or the cleanup's end", || {
+        (sandbox.path("cleaned").exists() || screen.text().contains(NOTICE)).then_some(())
+    });
+    sandbox.go();
+    assert_eq!(sandbox.line("code"), "130");
+    assert_eq!(sandbox.read("cleaned"), "0\n");
+    assert_eq!(sandbox.read("stopping"), "\n", "a second SIGTERM restarted the cleanup");
     close(screen);
+}
+
+#[test]
+fn worker_of_a_crashed_leader_or_fenced_writer_gets_sigterm_under_the_lock() {
+    let worker = r#"trap 'echo > terminated; exit' TERM; echo $$ > worker; while :; do sleep 0.1; done"#;
+    let script = "sh worker.sh & until test -s worker; do sleep 0.02; done; kill -KILL $$";
+    for command in ["elect demo", "run demo -- \"$LEASEHOLD\" fence run --file fence"] {
+        let sandbox = Sandbox::new();
+        std::fs::write(sandbox.path("worker.sh"), worker).unwrap();
+        let screen = type_at_prompt(&sandbox, &format!("\"$LEASEHOLD\" {command} -- sh -c '{script}'"));
+        let worker = Job::in_file(&sandbox, "worker");
+        assert_eq!(sandbox.line("code"), "137", "{command}");
+        assert!(!worker.is_running(), "{command}: the worker outlived the lock");
+        assert!(sandbox.path("terminated").exists(), "{command}: the worker had no time to clean up");
+        close(screen);
+    }
+}
+
+#[test]
+fn ctrl_c_reaches_a_script_that_starts_runs_in_the_background() {
+    let sandbox = Sandbox::new();
+    // Some versions of Bash leave the terminal as a job's input by themselves.
+    let script = r#"
+        trap 'kill $(jobs -p); wait; exit 9' INT
+        for name in a b; do "$LEASEHOLD" run $name -- sh step.sh $name <&0 & echo $! > $name.run; done
+        wait"#;
+    let step = "trap 'echo > $1.signalled' WINCH; echo $$ > $1; while :; do sleep 0.1; done";
+    std::fs::write(sandbox.path("script"), script).unwrap();
+    std::fs::write(sandbox.path("step.sh"), step).unwrap();
+    let mut screen = type_at_prompt(&sandbox, "bash script");
+    let steps = ["a", "b"].map(|name| Job::in_file(&sandbox, name));
+    let runs = ["a.run", "b.run"].map(|name| Job::in_file(&sandbox, name));
+    // A run that forwards signals has decided who gets the terminal.
+    for (run, file) in runs.iter().zip(["a.signalled", "b.signalled"]) {
+        run.signal(Signal::WINCH);
+        sandbox.line(file);
+    }
+    screen.press(CTRL_C);
+    assert_eq!(sandbox.line("code"), "9");
+    assert!(!steps.iter().any(Job::is_running));
+    close(screen);
+}
+
+#[test]
+fn ctrl_c_during_a_run_ends_repeats_and_retries() {
+    // A script that has read a line has the terminal, so that the key bypasses `leasehold`.
+    for (options, setup, code) in [
+        ("--repeat --catch-up", "", "130"),
+        ("--repeat --catch-up", "trap 'exit 1' INT", "1"),
+        ("--repeat --catch-up", "read _", "130"),
+        ("--repeat --catch-up", "read _; trap 'exit 130' INT", "130"),
+        ("--retry", "read _", "130"),
+    ] {
+        let sandbox = Sandbox::new();
+        let script = format!("echo >> started\n{setup}\necho $$ > command; while :; do sleep 0.1; done");
+        std::fs::write(sandbox.path("script"), script).unwrap();
+        let line = format!("\"$LEASEHOLD\" run --schedule '0 0 1 * *' {options} demo -- sh script");
+        let mut screen = type_at_prompt(&sandbox, &line);
+        sandbox.line("started");
+        screen.press("\n");
+        let _command = Job::in_file(&sandbox, "command");
+        screen.press(CTRL_C);
+        assert_eq!(sandbox.line("code"), code, "{options}: {setup}");
+        assert_eq!(sandbox.read("started"), "\n", "{options}: {setup}");
+        close(screen);
+    }
 }

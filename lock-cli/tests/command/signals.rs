@@ -3,6 +3,7 @@
 use rustix::process::Signal;
 
 use crate::command::sandbox::{SHORT_TTL, Sandbox, UNTIL_GO, is_ignored, is_running, state, until};
+use crate::command::terminal::Screen;
 
 #[test]
 fn signals_reach_the_command() {
@@ -238,4 +239,15 @@ fn job_that_ignores_sigterm_succeeds() {
     sandbox.go();
     assert_eq!(running.end().code, Some(0));
     assert_eq!(sandbox.exec(&["status", "--json", "demo"]).json()["runs"][0]["outcome"], "succeeded");
+}
+
+#[test]
+fn step_of_a_killed_command_finishes_under_the_lock() {
+    let sandbox = Sandbox::new();
+    let script = r#"(kill -KILL $$; "$LEASEHOLD" wait -q --wait 1s demo; echo $? > waited); true"#;
+    // A new terminal resets the signals, so that the step is no daemon even if the tests run under `nohup`.
+    let screen =
+        Screen::leasehold(&sandbox, &["run", "--ttl", "5m", "--grace", "2m", "demo", "--", "sh", "-c", script]);
+    assert_eq!(screen.end(), 137);
+    assert_eq!(sandbox.read("waited"), "75\n", "the lock was released while the step ran");
 }
