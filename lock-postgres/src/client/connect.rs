@@ -16,7 +16,7 @@ use tokio::time::{Instant, timeout};
 use crate::client::connection::{Backend, Connection, ConnectionKind, SEARCH_PATH, SETTINGS, set_local, set_session};
 use crate::client::failover::{CurrentPrimary, PrimaryCheck, ReadOnlySession, STARTED, ServerState};
 use crate::client::login::{Login, Logins};
-use crate::client::socket::{RawConnection, Socket};
+use crate::client::socket::{RawConnection, Socket, TAG_START};
 use crate::client::sqlx_calls;
 use crate::client::tls::Endpoint;
 use crate::client::tls::request::TlsRequest;
@@ -436,7 +436,7 @@ pub(crate) fn check_server<'a>(
         let system: String = found.try_get("system").map_err(unexpected)?;
         let pid: i32 = row.try_get("pid").map_err(unexpected)?;
         let clock: i64 = row.try_get("clock").map_err(unexpected)?;
-        let tag = format!("/* leasehold {mark} */");
+        let tag = format!("{TAG_START} {mark} */");
         let condition = match kind {
             // The times rule out a reused process ID.
             ConnectionKind::Direct => {

@@ -14,7 +14,7 @@ use tokio::time::timeout;
 use crate::client::connect::{MARK_SETTING, check_server, direct_settings};
 use crate::client::connection::{Connection, ConnectionKind};
 use crate::client::failover::CurrentPrimary;
-use crate::client::socket::{RawConnection, Socket};
+use crate::client::socket::{RawConnection, Socket, for_primary};
 use crate::client::sqlx_calls;
 use crate::client::tls::Endpoint;
 use crate::config::PostgresConfig;
@@ -49,26 +49,23 @@ pub(super) fn lend<'a>(
     primary: &'a Arc<CurrentPrimary>,
 ) -> BoxFuture<'a, Result<Connection>> {
     let open = move |mut slot: PoolConnection<sqlx::Postgres>| async move {
-        let failure = |failed| lender.error(&failed);
+        let failure = |failed| error::classify_connect(&lender.server, &failed);
         let opener = lender.pool.options().clone().max_connections(1).min_connections(0);
         let opener = opener.idle_timeout(None).max_lifetime(None).connect_lazy_with(options(lender));
-        let new = sqlx_calls::acquire(&opener).await.map_err(failure)?.detach();
+        let new = sqlx_calls::acquire(&opener).await.map_err(|failed| lender.error(&failed))?.detach();
         drop(timeout(CLOSE_TIMEOUT, std::mem::replace(&mut *slot, new).close()).await);
-        let mut client = RawConnection::Lent(Lent::new(slot));
-        let is_idle = sqlx::raw_sql(IS_IDLE).fetch_one(&mut *client).await.and_then(|row| row.try_get::<bool, _>(0));
+        let mut client = Socket::Plain(RawConnection::Lent(Lent::new(slot)));
+        let is_idle = client.fetch_one(IS_IDLE.into()).await.and_then(|row| row.try_get::<bool, _>(0));
         if !is_idle.map_err(failure)? {
             let text = "the pool's after_connect hook leaves a transaction open; commit it there";
             return Err(Error::invalid_config(format!("{}: {text}", lender.server)));
         }
         let mark = random::hex128();
         if kind == ConnectionKind::Direct {
-            sqlx::raw_sql(AssertSqlSafe(direct_settings(config, &mark)))
-                .execute(&mut *client)
-                .await
-                .map_err(failure)?;
+            client.send(direct_settings(config, &mark).into(), None).await.map_err(failure)?;
         }
         let endpoint = Endpoint::of_pool(options(lender));
-        let mut connection = check_server(config, Socket::Plain(client), endpoint, &lender.server, kind, &mark).await?;
+        let mut connection = check_server(config, client, endpoint, &lender.server, kind, &mark).await?;
         connection.register(primary, 0).await?;
         Ok(connection)
     };
@@ -83,16 +80,18 @@ pub(crate) async fn has_pooler(lender: &PgLender, config: &PostgresConfig) -> Re
     let detecting = async {
         let mut client = match sqlx_calls::connect(options).await {
             Err(failed) if error::is_unknown_setting(&failed) => return Ok(true),
-            client => client?,
+            client => client.map_err(|failed| lender.error(&failed))?,
         };
+        let failure = |failed| error::classify_connect(&lender.server, &failed);
         let text = format!("select pg_catalog.current_setting('{MARK_SETTING}', true)");
-        let row = sqlx::raw_sql(AssertSqlSafe(text)).fetch_one(&mut client).await?;
-        client.close().await?;
-        Ok(row.try_get::<Option<String>, _>(0)? != Some(mark))
+        let row =
+            sqlx::raw_sql(AssertSqlSafe(for_primary(text.into()))).fetch_one(&mut client).await.map_err(failure)?;
+        client.close().await.map_err(failure)?;
+        Ok(row.try_get::<Option<String>, _>(0).map_err(failure)? != Some(mark))
     };
     let limit = config.connect_timeout;
     match timeout(limit, detecting).await {
-        Ok(found) => found.map_err(|failed| lender.error(&failed)),
+        Ok(found) => found,
         Err(_) => Err(Error::no_answer(format_args!("{}: connecting", lender.server), limit, Effect::None)),
     }
 }

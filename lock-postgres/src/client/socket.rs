@@ -23,14 +23,31 @@ pub(crate) enum Socket {
     Listening(Arc<SharedListener>),
 }
 
+/// The start of the comment by which a pooled connection's backend is found.
+pub(crate) const TAG_START: &str = "/* leasehold";
+
+/// Marks a message, so that Pgpool-II sends it to the primary.
+///
+/// Pgpool-II forwards startup settings, so its connections count as direct. Without the comment, it could answer a read
+/// from a lagging standby, where a job would miss its own record, or an advisory holder its row.
+pub(crate) fn for_primary(sql: Arc<str>) -> Arc<str> {
+    // The tag must stay first. Such a message has several statements, and Pgpool-II never balances those.
+    if sql.starts_with(TAG_START) {
+        return sql;
+    }
+    ["/*NO LOAD BALANCE*/ ", &sql].concat().into()
+}
+
 impl Socket {
-    /// Runs a prepared statement with `values`, or else sends `sql` as one simple message.
+    /// Runs a prepared statement with `values`, or else sends `sql` as one simple message. Both go
+    /// [to the primary](for_primary).
     pub(crate) fn send<'a>(
         &'a mut self,
         sql: Arc<str>,
         values: Option<&'a [Value]>,
     ) -> BoxFuture<'a, sqlx::Result<Vec<PgRow>>> {
         Box::pin(async move {
+            let sql = for_primary(sql);
             match self {
                 Socket::Plain(connection) => send(connection, sql, values).await,
                 Socket::Listening(listener) => listener.send(sql, values).await,
@@ -88,7 +105,7 @@ impl SharedListener {
         SharedListener { listener, demand: watch::Sender::new(0), is_closed: false.into(), deliver: Box::new(deliver) }
     }
 
-    /// As [`Socket::send`]. Dropping the future closes the connection, once the statement was sent.
+    /// Sends `sql` unchanged. Dropping the future closes the connection, once the statement was sent.
     pub(crate) fn send<'a>(
         &'a self,
         sql: Arc<str>,

@@ -12,7 +12,7 @@ use lock_core::{Clock, LockStore, Registry, StoreUrl};
 #[cfg(feature = "sqlx-pool")]
 use lock_postgres::PostgresConfig;
 use lock_postgres::{PostgresDriver, PostgresStore};
-use lock_testkit::{PgBouncer, PostgresServer};
+use lock_testkit::{PgBouncer, Pgpool, PostgresServer};
 
 /// A store that is being opened.
 type Opening = Pin<Box<dyn Future<Output = lock_core::Result<Arc<dyn LockStore>>> + Send>>;
@@ -54,6 +54,7 @@ pub(crate) struct PostgresFactory {
     keys: &'static str,
     deployments: AtomicU32,
     _pooler: Option<PgBouncer>,
+    pgpool: Option<Pgpool>,
     server: Arc<PostgresServer>,
 }
 
@@ -61,7 +62,15 @@ impl PostgresFactory {
     /// Connects directly to the server, with these URL parameters.
     pub(crate) fn directly(keys: &'static str) -> PostgresFactory {
         let server = start_server();
-        PostgresFactory { url: server.url(), open: by_url, keys, deployments: AtomicU32::new(0), _pooler: None, server }
+        PostgresFactory {
+            url: server.url(),
+            open: by_url,
+            keys,
+            deployments: AtomicU32::new(0),
+            _pooler: None,
+            pgpool: None,
+            server,
+        }
     }
 
     /// Uses an application pool.
@@ -75,7 +84,16 @@ impl PostgresFactory {
         let server = start_server();
         let pooler = PgBouncer::start(&server);
         let (url, deployments) = (pooler.url(), AtomicU32::new(0));
-        PostgresFactory { url, open: by_url, keys, deployments, _pooler: Some(pooler), server }
+        PostgresFactory { url, open: by_url, keys, deployments, _pooler: Some(pooler), pgpool: None, server }
+    }
+
+    /// Connects through Pgpool-II, whose standby has stopped replaying. With the function list, it balances all the
+    /// reads that it does by default, and most others.
+    pub(crate) fn behind_pgpool(keys: &'static str) -> PostgresFactory {
+        let direct = PostgresFactory::directly(keys);
+        // Parallel cases need more than 32 connections, and those that Pgpool-II caches must fit in the server too.
+        let pgpool = Pgpool::start(&direct.server, &[Pgpool::FUNCTION_LIST, "num_init_children = 150", "max_pool = 1"]);
+        PostgresFactory { url: pgpool.url(), pgpool: Some(pgpool), ..direct }
     }
 }
 
@@ -95,6 +113,9 @@ impl Factory for PostgresFactory {
             // Advisory locks are per database, regardless of the table.
             true => {
                 self.server.psql(&format!("create database {name}"));
+                if let Some(pgpool) = &self.pgpool {
+                    pgpool.catch_up(&self.server);
+                }
                 let url = format!("{}/{name}", self.url.trim_end_matches("/postgres"));
                 format!("{url}?table={name}.lease{}", self.keys)
             }

@@ -1,5 +1,5 @@
 //! The conformance suite on PostgreSQL: lease rows (direct, through a transaction pooler, and over an application pool)
-//! and advisory locks.
+//! and advisory locks, and both behind Pgpool-II.
 
 mod deployment;
 
@@ -16,6 +16,8 @@ fn main() -> ExitCode {
             #[cfg(feature = "sqlx-pool")]
             ("own pool", PostgresFactory::over_pool()),
             ("advisory", PostgresFactory::directly("&mode=advisory&key_form=sqlx")),
+            ("pgpool rows", PostgresFactory::behind_pgpool("&failover=none")),
+            ("pgpool advisory", PostgresFactory::behind_pgpool("&failover=none&mode=advisory&key_form=sqlx")),
         ]);
     }
     lock_conformance::run_each(deployments.into_iter().map(|(name, factory)| (name, Arc::new(factory) as _)))

@@ -17,6 +17,7 @@ mod maintenance;
 mod managed;
 #[cfg(feature = "sqlx-pool")]
 mod own_pool;
+mod pgpool;
 mod pooler;
 mod pruning;
 mod read_only;

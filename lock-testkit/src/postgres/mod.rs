@@ -4,6 +4,7 @@ mod data_folder;
 mod initial_data;
 mod operations;
 mod pgbouncer;
+mod pgpool;
 mod pooled;
 mod process_tree;
 mod programs;
@@ -12,6 +13,7 @@ mod server;
 
 pub(crate) use self::data_folder::Template;
 pub use self::pgbouncer::PgBouncer;
+pub use self::pgpool::Pgpool;
 pub use self::pooled::PooledPostgres;
 pub(crate) use self::programs::{faketime_library, run, unprivileged};
 pub use self::replicated::ReplicatedPostgres;
