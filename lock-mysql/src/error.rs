@@ -2,7 +2,7 @@
 
 use lock_core::internal::{Cause, SERVER_FULL, UNKNOWN_ANSWER, is_interruption};
 use lock_core::{Effect, Error, ErrorKind};
-use lock_sql::{connect_error, connection_broke, connection_closed, message, unlisted_kind};
+use lock_sql::{connect_error, connection_broke, connection_closed, message, rejected, unlisted_kind};
 use sqlx::mysql::MySqlDatabaseError;
 
 use crate::config::table::Table;
@@ -46,6 +46,13 @@ pub(crate) fn is_conflict(error: &sqlx::Error) -> bool {
 /// True if another transaction kept a row or table locked for too long.
 pub(crate) fn is_row_locked(error: &sqlx::Error) -> bool {
     number(error) == Some(1205)
+}
+
+/// True if the server or a proxy lacks something that the statement uses.
+fn is_unsupported(error: &sqlx::Error) -> bool {
+    // An unknown variable; a message that MySQL Router forbids on a shared connection; a statement that ProxySQL routes
+    // away from its session's server.
+    matches!(number(error), Some(1193 | 4501 | 9006))
 }
 
 /// Why a server that forbids writes is not used.
@@ -101,6 +108,10 @@ pub(crate) fn classify(server: &str, action: &str, error: &sqlx::Error) -> Error
         3100 | 3101 => unconfirmed(server, action, error),
         1153 => refuse(ErrorKind::InvalidConfig, "the request exceeds the server's max_allowed_packet"),
         1053 | 1077 | 1079 | 1180 | 1927 | 4031 => connection_closed(server, action, number, error),
+        // The cause makes it final for a store that is opening.
+        _ if is_unsupported(error) => {
+            rejected(unlisted_kind(error), server, action, number, error).with_cause(Cause::UnknownAnswer)
+        }
         _ => refuse(unlisted_kind(error), UNKNOWN_ANSWER).with_cause(Cause::UnknownAnswer),
     }
 }
@@ -123,8 +134,20 @@ pub(crate) fn is_wrong_login(error: &sqlx::Error) -> bool {
 
 /// The error of an attempt to connect.
 pub(crate) fn classify_connect(server: &str, error: &sqlx::Error) -> Error {
+    known_connect_error(server, error).unwrap_or_else(|| connect_error(server, error, None))
+}
+
+/// The error of a statement that sets up or checks a new connection.
+pub(crate) fn classify_check(server: &str, error: &sqlx::Error) -> Error {
+    let Some(number) = number(error) else { return classify_connect(server, error) };
+    // A proxy connects to its server only now, so an unknown number may report an outage.
+    known_connect_error(server, error)
+        .unwrap_or_else(|| rejected(ErrorKind::Unavailable, server, "connecting", number, error))
+}
+
+fn known_connect_error(server: &str, error: &sqlx::Error) -> Option<Error> {
     let refuse = |kind, what| connect_error(server, error, Some((kind, what)));
-    match number(error) {
+    let known = match number(error) {
         Some(1044 | 1045 | 1130 | 1142 | 1227 | 1698 | 1820 | 1862 | 3118 | 3159 | 4151) => {
             refuse(ErrorKind::Denied, "the server rejected the user, password, host or certificate")
         }
@@ -132,8 +155,11 @@ pub(crate) fn classify_connect(server: &str, error: &sqlx::Error) -> Error {
         Some(1040 | 1203 | 1226) => refuse(ErrorKind::Unavailable, SERVER_FULL).with_cause(Cause::ServerFull),
         Some(1047) => refuse(ErrorKind::Unavailable, OUTSIDE_CLUSTER).with_cause(Cause::OutsideCluster),
         Some(1053) => refuse(ErrorKind::Unavailable, "the server is not ready"),
-        _ => connect_error(server, error, None),
-    }
+        // With the options of an application's pool, the login itself includes a statement.
+        Some(number) if is_unsupported(error) => rejected(ErrorKind::Protocol, server, "connecting", number, error),
+        _ => return None,
+    };
+    Some(known)
 }
 
 /// The error of a step whose runtime has ended.

@@ -2,8 +2,9 @@
 
 use lock_core::internal::{Cause, SERVER_FULL, UNKNOWN_ANSWER};
 use lock_core::{Effect, Error, ErrorKind};
-use lock_sql::{connect_error, connection_broke, connection_closed, message, unlisted_kind};
+use lock_sql::{connect_error, connection_broke, connection_closed, message, rejected, unlisted_kind};
 use sqlx::error::DatabaseError;
+use sqlx::postgres::PgDatabaseError;
 
 pub(crate) use lock_sql::unexpected_reply;
 
@@ -52,9 +53,28 @@ pub(crate) fn is_read_only_server(error: &Error) -> bool {
     error.has_cause(Cause::ReadOnlyServer)
 }
 
-/// The server's own message, if `error` has one.
-pub(crate) fn cause(error: &Error) -> String {
-    std::error::Error::source(error).map_or_else(|| error.to_string(), ToString::to_string)
+/// Returns true if a prepared statement is missing, exists twice, or no longer fits its tables.
+fn is_stale_statement(error: &sqlx::Error) -> bool {
+    match sqlstate(error).as_deref() {
+        Some("26000" | "42P05") => true,
+        // Every unsupported feature has this code too. A server may translate the message, and a proxy may omit the
+        // routine, so either counts.
+        Some("0A000") => {
+            let reported = error.as_database_error().and_then(|error| error.try_downcast_ref::<PgDatabaseError>());
+            let routine = reported.and_then(PgDatabaseError::routine);
+            routine == Some("RevalidateCachedQuery") || message(error).starts_with("cached plan")
+        }
+        _ => false,
+    }
+}
+
+/// Returns true if the server lacks the syntax, an object or a feature that the statement uses.
+fn is_unsupported(error: &sqlx::Error) -> bool {
+    let Some(sqlstate) = sqlstate(error) else { return false };
+    if sqlstate == "42501" || is_stale_statement(error) {
+        return false;
+    }
+    sqlstate.starts_with("42") || sqlstate.starts_with("0A")
 }
 
 /// The error of a step.
@@ -139,7 +159,11 @@ pub(crate) fn classify(server: &str, action: &str, error: sqlx::Error) -> Error 
             ErrorKind::Unavailable,
             "the server's lock table is full (see max_locks_per_transaction), or it is out of memory",
         ),
-        "26000" | "0A000" | "42P05" => refuse(ErrorKind::Unavailable, "a prepared statement is no longer valid"),
+        _ if is_stale_statement(&error) => refuse(ErrorKind::Unavailable, "a prepared statement is no longer valid"),
+        // The cause makes it final for a store that is opening.
+        _ if is_unsupported(&error) => {
+            rejected(unlisted_kind(&error), server, action, &sqlstate, &error).with_cause(Cause::UnknownAnswer)
+        }
         sqlstate if ["57P", "08", "XX", "58"].iter().any(|class| sqlstate.starts_with(class)) => {
             connection_closed(server, action, sqlstate, &error)
         }
@@ -150,9 +174,24 @@ pub(crate) fn classify(server: &str, action: &str, error: sqlx::Error) -> Error 
 
 /// The error of an attempt to connect.
 pub(crate) fn classify_connect(server: &str, error: &sqlx::Error) -> Error {
+    known_connect_error(server, error).unwrap_or_else(|| connect_error(server, error, None))
+}
+
+/// The error of a statement that sets up or checks a new connection.
+pub(crate) fn classify_check(server: &str, error: &sqlx::Error) -> Error {
+    let Some(sqlstate) = sqlstate(error) else { return classify_connect(server, error) };
+    let reject = |kind| rejected(kind, server, "connecting", &sqlstate, error);
+    if is_unsupported(error) {
+        return reject(ErrorKind::Protocol);
+    }
+    // A pooler connects to its server only now, so any other code may report an outage or a refused login.
+    known_connect_error(server, error).unwrap_or_else(|| reject(ErrorKind::Unavailable))
+}
+
+fn known_connect_error(server: &str, error: &sqlx::Error) -> Option<Error> {
     let text = message(error);
     let refuse = |kind, what| connect_error(server, error, Some((kind, what)));
-    match sqlstate(error).as_deref().map(|code| pooler_sqlstate(code, &text)) {
+    let known = match sqlstate(error).as_deref().map(|code| pooler_sqlstate(code, &text)) {
         Some(sqlstate) if sqlstate.starts_with("28") => {
             refuse(ErrorKind::Denied, "the server rejected the user, password or certificate")
         }
@@ -166,8 +205,9 @@ pub(crate) fn classify_connect(server: &str, error: &sqlx::Error) -> Error {
         None if text.contains("unsupported authentication method") => {
             refuse(ErrorKind::Denied, "the server's login method is not supported; use a password or a certificate")
         }
-        _ => connect_error(server, error, None),
-    }
+        _ => return None,
+    };
+    Some(known)
 }
 
 /// PgBouncer reports every error as 08P01, and Supavisor as XX000, so the message has to give the real code.

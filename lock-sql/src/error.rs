@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use lock_core::internal::opening_error;
 use lock_core::kit::certificate_refusal;
 use lock_core::{Effect, Error, ErrorKind, Sequencer};
 
@@ -10,6 +11,11 @@ use lock_core::{Effect, Error, ErrorKind, Sequencer};
 pub fn message(error: &sqlx::Error) -> String {
     let text = error.as_database_error().map_or_else(|| error.to_string(), |reported| reported.message().to_owned());
     text.replace(['\n', '\r'], " ")
+}
+
+/// The server's own message, if `error` has one.
+pub fn server_message(error: &Error) -> String {
+    std::error::Error::source(error).map_or_else(|| error.to_string(), ToString::to_string)
 }
 
 /// The error of a connection attempt. `known` is its kind and cause, if the dialect recognises it.
@@ -27,9 +33,43 @@ pub fn connect_error(server: &str, error: &sqlx::Error, known: Option<(ErrorKind
     Error::refused(kind, format!("{server}: {what}: {}", refusal.unwrap_or(text)))
 }
 
+/// The server's message about a statement that it rejected. As an error's source, it also identifies that error.
+#[derive(Debug)]
+struct Rejection(String);
+
+impl fmt::Display for Rejection {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+impl std::error::Error for Rejection {}
+
+fn is_rejection(error: &Error) -> bool {
+    std::error::Error::source(error).is_some_and(|source| source.is::<Rejection>())
+}
+
+/// The error of a statement that the server or a proxy rejected with `code`, after it had accepted the login.
+pub fn rejected(kind: ErrorKind, server: &str, action: &str, code: impl fmt::Display, error: &sqlx::Error) -> Error {
+    let words = message(error);
+    let text =
+        format!("{server}: {action}: the server or proxy rejected a statement that leasehold needs ({code}): {words}");
+    Error::refused(kind, text).with_source(Rejection(words))
+}
+
+/// Converts the error of an ordinary statement that `init` has sent. An unsupported statement is final there.
+pub fn init_error(error: Error) -> Error {
+    if is_rejection(&error) { opening_error(error) } else { error }
+}
+
 /// The error of a connection attempt by a store that has logged in before. A refused login is then temporary, as
 /// while a password is rotated. The refusal stays as the source, so that the core limits the retries.
+///
+/// A rejected statement is temporary too. It has worked at this URL, and a holder must outlast a proxy's wrong rule.
 pub fn reconnect_error(error: Error) -> Error {
+    if is_rejection(&error) {
+        return Error::refused(ErrorKind::Unavailable, error.to_string());
+    }
     if error.kind() != ErrorKind::Denied {
         return error;
     }

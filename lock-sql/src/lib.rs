@@ -19,6 +19,7 @@ mod store;
 
 pub use self::admin::diagnose::{AT_BEST, begin_diagnosis, complete_diagnosis, log_warnings, queue_finding};
 pub use self::admin::locks::{break_lock, inspect, list, prune, waiters};
+pub use self::admin::probe::{Probed, Refusal};
 pub use self::client::Response;
 pub use self::client::lender::Lender;
 pub use self::client::task::{BoxFuture, in_background, spawn, spawn_on, sync_future};

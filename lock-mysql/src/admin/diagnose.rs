@@ -52,7 +52,7 @@ pub(crate) async fn tls_finding(client: &Arc<Client>) -> Result<Option<Finding>>
         return Ok(None);
     }
     let sql = format!("show session status {}", named(&["Ssl_cipher"]));
-    let Some(reply) = client.probe(&sql).await? else { return Ok(None) };
+    let Ok(reply) = client.probe(&sql).await? else { return Ok(None) };
     let is_unencrypted = Variables::read(reply.rows()).get("ssl_cipher").is_empty();
     Ok(is_unencrypted.then(|| unencrypted_finding("certificate", "set sslmode=verify-full")))
 }

@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 use lock_core::kit::ClockOffset;
 use lock_core::kit::sql::FailOver;
 use lock_core::{Fact, Fault, Faults, Finding, Guarantees, Result, WaitStyle};
-use lock_sql::AT_BEST;
+use lock_sql::{AT_BEST, Refusal};
 
 use crate::admin::replicas::Replicas;
 use crate::client::Client;
@@ -18,10 +18,12 @@ use crate::layout::queue;
 use crate::layout::record::{number, text};
 
 /// The results of all probes. A refused probe leaves its field empty, and never prevents locking.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct ServerStatus {
     pub(crate) server: String,
     pub(crate) variables: Variables,
+    /// Set if the server refused to show them.
+    variables_refusal: Option<Refusal>,
     pub(crate) replicas: Replicas,
     pub(crate) failover: Option<FailOver>,
     pub(crate) durable: Option<bool>,
@@ -51,7 +53,7 @@ async fn has_queue(client: &Arc<Client>) -> bool {
 }
 
 async fn is_refused(client: &Arc<Client>, sql: &str) -> bool {
-    matches!(client.probe(sql).await, Ok(None))
+    matches!(client.probe(sql).await, Ok(Err(_)))
 }
 
 impl ServerStatus {
@@ -59,17 +61,18 @@ impl ServerStatus {
         let names = [&DURABILITY[..], &CLUSTER_VARIABLES, &["binlog_format", "gtid_slave_pos", "version"]].concat();
         let shown = client.probe(&format!("show global variables {}", named(&names))).await?;
         let variables = Variables::read(shown.iter().flat_map(Reply::rows));
-        let reader = client.probe(WHICH_SERVER).await?;
+        let reader = client.probe(WHICH_SERVER).await?.ok();
         let asked = SystemTime::now();
-        let writer = client.probe(&format!("start transaction; {WHICH_SERVER}; commit")).await?;
+        let writer = client.probe(&format!("start transaction; {WHICH_SERVER}; commit")).await?.ok();
         let clock = writer.as_ref().and_then(|reply| number(reply.rows().next()?, "clock"));
         let clock = clock.map(|micros| ClockOffset::of(Duration::from_micros(micros), asked));
         let which = |reply: Option<Reply>| Some(text(reply?.rows().next()?, "which")??.to_owned());
         let has_queue = has_queue(client).await;
         Ok(ServerStatus {
-            server: shown.map_or_else(|| "mysql".to_owned(), |reply| reply.server.to_string()),
+            server: shown.as_ref().map_or_else(|_| "mysql".to_owned(), |reply| reply.server.to_string()),
             replicas: Replicas::read(client, &variables).await?,
             variables,
+            variables_refusal: shown.err(),
             failover: client.config().failover,
             durable: client.config().durable,
             is_split: which(reader).zip(which(writer)).map(|(reader, writer)| reader != writer),
@@ -80,7 +83,8 @@ impl ServerStatus {
 
     /// The facts on which the guarantees depend.
     pub(crate) fn facts(&self) -> [Fact; 2] {
-        [self.durability().declared_durable(self.durable), self.replicas.fact(&self.variables, self.failover)]
+        let replica = self.replicas.fact(&self.variables, self.variables_refusal.as_ref(), self.failover);
+        [self.durability().declared_durable(self.durable), replica]
     }
 
     /// The guarantees of a store on this server.
@@ -98,8 +102,10 @@ impl ServerStatus {
     fn durability(&self) -> Fact {
         const DECLARE: &str = "declare durable=true if the storage keeps every commit";
         if !self.variables.is_known() {
-            let remedy = format!("permit SHOW VARIABLES, or {DECLARE}");
-            return Fact::unknown("durability", "the settings cannot be read", remedy).protects(CRASH_OR_POWER_LOSS);
+            let refusal = self.variables_refusal.clone().unwrap_or_else(Refusal::incomplete_reply);
+            let fact =
+                refusal.unknown_fact("durability", "the settings cannot be read", "permit SHOW VARIABLES", DECLARE);
+            return fact.protects(CRASH_OR_POWER_LOSS);
         }
         let seen = DURABILITY.map(|name| format!("{name} {}", self.variables.get(name))).join(", ");
         let lost = self.lost_by();
@@ -203,15 +209,18 @@ mod tests {
             ("slaves_connected", "0"),
         ];
         let shown = || Variables::of(right.iter().chain(settings));
-        let counters = Some(shown());
-        let threads = Some(Threads::default());
+        let counters = Ok(shown());
+        let threads = Ok(Threads::default());
         ServerStatus {
             variables: shown(),
-            replicas: Replicas { counters, threads, was_seen: Some(false), has_several_hosts: false },
+            replicas: Replicas { counters, threads, was_seen: Ok(false), has_several_hosts: false },
             is_split: Some(false),
             has_queue: true,
             clock: Some(ClockOffset::default()),
-            ..ServerStatus::default()
+            server: String::new(),
+            variables_refusal: None,
+            failover: None,
+            durable: None,
         }
     }
 
@@ -249,15 +258,25 @@ mod tests {
         let fail_over = Faults::from(Fault::FailOver);
         let denials: [(&str, Denial, Faults); 4] = [
             ("8.4.2", |server| server.variables = Variables::default(), CRASH_OR_POWER_LOSS | fail_over),
-            ("10.11.6-MariaDB", |server| server.replicas.counters = None, fail_over),
-            ("8.4.2", |server| server.replicas.threads = None, fail_over),
-            ("8.4.2", |server| server.replicas.was_seen = None, fail_over),
+            ("10.11.6-MariaDB", |server| server.replicas.counters = Err(Refusal::incomplete_reply()), fail_over),
+            ("8.4.2", |server| server.replicas.threads = Err(Refusal::incomplete_reply()), fail_over),
+            ("8.4.2", |server| server.replicas.was_seen = Err(Refusal::incomplete_reply()), fail_over),
         ];
         for (index, (version, deny, lost)) in denials.into_iter().enumerate() {
             let mut server = server(&[("version", version)]);
             assert_eq!(server.guarantees(), AT_BEST);
             deny(&mut server);
             assert_eq!(AT_BEST.tokens_survive.unwrap() - tokens(&server), lost, "{index}");
+        }
+    }
+
+    #[test]
+    fn process_privilege_is_advised_only_after_a_denial() {
+        for is_denied in [false, true] {
+            let mut server = server(&[("version", "8.4.2")]);
+            server.replicas.threads = Err(Refusal { text: "refused".to_owned(), is_denied });
+            let [_, replica] = server.facts();
+            assert!(!replica.holds() && replica.remedy.contains("PROCESS") == is_denied, "{replica:?}");
         }
     }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use lock_core::internal::{Cause, opening_error};
 use lock_core::kit::Connector as _;
 use lock_core::{Effect, Error, ErrorKind, Realm, Result};
-use lock_sql::BoxFuture;
+use lock_sql::{BoxFuture, init_error};
 use tokio::time::{sleep, timeout};
 
 use crate::admin::fence_rows;
@@ -80,6 +80,7 @@ pub(crate) async fn mark_as_used(cx: &Context) {
 ///
 /// [`InvalidConfig`](lock_core::ErrorKind::InvalidConfig) for invalid settings or incompatible tables;
 /// [`Denied`](lock_core::ErrorKind::Denied) if this user may not create tables;
+/// [`Protocol`](lock_core::ErrorKind::Protocol) for an incompatible server or proxy;
 /// [`Unavailable`](lock_core::ErrorKind::Unavailable) or [`TimedOut`](lock_core::ErrorKind::TimedOut).
 ///
 /// # Cancel safety
@@ -108,8 +109,8 @@ pub async fn init(config: MySqlConfig) -> Result<()> {
         }
     }
     let client = Client::dedicated(&config)?;
-    read(&client).await?;
-    fence_rows::repair(&client).await
+    read(&client).await.map_err(init_error)?;
+    fence_rows::repair(&client).await.map_err(init_error)
 }
 
 /// Runs the schema's script. If the user is denied, and no existing row needs an update, it runs the script once more

@@ -4,20 +4,21 @@ use std::sync::Arc;
 
 use lock_core::kit::sql::FailOver;
 use lock_core::{Fact, Fault, Result};
+use lock_sql::{Probed, Refusal};
 
 use crate::client::Client;
 use crate::client::variables::{Variables, named};
 use crate::layout::record::{number, text};
 
-/// The results of the probes for other servers. `None` means that a probe was refused.
-#[derive(Debug, Default)]
+/// The results of the probes for other servers.
+#[derive(Debug)]
 pub(crate) struct Replicas {
     /// MariaDB's replication counters, which need no privilege and ignore backups of the binary log.
-    pub(crate) counters: Option<Variables>,
-    /// MySQL has no such counters.
-    pub(crate) threads: Option<Threads>,
+    pub(crate) counters: Probed<Variables>,
+    /// MySQL has no such counters. On MariaDB, no threads are read.
+    pub(crate) threads: Probed<Threads>,
     /// True if any process has recorded a replica in the meta table.
-    pub(crate) was_seen: Option<bool>,
+    pub(crate) was_seen: Probed<bool>,
     pub(crate) has_several_hosts: bool,
 }
 
@@ -43,15 +44,22 @@ const WAS_SEEN: &str = "select replica_seen is not null as was_seen from {m} whe
 const RECORD_REPLICA: &str = "update {m} set replica_seen = utc_timestamp(6)
     where id = 1 and (replica_seen is null or replica_seen < utc_timestamp(6) - interval 1 day)";
 
+const DECLARE: &str = "declare failover=none if no server ever takes over, or failover=synchronous if only one server \
+                       is writable and a successor has every commit";
+
 impl Replicas {
     /// Runs the probes, and records a connected replica in the meta table.
     pub(crate) async fn read(client: &Arc<Client>, variables: &Variables) -> Result<Replicas> {
         let counters = client.probe(&format!("show global status {}", named(&COUNTERS))).await?;
         let noted = client.probe(WAS_SEEN).await?;
+        let was_seen = noted.and_then(|reply| {
+            let flag = reply.rows().next().and_then(|row| number::<u8>(row, "was_seen"));
+            flag.map(|flag| flag > 0).ok_or_else(Refusal::incomplete_reply)
+        });
         let replicas = Replicas {
             counters: counters.map(|reply| Variables::read(reply.rows())),
-            threads: if variables.is_mariadb() { None } else { Threads::read(client).await? },
-            was_seen: noted.and_then(|reply| Some(number::<u8>(reply.rows().next()?, "was_seen")? > 0)),
+            threads: if variables.is_mariadb() { Ok(Threads::default()) } else { Threads::read(client).await? },
+            was_seen,
             has_several_hosts: client.config().hosts.len() > 1,
         };
         if replicas.is_connected() {
@@ -62,19 +70,17 @@ impl Replicas {
     }
 
     pub(crate) fn counter(&self, name: &str) -> Option<u64> {
-        self.counters.as_ref()?.number(name)
+        self.counters.as_ref().ok()?.number(name)
     }
 
     fn is_connected(&self) -> bool {
-        self.counter("slaves_connected") > Some(0) || self.threads.as_ref().is_some_and(|seen| seen.feeds_replica)
+        self.counter("slaves_connected") > Some(0) || self.threads.as_ref().is_ok_and(|seen| seen.feeds_replica)
     }
 
-    /// The fact that no lagging server can take over.
-    pub(crate) fn fact(&self, variables: &Variables, declared: Option<FailOver>) -> Fact {
-        const DECLARE: &str = "declare failover=none if no server ever takes over, or failover=synchronous if only \
-             one server is writable and a successor has every commit";
+    /// The fact that no lagging server can take over. `unread` is set if the server refused to show its variables.
+    pub(crate) fn fact(&self, variables: &Variables, unread: Option<&Refusal>, declared: Option<FailOver>) -> Fact {
         let signs = self.signs(variables).join(", ");
-        let fact = match self.blind_spot(variables) {
+        let fact = match self.blind_spot(variables, unread) {
             _ if !signs.is_empty() => {
                 let reason = format!(
                     "a lagging server may be able to take over ({signs}), which could cause two holders and \
@@ -82,7 +88,7 @@ impl Replicas {
                 );
                 Fact::refuted("replica", reason, DECLARE)
             }
-            Some((reason, remedy)) => Fact::unknown("replica", reason, format!("{remedy}, or {DECLARE}")),
+            Some(unknown) => unknown,
             None => Fact::confirmed("replica", "none that could take over"),
         };
         let fact = fact.protects(Fault::FailOver);
@@ -90,10 +96,10 @@ impl Replicas {
     }
 
     fn signs(&self, variables: &Variables) -> Vec<&'static str> {
-        let follows_source = self.threads.as_ref().is_some_and(|seen| seen.follows_source) && !variables.is_group();
+        let follows_source = self.threads.as_ref().is_ok_and(|seen| seen.follows_source) && !variables.is_group();
         let signs = [
             (self.is_connected(), "a replica is reading the binary log"),
-            (self.was_seen == Some(true), "a replica was seen before"),
+            (matches!(self.was_seen, Ok(true)), "a replica was seen before"),
             (self.counter("slave_connections") > Some(0), "a replica has connected since the server started"),
             (follows_source || self.counter("slaves_running") > Some(0), "the server replicates from another"),
             (!variables.get("gtid_slave_pos").is_empty(), "the server used to replicate from another"),
@@ -104,35 +110,45 @@ impl Replicas {
         signs.into_iter().filter(|(is_there, _)| *is_there).map(|(_, sign)| sign).collect()
     }
 
-    /// The reason why a sign could have been missed, and its remedy.
-    fn blind_spot(&self, variables: &Variables) -> Option<(&'static str, &'static str)> {
-        if !variables.is_known() || variables.is_mariadb() && self.counter("slaves_connected").is_none() {
-            Some(("the server's replication status cannot be read", "permit SHOW VARIABLES and SHOW STATUS"))
-        } else if !variables.is_mariadb() && self.threads.is_none() {
-            Some(("this user cannot see whether the server has replicas", "grant it PROCESS"))
-        } else if self.was_seen.is_none() {
-            Some(("the record of earlier replicas cannot be read", "grant SELECT on the meta table"))
-        } else {
-            None
+    /// The unknown fact, if a sign could have been missed.
+    fn blind_spot(&self, variables: &Variables, unread: Option<&Refusal>) -> Option<Fact> {
+        const NO_STATUS: &str = "the server's replication status cannot be read";
+        let unknown = |refusal: &Refusal, reason, grant| Some(refusal.unknown_fact("replica", reason, grant, DECLARE));
+        if !variables.is_known() {
+            return unknown(unread.unwrap_or(&Refusal::incomplete_reply()), NO_STATUS, "permit SHOW VARIABLES");
         }
+        if variables.is_mariadb() && self.counter("slaves_connected").is_none() {
+            let refusal = self.counters.as_ref().err();
+            return unknown(refusal.unwrap_or(&Refusal::incomplete_reply()), NO_STATUS, "permit SHOW STATUS");
+        }
+        if let Err(refusal) = &self.threads {
+            return unknown(refusal, "this user cannot see whether the server has replicas", "grant it PROCESS");
+        }
+        if let Err(refusal) = &self.was_seen {
+            return unknown(refusal, "the record of earlier replicas cannot be read", "grant SELECT on the meta table");
+        }
+        None
     }
 }
 
 impl Threads {
-    async fn read(client: &Arc<Client>) -> Result<Option<Threads>> {
-        let Some(reply) = client.probe(THREADS).await? else { return Ok(None) };
-        let Some(processes) = reply.results.last() else { return Ok(None) };
+    async fn read(client: &Arc<Client>) -> Result<Probed<Threads>> {
+        let reply = match client.probe(THREADS).await? {
+            Ok(reply) => reply,
+            Err(refusal) => return Ok(Err(refusal)),
+        };
+        let Some(processes) = reply.results.last() else { return Ok(Err(Refusal::incomplete_reply())) };
         let rows = &processes.rows;
         let has = |row, column, start| text(row, column).flatten().is_some_and(|text| text.starts_with(start));
         let readers = rows.iter().filter(|row| has(row, "Command", "Binlog Dump"));
         let mut readers: Vec<Option<u64>> = readers.map(|row| number(row, "Id")).collect();
         // A reader counts as a replica unless it is known to be a backup.
         if !readers.is_empty()
-            && let Some(backups) = client.probe(BACKUPS).await?
+            && let Ok(backups) = client.probe(BACKUPS).await?
         {
             readers.retain(|id| backups.rows().all(|row| number(row, "id") != *id));
         }
         let follows_source = rows.iter().any(|row| has(row, "User", "system user"));
-        Ok(Some(Threads { feeds_replica: !readers.is_empty(), follows_source }))
+        Ok(Ok(Threads { feeds_replica: !readers.is_empty(), follows_source }))
     }
 }

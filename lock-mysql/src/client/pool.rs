@@ -15,6 +15,7 @@ use tokio::time::timeout;
 use crate::client::connect::{Dialer, open_client, open_session};
 use crate::client::connection::{Connection, RawConnection, run};
 use crate::config::MySqlConfig;
+use crate::error;
 
 pub(crate) type PooledConnection = kit::PooledConnection<PrimaryConnector>;
 
@@ -47,7 +48,8 @@ impl PrimaryConnector {
                 let failure = |failed| lender.error(&failed);
                 *slot = open_client(&lender.pool.connect_options()).await.map_err(failure)?;
                 let mut client = RawConnection::Lent(Lent::new(slot));
-                run(&mut client, "set names utf8mb4".to_owned(), &mut Vec::new()).await.map_err(failure)?;
+                let named = run(&mut client, "set names utf8mb4".to_owned(), &mut Vec::new()).await;
+                named.map_err(|failed| error::classify_check(&lender.server, &failed))?;
                 open_session(client, lender.server.clone(), &self.config).await
             };
             lender.lend(self.config.connect_timeout, open).await

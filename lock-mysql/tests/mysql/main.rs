@@ -10,6 +10,7 @@ mod diagnosis;
 mod failover;
 mod fixture;
 mod holders;
+mod incompatible;
 mod like_the_client;
 mod limits;
 mod maintenance;

@@ -116,6 +116,6 @@ async fn access_finding(client: &Client) -> Result<Finding> {
             );
             Finding::warning(CODE, text)
         }
-        Err(cause) => Finding::info(CODE, format!("unknown: {cause}")),
+        Err(refusal) => Finding::info(CODE, format!("unknown: {}", refusal.text)),
     })
 }

@@ -7,6 +7,7 @@ use lock_core::kit::ClockOffset;
 use lock_core::{
     Expiry, Fact, Fault, Faults, Finding, Guarantees, LeaseLimits, Offer, Offers, Result, Severity, WaitStyle,
 };
+use lock_sql::{Probed, Refusal};
 use sqlx::Row as _;
 use sqlx::postgres::PgRow;
 
@@ -17,7 +18,6 @@ use crate::client::connection::ConnectionKind;
 use crate::client::reply::Reply;
 use crate::config::Mode;
 use crate::config::key_form::KeyForm;
-use crate::error;
 use crate::layout::statement::Statement;
 
 /// The settings and standbys of a server.
@@ -51,9 +51,6 @@ const READ_STATUS: &str = "select current_setting('fsync') = 'on' as syncs,
 const OLDEST_VERSION: i32 = 130_000;
 
 const ACTION: &str = "inspecting the server";
-
-/// The answer to a probe, or the reason why the server refused it.
-type Probed<T> = Result<T, String>;
 
 /// The server's answers about itself.
 pub(crate) struct Probes {
@@ -261,14 +258,15 @@ fn table_fact(is_logged: bool) -> Fact {
 pub(crate) async fn probe<T>(client: &Client, sql: &str, decode: fn(&PgRow) -> sqlx::Result<T>) -> Result<Probed<T>> {
     let reply = match client.run(&Statement::new(ACTION, sql), &[]).await {
         Ok(reply) => reply,
-        Err(failed) if failed.is_refusal => return Ok(Err(error::cause(&failed.error))),
+        Err(failed) if failed.is_refusal => return Ok(Err(Refusal::of(&failed.error))),
         Err(failed) => return Err(failed.error),
     };
     Ok(decode_probe(&reply, decode))
 }
 
 fn decode_probe<T>(reply: &Reply, decode: fn(&PgRow) -> sqlx::Result<T>) -> Probed<T> {
-    reply.rows.first().ok_or(sqlx::Error::RowNotFound).and_then(decode).map_err(|failed| failed.to_string())
+    let row = reply.rows.first().ok_or_else(Refusal::incomplete_reply)?;
+    decode(row).map_err(|failed| Refusal { text: failed.to_string(), is_denied: false })
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use lock_core::internal::Cause;
 use lock_core::{Error, ErrorKind, Realm, Result};
-use lock_sql::BoxFuture;
+use lock_sql::{BoxFuture, init_error, server_message};
 use sqlx::Row as _;
 
 use crate::admin::row_security;
@@ -202,7 +202,8 @@ pub(crate) fn decode(client: &Client, reply: Reply) -> BoxFuture<'_, Result<Tabl
 ///
 /// [`InvalidConfig`](lock_core::ErrorKind::InvalidConfig) for invalid settings, or tables from a newer
 /// version or for the other mode; [`Denied`](lock_core::ErrorKind::Denied) if this user may not create
-/// tables; [`Unavailable`](lock_core::ErrorKind::Unavailable) or
+/// tables; [`Protocol`](lock_core::ErrorKind::Protocol) for an incompatible server or proxy;
+/// [`Unavailable`](lock_core::ErrorKind::Unavailable) or
 /// [`TimedOut`](lock_core::ErrorKind::TimedOut).
 ///
 /// # Cancel safety
@@ -219,13 +220,14 @@ pub async fn init(config: PostgresConfig) -> Result<()> {
                  missing, and must own existing tables; choose another schema with table=SCHEMA.leasehold",
                 client.config().location(),
                 config.table,
-                error::cause(&failed)
+                server_message(&failed)
             );
             Error::refused(ErrorKind::Denied, text)
         }
         _ => failed,
     })?;
-    adopt(&client, read(&client).await?).await?;
+    let table = read(&client).await.map_err(init_error)?;
+    adopt(&client, table).await.map_err(init_error)?;
     record_hidden_sign(&client).await;
     Ok(())
 }

@@ -2,6 +2,7 @@
 
 use lock_core::kit::sql::FailOver;
 use lock_core::{Fact, Fault};
+use lock_sql::Probed;
 use sqlx::Row as _;
 use sqlx::postgres::PgRow;
 
@@ -91,8 +92,8 @@ pub(crate) struct Standbys {
     pub(crate) hosts: usize,
     /// The meta table records an earlier standby.
     pub(crate) was_seen: bool,
-    pub(crate) senders: Result<Senders, String>,
-    pub(crate) signs: Result<Vec<String>, String>,
+    pub(crate) senders: Probed<Senders>,
+    pub(crate) signs: Probed<Vec<String>>,
 }
 
 impl Standbys {
@@ -102,8 +103,7 @@ impl Standbys {
         // No declaration makes up for this: a commit whose wait is cancelled would count without the standby.
         let is_blind = !matches!(self.senders, Ok(Senders { is_blind: false, .. }));
         if declared == Some(FailOver::Synchronous) && setting.required > 0 && is_blind {
-            let reason = "this role cannot check that the synchronous standby has a commit";
-            return Fact::unknown(CODE, reason, GRANT).protects(Fault::FailOver);
+            return self.unconfirmed_fact().protects(Fault::FailOver);
         }
         let fact = match &self.senders {
             Ok(senders) if setting.required > 0 => self.synchronous_fact(setting, senders),
@@ -112,6 +112,18 @@ impl Standbys {
         };
         let fact = fact.protects(Fault::FailOver);
         FailOver::declare(declared, fact)
+    }
+
+    /// The fact for a synchronous standby whose progress cannot be read.
+    fn unconfirmed_fact(&self) -> Fact {
+        const REASON: &str = "this role cannot check that the synchronous standby has a commit";
+        match &self.senders {
+            Err(refusal) if !refusal.is_denied => {
+                let remedy = "use a server that reports its standbys in pg_stat_replication";
+                Fact::unknown(CODE, format!("{REASON} ({})", refusal.text), remedy)
+            }
+            _ => Fact::unknown(CODE, REASON, GRANT),
+        }
     }
 
     /// Returns a warning if commits are waiting for a synchronous standby.
@@ -166,9 +178,7 @@ impl Standbys {
             return lagging(&signs.join(", "));
         }
         match self.senders.as_ref().err().or(self.signs.as_ref().err()) {
-            Some(cause) => {
-                Fact::unknown(CODE, format!("cannot look for standbys ({cause})"), format!("allow it, or {DECLARE}"))
-            }
+            Some(refusal) => refusal.unknown_fact(CODE, "cannot look for standbys", "allow it", DECLARE),
             None => Fact::confirmed(CODE, "none that could take over"),
         }
     }
@@ -206,6 +216,8 @@ async fn record(client: &Client, sql: &str) {
 
 #[cfg(test)]
 mod tests {
+    use lock_sql::Refusal;
+
     use super::*;
 
     fn standbys(setting: &str, senders: Senders) -> Standbys {
@@ -232,11 +244,20 @@ mod tests {
             Standbys { hosts: 3, ..standbys("*", synchronous(1)) },
             Standbys { hosts: 2, ..lone.clone() },
             Standbys { was_seen: true, ..lone.clone() },
-            Standbys { senders: Err("denied".to_owned()), ..lone.clone() },
-            Standbys { signs: Err("denied".to_owned()), ..lone.clone() },
+            Standbys { senders: Err(Refusal::incomplete_reply()), ..lone.clone() },
+            Standbys { signs: Err(Refusal::incomplete_reply()), ..lone.clone() },
         ] {
             assert!(!standbys.fact(None).holds(), "{standbys:?}");
             assert!(standbys.fact(Some(FailOver::Synchronous)).holds(), "{standbys:?}");
+        }
+    }
+
+    #[test]
+    fn unreadable_progress_advises_a_privilege_only_after_a_denial() {
+        for is_denied in [false, true] {
+            let senders = Err(Refusal { text: "refused".to_owned(), is_denied });
+            let fact = Standbys { senders, ..standbys("*", synchronous(1)) }.fact(Some(FailOver::Synchronous));
+            assert!(!fact.holds() && fact.remedy.contains("grant") == is_denied, "{fact:?}");
         }
     }
 

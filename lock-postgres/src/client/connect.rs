@@ -398,7 +398,7 @@ pub(crate) fn check_server<'a>(
     mark: &'a str,
 ) -> BoxFuture<'a, Result<Connection>> {
     Box::pin(async move {
-        let failure = |failure: sqlx::Error| error::classify_connect(server, &failure);
+        let failure = |failure: sqlx::Error| error::classify_check(server, &failure);
         let unexpected = |_: sqlx::Error| error::unexpected_reply(server, "inspecting the server");
         let FirstReply { row, state_row } = ask_server(&mut client).await.map_err(failure)?;
         let seen: Option<String> = row.try_get("mark").map_err(unexpected)?;

@@ -49,7 +49,7 @@ pub(super) fn lend<'a>(
     primary: &'a Arc<CurrentPrimary>,
 ) -> BoxFuture<'a, Result<Connection>> {
     let open = move |mut slot: PoolConnection<sqlx::Postgres>| async move {
-        let failure = |failed| error::classify_connect(&lender.server, &failed);
+        let failure = |failed| error::classify_check(&lender.server, &failed);
         let opener = lender.pool.options().clone().max_connections(1).min_connections(0);
         let opener = opener.idle_timeout(None).max_lifetime(None).connect_lazy_with(options(lender));
         let new = sqlx_calls::acquire(&opener).await.map_err(|failed| lender.error(&failed))?.detach();
@@ -82,7 +82,7 @@ pub(crate) async fn has_pooler(lender: &PgLender, config: &PostgresConfig) -> Re
             Err(failed) if error::is_unknown_setting(&failed) => return Ok(true),
             client => client.map_err(|failed| lender.error(&failed))?,
         };
-        let failure = |failed| error::classify_connect(&lender.server, &failed);
+        let failure = |failed| error::classify_check(&lender.server, &failed);
         let text = format!("select pg_catalog.current_setting('{MARK_SETTING}', true)");
         let row =
             sqlx::raw_sql(AssertSqlSafe(for_primary(text.into()))).fetch_one(&mut client).await.map_err(failure)?;

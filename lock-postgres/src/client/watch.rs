@@ -248,7 +248,8 @@ async fn open_listener(
     let listener = Arc::new(SharedListener::new(listener, move |payload| subscribers.notify(payload)));
     if !client.is_borrowed() {
         let socket = Socket::Listening(listener.clone());
-        let mut connection = check_server(config, socket, endpoint, &server, ConnectionKind::Direct, &mark).await?;
+        let checked = check_server(config, socket, endpoint, &server, ConnectionKind::Direct, &mark).await;
+        let mut connection = checked.map_err(lock_sql::reconnect_error)?;
         connection.register(&check.primary, check.primary.host()).await?;
         client.acquire().await?.put_back(connection);
     }

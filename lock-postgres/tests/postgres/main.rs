@@ -9,6 +9,7 @@ mod diagnosis;
 mod failover;
 mod fence;
 mod fixture;
+mod incompatible;
 mod libpq;
 mod limits;
 mod load;

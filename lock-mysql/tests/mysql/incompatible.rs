@@ -1,0 +1,102 @@
+//! Servers and proxies that accept the login, but reject a statement. A relay in front of a real server imitates them.
+
+use lock_core::{Error, ErrorKind, LockStore as _, Space};
+use lock_testkit::{Proxy, eventually};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, copy};
+use tokio::net::{TcpListener, TcpStream};
+
+use crate::fixture::{Table, init, name, open, try_open};
+
+const MESSAGE: &str = "not on this server";
+
+/// Starts a relay that answers each query containing `text` with the error `number`. Returns its port.
+async fn rejecting(table: &Table, text: &'static str, number: u16) -> u16 {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let port = listener.local_addr().unwrap().port();
+    let target = table.server.port();
+    tokio::spawn(async move {
+        while let Ok((client, _)) = listener.accept().await {
+            tokio::spawn(relay(client, target, text, number));
+        }
+    });
+    port
+}
+
+async fn relay(client: TcpStream, target: u16, text: &str, number: u16) -> std::io::Result<()> {
+    const QUERY: char = '\x03';
+    let (mut requests, mut to_client) = client.into_split();
+    let (mut replies, mut to_server) = TcpStream::connect(("127.0.0.1", target)).await?.into_split();
+    tokio::spawn(async move { copy(&mut replies, &mut to_client).await });
+    loop {
+        // Three bytes of length, and a sequence number, which is zero for a query.
+        let mut header = requests.read_u32_le().await?;
+        let mut packet = vec![0; (header & 0x00ff_ffff) as usize];
+        requests.read_exact(&mut packet).await?;
+        if String::from_utf8_lossy(&packet).contains(text) {
+            packet =
+                format!("{QUERY}signal sqlstate 'HY000' set mysql_errno = {number}, message_text = '{MESSAGE}'").into();
+            header = u32::try_from(packet.len()).unwrap();
+        }
+        to_server.write_all(&[&header.to_le_bytes()[..], &packet].concat()).await?;
+    }
+}
+
+/// The administrator's URL for the table, at another port.
+fn url_at(table: &Table, port: u16) -> String {
+    let url = table.server.url().replace(&format!(":{}/", table.server.port()), &format!(":{port}/"));
+    format!("{url}?table={}&sslmode=disable", table.name)
+}
+
+#[track_caller]
+fn assert_rejected(error: &Error, kind: ErrorKind) {
+    let text = error.to_string();
+    assert!(text.contains("rejected a statement that leasehold needs") && text.contains(MESSAGE), "{error:?}");
+    assert_eq!(error.kind(), kind, "{error}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn rejected_check_is_permanent_only_for_a_missing_feature() {
+    let table = Table::new().await;
+    for (text, number, kind) in [
+        ("set @leasehold", 1193, ErrorKind::Protocol),
+        ("set @leasehold", 4501, ErrorKind::Protocol),
+        ("select @leasehold", 9006, ErrorKind::Protocol),
+        ("as transactional", 9006, ErrorKind::Protocol),
+        // ProxySQL cannot reach its server.
+        ("set @leasehold", 9001, ErrorKind::Unavailable),
+    ] {
+        let url = url_at(&table, rejecting(&table, text, number).await);
+        assert_rejected(&try_open(&url).await.unwrap_err(), kind);
+        assert_rejected(&init(&url).await.unwrap_err(), kind);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn store_that_has_worked_retries_a_rejected_connection() {
+    let table = Table::new().await;
+    let proxy = Proxy::to(table.server.port());
+    let store = open(&url_at(&table, proxy.port())).await;
+    proxy.retarget(rejecting(&table, "select @leasehold", 9006).await);
+    eventually("a rejected connection", async || {
+        let Err(error) = store.inspect(&name("job"), Space::Locks).await else { return false };
+        assert!(error.is_retryable(), "{error:?}");
+        error.to_string().contains(MESSAGE)
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn refused_probe_advises_a_privilege_only_after_a_denial() {
+    let table = Table::new().await;
+    for (text, advice) in [("innodb_doublewrite", "permit SHOW"), ("as was_seen", "grant SELECT")] {
+        for (number, is_denied) in [(1235, false), (1227, true)] {
+            let store = open(&url_at(&table, rejecting(&table, text, number).await)).await;
+            let unknown: Vec<_> = store.facts().into_iter().filter(|fact| !fact.holds()).collect();
+            assert!(!unknown.is_empty(), "{text}: {number}");
+            for fact in unknown {
+                assert!(fact.reason.contains(MESSAGE) && fact.remedy.contains("declare"), "{fact:?}");
+                assert_eq!(fact.remedy.contains(advice), is_denied, "{fact:?}");
+            }
+        }
+    }
+}
