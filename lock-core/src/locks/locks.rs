@@ -22,7 +22,7 @@ use super::{settings, shutdown};
 use crate::contract::{BreakMode, Eviction, Finding, Listing, LockStore};
 use crate::engine::{Engine, Phase};
 use crate::observe::Verb;
-use crate::types::{Error, ErrorKind, FencingToken, Guarantees, HeldBy, HolderInfo, LockName, Realm, Result, Space};
+use crate::types::{Error, ErrorKind, Guarantees, HeldBy, HolderInfo, LockName, Realm, Result, Space};
 use crate::{engine, observe, runtime};
 
 /// A handle to one store, from which locks are created. Clones are cheap and share the same state.
@@ -44,6 +44,23 @@ pub struct Locks<G: Guard = LockGuard> {
 }
 
 /// A [`Locks`] handle whose guards all carry a fencing token.
+///
+/// It has the methods of [`Locks`], and its locks return a [`FencedGuard`]. Get one from
+/// [`Connect::for_correctness`](crate::Connect::for_correctness) or [`Locks::for_correctness`], which refuse a store
+/// that could repeat a token.
+///
+/// ```
+/// # mod leasehold {
+/// #     pub use lock_core::*;
+/// #     pub fn connect(url: &str) -> Connect { Registry::new().connect(url) }
+/// # }
+/// async fn show_token(url: &str) -> leasehold::Result<()> {
+///     let locks: leasehold::FencedLocks = leasehold::connect(url).for_correctness().await?;
+///     let guard = locks.lock("ledger").acquire().await?;
+///     println!("send {} with each write", guard.token());
+///     guard.release().await
+/// }
+/// ```
 pub type FencedLocks = Locks<FencedGuard>;
 
 /// A builder for [`Locks`], created by [`Locks::builder`].
@@ -290,27 +307,14 @@ impl<G: Guard> Locks<G> {
     pub async fn check(&self, sequencer: &Sequencer) -> Result<bool> {
         let realm = self.realm();
         let token = sequencer.token();
-        // During a move, the store also has holders with a token of only its second realm.
-        let is_of_realm = token.in_realm(&realm).is_some();
-        let is_its_token = |held: &FencingToken| held.in_each_store().any(|it| token.in_realm(it.realm()) == Some(it));
-        // A holder keeps its ID when it converts its lease or acquires again.
-        let is_its_lease = |by: &HeldBy| {
-            let has_token = match &by.token {
-                Some(held) => is_its_token(held),
-                None => is_of_realm,
-            };
-            by.holder == Some(sequencer.holder())
-                && !by.vacant
-                && has_token
-                && by.share.is_exclusive() != token.is_shared()
-        };
         for space in [Space::Locks, Space::Permits] {
             let holders = self.inspect_in(space, sequencer.name()).await?;
-            if holders.iter().any(is_its_lease) {
+            if holders.iter().any(|held| is_lease_of(sequencer, held, &realm)) {
                 return Ok(true);
             }
         }
-        if !is_of_realm {
+        // The realm is checked last. During a move, a current holder can have a token of only the second realm.
+        if token.in_realm(&realm).is_none() {
             let text = format!("token {token} does not belong to this store's realm, {realm}");
             return Err(Error::refused(ErrorKind::Fenced, text));
         }
@@ -528,6 +532,29 @@ impl LocksBuilder {
     pub fn build(self) -> Locks {
         Locks::of(self.store, self.settings)
     }
+}
+
+/// Returns true if `held`, which a store of this realm has reported, is the lease that the sequencer describes.
+fn is_lease_of(sequencer: &Sequencer, held: &HeldBy, realm: &Realm) -> bool {
+    // A vacant entry only blocks the name, even if it still shows its last holder.
+    if held.vacant || held.holder != Some(sequencer.holder()) {
+        return false;
+    }
+
+    // A downgrade keeps the holder and the token's number, so only the mode shows that it may no longer write.
+    let token = sequencer.token();
+    let is_held_shared = !held.share.is_exclusive();
+    if is_held_shared != token.is_shared() {
+        return false;
+    }
+
+    // A holder also keeps its ID when it acquires again, so the tokens must match too.
+    let Some(held_token) = &held.token else {
+        // The store shows no token for this lease, which leaves only the realm to compare.
+        return token.in_realm(realm).is_some();
+    };
+    // During a move, a token has a part from each store. One equal part identifies the lease.
+    held_token.in_each_store().any(|part| token.in_realm(part.realm()) == Some(part))
 }
 
 impl From<FencedLocks> for Locks {

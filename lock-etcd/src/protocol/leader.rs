@@ -1,6 +1,6 @@
 //! The record of an election's leader. The revision at which it is written is the leader's epoch.
 
-use etcd_client::{Compare, TxnOp};
+use etcd_client::{Compare, Txn, TxnOp};
 use lock_core::{Error, ErrorKind, FencingToken, LockName, Result};
 
 use super::Context;
@@ -12,13 +12,28 @@ use crate::layout::keys::{LockKey, candidate_record};
 /// Records a candidate that had to wait and now leads, and returns its epoch. A repeated call returns the same.
 pub(super) async fn record(cx: &Context, entry: &Entry, own: &LockKey) -> Result<i64, Failure> {
     let Some(key) = &entry.leader_key else { return Ok(own.create_revision) };
-    let leads = [created_at(&own.key, own.create_revision), on_lease(&own.key, entry.lease.id)];
-    let write = TxnOp::txn(txn(leads.clone(), Vec::from_iter(write_record(entry)), []));
-    let once = txn([leads, is_record_of(key, entry)].concat(), [get(key)], [write]);
-    let reply = cx.run_in_realm("recording a leader", TxnOp::txn(once)).await?;
-    let written = reply.nested(0).ok().filter(|write| write.succeeded).map(|write| write.revision);
-    let lost = || Error::refused(ErrorKind::Unavailable, "a candidate lost its place in the queue when it was elected");
-    Ok(written.or(reply.key(0).map(|record| record.mod_revision)).ok_or_else(lost)?)
+
+    // The candidate's key may have been deleted since it was read. Without this condition, it could then overwrite
+    // its successor's record, and get a greater epoch than the real leader.
+    let still_leads = [created_at(&own.key, own.create_revision), on_lease(&own.key, entry.lease.id)];
+    let write = Vec::from_iter(write_record(entry));
+    let write_if_leading = Txn::new().when(still_leads.clone()).and_then(write);
+
+    // After a lost reply, the record may already exist. Writing it again would give one leader two epochs.
+    let is_recorded = [still_leads, is_record_of(key, entry)].concat();
+    let read_or_write = Txn::new().when(is_recorded).and_then([get(key)]).or_else([TxnOp::txn(write_if_leading)]);
+    let reply = cx.run_in_realm("recording a leader", TxnOp::txn(read_or_write)).await?;
+
+    // Each branch has one operation, so the first result is either the read's or the write's.
+    if let Some(earlier_record) = reply.key(0) {
+        return Ok(earlier_record.mod_revision);
+    }
+    if let Ok(written) = reply.nested(0)
+        && written.succeeded
+    {
+        return Ok(written.revision);
+    }
+    Err(Error::refused(ErrorKind::Unavailable, "a candidate lost its place in the queue when it was elected").into())
 }
 
 /// The epoch of the leader with this key, if it has recorded one.
