@@ -3,11 +3,11 @@
 #[doc(hidden)]
 pub use lock_core::{
     AllOf, AnyOf, BreakMode, Clock, ClockKind, Connect, Credentials, CredentialsProvider, Effect, Eviction, Evidence,
-    Expiry, Fault, Faults, FenceMarks, Fenced, FencedGuard, FencedLeader, FencedPermit, FencedReadGuard, FencingToken,
-    Filesystem, Finding, Guarantees, Guard, HeldBy, Holder, HolderInfo, Leader, LeaseLimits, LeaseNeeds, LockName,
-    LocksBuilder, LossReason, Member, MemoryStore, MissingDriver, MultiGuard, Offer, Offers, Pass, Permit, Profile,
-    Purpose, Quorum, ReadGuard, Realm, Registry, Require, Run, RunOutcome, RunRecord, RwLock, Sequencer, Severity,
-    Share, Shortfall, Space, Start, StoreKind, StoreUrl, Tls, Validity, WaitStyle,
+    Expiry, Fault, Faults, FenceMarks, Fenced, FencedLeader, FencedPermit, FencedReadGuard, FencingToken, Filesystem,
+    Finding, Guarantees, Guard, HeldBy, Holder, HolderInfo, Leader, LeaseLimits, LeaseNeeds, LockName, LocksBuilder,
+    LossReason, Member, MemoryStore, MissingDriver, MultiGuard, Offer, Offers, Pass, Permit, Profile, Purpose, Quorum,
+    ReadGuard, Realm, Registry, Require, Run, RunOutcome, RunRecord, Sequencer, Severity, Share, Shortfall, Space,
+    Start, StoreKind, StoreUrl, Tls, Validity, WaitStyle,
 };
 #[doc(hidden)]
 pub use lock_core::{

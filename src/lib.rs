@@ -1,8 +1,8 @@
 //! Distributed locks with lease renewal and fencing tokens, on Redis, etcd, ZooKeeper, Consul,
 //! PostgreSQL, MySQL, MongoDB, SQLite, NATS, Kubernetes, S3 and Azure Blob Storage.
 //!
-//! Enable a store with a Cargo feature and select it with a URL. The API is the same for every store, though Consul
-//! lacks read-write locks, and Redlock lacks semaphores, elections and jobs.
+//! Enable a store with a Cargo feature and select it with [a URL](connect#urls). The API is the same for every store,
+//! though Consul lacks read-write locks, and Redlock lacks semaphores, elections and jobs.
 //!
 //! # Take a lock
 //!
@@ -70,7 +70,7 @@
 //!
 //! # Share a lock among readers
 //!
-//! A [read-write lock](locking::RwLock) admits many readers or one writer.
+//! A [read-write lock](RwLock) admits many readers or one writer.
 //!
 //! ```
 //! # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -169,6 +169,9 @@
 //! # Ok(()) }
 //! ```
 //!
+//! A [`Fence`] protects files or memory. Data in a database needs its fence in that database; the `postgres`
+//! [module](#modules) has a complete program.
+//!
 //! # Feature flags
 //!
 //! No features are enabled by default. The `memory:` store, for the tasks of one process, is always available.
@@ -194,8 +197,8 @@ mod compat;
 mod stores;
 
 pub use lock_core::{
-    Config, Election, Error, ErrorKind, Fence, FencedLocks, Job, Lock, LockGuard, Locks, Period, Result, Schedule,
-    Semaphore,
+    Config, Election, Error, ErrorKind, Fence, FencedGuard, FencedLocks, Job, Lock, LockGuard, Locks, Period, Result,
+    RwLock, Schedule, Semaphore,
 };
 
 #[doc(hidden)]
@@ -299,11 +302,62 @@ pub mod store {
     pub use lock_core::kit;
 }
 
-/// Returns a future that connects to the store at this URL. Equivalent to `registry().connect(url)`.
+/// Connects to the store at this URL. Await the result to get [`Locks`].
+///
+/// Connect once, and clone the handle for each task. The examples use `tokio` with its features `macros` and
+/// `rt-multi-thread`.
+///
+/// ```
+/// #[tokio::main]
+/// async fn main() -> leasehold::Result<()> {
+///     let locks = leasehold::connect("memory:").await?;
+///     let guard = locks.lock("report").acquire().await?;
+///     println!("I hold the lock");
+///     guard.release().await
+/// }
+/// ```
+///
+/// # URLs
+///
+/// The scheme selects the store. Enable its Cargo feature; the [module](crate#modules) of the same name has the full
+/// form of the URL, and the store's main limit.
+///
+/// | Store | Feature | Example |
+/// |---|---|---|
+/// | The tasks of one process | none | `memory:` |
+/// | SQLite | `sqlite` | `sqlite:/var/lib/app/locks.db` |
+/// | Redis, Valkey | `redis` | `redis://10.0.0.1` |
+/// | PostgreSQL | `postgres` | `postgres://app@10.0.0.1/orders` |
+/// | MySQL, MariaDB | `mysql` | `mysql://app@10.0.0.1/orders` |
+/// | MongoDB | `mongodb` | `mongodb://10.0.0.1/app` |
+/// | etcd | `etcd` | `etcd://10.0.0.1,10.0.0.2,10.0.0.3/locks` |
+/// | ZooKeeper | `zk` | `zk://10.0.0.1,10.0.0.2,10.0.0.3/app` |
+/// | Consul | `consul` | `consul://10.0.0.1,10.0.0.2,10.0.0.3/app` |
+/// | NATS | `nats` | `nats://10.0.0.1/locks` |
+/// | Kubernetes | `kubernetes` | `kubernetes://locks` |
+/// | S3 | `s3` | `s3://my-bucket/locks` |
+/// | Azure Blob Storage | `azure` | `az://my-container/locks` |
+///
+/// On PostgreSQL, MySQL and NATS, first create the tables or bucket with [`Registry::init`].
+///
+/// # Options
+///
+/// This function is short for `registry().connect(url)`. It returns the builder [`Connect`], so set options before you
+/// await it. With [`for_correctness`](Connect::for_correctness), you get [`FencedLocks`], whose guards have fencing
+/// tokens:
+///
+/// ```
+/// async fn connect_billing(url: &str) -> leasehold::Result<leasehold::FencedLocks> {
+///     leasehold::connect(url).holder_info("billing").for_correctness().await
+/// }
+/// ```
 ///
 /// # Errors
 ///
-/// As [`Connect`].
+/// - [`InvalidConfig`](ErrorKind::InvalidConfig) if the URL is invalid, or its store does not exist or is not enabled.
+/// - [`TooWeak`](ErrorKind::TooWeak) if the store lacks a guarantee that you require.
+/// - [`Unavailable`](ErrorKind::Unavailable), [`TimedOut`](ErrorKind::TimedOut) or [`Denied`](ErrorKind::Denied) from
+///   the store.
 ///
 /// # Cancel safety
 ///
@@ -313,6 +367,15 @@ pub fn connect(url: impl AsRef<str>) -> Connect {
 }
 
 /// Like [`connect`], for a URL that is already parsed or was built from parts.
+///
+/// ```
+/// #[tokio::main]
+/// async fn main() -> leasehold::Result<()> {
+///     let url: leasehold::connecting::StoreUrl = "memory:".parse()?;
+///     let locks = leasehold::connect_url(url).await?;
+///     locks.lock("report").run(async |_guard| println!("I hold the lock")).await
+/// }
+/// ```
 pub fn connect_url(url: StoreUrl) -> Connect {
     registry().connect_url(url)
 }

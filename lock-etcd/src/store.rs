@@ -69,13 +69,14 @@ impl EtcdStore {
     /// Requires the `etcd-client` feature, which makes that crate's version part of this crate's public API.
     ///
     /// ```no_run
-    /// # async fn connect(client: etcd_client::Client) -> lock_core::Result<()> {
-    /// use lock_core::{Clock, Locks};
-    /// use lock_etcd::{EtcdConfig, EtcdStore};
+    /// # mod leasehold { pub use lock_core::{self as connecting, *}; pub use lock_etcd as etcd; }
+    /// use leasehold::etcd::{EtcdConfig, EtcdStore, etcd_client::Client};
+    /// use leasehold::{Locks, connecting::Clock};
     ///
-    /// let store = EtcdStore::from_client(client, EtcdConfig::default().prefix("app/"), &Clock::system()).await?;
-    /// let locks = Locks::new(store);
-    /// # drop(locks); Ok(()) }
+    /// async fn locks_on(client: Client) -> leasehold::Result<Locks> {
+    ///     let config = EtcdConfig::default().prefix("app/");
+    ///     Ok(Locks::new(EtcdStore::from_client(client, config, &Clock::system()).await?))
+    /// }
     /// ```
     ///
     /// # What the store cannot promise here

@@ -63,14 +63,15 @@ pub(crate) async fn backend(config: &KubernetesConfig) -> Result<Leases> {
 ///
 /// ```no_run
 /// # use kube_client as kube;
-/// use lock_core::{Clock, Locks};
-/// use lock_kubernetes::{KubernetesConfig, connect_with};
+/// # mod leasehold { pub use lock_core::{self as connecting, *}; pub use lock_kubernetes as kubernetes; }
+/// use leasehold::kubernetes::{KubernetesConfig, connect_with};
+/// use leasehold::{Locks, connecting::Clock};
 ///
-/// # async fn example(client: kube::Client) -> lock_core::Result<()> {
-/// let send = |client: kube::Client, request| async move { client.send(request).await };
-/// let locks = Locks::new(connect_with(client, send, KubernetesConfig::new("locks"), &Clock::system()).await?);
-/// # Ok(())
-/// # }
+/// async fn locks_on(client: kube::Client) -> leasehold::Result<Locks> {
+///     let send = |client: kube::Client, request| async move { client.send(request).await };
+///     let config = KubernetesConfig::new("locks");
+///     Ok(Locks::new(connect_with(client, send, config, &Clock::system()).await?))
+/// }
 /// ```
 ///
 /// # Errors

@@ -70,12 +70,14 @@ impl MySqlStore {
     /// version part of this crate's public API.
     ///
     /// ```no_run
-    /// # async fn connect(pool: sqlx::MySqlPool) -> lock_core::Result<()> {
-    /// use lock_mysql::{MySqlConfig, MySqlStore, Table};
+    /// # mod leasehold { pub use lock_core::*; pub use lock_mysql as mysql; }
+    /// use leasehold::Locks;
+    /// use leasehold::mysql::{MySqlConfig, MySqlStore, Table};
     ///
-    /// let config = MySqlConfig::new([], Table::parse("orders.leasehold", None)?);
-    /// let locks = lock_core::Locks::new(MySqlStore::from_pool(pool, config).await?);
-    /// # drop(locks); Ok(()) }
+    /// async fn locks_on(pool: sqlx::MySqlPool) -> leasehold::Result<Locks> {
+    ///     let config = MySqlConfig::new([], Table::parse("orders.leasehold", None)?);
+    ///     Ok(Locks::new(MySqlStore::from_pool(pool, config).await?))
+    /// }
     /// ```
     ///
     /// # What the store cannot promise here

@@ -68,12 +68,13 @@ impl PostgresStore {
     /// the `sqlx-pool` feature, which makes the `sqlx` version part of this crate's public API.
     ///
     /// ```no_run
-    /// # async fn connect(pool: sqlx::PgPool) -> lock_core::Result<()> {
-    /// use lock_postgres::{PostgresConfig, PostgresStore};
+    /// # mod leasehold { pub use lock_core::*; pub use lock_postgres as postgres; }
+    /// use leasehold::Locks;
+    /// use leasehold::postgres::{PostgresConfig, PostgresStore};
     ///
-    /// let store = PostgresStore::from_pool(pool, PostgresConfig::default()).await?;
-    /// let locks = lock_core::Locks::new(store);
-    /// # drop(locks); Ok(()) }
+    /// async fn locks_on(pool: sqlx::PgPool) -> leasehold::Result<Locks> {
+    ///     Ok(Locks::new(PostgresStore::from_pool(pool, PostgresConfig::default()).await?))
+    /// }
     /// ```
     ///
     /// # What the store cannot promise here

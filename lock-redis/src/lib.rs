@@ -66,7 +66,8 @@ pub use self::store::RedisStore;
 /// ```no_run
 /// # use redis::aio::MultiplexedConnection;
 /// # async fn write(mut redis: MultiplexedConnection, guard: lock_core::FencedGuard) -> redis::RedisResult<()> {
-/// let fence = redis::Script::new(lock_redis::FENCE_SCRIPT);
+/// # mod leasehold { pub use lock_redis as redis; }
+/// let fence = redis::Script::new(leasehold::redis::FENCE_SCRIPT);
 /// let keys = ["stock", "stock:fence"]; // in a cluster "{stock}:fence", for the same slot
 /// fence.key(&keys).arg(guard.sequencer().to_string()).arg("SET").arg(41).invoke_async(&mut redis).await
 /// # }

@@ -10,7 +10,8 @@ use crate::types::{Faults, Guarantees, Shortfall};
 /// ([`LockStore::facts`](crate::LockStore::facts)) all derive from them, so they cannot disagree.
 ///
 /// ```
-/// use lock_core::{Fact, Fault, Guarantees, Severity};
+/// # mod leasehold { pub use lock_core as store; }
+/// use leasehold::store::{Fact, Fault, Guarantees, Severity};
 ///
 /// let at_best = Guarantees::of_consensus(3);
 /// let fact = Fact::unknown("fsync", "this user may not read the setting", "grant it, or declare durable=true")

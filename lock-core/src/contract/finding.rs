@@ -15,7 +15,8 @@ use crate::types::Guarantees;
 /// Its `Display` is one line: severity, code, subject, text.
 ///
 /// ```
-/// use lock_core::{Finding, Severity};
+/// # mod leasehold { pub use lock_core as inspecting; }
+/// use leasehold::inspecting::{Finding, Severity};
 ///
 /// let text = "allkeys-lru may evict locks that are held; set it to noeviction";
 /// let finding = Finding::warning("maxmemory-policy", text).about("10.0.0.1:6379");
@@ -157,7 +158,8 @@ impl Finding {
     /// ```
     /// use std::time::Duration;
     ///
-    /// use lock_core::{Finding, Severity};
+    /// # mod leasehold { pub use lock_core as inspecting; }
+    /// use leasehold::inspecting::{Finding, Severity};
     ///
     /// let shortest = Finding::shortest_ttl(Duration::from_secs(10), "session_ttl_min");
     /// assert_eq!(shortest.clone().for_ttl(Duration::from_secs(30)).severity, Severity::Info);

@@ -33,6 +33,17 @@ const MAX_CONCURRENT_TRIES: usize = 128;
 /// [`hold_at_least`](Lock::hold_at_least) and [`at_most`](Lock::at_most) count from the moment at which all
 /// locks are held. A [`fixed`](Lock::fixed) lease that has used over 5% of its TTL by then is renewed once. The call
 /// fails if the store has not confirmed that renewal when the wait ends.
+///
+/// ```
+/// # use lock_core as leasehold;
+/// async fn transfer(locks: &leasehold::Locks) -> leasehold::Result<()> {
+///     let both = locks.all(["account/2", "account/1"]).acquire().await?;
+///     both.while_held(async { println!("transferring") }).await?; // stops if either is lost
+///     both.release().await
+/// }
+/// # #[tokio::main(flavor = "current_thread")] async fn main() -> leasehold::Result<()> {
+/// # transfer(&leasehold::Locks::new(leasehold::MemoryStore::new())).await }
+/// ```
 #[derive(Debug)]
 pub struct AllOf<G: Guard = LockGuard>(Vec<Lock<G>>);
 

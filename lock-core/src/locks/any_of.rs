@@ -24,6 +24,17 @@ use crate::types::{Error, ErrorKind, Result};
 ///
 /// Unlike a [`Semaphore`](crate::Semaphore), it works on every store and its guard is exclusive. The guard's
 /// name identifies the lock, and a fence per name limits the number of writers.
+///
+/// ```
+/// # use lock_core as leasehold;
+/// async fn train(locks: &leasehold::Locks) -> leasehold::Result<()> {
+///     let guard = locks.any_of(["gpu/0", "gpu/1"]).acquire().await?;
+///     println!("training on {}", guard.name());
+///     guard.release().await
+/// }
+/// # #[tokio::main(flavor = "current_thread")] async fn main() -> leasehold::Result<()> {
+/// # train(&leasehold::Locks::new(leasehold::MemoryStore::new())).await }
+/// ```
 #[derive(Debug)]
 pub struct AnyOf<G: Guard = LockGuard>(Vec<Lock<G>>);
 

@@ -328,6 +328,20 @@ impl<G: Guard> Election<G> {
 
 /// The guard of an elected leader. Leadership lasts until it resigns, is dropped or loses its lease. It
 /// dereferences to its lock guard and to [`Validity`](crate::Validity).
+///
+/// ```
+/// # use lock_core as leasehold;
+/// async fn lead_once(locks: &leasehold::Locks) -> leasehold::Result<()> {
+///     let leader = locks.election("scheduler").campaign("starting").await?;
+///     leader.proclaim("10.0.0.7:8080").await?; // observers now see this value
+///     leader.while_held(async { println!("scheduling") }).await?; // stops if leadership is lost
+///     leader.resign().await
+/// }
+/// # #[tokio::main(flavor = "current_thread")] async fn main() -> leasehold::Result<()> {
+/// # lead_once(&leasehold::Locks::new(leasehold::MemoryStore::new())).await }
+/// ```
+///
+/// To campaign again after each loss, use [`Election::lead`].
 #[must_use = "dropping the leader resigns immediately; bind it to a name"]
 pub struct Leader<G: Guard = LockGuard>(G);
 

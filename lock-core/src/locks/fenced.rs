@@ -13,6 +13,16 @@ use crate::types::{FencingToken, Guarantees, Result, Share};
 /// A guard with a [`token`](Fenced::token) whose order the store guarantees. It dereferences to the
 /// underlying unfenced guard.
 ///
+/// ```
+/// # use lock_core as leasehold;
+/// async fn show_token(locks: &leasehold::FencedLocks) -> leasehold::Result<()> {
+///     let guard = locks.lock("invoice/42").acquire().await?;
+///     println!("for a fence in this program: {}", guard.token());
+///     println!("for a fence in another program: {}", guard.sequencer());
+///     guard.release().await
+/// }
+/// ```
+///
 /// A function whose writes must be fenced should take a [`FencedGuard`]. Passing an unfenced guard does not
 /// compile, and neither does passing a read guard, whose token does not exclude other readers:
 ///
@@ -40,6 +50,19 @@ pub struct Fenced<T> {
 }
 
 /// An exclusive lock guard with a guaranteed fencing token.
+///
+/// The locks of [`FencedLocks`](crate::FencedLocks) return it. It has the methods of [`Fenced`], such as
+/// [`token`](Fenced::token), and dereferences to [`LockGuard`]. Take it as a parameter wherever a write must be fenced:
+///
+/// ```
+/// # use lock_core as leasehold;
+/// use leasehold::{Fence, FencedGuard};
+///
+/// async fn save(fence: &Fence, guard: &FencedGuard, text: String) -> std::io::Result<()> {
+///     // Fails without writing if a later holder has entered the fence.
+///     fence.write_blocking(guard.name(), guard.token(), || std::fs::write("ledger", text)).await?
+/// }
+/// ```
 pub type FencedGuard = Fenced<LockGuard>;
 
 /// A read guard whose token is greater than that of every earlier writer.

@@ -104,6 +104,20 @@ guard! {
     /// Dropping the guard releases the lock in the background. It never blocks or panics, with or without a
     /// runtime. Use [`Locks::shutdown`](crate::Locks::shutdown) to wait for such releases at exit, or
     /// [`release`](LockGuard::release) to release now and get the result.
+    ///
+    /// ```
+    /// # use lock_core as leasehold;
+    /// async fn export(locks: &leasehold::Locks) -> leasehold::Result<()> {
+    ///     let guard = locks.lock("export").acquire().await?;
+    ///     for page in 1..=3 {
+    ///         guard.check()?; // fails once the lock is lost
+    ///         println!("exporting page {page}");
+    ///     }
+    ///     guard.release().await
+    /// }
+    /// # #[tokio::main(flavor = "current_thread")] async fn main() -> leasehold::Result<()> {
+    /// # export(&leasehold::Locks::new(leasehold::MemoryStore::new())).await }
+    /// ```
     LockGuard
 }
 

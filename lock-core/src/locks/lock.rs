@@ -23,9 +23,10 @@ description! {
     ///
     /// ```
     /// # use lock_core as leasehold;
-    /// # use std::time::Duration;
     /// # #[tokio::main(flavor = "current_thread")] async fn main() -> leasehold::Result<()> {
     /// # let locks = leasehold::Locks::new(leasehold::MemoryStore::new());
+    /// use std::time::Duration;
+    ///
     /// let lock = locks.lock("nightly-report").ttl(Duration::from_secs(30)).wait(Duration::from_secs(5));
     /// let guard = lock.acquire().await?;
     /// assert!(lock.try_acquire().await?.is_none());

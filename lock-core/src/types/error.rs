@@ -10,6 +10,17 @@ use super::holder::ParseHolderError;
 use super::token::ParseTokenError;
 
 /// The result of a lock operation.
+///
+/// Work that can fail has its own result inside that of the lock:
+///
+/// ```
+/// # use lock_core as leasehold;
+/// async fn count(locks: &leasehold::Locks) -> Result<u32, Box<dyn std::error::Error>> {
+///     let ran: leasehold::Result<_> = locks.lock("count").run(async |_guard| "42".parse()).await;
+///     let parsed = ran?; // the lock's error
+///     Ok(parsed?) // the work's error
+/// }
+/// ```
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
 /// The error of a lock operation. It reports its [`kind`](Error::kind), whether a retry may succeed
@@ -18,6 +29,27 @@ pub type Result<T, E = Error> = std::result::Result<T, E>;
 ///
 /// It is opaque, one pointer wide and cheap to clone, since one failed batch is reported to many callers.
 /// The cause is available from [`source`](std::error::Error::source). Its message never contains a password.
+///
+/// ```
+/// # use lock_core as leasehold;
+/// use std::time::Duration;
+///
+/// async fn report(locks: &leasehold::Locks) -> leasehold::Result<()> {
+///     let guard = match locks.lock("report").wait(Duration::from_secs(5)).acquire().await {
+///         Ok(guard) => guard,
+///         Err(error) if error.is_shutdown() => return Ok(()),
+///         Err(error) if error.is_retryable() => {
+///             eprintln!("leaving the report for the next round: {error}");
+///             return Ok(());
+///         }
+///         Err(error) => return Err(error), // such as an invalid name
+///     };
+///     println!("writing the report");
+///     guard.release().await
+/// }
+/// # #[tokio::main(flavor = "current_thread")] async fn main() -> leasehold::Result<()> {
+/// # report(&leasehold::Locks::new(leasehold::MemoryStore::new())).await }
+/// ```
 #[derive(Clone)]
 pub struct Error(Arc<Inner>);
 
@@ -43,7 +75,20 @@ pub(crate) enum WorkState {
     Finished,
 }
 
-/// Kind of an [`Error`].
+/// The kind of an [`Error`]. Match on this instead of the message.
+///
+/// ```
+/// # use lock_core as leasehold;
+/// use leasehold::{Error, ErrorKind};
+///
+/// fn http_status(error: &Error) -> u16 {
+///     match error.kind() {
+///         ErrorKind::Contended => 409,
+///         ErrorKind::Unavailable | ErrorKind::TimedOut | ErrorKind::Closed => 503,
+///         _ => 500, // later versions can add kinds
+///     }
+/// }
+/// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum ErrorKind {

@@ -21,7 +21,8 @@ use crate::config::table::Table;
 /// displays it.
 ///
 /// ```
-/// let fence = lock_mysql::FenceCondition::of_table("orders.leasehold")?.with_single_writer();
+/// # mod leasehold { pub use lock_mysql as mysql; }
+/// let fence = leasehold::mysql::FenceCondition::of_table("orders.leasehold")?.with_single_writer();
 /// assert_eq!(
 ///     fence.check(),
 ///     "select 1 from `orders`.`leasehold_fence` \

@@ -13,7 +13,8 @@ use crate::config::table::Table;
 /// no conflicting lease is granted until it ends. Renewals are not blocked.
 ///
 /// ```
-/// let fence = lock_postgres::FenceCondition::of_table("public.leasehold")?;
+/// # mod leasehold { pub use lock_postgres as postgres; }
+/// let fence = leasehold::postgres::FenceCondition::of_table("public.leasehold")?;
 /// assert_eq!(
 ///     fence.check(),
 ///     "select 1 from \"public\".\"leasehold\" where name = $1 and token = $2 and holder = $3 for key share"
