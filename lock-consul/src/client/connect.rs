@@ -7,6 +7,7 @@ use std::io;
 use std::pin::{Pin, pin};
 use std::sync::{Arc, Weak};
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use futures_util::future::{MaybeDone, maybe_done};
 use http_body_util::{BodyExt as _, Full};
@@ -16,6 +17,8 @@ use hyper::header::HeaderValue;
 use hyper::{Request, Response};
 use hyper_util::rt::TokioIo;
 use lock_core::internal::Reloading;
+use lock_core::internal::addresses::connect_tcp;
+use lock_core::kit::host_and_port;
 use lock_core::{Error, Result, Tls, TlsFiles};
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -46,10 +49,11 @@ impl Connection {
     pub(super) async fn open(
         host: &str,
         port: u16,
+        timeout: Duration,
         tls: Option<&Connector>,
         token: Option<HeaderValue>,
     ) -> io::Result<Connection> {
-        let stream = TcpStream::connect((host, port)).await?;
+        let stream = connect_tcp(host_and_port(host, port), timeout).await?;
         stream.set_nodelay(true)?;
         match tls {
             None => Connection::over(WriteFirst { stream, has_written: false }, token).await,

@@ -87,12 +87,17 @@ impl Client {
         token: Option<&HeaderValue>,
     ) -> Result<Connection, Failure> {
         let timeout = self.config.connect_timeout;
-        let opened = Connection::open(&agent.host, agent.port, tls, token.cloned());
-        let opened = tokio::time::timeout(timeout, opened).await.map_err(|_| {
-            let what = format_args!("connecting to the Consul agent {}", agent.address);
-            Failure { error: Error::no_answer(what, timeout, Effect::None), fail_over: true }
-        })?;
-        opened.map_err(|error| classify_transport(action, &agent.address, &error, Effect::None))
+        let opened = Connection::open(&agent.host, agent.port, timeout, tls, token.cloned());
+        match tokio::time::timeout(timeout, opened).await {
+            Ok(Ok(connection)) => Ok(connection),
+            Ok(Err(error)) if error.kind() != io::ErrorKind::TimedOut => {
+                Err(classify_transport(action, &agent.address, &error, Effect::None))
+            }
+            _ => {
+                let what = format_args!("connecting to the Consul agent {}", agent.address);
+                Err(Failure { error: Error::no_answer(what, timeout, Effect::None), fail_over: true })
+            }
+        }
     }
 
     /// Sends a call over a new connection. `effect` is that of a call whose reply is lost.

@@ -33,11 +33,12 @@ pub fn refuse_beside(own: &str, settings: &[(&str, bool)]) -> Result<()> {
 #[cfg(feature = "net")]
 pub async fn ask_plainly(server: &str, question: &str) -> std::io::Result<String> {
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-    use tokio::net::TcpStream;
+
+    use crate::internal::addresses::connect_tcp;
 
     const MAX_ANSWER_BYTES: u64 = 1 << 20;
 
-    let mut stream = TcpStream::connect(server).await?;
+    let mut stream = connect_tcp(server.to_owned(), std::time::Duration::MAX).await?;
     stream.write_all(question.as_bytes()).await?;
     let mut answer = String::new();
     stream.take(MAX_ANSWER_BYTES).read_to_string(&mut answer).await?;

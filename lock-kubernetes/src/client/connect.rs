@@ -11,7 +11,7 @@ use lock_core::{Effect, Error, ErrorKind, Result, Tls};
 
 use super::cluster::ClusterSource;
 use super::login::{self, ConnectionSettings, Credentials};
-use super::{Client, Transport};
+use super::{Client, Transport, stack};
 use crate::config::KubernetesConfig;
 use crate::error::{BoxError, kube as error};
 
@@ -137,8 +137,7 @@ impl Session {
             return Ok(connections);
         }
         let cluster = settings.cluster.clone();
-        // This reads files, and may run an `auth-provider`.
-        let built = tokio::task::spawn_blocking(move || kube_client::Client::try_from(cluster).map_err(Box::new)).await;
+        let built = tokio::task::spawn_blocking(move || stack::build(cluster)).await;
         let built =
             built.map_err(|_| Error::invalid_config("cannot build a Kubernetes client; check the kubeconfig"))?;
         let connections = built.map_err(|error| error::of_client(&self.server, &error, Effect::None))?;

@@ -6,6 +6,8 @@ mod cluster;
 mod connect;
 #[cfg(feature = "kubeconfig")]
 mod login;
+#[cfg(feature = "kubeconfig")]
+mod stack;
 mod transport;
 
 use std::fmt;

@@ -1,8 +1,9 @@
 //! Opening and checking a connection to the primary.
 
 use std::fmt;
+use std::net::IpAddr;
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use lock_core::internal::erased::join_all;
@@ -16,6 +17,7 @@ use sqlx::pool::PoolConnection;
 use sqlx::{ConnectOptions as _, Connection as _, MySql, MySqlConnection, MySqlPool};
 use tokio::time::timeout;
 
+use crate::client::addresses::connect_by_address;
 use crate::client::connection::{Connection, RawConnection, run};
 use crate::client::failover::{
     CLUSTER_VARIABLES, IS_GROUP_MEMBER, PrimaryCheck, READ_ONLY, check_group_mode, check_writable, is_read_only_server,
@@ -62,16 +64,16 @@ const CHECKED: [&str; 9] = [
 ];
 
 /// Opens the dedicated connections of a store.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Dialer {
     pub(crate) config: Arc<MySqlConfig>,
-    files: Reloading<Arc<TlsFiles>>,
-    accepted: LastAccepted<Option<Credentials>>,
+    files: Arc<Reloading<Arc<TlsFiles>>>,
+    accepted: Arc<LastAccepted<Option<Credentials>>>,
 }
 
 impl Dialer {
     pub(super) fn new(config: Arc<MySqlConfig>) -> Result<Dialer> {
-        Ok(Dialer { files: load_files(&config)?, config, accepted: LastAccepted::default() })
+        Ok(Dialer { files: Arc::new(load_files(&config)?), config, accepted: Arc::default() })
     }
 
     /// Connects to the primary, within the connect timeout for each server.
@@ -86,9 +88,7 @@ impl Dialer {
             let mut failures = ServerFailures::default();
             let mut read_only = None;
             for address in addresses(&self.config) {
-                let connected = timeout(limit, self.connect_to(address, credentials.as_ref())).await;
-                let late = || Error::no_answer(format_args!("{address}: connecting"), limit, Effect::None);
-                match connected.unwrap_or_else(|_| Err(late())) {
+                match self.reach(address, credentials.as_ref(), limit).await {
                     Ok(connection) if connection.is_read_only => read_only = read_only.or(Some(connection)),
                     Ok(connection) => return Ok(connection),
                     Err(error) if is_read_only_server(&error) => failures.add_standby(error),
@@ -105,7 +105,7 @@ impl Dialer {
         let Ok(credentials) = &self.credentials(self.config.connect_timeout).await else { return Vec::new() };
         let limit = self.config.connect_timeout.min(MySqlConfig::DEFAULT_CONNECT_TIMEOUT);
         let probes = addresses(&self.config).into_iter().map(|address| async move {
-            let refusal = timeout(limit, self.connect_to(address, credentials.as_ref())).await.ok()?.err()?;
+            let refusal = self.reach(address, credentials.as_ref(), limit).await.err()?;
             refusal.has_cause(Cause::OutsideCluster).then(|| address.to_string())
         });
         join_all(probes).await.into_iter().flatten().collect()
@@ -116,14 +116,47 @@ impl Dialer {
         provider.credentials(limit).await.map(Some)
     }
 
-    /// Connects with the `current` credentials and TLS files, or else with those that worked last.
+    /// Connects to one server within `limit`, by its name or at one of that name's addresses.
+    async fn reach(&self, address: Address<'_>, current: Option<&Credentials>, limit: Duration) -> Result<Connection> {
+        let refusal = OnceLock::new();
+        let by_address = async {
+            let Address::Host(host, port) = address else { return None };
+            // sqlx would check the certificate against the address instead of the name.
+            if self.config.tls_mode == TlsMode::VerifyFull {
+                return None;
+            }
+            let attempt = |ip: IpAddr| -> BoxFuture<'static, Result<Connection>> {
+                let dialer = self.clone();
+                let server = address.to_string();
+                let current = current.cloned();
+                let ip = ip.to_string();
+                Box::pin(async move { dialer.connect_to(server, Address::Host(&ip, port), current.as_ref()).await })
+            };
+            connect_by_address(&host_and_port(host, port), limit, &refusal, attempt).await
+        };
+        let by_name = tokio::select! {
+            biased;
+            outcome = timeout(limit, self.connect_to(address.to_string(), address, current)) => outcome,
+            Some(connection) = by_address => return Ok(connection),
+        };
+        if let Ok(outcome) = by_name {
+            return outcome;
+        }
+        let late = Error::no_answer(format_args!("{address}: connecting"), limit, Effect::None);
+        match refusal.get() {
+            Some(refusal) => Err(Error::refused(late.kind(), format!("{late}; {refusal}")).with_causes_of(refusal)),
+            None => Err(late),
+        }
+    }
+
+    /// Connects with the `current` credentials and TLS files, or else with those that worked last at this `server`.
     fn connect_to<'a>(
         &'a self,
+        server: String,
         address: Address<'a>,
         current: Option<&'a Credentials>,
     ) -> BoxFuture<'a, Result<Connection>> {
         Box::pin(async move {
-            let server = address.to_string();
             let with_files = |files: Arc<TlsFiles>| {
                 self.accepted.log_in(&server, current.cloned(), move |credentials| {
                     let config = self.config.logged_in(credentials.as_ref());

@@ -1,5 +1,6 @@
 //! Connections to the primary. This layer knows nothing about locks.
 
+mod addresses;
 pub(crate) mod batch;
 pub(crate) mod connect;
 pub(crate) mod connection;

@@ -42,7 +42,8 @@ struct Events {
 }
 
 impl Connection {
-    pub(super) async fn open(server: &str, options: ConnectOptions) -> Result<Connection, ConnectError> {
+    /// Connects to `address`. Messages name the `server`, as the URL gives it.
+    pub(super) async fn open(server: &str, address: &str, options: ConnectOptions) -> Result<Connection, ConnectError> {
         let events = Events {
             server: server.to_owned(),
             failure: watch::Sender::new(None),
@@ -60,7 +61,7 @@ impl Connection {
                 listener.handle(event);
                 ready(())
             })
-            .connect(format!("nats://{server}"))
+            .connect(format!("nats://{address}"))
             .await?;
         Ok(Connection { client, events })
     }

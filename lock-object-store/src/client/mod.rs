@@ -1,6 +1,7 @@
 //! [`Client`]: conditional reads and writes of the objects in one directory, with the server's time.
 
 mod aws;
+mod connect;
 pub(crate) mod login;
 pub(crate) mod rotation;
 pub(crate) mod settings;

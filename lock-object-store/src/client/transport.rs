@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, SystemTime};
 
+use http::uri::Scheme;
 use http::{HeaderMap, Method, StatusCode, header};
 use http_body_util::{BodyExt as _, Limited};
 use hyper_rustls::HttpsConnectorBuilder;
@@ -17,6 +18,8 @@ use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpRequestBody, HttpResponse, HttpService,
 };
 use object_store::{ClientConfigKey, ClientOptions};
+
+use super::connect::TcpConnector;
 
 const MAX_RESPONSE_BYTES: usize = 8 << 20;
 /// Shorter than the time after which servers close an idle connection, which could fail a write.
@@ -85,17 +88,14 @@ impl Transport {
 impl HttpConnector for Transport {
     /// It is called for the bucket, and for a credential service.
     fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
-        let mut tcp = connect::HttpConnector::new();
-        tcp.set_nodelay(true);
-        tcp.set_connect_timeout(Some(self.connect_timeout));
+        let tcp = |scheme| TcpConnector { scheme, timeout: self.connect_timeout };
         if options.get_config_value(&ClientConfigKey::AllowHttp).as_deref() == Some("true") {
-            return Ok(HttpClient::new(self.connections(tcp)));
+            return Ok(HttpClient::new(self.connections(tcp(Scheme::HTTP))));
         }
-        tcp.enforce_http(false);
         let tls = self.files.client_config();
         let tls = tls.map_err(|error| object_store::Error::Generic { store: "TLS", source: error.into() })?;
         let https = HttpsConnectorBuilder::new().with_tls_config(tls).https_only().enable_http1();
-        Ok(HttpClient::new(self.connections(https.wrap_connector(tcp))))
+        Ok(HttpClient::new(self.connections(https.wrap_connector(tcp(Scheme::HTTPS)))))
     }
 }
 
