@@ -121,6 +121,7 @@ const UNKNOWN: i32 = 2;
 const DEADLINE_EXCEEDED: i32 = 4;
 const PERMISSION_DENIED: i32 = 7;
 const RESOURCE_EXHAUSTED: i32 = 8;
+const UNIMPLEMENTED: i32 = 12;
 const INTERNAL: i32 = 13;
 const UNAVAILABLE: i32 = 14;
 const UNAUTHENTICATED: i32 = 16;
@@ -150,7 +151,7 @@ fn classify_text(action: &str, member: &str, code: i32, causes: &[String]) -> Fa
     if status.is_unknown() {
         reason = format!("{UNKNOWN_ANSWER}: {reason}");
     }
-    let text = format!("{action} failed at etcd member {member}: {reason}{}", status.hint());
+    let text = format!("{action} failed at etcd member {member}: {reason}{}", status.hint(member));
     Failure {
         error: Error::new(kind, effect, text).with_cause(status.cause()),
         fail_over: scope == Scope::Member,
@@ -259,14 +260,18 @@ impl Status {
     }
 
     /// The remedy to append to the message, if one is known.
-    fn hint(&self) -> &'static str {
+    fn hint(&self, member: &str) -> &'static str {
         if self.server_error == Some(ServerError::NoSystemCas) {
             return "; set ca to a CA file";
         }
         match self.cause() {
+            Some(Cause::LoginRequired) if member.starts_with("https:") => {
+                "; etcd requires a login, use etcds://USER:PASSWORD@HOST"
+            }
             Some(Cause::LoginRequired) => "; etcd requires a login, use etcd://USER:PASSWORD@HOST",
             Some(Cause::LoginDisabled) => "; remove the login from the URL",
             _ if self.text.contains("etcdserver: permission denied") => "; the user needs readwrite on the prefix",
+            _ if self.code == UNIMPLEMENTED => "; the server or a proxy rejected a call that leasehold needs",
             _ => "",
         }
     }
@@ -352,6 +357,21 @@ mod tests {
         let error = classified(UNKNOWN, "etcdserver: user name is empty").error;
         assert_eq!(error.kind(), ErrorKind::Denied);
         assert!(error.to_string().ends_with("etcd requires a login, use etcd://USER:PASSWORD@HOST"), "{error}");
+    }
+
+    #[test]
+    fn missing_login_error_keeps_tls() {
+        let causes = ["etcdserver: user name is empty".to_owned()];
+        let error = classify_text("asking", "https://m:2379", UNKNOWN, &causes).error;
+        assert!(error.to_string().ends_with("use etcds://USER:PASSWORD@HOST"), "{error}");
+    }
+
+    #[test]
+    fn unimplemented_call_is_reported_as_rejected() {
+        let error = classified(UNIMPLEMENTED, "unknown service").error;
+        assert!(error.to_string().contains("unknown service; the server or a proxy rejected"), "{error}");
+        // A proxy without a route gives the same code.
+        assert!(error.is_retryable());
     }
 
     #[test]

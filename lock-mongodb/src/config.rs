@@ -4,7 +4,7 @@ use std::fs::File;
 use std::path;
 use std::time::Duration;
 
-use lock_core::internal::unencrypted_finding;
+use lock_core::internal::{example_url, unencrypted_finding};
 use lock_core::kit::{TIMEOUT_RANGE, host_and_port, redact_value, warn_of_mistake};
 use lock_core::{Error, Finding, Result, StoreUrl};
 
@@ -168,12 +168,13 @@ fn hosts(url: &StoreUrl) -> String {
 fn database(url: &StoreUrl) -> Result<String> {
     let name = url.path().trim_matches('/');
     if url.hosts().is_empty() || name.is_empty() {
-        let mut text = format!("{url} needs a server and a database; use {}://HOST/DATABASE", url.scheme());
+        let mut form = "HOST/DATABASE".to_owned();
         if url.user().is_some() && url.value("authSource").is_none() {
             // The login has used `admin` so far, and would now use the new database.
-            text += "?authSource=admin";
+            form += "?authSource=admin";
         }
-        return Err(Error::invalid_config(text));
+        let example = example_url(url, &form);
+        return Err(Error::invalid_config(format!("{url} needs a server and a database; use {example}")));
     }
     if name.len() > MAX_NAME_BYTES || name.contains(|c: char| c.is_control() || "/\\. \"$".contains(c)) {
         return Err(Error::invalid_config(format!(

@@ -3,6 +3,7 @@
 use std::path::{self, PathBuf};
 use std::time::Duration;
 
+use lock_core::internal::example_url;
 use lock_core::kit::{TIMEOUT_RANGE, host_and_port};
 use lock_core::{Credentials, CredentialsProvider, Error, Result, StoreUrl, Tls};
 
@@ -53,7 +54,8 @@ impl Config {
         url.only_keys(&KEYS)?;
         let bucket = url.path().trim_matches('/');
         if url.hosts().is_empty() || bucket.is_empty() {
-            return Err(Error::invalid_config(format!("{url} needs a server and a bucket; use nats://HOST/BUCKET")));
+            let example = example_url(url, "HOST/BUCKET");
+            return Err(Error::invalid_config(format!("{url} needs a server and a bucket; use {example}")));
         }
         // The name becomes part of subjects, where dots and wildcards have a meaning.
         let is_valid = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'_';

@@ -100,11 +100,12 @@ pub(crate) fn classify(action: &str, failure: ZkError, writes: bool) -> CallErro
         }
         _ => (ErrorKind::Protocol, unknown, false),
     };
+    let cause = matches!(failure, ZkError::ConnectionLoss | ZkError::Custom(_)).then_some(Cause::ConnectionLost);
     let text = match failure {
         ZkError::Unimplemented => format!("{action} failed: not supported by this server; use ZooKeeper 3.6 or later"),
         failure => format!("{action} failed: {failure}"),
     };
-    CallError { error: Error::new(kind, effect, text), session_is_gone }
+    CallError { error: Error::new(kind, effect, text).with_cause(cause), session_is_gone }
 }
 
 /// The error for a call on a session that has ended locally.

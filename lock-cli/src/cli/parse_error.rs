@@ -48,7 +48,7 @@ fn hint(error: &clap::Error, command: &clap::Command) -> Option<&'static str> {
     Some(match word?.to_string().as_str() {
         word if resembles_store_url(word) => "give the store as --store URL",
         "--endpoints" | "--endpoint" | "--http-addr" | "--host" | "--server" | "--url" => {
-            "give the store as --store URL, such as --store etcd://HOST:2379"
+            "give the store as --store URL, such as --store etcds://HOST:2379, or without TLS --store etcd://HOST:2379"
         }
         "-w" | "--timeout" if has("wait") => "to limit the wait, use --wait with a unit, such as --wait 5s",
         "-n" | "--nb" | "--nonblock" | "--try" if has("wait") => "to fail instead of waiting, use --wait 0s",

@@ -135,11 +135,14 @@ fn agent_findings(facts: &AgentFacts) -> [Finding; 2] {
 }
 
 fn unknown_agent_findings(failure: &Failure) -> [Finding; 2] {
-    let endpoint = match failure.error.kind() {
-        ErrorKind::Denied => Finding::info("endpoint", "reachable"),
-        _ => Finding::warning("endpoint", format!("unreachable: {}", failure.error)),
-    };
-    [endpoint, Finding::warning("version", "unknown: requires an ACL token with agent:read")]
+    if failure.error.kind() == ErrorKind::Denied {
+        let version = Finding::warning("version", "unknown: requires an ACL token with agent:read");
+        return [Finding::info("endpoint", "reachable"), version];
+    }
+    [
+        Finding::warning("endpoint", format!("unreachable: {}", failure.error)),
+        Finding::warning("version", "unknown: the agent did not report it"),
+    ]
 }
 
 /// True for versions before 1.14, and for unparsable ones.

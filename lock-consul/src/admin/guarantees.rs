@@ -20,6 +20,8 @@ pub(crate) const REDUNDANT_VOTERS: usize = 3;
 /// A new leader restarts the timers of minimum holds.
 const HOLD_LIMITS: LeaseLimits = LeaseLimits::NONE.longest_hold(LONGEST).stretches_hold();
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
+/// For a probe that failed without being denied, so that no privilege would help.
+const UNANSWERED_REMEDY: &str = "check the servers, and that any proxy in front of them passes this request";
 
 /// The guarantees of this many voters if every fact holds.
 pub(crate) fn at_best(voters: usize) -> Guarantees {
@@ -128,7 +130,10 @@ impl<'a> Probes<'a> {
             let ((leaving, ttl_range), (persistence, voters)) = join(self.sessions(), servers).await;
             let quorum = match &voters {
                 Ok(voters) => Fact::confirmed("quorum", format!("voting servers: {voters}")),
-                Err(error) => Fact::unknown("quorum", error.to_string(), "grant operator:read"),
+                Err(error) if error.kind() == ErrorKind::Denied => {
+                    Fact::unknown("quorum", error.to_string(), "grant operator:read")
+                }
+                Err(error) => Fact::unknown("quorum", error.to_string(), UNANSWERED_REMEDY),
             };
             (
                 Facts { leaving, persistence, quorum: quorum.protects(Fault::MinorityLoss), voters: voters.ok() },
@@ -230,7 +235,14 @@ impl<'a> Probes<'a> {
 
     async fn persistence(self) -> Fact {
         const CODE: &str = "persistence";
-        let agent = self.get::<AgentFacts>(AgentFacts::ACTION, AgentFacts::PATH).await.ok();
+        let agent = self.get::<AgentFacts>(AgentFacts::ACTION, AgentFacts::PATH).await;
+        let remedy = match &agent {
+            Err(error) if error.kind() != ErrorKind::Denied => "connect directly to a server, or declare durable=true",
+            // Consul does not refuse to list the members, but leaves out those that the token may not read.
+            Ok(_) => "connect to a server, check that this token sees the servers' nodes, or declare durable=true",
+            Err(_) => "connect to a server with agent:read, grant node:read on the servers, or declare durable=true",
+        };
+        let agent = agent.ok();
         let datacenters = agent.as_ref().zip(self.client.config.datacenter.as_ref());
         let is_remote = datacenters.is_some_and(|(agent, name)| !agent.config.datacenter.eq_ignore_ascii_case(name));
         // An agent says nothing about the servers of another datacenter.
@@ -248,7 +260,7 @@ impl<'a> Probes<'a> {
             None => Fact::unknown(
                 CODE,
                 "this agent and token do not show whether the servers are in development mode",
-                "connect to a server with agent:read, grant node:read on the servers, or declare durable=true",
+                remedy,
             ),
         };
         fact.protects(Faults::of(&[Fault::Crash, Fault::PowerLoss]))
@@ -278,7 +290,7 @@ fn leaving_fact(usable: Result<()>) -> Fact {
             );
             match error.kind() {
                 ErrorKind::Denied => Fact::refuted(CODE, reason, REMEDY),
-                _ => Fact::unknown(CODE, reason, REMEDY),
+                _ => Fact::unknown(CODE, reason, UNANSWERED_REMEDY),
             }
         }
     };

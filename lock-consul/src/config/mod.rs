@@ -101,7 +101,8 @@ impl ConsulConfig {
         if let Some(key) = ENTERPRISE_KEYS.iter().find(|key| url.value(key).is_some()) {
             let text = format!(
                 "the Consul Enterprise parameter {key} is not supported; separate locks with a prefix, as in \
-                 consul://host/prefix"
+                 {}://host/prefix",
+                url.scheme()
             );
             return Err(Error::invalid_config(text));
         }
@@ -114,7 +115,7 @@ impl ConsulConfig {
         }
         url.only_keys(&keys)?;
         if url.hosts().is_empty() {
-            let text = format!("{url} has no host; use consul://host1,host2/prefix");
+            let text = format!("{url} has no host; use {}://host1,host2/prefix", url.scheme());
             return Err(Error::invalid_config(text));
         }
         let path = url.path().strip_prefix('/').unwrap_or(url.path());
@@ -147,8 +148,9 @@ fn token(url: &StoreUrl) -> Result<Option<String>> {
     let given = |text: &&str| !text.is_empty();
     match (url.user().filter(given), url.password().filter(given)) {
         (Some(_), Some(_)) => {
+            let scheme = url.scheme();
             let text =
-                format!("{url} has a user and a password, but Consul takes only a token; use consul://token@host");
+                format!("{url} has a user and a password, but Consul takes only a token; use {scheme}://TOKEN@HOST");
             Err(Error::invalid_config(text))
         }
         (user, password) => Ok(user.or(password).map(str::to_owned)),
@@ -212,7 +214,7 @@ mod tests {
         for (url, expected_text) in [
             ("consul://s3cret@h?ns=team", "Consul Enterprise"),
             ("consul://s3cret@h?partition=a", "Consul Enterprise"),
-            ("consul://user:s3cret@h", "consul://token@host"),
+            ("consul://user:s3cret@h", "consul://TOKEN@HOST"),
             ("consul://h?lock_delay=61s", "0s to 60s"),
             ("consul://h?response_timeout=0s", "response_timeout"),
             ("consul:", "has no host"),

@@ -40,6 +40,21 @@ async fn failed_probe_adds_no_guarantee_and_allows_locking() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn privilege_is_advised_only_after_a_denial() {
+    for status in [403, 404, 502] {
+        let relay = Relay::to(shared_server().server(0), move |request| {
+            let is_needed = request.line.contains("/v1/txn") || request.line.contains("/v1/session/");
+            if is_needed { request.forward() } else { response(status, "no") }
+        });
+        let findings = locks_at(&relay.endpoint).await.diagnose().await.unwrap();
+        for code in ["leaving", "persistence", "quorum", "version"] {
+            let text = &findings.iter().find(|finding| finding.code == code).expect(code).text;
+            assert_eq!(text.contains(":read") || text.contains(":write"), status == 403, "{status}: {text}");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn interrupted_probe_is_a_temporary_error() {
     for probe in ["/v1/agent/", "/v1/catalog/"] {
         let relay = Relay::to(shared_server().server(0), move |request| {

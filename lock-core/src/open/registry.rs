@@ -294,9 +294,12 @@ impl Registry {
                     return Err(Error::invalid_config(text));
                 }
                 let known_as = OTHER_SCHEMES.iter().find(|(other, _)| *other == scheme).map(|(_, known)| *known);
-                let alike = known_as.or_else(|| self.similar_scheme(scheme));
-                let alike = alike.map(|alike| format!("; did you mean {alike}:?")).unwrap_or_default();
-                format!("unknown store {scheme}:{alike}")
+                match known_as.or_else(|| self.similar_scheme(scheme)) {
+                    Some(alike) => {
+                        format!("unknown store {scheme}:; did you mean {alike}:?{}", tls_advice(scheme, alike))
+                    }
+                    None => format!("unknown store {scheme}:"),
+                }
             }
         };
         Err(Error::invalid_config(format!("{text}; available stores: {}", self.schemes())))
@@ -305,8 +308,14 @@ impl Registry {
     /// The most similar scheme, including those that were not compiled in.
     fn similar_scheme(&self, scheme: &str) -> Option<&'static str> {
         let available = self.kinds().flat_map(|kind| kind.schemes);
-        let all = available.chain(self.missing.iter().flat_map(|missing| missing.schemes)).copied();
-        most_similar(scheme, all)
+        let all: Vec<_> = available.chain(self.missing.iter().flat_map(|missing| missing.schemes)).copied().collect();
+        let similar = most_similar(scheme, all.iter().copied())?;
+        // `etcs` is as close to `etcd` as to `etcds`, but its last letter asks for TLS.
+        if scheme.ends_with('s') && !similar.ends_with('s') {
+            let with_tls = all.into_iter().find(|known| known.strip_suffix('s') == Some(similar));
+            return with_tls.or(Some(similar));
+        }
+        Some(similar)
     }
 
     fn schemes(&self) -> String {
@@ -363,6 +372,19 @@ fn check_credentials(url: &StoreUrl, driver: &dyn Driver) -> Result<()> {
         _ => return Ok(()),
     };
     Err(Error::invalid_config(format!("{url}: cannot use a credentials provider: {why}")))
+}
+
+/// Names the TLS parameter of the `suggested` scheme if the `given` one has an added `s`, as `rediss-cluster` has.
+fn tls_advice(given: &str, suggested: &str) -> &'static str {
+    let is_added = |(given, suggested): (&str, &str)| given.strip_suffix('s') == Some(suggested);
+    if !given.split(['+', '-']).zip(suggested.split(['+', '-'])).any(is_added) {
+        return "";
+    }
+    match suggested {
+        "mongodb" | "nats" | "redis-cluster" | "redis-sentinel" | "redlock" => " For TLS, add tls=true",
+        "mariadb" | "mysql" | "postgres" | "postgresql" => " For TLS, add sslmode=verify-full",
+        _ => "",
+    }
 }
 
 /// Schemes of other programs, each with the one to suggest.

@@ -35,6 +35,8 @@ pub enum Cause {
     ReadOnlySession,
     /// The server is outside its cluster, or has no majority.
     OutsideCluster,
+    /// The connection ended while a request was waiting for its reply.
+    ConnectionLost,
     /// The server requires a login, and got none.
     LoginRequired,
     /// The server got a login, but has authentication turned off.

@@ -97,7 +97,8 @@ impl EtcdConfig {
         }
         url.only_keys(&keys)?;
         if url.hosts().is_empty() {
-            return Err(Error::invalid_config(format!("{url} has no host; use etcd://host1,host2/prefix")));
+            let scheme = url.scheme();
+            return Err(Error::invalid_config(format!("{url} has no host; use {scheme}://host1,host2/prefix")));
         }
         let path = url.path().strip_prefix('/').unwrap_or(url.path());
         let prefix = if path.is_empty() || path.ends_with('/') { path.to_owned() } else { format!("{path}/") };

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use lock_core::internal::example_url;
 use lock_core::kit::redact;
 use lock_core::{Effect, Error, ErrorKind, Result};
 use mongodb::bson::Document;
@@ -107,7 +108,8 @@ fn missing_privilege(config: &Config, effect: Effect) -> Error {
         || driver_url.credentials().is_some()
         || driver_url.value("authMechanism").is_some();
     if !has_login {
-        let text = format!("MongoDB at {hosts} requires a login; use mongodb://USER:PASSWORD@HOST/DATABASE");
+        let example = example_url(driver_url, "USER:PASSWORD@HOST/DATABASE");
+        let text = format!("MongoDB at {hosts} requires a login; use {example}");
         return Error::refused(ErrorKind::Denied, text);
     }
     let action = if effect == Effect::None { "read or inspect" } else { "write" };

@@ -15,7 +15,7 @@ use std::fmt;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use lock_core::internal::{LastAccepted, TimeoutHint};
+use lock_core::internal::{LastAccepted, TimeoutHint, example_url};
 use lock_core::kit::locked;
 use lock_core::{Effect, Error, ErrorKind, Result, StoreUrl};
 use mongodb::BoxFuture;
@@ -146,7 +146,8 @@ fn log_in<'a>(
         if let Some(provider) = config.driver_url.credentials() {
             let given = provider.credentials(config.connect_timeout).await?;
             let Some(user) = given.user().or(config.driver_url.user()) else {
-                return Err(Error::invalid_config("the password needs a user; use mongodb://USER@HOST/DATABASE"));
+                let example = example_url(&url, "USER@HOST/DATABASE");
+                return Err(Error::invalid_config(format!("the password needs a user; use {example}")));
             };
             url = url.with_user(user, Some(given.password().to_owned()));
         }

@@ -9,7 +9,7 @@ use lock_core::{Effect, Error, Evidence, Fact, Finding, Realm, Result, Severity}
 use zookeeper_client::Acls;
 
 use super::guarantees::{Ensemble, read_voters};
-use crate::client::nodes::is_open_to_all;
+use crate::client::nodes::{PrefixAccess, prefix_access};
 use crate::client::{RETRY_INTERVAL, retry_unavailable};
 use crate::config::ZkConfig;
 use crate::protocol::Context;
@@ -121,14 +121,17 @@ async fn ensemble_findings(cx: &Context, known: &Ensemble) -> Result<[Finding; 5
 fn access_finding(cx: &Context) -> BoxFuture<'_, Result<Finding>> {
     Box::pin(async move {
         let base = cx.layout.base().to_owned();
-        let is_open = cx.client.read(|client| is_open_to_all(client, base)).await?;
-        let fact = match (cx.acls == Acls::anyone_all(), is_open) {
-            (true, _) | (_, Some(true)) => {
+        let access = cx.client.read(|client| prefix_access(client, base)).await?;
+        let fact = match (cx.acls == Acls::anyone_all(), access) {
+            (true, _) | (_, PrefixAccess::Open) => {
                 let remedy = "log in, and restrict the ACLs of their parent nodes";
                 Fact::refuted("access", "any client can delete the locks", remedy)
             }
-            (false, None) => Fact::unknown("access", "cannot read the ACL of the prefix", "grant this user READ on it"),
-            (false, Some(false)) => {
+            (false, PrefixAccess::Missing) => Fact::unknown("access", "the prefix has been deleted", "reconnect"),
+            (false, PrefixAccess::Unreadable) => {
+                Fact::unknown("access", "cannot read the ACL of the prefix", "grant this user READ on it")
+            }
+            (false, PrefixAccess::Restricted) => {
                 Fact::confirmed("access", "only the users in the prefix's ACL may delete the locks")
             }
         };

@@ -3,14 +3,14 @@
 use std::sync::{Arc, Mutex};
 
 use futures_util::future::{BoxFuture, try_join};
-use lock_core::internal::{WEAKENED_EVENT, opening_error};
+use lock_core::internal::{Cause, WEAKENED_EVENT, opening_error};
 use lock_core::kit::{Sessions, locked};
 use lock_core::{Clock, Error, ErrorKind, Result};
 use zookeeper_client::{Acl, Acls, Client as ZkClient, Error as ZkError, Permission, SessionState};
 
 use super::guarantees::{Ensemble, Members};
 use crate::client::connect::is_authenticated;
-use crate::client::nodes::is_open_to_all;
+use crate::client::nodes::{PrefixAccess, prefix_access};
 use crate::client::server_time::ServerTime;
 use crate::client::{Client, FirstSession, tls};
 use crate::config::ZkConfig;
@@ -64,6 +64,19 @@ async fn prepare_on(first: FirstSession, client: &Arc<Client>, realm: &Arc<Realm
     Ok(Prepared { members, acls, server: None })
 }
 
+/// Some compatible servers close the connection at a request that they do not know. The error stays temporary, because
+/// a failing network looks the same.
+fn explain_lost_connection(error: Error) -> Error {
+    if !error.has_cause(Cause::ConnectionLost) {
+        return error;
+    }
+    let text = format!(
+        "{error}; a session had opened, so the server or a proxy may have rejected a request that leasehold needs, as \
+         ClickHouse Keeper does; if this persists, connect directly to ZooKeeper 3.6 or later"
+    );
+    Error::refused(error.kind(), text).with_causes_of(&error)
+}
+
 pub(crate) fn connect(config: ZkConfig, clock: &Clock) -> BoxFuture<'_, Result<(Context, Ensemble)>> {
     Box::pin(async move {
         let layout = Layout::new(&config.prefix)?;
@@ -80,7 +93,7 @@ pub(crate) fn connect(config: ZkConfig, clock: &Clock) -> BoxFuture<'_, Result<(
             let text = format!("ZooKeeper opened a session, but did not answer on it within {limit:?}");
             return Err(Error::refused(ErrorKind::Unavailable, text));
         };
-        let Prepared { members, acls, server } = answers?;
+        let Prepared { members, acls, server } = answers.map_err(explain_lost_connection)?;
         // Each session is closed before the next is opened, so that one free connection per server is enough.
         client.close_reader().await;
         let short_session = realm.check_one_ensemble(&client, server.as_deref()).await?;
@@ -115,7 +128,7 @@ async fn node_acls(client: &Arc<Client>, path: &str) -> Result<Acls<'static>> {
         return Ok(Acls::anyone_all());
     }
     let own = path.to_owned();
-    if matches!(client.read_retrying(|client| is_open_to_all(client, own)).await, Ok(Some(true))) {
+    if matches!(client.read_retrying(|client| prefix_access(client, own)).await, Ok(PrefixAccess::Open)) {
         tracing::warn!(name: WEAKENED_EVENT, path,
             "any client can delete nodes under this ZooKeeper path, regardless of their own ACLs");
     }

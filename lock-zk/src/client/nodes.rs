@@ -116,11 +116,26 @@ pub(crate) async fn children(
     Ok(client.list_children(&path).await.or_missing().reading(action)?.unwrap_or_default())
 }
 
-/// Returns whether anyone may delete this node's children, or `None` if its ACL cannot be read.
-pub(crate) async fn is_open_to_all(client: ZkClient, path: String) -> CallResult<Option<bool>> {
+/// Who may delete the children of the prefix's node.
+pub(crate) enum PrefixAccess {
+    /// Any client.
+    Open,
+    /// Only the users in its ACL.
+    Restricted,
+    /// This user may not read the ACL.
+    Unreadable,
+    /// The node does not exist.
+    Missing,
+}
+
+pub(crate) async fn prefix_access(client: ZkClient, path: String) -> CallResult<PrefixAccess> {
     let is_open = |acl: &Acl| acl.scheme() == "world" && acl.permission().has(Permission::DELETE);
     match client.get_acl(&path).await {
-        Err(ZkError::NoNode | ZkError::NoAuth) => Ok(None),
-        acl => Ok(Some(acl.reading("reading the ACL")?.0.iter().any(is_open))),
+        Err(ZkError::NoNode) => Ok(PrefixAccess::Missing),
+        Err(ZkError::NoAuth) => Ok(PrefixAccess::Unreadable),
+        reply => {
+            let (acl, _) = reply.reading("reading the ACL")?;
+            Ok(if acl.iter().any(is_open) { PrefixAccess::Open } else { PrefixAccess::Restricted })
+        }
     }
 }

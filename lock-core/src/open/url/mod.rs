@@ -1,5 +1,6 @@
 //! [`StoreUrl`]: the address of a store and its settings, in one line.
 
+pub(crate) mod example;
 mod keywords;
 mod parse;
 mod password_file;

@@ -20,8 +20,7 @@ impl FromStr for StoreUrl {
         // scheme.
         let text = text.trim_matches(|c: char| c.is_whitespace() || c == '\u{feff}');
         if text.starts_with(['"', '\'']) {
-            let text = "the store URL has quotes around it; remove them, as in redis://10.0.0.1";
-            return Err(Error::invalid_config(text));
+            return Err(Error::invalid_config("the store URL has quotes around it; remove them"));
         }
         if keywords::is_keyword_string(text) {
             let pairs = keywords::parse(text)
@@ -45,12 +44,23 @@ fn refuse_other_formats(text: &str) -> Result<()> {
         ));
     }
     if is_go_dsn(text) {
-        return Err(Error::invalid_config(
+        let tls = go_tls_query(text);
+        return Err(Error::invalid_config(format!(
             "a Go MySQL DSN is not a store URL; write USER:PASSWORD@tcp(HOST:PORT)/DATABASE as \
-             mysql://USER:PASSWORD@HOST:PORT/DATABASE",
-        ));
+             mysql://USER:PASSWORD@HOST:PORT/DATABASE{tls}",
+        )));
     }
     Ok(())
+}
+
+/// The URL query that asks for the same TLS as this Go DSN.
+fn go_tls_query(dsn: &str) -> &'static str {
+    match dsn.rsplit(['?', '&']).find_map(|pair| pair.strip_prefix("tls=")) {
+        None | Some("false" | "0" | "preferred") => "",
+        Some("skip-verify") => "?sslmode=require",
+        // Also the name of a configuration that the Go program has registered.
+        Some(_) => "?sslmode=verify-full",
+    }
 }
 
 fn without_jdbc_prefix(text: &str) -> &str {
@@ -74,7 +84,7 @@ fn parse_url(text: &str) -> Result<StoreUrl> {
 
     let mut url = StoreUrl::new(scheme);
     if !authority.is_empty() {
-        check_end_of_authority(authority, path, query).map_err(|why| refuse(scheme, why))?;
+        check_end_of_authority(scheme, authority, path, query).map_err(|why| refuse(scheme, why))?;
         url = url.with_authority(authority)?;
     }
     url.path = decode(scheme, path)?;
@@ -86,9 +96,14 @@ fn parse_url(text: &str) -> Result<StoreUrl> {
 }
 
 /// Fails if a `/` or `?` seems to have ended the authority early. A part of a password could then pass for a host.
-fn check_end_of_authority(authority: &str, path: &str, query: &str) -> Result<(), &'static str> {
+fn check_end_of_authority(scheme: &str, authority: &str, path: &str, query: &str) -> Result<(), &'static str> {
     if authority.ends_with(':') && authority.contains(',') && path.starts_with("//") {
-        return Err("write the scheme only once, as in etcd://a:2379,b:2379");
+        return Err(match scheme {
+            // This is how etcdctl lists its endpoints.
+            "http" | "etcd" => "write the scheme only once, as in etcd://a:2379,b:2379",
+            "https" | "etcds" => "write the scheme only once, as in etcds://a:2379,b:2379",
+            _ => "write the scheme only once, before the first host",
+        });
     }
     // Only a login parameter after a path may contain an @, as in `/db?user=app@example.com`.
     let is_login = |pair: &str| ["user=", "username=", "password="].iter().any(|key| pair.starts_with(key));

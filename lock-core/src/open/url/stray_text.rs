@@ -19,7 +19,7 @@ pub(super) fn find(url: &StoreUrl, text: &str, path: &str, query: &str) -> Optio
     } else if parts.iter().any(|part| part.contains('#')) {
         "has a #, which does not start a comment; remove it, or write it as %23"
     } else if !url.hosts.is_empty() && path.contains(',') {
-        "has a comma in its path; list all hosts before the path, as in zk://a:2181,b:2181/app, or write it as %2C"
+        "has a comma in its path; list all hosts before the path, as in a:2181,b:2181/app, or write it as %2C"
     } else if !has_zone && !text.split('%').skip(1).all(is_escape) {
         "has a % without two hexadecimal digits, which is used literally; write it as %25"
     } else {
