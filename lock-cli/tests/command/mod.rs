@@ -1,6 +1,10 @@
 //! End-to-end tests that run the `leasehold` executable.
 
 mod abandoned;
+#[cfg(all(target_os = "linux", feature = "all-stores"))]
+mod addresses;
+#[cfg(feature = "all-stores")]
+mod advice;
 mod configuration;
 #[cfg(feature = "consul")]
 mod consul;
