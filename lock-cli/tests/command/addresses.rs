@@ -10,7 +10,8 @@ use lock_testkit::{Authority, Azurite, Kubernetes, Minio, Nats, Proxy, free_port
 
 use crate::command::sandbox::{CommandOutput, Running, Sandbox, UNTIL_GO, until};
 
-const NAME: &str = "store.test";
+/// Azurite would take the first part of a dotted name for the account.
+const NAME: &str = "store-host";
 /// The resolver sorts this address before other loopback addresses.
 const SILENT: [u8; 4] = [127, 0, 0, 1];
 const SERVING: [u8; 4] = [127, 0, 0, 2];

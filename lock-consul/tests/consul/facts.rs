@@ -2,10 +2,10 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use lock_core::{Evidence, Fault, Finding, Guarantees, Locks, Result, Severity};
+use lock_core::{Evidence, Fact, Fault, Finding, Guarantees, LockStore as _, Locks, Result, Severity};
 use lock_testkit::{Consul, ConsulServer, until};
 
-use crate::fixture::{FIRST_RELEASE_PRIVILEGES, locks_at, open, secs, shared_server, unique_name};
+use crate::fixture::{FIRST_RELEASE_PRIVILEGES, locks_at, open, secs, shared_server, store, unique_name};
 use crate::privileges;
 use crate::relay::{Relay, response};
 
@@ -46,7 +46,11 @@ async fn privilege_is_advised_only_after_a_denial() {
             let is_needed = request.line.contains("/v1/txn") || request.line.contains("/v1/session/");
             if is_needed { request.forward() } else { response(status, "no") }
         });
-        let findings = locks_at(&relay.endpoint).await.diagnose().await.unwrap();
+        let mut findings: Vec<_> =
+            store(vec![relay.endpoint.clone()]).await.facts().iter().map(Fact::finding).collect();
+        // A diagnosis needs one agent that answers.
+        let both = store(vec![shared_server().server(0).endpoint(), relay.endpoint]).await;
+        findings.extend(both.diagnose().await.unwrap().into_iter().rfind(|finding| finding.code == "version"));
         for code in ["leaving", "persistence", "quorum", "version"] {
             let text = &findings.iter().find(|finding| finding.code == code).expect(code).text;
             assert_eq!(text.contains(":read") || text.contains(":write"), status == 403, "{status}: {text}");
