@@ -89,12 +89,13 @@ impl RedisStore {
     /// the `redis-connection` feature, which makes the `redis` crate's version part of this crate's public API.
     ///
     /// ```no_run
-    /// # async fn connect(connection: redis::aio::ConnectionManager) -> lock_core::Result<()> {
-    /// use lock_redis::{RedisConfig, RedisStore};
+    /// # mod leasehold { pub use lock_core::*; pub use lock_redis as redis; }
+    /// use leasehold::Locks;
+    /// use leasehold::redis::{RedisConfig, RedisStore};
     ///
-    /// let store = RedisStore::from_connection(connection, RedisConfig::default()).await?;
-    /// let locks = lock_core::Locks::new(store);
-    /// # drop(locks); Ok(()) }
+    /// async fn locks_on(connection: redis::aio::ConnectionManager) -> leasehold::Result<Locks> {
+    ///     Ok(Locks::new(RedisStore::from_connection(connection, RedisConfig::default()).await?))
+    /// }
     /// ```
     ///
     /// # What the store cannot promise here

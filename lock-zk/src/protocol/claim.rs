@@ -76,6 +76,16 @@ impl Drop for ClaimState {
 /// | waiting | known | no | no |
 /// | granted | known | no | yes |
 /// | converting: no reply yet | known, or replaced | yes | yes |
+///
+/// Two further flags serve a waiter with a long TTL, whose node would block the queue for that long if it died:
+///
+/// 1. Its entry becomes `is_abandoned`, and its node is deleted. The deletion can outlive a cancelled request, so
+///    without the flag a retry could be granted a node that is about to disappear.
+/// 2. It queues again on a short session, with an entry that `is_placeholder`. That entry is never granted: when its
+///    turn comes, a node on a session with the full TTL replaces it.
+///
+/// `lacks_since` affects only what operators see. A waiter writes its node before it knows when it will be granted, so
+/// the grant sets this flag, and a later renewal adds the time.
 #[derive(Clone)]
 pub(super) struct QueueEntry {
     pub(super) dir: QueueDir,
