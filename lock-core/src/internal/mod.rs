@@ -1,5 +1,7 @@
 //! Helpers for the crates of this workspace. They are not part of the public API, and may change in any release.
 
+#[cfg(feature = "net")]
+pub mod addresses;
 mod backoff;
 mod denials;
 mod first_connection;
@@ -50,6 +52,7 @@ pub use crate::observe::WEAKENED_EVENT;
 pub use crate::open::login::{CredentialHelper, LastAccepted, Login, Reloading, Renewal};
 pub use crate::open::timeout_hint::TimeoutHint;
 pub use crate::open::tls::unencrypted::{refuse_tls_keys, unencrypted_finding};
+pub use crate::open::url::example::example_url;
 pub use crate::types::cause::Cause;
 use crate::types::{Error, LockName};
 
