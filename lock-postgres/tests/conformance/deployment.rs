@@ -95,6 +95,10 @@ impl PostgresFactory {
         let pgpool = Pgpool::start(&direct.server, &[Pgpool::FUNCTION_LIST, "num_init_children = 150", "max_pool = 1"]);
         PostgresFactory { url: pgpool.url(), pgpool: Some(pgpool), ..direct }
     }
+
+    fn is_advisory(&self) -> bool {
+        self.keys.contains("advisory")
+    }
 }
 
 struct Schema {
@@ -108,7 +112,7 @@ struct Schema {
 impl Factory for PostgresFactory {
     async fn deploy(&self) -> Result<Arc<dyn Deployment>, Failure> {
         let name = format!("s{}", self.deployments.fetch_add(1, Ordering::Relaxed));
-        let url = match self.ends_sessions() {
+        let url = match self.is_advisory() {
             false => format!("{}?table={name}.lease{}", self.url, self.keys),
             // Advisory locks are per database, regardless of the table.
             true => {
@@ -121,7 +125,7 @@ impl Factory for PostgresFactory {
             }
         };
         Registry::new().with(PostgresDriver).init(&patient(&url)?).await?;
-        let (database, tables) = match self.ends_sessions() {
+        let (database, tables) = match self.is_advisory() {
             false => ("postgres", format!("{name}.lease, {name}.lease_shares, {name}.lease_queue")),
             true => (name.as_str(), format!("{name}.lease")),
         };
@@ -145,7 +149,8 @@ impl Factory for PostgresFactory {
     }
 
     fn ends_sessions(&self) -> bool {
-        self.keys.contains("advisory")
+        // Pgpool-II takes a terminated backend for a shutdown, and detaches the primary that all cases share.
+        self.is_advisory() && self.pgpool.is_none()
     }
 }
 
