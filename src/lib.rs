@@ -4,6 +4,8 @@
 //! Enable a store with a Cargo feature and select it with [a URL](connect#urls). The API is the same for every store,
 //! though Consul lacks read-write locks, and Redlock lacks semaphores, elections and jobs.
 //!
+//! The examples also need `tokio`, with its features `macros` and `rt-multi-thread`.
+//!
 //! # Take a lock
 //!
 //! ```
@@ -97,7 +99,8 @@
 //! # Elect a leader
 //!
 //! The leader of an [`Election`] publishes a value, such as its address. [`Election::lead`] also runs your work, and
-//! campaigns again after a loss.
+//! campaigns again after a loss. A follower reads the leader with [`Election::leader`], or watches it with
+//! [`Election::observe`].
 //!
 //! ```
 //! # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {

@@ -137,7 +137,8 @@ pub mod consul {
 /// Run this on every replica. [`Election::lead`](crate::Election::lead) starts the work on one of them. If that one
 /// loses its leadership, its work is cancelled and it campaigns again. With
 /// [`for_correctness`](crate::connecting::Connect::for_correctness), each leader has an *epoch*, the fencing token for
-/// its writes.
+/// its writes. The epoch protects a write only if the resource checks it, for example with a [fence](crate::fencing).
+/// Followers can [observe](crate::Election::observe) the leader without campaigning.
 ///
 /// ```no_run
 /// use std::time::Duration;

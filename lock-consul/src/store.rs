@@ -17,7 +17,7 @@ use crate::admin::{break_lock, diagnose, init, inspect, list, waiters};
 use crate::config::ConsulConfig;
 use crate::protocol::{Context, acquire, publish, release, renew, runs, wait};
 
-/// The Consul store. See the crate documentation for the key layout.
+/// The Consul store. The manual's `docs/internals/consul.md` has its key layout.
 ///
 /// Each handle is independent, like a separate process. All locks of one handle share its sessions.
 pub struct ConsulStore {

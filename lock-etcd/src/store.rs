@@ -23,7 +23,7 @@ use crate::config::EtcdConfig;
 use crate::layout::keys::Keys;
 use crate::protocol::{Context, acquire, convert, publish, realm, release, runs};
 
-/// The etcd store. See the crate documentation for the key layout.
+/// The etcd store. The manual's `docs/internals/etcd.md` has its key layout.
 ///
 /// Each handle is independent, like a separate process. All locks of one handle share its sessions and
 /// watches.

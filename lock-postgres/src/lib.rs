@@ -62,6 +62,9 @@ pub use self::store::PostgresStore;
 /// `fence_marks` and the function `enter_fence(name, token)`, which a writing transaction calls first. If
 /// the locks are in the same database, [`FenceCondition`] is stronger and needs no extra table.
 ///
-/// For a move between stores, pass the [sequencer](lock_core::Sequencer) as the token, and switch the realm with the
-/// procedure `adopt_fence_realm(realm, name_prefix)`. Running the SQL again upgrades an installed fence.
+/// Run it once, for example with `sqlx::raw_sql`. Then begin each transaction with `select enter_fence($1, $2)`, and
+/// bind the lock's name and its [sequencer](lock_core::Sequencer) as text. That statement fails if the token is stale.
+///
+/// For a move between stores, switch the realm with the procedure `adopt_fence_realm(realm, name_prefix)`.
+/// Running the SQL again upgrades an installed fence.
 pub const FENCE_SQL: &str = include_str!("fence.sql");

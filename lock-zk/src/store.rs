@@ -16,7 +16,7 @@ use crate::admin::{break_lock, diagnose, init, inspect, list};
 use crate::config::ZkConfig;
 use crate::protocol::{Context, acquire, convert, publish, release, runs, wait};
 
-/// The ZooKeeper store. See the crate documentation for the node layout.
+/// The ZooKeeper store. The manual's `docs/internals/zk.md` has its node layout.
 ///
 /// Each handle is independent, like a separate process. All locks of one handle share its sessions.
 pub struct ZkStore {

@@ -253,9 +253,23 @@ impl<G: Guard> Election<G> {
         Observer::new(&self.owner, self.name.clone()?).leader().await
     }
 
-    /// Watches the election. The receiver holds the current leader and is notified when the leader or its
-    /// value changes. While the store is unavailable, it keeps the last known state. Short-lived leaders may
-    /// be skipped, but the latest is always delivered.
+    /// Watches the election through a `tokio::sync::watch` channel. The receiver holds the current leader and is
+    /// notified when the leader or its value changes. While the store is unavailable, it keeps the last known state.
+    /// Short-lived leaders may be skipped, but the latest is always delivered.
+    ///
+    /// ```
+    /// # use lock_core as leasehold;
+    /// async fn follow(election: &leasehold::Election) -> leasehold::Result<()> {
+    ///     let mut leader = election.observe().await?;
+    ///     loop {
+    ///         let value = leader.borrow_and_update().as_ref().and_then(|by| by.value.clone());
+    ///         println!("leader: {:?}", value.as_deref().map(String::from_utf8_lossy));
+    ///         if leader.changed().await.is_err() {
+    ///             return Ok(());
+    ///         }
+    ///     }
+    /// }
+    /// ```
     ///
     /// # Errors
     ///
