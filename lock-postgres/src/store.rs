@@ -42,7 +42,8 @@ impl PostgresStore {
     ///
     /// [`InvalidConfig`](lock_core::ErrorKind::InvalidConfig) for invalid settings, or tables that are
     /// missing, from a newer version or for the other mode; [`Denied`](lock_core::ErrorKind::Denied) for
-    /// wrong credentials or missing privileges; [`Unavailable`](lock_core::ErrorKind::Unavailable) or
+    /// wrong credentials or missing privileges; [`Protocol`](lock_core::ErrorKind::Protocol) for an incompatible
+    /// server or proxy; [`Unavailable`](lock_core::ErrorKind::Unavailable) or
     /// [`TimedOut`](lock_core::ErrorKind::TimedOut) within the connect timeout.
     ///
     /// # Cancel safety

@@ -79,7 +79,7 @@ pub use self::minio::Minio;
 pub use self::mongodb::MongoDb;
 pub use self::nats::Nats;
 pub use self::port::free_port;
-pub use self::postgres::{PgBouncer, PooledPostgres, PostgresServer, ReplicatedPostgres};
+pub use self::postgres::{PgBouncer, Pgpool, PooledPostgres, PostgresServer, ReplicatedPostgres};
 pub use self::process::Process;
 pub use self::proxy::Proxy;
 pub use self::redis::{

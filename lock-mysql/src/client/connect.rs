@@ -210,7 +210,7 @@ pub(crate) fn open_session(
     config: &MySqlConfig,
 ) -> BoxFuture<'_, Result<Connection>> {
     Box::pin(async move {
-        let failure = |failure: sqlx::Error| error::classify_connect(&server, &failure);
+        let failure = |failure: sqlx::Error| error::classify_check(&server, &failure);
         let mark = random::hex128();
         let limit = config.response_timeout.as_secs_f64();
         let settings = SETTINGS.replace("{mark}", &mark).replace("{limit}", &limit.to_string());
@@ -271,7 +271,7 @@ async fn check_membership(client: &mut RawConnection, server: &str, variables: &
     };
     match probed {
         Ok(true) => Ok(()),
-        Err(failed) if !error::is_not_primary(&failed) => Err(error::classify_connect(server, &failed)),
+        Err(failed) if !error::is_not_primary(&failed) => Err(error::classify_check(server, &failed)),
         _ => Err(Error::refused(ErrorKind::Unavailable, format!("{server}: {}", error::OUTSIDE_CLUSTER))
             .with_cause(Cause::OutsideCluster)),
     }

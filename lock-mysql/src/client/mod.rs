@@ -17,7 +17,7 @@ use lock_core::Result;
 use lock_core::internal::shared_pools;
 use lock_core::kit::sql::Pools;
 use lock_core::kit::{BatchExecutor, Batcher, ConnectionPool, PendingOp, Priority, host_and_port};
-use lock_sql::{BoxFuture, Lender, Usage};
+use lock_sql::{BoxFuture, Lender, Probed, Refusal, Usage};
 
 use crate::client::batch::{Outcome, send};
 use crate::client::connect::{Dialer, acquire_from};
@@ -93,13 +93,13 @@ impl Client {
 
     /// Runs a statement whose refusal only makes a fact unknown. Fails if it was interrupted, which says nothing about
     /// the server.
-    pub(crate) fn probe<'a>(self: &'a Arc<Self>, sql: &'a str) -> BoxFuture<'a, Result<Option<Reply>>> {
+    pub(crate) fn probe<'a>(self: &'a Arc<Self>, sql: &'a str) -> BoxFuture<'a, Result<Probed<Reply>>> {
         Box::pin(async move {
             match self.run(Statement::new("inspecting the server", sql).with(&[])).await {
-                Ok(reply) => Ok(Some(reply)),
+                Ok(reply) => Ok(Ok(reply)),
                 Err(error) if error::is_refusal(&error) => {
                     tracing::debug!(target: "leasehold", store = "mysql", %error, "a probe was refused");
-                    Ok(None)
+                    Ok(Err(Refusal::of(&error)))
                 }
                 Err(error) => Err(error),
             }
