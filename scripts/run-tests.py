@@ -239,6 +239,7 @@ def checks(full: bool) -> Iterator[Job]:
     yield Job("links", ["scripts/check-links.py"])
     yield Job("doctests", ["cargo", "test", "--locked", *WORKSPACE, "--doc"])
     if full:
+        yield Job("cargo-test", ["cargo", "test", "--locked"])
         yield Job("cost", ["cargo", "run", "--release", "--locked", "--package=cycle-cost"])
         yield Job("code-size", ["scripts/check-code-size.py"])
         yield Job("seeds", ["cargo", "test", "--locked", *OPTIMISED, "--test=simulator", "--", "--ignored"])

@@ -72,6 +72,7 @@ PROGRAMS = {
     "lock-conformance/*": Schedule(threads=10, full_threads=10),
     "models/places": LOAD,
     "models/search": LOAD,
+    "cargo-test": LOAD,
     "code-size": LOAD,
     "cost": LOAD,
     "seeds": LOAD,

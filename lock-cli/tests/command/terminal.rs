@@ -3,7 +3,6 @@
 use std::io::{Read as _, Write as _};
 use std::sync::{Arc, Mutex};
 
-use lock_testkit::{Proxy, RedisServer};
 use portable_pty::{CommandBuilder, PtySize, native_pty_system};
 use rustix::process::Signal;
 
@@ -95,10 +94,11 @@ fn waiter_shows_the_holder_and_erases_its_line() {
     assert_eq!(screen.end(), 0);
 }
 
+#[cfg(feature = "redis")]
 #[test]
 fn slow_commands_on_redis_show_that_they_are_working_only_on_a_terminal() {
-    let server = RedisServer::start(&[]);
-    let proxy = Proxy::to(server.port());
+    let server = lock_testkit::RedisServer::start(&[]);
+    let proxy = lock_testkit::Proxy::to(server.port());
     let sandbox = Sandbox::at(format!("redis://127.0.0.1:{}?connect_timeout=60s&response_timeout=60s", proxy.port()));
     assert_eq!(sandbox.exec(&["acquire", "demo", "--ttl", "1h"]).code, Some(0));
     proxy.hold();
