@@ -3,6 +3,7 @@
 use std::process::ExitCode;
 use std::time::SystemTime;
 
+use leasehold::internal::is_from_digest;
 use leasehold::{LockName, Locks, RunOutcome, RunRecord};
 use serde_json::{Value, json};
 
@@ -67,6 +68,10 @@ pub(super) fn skipped(name: &LockName, run: &RunRecord) -> String {
         RunOutcome::Abandoned => ", and was abandoned".to_owned(),
         outcome => format!(", and {outcome}"),
     };
+    if is_from_digest(run) {
+        let id = &run.period;
+        return format!("\"{name}\" was already started for {id}{outcome}; a recurring ID needs the date in it");
+    }
     format!("\"{name}\" was already started for {} on {} at {}{outcome}", run.period, run.host, started(run))
 }
 

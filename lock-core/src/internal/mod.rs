@@ -5,6 +5,7 @@ pub mod addresses;
 mod backoff;
 mod denials;
 mod first_connection;
+mod fnv;
 mod not_free;
 mod parameter_table;
 mod queue_poll;
@@ -24,6 +25,7 @@ pub mod erased {
 pub use self::backoff::Backoff;
 pub use self::denials::{DENIAL_LIMIT, final_error, is_denial, is_lasting_denial};
 pub use self::first_connection::FirstConnection;
+pub use self::fnv::fnv1a;
 pub use self::not_free::not_free;
 pub use self::parameter_table::{Meaning, ParameterTable};
 pub use self::queue_poll::QueuePoll;
@@ -39,8 +41,8 @@ use crate::contract::Claim;
 pub use crate::contract::listing::listing_step;
 pub use crate::filesystem::{private_tmp_warning, warn_of_private_tmp};
 pub use crate::jobs::{
-    Origin, at_wall_time, is_schedule_replaced, keep_previous_mark, missed_after_option, recorded_names,
-    watch_recording,
+    Origin, at_wall_time, is_from_digest, is_schedule_replaced, keep_previous_mark, missed_after_option,
+    recorded_names, watch_recording,
 };
 pub use crate::kit::extra_connection::{ExtraConnection, SharedConnection};
 pub use crate::kit::keep_alive::KeepAlive;

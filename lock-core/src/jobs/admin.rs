@@ -6,6 +6,7 @@ use super::calendar::Schedule;
 use super::monitoring::health;
 use super::monitoring::observation::Observation;
 use super::monitoring::status::JobStatus;
+use super::records::earlier_ids::EarlierIds;
 use super::records::format::Contents;
 use super::records::identity;
 use super::records::log::RunLog;
@@ -133,7 +134,7 @@ impl<G: Guard> Locks<G> {
     /// Stops all schedules of this job from starting for `duration`, in place of any current pause. Returns false,
     /// and changes nothing, if the job is unknown.
     ///
-    /// Planned times in the pause are skipped for good, and do not count as missed. A run in progress continues, an
+    /// Planned times in the pause are not caught up, and do not count as missed. A run in progress continues, an
     /// earlier failure stands, and a start [by hand](crate::Job::at) still runs. Versions before 0.1.2 do not honour
     /// a pause, and end it when they record a run.
     ///
@@ -215,7 +216,8 @@ impl<G: Guard> Locks<G> {
     }
 
     /// Deletes the record of one period, so that the job can run in it again. Returns false if there was none. If
-    /// several schedules have a period with this ID, it deletes the record that was written last.
+    /// several schedules have a period with this ID, it deletes the record that was written last. It also forgets an
+    /// [ID](crate::Lock::once_for) that is remembered without its record.
     ///
     /// # Errors
     ///
@@ -226,16 +228,18 @@ impl<G: Guard> Locks<G> {
     /// If the future is dropped, the record may or may not have been deleted.
     pub async fn clear_run(&self, name: impl AsRef<str>, period: &str) -> Result<bool> {
         let log = self.run_log(LockName::new(name)?);
-        let seen = log.read().await?.into_iter().rfind(|run| run.period == period);
-        if seen.is_none() {
-            return Ok(false);
-        }
-        log.update(None, Locks::DEFAULT_CALL_TIMEOUT, |runs| remove(runs, seen.as_slice())).await?;
+        let contents = log.read_contents().await?;
+        let recorded = contents.runs.into_iter().rfind(|run| run.period == period);
+        let Some(seen) = recorded.or_else(|| contents.earlier_ids.record_of(period)) else { return Ok(false) };
+        log.update_contents(None, Locks::DEFAULT_CALL_TIMEOUT, |contents| contents.delete_run(&seen)).await?;
         Ok(true)
     }
 
     /// Deletes the records of jobs whose last run, calendar period and pause all ended more than `idle` ago, by
     /// this host's clock. Returns the number of jobs.
+    ///
+    /// **The [IDs](crate::Lock::once_for) of a pruned job can run again.** A skipped start is not a run, so it does not
+    /// keep the job from being pruned.
     ///
     /// Pruning never ends an alert: a job that is unhealthy or has an active schedule stays until it is
     /// [retired](Locks::retire_job). Records that cannot be parsed are kept too.
@@ -323,6 +327,7 @@ async fn prune(log: &RunLog, cutoff_ms: u64) -> Result<bool> {
         if has_no_new_run && contents.pauses == seen.pauses && contents.definitions == seen.definitions {
             contents.definitions = Definitions::default();
             contents.runs.clear();
+            contents.earlier_ids = EarlierIds::default();
             contents.pauses = Pauses::default();
         }
         contents.runs.is_empty() && contents.definitions.is_empty()

@@ -27,8 +27,9 @@ const DEFAULT_RETRY_DELAY: Duration = Duration::from_secs(10);
 /// [`Lock::once_per`] or [`Lock::once_for`].
 ///
 /// Before the work starts, the holder of the lock writes a [`RunRecord`](crate::RunRecord) to the store. The record
-/// has no TTL, so it lasts as long as the store keeps its data. Jobs with different schedules may share a lock:
-/// they exclude each other, and have separate records.
+/// has no TTL, but a name keeps only [64 records](crate::RunRecord::KEPT). Beyond those, it remembers which periods
+/// have run, and [its last 1,000 IDs](Lock::once_for). Jobs with different schedules may share a lock: they exclude
+/// each other, and have separate records.
 ///
 /// ```
 /// # use lock_core as leasehold;
@@ -116,6 +117,21 @@ impl<G: Guard> Lock<G> {
 
     /// Returns a job that runs under this lock at most once for this ID, such as the name of an input file. The ID
     /// has 1 to [`RunRecord::MAX_TEXT_BYTES`](crate::RunRecord::MAX_TEXT_BYTES) bytes and no control characters.
+    ///
+    /// **A name remembers its last 1,000 IDs.** An older one can run again, and a loop that repeats older IDs logs a
+    /// warning for some of them. [Retiring](Locks::retire_job) or [pruning](Locks::prune_runs) the job forgets all its
+    /// IDs. An ID that should recur, such as a time of day, must include the date.
+    ///
+    /// For a larger inbox, move finished files away. If you cannot, give each file its own name. The store then keeps
+    /// a job for each file, until it is pruned:
+    ///
+    /// ```
+    /// # use lock_core as leasehold;
+    /// fn import(locks: &leasehold::Locks, file: &str) -> leasehold::Job {
+    ///     // The second lock makes the imports take turns.
+    ///     locks.lock(format!("import/{file}")).once_for("done").also(locks.lock("import"))
+    /// }
+    /// ```
     pub fn once_for(self, id: impl Into<String>) -> Job<G> {
         Job::new(self, Plan::Id(id.into()))
     }
@@ -186,6 +202,10 @@ impl<G: Guard> Job<G> {
 
     /// Chooses the period by this time instead of the current one. Pass the time at which the program started if
     /// connecting may take long, or the planned time if your scheduler knows it.
+    ///
+    /// A job [per period](Lock::once_per) can backfill earlier periods this way. As with [`at`](Job::at), the start
+    /// fails with [`InvalidConfig`](crate::ErrorKind::InvalidConfig) if its period is over, and may have run and lost
+    /// its record. A job [on a schedule](Lock::on_schedule) reports a period that is over as missed.
     #[must_use]
     pub fn started_at(self, time: SystemTime) -> Self {
         Job { started_at: Some(time), ..self }
@@ -198,7 +218,7 @@ impl<G: Guard> Job<G> {
     /// unknown one from then on.
     ///
     /// The start fails with [`InvalidConfig`](crate::ErrorKind::InvalidConfig) if `time` is not a planned time, has not
-    /// come yet, or is so old that its record may have been dropped.
+    /// come yet, or may have run and lost its record since.
     #[must_use]
     pub fn at(self, time: SystemTime) -> Self {
         self.at_named(NamedTime::Instant(time))

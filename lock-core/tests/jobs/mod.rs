@@ -1,6 +1,8 @@
 //! Jobs and their records, in paused time on in-memory stores.
 
 #[cfg(feature = "test-util")]
+mod backfills;
+#[cfg(feature = "test-util")]
 mod backlog;
 #[cfg(feature = "test-util")]
 mod changes;
@@ -10,6 +12,8 @@ mod definitions;
 mod health;
 #[cfg(feature = "test-util")]
 mod holders;
+#[cfg(feature = "test-util")]
+mod many_ids;
 #[cfg(feature = "test-util")]
 mod model;
 #[cfg(feature = "test-util")]

@@ -1,11 +1,11 @@
 //! How the schedules of a name share its records, in paused time.
 
 use lock_core::testing::TestStore;
-use lock_core::{JobState, RunRecord};
+use lock_core::{JobState, Period, RunRecord};
 use tokio::time::sleep;
 
-use crate::jobs::health::{health, hourly, job, marks, store, succeed};
-use crate::jobs::schedules::{HOUR, schedule, time};
+use crate::jobs::health::{health, hourly, job, marks, start, store, succeed};
+use crate::jobs::schedules::{HOUR, MINUTE, schedule, time};
 use crate::jobs::steering::{repeat_for, skip};
 
 async fn records_of(store: &TestStore, text: &str) -> usize {
@@ -66,4 +66,43 @@ async fn undo_repeats_no_run_after_a_frequent_successor_has_filled_the_records()
     repeat_for(70 * 60 + 5, hourly(&store)).await;
     job(&store, "@monthly").declare_replacing(&schedule("0 * * * *", "UTC")).await.unwrap();
     assert_eq!(skip(job(&store, "@monthly")).await.attempt, 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn last_failure_outlasts_later_runs_and_keeps_its_time() {
+    for (has_ids, is_abandoned) in [(false, false), (false, true), (true, false), (true, true)] {
+        let store = store();
+        let job = |id: u32| if has_ids { store.locks().lock("job").once_for(id.to_string()) } else { hourly(&store) };
+        let run = start(job(0)).await;
+        if is_abandoned {
+            drop(run);
+        } else {
+            run.fail("broken").await.unwrap();
+        }
+        for id in 1..80 {
+            sleep(HOUR).await;
+            succeed(job(id)).await;
+        }
+        let status = health(&store).await;
+        assert_eq!(status.state, JobState::Succeeded);
+        assert!(status.problem_since(time("2027-03-01T03:00Z")).is_some(), "{status:?}");
+        assert!(status.problem_since(time("2027-03-01T05:00Z")).is_none(), "{status:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn pause_that_is_renewed_many_times_causes_no_miss() {
+    // Renewed early, several times in each period, and a little late.
+    for (has_planned_times, every, length) in [(true, 60, 90), (true, 20, 30), (false, 20, 30), (true, 60, 59)] {
+        let store = store();
+        succeed(if has_planned_times { hourly(&store) } else { store.locks().lock("job").once_per(Period::HOUR) })
+            .await;
+        sleep(30 * MINUTE).await;
+        for _ in 0..100 {
+            assert!(store.locks().pause_job("job", length * MINUTE).await.unwrap());
+            sleep(every * MINUTE).await;
+        }
+        let marks = marks(&store).await;
+        assert!(!marks.contains(&JobState::Missed), "{length} minutes every {every}: {marks:?}");
+    }
 }

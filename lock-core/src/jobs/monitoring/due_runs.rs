@@ -37,6 +37,9 @@ pub(super) fn of(seen: &Observation<'_>, history: &History<'_>, runs: &[RunRecor
         for term in history.terms.iter().rev().filter(|term| !term.is_retired) {
             list.walk(term)?;
         }
+    } else if let Some(end_ms) = history.definition.dropped.end_ms() {
+        // Otherwise the last failure, which may be much older than the other records, would make them look complete.
+        list.horizon = Some(record::from_unix_millis(end_ms.saturating_sub(1)));
     }
     Ok(list.finish())
 }

@@ -159,6 +159,9 @@ impl JobStatus {
 
     /// Returns the latest [due run](JobStatus::due_runs) that failed or became missed at `time` or later, even if a
     /// success has followed. A planned time that a retry or a late start has completed is no problem.
+    ///
+    /// A job keeps its last failure however old it is. A miss without a record is found only among the last
+    /// [`RunRecord::KEPT`] planned times.
     pub fn problem_since(&self, time: SystemTime) -> Option<&DueRun> {
         self.due_runs.iter().find(|due| !due.state.is_healthy() && due.since >= time)
     }

@@ -7,6 +7,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::copies::Copies;
+use super::earlier_ids::EarlierIds;
 use super::older_versions;
 use super::pause::Pauses;
 use super::record::{RunOutcome, RunRecord};
@@ -16,6 +17,9 @@ use crate::jobs::schedules::definition::{Definition, Definitions};
 use crate::types::{Error, FencingToken, HeldBy, Holder, HolderInfo, LockName, Result};
 
 const FORMAT: u32 = 1;
+/// A text with digests leaves room for the counts of a move and a few records. At the size limit, an earlier version
+/// would evict the digests first, as its oldest record.
+const MAX_BYTES_WITH_DIGESTS: usize = StoredRuns::MAX_BYTES - 5000;
 
 #[derive(Serialize, Deserialize)]
 struct Stored<R> {
@@ -24,7 +28,8 @@ struct Stored<R> {
     /// Missed runs, each with its position among all records. In `runs`, version 0.1.0 would refuse their outcome.
     #[serde(default = "Vec::new", skip_serializing_if = "Vec::is_empty")]
     missed: Vec<(usize, R)>,
-    /// The runs that version 0.1.2 skipped, likewise. In `missed`, version 0.1.1 would refuse their outcome.
+    /// The runs that version 0.1.2 skipped and the carrier of [`EarlierIds`], likewise. In `missed`, version 0.1.1
+    /// would refuse their outcome.
     #[serde(default = "Vec::new", skip_serializing_if = "Vec::is_empty")]
     skipped: Vec<(usize, R)>,
     #[serde(default, skip_serializing_if = "Definitions::is_empty")]
@@ -41,6 +46,7 @@ struct Stored<R> {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Contents {
     pub(crate) runs: Vec<RunRecord>,
+    pub(crate) earlier_ids: EarlierIds,
     pub(crate) definitions: Definitions,
     pub(crate) pauses: Pauses,
     pub(crate) mark: Option<Mark>,
@@ -49,9 +55,13 @@ pub(crate) struct Contents {
 }
 
 impl Contents {
-    /// True if there is no record, definition, pause or mark.
+    /// True if there is no record, digest, definition, pause or mark.
     pub(crate) fn is_empty(&self) -> bool {
-        self.runs.is_empty() && self.definitions.is_empty() && self.pauses.is_empty() && self.mark.is_none()
+        self.runs.is_empty()
+            && self.earlier_ids.is_empty()
+            && self.definitions.is_empty()
+            && self.pauses.is_empty()
+            && self.mark.is_none()
     }
 
     /// False for a retired job, and for a name that has only a mark, a pause or the counts of a move.
@@ -62,6 +72,12 @@ impl Contents {
     fn is_monitored(&self, run: &RunRecord) -> bool {
         let Some(text) = &run.schedule else { return true };
         self.definitions.get(text).is_none_or(Definition::is_monitored)
+    }
+
+    /// Deletes a run that was `seen` earlier. The digest of its ID goes too, because the record may have been evicted.
+    pub(in crate::jobs) fn delete_run(&mut self, seen: &RunRecord) {
+        self.runs.retain(|run| !seen.is(run));
+        self.earlier_ids.take(&seen.period);
     }
 
     /// Combines the contents of two stores. Of two records of one period, it keeps the more advanced.
@@ -75,13 +91,15 @@ impl Contents {
             }
         }
         runs.sort_by_key(|run| run.started_ms);
+        // The later list wins. A union would bring back the IDs that were cleared.
+        let earlier_ids = a.earlier_ids.max(b.earlier_ids);
         let definitions = Definitions::merge(a.definitions, b.definitions);
         let pauses = Pauses::merge(a.pauses, b.pauses);
         let mark = match (a.mark, b.mark) {
             (Some(a), Some(b)) if a.written_ms > b.written_ms => Some(a),
             (a, b) => b.or(a),
         };
-        Contents { runs, definitions, pauses, mark, copies: None }
+        Contents { runs, earlier_ids, definitions, pauses, mark, copies: None }
     }
 }
 
@@ -144,24 +162,28 @@ fn decode(name: &LockName, text: &str) -> Result<Contents> {
     for (position, run) in not_started {
         runs.insert(position.min(runs.len()), run);
     }
+    let Some(earlier_ids) = EarlierIds::take_from(&mut runs) else {
+        return Err(unreadable("their list of earlier IDs is damaged; delete them in the store".to_owned()));
+    };
     let definitions = match older_versions::take_backup(&mut runs) {
         Some(backup) if stored.schedules.is_empty() => older_versions::restore(&backup, &runs).map_err(damaged)?,
         _ => stored.schedules,
     };
-    Ok(Contents { runs, definitions, pauses: stored.pauses, mark: stored.mark, copies: stored.copies })
+    Ok(Contents { runs, earlier_ids, definitions, pauses: stored.pauses, mark: stored.mark, copies: stored.copies })
 }
 
 /// Encodes the contents, with the most recent runs that fit; `None` if there is nothing to store.
 pub(crate) fn encode(contents: &Contents) -> Option<String> {
-    let Contents { runs, definitions, pauses, mark, copies } = contents;
+    let Contents { runs, earlier_ids, definitions, pauses, mark, copies } = contents;
     if contents.is_empty() && copies.is_none() {
         return None;
     }
-    let mut retained = Retained::within_limits(runs, definitions);
+    let mut retained = Retained::within_limits(runs, earlier_ids, definitions);
     loop {
         let backup = older_versions::backup(&retained.definitions, &retained.runs);
-        // The backup comes first, so that no older version takes it for the latest run.
-        let mut runs: Vec<_> = backup.iter().collect();
+        let carrier = retained.earlier_ids.carrier();
+        // These come first, so that no older version takes one for the latest run.
+        let mut runs: Vec<_> = carrier.iter().chain(&backup).collect();
         runs.extend(&retained.runs);
         let stored = Stored {
             format: FORMAT,
@@ -174,10 +196,10 @@ pub(crate) fn encode(contents: &Contents) -> Option<String> {
             copies: copies.clone(),
         };
         let text = serde_json::to_string(&stored).ok()?;
-        if text.len() <= StoredRuns::MAX_BYTES || retained.runs.is_empty() {
+        let max_bytes = if carrier.is_some() { MAX_BYTES_WITH_DIGESTS } else { StoredRuns::MAX_BYTES };
+        if text.len() <= max_bytes || !retained.shrink() {
             return Some(text);
         }
-        retained.evict(|_| true);
     }
 }
 
@@ -271,6 +293,21 @@ mod tests {
             let runs: Vec<_> = (0..100).map(run).collect();
             assert_eq!(decode(&name, &encode(&runs).unwrap()).unwrap(), runs[100 - kept..]);
         }
+    }
+
+    #[test]
+    fn longest_records_make_room_for_all_digests() {
+        let name = LockName::new("job").unwrap();
+        let one = decode(&name, TEXT).unwrap().remove(0);
+        let reason = "\"".repeat(RunRecord::MAX_TEXT_BYTES);
+        let run =
+            |id| RunRecord { period: format!("{id:0200}"), reason: reason.clone(), period_end_ms: None, ..one.clone() };
+        let runs: Vec<_> = (0..1000).map(run).collect();
+        let text = encode(&runs).unwrap();
+        assert!(text.len() <= MAX_BYTES_WITH_DIGESTS, "{} bytes", text.len());
+        let kept = super::decode(&name, &text).unwrap();
+        assert!(kept.runs.len() < RunRecord::KEPT && kept.runs.last() == runs.last());
+        assert!(runs.iter().all(|run| kept.runs.contains(run) || kept.earlier_ids.record_of(&run.period).is_some()));
     }
 
     #[test]

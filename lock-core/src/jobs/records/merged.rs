@@ -6,6 +6,7 @@
 //! Pauses need no counts, because a resumed pause stays in the text.
 
 use super::copies::{Copies, ItemId};
+use super::earlier_ids::EarlierIds;
 use super::format::{Contents, Mark};
 use super::log::RunLog;
 use super::record::{self, RunRecord};
@@ -162,6 +163,9 @@ impl Merged {
 fn without_deleted(stored: &Contents, copies: &Copies) -> Contents {
     let mut kept = stored.clone();
     kept.runs.retain(|run| copies.is_present(ItemId::of_run(run)));
+    if ItemId::of_earlier_ids(&kept.earlier_ids).is_some_and(|item| !copies.is_present(item)) {
+        kept.earlier_ids = EarlierIds::default();
+    }
     kept.definitions.retain(|definition| copies.is_present(ItemId::of_definition(definition)));
     if kept.mark.as_ref().is_some_and(|mark| !copies.is_present(ItemId::of_mark(mark))) {
         kept.mark = None;
@@ -175,6 +179,7 @@ fn is_up_to_date(stored: &Contents, wanted: &Contents) -> bool {
 
 fn has_same_items(one: &Contents, other: &Contents) -> bool {
     one.runs == other.runs
+        && one.earlier_ids == other.earlier_ids
         && one.definitions == other.definitions
         && one.pauses == other.pauses
         && one.mark == other.mark
@@ -199,6 +204,11 @@ impl ItemId {
         ItemId::new(run.holder, run.started_ms, &format!("{} {}", run.attempt, run.period))
     }
 
+    /// Earlier versions count the carrier as a record. If it were counted differently here, they would take it for deleted.
+    fn of_earlier_ids(ids: &EarlierIds) -> Option<ItemId> {
+        ids.carrier().as_ref().map(ItemId::of_run)
+    }
+
     fn of_definition(definition: &Definition) -> ItemId {
         ItemId::new(Holder::from_u128(0), definition.created_ms, &definition.text)
     }
@@ -209,6 +219,7 @@ impl ItemId {
 
     fn all_in(contents: &Contents) -> Vec<ItemId> {
         let mut items: Vec<_> = contents.runs.iter().map(ItemId::of_run).collect();
+        items.extend(ItemId::of_earlier_ids(&contents.earlier_ids));
         items.extend(contents.definitions.iter().map(ItemId::of_definition));
         if let Some(mark) = &contents.mark {
             items.push(ItemId::of_mark(mark));

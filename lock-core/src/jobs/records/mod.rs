@@ -1,6 +1,8 @@
 //! The stored text of a job: what it contains, how it is changed, and how a move merges two copies of it.
 
 mod copies;
+pub(super) mod dropped;
+pub(super) mod earlier_ids;
 pub(crate) mod format;
 pub(super) mod identity;
 pub(super) mod log;

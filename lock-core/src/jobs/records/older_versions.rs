@@ -14,8 +14,9 @@ const BACKUP_PERIOD: &str = "(schedules)";
 const BACKUP_PREFIX: &str = "not a run, but data of a newer version: ";
 /// Records are dropped only from a full list, but some may have been cleared since.
 const NEARLY_FULL: usize = RunRecord::KEPT * 3 / 4;
-/// A schedule's last success and last regular run can outlast the records that followed them.
-const OUTLASTING_RECORDS: usize = 2;
+/// These can outlast the records that followed them: a schedule's last success, last regular run, current run and last
+/// failure, and the run after an abandoned one.
+const OUTLASTING_RECORDS: usize = 5;
 
 /// Adds a definition for each schedule that only has records.
 pub(in crate::jobs) fn define_recorded(definitions: &mut Definitions, runs: &[RunRecord]) {
@@ -50,7 +51,9 @@ fn rebuild(schedule: &Schedule, runs: &[RunRecord]) -> Option<Definition> {
     if latest.manual {
         definition.changed_ms = 0;
     }
-    definition.dropped = possibly_dropped(&own, &others);
+    if let Some(span) = possibly_dropped(&own, &others) {
+        definition.dropped.add(span);
+    }
     Some(definition)
 }
 
@@ -88,6 +91,7 @@ pub(in crate::jobs) fn backup(definitions: &Definitions, runs: &[&RunRecord]) ->
     for definition in saved.iter_mut() {
         // Losing these hides no miss, and they can be long.
         definition.excused.clear();
+        definition.dropped.close_gaps();
     }
     let mut backup = RunRecord::without_host(RunOutcome::Succeeded, created_ms);
     backup.period = BACKUP_PERIOD.to_owned();
@@ -141,9 +145,7 @@ pub(in crate::jobs) fn restore(backup: &RunRecord, runs: &[RunRecord]) -> serde_
     for definition in definitions.iter_mut() {
         let Some(schedule) = definition.schedule() else { continue };
         let Some(recorded) = rebuild(&schedule, runs) else { continue };
-        if let Some(dropped) = recorded.dropped {
-            definition.add_dropped(dropped);
-        }
+        definition.dropped.merge(&recorded.dropped);
         let has_run_since = recorded.changed_ms > definition.changed_ms;
         if has_run_since {
             definition.zone = recorded.zone;

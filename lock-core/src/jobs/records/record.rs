@@ -57,6 +57,9 @@ pub struct RunRecord {
     /// True if this attempt replaced one that had succeeded.
     #[serde(default, skip_serializing_if = "is_false")]
     pub(in crate::jobs) repeats_success: bool,
+    /// True for a miss that was recorded so late that an earlier run of its period may have lost its record.
+    #[serde(default, skip_serializing_if = "is_false")]
+    pub(in crate::jobs) may_have_run: bool,
 }
 
 /// The state of a run.
@@ -80,8 +83,8 @@ pub enum RunOutcome {
 }
 
 impl RunRecord {
-    /// The number of periods that are remembered for each job: those that were started last. Schedules that share a
-    /// name share this number, and the one with the most records loses its oldest.
+    /// The number of records that are kept for each job. Schedules that share a name share this number, and the one
+    /// with the most records loses its oldest. An [ID](crate::Lock::once_for) is remembered for longer than its record.
     pub const KEPT: usize = 64;
 
     /// The maximum length of a period's ID, and of a reason, in bytes.
@@ -126,6 +129,7 @@ impl RunRecord {
             planned: false,
             manual: false,
             repeats_success: false,
+            may_have_run: false,
         }
     }
 
@@ -153,6 +157,16 @@ impl RunRecord {
     /// False for a missed or skipped run.
     pub(in crate::jobs) fn was_started(&self) -> bool {
         !matches!(self.outcome, RunOutcome::Missed | RunOutcome::Skipped)
+    }
+
+    /// True for the run of an ID that the caller chose.
+    pub(in crate::jobs) fn has_given_id(&self) -> bool {
+        self.period_end_ms.is_none()
+    }
+
+    /// True if an operator started the run, or its period was over by then.
+    pub(in crate::jobs) fn is_out_of_turn(&self) -> bool {
+        self.manual || self.period_end_ms.is_some_and(|end_ms| end_ms <= self.started_ms)
     }
 
     /// True if this attempt succeeded, or repeats one that did.
@@ -196,6 +210,11 @@ impl fmt::Display for RunOutcome {
             RunOutcome::Skipped => "skipped",
         })
     }
+}
+
+/// Returns true for a record that stands for an ID of which only the digest is left. It has no host or start time.
+pub fn is_from_digest(run: &RunRecord) -> bool {
+    run.has_given_id() && run.was_started() && run.holder == Holder::from_u128(0) && run.host.is_empty()
 }
 
 fn is_false(flag: &bool) -> bool {

@@ -13,6 +13,10 @@ pub(in crate::jobs) struct Span {
 }
 
 impl Span {
+    pub(in crate::jobs) fn of(interval: &Interval) -> Span {
+        Span { from_ms: record::unix_millis(interval.start), until_ms: record::unix_millis(interval.end) }
+    }
+
     /// When the run of `interval` is due: at its planned time, or without one at any time of the period.
     pub(in crate::jobs) fn due(interval: &Interval, has_planned_time: bool) -> Span {
         let from_ms = record::unix_millis(interval.start);
@@ -27,6 +31,21 @@ impl Span {
     /// The smallest span that includes both.
     pub(in crate::jobs) fn including(self, other: Span) -> Span {
         Span { from_ms: self.from_ms.min(other.from_ms), until_ms: self.until_ms.max(other.until_ms) }
+    }
+
+    /// True if the spans overlap, or one begins where the other ends.
+    pub(in crate::jobs) fn touches(self, other: Span) -> bool {
+        self.from_ms <= other.until_ms && other.from_ms <= self.until_ms
+    }
+
+    /// Adds this span to an ascending list, as one span with those that it touches.
+    pub(in crate::jobs) fn join_into(self, spans: &mut Vec<Span>) {
+        if self.from_ms >= self.until_ms {
+            return;
+        }
+        let joined = spans.extract_if(.., |other| other.touches(self)).fold(self, Span::including);
+        let position = spans.partition_point(|other| *other < joined);
+        spans.insert(position, joined);
     }
 
     /// If `spans` together cover all of this span, returns the one that covers its start.

@@ -8,6 +8,7 @@ use super::definition::{Declaration, MAX_DEFINITIONS};
 use crate::input::likely_mistake::MISTAKE_TARGET;
 use crate::jobs::calendar::Schedule;
 use crate::jobs::job::Job;
+use crate::jobs::records::earlier_ids::EarlierIds;
 use crate::jobs::records::format::Contents;
 use crate::jobs::records::log::RunLog;
 use crate::jobs::records::record;
@@ -152,8 +153,8 @@ impl<G: Guard> Locks<G> {
     /// retire. For a [replaced](Job::declare_replacing) schedule, it only ends the problems that its successor reports.
     ///
     /// This stops no host: a schedule that is started or declared again becomes active again. Its last runs stay
-    /// until they are [pruned](Locks::prune_runs), so no planned time runs twice. Retiring a whole job deletes the
-    /// records of its [IDs](crate::Lock::once_for), which can then run again.
+    /// until they are [pruned](Locks::prune_runs), so no planned time runs twice. Retiring a whole job forgets all
+    /// its [IDs](crate::Lock::once_for), which can then run again.
     ///
     /// # Errors
     ///
@@ -165,14 +166,15 @@ impl<G: Guard> Locks<G> {
     pub async fn retire_job(&self, name: impl AsRef<str>, schedule: Option<&Schedule>) -> Result<bool> {
         let log = self.run_log(LockName::new(name)?);
         let now = log.engine.clock.wall_time();
-        let Contents { mut runs, definitions, .. } = log.read_contents().await?;
+        let Contents { mut runs, earlier_ids, definitions, .. } = log.read_contents().await?;
         let mut retired: Vec<_> = match schedule {
             Some(schedule) => definitions.get(schedule.text()).into_iter().collect(),
             None => definitions.iter().collect(),
         };
         retired.retain(|definition| changes::can_retire(&definitions, definition));
         runs.retain(|run| schedule.is_none() && run.schedule.is_none());
-        if retired.is_empty() && runs.is_empty() {
+        let earlier_ids = if schedule.is_none() { earlier_ids } else { EarlierIds::default() };
+        if retired.is_empty() && runs.is_empty() && earlier_ids.is_empty() {
             return Ok(false);
         }
         // A retry after a lost reply must leave alone a schedule or an ID that has been added since.
@@ -180,7 +182,10 @@ impl<G: Guard> Locks<G> {
             for seen in &retired {
                 changes::retire(&mut contents.definitions, seen, now);
             }
-            contents.runs.retain(|run| !runs.iter().any(|seen| seen.is(run)));
+            contents.earlier_ids.remove_all(&earlier_ids);
+            for seen in &runs {
+                contents.delete_run(seen);
+            }
         };
         log.update_contents(None, Locks::DEFAULT_CALL_TIMEOUT, change).await?;
         Ok(true)

@@ -16,6 +16,7 @@ use serde::{Deserialize, Serialize};
 
 use super::term::{Lineage, Term};
 use crate::jobs::calendar::{Interval, Schedule, StoredZone};
+use crate::jobs::records::dropped::Dropped;
 use crate::jobs::records::record;
 use crate::jobs::records::span::Span;
 
@@ -59,8 +60,8 @@ pub(in crate::jobs) struct Definition {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(in crate::jobs) grace_ms: Option<u64>,
     /// Includes every planned time whose run has lost its record.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(in crate::jobs) dropped: Option<Span>,
+    #[serde(default, skip_serializing_if = "Dropped::is_empty")]
+    pub(in crate::jobs) dropped: Dropped,
     /// Paused times that the job's pauses do not show: those of starts that were turned away, and forgotten pauses.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(in crate::jobs) excused: Vec<Span>,
@@ -89,7 +90,7 @@ impl Definition {
             since_ms,
             is_successor: false,
             grace_ms: declaration.grace.map(record::millis),
-            dropped: None,
+            dropped: Dropped::default(),
             excused: Vec::new(),
             waiting_until_ms: None,
             lineage: None,
@@ -164,20 +165,34 @@ impl Definition {
         stored.period_of_start(now).ok() != declared.period_of_start(now).ok()
     }
 
+    /// Any overlap counts, because `interval` may be of a successor or another zone, which starts the same run earlier.
     pub(in crate::jobs) fn may_have_dropped(&self, interval: &Interval) -> bool {
-        self.dropped.is_some_and(|dropped| dropped.contains(record::unix_millis(interval.start)))
+        self.dropped.overlaps(Span::of(interval))
     }
 
     pub(in crate::jobs) fn add_excuse(&mut self, paused: Span) {
-        self.excused.push(paused);
-        self.excused.sort();
-        self.excused.dedup();
+        paused.join_into(&mut self.excused);
         let excess = self.excused.len().saturating_sub(EXCUSES_KEPT);
         self.excused.drain(..excess);
     }
 
-    pub(in crate::jobs) fn add_dropped(&mut self, span: Span) {
-        self.dropped = Some(self.dropped.unwrap_or(span).including(span));
+    /// Keeps a pause that the job forgets, if it had a planned time or continues an excused span.
+    fn keep_excuse(&mut self, mut paused: Span) {
+        let Some(schedule) = self.schedule() else { return };
+        let has_planned_time = |span: Span| {
+            let before = record::from_unix_millis(span.from_ms.saturating_sub(1));
+            schedule.next_after(before).is_ok_and(|planned| span.contains(record::unix_millis(planned)))
+        };
+        // A pause that was renewed a little late continues the one before, if no run was due in between.
+        if self.has_planned_times
+            && let Some(earlier) = self.excused.iter().rfind(|earlier| earlier.until_ms <= paused.from_ms)
+            && !has_planned_time(Span { from_ms: earlier.until_ms, until_ms: paused.from_ms })
+        {
+            paused.from_ms = earlier.until_ms;
+        }
+        if has_planned_time(paused) || self.excused.iter().any(|excused| excused.touches(paused)) {
+            self.add_excuse(paused);
+        }
     }
 
     /// Changes settings or the standing. A change without effect leaves the text as it is, and so needs no write.
@@ -225,9 +240,7 @@ impl Definition {
                 self.standing = Standing::Active;
             }
         }
-        if let Some(dropped) = other.dropped {
-            self.add_dropped(dropped);
-        }
+        self.dropped.merge(&other.dropped);
         for paused in other.excused {
             self.add_excuse(paused);
         }
@@ -325,14 +338,10 @@ impl Definitions {
         self.successors(definition).find(|successor| successor.is_active())
     }
 
-    /// Keeps a pause that the job forgets, for each schedule that had a planned time in it.
+    /// Keeps a pause that the job forgets, for each schedule that needs it.
     pub(in crate::jobs) fn keep_excuse(&mut self, paused: Span) {
-        let before = record::from_unix_millis(paused.from_ms.saturating_sub(1));
         for definition in &mut self.0 {
-            let Some(schedule) = definition.schedule() else { continue };
-            if schedule.next_after(before).is_ok_and(|planned| paused.contains(record::unix_millis(planned))) {
-                definition.add_excuse(paused);
-            }
+            definition.keep_excuse(paused);
         }
     }
 

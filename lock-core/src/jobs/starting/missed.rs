@@ -61,23 +61,25 @@ impl<G: Guard> Starter<'_, G> {
 
     /// Adds `missed` to `contents`, unless they already account for the period.
     fn add_if_missed(&mut self, contents: &mut Contents, missed: &RunRecord) -> Conclusion {
-        if let Some(run) = self.rules.latest(&contents.runs) {
-            return Conclusion::NotMissed(run.clone());
+        if let Some(run) = self.rules.latest(contents) {
+            return Conclusion::NotMissed(run);
         }
         if contents.runs.iter().any(|run| self.rules.id.matches(run) && run.outcome == RunOutcome::Missed) {
             return Conclusion::Missed;
         }
         // This removes a record of this start whose write was not confirmed.
-        self.remove_earlier_records(&mut contents.runs);
+        self.remove_earlier_records(contents);
         if let Some(replaced) = &self.replaced {
             // The retry never began, so the attempt before it stands.
             contents.runs.push(replaced.clone());
             return Conclusion::Missed;
         }
-        match self.rules.bar(contents, self.log.engine.clock.wall_time()) {
+        let now = self.log.engine.clock.wall_time();
+        match self.rules.bar(contents, now) {
             // A catch-up that has waited beyond its limit has missed the run too.
             None | Some(Bar::TooLate) => {
-                self.add_record(contents, missed);
+                let may_have_run = self.rules.bar_by_retention(contents, now).is_some();
+                self.add_record(contents, &RunRecord { may_have_run, ..missed.clone() });
                 Conclusion::Missed
             }
             Some(Bar::Paused) => {
@@ -94,8 +96,8 @@ impl<G: Guard> Starter<'_, G> {
         let limit = RECORD_TIME.min(self.time_to_next_run().unwrap_or_default());
         let until = engine.clock.now().after(limit);
         while engine.clock.now() < until && !engine.lifecycle.has_reached(self.final_phase()) {
-            let Ok(runs) = self.log.read().await else { return };
-            if self.rules.latest(&runs).is_some() || runs.iter().any(|run| Some(run.holder) == holder) {
+            let Ok(contents) = self.log.read_contents().await else { return };
+            if self.rules.latest(&contents).is_some() || contents.runs.iter().any(|run| Some(run.holder) == holder) {
                 return;
             }
             self.sleep(ERROR_DELAY).await;

@@ -73,7 +73,7 @@ impl<G: Guard> Starter<'_, G> {
     fn note_waiting(&self, contents: &mut Contents) {
         let now = self.log.engine.clock.wall_time();
         let Some(ends_at) = self.rules.ends_at else { return };
-        if self.rules.latest(&contents.runs).is_some() || self.rules.bar(contents, now).is_some() {
+        if self.rules.latest(contents).is_some() || self.rules.bar(contents, now).is_some() {
             return;
         }
         let Some(definition) = self.rules.define(contents, now) else { return };

@@ -5,6 +5,7 @@ use std::time::Duration;
 use super::rules::{Bar, Trigger, Verdict};
 use super::run::Run;
 use super::start::{Attempt, Starter};
+use super::warnings;
 use crate::jobs::records::format::Contents;
 use crate::jobs::records::identity::{self, RunId};
 use crate::jobs::records::older_versions;
@@ -89,7 +90,7 @@ impl<G: Guard> Starter<'_, G> {
         if self.time_to_next_run() == Some(Duration::ZERO) {
             return Decision::PeriodOver;
         }
-        self.remove_earlier_records(&mut contents.runs);
+        self.remove_earlier_records(contents);
         match &self.replaced {
             Some(replaced) => {
                 record.attempt = replaced.attempt.saturating_add(1);
@@ -100,6 +101,10 @@ impl<G: Guard> Starter<'_, G> {
                 record.attempt = 1;
                 record.repeats_success = false;
             }
+        }
+        // Checked before the write, which may replace this ID in the sample.
+        if self.replaced.is_none() && self.rules.trigger != Trigger::Again {
+            self.repeats_forgotten_id |= contents.earlier_ids.is_in_sample(&record.period);
         }
         // Noted before the write, whose reply may be lost.
         self.rules.unconfirmed.push(record.clone());
@@ -128,12 +133,16 @@ impl<G: Guard> Starter<'_, G> {
             let _ = run.cancel().await;
             return Err(lost.into());
         }
+        if self.repeats_forgotten_id {
+            warnings::warn_of_forgotten_id(&self.log.name, run.period());
+        }
         Ok(Attempt::Started(run))
     }
 
     /// Makes room for a new record of the period, and remembers the attempt that it replaces.
-    pub(super) fn remove_earlier_records(&mut self, runs: &mut Vec<RunRecord>) {
-        let mut earlier: Vec<_> = runs.extract_if(.., |run| self.rules.id.matches(run)).collect();
+    pub(super) fn remove_earlier_records(&mut self, contents: &mut Contents) {
+        let mut earlier: Vec<_> = contents.runs.extract_if(.., |run| self.rules.id.matches(run)).collect();
+        earlier.extend(contents.earlier_ids.take(self.rules.id.text()));
         // An unconfirmed record of this start is no attempt, and has already replaced the one in `self.replaced`.
         let has_own_record = earlier.iter().any(|run| self.rules.is_unconfirmed(run));
         if !has_own_record {
@@ -141,7 +150,7 @@ impl<G: Guard> Starter<'_, G> {
             self.replaced = earlier.into_iter().max_by_key(|run| run.attempt);
         }
         if let RunId::Planned(schedule, _) = &self.rules.id {
-            identity::adopt(schedule, runs);
+            identity::adopt(schedule, &mut contents.runs);
         }
     }
 

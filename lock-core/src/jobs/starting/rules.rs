@@ -63,7 +63,7 @@ pub(in crate::jobs) enum Bar {
     Replaced,
     /// The time belongs to the schedule that this one replaced.
     Predecessor,
-    /// A start by hand is for a time whose record may have been dropped.
+    /// The period is over, and its record may have been dropped.
     Forgotten,
 }
 
@@ -104,8 +104,8 @@ impl Rules {
         if self.trigger == Trigger::Again {
             return Verdict::Due;
         }
-        let latest = self.latest(&contents.runs);
-        if let Some(run) = latest
+        let latest = self.latest(contents);
+        if let Some(run) = &latest
             && run.is_final(self.retries.attempts)
         {
             return Verdict::Done(run.clone());
@@ -131,18 +131,19 @@ impl Rules {
         if delay.is_zero() || self.delayed_after == Some(run.attempt) {
             return Verdict::Due;
         }
-        Verdict::Delayed { failed: run.clone(), delay }
+        Verdict::Delayed { failed: run, delay }
     }
 
     /// The record that decides whether the period needs another attempt. Version 0.1.0 may have written several.
-    pub(in crate::jobs) fn latest<'r>(&self, runs: &'r [RunRecord]) -> Option<&'r RunRecord> {
+    pub(in crate::jobs) fn latest(&self, contents: &Contents) -> Option<RunRecord> {
         let counts = |run: &&RunRecord| match run.outcome {
             RunOutcome::Missed => false,
             RunOutcome::Skipped => !self.trigger.is_manual(),
             _ => !self.is_unconfirmed(run),
         };
-        let of_period = runs.iter().filter(counts).filter(|run| self.id.matches(run));
-        of_period.max_by_key(|run| run.is_final(self.retries.attempts))
+        let remembered = contents.earlier_ids.record_of(self.id.text());
+        let recorded = contents.runs.iter().filter(counts).filter(|run| self.id.matches(run));
+        remembered.iter().chain(recorded).max_by_key(|run| run.is_final(self.retries.attempts)).cloned()
     }
 
     /// True for a record that this start wrote without getting a confirmation.
@@ -175,10 +176,14 @@ impl Rules {
         let RunId::Planned(schedule, interval) = &self.id else { return None };
         let definition = contents.definitions.get(schedule.text());
         match self.trigger {
-            Trigger::Manual | Trigger::Again => self.bar_by_retention(contents, interval),
+            Trigger::Manual | Trigger::Again => self.bar_by_retention(contents, now),
             Trigger::Regular => {
                 let is_due = definition.is_some_and(|definition| definition.is_due(interval));
-                self.bar_by_replacement(contents, definition, interval, is_due)
+                if let Some(bar) = self.bar_by_replacement(contents, definition, interval, is_due) {
+                    return Some(bar);
+                }
+                // A start on a schedule never runs a period that is over. It reports a miss instead.
+                if self.ends_at.is_some() { None } else { self.bar_by_retention(contents, now) }
             }
             Trigger::CatchUp { max_lateness } => {
                 let is_due = self.may_catch_up(contents, interval, now);
@@ -195,9 +200,14 @@ impl Rules {
     }
 
     /// Bars a time that may have run, and lost its record since.
-    fn bar_by_retention(&self, contents: &Contents, interval: &Interval) -> Option<Bar> {
-        // The period has had no attempt, so any record of it shows that it did not run.
-        if contents.runs.iter().any(|run| self.id.matches(run)) {
+    pub(super) fn bar_by_retention(&self, contents: &Contents, now: SystemTime) -> Option<Bar> {
+        let interval = self.id.interval()?;
+        // The current period keeps its record. If it could be barred, the times of a wrong clock would stop the job.
+        if now < interval.end {
+            return None;
+        }
+        // The period has no recorded attempt, so another record of it, such as a miss, shows that it did not run.
+        if contents.runs.iter().any(|run| self.id.matches(run) && !run.may_have_run) {
             return None;
         }
         let is_forgotten = self.histories(contents).iter().any(|history| history.may_have_dropped(interval));

@@ -19,7 +19,8 @@ use crate::types::{Effect, Error, ErrorKind, LossReason, Moment, Result};
 pub enum Start<G: Guard = LockGuard> {
     /// This caller runs the period.
     Started(Run<G>),
-    /// The period already has this run.
+    /// The period already has this run. For an [ID](crate::Lock::once_for) that has outlasted its record, only the
+    /// `period`, `attempt` and `outcome` are known, and `host` is empty.
     Skipped(RunRecord),
 }
 
@@ -153,14 +154,14 @@ impl<G: Guard> Run<G> {
 
     async fn replace_record(&self, record: Option<RunRecord>) -> Result<()> {
         let change = |runs: &mut Vec<RunRecord>| {
-            // Another attempt, or an operator, may have removed the record.
-            let Some(at) = runs.iter().position(|run| run.is(&self.record)) else { return };
+            let Some(at) = runs.iter().position(|run| run.is(&self.record)) else { return false };
             match &record {
                 Some(record) => runs[at] = record.clone(),
                 None => {
                     runs.remove(at);
                 }
             }
+            true
         };
         let timeout = self.guard().lease().validity().ttl();
         let mut updated = self.log.update(None, timeout, change).await;
@@ -168,10 +169,25 @@ impl<G: Guard> Run<G> {
         if updated.as_ref().is_err_and(|error| error.kind() == ErrorKind::TimedOut) && self.check().is_ok() {
             updated = self.log.update(None, Duration::ZERO, change).await;
         }
-        let Err(error) = updated else { return Ok(()) };
 
         let name = &self.log.name;
         let period = self.period();
+        let error = match updated {
+            Ok(was_found) => {
+                // A cancellation removes the record itself, so after a lost reply it finds none.
+                let is_outcome = record.as_ref().is_some_and(|record| record.is(&self.record));
+                if is_outcome && !was_found {
+                    tracing::warn!(
+                        %name,
+                        period,
+                        "a run could not find its record, so its outcome is not recorded; unless it was cleared or \
+                         retried, check that the store keeps its data and that no proxy sends reads to a replica"
+                    );
+                }
+                return Ok(());
+            }
+            Err(error) => error,
+        };
         tracing::warn!(%name, period, %error, "could not record the outcome of a run");
         let effect = if error.may_have_taken_effect() { Effect::Unknown } else { Effect::None };
         let text = format!("could not record the outcome of \"{name}\" for {period}: {error}");

@@ -46,6 +46,8 @@ pub(in crate::jobs) struct Starter<'a, G: Guard> {
     wait_until: Option<Moment>,
     /// The attempt that this start's record replaces.
     pub(in crate::jobs) replaced: Option<RunRecord>,
+    /// True if the ID has run before, and the name has had too many others since.
+    pub(super) repeats_forgotten_id: bool,
     /// Tells the command whether dropping this start could leave a record.
     pub(in crate::jobs) recording: Option<&'a watch::Sender<bool>>,
 }
@@ -74,7 +76,7 @@ impl<'a, G: Guard> Starter<'a, G> {
         recording: Option<&'a watch::Sender<bool>>,
     ) -> Starter<'a, G> {
         let wait_until = lock.wait_limit().map(|limit| log.engine.clock.now().after(limit));
-        Starter { lock, also, log, rules, wait_until, replaced: None, recording }
+        Starter { lock, also, log, rules, wait_until, replaced: None, repeats_forgotten_id: false, recording }
     }
 
     pub(in crate::jobs) async fn start(mut self) -> Result<Start<G>> {
