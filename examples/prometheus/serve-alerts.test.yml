@@ -28,6 +28,8 @@ tests:
       - { series: 'up{job="other", instance="b"}', values: 0x6 }
       - { series: 'leasehold_store_all_jobs_read{instance="c"}', values: 0x6 }
       - { series: 'leasehold_store_all_jobs_read{instance="d"}', values: 1x6 }
+      - { series: 'leasehold_store_all_jobs_read{instance="many-ids"}', values: 0x6 }
+      - { series: 'leasehold_store_all_schedules_read{instance="many-ids"}', values: 1x6 }
       - { series: 'leasehold_store_unreadable{instance="d", part="queues"}', values: 1x6 }
       - { series: 'leasehold_store_unreadable{instance="d", part="diagnosis"}', values: 0x6 }
     alert_rule_test:

@@ -34,7 +34,8 @@ groups:
           runbook_url: docs/guides/operators.md#serve-down
 
       - alert: LeaseholdJobsUnread
-        expr: leasehold_store_all_jobs_read == 0
+        # Healthy jobs without a schedule may be left out, because they raise no alert.
+        expr: leasehold_store_all_jobs_read == 0 unless on (job, instance) leasehold_store_all_schedules_read == 1
         for: 5m
         labels:
           severity: warning

@@ -28,7 +28,10 @@ pub(crate) async fn run(args: Prune, store_args: &StoreArgs) -> Result<(), Failu
     match (rows, jobs) {
         (None, 0) if !logs::has_pruning_failed() => output::print_notice(&format!("{url} has nothing to prune")),
         (_, 0) => {}
-        _ => output::print(&format!("{jobs} job records removed"))?,
+        _ => {
+            output::print(&format!("{jobs} job records removed"))?;
+            output::print_advice("their --once-for IDs can run again; to keep jobs for longer, pass --jobs-idle");
+        }
     }
     Ok(())
 }

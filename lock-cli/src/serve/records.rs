@@ -131,7 +131,7 @@ impl RecordReader {
         if !self.left_out.is_empty() {
             let count = kept.len();
             records.add_error(&format!(
-                "only the first {count} jobs are shown, beginning with scheduled ones; `leasehold prune` deletes those that are idle"
+                "only the first {count} jobs are shown, beginning with scheduled ones; `leasehold jobs` lists them all"
             ));
         }
         for (job, statuses) in kept {

@@ -9,6 +9,7 @@ use crate::command::schedules::{Host, NIGHTLY};
 
 const GUIDE: &str = include_str!("../../../docs/guides/scheduled-jobs.md");
 const REFERENCE: &str = include_str!("../../../docs/reference/schedules.md");
+const LOOP_START: &str = "sh\nfor file";
 
 struct Example {
     /// What follows `leasehold`.
@@ -25,6 +26,10 @@ impl<'a> Page<'a> {
     fn new(sandbox: &'a Sandbox, text: &'static str) -> Page<'a> {
         let mut examples = VecDeque::new();
         for block in text.split("```").skip(1).step_by(2).filter(|block| !block.starts_with("rust")) {
+            // These need a shell, so they have their own test.
+            if block.starts_with(LOOP_START) {
+                continue;
+            }
             for line in block.lines().skip(1) {
                 if let Some((_, line)) = line.split_once("leasehold ") {
                     examples.push_back(Example { line, output: Vec::new() });
@@ -126,5 +131,24 @@ fn reference_for_schedules_shows_real_output() {
     assert!(!page.examples.is_empty());
     while !page.examples.is_empty() {
         page.run_next("03-30T01:00", 0);
+    }
+}
+
+#[test]
+fn loops_over_files_import_each_once() {
+    let loops: Vec<_> = GUIDE.split("```").filter(|block| block.starts_with(LOOP_START)).collect();
+    assert_eq!(loops.len(), 2);
+    for block in loops {
+        let sandbox = Sandbox::new();
+        for file in ["a.csv", "b c.csv"] {
+            std::fs::write(sandbox.path(file), "").unwrap();
+        }
+        let pass = block.trim_start_matches("sh\n").replace("./import", "echo").replace("leasehold", "\"$LEASEHOLD\"");
+        let result = sandbox.run(&["test"], &format!("set -e\n{pass}{pass}")).end();
+        assert_eq!(
+            (result.code, result.out.as_str(), result.err.as_str()),
+            (Some(0), "a.csv\nb c.csv\n", ""),
+            "{block}"
+        );
     }
 }

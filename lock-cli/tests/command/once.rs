@@ -87,3 +87,19 @@ fn bad_options_are_refused_with_the_remedy() {
         assert!(result.code == Some(code) && result.err.contains(expected), "{options:?}: {result:?}");
     }
 }
+
+#[test]
+fn id_outlasts_its_record_until_its_job_is_retired() {
+    let sandbox = Sandbox::new();
+    let start = |id: usize| sandbox.exec(&["run", "--once-for", &id.to_string(), "job", "true"]);
+    for id in 0..=leasehold::RunRecord::KEPT {
+        assert_eq!(start(id).code, Some(0));
+    }
+    let skipped = start(0);
+    assert_eq!(skipped.code, Some(75));
+    assert!(skipped.err.contains("started for 0, and succeeded; a recurring ID needs the date"), "{skipped:?}");
+
+    let retired = sandbox.exec(&["jobs", "retire", "job"]);
+    assert!(retired.err.contains("can run again"), "{retired:?}");
+    assert_eq!(start(0).code, Some(0));
+}

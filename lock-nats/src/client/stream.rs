@@ -28,7 +28,7 @@ const MAX_REQUESTS: usize = 512;
 
 /// The remedy for full storage. `--idle` alone would also delete the records that keep jobs from running twice.
 pub(crate) const FREE_SPACE: &str =
-    "remove unused names with `leasehold prune --idle 1h --jobs-idle 90days`, or raise the storage limit";
+    "remove unused names with `leasehold prune --idle 1h --jobs-idle 100years`, or raise the storage limit";
 
 const ACCOUNT_FULL: u32 = 10002;
 const NO_PEERS: u32 = 10005;

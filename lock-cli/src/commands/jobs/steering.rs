@@ -97,7 +97,11 @@ pub(super) async fn retire(
     if is_replaced {
         output::print_notice(&format!("{subject} is retired; it stays replaced, so hosts skip its starts"));
     } else {
-        output::print_notice(&format!("{subject} is retired, until it is declared or a host runs it without --at"));
+        let mut text = format!("{subject} is retired, until it is declared or a host runs it without --at");
+        if schedule.is_none() {
+            text += "; any --once-for IDs that it had are forgotten, and can run again";
+        }
+        output::print_notice(&text);
     }
     Ok(ExitCode::SUCCESS)
 }
