@@ -12,6 +12,8 @@ mod names_13a0f63;
 #[rustfmt::skip]
 mod names_7f04ea4;
 #[rustfmt::skip]
+mod names_8b2feb1;
+#[rustfmt::skip]
 mod names_a936a44;
 #[rustfmt::skip]
 mod names_c64a118;

@@ -3,6 +3,7 @@
 use leasehold::Sequencer;
 
 use crate::compat::program::Program;
+use crate::compat::releases;
 use crate::compat::side_by_side::exclude_each_other;
 use crate::compat::text::fixture;
 
@@ -46,4 +47,30 @@ fn release_and_this_version_share_a_move() {
             other.expect(75, &format!("run {options} --once-for first {name} -- true"));
         }
     }
+}
+
+#[test]
+#[ignore = "full tier"]
+fn full_list_of_ids_survives_a_run_and_a_move_by_the_release() {
+    let directory = tempfile::tempdir().unwrap();
+    let store = |name: &str| format!("sqlite:{}/{name}.db", directory.path().display());
+    let moving = format!("--move-from {}", store("old"));
+    let import = |id: u32| format!("run --quiet --once-for {id} import -- true");
+    for id in 0..1065 {
+        Program::today(&store("old")).ok(&import(id));
+    }
+    Program::released(releases::last(), &store("old")).ok(&import(2000));
+    let released = Program::released(releases::last(), &store("new"));
+    let today = Program::today(&store("new"));
+    released.ok(&format!("move {moving}"));
+    // Each version must understand how the other has counted the list.
+    today.ok(&format!("clear {moving} import 500"));
+    released.ok(&format!("{moving} {}", import(2001)));
+
+    for id in [1, 1000] {
+        today.expect(75, &import(id));
+    }
+    assert_eq!(today.expect(0, &import(500)).stderr, "");
+    let repeated = today.expect(0, &import(0));
+    assert!(repeated.stderr.contains("has run before"), "{repeated:?}");
 }
