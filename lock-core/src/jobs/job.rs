@@ -27,7 +27,7 @@ const DEFAULT_RETRY_DELAY: Duration = Duration::from_secs(10);
 /// [`Lock::once_per`] or [`Lock::once_for`].
 ///
 /// Before the work starts, the holder of the lock writes a [`RunRecord`](crate::RunRecord) to the store. The record
-/// has no TTL, but a name keeps only [64 records](crate::RunRecord::KEPT). Beyond those, it remembers which periods
+/// has no TTL, but a name keeps only [64 records](crate::RunRecord::KEPT). Beyond those, it remembers which past periods
 /// have run, and [its last 1,000 IDs](Lock::once_for). Jobs with different schedules may share a lock: they exclude
 /// each other, and have separate records.
 ///
@@ -205,7 +205,10 @@ impl<G: Guard> Job<G> {
     ///
     /// A job [per period](Lock::once_per) can backfill earlier periods this way. As with [`at`](Job::at), the start
     /// fails with [`InvalidConfig`](crate::ErrorKind::InvalidConfig) if its period is over, and may have run and lost
-    /// its record. A job [on a schedule](Lock::on_schedule) reports a period that is over as missed.
+    /// its record. Backfill in order, oldest or newest first: a job remembers only 16 separate ranges of such periods,
+    /// and beyond that it also refuses some periods between them.
+    ///
+    /// A job [on a schedule](Lock::on_schedule) reports a period that is over as missed.
     #[must_use]
     pub fn started_at(self, time: SystemTime) -> Self {
         Job { started_at: Some(time), ..self }

@@ -8,7 +8,7 @@ use lock_core::testing::{Random, TestStore};
 use lock_core::{Clock, ErrorKind, Guard, Job, JobState, Locks, MemoryDriver, Period, Registry, Start};
 use tokio::time::sleep;
 
-use crate::jobs::health::{hourly, job, store, succeed};
+use crate::jobs::health::{hourly, job, start, store, succeed};
 use crate::jobs::many_ids::{rewrite, stored};
 use crate::jobs::schedules::{HOUR, MINUTE, schedule, time};
 
@@ -137,6 +137,10 @@ async fn forgotten_period_does_not_run_again_after_a_late_start_or_a_change_of_s
 
     job(&store, "50 * * * *").declare_replacing(&schedule("@hourly", "UTC")).await.unwrap();
     assert!(!runs(job(&store, "50 * * * *").at(hour(NOW) - 10 * MINUTE)).await);
+
+    // This time is the run of the hour before the first, although its period reaches into the first.
+    job(&store, "10 * * * *").declare_replacing(&schedule("50 * * * *", "UTC")).await.unwrap();
+    assert!(runs(job(&store, "10 * * * *").at(hour(NOW) - 50 * MINUTE)).await);
 }
 
 #[tokio::test(start_paused = true)]
@@ -175,5 +179,21 @@ async fn wrong_clock_leaves_no_lasting_trace() {
     }
     for number in fast.take(20) {
         assert!(runs(per_hour(&locks).at(hour(number))).await, "hour {number} was refused");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn program_can_retry_a_short_backfill_of_a_job_with_full_records() {
+    let store = store();
+    for _ in 0..70 {
+        succeed(per_hour(&store.locks())).await;
+        sleep(HOUR).await;
+    }
+    for attempt in [1, 2] {
+        for number in NOW - 10..NOW {
+            let run = start(per_hour(&store.locks()).started_at(hour(number)).retry()).await;
+            assert_eq!(run.attempt(), attempt);
+            run.fail("broken").await.unwrap();
+        }
     }
 }

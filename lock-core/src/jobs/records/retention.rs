@@ -195,9 +195,10 @@ impl<'a> Retained<'a> {
         let runs = &self.runs;
         let mut candidates = positions.iter().copied().filter(|at| !spared.contains(at));
         let mut oldest = candidates.next()?;
-        // A run out of turn is as old as its planned time, so that a backfill does not push out the recent runs.
+        // A run by hand is as old as its planned time, so that it does not push out the recent runs. A program's late run
+        // is not, because the program needs the record to skip or retry that period.
         for at in candidates {
-            if runs[at].is_out_of_turn() && runs[at].period_end_ms < runs[oldest].period_end_ms {
+            if runs[at].manual && runs[at].period_end_ms < runs[oldest].period_end_ms {
                 oldest = at;
             }
         }

@@ -13,10 +13,6 @@ pub(in crate::jobs) struct Span {
 }
 
 impl Span {
-    pub(in crate::jobs) fn of(interval: &Interval) -> Span {
-        Span { from_ms: record::unix_millis(interval.start), until_ms: record::unix_millis(interval.end) }
-    }
-
     /// When the run of `interval` is due: at its planned time, or without one at any time of the period.
     pub(in crate::jobs) fn due(interval: &Interval, has_planned_time: bool) -> Span {
         let from_ms = record::unix_millis(interval.start);

@@ -165,9 +165,11 @@ impl Definition {
         stored.period_of_start(now).ok() != declared.period_of_start(now).ok()
     }
 
-    /// Any overlap counts, because `interval` may be of a successor or another zone, which starts the same run earlier.
+    /// `interval` may be of a successor or another zone, which plans the same run up to half a period earlier.
     pub(in crate::jobs) fn may_have_dropped(&self, interval: &Interval) -> bool {
-        self.dropped.overlaps(Span::of(interval))
+        let from_ms = record::unix_millis(interval.start);
+        let first_half = Span { from_ms, until_ms: from_ms + record::millis(interval.length() / 2) };
+        self.dropped.overlaps(first_half)
     }
 
     pub(in crate::jobs) fn add_excuse(&mut self, paused: Span) {
