@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use lock_core::Holder;
+use lock_core::internal::fnv1a;
 use lock_core::kit::locked;
 
 use super::byte_lock::Owner;
-use super::identity::{Inode, fnv1a};
+use super::identity::Inode;
 use super::presence::IN_USE;
 use crate::layout::keys::{Key, space_number};
 

@@ -5,6 +5,7 @@ use std::io;
 use std::os::unix::fs::{MetadataExt, lchown};
 use std::path::{Path, PathBuf};
 
+use lock_core::internal::fnv1a;
 use lock_core::{Filesystem, Result};
 
 use crate::error::{self, invalid_file, with_suffix};
@@ -86,10 +87,6 @@ impl WalFiles {
         let numbers = [self.log.device, self.log.number, self.index.device, self.index.number];
         fnv1a(numbers.iter().flat_map(|number| number.to_le_bytes()))
     }
-}
-
-pub(super) fn fnv1a(bytes: impl Iterator<Item = u8>) -> u64 {
-    bytes.fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3))
 }
 
 fn read_inode(path: &Path) -> Result<Option<Inode>> {
