@@ -1,5 +1,5 @@
-//! The pause after a conflict. Holders retry soon, and all others back off exponentially, so that a crowd of requests
-//! does not flood the record.
+//! The pause after a conflict. Urgent writes retry soon. All others back off exponentially, so that a crowd of
+//! requests does not flood the record. That includes renewals, whose pauses are limited by the lease's remaining time.
 
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ const MIN_CYCLE_LIMIT: usize = 8;
 pub(super) enum Urgency {
     /// It only renews leases. The first of them ends within this time.
     Renewal(Duration),
-    /// A holder or the first waiter needs it.
+    /// See [`Draft::is_urgent`].
     Urgent,
     /// Any other write.
     Ordinary {

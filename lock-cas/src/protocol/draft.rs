@@ -33,7 +33,8 @@ pub(crate) struct Draft<'a> {
     pub(crate) may_be_applied: bool,
     /// Makes the transaction write an existing record even if nothing has changed.
     pub(crate) must_write: bool,
-    /// The write is a holder's or the first waiter's, so it is retried sooner than others after a conflict.
+    /// The write is retried sooner than others after a conflict. It is a holder's or the first waiter's, answers a
+    /// call, or withdraws or evicts a ticket.
     pub(crate) is_urgent: bool,
     /// The shortest remaining validity of the leases that the write grants or renews. Its pauses use that up.
     pub(crate) validity_left: Option<Duration>,

@@ -18,7 +18,7 @@ pub(super) struct Memory<V> {
     pub(super) last: Option<Snapshot<V>>,
     /// When each current beat was first seen.
     pub(super) first_seen: BTreeMap<u64, Moment>,
-    /// The pauses of steps that yield to holders. It lasts until such a step gets through.
+    /// The pauses of renewals and ordinary writes. It lasts until a transaction succeeds without yielding.
     pub(super) backoff: Option<Backoff>,
     pub(super) priority: Priority<V>,
     /// The wait of a transaction that has yielded. The next one continues it, so that later requests cannot starve it.

@@ -15,12 +15,13 @@
 //! | **queue record** | has a *ticket* for each waiter, sorted by its time of arrival, `since` |
 //! | **claim** | one caller's attempt to acquire: a *waiter* repeats its request until it is granted, a *try* does not |
 //! | **limit** | the most holders that a claim tolerates, itself included: 1 for a lock, the size of a semaphore |
-//! | **term** | a stored timer; it has *ended* once a client has seen it unrenewed for its length, or the server's clock has passed its end (`expiry`) |
+//! | **term** | a stored timer; it has *ended* once a client has seen it unrenewed for its length, or the server's clock has passed its end by the allowed skew (`expiry`) |
+//! | **beat** | a term's random ID, which each renewal replaces |
 //! | **priority** | a writer that keeps losing races asks the others, in a further record, to pause (`priority`) |
 //! | **yield** | a waiter leaves a congested record alone, and returns with its next request |
 //!
 //! Waiters send no heartbeats, because those writes would all race for one record. A waiter has to show that it is
-//! alive only when it holds somebody up.
+//! alive only when it holds somebody up, or in the *roll call* of all tickets after another waiter has not answered.
 //!
 //! | a ticket | when |
 //! |---|---|

@@ -140,7 +140,7 @@ impl QueueView {
         after_last.max(holders.embedded_queue.next_since()).max(times.date.unwrap_or(0))
     }
 
-    /// Notes a grant in the holders' record: its ticket is spent, and so are those that it has passed.
+    /// Notes a grant in the holders' record: its ticket is spent, and so are the tickets that have ended.
     pub(crate) fn spend(&mut self, holders: &mut Record, position: Option<usize>) {
         if let Some(position) = position {
             let ticket = self.live.tickets.remove(position);
@@ -168,7 +168,7 @@ impl QueueView {
         by
     }
 
-    /// Returns the time until the first of the tickets before this position can be passed, if it has been called.
+    /// Returns the time until the first of the tickets before this position lapses, if it has been called.
     pub(crate) fn until_lapse(&self, times: &Times<'_>, position: usize) -> Option<Duration> {
         let tickets = &self.live.tickets[..position];
         // Waiting for the end of a roll call saves a read and a write for each dead waiter.

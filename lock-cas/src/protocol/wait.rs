@@ -17,7 +17,7 @@ use super::slot::{Access, Committed};
 use crate::backend::Backend;
 use crate::config::CasConfig;
 
-/// Every write wakes every watcher, so only the first waiter watches, and the one that passes it if it is dead.
+/// Every write wakes every watcher, so only the first waiter watches, and the one that calls it if it is dead.
 const WATCHERS: usize = 2;
 
 /// Bounds the rate of polls on a server that answers at once.

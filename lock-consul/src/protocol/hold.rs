@@ -1,15 +1,15 @@
 //! Sessions that block a name without a holder, and the end of minimum holds.
 //!
 //! A minimum hold must outlast the process that released the lock, and a session is all that other clients respect.
-//! Consul promises to keep a session for one TTL, but really keeps it for two. A TTL of half the hold might therefore
-//! end too soon. So the session gets the whole hold as its TTL, and clients end it when the hold is over.
+//! Consul promises to keep a session for one TTL, but really keeps it for two. A TTL of half the hold would rely on
+//! more than that promise. So the session gets the whole hold as its TTL, and clients end it when the hold is over.
 //!
 //! # Terms
 //!
 //! | term | meaning |
 //! |---|---|
 //! | **hold** | the time for which a name stays blocked after its release; a [`Hold`] has its end by the wall clock |
-//! | **blocker** | a session that nobody renews, which takes over the holder's key at the release |
+//! | **blocker** | a session that nobody renews, which takes over the holder's key at a release or a break |
 //! | **timer** | something on the servers that ends with the hold: a second session, or a lock-delay |
 //! | **lock-delay** | the time, at most 60 s, for which Consul lets nobody lock a key whose session has ended |
 //!
@@ -17,14 +17,16 @@
 //! client whose clock is fast would cut the hold short. The timer alone is not enough either: Consul does not promise
 //! to double a TTL, and can forget a lock-delay in a restart.
 //!
+//! If the timer cannot be started, other clients wait until the blocker expires. If the blocker ends early with its
+//! agent, the timer no longer counts: after the blocker's lock-delay, only each client's wall clock keeps the hold.
+//!
 //! # Example
 //!
 //! A releases at 0 s, with 60 s of its hold left.
 //!
 //! 1. [`open_hold`] opens a blocker with a TTL of 60 s, which Consul keeps until 120 s. The timer is a session with a
 //!    TTL of 30 s, which Consul keeps until 60 s.
-//! 2. If A still runs at 60 s, it destroys the blocker, which frees the name ([`end_later`]). Suppose that it has
-//!    exited.
+//! 2. At 1 s, A exits. Otherwise it would destroy the blocker at 60 s, which frees the name ([`end_later`]).
 //! 3. At 40 s, B requests the lock. Its clock is 30 s fast, so the hold seems to be over. But the timer's session still
 //!    exists, and B is refused.
 //! 4. At 61 s, C requests the lock. Its clock has passed the end, and the timer is gone. It deletes the key and

@@ -2,7 +2,7 @@
 //!
 //! | the first ticket | after | the claim |
 //! |---|---|---|
-//! | has not been called | the call delay | calls it |
+//! | has not been called | the call delay, or at once for a try | calls it |
 //! | has been called | the answer delay | rewrites its own ticket, so that a sweep spares it |
 //! | has been called | the grace period | sweeps the tickets that have not answered |
 

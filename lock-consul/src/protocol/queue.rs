@@ -2,7 +2,8 @@
 //!
 //! Consul has no queue, so clients keep one in ordinary keys. It only decides who goes first; exclusion never depends
 //! on it. These keys have no session, because Consul would take 20 seconds or more to remove a dead waiter's. Instead,
-//! waiters prove that they are alive when the queue stalls.
+//! waiters prove that they are alive when the queue stalls. A waiter also rewrites its ticket every 20 s, and everybody
+//! ignores a ticket that its waiter has not written for 60 s.
 //!
 //! # Terms
 //!
@@ -17,7 +18,7 @@
 //! | **call** | another client marks the first ticket, to ask whether the waiters are alive |
 //! | **answer** | a waiter rewrites its own ticket after a call |
 //! | **sweep** | a client deletes the called ticket, and the other waiters' tickets that were not written since the call |
-//! | **follower** | a waiter near the front, which watches the ticket before its own instead of polling |
+//! | **follower** | a waiter near the front, which watches the ticket before its own between its reads |
 //!
 //! # Example
 //!
@@ -27,8 +28,8 @@
 //!    stall for 0.4 s. A live B would now take the lock, which deletes its ticket and so ends the call.
 //! 2. Within about a second, D and E read the queue. They are refused, because the tickets ahead count as holders
 //!    ([`admits`]). Once the call is 0.4 s old, both answer, although only B's ticket is marked ([`refuse`]).
-//! 3. At 2 s, D or E sweeps the tickets of B and C. This is why everybody answers: calling one ticket after another
-//!    would cost 2 s for each dead waiter.
+//! 3. Once the call is 2 s old, D or E sweeps the tickets of B and C. This is why everybody answers: calling one ticket
+//!    after another would cost 2 s for each dead waiter.
 //! 4. D reads again, finds nobody ahead, and is granted.
 //!
 //! If C was only slow, it finds its ticket gone, and writes a new one with its old position. It has missed one turn,

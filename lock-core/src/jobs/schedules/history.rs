@@ -12,12 +12,13 @@
 //! | **spelling** | one text for a schedule: `@daily` and `0 0 * * *` have the same definition |
 //! | **term** | the time for which one schedule was in force in one zone |
 //! | **successor** | a schedule that replaced another, its *predecessor*, and keeps a copy of that one's terms |
-//! | **sibling** | another successor of the same term, after a *split* of one schedule into several |
+//! | **sibling** | another successor of the same term, after a *split* of one schedule into several; also a predecessor that is in use again |
 //! | **same run** | two planned times of different schedules, each of which is the other's nearest ([`PlannedTime`]) |
 //! | **substitute** | a run of another schedule or zone in the history that *stands for* a planned time, which then counts as run |
 //!
 //! A run is a substitute if it was started, belongs to a term of this history, is the same run as the planned time, and
-//! is not nearer to a sibling's time. Its outcome does not matter.
+//! is not nearer to a sibling's time. Of two equally near times, the earlier wins. The run's outcome does not matter.
+//! After a change of zone, a run of the same schedule stands only for a time that had passed when it started.
 //!
 //! # Example
 //!
@@ -114,7 +115,7 @@ impl<'a> History<'a> {
             return self.terms.iter().find(is_of_schedule);
         };
         // If a later term of that schedule has begun outside this history, the time belongs there. Otherwise, in the
-        // module's third example, every run at 09:00 would prevent that day's run at 11:00.
+        // module's third example, the new runs at 09:00 would count as runs of 11:00, and could hide its failures.
         let mut elsewhere = self.others.iter().flatten().filter(is_of_schedule).filter(has_begun);
         let is_used_again = elsewhere.any(|other| other.since_ms > term.since_ms && other.until_ms > term.until_ms);
         if is_used_again { None } else { Some(term) }
@@ -130,7 +131,8 @@ impl<'a> History<'a> {
         self.contents.runs.iter().filter(|run| run.was_started() && self.term_of(run).is_some())
     }
 
-    /// The record of this very time. One of a started run is preferred, and then the latest.
+    /// The record of this time, or of the same date and time of day in another zone. One of a started run is preferred,
+    /// and then the latest.
     pub(in crate::jobs) fn record_of(&self, planned: &PlannedTime) -> Option<&'a RunRecord> {
         let id = RunId::Planned(planned.schedule.clone(), planned.interval.clone());
         self.contents.runs.iter().filter(|run| id.matches(run)).max_by_key(|run| run.was_started())
