@@ -123,8 +123,6 @@ impl<'a> HeldCommand<'a> {
         for (name, value) in store::move_variables(&self.store) {
             job = job.env(name, &value);
         }
-        // Ctrl-C must end the loop. A command with the terminal could hide the key, by exiting with an ordinary code.
-        job.defers_terminal = self.repeats;
         job
     }
 

@@ -14,13 +14,11 @@ use crate::failure::{Failure, status};
 pub(crate) struct Job {
     pub(crate) command: Vec<OsString>,
     env: Vec<(&'static str, Option<OsString>)>,
-    /// Whether the command gets the terminal only once it accesses it. Until then, `leasehold` receives Ctrl-C itself.
-    pub(crate) defers_terminal: bool,
 }
 
 impl Job {
     pub(crate) fn new(command: &[OsString]) -> Job {
-        Job { command: command.to_vec(), env: Vec::new(), defers_terminal: false }
+        Job { command: command.to_vec(), env: Vec::new() }
     }
 
     pub(crate) fn env(mut self, name: &'static str, value: impl AsRef<OsStr>) -> Job {

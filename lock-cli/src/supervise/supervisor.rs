@@ -45,7 +45,6 @@ pub(crate) async fn supervise(
     let inherited_children = descendants::children();
     let deadline = deadline_of(leases);
     let Watchdog { link, process: watchdog } = start_watchdog(&job, policy, deadline, signals).map_err(failed)?;
-    let starts_in_foreground = Terminal::is_wanted() && !job.defers_terminal;
     let mut supervisor = Supervisor {
         job,
         link,
@@ -55,7 +54,7 @@ pub(crate) async fn supervise(
         group: None,
         inherited_children,
         terminal: Terminal::open(),
-        had_terminal: starts_in_foreground,
+        had_terminal: Terminal::is_wanted(),
         suspend_by: None,
         stopped: None,
         interrupted: None,

@@ -260,7 +260,6 @@ fn ctrl_c_during_a_run_ends_repeats_and_retries() {
     // A script that has read a line has the terminal, so that the key bypasses `leasehold`.
     for (options, setup, code) in [
         ("--repeat --catch-up", "", "130"),
-        ("--repeat --catch-up", "trap 'exit 1' INT", "1"),
         ("--repeat --catch-up", "read _", "130"),
         ("--repeat --catch-up", "read _; trap 'exit 130' INT", "130"),
         ("--retry", "read _", "130"),
@@ -276,6 +275,23 @@ fn ctrl_c_during_a_run_ends_repeats_and_retries() {
         screen.press(CTRL_C);
         assert_eq!(sandbox.line("code"), code, "{options}: {setup}");
         assert_eq!(sandbox.read("started"), "\n", "{options}: {setup}");
+        close(screen);
+    }
+}
+
+#[test]
+fn command_starts_in_the_foreground_under_repeat_and_with_int_ignored() {
+    // Programs such as wget and git change their output in the background.
+    let script = "
+        until read -r _ _ _ _ group _ _ foreground _ < /proc/$$/stat && test $group = $foreground; do sleep 0.02; done
+        exit 130";
+    for (setup, options) in [("", "--schedule 100y --repeat --catch-up"), ("trap '' INT", "")] {
+        let sandbox = Sandbox::new();
+        std::fs::write(sandbox.path("script"), script).unwrap();
+        std::fs::write(sandbox.path("caller"), format!("{setup}\n\"$LEASEHOLD\" run {options} demo -- sh script"))
+            .unwrap();
+        let screen = type_at_prompt(&sandbox, "sh caller");
+        assert_eq!(sandbox.line("code"), "130", "{setup} {options}");
         close(screen);
     }
 }
