@@ -101,6 +101,10 @@ impl SessionBackend for Context {
         Ok(shared)
     }
 
+    fn needs_session(&self, _: &SharedSession) -> bool {
+        false
+    }
+
     async fn close_idle(&self, shared: Arc<SharedSession>) {
         destroy_unless_locked(self, &shared).await;
     }

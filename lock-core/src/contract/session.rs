@@ -124,6 +124,15 @@ impl Session {
         Duration::from_nanos(self.0.lock_delay.load(Ordering::Acquire))
     }
 
+    /// True if the session has expired in this process, but its locks must still block others.
+    pub(crate) fn is_in_lock_delay(&self) -> bool {
+        if self.lock_delay().is_zero() || self.loss() != Some(LossReason::Expired) {
+            return false;
+        }
+        let renewed = self.schedule().last_renewal();
+        self.now() < renewed.after(self.ttl())
+    }
+
     /// Ends the validity this much earlier than the store ends the session. It is called before any holder
     /// relies on the session; only the first delay is kept.
     pub(crate) fn delay_locks(&self, delay: Duration) {

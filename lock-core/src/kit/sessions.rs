@@ -92,8 +92,10 @@ pub trait SessionBackend: Send + Sync + 'static {
 
     /// True if a session without claims must stay open, for example because it keeps a revoked lock blocked. It must
     /// not call [`Sessions`], whose mutex is held.
+    ///
+    /// The default is true, so every session stays open until it expires. Only the store knows what depends on one.
     fn needs_session(&self, _handle: &Self::Handle) -> bool {
-        false
+        true
     }
 
     /// Frees an idle session at the server, in the background. Its [`Session`] has already ended. The default only
@@ -123,7 +125,7 @@ pub enum Heartbeat<E> {
 /// renewed while it carries claims. Cloning gives the same sessions.
 ///
 /// A few of the most recently used idle sessions stay open until they expire, and the others are
-/// [closed](SessionBackend::close_idle).
+/// [closed](SessionBackend::close_idle) if the store [allows it](SessionBackend::needs_session).
 pub struct Sessions<B: SessionBackend>(Arc<Mutex<Pool<B::Handle>>>);
 
 impl<B: SessionBackend> Sessions<B> {

@@ -107,6 +107,10 @@ impl SessionBackend for Memory {
         Ok(())
     }
 
+    fn needs_session(&self, _: &MemorySession) -> bool {
+        false
+    }
+
     async fn close_idle(&self, handle: Arc<MemorySession>) {
         let mut state = locked(&self.state);
         // An entry that is left may block a revoked lock, so it lasts until the session expires.

@@ -67,6 +67,10 @@ impl SessionBackend for Renewer {
 
     /// Revoked locks and minimum holds are on other leases. The tombstones may go, because etcd refuses a late request
     /// whose lease has ended.
+    fn needs_session(&self, _: &SharedLease) -> bool {
+        false
+    }
+
     async fn close_idle(&self, lease: Arc<SharedLease>) {
         session::revoke(&self.client, lease.id).await;
     }

@@ -89,7 +89,8 @@ impl<H> Pool<H> {
 
     /// Forgets what has ended. Removes and returns the idle sessions, except for the most recently used.
     pub(super) fn trim(&mut self, is_in_use: impl Fn(&H) -> bool) -> Vec<Arc<H>> {
-        self.sessions.retain(|session, _| session.is_valid());
+        // Dropping a handle may close its connection, which would cut a lock-delay short.
+        self.sessions.retain(|session, _| session.is_valid() || session.is_in_lock_delay());
 
         let mut idle = Vec::new();
         for (session, pooled) in &self.sessions {
@@ -99,7 +100,7 @@ impl<H> Pool<H> {
                 continue;
             }
             fence(Ordering::Acquire);
-            if !session.is_renewed() && !is_in_use(&pooled.handle) {
+            if session.is_valid() && !session.is_renewed() && !is_in_use(&pooled.handle) {
                 idle.push((pooled.last_use, session.clone()));
             }
         }

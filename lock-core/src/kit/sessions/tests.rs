@@ -45,6 +45,10 @@ impl SessionBackend for Recorder {
         Ok(Arc::new(Handle(pending.established(number as u64, ttl))))
     }
 
+    fn needs_session(&self, _: &Handle) -> bool {
+        false
+    }
+
     fn granted_entry(&self, _: &Arc<Handle>, claim: &Claim) -> Option<Holder> {
         self.log("list");
         Some(claim.holder())
@@ -255,4 +259,58 @@ async fn ended_session_is_forgotten() {
     tokio::time::sleep(TTL).await;
     with_longer_ttl(&sessions, &server, 1).await;
     assert_eq!(ended.strong_count(), 0);
+}
+
+/// A backend with only the required methods, like one that was written for an earlier release.
+struct WithDefaults(Arc<Recorder>);
+
+#[async_trait]
+impl SessionBackend for WithDefaults {
+    type Handle = Handle;
+    type Entry = Holder;
+
+    fn session_ttl(&self, ttl: Duration) -> Duration {
+        self.0.session_ttl(ttl)
+    }
+
+    async fn open(&self, ttl: Duration) -> Result<Arc<Handle>> {
+        self.0.open(ttl).await
+    }
+
+    fn granted_entry(&self, handle: &Arc<Handle>, claim: &Claim) -> Option<Holder> {
+        self.0.granted_entry(handle, claim)
+    }
+
+    async fn heartbeat(
+        &self,
+        handle: &Arc<Handle>,
+        clock: &Clock,
+        granted: Vec<(Claim, Holder)>,
+    ) -> Result<Heartbeat<Holder>> {
+        self.0.heartbeat(handle, clock, granted).await
+    }
+
+    async fn confirm_lost(&self, handle: &Arc<Handle>, missing: Vec<(Claim, &Holder)>) -> Result<Vec<Claim>> {
+        self.0.confirm_lost(handle, missing).await
+    }
+
+    async fn renew_single(&self, clock: &Clock, claim: &Claim) -> Result<RenewalOutcome> {
+        self.0.renew_single(clock, claim).await
+    }
+
+    async fn delete_orphans(&self, handle: &Arc<Handle>, entries: &HashSet<Holder>) -> Result<()> {
+        self.0.delete_orphans(handle, entries).await
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_session_is_closed_unless_its_store_allows_it() {
+    let server = Arc::new(WithDefaults(Recorder::new()));
+    let sessions = Sessions::new();
+    let mut opened = Vec::new();
+    for factor in 1..20 {
+        let claim = Claim::new(LockName::new("job").expect("a name"), factor * TTL);
+        opened.push(sessions.for_claim(&server, &claim).await.expect("a session").0.clone());
+    }
+    assert!(opened.iter().all(Session::is_valid));
 }
