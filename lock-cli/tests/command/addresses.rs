@@ -23,7 +23,7 @@ struct Host {
     sandbox: Sandbox,
     url: String,
     proxy: Proxy,
-    _silent: (TcpListener, Vec<TcpStream>),
+    silent: (TcpListener, Vec<TcpStream>),
 }
 
 impl Host {
@@ -39,7 +39,7 @@ impl Host {
         let proxy = Proxy::to(server_port.parse().unwrap());
         let port = free_port();
         forward((SERVING, port).into(), proxy.port());
-        Host { sandbox, url: format!("{before}{NAME}:{port}{rest}"), proxy, _silent: silence((SILENT, port).into()) }
+        Host { sandbox, url: format!("{before}{NAME}:{port}{rest}"), proxy, silent: silence((SILENT, port).into()) }
     }
 
     fn run(&self, script: &str) -> Running {
@@ -128,6 +128,19 @@ fn mysql_reports_a_refusal_at_the_second_address() {
     host.url = host.url.replace('@', ":wrong@");
     let result = host.run("true").end();
     assert!(result.err.contains("rejected the user"), "{result:?}");
+}
+
+#[test]
+#[ignore = "needs root"]
+fn mysql_stays_with_a_first_address_that_is_only_slow() {
+    let mut host = Host::of(&format!("{}?connect_timeout=4s&response_timeout=15s", unique_mariadb_url()));
+    let silent_port = host.silent.0.local_addr().unwrap().port();
+    let port = free_port();
+    let _slow = TcpListener::bind(SocketAddr::from((SILENT, port))).unwrap();
+    forward((SERVING, port).into(), host.proxy.port());
+    host.url = host.url.replace(&format!("{NAME}:{silent_port}"), &format!("{NAME}:{port}"));
+    let result = host.run("true").end();
+    assert_eq!(result.code, Some(69), "{result:?}");
 }
 
 #[test]

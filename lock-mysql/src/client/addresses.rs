@@ -1,14 +1,18 @@
-//! Reaching a server whose name has a silent address.
+//! Reaching a server on this machine whose name has a silent address, as `localhost` has on Windows.
 //!
 //! sqlx tries a name's addresses in turn, and accepts no socket from us. So the first attempt uses the name, which a TLS
-//! proxy may need for routing. If that is slow, further attempts log in at each address. Only their success ends the
-//! first attempt: a refusal may come from a replica behind the same name, or from a proxy that missed the name.
+//! proxy may need for routing. If that is slow, a bare connection shows whether the first address is silent. If so,
+//! further attempts log in at the other addresses. Only their success ends the first attempt: a refusal may come from a
+//! proxy that missed the name.
+//!
+//! Other machines get no further attempts. There, a distant address looks like a silent one, and MySQL counts each bare
+//! connection towards `max_connect_errors`.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use lock_core::internal::addresses::{first_success, look_up};
+use lock_core::internal::addresses::{connect_tcp, first_success, look_up};
 use lock_core::{Error, Result};
 use lock_sql::BoxFuture;
 use tokio::time::{sleep, timeout};
@@ -18,7 +22,7 @@ use crate::client::connection::Connection;
 /// How long an attempt runs alone. A login takes several round trips, so this is longer than for a TCP connection.
 const HEAD_START: Duration = Duration::from_millis(500);
 
-/// After a head start for the name, runs `attempt` at the addresses of `server` (`host:port`), if it has several.
+/// After a head start for the name, runs `attempt` at the other addresses of `server` (`host:port`), if it is local.
 /// `refusal` receives the first error that a server has answered with.
 pub(super) async fn connect_by_address(
     server: &str,
@@ -26,13 +30,18 @@ pub(super) async fn connect_by_address(
     refusal: &OnceLock<Error>,
     attempt: impl Fn(IpAddr) -> BoxFuture<'static, Result<Connection>>,
 ) -> Option<Connection> {
-    sleep(HEAD_START.min(limit / 4)).await;
+    let head_start = HEAD_START.min(limit / 4);
+    sleep(head_start).await;
     let mut addresses = look_up(server).await.ok()?;
-    if addresses.len() < 2 {
+    if addresses.len() < 2 || !addresses.iter().all(|address| address.ip().is_loopback()) {
         return None;
     }
-    // sqlx probably waits for the first. That cannot be left out, because DNS may rotate the order for each lookup.
-    addresses.rotate_left(1);
+    // If the first address accepts, the login is merely slow, as through a tunnel. Another address may lead to another
+    // server, which would grant a held lock.
+    let first = addresses.remove(0);
+    if connect_tcp(first.to_string(), head_start / 2).await.is_ok() {
+        return None;
+    }
     let spawn = |address: SocketAddr| {
         // A login finishes even if it is no longer needed. MySQL blocks a host after `max_connect_errors` aborted ones.
         let task = tokio::spawn(timeout(limit, attempt(address.ip())));
