@@ -268,7 +268,11 @@ async fn slowly_copied_hold_does_not_prevent_going_back() {
 async fn fence_adopts_the_new_realm_without_admitting_a_stale_write() {
     let (Fleet { old, both, new, .. }, directory) = (Fleet::plain(), tempfile::tempdir().unwrap());
     let name = LockName::new("ledger").unwrap();
-    for fence in [Fence::in_memory(), Fence::open(directory.path().join("fence")).unwrap()] {
+    let mut fences = vec![Fence::in_memory()];
+    if cfg!(unix) {
+        fences.push(Fence::open(directory.path().join("fence")).unwrap());
+    }
+    for fence in fences {
         let mut stale = Vec::new();
         let steps = [&old, &both, &old, &both, &both, &new, &both, &new, &both, &both, &old, &both];
         for (step, locks) in steps.into_iter().enumerate() {

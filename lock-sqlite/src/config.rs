@@ -14,7 +14,8 @@ const MIN_POLL_INTERVAL: Duration = Duration::from_millis(2);
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct SqliteConfig {
-    /// The lock file. If missing, it is created with access for this user only. Its directory must exist.
+    /// The lock file. Its directory must exist. If missing, it is created with access for this user only; on Windows,
+    /// it inherits the directory's permissions.
     pub path: PathBuf,
     /// How long to wait for another process's transaction, by default
     /// [`DEFAULT_BUSY_TIMEOUT`](SqliteConfig::DEFAULT_BUSY_TIMEOUT). Keep it below the call timeout (5
@@ -31,7 +32,7 @@ pub struct SqliteConfig {
     /// free. It is false by default and cannot be set in a URL.
     pub existing: bool,
     /// Declares whether the file's storage keeps synced data across a power loss, for storage that cannot be
-    /// probed, such as a container layer. By default the file system decides.
+    /// probed, such as a container layer. By default the file system decides; on Windows, it counts as unknown.
     pub durable: Option<bool>,
 }
 
@@ -84,7 +85,7 @@ impl SqliteConfig {
                 "{url} is not accepted: a SQLite URL is sqlite:PATH, without a host or user{hint}"
             )));
         }
-        let mut config = SqliteConfig::new(url.path());
+        let mut config = SqliteConfig::new(file_path(url));
         config.busy_timeout = url.duration("busy_timeout")?.unwrap_or(config.busy_timeout);
         config.poll_interval = url.duration("poll_interval")?.unwrap_or(config.poll_interval);
         config.durable = url.flag("durable")?;
@@ -121,6 +122,13 @@ impl SqliteConfig {
         check_duration("busy_timeout", self.busy_timeout, &(Duration::ZERO..=*TIMEOUT_RANGE.end()))?;
         Ok(())
     }
+}
+
+/// Returns the URL's path. On Windows, that omits the slash before the drive of `sqlite:///C:/locks.db`.
+fn file_path(url: &StoreUrl) -> &str {
+    let path = url.path();
+    let has_drive = cfg!(windows) && matches!(path.as_bytes(), [b'/', _, b':', ..]);
+    if has_drive { &path[1..] } else { path }
 }
 
 #[cfg(test)]

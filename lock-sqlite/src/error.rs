@@ -5,8 +5,6 @@ use std::path::{Path, PathBuf};
 
 use lock_core::{Effect, Error, ErrorKind};
 use rusqlite::ErrorCode;
-use rustix::fs::{Access, AtFlags, CWD, accessat};
-use rustix::io::Errno;
 
 pub(crate) type OpResult<T> = Result<T, OpError>;
 
@@ -24,6 +22,7 @@ pub(crate) enum OpenError {
     /// The file, or its log, is no longer where other processes look for it.
     Gone(Error),
     /// Other processes use the file with another log. This is transient if the last of them is just closing it.
+    #[cfg_attr(windows, expect(dead_code, reason = "an open log cannot be moved there"))]
     OtherLog,
 }
 
@@ -138,7 +137,7 @@ pub(crate) fn classify_open(path: &Path, error: rusqlite::Error) -> Error {
         }
         Some(ErrorCode::CannotOpen | ErrorCode::ReadOnly | ErrorCode::PermissionDenied) => {
             let real = path.canonicalize().unwrap_or_else(|_| path.to_owned());
-            let denied = denied_file(&real).or_else(|| denied(real.parent()?, Access::WRITE_OK));
+            let denied = denied_file(&real).or_else(|| denied(real.parent()?));
             return denied.unwrap_or_else(|| classify(path, error));
         }
         _ => return classify(path, error),
@@ -148,9 +147,7 @@ pub(crate) fn classify_open(path: &Path, error: rusqlite::Error) -> Error {
 
 /// The error for the first of a lock file and its log files that this user cannot write to.
 pub(crate) fn denied_file(real: &Path) -> Option<Error> {
-    ["", "-wal", "-shm"]
-        .iter()
-        .find_map(|suffix| denied(&with_suffix(real, suffix), Access::READ_OK | Access::WRITE_OK))
+    ["", "-wal", "-shm"].iter().find_map(|suffix| denied(&with_suffix(real, suffix)))
 }
 
 /// The path of one of SQLite's files beside the lock file.
@@ -160,7 +157,19 @@ pub(crate) fn with_suffix(real: &Path, suffix: &str) -> PathBuf {
     path.into()
 }
 
-fn denied(path: &Path, access: Access) -> Option<Error> {
+/// Windows cannot check access without opening the file, so SQLite's own error stands.
+#[cfg(windows)]
+fn denied(_path: &Path) -> Option<Error> {
+    None
+}
+
+/// The error for a file or directory to which this user lacks the access that SQLite needs.
+#[cfg(unix)]
+fn denied(path: &Path) -> Option<Error> {
+    use rustix::fs::{Access, AtFlags, CWD, accessat};
+    use rustix::io::Errno;
+
+    let access = if path.is_dir() { Access::WRITE_OK } else { Access::READ_OK | Access::WRITE_OK };
     // Opening and closing a file would drop this process's POSIX locks on it.
     if accessat(CWD, path, access, AtFlags::EACCESS) != Err(Errno::ACCESS) {
         return None;
@@ -191,6 +200,11 @@ pub(crate) fn corrupt(what: &str) -> Error {
 /// The error for a file that cannot be a lock file.
 pub(crate) fn invalid_file(path: &Path, what: impl std::fmt::Display) -> Error {
     Error::invalid_config(format!("{} {what}", path.display()))
+}
+
+/// The error for a path that no longer leads to the open file.
+pub(crate) fn gone(path: &Path) -> Error {
+    invalid_file(path, "was removed or replaced while the lock file was in use; nothing was changed; reconnect")
 }
 
 /// The error of a call after the worker thread has ended.

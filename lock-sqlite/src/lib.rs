@@ -20,6 +20,8 @@
 //!
 //! - One machine only. Expiry uses this machine's boot-time clock and boot ID, so the store rejects a file
 //!   on a network file system, a file from another machine, and a time namespace with an offset.
+//! - On Windows, a lease may outlast a reboot, and `for_correctness()` needs [`durable`](field@SqliteConfig::durable).
+//!   Windows and WSL must not share a file.
 //! - One writer at a time. A process paused inside its transaction blocks every lock in the file until it
 //!   resumes or exits. A transaction lasts about one disk write.
 //! - Waiters are served in order, but they poll: after a long hold, a handover between processes can take

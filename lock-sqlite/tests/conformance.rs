@@ -1,7 +1,7 @@
 //! The conformance suite on SQLite.
 
 use std::path::{Path, PathBuf};
-use std::process::{Command, ExitCode};
+use std::process::ExitCode;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -50,11 +50,14 @@ impl Files {
 #[async_trait]
 impl Deployment for Files {
     async fn open(&self) -> Result<Arc<dyn LockStore>, Failure> {
-        Ok(Arc::new(SqliteStore::open(SqliteConfig::new(self.current().join("locks.db"))).await?))
+        let mut config = SqliteConfig::new(self.current().join("locks.db"));
+        if cfg!(windows) {
+            config = config.durable(true);
+        }
+        Ok(Arc::new(SqliteStore::open(config).await?))
     }
 
-    /// Copies the files as a kill of every process would leave them. `cp` does this, because closing a file in this
-    /// process would drop its locks on it.
+    /// Copies the files as a kill of every process would leave them.
     async fn inflict(&self, fault: Fault) -> Result<(), Failure> {
         if fault != Fault::Crash {
             return Err(format!("{fault} cannot be injected here").into());
@@ -68,8 +71,24 @@ impl Deployment for Files {
     }
 }
 
+/// Leaves out the log's index, whose locked bytes cannot be read. SQLite rebuilds it after a crash anyway.
+#[cfg(windows)]
 fn copy(from: &Path, to: &Path) -> Result<(), Failure> {
-    let status = Command::new("cp").arg("-r").arg(from).arg(to).status()?;
+    std::fs::create_dir(to)?;
+    for name in ["locks.db", "locks.db-wal"] {
+        match std::fs::read(from.join(name)) {
+            // A closed file has no log.
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
+            contents => std::fs::write(to.join(name), contents?)?,
+        }
+    }
+    Ok(())
+}
+
+/// Uses `cp`, because closing a file in this process would drop its locks on it.
+#[cfg(unix)]
+fn copy(from: &Path, to: &Path) -> Result<(), Failure> {
+    let status = std::process::Command::new("cp").arg("-r").arg(from).arg(to).status()?;
     if status.success() { Ok(()) } else { Err(format!("cp: {status}").into()) }
 }
 

@@ -45,7 +45,9 @@ mod marks;
 #[cfg(unix)]
 mod path;
 mod rule;
+// They observe fence files through `/proc` and `strace`.
 #[cfg(test)]
+#[cfg(target_os = "linux")]
 mod tests;
 
 /// Protects a resource from stale lock holders by refusing tokens below the highest one seen for

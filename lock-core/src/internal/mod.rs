@@ -55,6 +55,8 @@ pub use crate::open::login::{CredentialHelper, LastAccepted, Login, Reloading, R
 pub use crate::open::timeout_hint::TimeoutHint;
 pub use crate::open::tls::unencrypted::{refuse_tls_keys, unencrypted_finding};
 pub use crate::open::url::example::example_url;
+#[cfg(unix)]
+pub use crate::types::boot_time::boot_time;
 pub use crate::types::cause::Cause;
 use crate::types::{Error, LockName};
 

@@ -187,39 +187,33 @@ fn nanos(time: Duration) -> u64 {
     }
 }
 
-/// Origin of all moments of this process: a day before the first reading, so that a paused test
-/// clock, which stands at the moment when it was paused, is later too.
-fn anchor() -> std::time::Instant {
-    static ANCHOR: OnceLock<std::time::Instant> = OnceLock::new();
-    *ANCHOR.get_or_init(|| {
-        let now = std::time::Instant::now();
-        now.checked_sub(Duration::from_secs(86_400)).unwrap_or(now)
-    })
+/// Returns the nanoseconds from the origin of all moments of this process to `instant`.
+///
+/// The origin is a day before the first reading, so that a paused test clock, which stands at the moment when it was
+/// paused, is later too. It is not an `Instant`, because on Windows those cannot lie before the boot.
+fn since_origin(instant: std::time::Instant) -> u64 {
+    const DAY_NANOS: u64 = 86_400_000_000_000;
+    static FIRST_READING: OnceLock<std::time::Instant> = OnceLock::new();
+
+    let first = *FIRST_READING.get_or_init(std::time::Instant::now);
+    match instant.checked_duration_since(first) {
+        Some(later) => DAY_NANOS.saturating_add(nanos(later)),
+        None => DAY_NANOS.saturating_sub(nanos(first.duration_since(instant))),
+    }
 }
 
 /// The present reading of tokio's clock, in nanoseconds.
 fn awake() -> u64 {
-    nanos(tokio::time::Instant::now().into_std().saturating_duration_since(anchor()))
+    since_origin(tokio::time::Instant::now().into_std())
 }
 
 /// Time for which this machine was suspended since the first reading in this process, in
 /// nanoseconds; `awake_before` was read just before. It never decreases.
 #[cfg(any(target_os = "linux", target_os = "android", target_vendor = "apple"))]
 fn suspended_by_machine(awake_before: u64) -> u64 {
-    use rustix::time::ClockId;
-
-    /// Clock that counts suspended time. Apple's monotonic clock does, and Rust's `Instant` does not.
-    #[cfg(not(target_vendor = "apple"))]
-    const BOOT_TIME: ClockId = ClockId::Boottime;
-    #[cfg(target_vendor = "apple")]
-    const BOOT_TIME: ClockId = ClockId::Monotonic;
     static SUSPENDED: SuspendedTime = SuspendedTime::new();
 
-    let boot = || {
-        let time = rustix::time::clock_gettime(BOOT_TIME);
-        time.tv_sec as u64 * 1_000_000_000 + time.tv_nsec as u64
-    };
-    SUSPENDED.read(awake_before, boot, || nanos(std::time::Instant::now().saturating_duration_since(anchor())), awake)
+    SUSPENDED.read(awake_before, super::boot_time::boot_time, || since_origin(std::time::Instant::now()), awake)
 }
 
 #[cfg(not(any(target_os = "linux", target_os = "android", target_vendor = "apple")))]
@@ -322,6 +316,13 @@ mod tests {
     }
 
     #[test]
+    fn time_passes_before_the_first_reading_too() {
+        let now = std::time::Instant::now();
+        assert_eq!(since_origin(now) - since_origin(now - 30 * SECOND), nanos(30 * SECOND));
+    }
+
+    #[test]
+    #[cfg(any(target_os = "linux", target_os = "android", target_vendor = "apple"))]
     fn a_suspend_is_seen_however_long_the_machine_was_up() {
         const DAY: u64 = 86_400_000_000_000;
         const MINUTE: u64 = 60_000_000_000;

@@ -1,5 +1,7 @@
 //! Plain values: names, holders, tokens, guarantees, errors and the clock. They import no other layer.
 
+#[cfg(unix)]
+pub(crate) mod boot_time;
 pub(crate) mod cause;
 pub(crate) mod clock;
 pub(crate) mod error;

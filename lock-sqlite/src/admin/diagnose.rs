@@ -5,9 +5,9 @@ use std::path::Path;
 use lock_core::internal::private_tmp_warning;
 use lock_core::{Fact, Finding, Result};
 
-use crate::client::file::presence::{Users, users_of};
+use crate::client::file::users_finding;
 use crate::client::setup::version_finding;
-use crate::client::{Client, OpKind, Transaction};
+use crate::client::{Client, OpKind, Transaction, system};
 use crate::error::{OpResult, with_suffix};
 use crate::layout::queue;
 
@@ -80,8 +80,8 @@ fn log_finding(path: &Path) -> Finding {
 }
 
 fn space_finding(path: &Path) -> Finding {
-    match rustix::fs::statvfs(path) {
-        Ok(found) => space_finding_of(found.f_bavail.saturating_mul(found.f_frsize)),
+    match system::free_bytes(path) {
+        Ok(free) => space_finding_of(free),
         Err(error) => Finding::warning("space", format!("unknown: {error}")),
     }
 }
@@ -112,16 +112,6 @@ fn queue_finding(is_usable: bool) -> Finding {
             "queue",
             "waiters are not served in order, because another program created \"queue\" in the file; drop or rename it",
         )
-    }
-}
-
-fn users_finding(path: &Path) -> Finding {
-    match std::fs::metadata(path).and_then(|file| users_of((&file).into())) {
-        Ok(Users { stores, has_others }) => {
-            let others = if has_others { "at least one" } else { "no" };
-            Finding::info("users", format!("{stores} open in this process, and {others} other process"))
-        }
-        Err(error) => Finding::warning("users", format!("unknown: {error}")),
     }
 }
 

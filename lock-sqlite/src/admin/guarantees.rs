@@ -2,9 +2,10 @@
 
 use std::path::Path;
 
-use lock_core::{ClockKind, Expiry, Fact, Fault, Faults, Filesystem, Guarantees, Offers, WaitStyle};
+use lock_core::{ClockKind, Expiry, Fact, Fault, Faults, Guarantees, Offers, WaitStyle};
 use rusqlite::Connection;
 
+use crate::client::system;
 use crate::layout::queue;
 
 /// The guarantees of a file on a disk.
@@ -27,7 +28,7 @@ const SYNCHRONOUS_FULL: i64 = 2;
 /// The facts about the file system and the connection's sync level, in that order.
 pub(crate) fn probe(path: &Path, db: &Connection, durable: Option<bool>) -> [Fact; 2] {
     let level = db.query_row("pragma synchronous", [], |row| row.get(0));
-    [Filesystem::durability(path).declared_durable(durable), synchronous(level)]
+    [system::durability(path).declared_durable(durable), synchronous(level)]
 }
 
 /// Waiters are queued unless the queue's table cannot be created. A failed probe gives the weaker guarantee.

@@ -278,6 +278,9 @@ impl<'c> Worker<'c> {
             op.call.run(tx).map_err(failed)?;
         }
         let has_written = tx.total_changes().map_err(failed)? != rows_before;
+        if has_written {
+            self.open.note_write(tx.now()).map_err(failed)?;
+        }
         let needs_sync = tx.needs_sync || ops.iter().any(|op| matches!(op.kind, OpKind::Write | OpKind::UrgentWrite));
         Ok(Changes { has_written, needs_sync })
     }

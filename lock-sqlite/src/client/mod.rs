@@ -1,11 +1,13 @@
 //! The connection to the file. A dedicated thread owns it and runs closures in batched transactions.
 
 mod batch;
+#[cfg_attr(windows, path = "windows_file/mod.rs")]
 pub(crate) mod file;
 mod machine;
 mod op;
 pub(crate) mod setup;
 mod shared;
+pub(crate) mod system;
 mod thread;
 mod transaction;
 mod watch;

@@ -5,11 +5,13 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use lock_core::internal::Backoff;
-use lock_core::{Error, ErrorKind, Filesystem, Finding, Realm, Result};
-use rusqlite::{Connection, Transaction, TransactionBehavior};
+use lock_core::{Error, ErrorKind, Finding, Realm, Result};
+use rusqlite::config::DbConfig;
+use rusqlite::{Connection, OpenFlags, Transaction, TransactionBehavior};
 
 use super::machine::Machine;
-use crate::error::OpResult;
+use super::system::sync_directories;
+use crate::error::{self, OpResult};
 use crate::layout::schema::{self, FileKind};
 
 /// The first version with `strict` tables.
@@ -40,6 +42,29 @@ pub(crate) fn version_finding(version: i32) -> Option<Finding> {
 
 fn dotted(version: i32) -> String {
     format!("{}.{}.{}", version / 1_000_000, version / 1000 % 1000, version % 1000)
+}
+
+/// Opens a connection without reading, writing or waiting. The caller decides what to do about a busy file.
+pub(super) fn connect(path: &Path, real: &Path) -> Result<Connection> {
+    let flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NO_MUTEX | OpenFlags::SQLITE_OPEN_EXRESCODE;
+    let connect = || {
+        let connection = Connection::open_with_flags(real, flags)?;
+        connection.busy_timeout(Duration::ZERO)?;
+        // On macOS a plain `fsync` leaves the data in the drive's cache. Other systems ignore this.
+        connection.execute_batch("pragma fullfsync = on")?;
+        // The file may belong to another user, so its triggers and views must not run.
+        connection.set_db_config(DbConfig::SQLITE_DBCONFIG_TRUSTED_SCHEMA, false)?;
+        connection.set_db_config(DbConfig::SQLITE_DBCONFIG_ENABLE_TRIGGER, false)?;
+        connection.set_db_config(DbConfig::SQLITE_DBCONFIG_ENABLE_VIEW, false)?;
+        let read_only = connection.is_readonly(rusqlite::MAIN_DB)?;
+        Ok((connection, read_only))
+    };
+    let (connection, read_only) = connect().map_err(|e| error::classify_open(path, e))?;
+    if read_only {
+        let text = format!("{} is not writable by this user; a lock file must be writable", path.display());
+        return Err(Error::refused(ErrorKind::Denied, text));
+    }
+    Ok(connection)
 }
 
 /// Checks that the file is a lock file or empty, and opens its write-ahead log. With that log, readers and the
@@ -84,14 +109,6 @@ pub(super) fn initialize(path: &Path, db: &Connection, here: &Machine, adopt: bo
         record(path, db, here, adopt)?;
         transaction.commit()?;
         Ok(false)
-    })
-}
-
-/// SQLite syncs only the file's own directory, which may be as new as the file.
-fn sync_directories(path: &Path) -> Result<()> {
-    path.canonicalize().and_then(|real| Filesystem::sync_directories(&real)).map_err(|failed| {
-        let text = format!("{}: cannot sync its directories: {failed}; check the disk", path.display());
-        Error::refused(ErrorKind::Unavailable, text)
     })
 }
 

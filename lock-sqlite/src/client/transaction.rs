@@ -8,9 +8,9 @@ use lock_core::{Error, Realm};
 use rusqlite::{Connection, Row, Statement, ToSql, params_from_iter};
 
 use super::file::OpenFile;
-use super::machine::boot_time;
 use super::setup;
 use super::shared::Shared;
+use super::system::boot_time;
 use crate::error::OpResult;
 use crate::layout::keys::{Key, space_number};
 use crate::layout::record::deadline_after;

@@ -1,25 +1,26 @@
-//! [`OpenFile`]: an open lock file.
+//! [`OpenFile`]: an open lock file on Linux or macOS.
 
 mod byte_lock;
 pub(crate) mod heartbeat;
 pub(crate) mod identity;
 mod path;
-pub(crate) mod presence;
+mod presence;
 
+use std::path::Path;
 use std::time::{Duration, Instant};
 
-use lock_core::Result;
+use lock_core::{Finding, Result};
 use rusqlite::Connection;
 use rusqlite::config::DbConfig;
 
 use self::byte_lock::Owner;
 use self::identity::{Inode, WalFiles};
-use self::path::{LockFile, gone};
-use self::presence::{Presence, SharedLock};
+use self::path::LockFile;
+use self::presence::{Presence, SharedLock, Users, users_of};
 use super::machine::Machine;
 use super::setup;
 use crate::config::SqliteConfig;
-use crate::error::{self, OpenError};
+use crate::error::{self, OpenError, gone};
 
 /// An open lock file, which is closed on drop. The last process to close it checkpoints the log, and removes the `-wal`
 /// and `-shm` files.
@@ -64,7 +65,7 @@ impl OpenFile {
         if let Some(denied) = before.and_then(|_| error::denied_file(&file.real)) {
             return Err(denied.into());
         }
-        let connection = file.connect()?;
+        let connection = setup::connect(&file.path, &file.real)?;
         setup::open_log(&file.path, &connection, deadline)?;
         // From here on, SQLite removes neither file while this connection is open. Check that all processes use the
         // same log before writing to it.
@@ -84,6 +85,11 @@ impl OpenFile {
         self.file.check_in_place(&self.wal_files)
     }
 
+    /// Called in each transaction that has written. Only Windows stores its time, for lack of a boot ID.
+    pub(crate) fn note_write(&self, _now: i64) -> rusqlite::Result<()> {
+        Ok(())
+    }
+
     /// Closes the file. If it `is_gone` from its path, the log is checkpointed into it wherever it is now, and nothing
     /// is removed, because the files at that path may belong to another lock file.
     pub(crate) fn close(self, is_gone: bool) {
@@ -100,5 +106,16 @@ impl OpenFile {
         }
         drop(connection);
         drop(presence);
+    }
+}
+
+/// The finding `users`: who has the file open.
+pub(crate) fn users_finding(path: &Path) -> Finding {
+    match std::fs::metadata(path).and_then(|file| users_of((&file).into())) {
+        Ok(Users { stores, has_others }) => {
+            let others = if has_others { "at least one" } else { "no" };
+            Finding::info("users", format!("{stores} open in this process, and {others} other process"))
+        }
+        Err(error) => Finding::warning("users", format!("unknown: {error}")),
     }
 }

@@ -5,18 +5,16 @@ use std::io;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
+use lock_core::Result;
 use lock_core::internal::Cause;
 use lock_core::kit::locked;
-use lock_core::{Error, ErrorKind, Result};
-use rusqlite::config::DbConfig;
-use rusqlite::{Connection, OpenFlags};
 
 use super::identity::{Inode, WalFiles, check_single_path};
-use crate::client::machine::check_filesystem;
+use crate::client::system::check_filesystem;
 use crate::config::SqliteConfig;
-use crate::error::{self, OpenError, invalid_file};
+use crate::error::{self, OpenError, gone, invalid_file};
 
 #[derive(Debug)]
 pub(crate) struct LockFile {
@@ -60,30 +58,6 @@ impl LockFile {
         Ok(LockFile { inode: (&file).into(), place: place(&file), path, real })
     }
 
-    /// Opens a connection without reading, writing or waiting. The caller decides what to do about a busy file.
-    pub(crate) fn connect(&self) -> Result<Connection> {
-        let flags =
-            OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NO_MUTEX | OpenFlags::SQLITE_OPEN_EXRESCODE;
-        let connect = || {
-            let connection = Connection::open_with_flags(&self.real, flags)?;
-            connection.busy_timeout(Duration::ZERO)?;
-            // On macOS a plain `fsync` leaves the data in the drive's cache. Other systems ignore this.
-            connection.execute_batch("pragma fullfsync = on")?;
-            // The file may belong to another user, so its triggers and views must not run.
-            connection.set_db_config(DbConfig::SQLITE_DBCONFIG_TRUSTED_SCHEMA, false)?;
-            connection.set_db_config(DbConfig::SQLITE_DBCONFIG_ENABLE_TRIGGER, false)?;
-            connection.set_db_config(DbConfig::SQLITE_DBCONFIG_ENABLE_VIEW, false)?;
-            let read_only = connection.is_readonly(rusqlite::MAIN_DB)?;
-            Ok((connection, read_only))
-        };
-        let (connection, read_only) = connect().map_err(|e| error::classify_open(&self.path, e))?;
-        if read_only {
-            let text = format!("{} is not writable by this user; a lock file must be writable", self.path.display());
-            return Err(Error::refused(ErrorKind::Denied, text));
-        }
-        Ok(connection)
-    }
-
     /// Checks that the path still leads to this file, and that its log is still in place. Otherwise another process
     /// that opens the path would see different leases.
     pub(crate) fn check_in_place(&self, wal_files: &WalFiles) -> Result<(), OpenError> {
@@ -104,10 +78,6 @@ fn check_inode(path: &Path, inode: Inode, found: io::Result<Metadata>) -> Result
         return Err(OpenError::Gone(gone(path)));
     }
     found.map(drop).map_err(|failed| OpenError::Refused(error::classify_path(path, &failed, "cannot access the file")))
-}
-
-pub(super) fn gone(path: &Path) -> Error {
-    invalid_file(path, "was removed or replaced while the lock file was in use; nothing was changed; reconnect")
 }
 
 fn place(file: &Metadata) -> String {

@@ -216,6 +216,7 @@ mod tests {
     use rusqlite::Connection;
 
     use super::*;
+    use crate::client::setup::connect;
     use crate::config::SqliteConfig;
 
     /// A store's use of a file with the locks that macOS has. Fields are in the order of `OpenFile`.
@@ -228,7 +229,7 @@ mod tests {
 
     fn join(file: &LockFile) -> Option<User> {
         let mut presence = Presence::open(file, Owner::Process).ok().unwrap();
-        let connection = file.connect().unwrap();
+        let connection = connect(&file.path, &file.real).unwrap();
         connection.execute_batch("pragma journal_mode = wal; create table if not exists t (a)").unwrap();
         let log = WalFiles::find(&file.real).unwrap().unwrap();
         let is_announced = presence.announce(file, &log).unwrap();
@@ -295,6 +296,11 @@ mod tests {
     #[test]
     fn connections_ask_for_a_full_sync() {
         let (_directory, file, _other) = setup();
-        assert!(file.connect().unwrap().query_row("pragma fullfsync", [], |row| row.get::<_, bool>(0)).unwrap());
+        assert!(
+            connect(&file.path, &file.real)
+                .unwrap()
+                .query_row("pragma fullfsync", [], |row| row.get::<_, bool>(0))
+                .unwrap()
+        );
     }
 }
