@@ -4,6 +4,7 @@
 //! between the last lease check and the write, so only the resource can reject the write.
 //!
 //! Run with `cargo run --example fenced_write --features sqlite`. It uses a temporary directory.
+//! It needs a fence file, so it does not run on Windows.
 
 use std::time::Duration;
 
@@ -58,6 +59,7 @@ async fn race(locks: &FencedLocks, orders: &mut Orders) -> Result<()> {
 pub(crate) async fn main() -> Result<(), Box<dyn std::error::Error>> {
     // Next to the executable, because `for_correctness` refuses a temporary directory that is in memory.
     let directory = tempfile::tempdir_in(std::env::current_exe()?.with_file_name(""))?;
+    let fence = Fence::open(directory.path().join("orders.fence"))?;
     let locks = leasehold::connect(format!("sqlite:{}/locks.db", directory.path().display())).for_correctness().await?;
 
     let mut orders = Orders { list: Vec::new(), fence: None };
@@ -65,7 +67,7 @@ pub(crate) async fn main() -> Result<(), Box<dyn std::error::Error>> {
     println!("Without a fence the orders are {:?}: one is lost.", orders.list);
     assert_eq!(orders.list, ["slow"]);
 
-    let mut orders = Orders { list: Vec::new(), fence: Some(Fence::open(directory.path().join("orders.fence"))?) };
+    let mut orders = Orders { list: Vec::new(), fence: Some(fence) };
     let refused = race(&locks, &mut orders).await.expect_err("the token is stale");
     println!("With a fence they are {:?}, and the late write was rejected: {refused}.", orders.list);
     assert_eq!((orders.list, refused.kind()), (vec!["quick"], ErrorKind::Fenced));

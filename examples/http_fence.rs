@@ -4,6 +4,7 @@
 //! runs.
 //!
 //! Run with `cargo run --example http_fence --features http,sqlite`. It uses a temporary SQLite file.
+//! It needs a fence file, so it does not run on Windows.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;

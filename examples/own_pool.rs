@@ -1,8 +1,8 @@
 //! Locks through the application's `sqlx` pool and fences a transaction, so the database rejects a stale
 //! worker.
 //!
-//! Run with `cargo run --example own_pool --features postgres,sqlx-pool`. It uses `DATABASE_URL` if set, and
-//! otherwise starts a temporary PostgreSQL server, which must be installed.
+//! Run with `cargo run --example own_pool --features postgres,sqlx-pool`. It uses `DATABASE_URL` if set. On Linux,
+//! it otherwise starts a temporary PostgreSQL server, which must be installed.
 
 use std::env;
 use std::time::Duration;
@@ -10,7 +10,6 @@ use std::time::Duration;
 use leasehold::fencing::Sequencer;
 use leasehold::postgres::{self, FenceCondition, PostgresConfig, PostgresStore};
 use leasehold::{Error, ErrorKind, Locks};
-use lock_testkit::PostgresServer;
 use sqlx::PgPool;
 use sqlx::postgres::PgPoolOptions;
 
@@ -26,8 +25,12 @@ async fn pay(pool: &PgPool, fence: &FenceCondition, holder: impl Into<Sequencer>
 
 #[tokio::main]
 pub(crate) async fn main() -> Result<()> {
-    let server = env::var_os("DATABASE_URL").is_none().then(|| PostgresServer::start(&[]));
+    #[cfg(target_os = "linux")]
+    let server = env::var_os("DATABASE_URL").is_none().then(|| lock_testkit::PostgresServer::start(&[]));
+    #[cfg(target_os = "linux")]
     let url = server.as_ref().map_or_else(|| env::var("DATABASE_URL"), |server| Ok(server.url()))?;
+    #[cfg(not(target_os = "linux"))]
+    let url = env::var("DATABASE_URL").map_err(|_| "set DATABASE_URL; this example starts a server only on Linux")?;
     // Create the lock tables once per database. `leasehold init URL` does the same.
     postgres::init(PostgresConfig::from_url(&url.parse()?)?).await?;
 

@@ -17,7 +17,7 @@ const FILE: &str = r#"
     ttl = "10s"
 
     [locks.ledger]
-    url = "sqlite:DIRECTORY/locks.db"
+    url = "sqlite:PATH"
     purpose = "correctness"
 
     [locks.wish]
@@ -42,7 +42,12 @@ fn book(guard: &FencedGuard) {
 pub(crate) async fn main() -> Result<(), Box<dyn std::error::Error>> {
     // Next to the executable, because `for_correctness` refuses a temporary directory that is in memory.
     let directory = tempfile::tempdir_in(std::env::current_exe()?.with_file_name(""))?;
-    let Settings { port, stores } = toml::from_str(&FILE.replace("DIRECTORY", &directory.path().to_string_lossy()))?;
+    let mut path = directory.path().join("locks.db").display().to_string();
+    if cfg!(windows) {
+        // TOML reads a backslash as an escape, and a disk's durability must be declared on Windows.
+        path = path.replace('\\', "/") + "?durable=true";
+    }
+    let Settings { port, stores } = toml::from_str(&FILE.replace("PATH", &path))?;
     let registry = leasehold::registry();
 
     let reports = stores.connect(&registry, "reports")?.await?;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use leasehold::connecting::MemoryStore;
 use leasehold::{Locks, Result};
-use tokio::signal::unix::{SignalKind, signal};
+use tokio::signal;
 use tokio::sync::Semaphore;
 use tokio::sync::mpsc::{self, Receiver};
 use tokio::task::JoinSet;
@@ -29,9 +29,12 @@ async fn work(locks: Locks, job: &'static str, time: Duration) -> Result<()> {
     Ok(())
 }
 
-/// Runs jobs until SIGTERM, and returns the number left for the next start.
+/// Runs jobs until SIGTERM, or Ctrl-C on Windows, and returns the number left for the next start.
 async fn serve(locks: Locks, mut jobs: Receiver<(&'static str, Duration)>) -> std::io::Result<usize> {
-    let mut stop = signal(SignalKind::terminate())?;
+    #[cfg(unix)]
+    let mut stop = signal::unix::signal(signal::unix::SignalKind::terminate())?;
+    #[cfg(windows)]
+    let mut stop = signal::windows::ctrl_c()?;
     let mut at_work = JoinSet::new();
     loop {
         tokio::select! {
@@ -55,7 +58,11 @@ pub(crate) async fn main() -> Result<(), Box<dyn std::error::Error>> {
     sender.send(("export", Duration::from_secs(3600))).await?;
     // Stop the service once both jobs have started. A job that still waited for its lock would fail with `Closed`.
     STARTED.acquire_many(2).await?.forget();
-    std::process::Command::new("kill").arg(std::process::id().to_string()).status()?;
+    if cfg!(windows) {
+        println!("Press Ctrl-C to stop the service.");
+    } else {
+        std::process::Command::new("kill").arg(std::process::id().to_string()).status()?;
+    }
     let left = service.await??;
 
     println!("The service stopped with {left} job left for its next start.");

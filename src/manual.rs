@@ -17,7 +17,6 @@ mod errors {}
 #[doc = include_str!("../docs/guides/fencing.md")]
 mod fencing {}
 
-#[cfg(unix)]
 #[doc = include_str!("../docs/guides/leader-election.md")]
 mod leader_election {}
 
@@ -37,7 +36,6 @@ mod scheduled_jobs {}
 #[doc = include_str!("../docs/guides/semaphores.md")]
 mod semaphores {}
 
-#[cfg(unix)]
 #[doc = include_str!("../docs/guides/services.md")]
 mod services {}
 

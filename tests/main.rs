@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "tests fail by panicking")]
 
-#[cfg(all(feature = "postgres", feature = "sqlx-pool"))]
+#[cfg(all(target_os = "linux", feature = "postgres", feature = "sqlx-pool"))]
 mod axum_service;
 #[cfg(all(
     feature = "blocking",
