@@ -15,31 +15,56 @@
 
 #![warn(clippy::match_bool)]
 
+// Everything else is compiled only for Unix, so that dozens of other errors do not bury this one.
+#[cfg(not(unix))]
+compile_error!("the leasehold command needs Linux or macOS; on Windows, install it in WSL, or use the library");
+#[cfg(not(unix))]
+fn main() {}
+
+#[cfg(unix)]
 mod cli;
+#[cfg(unix)]
 mod commands;
+#[cfg(unix)]
 mod environment;
+#[cfg(unix)]
 mod failure;
+#[cfg(unix)]
 mod holding;
+#[cfg(unix)]
 mod layout;
+#[cfg(unix)]
 mod logs;
+#[cfg(unix)]
 mod output;
+#[cfg(unix)]
 mod retry_notices;
+#[cfg(unix)]
 mod secrets;
-#[cfg(feature = "serve")]
+#[cfg(all(unix, feature = "serve"))]
 mod serve;
+#[cfg(unix)]
 mod store;
+#[cfg(unix)]
 mod supervise;
+#[cfg(unix)]
 mod wait_progress;
+#[cfg(unix)]
 mod weakened;
 
+#[cfg(unix)]
 use std::os::fd::AsFd as _;
+#[cfg(unix)]
 use std::process::ExitCode;
 
+#[cfg(unix)]
 use crate::failure::Failure;
 
 /// The number of free file descriptors needed at startup. With fewer, the runtime would panic.
+#[cfg(unix)]
 const MIN_FREE_DESCRIPTORS: usize = 16;
 
+#[cfg(unix)]
 fn main() -> ExitCode {
     #[cfg(feature = "torture")]
     if lock_torture::is_worker() {
@@ -69,6 +94,7 @@ fn main() -> ExitCode {
     }
 }
 
+#[cfg(unix)]
 fn check_descriptors() -> Result<(), Failure> {
     let opened: Result<Vec<_>, _> =
         (0..MIN_FREE_DESCRIPTORS).map(|_| std::io::stderr().as_fd().try_clone_to_owned()).collect();
