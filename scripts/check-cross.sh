@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
-# Cross-compiles from Linux, with Zig for the C code and the linker. Nothing is run.
+# Cross-compiles from Linux, with Zig for the C code and the linker. Nothing is run; check-wine.sh does that for Windows.
 #
 #   scripts/check-cross.sh macos     builds the command with every store for aarch64-apple-darwin
+#   scripts/check-cross.sh macos-ci  type-checks what the workflow's macOS job runs
 #   scripts/check-cross.sh windows   type-checks the library with the network stores for x86_64-pc-windows-gnu
 #
 # Exits with 77 if the Rust target cannot be installed. LEASEHOLD_CROSS_TARGET_DIR sets the build directory.
@@ -48,6 +49,19 @@ case $* in
       -D warnings -L "framework=$frameworks" -C link-arg=-Wl,-undefined,dynamic_lookup
     echo "the command with every store builds for $target; it was not run"
     ;;
+  macos-ci)
+    target=aarch64-apple-darwin
+    use_target $target || not_checked "the workflow's job for $target"
+    install_tools
+    commands=$(workflow_commands macos)
+    while read -r verb rest; do
+      # The words after "--" are for the program.
+      read -ra options <<<"${rest%% -- *}"
+      if [ "$verb" = test ]; then options+=(--profile test); fi
+      cargo-zigbuild check --quiet --target $target "${options[@]}" </dev/null
+    done <<<"$commands"
+    echo "the workflow's macOS job type-checks for $target; it was not linked or run"
+    ;;
   windows)
     target=x86_64-pc-windows-gnu features=azure,consul,etcd,kubernetes,mongodb,mysql,nats,postgres,redis,s3,zk,blocking,metrics,test-util
     use_target $target || not_checked "the network stores for $target"
@@ -56,7 +70,7 @@ case $* in
     echo "leasehold with $features type-checks for $target; it was not linked or run"
     ;;
   *)
-    echo "unknown system \"$*\"; give macos or windows" >&2
+    echo "unknown system \"$*\"; give macos, macos-ci or windows" >&2
     exit 2
     ;;
 esac

@@ -33,7 +33,7 @@ figures=figures.json
 options=()
 for option in "$@"; do
   case $option in
-    -h | --help) sed -n '2,20s/^# \?//p' scripts/compare.sh && exit ;;
+    -h | --help) sed -n '2,20s/^# \{0,1\}//p' scripts/compare.sh && exit ;;
     --page) measures=0 && continue ;;
     --idle) figures=idle.json ;;
     --minutes | [0-9]*) ;;

@@ -249,7 +249,8 @@ def checks(full: bool) -> Iterator[Job]:
         yield Job("targets", ["scripts/check-platforms.sh", "--targets"])
         yield Job("semver", ["scripts/check-semver.sh"])
         yield Job("install", ["scripts/check-install.sh"])
-        yield from (Job(system, ["scripts/check-cross.sh", system]) for system in ["macos", "windows"])
+        yield from (Job(system, ["scripts/check-cross.sh", system]) for system in ["macos", "macos-ci", "windows"])
+        yield Job("wine", ["scripts/check-wine.sh"])
 
 
 def jobs_of_store(programs: dict[str, Job], store: str) -> Iterator[Job]:

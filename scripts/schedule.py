@@ -82,9 +82,11 @@ PROGRAMS = {
     "features": PACKAGING,
     "install": PACKAGING,
     "macos": PACKAGING,
+    "macos-ci": PACKAGING,
     "oldest-rust": PACKAGING,
     "targets": PACKAGING,
     "windows": PACKAGING,
+    "wine": PACKAGING,
 }
 
 

@@ -37,3 +37,9 @@ use_rust() {
 use_target() {
   [ -d "$(rustc --print target-libdir --target "$1")" ] || rustup target add "$1" >/dev/null 2>&1 || use_conda_rust 1.96 "$1"
 }
+
+# workflow_commands JOB: prints the arguments of each cargo command in that job of the CI workflow. Fails if it has none.
+workflow_commands() {
+  sed -n "/^  $1:\$/,/^  [a-z]/s/^ *- run: cargo //p" .github/workflows/ci.yml | grep . ||
+    { echo "the job \"$1\" of .github/workflows/ci.yml has no cargo command" >&2; return 1; }
+}

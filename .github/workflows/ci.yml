@@ -32,6 +32,7 @@ jobs:
           cache-directories: ~/.cache/leasehold
       - run: .ci/run
 
+  # The packaging step reads the cargo commands of the next two jobs, so keep each on one line.
   macos:
     runs-on: macos-latest
     timeout-minutes: 60
@@ -41,4 +42,18 @@ jobs:
           persist-credentials: false
       - run: rustup update stable && rustup default stable
       - uses: Swatinem/rust-cache@v2
-      - run: cargo test --locked
+      - run: cargo test --locked -p lock-core -p lock-sqlite --lib --test integration --test conformance
+      - run: cargo check --locked --examples --features blocking,http,metrics,postgres,sqlite,sqlx-pool,test-util
+      - run: cargo run --locked -p lock-cli -- run demo -- echo "I hold the lock"
+
+  windows:
+    runs-on: windows-latest
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - run: rustup update stable && rustup default stable
+      - uses: Swatinem/rust-cache@v2
+      - run: cargo test --locked -p lock-core -p lock-sqlite --lib --test integration --test conformance
+      - run: cargo check --locked --examples --features blocking,http,metrics,postgres,sqlite,sqlx-pool,test-util
