@@ -15,10 +15,10 @@ cd "$(dirname "$0")"
 fail() { printf 'test.sh: %s\n' "$*" >&2; exit 1; }
 
 case ${1:-} in
-  -h | --help) sed -n '2,11s/^# \?//p' "$0" && exit ;;
+  -h | --help) sed -n '2,11s/^# \{0,1\}//p' "$0" && exit ;;
   --install) exec scripts/install-test-tools.sh "${@:2}" ;;
 esac
-[ "$(uname -s)" = Linux ] || fail "the servers' tests need Linux; run \`cargo test\` for the others"
+[ "$(uname -s)" = Linux ] || fail "the servers' tests need Linux; elsewhere, run: cargo test -p lock-core -p lock-sqlite --lib --test integration --test conformance"
 command -v cargo >/dev/null || fail "Rust is missing; install it from https://rustup.rs"
 
 # The user's settings for the command must not reach the tests.

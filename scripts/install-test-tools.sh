@@ -2,6 +2,7 @@
 # Installs the servers and tools of the standard tier. With --full, also those of the full tier. With --build, only
 # those that compile every crate. With --cloud, only those of the Kubernetes and S3 stores. With --consul, only Consul and Go.
 # With --nats or --mongodb, only those of that store. With --first, only those of plain `./test.sh`.
+# With --wine, only those of check-wine.sh.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -54,6 +55,13 @@ needed_by_cloud=(
 needed_by_mongodb=(
   /usr/lib/python3/dist-packages/pymongo:python3-pymongo
 )
+needed_by_wine=(
+  "${needed_to_build[@]}"
+  x86_64-w64-mingw32-gcc:gcc-mingw-w64-x86-64-win32
+  /usr/lib/wine/wine64:wine64
+  redis-server:redis-server
+  '/usr/lib/postgresql/*/bin/postgres:postgresql'
+)
 needed_by_full=(
   "${needed_by_mongodb[@]}"
   go:golang-go
@@ -92,6 +100,7 @@ case $* in
   --consul) needed=(go:golang-go) ;;
   --nats) needed=(go:golang-go curl:curl) ;;
   --mongodb) needed=("${needed_by_mongodb[@]}") ;;
+  --wine) needed=("${needed_by_wine[@]}") ;;
   --full) needed+=("${needed_by_full[@]}") ;;
   *) fail "unknown argument \"$*\" for --install; give --first, --full, --consul, --mongodb, --nats, --cloud or nothing" ;;
 esac

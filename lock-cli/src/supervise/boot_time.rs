@@ -3,12 +3,7 @@
 /// Returns the nanoseconds since boot, including time spent suspended. The clock is the same in all processes, and
 /// never steps.
 pub(crate) fn now() -> u64 {
-    #[cfg(any(target_os = "linux", target_os = "android"))]
-    let clock = rustix::time::ClockId::Boottime;
-    #[cfg(not(any(target_os = "linux", target_os = "android")))]
-    let clock = rustix::time::ClockId::Monotonic;
-    let time = rustix::time::clock_gettime(clock);
-    time.tv_sec as u64 * 1_000_000_000 + time.tv_nsec as u64
+    leasehold::internal::boot_time()
 }
 
 /// Returns the time until `then`, or zero if it has passed.

@@ -25,6 +25,7 @@ mod file;
 #[cfg(all(feature = "etcd", feature = "postgres", feature = "redis"))]
 mod fleet_move;
 mod flock;
+mod hardening;
 #[cfg(all(feature = "etcd", feature = "mysql", feature = "postgres", feature = "redis", feature = "zk"))]
 mod hosts;
 mod init;
