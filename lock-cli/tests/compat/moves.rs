@@ -62,6 +62,7 @@ fn full_list_of_ids_survives_a_run_and_a_move_by_the_release() {
     Program::released(releases::last(), &store("old")).ok(&import(2000));
     let released = Program::released(releases::last(), &store("new"));
     let today = Program::today(&store("new"));
+    today.ok("init");
     released.ok(&format!("move {moving}"));
     // Each version must understand how the other has counted the list.
     today.ok(&format!("clear {moving} import 500"));
