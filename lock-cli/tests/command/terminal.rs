@@ -6,7 +6,9 @@ use std::sync::{Arc, Mutex};
 use portable_pty::{CommandBuilder, PtySize, native_pty_system};
 use rustix::process::Signal;
 
-use crate::command::sandbox::{Running, Sandbox, is_running, state, until};
+#[cfg(feature = "redis")]
+use crate::command::sandbox::Running;
+use crate::command::sandbox::{Sandbox, is_running, state, until};
 
 /// A pseudo-terminal with a process attached.
 pub(crate) struct Screen {
