@@ -27,6 +27,7 @@ mod tokens;
 mod unknown;
 mod waiters;
 mod waiting;
+mod withdrawal;
 
 use crate::case::Case;
 
@@ -56,6 +57,7 @@ pub(crate) fn all() -> impl Iterator<Item = &'static Case> {
         waiting::CASES,
         queue::CASES,
         waiters::CASES,
+        withdrawal::CASES,
         unknown::CASES,
         cancellation::CASES,
         loss::CASES,

@@ -116,8 +116,12 @@ async fn and_a_lock_of_one_name_are_two_names(cx: Context) -> CaseResult {
 async fn of_many_that_ask_at_once_no_more_than_the_permits_are_granted(cx: Context) -> CaseResult {
     let handles = [cx.open().await?, cx.open().await?, cx.open().await?];
     let cx = Arc::new(cx);
-    for round in 0..6 {
+    for round in 0..12 {
         let job = name(&format!("job/{round}"));
+        // A store may create a name's record and update it in different ways.
+        if round % 3 != 0 {
+            cx.expect_unshared(&handles[0], &job, Space::Permits).await?;
+        }
         let claims = (0..12).map(|_| cx.claim_of(&job, permit_of(3))).collect();
         let granted = cx.request_at_once(&handles, claims).await?.len();
         ensure!(granted <= 3, "{granted} of 12 concurrent requests for 3 permits were granted");

@@ -1,4 +1,6 @@
 //! What a quorum needs from its members: token raising, and accurate retention.
+//!
+//! A later token is requested on a new handle, because one that remembers a token could repair the counter.
 
 use std::sync::Arc;
 
@@ -60,7 +62,7 @@ async fn gives_the_lease_the_token_and_later_leases_greater_ones(cx: Context) ->
     let again = cx.expect_granted(&a, &claim).await?.token()?.number();
     ensure!(again == number, "after a raise to {number}, a repeated request got token {again}");
     cx.release_held(&a, &claim).await?;
-    let later = cx.expect_granted(&b, &cx.claim(&job)).await?.token()?.number();
+    let later = cx.expect_granted(&cx.open().await?, &cx.claim(&job)).await?.token()?.number();
     ensure!(later > number, "a later lease has {later}, after one was raised to {number}");
     Ok(())
 }
@@ -89,7 +91,7 @@ async fn below_the_counter_lowers_nothing(cx: Context) -> CaseResult {
         cx.release_held(&store, &next).await?;
     }
     ensure!(raise(&store, &claim, number).await? == RaiseOutcome::Raised, "a raise to the current token was refused");
-    let later = cx.expect_granted(&store, &cx.claim(&other)).await?.token()?.number();
+    let later = cx.expect_granted(&cx.open().await?, &cx.claim(&other)).await?.token()?.number();
     ensure!(later > before, "after a raise to {number}, another name is given {later} after {before}");
     Ok(())
 }

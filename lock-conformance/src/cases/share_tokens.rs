@@ -1,4 +1,6 @@
 //! P4 for shares: of two conflicting leases, the later one has the greater token.
+//!
+//! The later lease is requested on a new handle, because one that remembers a token could repair the counter.
 
 use std::cmp::Ordering;
 use std::sync::Arc;
@@ -47,13 +49,14 @@ async fn expect_greater(
 
 /// Acquires each kind of share in turn, with several claims if it can be shared. Each kind conflicts with the previous
 /// one.
-async fn expect_rising(cx: &Context, store: &Arc<dyn LockStore>, name: &LockName, kinds: &[Share]) -> CaseResult {
+async fn expect_rising(cx: &Context, name: &LockName, kinds: &[Share]) -> CaseResult {
     let mut before = Vec::new();
     for share in kinds {
+        let store = cx.open().await?;
         let claims: Vec<_> = (0..share.limit().min(3)).map(|_| cx.claim_of(name, *share)).collect();
-        before = expect_greater(cx, store, &claims, &before).await?;
+        before = expect_greater(cx, &store, &claims, &before).await?;
         for claim in &claims {
-            cx.release_held(store, claim).await?;
+            cx.release_held(&store, claim).await?;
         }
     }
     Ok(())
@@ -61,12 +64,12 @@ async fn expect_rising(cx: &Context, store: &Arc<dyn LockStore>, name: &LockName
 
 async fn of_readers_and_writers_rise_across_releases(cx: Context) -> CaseResult {
     let kinds = [Share::Read, Share::Write, Share::Read, Share::Lock, Share::Read, Share::Write];
-    expect_rising(&cx, &cx.open().await?, &name("job"), &kinds).await
+    expect_rising(&cx, &name("job"), &kinds).await
 }
 
 async fn of_one_permit_and_of_several_rise_across_releases(cx: Context) -> CaseResult {
     let kinds = [permit_of(3), permit_of(1), permit_of(3), permit_of(1)];
-    expect_rising(&cx, &cx.open().await?, &name("job"), &kinds).await
+    expect_rising(&cx, &name("job"), &kinds).await
 }
 
 async fn of_a_reader_stay_the_same_when_it_asks_again(cx: Context) -> CaseResult {
@@ -82,11 +85,11 @@ async fn of_a_reader_stay_the_same_when_it_asks_again(cx: Context) -> CaseResult
 }
 
 async fn of_readers_and_writers_rise_across_ends_of_leases(cx: Context) -> CaseResult {
-    let (store, job) = (cx.open().await?, name("job"));
+    let (a, b, c, job) = (cx.open().await?, cx.open().await?, cx.open().await?, name("job"));
     let mut before = Vec::new();
-    for share in [Share::Read, Share::Write, Share::Read] {
+    for (store, share) in [(&a, Share::Read), (&b, Share::Write), (&c, Share::Read)] {
         let claims: Vec<_> = (0..share.limit().min(2)).map(|_| cx.short_claim_of(&job, share)).collect();
-        before = expect_greater(&cx, &store, &claims, &before).await?;
+        before = expect_greater(&cx, store, &claims, &before).await?;
     }
     Ok(())
 }
@@ -136,6 +139,6 @@ async fn of_an_upgrade_are_greater_than_every_earlier_one(cx: Context) -> CaseRe
     ensure!(earlier.is_none(), "an upgrade gave {token}, after a reader with {earlier:?}");
     ensure!(!token.is_shared(), "a writer's token is marked as shared");
     writer.release().await?;
-    expect_greater(&cx, &store, &[cx.claim_of(&job, Share::Read)], &[token]).await?;
+    expect_greater(&cx, &cx.open().await?, &[cx.claim_of(&job, Share::Read)], &[token]).await?;
     Ok(())
 }

@@ -1,4 +1,6 @@
 //! P4: fencing tokens rise.
+//!
+//! A handle that remembers its highest token can hide a counter that fell, so most cases change handles.
 
 use lock_core::{BreakMode, ErrorKind, Fault, FencingToken, Space};
 
@@ -144,11 +146,12 @@ async fn rise_across_breaks(cx: Context) -> CaseResult {
     let mut last = None;
     for _ in 0..4 {
         let claim = cx.claim(&job);
-        expect_greater(&mut last, cx.expect_granted(&store, &claim).await?.token()?)?;
+        let holding = cx.open().await?;
+        expect_greater(&mut last, cx.expect_granted(&holding, &claim).await?.token()?)?;
         let seen = cx.expect_holder(&store, &claim).await?;
         store.break_lock(&job, &seen, BreakMode::Now).await?.ok_or("the observed holder was not evicted")?;
     }
-    acquire_next(&cx, &store, &job, &mut last).await
+    acquire_next(&cx, &cx.open().await?, &job, &mut last).await
 }
 
 async fn rise_for_each_of_many_names(cx: Context) -> CaseResult {

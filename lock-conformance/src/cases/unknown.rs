@@ -20,6 +20,8 @@ cases! { "unknown";
         a_waiter_asks_again_and_keeps_its_place,
         an_acquire_whose_reply_was_lost_asks_again_and_holds,
         an_acquire_whose_reply_never_comes_asks_again_and_holds,
+        an_acquire_whose_request_was_lost_asks_again_and_holds,
+        a_waiter_whose_request_or_reply_was_lost_stays_out,
         a_lost_reply_of_a_try_is_given_back_soon,
         a_lost_reply_of_a_dropped_acquire_is_given_back_soon,
         a_lost_reply_to_a_waiter_leaves_no_place,
@@ -113,6 +115,28 @@ async fn an_acquire_whose_reply_was_lost_asks_again_and_holds(cx: Context) -> Ca
 
 async fn an_acquire_whose_reply_never_comes_asks_again_and_holds(cx: Context) -> CaseResult {
     repeat_request(cx, Disturbance::LoseReply).await
+}
+
+async fn an_acquire_whose_request_was_lost_asks_again_and_holds(cx: Context) -> CaseResult {
+    repeat_request(cx, Disturbance::Hang).await
+}
+
+async fn a_waiter_whose_request_or_reply_was_lost_stays_out(cx: Context) -> CaseResult {
+    for step in [Disturbance::Hang, Disturbance::FailApplied] {
+        let faulty = Faulty::new(cx.open().await?);
+        let holder = cx.locks().await?.lock("job").acquire().await?;
+        faulty.script(Call::Request, [step]);
+        let (refused, mut refusals) = tokio::sync::mpsc::unbounded_channel();
+        let lock = locks_with_short_timeout(&cx, &faulty).lock("job").on_wait(move |_| _ = refused.send(()));
+        let mut waiter = Box::pin(lock.acquire());
+        tokio::select! {
+            Some(()) = refusals.recv() => {}
+            early = &mut waiter => return Err(format!("after {step:?}, a wait for a held lock gave {early:?}").into()),
+        }
+        holder.release().await?;
+        waiter.await?.release().await?;
+    }
+    Ok(())
 }
 
 async fn repeat_request(cx: Context, step: Disturbance) -> CaseResult {

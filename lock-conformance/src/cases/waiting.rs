@@ -218,6 +218,8 @@ async fn goes_on_when_the_one_ahead_gives_up(cx: Context) -> CaseResult {
     let mut behind = start_waiter(&cx, &c, None).await?;
     let mut same = start_waiter(&cx, &b, None).await?;
     cancel(ahead).await;
+    tokio::time::sleep(cx.ttl / 4).await;
+    ensure!(!behind.is_finished() && !same.is_finished(), "a wait ended while the lock was held");
     holder.release().await?;
     // A polling store may need a whole interval for each waiter, so the second one's time starts when the first one
     // releases.
