@@ -2,7 +2,7 @@
 # Benchmarks every store beside its bare client and other locks, and generates docs/reference/performance.md
 # and docs/internals/benchmarks.md.
 #
-#   scripts/compare.sh                      all rates; about 30 minutes on a quiet machine, and up to twice that on a busy one
+#   scripts/compare.sh                      all rates; about 30 minutes, or more with a baseline
 #   scripts/compare.sh --idle               the calls of idle processes instead; about 10 minutes
 #   scripts/compare.sh --minutes 90         allow more than 60; what has not started by the limit is left out
 #   scripts/compare.sh --page               only regenerate the pages from the figures in docs/performance

@@ -13,7 +13,7 @@ use crate::options::Options;
 use crate::store::{BASELINE, Client, LEASEHOLD, Program, Store};
 use crate::turns::Schedule;
 
-pub(crate) const ROUND_TRIP: Duration = Duration::from_millis(1);
+const ROUND_TRIP: Duration = Duration::from_millis(1);
 
 pub(crate) struct Field {
     pub(crate) store: &'static Store,

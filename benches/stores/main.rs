@@ -33,7 +33,6 @@ use std::process::ExitCode;
 use std::sync::{Barrier, Mutex, PoisonError};
 
 use self::field::Field;
-use self::host::HostReadings;
 use self::options::Options;
 use self::results::Results;
 use self::store::{Part, Store};
@@ -64,7 +63,11 @@ fn measure(options: &Options) -> Result<()> {
         measure_idle_costs(options, &mut results)?;
         return Ok(results.finish()?);
     }
-    measure_stores(options, schedule, &mut results)?;
+    for &store in &options.stores {
+        if let Err(reason) = isolated(|| measure_store(store, options, schedule, &mut results)) {
+            results.add_failure(store, None, &reason)?;
+        }
+    }
     if options.parts.contains(&Part::Crash) {
         measure_takeovers(options, schedule, &mut results);
     }
@@ -77,66 +80,23 @@ fn isolated(step: impl FnOnce() -> Result<()>) -> std::result::Result<(), String
     ended.unwrap_or_else(|_| Err("its server or the benchmark panicked".into())).map_err(|error| error.to_string())
 }
 
-/// Measures each store, and then once more those that the host has disturbed.
-fn measure_stores(options: &Options, schedule: Schedule, results: &mut Results) -> Result<()> {
-    let mut measured = Vec::new();
-    for &store in &options.stores {
-        measured.push((store, measure_store(store, options, schedule, results)?));
-    }
-    let Some(usual_speed) = host::usual_speed(measured.iter().map(|(_, host)| host)) else { return Ok(()) };
-    for (store, mut host) in measured {
-        if host.is_disturbed(usual_speed) && schedule.check_time().is_ok() {
-            println!("{}: the host was disturbed; measuring again", store.name);
-            let mut repeated = Results::new(None, schedule);
-            let repeated_host = measure_store(store, options, schedule, &mut repeated)?;
-            // The repeat counts whatever its figures are, unless the time limit may have cut it short.
-            if schedule.check_time().is_ok() {
-                results.replace(store, repeated);
-                host = repeated_host;
-            }
-        }
-        results.add_host(store, &host, usual_speed)?;
-    }
-    Ok(())
-}
-
-fn measure_store(
-    store: &'static Store,
-    options: &Options,
-    schedule: Schedule,
-    results: &mut Results,
-) -> Result<HostReadings> {
-    let mut host = HostReadings::default();
-    if let Err(reason) = isolated(|| measure_parts(store, options, schedule, results, &mut host)) {
-        results.add_failure(store, None, &reason)?;
-    }
-    Ok(host)
-}
-
-fn measure_parts(
-    store: &'static Store,
-    options: &Options,
-    schedule: Schedule,
-    results: &mut Results,
-    host: &mut HostReadings,
-) -> Result<()> {
+fn measure_store(store: &'static Store, options: &Options, schedule: Schedule, results: &mut Results) -> Result<()> {
     let parts: Vec<_> =
         store.parts.iter().filter(|part| **part != Part::Crash && options.parts.contains(part)).collect();
     if parts.is_empty() {
         return Ok(());
     }
     schedule.check_time()?;
-    host.read_speed();
+    let mut speeds = vec![host::read_speed()];
     let mut field = Field::new(store, options, schedule);
     field.delay()?;
-    host.round_trip = field.round_trip;
     for &part in parts {
         if let Err(reason) = isolated(|| measure_part(&mut field, part, results)) {
             results.add_failure(store, Some(part), &reason)?;
         }
-        host.read_speed();
+        speeds.push(host::read_speed());
     }
-    Ok(())
+    Ok(results.add_host_speeds(store, &speeds)?)
 }
 
 fn measure_part(field: &mut Field, part: Part, results: &mut Results) -> Result<()> {

@@ -7,7 +7,6 @@ use std::process::Command;
 use serde_json::{Value, json};
 
 use crate::field::Field;
-use crate::host::HostReadings;
 use crate::idle::IdleCosts;
 use crate::store::{LEASEHOLD, Part, Store};
 use crate::turns::{Outcome, Schedule, Turn};
@@ -95,21 +94,10 @@ impl Results {
         self.save()
     }
 
-    /// Replaces a store's rows with those of a second measurement. The store keeps its position.
-    pub(crate) fn replace(&mut self, store: &Store, repeated: Results) {
-        let position = self.rows.iter().position(|row| row["store"] == store.name).unwrap_or(self.rows.len());
-        self.rows.retain(|row| row["store"] != store.name);
-        self.rows.splice(position..position, repeated.rows);
-    }
-
-    /// Records the state of the host during a store's measurement.
-    pub(crate) fn add_host(&mut self, store: &Store, host: &HostReadings, usual_speed: f64) -> io::Result<()> {
-        let speeds: Vec<_> = host.speeds.iter().map(|speed| rounded(speed / usual_speed)).collect();
-        let is_disturbed = host.is_disturbed(usual_speed);
-        if is_disturbed {
-            println!("{}: DISTURBED; the host's speed was {speeds:?} of its usual one", store.name);
-        }
-        self.run["host"][store.name] = json!({ "speeds": speeds, "disturbed": is_disturbed });
+    /// Records the host's speed before a store's first workload, and after each.
+    pub(crate) fn add_host_speeds(&mut self, store: &Store, speeds: &[f64]) -> io::Result<()> {
+        let speeds: Vec<_> = speeds.iter().copied().map(rounded).collect();
+        self.run["host"][store.name] = json!({ "speeds": speeds });
         self.save()
     }
 

@@ -40,7 +40,6 @@ FORMAT = 2
 CYCLES = {"1 task": "serial", "64 tasks on 64 names": "names"}
 # Ends the name of a store that the idle workload runs with `poll_interval=1s`.
 SLOW_POLLS = "-1s"
-DISTURBED = "‡"
 NOT_MEASURED = "This run did not measure it."
 # The library whose version a client reports, if that is not the client's title. `None` if it reports no library's.
 LIBRARIES = {
@@ -94,28 +93,28 @@ def peer_cells(rows: list[Row]) -> list[str]:
     if peer is None:
         return [MISSING, MISSING]
     fleets = [find(rows, client=peer["client"], processes=size) for size in SIZES]
-    return [peer["client_title"], joined([median(row, "speedup", hundredths) for row in fleets])]
+    return [peer["client_title"], joined([with_range(row, "speedup", hundredths) for row in fleets])]
 
 
-def rate_table(run: dict[str, Any], rows: list[Row]) -> str:
+def rate_table(rows: list[Row]) -> str:
     """leasehold's own rates, in fleets and without contention, and its ratio to the best fair peer."""
     lines = []
     for title, own in grouped(select(rows, client="leasehold"), "store_title").items():
         store = own[0]["store"]
-        mark = DISTURBED if run.get("host", {}).get(store, {}).get("disturbed") else ""
         # The proxy is calibrated once for each store, before its first workload.
         round_trip = own[0].get("round_trip_ms")
         delay = tenths(round_trip) if round_trip else MISSING
         fleets = [median(find(own, processes=size), "rate", count) for size in SIZES]
         cycles = [median(find(own, part=part), "rate", count) for part in CYCLES.values()]
-        lines.append([title + mark, delay, *fleets, *peer_cells(select(rows, store=store)), *cycles])
+        lines.append([title, delay, *fleets, *peer_cells(select(rows, store=store)), *cycles])
     sizes = [f"{size} processes" for size in SIZES]
-    text = table(["Store", "Round trip, ms", *sizes, "Best fair peer", "Ratio, 16 / 64", *CYCLES], lines)
-    if DISTURBED in text:
-        text += f"\n\n{DISTURBED} Other load on the host [disturbed](../internals/benchmarks.md#method) this row, so its figures are unreliable."
-    if "host" not in run:
-        text += "\n\nThis run did not check for other load on the host, which can make a row far too low."
-    return text
+    return table(["Store", "Round trip, ms", *sizes, "Best fair peer", "Ratio, 16 / 64", *CYCLES], lines)
+
+
+def host_variation(run: dict[str, Any]) -> str:
+    """The host's highest speed during the run, divided by its lowest."""
+    speeds = [speed for readings in run.get("host", {}).values() for speed in readings["speeds"]]
+    return tenths(max(speeds) / min(speeds)) if speeds else MISSING
 
 
 def idle_table(rows: list[Row]) -> str:
@@ -264,7 +263,8 @@ def speed_fields(run: dict[str, Any], rows: list[Row]) -> dict[str, str]:
         "date": str(datetime.datetime.fromtimestamp(run["started"], datetime.timezone.utc).date()),
         "machine": machine(run),
         "file_system": run["file_system"] or "an unknown file system",
-        "rates": rate_table(run, rows),
+        "host_variation": host_variation(run),
+        "rates": rate_table(rows),
         "fleets": fleet_table(fleets),
         "fleet_turns": turns(fleets),
         "delay": span([row["round_trip_ms"] for row in rows if row.get("round_trip_ms")], hundredths, "ms"),
@@ -300,18 +300,20 @@ def read_run(directory: Path, name: str) -> tuple[dict[str, Any], list[Row]]:
     data = json.loads(figures.read_text(encoding="utf-8")) if figures.exists() else {}
     if data.get("run", {}).get("format") != FORMAT:
         sys.exit(f"{figures} has no run of this benchmark; run scripts/compare.sh without --page")
-    return data["run"], [row for row in data["rows"] if row.get("client") != "baseline"]
+    return data["run"], data["rows"]
 
 
 def main() -> None:
     (directory,) = map(Path, sys.argv[1:])
-    run, rows = read_run(directory, "figures.json")
+    run, all_rows = read_run(directory, "figures.json")
+    baseline = select(all_rows, client="baseline")
+    rows = [row for row in all_rows if row not in baseline]
     fields = speed_fields(run, rows) | idle_fields(*read_run(directory, "idle.json"))
     for source, page in PAGES.items():
         template = string.Template(Path(__file__).with_name(source).read_text(encoding="utf-8"))
         (directory / page).write_text(template.substitute(fields), encoding="utf-8")
     (directory / "performance/fleets.svg").write_text(chart.render(select(rows, part="fleet")), encoding="utf-8")
-    print(f"\n{summary.render(rows)}\n\nwrote {' and '.join(PAGES.values())} in {directory}")
+    print(f"\n{summary.render(rows, baseline)}\n\nwrote {' and '.join(PAGES.values())} in {directory}")
 
 
 if __name__ == "__main__":

@@ -33,6 +33,8 @@ AT_LEAST: list[Aim] = [
 ]
 # A ratio whose range is wider than this share of its median says little.
 MAX_SPREAD = 0.15
+# Noise rarely costs this much in every turn.
+MAX_SLOWDOWN = 0.05
 QUEUED_STORES = [
     "postgres", "mysql", "mysql-advisory", "consul", "mongodb", "nats", "kubernetes", "s3", "redis", "etcd", "sqlite", "zk",
 ]
@@ -78,6 +80,18 @@ def uncertain(rows: list[Row]) -> Iterator[str]:
             yield f"{row['store_title']} against {row['client_title']}, {row['part']}{size}: {ratio}"
 
 
-def render(rows: list[Row]) -> str:
+def slower(baseline: list[Row]) -> Iterator[str]:
+    for row in baseline:
+        ratios = values(row, "speedup")
+        if ratios and max(ratios) < 1 - MAX_SLOWDOWN:
+            size = f" of {row['processes']}" if "processes" in row else ""
+            yield f"{row['store_title']}, {row['part']}{size}: {with_range(row, 'speedup', hundredths)}"
+
+
+def render(rows: list[Row], baseline: list[Row]) -> str:
     wide = [f"Ratios with a range above {MAX_SPREAD:.0%}:", *(list(uncertain(rows)) or ["none"])]
-    return "\n".join(["Aims:", *aims(rows), "", *wide, "", "leasehold's ratios, for the README:", *extremes(rows)])
+    lines = ["Aims:", *aims(rows), "", *wide, "", "leasehold's ratios, for the README:", *extremes(rows)]
+    if baseline:
+        lines += ["", f"More than {MAX_SLOWDOWN:.0%} slower than the baseline in every turn:"]
+        lines += list(slower(baseline)) or ["none"]
+    return "\n".join(lines)
