@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use lock_core::{ErrorKind, Expiry, LossReason, Moment};
+use lock_core::{ErrorKind, Expiry, LossReason, Moment, Offer, Share};
 
 use crate::case::cases;
 use crate::context::{Context, name};
@@ -18,6 +18,7 @@ cases! { "expiry";
         a_fixed_lease_is_lost_at_its_end_and_freed,
         a_lease_ends_without_harm_to_those_of_other_names,
     }
+    [Requirement::TimedExpiry, Requirement::Offers(Offer::Read)] { asking_again_gives_a_reader_or_writer_a_full_ttl }
     [] { a_guard_is_believed_in_for_less_than_the_ttl_that_was_granted }
 }
 
@@ -83,6 +84,19 @@ async fn asking_again_gives_a_full_ttl(cx: Context) -> CaseResult {
         ensure!(again.lease.ttl >= cx.ttl, "requested a TTL of {:?}, got {:?}", cx.ttl, again.lease.ttl);
     }
     expect_freed_on_time(&cx, &b, &job, again.valid_until).await
+}
+
+async fn asking_again_gives_a_reader_or_writer_a_full_ttl(cx: Context) -> CaseResult {
+    let (a, b) = (cx.open().await?, cx.open().await?);
+    for share in [Share::Read, Share::Write] {
+        let job = name(&format!("job/{share}"));
+        let claim = cx.short_claim_of(&job, share);
+        cx.expect_granted(&a, &claim).await?;
+        tokio::time::sleep(cx.ttl / 2).await;
+        let again = cx.while_valid(&claim, cx.expect_granted(&a, &claim).await)?;
+        expect_freed_on_time(&cx, &b, &job, again.valid_until).await?;
+    }
+    Ok(())
 }
 
 async fn a_fixed_lease_is_lost_at_its_end_and_freed(cx: Context) -> CaseResult {

@@ -16,6 +16,7 @@ cases! { "runs";
         writes_only_for_the_holder,
         refuses_a_broken_lease_and_a_waiter,
         refuses_a_stale_text,
+        a_change_needs_its_holder_and_spares_equal_texts_of_other_names,
         refuses_a_text_that_was_deleted_and_created_again,
         lets_one_of_several_writers_win,
         keeps_names_apart_and_lists_them_in_order,
@@ -66,6 +67,19 @@ async fn keeps_the_longest_text_after_the_release(cx: Context) -> CaseResult {
     ensure!(listed.is_empty(), "a run record is listed as a lock: {listed:?}");
     cx.expect_free(&b, &job).await?;
     expect_text(&a, &job, Some(&text)).await
+}
+
+async fn a_change_needs_its_holder_and_spares_equal_texts_of_other_names(cx: Context) -> CaseResult {
+    let store = cx.open().await?;
+    let [changed, deleted, kept] = ["changed", "deleted", "kept"].map(name);
+    for job in [&changed, &deleted, &kept] {
+        create(&cx, &store, job, "done").await?;
+    }
+    for (job, text) in [(&changed, Some("again")), (&deleted, None)] {
+        ensure!(!write(&store, job, Some(&cx.claim(job)), text).await?, "a non-holder wrote {text:?}");
+        ensure!(write(&store, job, None, text).await?, "a write without a lease was refused");
+    }
+    expect_text(&store, &kept, Some("done")).await
 }
 
 async fn writes_only_for_the_holder(cx: Context) -> CaseResult {

@@ -30,6 +30,8 @@ cases! { "shares";
     [Requirement::Offers(Offer::Read), Requirement::TtlPerLease] {
         a_renewal_of_one_reader_renews_no_other,
         a_stranger_renews_no_reader,
+        a_short_reader_ends_alone_and_is_not_renewed,
+        a_revoked_reader_is_not_renewed_but_keeps_writers_out,
     }
     [Requirement::Offers(Offer::Read), Requirement::RecordsSurvive(Fault::Crash)] { readers_survive_a_crash }
 }
@@ -273,6 +275,35 @@ async fn a_stranger_renews_no_reader(cx: Context) -> CaseResult {
     }
     cx.expect_holders(&b, &[&reader]).await?;
     cx.release_held(&a, &reader).await
+}
+
+async fn a_short_reader_ends_alone_and_is_not_renewed(cx: Context) -> CaseResult {
+    let (a, b, job) = (cx.open().await?, cx.open().await?, name("job"));
+    let (long, brief) = (cx.claim_of(&job, Share::Read), cx.short_claim_of(&job, Share::Read));
+    cx.expect_granted(&a, &long).await?;
+    // It comes last, so that a store that keeps one expiry for the name would take this one.
+    let granted = cx.expect_granted(&a, &brief).await?;
+    let limit = granted.sent.after(granted.lease.ttl).after(cx.expiry_timeout());
+    while b.inspect(&job, Space::Locks).await?.len() > 1 {
+        ensure!(cx.clock.now() < limit, "a reader whose lease ended is still shown");
+        tokio::time::sleep(cx.ttl / 20).await;
+    }
+    let (_, answer) = cx.renew(&a, &brief).await?;
+    ensure!(answer == RenewalOutcome::NotHeld, "renewing an expired reader returned {answer:?}");
+    cx.while_valid(&long, cx.expect_held(&b, &cx.claim(&job)).await)?;
+    Ok(())
+}
+
+async fn a_revoked_reader_is_not_renewed_but_keeps_writers_out(cx: Context) -> CaseResult {
+    let (a, b, job) = (cx.open().await?, cx.open().await?, name("job"));
+    let reader = cx.claim_of(&job, Share::Read);
+    cx.expect_granted(&a, &reader).await?;
+    let seen = cx.expect_holder(&b, &reader).await?;
+    b.break_lock(&job, &seen, BreakMode::Revoke).await?.ok_or("the observed reader was not evicted")?;
+    cx.while_valid(&reader, cx.expect_held(&b, &cx.claim(&job)).await)?;
+    let (_, answer) = cx.renew(&a, &reader).await?;
+    ensure!(answer == RenewalOutcome::NotHeld, "renewing a revoked reader returned {answer:?}");
+    Ok(())
 }
 
 async fn readers_survive_a_crash(cx: Context) -> CaseResult {

@@ -32,6 +32,7 @@ flaws! {
     P3 RenewalIgnoresHolder "renewal::by_a_stranger_is_refused"
     P3 GrantsHeldLock "exclusion::a_held_lock_is_refused_on_every_handle"
     P3 GrantsEveryTenth "exclusion::no_two_tasks_of_any_handles_are_inside_at_once"
+    P3 WithdrawalAdmitsTheNextWaiter "withdrawal::admits_nobody_beside_a_holder"
     P3 TryExtendsBlockingLease "waiting::trying_does_not_extend_the_lease_in_the_way"
     P3 BreakIgnoresObservedHolder "inspection::breaking_with_a_stale_view_changes_nothing"
     P3 EvictedHolderUnblocks "inspection::a_revoked_lock_stays_blocked_and_belongs_to_nobody"

@@ -29,6 +29,9 @@ impl Mutant {
             Flaw::EvictedHolderUnblocks | Flaw::SecondReleaseEndsLinger if is_vacant => {
                 self.break_any_holder(shadow.name()).await?;
             }
+            Flaw::WithdrawalAdmitsTheNextWaiter if claim.queues() && !holds => {
+                self.break_any_holder(shadow.name()).await?;
+            }
             Flaw::ReleaseLeavesQueueEntry | Flaw::ReleaseLeavesTheMark if !holds => return Ok(ReleaseOutcome::NotHeld),
             Flaw::ReleaseIgnoresInDoubtClaims if claim.is_in_doubt() => return Ok(ReleaseOutcome::NotHeld),
             Flaw::ReleaseDoesNothing if holds => return Ok(ReleaseOutcome::Held),
