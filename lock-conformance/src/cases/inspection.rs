@@ -21,6 +21,7 @@ cases! { "inspection";
         breaking_now_frees_the_lock_at_once,
         breaking_now_excludes_no_later_holder,
         a_revoked_lock_stays_blocked_and_belongs_to_nobody,
+        a_revoked_holder_hands_nothing_to_a_waiter_of_its_handle,
     }
     [Requirement::Tokens] { shows_the_token_of_the_lease, breaking_uses_up_a_token }
     [Requirement::TimedExpiry] {
@@ -195,6 +196,20 @@ async fn a_revoked_lock_stays_blocked_and_belongs_to_nobody(cx: Context) -> Case
     cx.expect_held(&b, &cx.claim(&job)).await?;
     a.release(&evicted, Duration::ZERO).await?;
     cx.expect_held(&b, &cx.claim(&job)).await?;
+    Ok(())
+}
+
+async fn a_revoked_holder_hands_nothing_to_a_waiter_of_its_handle(cx: Context) -> CaseResult {
+    let (a, b, job) = (cx.open().await?, cx.open().await?, name("job"));
+    let (evicted, waiter) = (cx.queueing_claim(&job), cx.queueing_claim(&job));
+    cx.expect_granted(&a, &evicted).await?;
+    cx.expect_held(&a, &waiter).await?;
+    let seen = cx.expect_holder(&b, &evicted).await?;
+    b.break_lock(&job, &seen, BreakMode::Revoke).await?.ok_or("the observed holder was not evicted")?;
+    for _ in 0..2 {
+        a.release(&evicted, Duration::ZERO).await?;
+        cx.expect_held(&a, &waiter).await?;
+    }
     Ok(())
 }
 

@@ -16,6 +16,7 @@ cases! { "linger";
         may_be_longer_than_the_lease,
         is_shown_as_vacant,
         is_ended_by_nobody,
+        keeps_a_waiter_of_the_same_handle_out,
         of_what_is_not_held_blocks_nothing,
         goes_on_when_the_handle_is_closed_and_dropped,
         comes_after_a_guard_that_is_dropped,
@@ -96,6 +97,16 @@ async fn is_ended_by_nobody(cx: Context) -> CaseResult {
     }
     let shown = b.inspect(&job, Space::Locks).await?;
     ensure!(shown.len() == 1 && shown[0].vacant, "a lingering name is shown as {shown:?}");
+    Ok(())
+}
+
+async fn keeps_a_waiter_of_the_same_handle_out(cx: Context) -> CaseResult {
+    let (store, job) = (cx.open().await?, name("job"));
+    let (holder, waiter) = (cx.queueing_claim(&job), cx.queueing_claim(&job));
+    cx.expect_granted(&store, &holder).await?;
+    cx.expect_held(&store, &waiter).await?;
+    store.release(&holder, cx.long_ttl()).await?;
+    cx.expect_held(&store, &waiter).await?;
     Ok(())
 }
 

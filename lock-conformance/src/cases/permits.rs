@@ -52,6 +52,14 @@ async fn the_smallest_limit_counts_whichever_came_first(cx: Context) -> CaseResu
             cx.release_held(&a, claim).await?;
         }
     }
+    // Later holders with higher limits must not hide the smallest one.
+    for shares in [[3, 5, 5], [5, 3, 5]] {
+        let holders = cx.expect_all_granted(&a, &job, &shares.map(permit_of)).await?;
+        cx.expect_held(&b, &cx.claim_of(&job, permit_of(5))).await?;
+        for claim in &holders {
+            cx.release_held(&a, claim).await?;
+        }
+    }
     cx.expect_unshared(&b, &job, Space::Permits).await
 }
 

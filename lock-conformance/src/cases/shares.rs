@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
-use lock_core::{BreakMode, Fault, Offer, ReleaseOutcome, RenewalOutcome, Share, Space};
+use lock_core::{BreakMode, Fault, Offer, ReleaseOutcome, RenewalBatch, RenewalOutcome, Share, Space};
 
 use crate::case::cases;
 use crate::context::{Context, name};
@@ -19,6 +19,7 @@ cases! { "shares";
         a_refusal_names_the_share_in_the_way,
         a_reader_that_asks_again_has_the_same_lease_and_is_counted_once,
         releasing_one_reader_keeps_the_others,
+        releasing_one_of_two_readers_admits_no_waiting_writer,
         a_stranger_releases_no_reader,
         breaking_evicts_the_one_reader_that_was_seen,
         a_list_shows_every_holder,
@@ -30,6 +31,7 @@ cases! { "shares";
     [Requirement::Offers(Offer::Read), Requirement::TtlPerLease] {
         a_renewal_of_one_reader_renews_no_other,
         a_stranger_renews_no_reader,
+        a_batch_renews_only_the_readers_that_hold,
         a_short_reader_ends_alone_and_is_not_renewed,
         a_revoked_reader_is_not_renewed_but_keeps_writers_out,
     }
@@ -113,6 +115,18 @@ async fn releasing_one_reader_keeps_the_others(cx: Context) -> CaseResult {
     cx.expect_held(&b, &cx.claim_of(&job, Share::Write)).await?;
     cx.release_held(&a, &readers[2]).await?;
     cx.expect_free(&b, &job).await
+}
+
+async fn releasing_one_of_two_readers_admits_no_waiting_writer(cx: Context) -> CaseResult {
+    let (a, b, job) = (cx.open().await?, cx.open().await?, name("job"));
+    let (first, second) = (cx.claim_of(&job, Share::Read), cx.claim_of(&job, Share::Read));
+    cx.expect_granted(&b, &first).await?;
+    cx.expect_granted(&a, &second).await?;
+    let writer = cx.queueing_claim_of(&job, Share::Write);
+    cx.expect_held(&a, &writer).await?;
+    cx.release_held(&a, &second).await?;
+    cx.expect_held(&a, &writer).await?;
+    cx.release_held(&b, &first).await
 }
 
 async fn a_stranger_releases_no_reader(cx: Context) -> CaseResult {
@@ -275,6 +289,19 @@ async fn a_stranger_renews_no_reader(cx: Context) -> CaseResult {
     }
     cx.expect_holders(&b, &[&reader]).await?;
     cx.release_held(&a, &reader).await
+}
+
+async fn a_batch_renews_only_the_readers_that_hold(cx: Context) -> CaseResult {
+    let (store, job) = (cx.open().await?, name("job"));
+    let readers = cx.expect_all_granted(&store, &job, &[Share::Read; 3]).await?;
+    cx.release_held(&store, &readers[1]).await?;
+    let batch = RenewalBatch::new(&cx.clock, readers.iter().cloned());
+    store.renew(&batch).await?;
+    for (entry, is_held) in batch.iter().zip([true, false, true]) {
+        let answer = entry.outcome().ok_or("a reader's renewal was not answered")?;
+        ensure!((answer != RenewalOutcome::NotHeld) == is_held, "held: {is_held}, but the renewal returned {answer:?}");
+    }
+    Ok(())
 }
 
 async fn a_short_reader_ends_alone_and_is_not_renewed(cx: Context) -> CaseResult {
