@@ -203,3 +203,36 @@ fn claimed_keys(lease: &SharedLease) -> HashSet<Vec<u8>> {
     claimed.extend(locked(&lease.departing).iter().cloned());
     claimed
 }
+
+#[cfg(test)]
+mod tests {
+    use lock_core::{BreakMode, LockName, LockStore, Space};
+    use lock_testkit::{Etcd, WAIT_TIMEOUT};
+
+    use super::*;
+    use crate::config::EtcdConfig;
+    use crate::store::EtcdStore;
+
+    #[tokio::test]
+    async fn renewal_finds_the_loss_of_a_claim_that_was_just_granted_again() {
+        let etcd = Etcd::start(1);
+        let clock = Clock::system();
+        let mut config = EtcdConfig::new(etcd.endpoints());
+        config.response_timeout = WAIT_TIMEOUT;
+        let store = EtcdStore::connect(config, &clock).await.unwrap();
+        let claim = Claim::new(LockName::new("job").unwrap(), WAIT_TIMEOUT);
+        store.request(&claim).await.unwrap();
+        store.release(&claim, Duration::ZERO).await.unwrap();
+        store.request(&claim).await.unwrap();
+        let seen = store.inspect(claim.name(), Space::Locks).await.unwrap().remove(0);
+        store.break_lock(claim.name(), &seen, BreakMode::Revoke).await.unwrap().unwrap();
+
+        // The caller has listed the session's claims before the second grant.
+        let lease = ClaimState::of(&claim).entry().unwrap().lease.shared.unwrap();
+        let heartbeat = store.cx.renewer.heartbeat(&lease, &clock, Vec::new()).await.unwrap();
+        let Heartbeat::Alive { granted, .. } = heartbeat else { panic!("the session has ended") };
+        let checked = granted.iter().map(|(claim, key)| (claim.clone(), key)).collect();
+        let lost = store.cx.renewer.confirm_lost(&lease, checked).await.unwrap();
+        assert_eq!(lost.len(), 1, "the renewal would extend a revoked lock");
+    }
+}

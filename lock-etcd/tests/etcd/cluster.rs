@@ -9,8 +9,8 @@ use lock_testkit::{Etcd, bounded};
 use crate::fixture::{locks, locks_on, secs, start_waiting, store};
 
 /// Changes a cluster, and checks the effect: earlier holders are lost at once, the handle refuses
-/// every call, and a new handle acquires.
-async fn check_noticed(mut etcd: Etcd, change: impl FnOnce(&mut Etcd) + Send + 'static) {
+/// every call, and a new handle acquires. Returns true if that handle has another realm.
+async fn check_noticed(mut etcd: Etcd, change: impl FnOnce(&mut Etcd) + Send + 'static) -> bool {
     let store = store(etcd.endpoints()).await;
     let locks = locks_on(&store, secs(600));
     let renewed = locks.lock("renewed").acquire().await.unwrap();
@@ -42,9 +42,10 @@ async fn check_noticed(mut etcd: Etcd, change: impl FnOnce(&mut Etcd) + Send + '
     assert_eq!(locks.lock("new").acquire().await.unwrap_err().to_string(), text);
     bounded("the old handle to close", locks.close()).await;
 
-    let reopened = locks_on(&crate::fixture::store(etcd.endpoints()).await, secs(30));
-    let guard = bounded("an acquire", reopened.lock("often").acquire()).await.unwrap();
+    let reopened = crate::fixture::store(etcd.endpoints()).await;
+    let guard = bounded("an acquire", locks_on(&reopened, secs(30)).lock("often").acquire()).await.unwrap();
     guard.release().await.unwrap();
+    reopened.realm() != store.realm()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -64,7 +65,8 @@ async fn check_restore_noticed(token: &'static str) {
     // The realm is in the backup, and the sessions that come later are not.
     locks(etcd.endpoints(), secs(30)).await.lock("often").acquire().await.unwrap().release().await.unwrap();
     etcd.back_up(&backup);
-    check_noticed(etcd, move |etcd| etcd.restore(&backup, token)).await;
+    let is_new_realm = check_noticed(etcd, move |etcd| etcd.restore(&backup, token)).await;
+    assert_eq!(is_new_realm, token != Etcd::DEFAULT_CLUSTER_TOKEN);
 }
 
 #[tokio::test(flavor = "multi_thread")]

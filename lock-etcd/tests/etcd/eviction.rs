@@ -6,10 +6,7 @@ use lock_core::{Attempt, BreakMode, Claim, ErrorKind, HeldBy, LockStore, Result,
 use lock_testkit::eventually;
 
 use crate::fixture::{locks, non_retrying_store, secs, shared_server, unique_name};
-
-fn permit(limit: u32) -> Share {
-    Share::Permit(limit.try_into().unwrap())
-}
+use crate::scene::permit;
 
 /// Returns the obstacle, or `None` for a grant.
 async fn obstacle(store: &dyn LockStore, claim: &Claim) -> Option<HeldBy> {

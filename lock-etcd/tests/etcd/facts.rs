@@ -6,7 +6,7 @@ use lock_core::{Clock, Driver, ErrorKind, Evidence, Fault, Guarantees, LockStore
 use lock_etcd::EtcdDriver;
 use lock_testkit::Etcd;
 
-use crate::fixture::{shared_server, unique_name};
+use crate::fixture::{ctl, shared_server, unique_name};
 
 async fn open(url: &str) -> Result<Arc<dyn LockStore>> {
     Registry::new().with(EtcdDriver).open(&url.parse()?, &Clock::system()).await
@@ -62,4 +62,16 @@ async fn run_records_and_stretched_holds_are_declared() {
     for guarantees in [store.guarantees(), EtcdDriver.kind().at_best] {
         assert!(guarantees.run_records && guarantees.limits.stretches_hold, "{guarantees:?}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn learner_does_not_count_as_a_voter() {
+    let etcd = Etcd::start(1);
+    let url = format!("etcd://{}?response_timeout=20s", etcd.endpoints()[0]);
+    let facts = async || open(&url).await.unwrap().facts().into_iter().map(|fact| fact.reason).collect::<Vec<_>>();
+    let before = facts().await;
+    // The learner need not run, so this listener only reserves its port.
+    let peer = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    ctl(&etcd, &format!("member add learner --learner --peer-urls http://{}", peer.local_addr().unwrap()));
+    assert_eq!(facts().await, before);
 }

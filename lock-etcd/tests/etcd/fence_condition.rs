@@ -3,10 +3,12 @@
 use std::io::Write as _;
 use std::process::Stdio;
 
+use lock_core::{BreakMode, Share, Space};
 use lock_etcd::FenceCondition;
 use lock_testkit::Etcd;
 
 use crate::fixture::{locks_on, secs, shared_server, store, unique_name};
+use crate::scene::{Scene, holding, job, queueing, waiting};
 
 /// Writes with another client under this condition. Returns `true` if the write was committed.
 fn write(etcd: &Etcd, condition: &FenceCondition, key: &str) -> bool {
@@ -44,4 +46,17 @@ async fn each_reader_can_write_until_it_releases() {
     readers.remove(0).release().await.unwrap();
     assert!(!write(etcd, &conditions[0], "target") && write(etcd, &conditions[1], "target"));
     readers.remove(0).release().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn neither_a_waiter_nor_a_revoked_holder_can_write() {
+    let scene = Scene::new().await;
+    let holder = holding(&scene.ours, queueing(Share::Lock)).await;
+    let waiter = waiting(&scene.ours, queueing(Share::Lock)).await;
+    assert_eq!(scene.ours.fence_condition(&job(), waiter.holder()).await.unwrap(), None);
+
+    let condition = scene.ours.fence_condition(&job(), holder.holder()).await.unwrap().unwrap();
+    scene.break_holder(Space::Locks, BreakMode::Revoke).await;
+    assert!(!write(shared_server(), &condition, "target"));
+    assert_eq!(scene.ours.fence_condition(&job(), holder.holder()).await.unwrap(), None);
 }

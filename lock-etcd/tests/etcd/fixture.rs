@@ -11,18 +11,28 @@ use lock_testkit::{Etcd, WAIT_TIMEOUT};
 pub(crate) async fn store(endpoints: Vec<String>) -> Arc<EtcdStore> {
     // Fail over quickly between members, but give a single member time.
     let timeout = Duration::from_millis(if endpoints.len() > 1 { 400 } else { 1_000 });
-    store_with(endpoints, timeout).await
+    store_with(EtcdConfig::new(endpoints), timeout, &Clock::system()).await
 }
 
 /// A store whose timeout is so long that it never repeats a call, even on a busy machine.
 pub(crate) async fn non_retrying_store(endpoints: Vec<String>) -> Arc<EtcdStore> {
-    store_with(endpoints, WAIT_TIMEOUT).await
+    store_with(EtcdConfig::new(endpoints), WAIT_TIMEOUT, &Clock::system()).await
 }
 
-async fn store_with(endpoints: Vec<String>, timeout: Duration) -> Arc<EtcdStore> {
-    let mut config = EtcdConfig::new(endpoints);
+pub(crate) async fn non_retrying_store_in(prefix: &str, endpoints: Vec<String>, clock: &Clock) -> Arc<EtcdStore> {
+    let mut config = EtcdConfig::new(endpoints).prefix(prefix);
+    config.connect_timeout = WAIT_TIMEOUT;
+    store_with(config, WAIT_TIMEOUT, clock).await
+}
+
+/// Locks whose engine waits for each call as long as a [`non_retrying_store`] does.
+pub(crate) fn non_retrying_locks(store: &Arc<EtcdStore>, ttl: Duration) -> Locks {
+    Locks::builder_of(store.clone()).ttl(ttl).call_timeout(WAIT_TIMEOUT).build()
+}
+
+async fn store_with(mut config: EtcdConfig, timeout: Duration, clock: &Clock) -> Arc<EtcdStore> {
     config.response_timeout = timeout;
-    Arc::new(EtcdStore::connect(config, &Clock::system()).await.unwrap())
+    Arc::new(EtcdStore::connect(config, clock).await.unwrap())
 }
 
 pub(crate) fn locks_on(store: &Arc<EtcdStore>, ttl: Duration) -> Locks {

@@ -4,9 +4,12 @@ use std::io::Write;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
+use etcd_client::PutOptions;
+use lock_core::{BreakMode, ErrorKind, LockStore as _, Space};
 use lock_testkit::{Etcd, Process, equal, until, wait_until};
 
 use crate::fixture::{keys, locks, secs, shared_server, unique_name};
+use crate::scene::{Scene, job};
 
 /// `etcdctl lock NAME`, which runs a shell command while it holds the lock.
 pub(crate) fn etcdctl(etcd: &Etcd, name: &str, script: &str, file: &Path) -> Command {
@@ -69,14 +72,32 @@ async fn breaking_a_foreign_holder_spares_its_successor() {
     wait_until("etcdctl's lock", || equal(keys(etcd, name.as_str()).len(), 1));
     let locks = locks(etcd.endpoints(), secs(60)).await;
     let seen = locks.inspect(&name).await.unwrap().pop().unwrap();
-    let broken = locks.break_lock(&name, &seen, lock_core::BreakMode::Now).await.unwrap().unwrap();
+    let broken = locks.break_lock(&name, &seen, BreakMode::Now).await.unwrap().unwrap();
     let guard = locks.lock(&name).acquire().await.unwrap();
     assert!(guard.token_if_any() > broken.token.as_ref());
     assert!(
-        locks.break_lock(&name, &seen, lock_core::BreakMode::Now).await.unwrap().is_none(),
+        locks.break_lock(&name, &seen, BreakMode::Now).await.unwrap().is_none(),
         "a stale break evicted the next holder"
     );
     guard.release().await.unwrap();
     std::fs::write(&go, "").unwrap();
     theirs.wait();
+}
+
+#[tokio::test]
+async fn foreign_waiter_is_neither_evicted_nor_broken_for_its_predecessor() {
+    let scene = Scene::new().await;
+    // The keys of etcd's own mutex.
+    for _ in 0..2 {
+        let lease = scene.client.lease_client().grant(600, None).await.unwrap().id();
+        let key = format!("{}job/{lease:x}", scene.prefix);
+        scene.client.kv_client().put(key, "", Some(PutOptions::new().with_lease(lease))).await.unwrap();
+    }
+    let waiter = scene.ours.waiters(&job(), Space::Locks).await.unwrap().remove(0);
+    let refusal = scene.ours.break_lock(&job(), &waiter, BreakMode::Now).await.unwrap_err();
+    assert_eq!(refusal.kind(), ErrorKind::InvalidConfig, "{refusal:?}");
+
+    let predecessor = scene.holder(Space::Locks).await;
+    scene.break_holder(Space::Locks, BreakMode::Now).await;
+    assert!(scene.ours.break_lock(&job(), &predecessor, BreakMode::Now).await.unwrap().is_none());
 }

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "tests panic on failure")]
 
 mod access;
+mod admission;
 mod batching;
 mod cluster;
 mod collisions;
@@ -17,6 +18,7 @@ mod go;
 mod grpc_proxy;
 mod interop;
 mod key_loss;
+mod late_writes;
 mod listing;
 mod logins;
 mod long_ttl;
@@ -24,11 +26,16 @@ mod maintenance;
 mod members;
 #[cfg(feature = "etcd-client")]
 mod own_client;
+mod ownership;
+mod realm;
+mod relay;
 mod replies;
 mod runtimes;
+mod scene;
 mod server_limits;
 mod sharer_replies;
 mod sharers;
 mod stale_grants;
 mod stale_leader;
+mod validity;
 mod waiting;

@@ -5,13 +5,14 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use lock_conformance::steps::{grant, name};
-use lock_core::{Attempt, BreakMode, Claim, Contention, LockStore, Space};
+use lock_core::{Attempt, BreakMode, Claim, Contention, LockStore, Share, Space};
 use lock_etcd::EtcdStore;
 use lock_testkit::{Etcd, bounded, equal, eventually};
 
-use crate::fixture::{keys, locks_on, non_retrying_store, secs, shared_server, store, unique_name};
-
-const TTL: Duration = secs(60);
+use crate::fixture::{keys, locks_on, non_retrying_locks, non_retrying_store, secs, shared_server, store, unique_name};
+use crate::scene::{
+    ANY_CALL, RENEWAL, Scene, TTL, WRITE, assert_held, expect_held, holding, job, queueing, release, trying, waiting,
+};
 
 async fn enqueue(store: &EtcdStore) -> (Claim, Contention) {
     let claim = Claim::queueing(name("job"), TTL);
@@ -89,4 +90,76 @@ async fn grant_that_was_revoked_before_a_renewal_is_not_returned() {
     // The session is now valid for longer than the name stays blocked.
     let attempt = request.await.unwrap();
     assert!(matches!(attempt, Attempt::Held(_)), "{attempt:?}");
+}
+
+#[tokio::test]
+async fn grant_that_was_revoked_is_not_returned_during_a_renewal() {
+    for was_granted_before in [false, true] {
+        let scene = Scene::new().await;
+        let on_same_session = non_retrying_locks(&scene.ours, TTL).lock("other").acquire().await.unwrap();
+        let claim = trying(Share::Lock);
+        if was_granted_before {
+            grant(&*scene.ours, &claim).await;
+            scene.break_holder(Space::Locks, BreakMode::Now).await;
+        }
+        let mut request = scene.ours.request(&claim);
+        scene.relay.hold(WRITE, &mut request).await.deliver().await;
+        scene.break_holder(Space::Locks, BreakMode::Revoke).await;
+
+        let mut renewal = pin!(on_same_session.renew());
+        let _unfinished = scene.relay.hold(RENEWAL, &mut renewal).await;
+        assert_held(request.await);
+    }
+}
+
+#[tokio::test]
+async fn handover_that_was_revoked_before_a_renewal_is_not_a_grant() {
+    let scene = Scene::new().await;
+    let holder = holding(&scene.ours, trying(Share::Lock)).await;
+    let waiter = queueing(Share::Lock);
+    scene.release_locally(&holder, &waiter).await;
+    scene.break_holder(Space::Locks, BreakMode::Revoke).await;
+    scene.renew_session(TTL).await;
+    expect_held(&scene.ours, &waiter).await;
+}
+
+/// A restored backup answers as a member does that is far behind, and needs no partition.
+#[tokio::test]
+async fn old_data_with_an_earlier_key_of_the_claim_is_not_a_grant() {
+    let mut etcd = Etcd::start(1);
+    let dir = tempfile::tempdir().unwrap();
+    let backup = dir.path().join("backup");
+    let scene = Scene::on(&etcd).await;
+    let claim = holding(&scene.ours, queueing(Share::Lock)).await;
+    etcd.back_up(&backup);
+
+    scene.break_holder(Space::Locks, BreakMode::Now).await;
+    holding(&scene.theirs, trying(Share::Lock)).await;
+    let predecessor = waiting(&scene.theirs, queueing(Share::Lock)).await;
+    scene.release_remotely(&predecessor, &claim).await;
+    etcd.restore(&backup, Etcd::DEFAULT_CLUSTER_TOKEN);
+    let attempt = scene.ours.request(&claim).await;
+    assert!(attempt.is_err(), "{attempt:?}");
+}
+
+/// A fixed guard counts from its request, so that request must see every earlier revocation.
+#[tokio::test]
+async fn old_data_from_before_a_revocation_grants_no_fixed_lease() {
+    let mut etcd = Etcd::start(1);
+    let dir = tempfile::tempdir().unwrap();
+    let backup = dir.path().join("backup");
+    let scene = Scene::on(&etcd).await;
+    let holder = holding(&scene.theirs, trying(Share::Lock)).await;
+    let mut waiter = pin!(non_retrying_locks(&scene.ours, TTL).lock(job()).fixed().acquire());
+    scene.relay.hold_last(&[WRITE, WRITE], &mut waiter).await.deliver().await;
+    scene.open_watch(&mut waiter).await;
+    release(&scene.theirs, &holder).await;
+    etcd.back_up(&backup);
+
+    scene.break_holder(Space::Locks, BreakMode::Revoke).await;
+    // The waiter has renewed its lease. Its read is lost, and is repeated on the old data.
+    scene.relay.hold_last(&[RENEWAL, ANY_CALL], &mut waiter).await;
+    etcd.restore(&backup, Etcd::DEFAULT_CLUSTER_TOKEN);
+    let guard = bounded("the waiter's result", waiter).await;
+    assert!(guard.is_err(), "{guard:?}");
 }

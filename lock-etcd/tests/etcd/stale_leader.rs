@@ -4,10 +4,18 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use lock_core::{ErrorKind, Fence, FencingToken, LockGuard, LockName, Locks, LossReason};
-use lock_testkit::{Etcd, bounded, equal, until, wait_until};
+use futures_util::future::join_all;
+use lock_conformance::steps::grant;
+use lock_core::{
+    Attempt, Claim, Converter, ErrorKind, Fence, FencingToken, LockGuard, LockName, LockStore, Locks, LossReason,
+    RunStore, Share,
+};
+use lock_testkit::{Etcd, bounded, equal, eventually, until, wait_until};
+use tokio::time::timeout;
 
-use crate::fixture::{keys, lease_of, locks, secs};
+use crate::fixture::{keys, lease_of, locks, non_retrying_locks, non_retrying_store, secs};
+use crate::relay::{Relay, number_marker};
+use crate::scene::{LONG_TTL, job};
 
 const TTL: Duration = secs(4);
 
@@ -35,7 +43,7 @@ async fn plain_keepalives(endpoint: String, lease: i64, over: Arc<AtomicBool>) -
             keeper.keep_alive().await?;
             Ok::<_, etcd_client::Error>(answers.message().await?.map(|answer| (sent, answer.ttl())))
         };
-        if let Ok(Ok(Some((sent, ttl @ 1..)))) = tokio::time::timeout(Duration::from_millis(100), asked).await {
+        if let Ok(Ok(Some((sent, ttl @ 1..)))) = timeout(Duration::from_millis(100), asked).await {
             plain.answered += 1;
             plain.until = Some(sent + Duration::from_secs(ttl.unsigned_abs()));
         }
@@ -59,6 +67,101 @@ async fn expect_fenced(name: &LockName, old: &FencingToken, new: &FencingToken) 
     let resource = Fence::in_memory();
     drop(resource.enter(name, new).await.unwrap());
     assert!(resource.enter(name, old).await.is_err());
+}
+
+/// The old leader resumes with data in which every lock is still held, and takes itself for the leader for about one
+/// more election timeout.
+#[tokio::test(flavor = "multi_thread")]
+async fn stale_leader_confirms_nothing_that_the_majority_has_changed() {
+    let etcd = Etcd::start_linked(3);
+    let proxy = etcd.start_grpc_proxy(&[]);
+    let stale = etcd.leader();
+    let stale_member = etcd.endpoints().remove(stale);
+    let current_member = etcd.endpoints().remove((stale + 1) % 3);
+
+    // This handle gets all its replies from the old leader.
+    let store = non_retrying_store(vec![stale_member.clone()]).await;
+    let claim = Claim::new(job(), LONG_TTL);
+    let token = grant(&*store, &claim).await.number();
+    let guard = non_retrying_locks(&store, LONG_TTL).lock("guard").acquire().await.unwrap();
+
+    // These fail over to it in the middle of a renewal. A handle with a proxy among its endpoints renews differently.
+    let mut failing_over = Vec::new();
+    for (name, proxy) in [("direct", None), ("proxied", Some(proxy.endpoint()))] {
+        let relay = Relay::to(&current_member).await;
+        let endpoints = [relay.endpoint.clone(), stale_member.clone()].into_iter().chain(proxy).collect();
+        let locks = non_retrying_locks(&non_retrying_store(endpoints).await, LONG_TTL);
+        failing_over.push((relay, locks.lock(name).acquire().await.unwrap()));
+    }
+
+    pause_and_depose(&etcd, stale);
+    let client = etcd_client::Client::connect([current_member], None).await.unwrap();
+    eventually("the run record", async || client.kv_client().put("%runs/job", "started", None).await).await;
+    revoke_lease_of(&client, guard.name()).await;
+    let mut renewals = vec![Box::pin(guard.renew())];
+    let mut keepalives = Vec::new();
+    for (relay, guard) in &failing_over {
+        let lease = revoke_lease_of(&client, guard.name()).await;
+        let mut renewal = Box::pin(guard.renew());
+        // After an unplanned election, the handle may prefer another endpoint. Its renewal must fail there too.
+        let keepalive = relay.try_hold(&[number_marker(lease)], timeout(secs(5), &mut renewal)).await;
+        match keepalive {
+            Ok(keepalive) => keepalives.push(keepalive),
+            Err(renewed) => {
+                assert!(!matches!(renewed, Ok(Ok(()))), "a revoked lease was renewed");
+                continue;
+            }
+        }
+        renewals.push(renewal);
+    }
+
+    etcd.member(stale).process().resume();
+    for keepalive in &keepalives {
+        keepalive.fail();
+    }
+    // Most of these calls get no answer.
+    let limit = Etcd::ELECTION_TIMEOUT * 3;
+    let (renewed, attempt, converted, runs, condition) = tokio::join!(
+        join_all(renewals.into_iter().map(|renewal| timeout(limit, renewal))),
+        timeout(limit, store.request(&claim)),
+        timeout(limit, store.convert(&claim, token, Share::Write)),
+        timeout(limit, store.read_runs(claim.name())),
+        timeout(limit, store.fence_condition(claim.name(), claim.holder())),
+    );
+    assert!(!renewed.iter().any(|renewed| matches!(renewed, Ok(Ok(())))), "a revoked lease was renewed: {renewed:?}");
+    assert!(!matches!(attempt, Ok(Ok(Attempt::Granted(_)))), "a lost lock was granted again");
+    assert!(!matches!(converted, Ok(Ok(Some(_)))), "a lost lock was converted");
+    assert!(!matches!(runs, Ok(Ok(None))), "a recorded run was missed");
+    assert!(!matches!(condition, Ok(Ok(Some(_)))), "a lost lock was shown as held");
+}
+
+/// Lets the other members elect a new leader, of which the paused one learns nothing.
+fn pause_and_depose(etcd: &Etcd, leader: usize) {
+    let followers = [1, 2].map(|offset| etcd.member((leader + offset) % 3).process());
+    // A partition takes time. If the election began meanwhile, the leader would read its messages when it resumes.
+    for follower in followers {
+        follower.pause();
+    }
+    etcd.member(leader).process().pause();
+    etcd.isolate(leader);
+    for follower in followers {
+        follower.resume();
+    }
+    etcd.leader_other_than(leader);
+}
+
+/// Revokes the etcd lease of a lock, and returns its ID.
+async fn revoke_lease_of(client: &etcd_client::Client, name: &LockName) -> u64 {
+    let prefix = || Some(etcd_client::GetOptions::new().with_prefix());
+    let read = async || client.kv_client().get(format!("{name}/"), prefix()).await;
+    let lease = eventually("the lock's key", &read).await.kvs()[0].lease();
+    eventually("the end of the lease", async || {
+        // The reply may be lost in an election.
+        _ = client.lease_client().revoke(lease).await;
+        read().await.is_ok_and(|found| found.kvs().is_empty())
+    })
+    .await;
+    lease.unsigned_abs()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -138,7 +241,7 @@ async fn early_revocation_by_an_old_server_is_detected_and_fenced() {
     let kept = holder.is_valid();
     process.resume();
     let mut next = next;
-    let early = tokio::time::timeout(TTL, &mut next).await;
+    let early = timeout(TTL, &mut next).await;
     println!("kept through the pause: {kept}; ended early by the old leader: {}", kept && early.is_ok());
     let granted = match early {
         Ok(granted) => {
