@@ -237,6 +237,8 @@ mod tests {
             standbys("a", Senders { connected: 1, unlisted: 1, ..Senders::default() }),
             standbys("*", Senders { candidates: 1, substitutes: 1, ..Senders::default() }),
             standbys("a", Senders { connected: 2, ..synchronous(1) }),
+            standbys("a", Senders { connected: 2, starting: 1, ..synchronous(1) }),
+            standbys("a", Senders { idle_slots: 1, ..synchronous(1) }),
             standbys("*", Senders { candidates: 2, ..synchronous(1) }),
             standbys("*", Senders { connected: 1, hidden: 1, ..Senders::default() }),
             standbys("ANY 1 (*)", synchronous(2)),

@@ -1,10 +1,10 @@
 //! Diagnosis of faults that arise after a store was opened.
 
-use lock_core::{LockStore, Severity};
+use lock_core::{Attempt, Claim, LockStore, Retention, Severity};
 use lock_postgres::{AdvisoryStore, PostgresStore};
 use lock_testkit::PostgresServer;
 
-use crate::fixture::{Table, codes, init, open, open_any, shared_server, warnings};
+use crate::fixture::{LONG_TTL, Table, codes, init, name, open, open_any, shared_server, warnings};
 
 /// Returns the severities and codes of the warnings and errors.
 async fn found(store: &dyn LockStore) -> Vec<(Severity, &'static str)> {
@@ -46,7 +46,16 @@ async fn dropped_table_is_an_error() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_server_that_does_not_sync_is_a_warning() {
-    let server = PostgresServer::start(&["fsync=off"]);
+    let server = PostgresServer::start(&[]);
     init(&server.url()).await.unwrap();
-    assert_eq!(found(&*open(&server.url()).await).await, [(Severity::Warning, "fsync")]);
+    for setting in ["fsync", "full_page_writes"] {
+        server.set(setting, "off");
+        let store = open(&server.url()).await;
+        assert_eq!(found(&*store).await, [(Severity::Warning, "fsync")], "{setting}");
+        // A quorum must not count on this server to remember leases from before its start.
+        let attempt = store.request(&Claim::new(name(setting), LONG_TTL)).await.unwrap();
+        let Attempt::Granted(lease) = attempt else { panic!("a free lock was refused") };
+        assert!(matches!(lease.retention, Retention::Since(_)), "{setting}: {lease:?}");
+        server.set(setting, "on");
+    }
 }

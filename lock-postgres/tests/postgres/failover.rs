@@ -5,7 +5,7 @@ use std::time::Duration;
 use lock_core::{Claim, ErrorKind, Fault, FencingToken, Guarantees, LockStore, Locks};
 use lock_testkit::{PostgresServer, equal, eventually};
 
-use crate::fixture::{LONG_TTL, codes, grant, init, locks, name, open, try_open, warnings};
+use crate::fixture::{LONG_TTL, codes, grant, init, locks, name, open, refusal, try_open, warnings};
 
 /// True if a resource that has seen the later token refuses the earlier one.
 async fn refuses(later: &FencingToken, earlier: &FencingToken) -> bool {
@@ -20,6 +20,8 @@ async fn failover_to_lagging_standby_repeats_a_token() {
     init(&primary.url()).await.unwrap();
     let alone = open(&primary.url()).await;
     assert!(Locks::builder_of(alone).build().for_correctness().is_ok(), "a standalone server was refused");
+    let two_hosts = format!("postgres://postgres@127.0.0.1:{0},localhost:{0}/postgres", primary.port());
+    assert!(refusal(&two_hosts).await.is_some(), "the URL's second host may be a standby");
 
     let standby = PostgresServer::standby_of(&primary, &[]);
     let both = format!("postgres://postgres@127.0.0.1:{},127.0.0.1:{}/postgres", primary.port(), standby.port());
@@ -64,6 +66,9 @@ async fn failover_to_lagging_standby_repeats_a_token() {
         assert!(started.elapsed() < lock_testkit::WAIT_TIMEOUT, "the guard is still valid after the failover");
         tokio::time::sleep(std::time::Duration::from_millis(50)).await;
     }
+    // The former primary could come back as a standby, which the timeline alone must reveal.
+    standby.psql("update leasehold_meta set standby_seen = null");
+    assert!(refusal(&standby.url()).await.is_some(), "an earlier failover was not noticed");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,10 +1,12 @@
-//! The fence statement that fails instead of returning no row.
+//! The fence statement that fails instead of returning no row, and `enter_fence` during a move between stores.
 
 use std::time::Duration;
 
 use lock_core::{Claim, LockStore};
+use sqlx::AssertSqlSafe;
 
 use crate::fixture::{LONG_TTL, Table, grant, name};
+use crate::scene::{Scene, until_blocking};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn demand_fails_where_check_returns_no_row() {
@@ -20,4 +22,61 @@ async fn demand_fails_where_check_returns_no_row() {
     store.release(&claim, Duration::ZERO).await.unwrap();
     let refused = demand(claim.holder().to_string()).unwrap_err();
     assert!(refused.contains("division by zero"), "{refused}");
+}
+
+/// Installs `enter_fence` in the schema of the scene's table, and returns that schema.
+async fn install(scene: &Scene) -> &str {
+    let schema = scene.table.name.split('.').next().unwrap();
+    scene.sql(&format!("set local search_path = {schema}; {}", lock_postgres::FENCE_SQL)).await;
+    schema
+}
+
+async fn enters(scene: &Scene, schema: &str, token: &str) -> bool {
+    let call = AssertSqlSafe(format!("select {schema}.enter_fence('job', '{token}')"));
+    let Err(error) = sqlx::raw_sql(call).execute(&scene.pool).await else { return true };
+    assert_eq!(error.as_database_error().and_then(|error| error.code()).as_deref(), Some("LATE0"), "{error}");
+    false
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn enter_fence_keeps_the_marks_of_both_realms_through_a_move() {
+    let scene = Scene::new().await;
+    let schema = install(&scene).await;
+    let adopt = async |realm| scene.sql(&format!("call {schema}.adopt_fence_realm('{realm}', '')")).await;
+    assert!(enters(&scene, schema, "x.7.old").await);
+    adopt("new").await;
+    for (token, expected) in [
+        ("x.8.old", false),
+        ("x.3.new", true),
+        ("s.6.new", true),
+        ("s.4.new", true),
+        ("x.5.new", false),
+        ("s.2.new", false),
+    ] {
+        assert_eq!(enters(&scene, schema, token).await, expected, "{token}");
+    }
+    adopt("old").await;
+    for (token, expected) in [("x.6.old", false), ("x.7.old", false), ("x.8.old", true)] {
+        assert_eq!(enters(&scene, schema, token).await, expected, "{token} after moving back");
+    }
+    let other_lock = scene.table.server.try_psql(&format!("select {schema}.enter_fence('job', 'ls1.x.9.old.other.7')"));
+    assert!(other_lock.as_ref().is_err_and(|error| error.contains("for another lock")), "{other_lock:?}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn enter_fence_refuses_a_moving_holder_that_waited_for_a_later_one() {
+    let scene = Scene::new().await;
+    let schema = install(&scene).await;
+    let earlier = "x.7.old+x.1.new";
+    assert!(enters(&scene, schema, earlier).await);
+    // The later holder has locked the marks, and writes them only after the earlier one has arrived.
+    let mut later = scene.begin(&format!("select from {schema}.fence_marks for update")).await;
+    let overtaking = async {
+        until_blocking(&mut later).await;
+        let call = format!("select {schema}.enter_fence('job', 'x.8.old+x.2.new')");
+        sqlx::raw_sql(AssertSqlSafe(call)).execute(&mut *later).await.unwrap();
+        later.commit().await.unwrap();
+    };
+    let (has_entered, ()) = tokio::join!(enters(&scene, schema, earlier), overtaking);
+    assert!(!has_entered, "the earlier holder entered after the later one");
 }

@@ -48,6 +48,16 @@ pub(crate) async fn open(url: &str) -> Arc<PostgresStore> {
     retry(|| try_open(url)).await
 }
 
+/// Opens a store over a new application pool.
+#[cfg(feature = "sqlx-pool")]
+pub(crate) async fn open_over_pool(url: &str, table: &str) -> Arc<PostgresStore> {
+    let mut config = PostgresConfig::default();
+    config.table = lock_postgres::Table::parse(table).unwrap();
+    config.connect_timeout = lock_testkit::fixture::secs(30);
+    config.response_timeout = lock_testkit::fixture::secs(30);
+    Arc::new(PostgresStore::from_pool(sqlx::PgPool::connect_lazy(url).unwrap(), config).await.unwrap())
+}
+
 /// Opens the store of this URL, in either mode.
 pub(crate) async fn open_any(url: &str) -> Result<Arc<dyn LockStore>> {
     Registry::new().with(PostgresDriver).open(&patient(url)?, &Clock::system()).await

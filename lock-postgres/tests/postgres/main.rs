@@ -3,13 +3,21 @@
 #![allow(clippy::unwrap_used, reason = "tests panic on unexpected errors")]
 
 mod advisory;
+mod advisory_leases;
+mod batches;
 mod commits;
+mod confirmations;
 mod connections;
+mod crashes;
 mod diagnosis;
 mod failover;
 mod fence;
+#[cfg(feature = "sqlx-pool")]
+mod fenced_transactions;
 mod fixture;
 mod incompatible;
+mod interleavings;
+mod leases;
 mod libpq;
 mod limits;
 mod load;
@@ -26,6 +34,7 @@ mod realm;
 mod rights;
 mod rows;
 mod runs;
+mod scene;
 mod shares;
 mod standbys;
 mod tables;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use lock_core::{Claim, FencingToken, LockStore as _, Registry};
 use lock_postgres::PostgresDriver;
-use lock_testkit::PostgresServer;
+use lock_testkit::{PostgresServer, eventually};
 
 use crate::fixture::{LONG_TTL, Table, as_app, grant, init, name, open, server_with_app, shared_server};
 
@@ -30,11 +30,18 @@ async fn a_saved_script_begins_a_new_realm_for_each_new_table() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_recreated_lease_table_begins_a_new_realm() {
-    let table = Table::new().await;
-    let first = next_token(&table.url("")).await;
-    table.server.psql(&format!("drop table {}", table.name));
-    init(&table.url("")).await.unwrap();
-    assert_ne!(next_token(&table.url("")).await.realm(), first.realm());
+    // Unlike a current ID, that of an early release does not show which table it was made for.
+    for id in ["realm", "'85d3460650b71a3e8a7df6506563d837'"] {
+        let table = Table::new().await;
+        table.server.psql(&format!("update {}_meta set realm = {id}", table.name));
+        let running = table.open().await;
+        let first = next_token(&table.url("")).await;
+        table.server.psql(&format!("drop table {}", table.name));
+        init(&table.url("")).await.unwrap();
+        assert_ne!(next_token(&table.url("")).await.realm(), first.realm());
+        let token = grant(&*running, &Claim::new(name("job"), LONG_TTL)).await;
+        assert_ne!(token.realm(), first.realm(), "an open store issued a restarted token in the old realm");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -88,6 +95,12 @@ async fn every_role_sees_the_same_realm_and_existing_realms_stay() {
         let first = next_token(&url(table)).await;
         assert!(next_token(&as_app(&url(table))).await > first, "{table}");
     }
+
+    // This table's ID lacks the system identifier, which its creator could not read.
+    eventually("a copy of the idle database", async || server.try_psql("create database clone template postgres"))
+        .await;
+    let clone = url("app.by_owner").replace("/postgres?", "/clone?");
+    assert_ne!(next_token(&clone).await.realm(), next_token(&url("app.by_owner")).await.realm());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -59,3 +59,31 @@ async fn server_without_tls_is_refused_if_tls_is_required() {
     try_open(&table.url("&sslmode=prefer")).await.unwrap();
     init(&table.url("&sslmode=disable")).await.unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn policy_that_can_hide_a_reader_is_refused() {
+    let table = Table::new().await;
+    let schema = table.name.split('.').next().unwrap();
+    let shares = format!("{}_shares", table.name);
+    let role = format!("limited_{schema}");
+    table.server.psql(&format!(
+        "create role {role} login; grant usage on schema {schema} to {role};
+         grant all on all tables in schema {schema} to {role}; alter table {shares} enable row level security"
+    ));
+    let url = table.url("").replace("postgres@", &format!("{role}@"));
+    for (first, second, is_accepted) in [
+        ("using (false)", "using (true)", true),
+        ("using (true)", "as restrictive using (false)", false),
+        ("using (false)", "using (token > 5)", false),
+        ("using (false)", "using (now() < '2999-01-01')", false),
+        ("using (false)", "for update using (true)", false),
+        ("using (false)", "to postgres using (true)", false),
+    ] {
+        table.server.psql(&format!(
+            "drop policy if exists one on {shares}; create policy one on {shares} {first};
+             drop policy if exists two on {shares}; create policy two on {shares} {second}"
+        ));
+        let expected = if is_accepted { None } else { Some(ErrorKind::Denied) };
+        assert_eq!(try_open(&url).await.err().map(|error| error.kind()), expected, "{first}, {second}");
+    }
+}

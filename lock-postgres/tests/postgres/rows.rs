@@ -139,8 +139,12 @@ async fn user_search_path_is_ignored() {
          alter role postgres set search_path = evil, pg_catalog;
          alter database postgres set search_path = evil, pg_catalog",
     );
-    for (kind, url) in [("direct", server.url()), ("pooled", pooler.url())] {
-        let store = open(&format!("{url}?table=lease")).await;
+    for (kind, store) in [
+        ("direct", open(&format!("{}?table=lease", server.url())).await),
+        ("pooled", open(&format!("{}?table=lease", pooler.url())).await),
+        #[cfg(feature = "sqlx-pool")]
+        ("own pool", crate::fixture::open_over_pool(&server.url(), "lease").await),
+    ] {
         let claim = Claim::new(name(kind), LONG_TTL);
         grant(&*store, &claim).await;
         let other = store.request(&Claim::new(name(kind), LONG_TTL)).await.unwrap();

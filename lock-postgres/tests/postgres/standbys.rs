@@ -15,7 +15,6 @@ async fn until_streaming(primary: &PostgresServer, count: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "full tier"]
 async fn a_commit_must_wait_for_every_standby() {
     let primary = server_with_app(&[]).await;
     let _a = PostgresServer::standby_of(&primary, &["cluster_name=a"]);
@@ -57,7 +56,7 @@ async fn a_backup_or_a_logical_consumer_is_not_a_standby() {
     let mut backup = server.client("pg_basebackup");
     backup.args(["-c", "fast", "--max-rate", "32k", "-d", "application_name=nightly", "-D"]).arg(folder.path());
     let mut consumer = server.client("pg_recvlogical");
-    consumer.args(["-d", "postgres", "--slot", "changes", "--start", "--no-loop", "-f", "-"]);
+    consumer.args(["-d", "postgres", "--slot", "changes", "--start", "--no-loop", "-s", "1", "-F", "1", "-f", "-"]);
     let _readers =
         [backup, consumer].map(|mut command| Process::start(command.stdout(Stdio::null()).stderr(Stdio::null())));
     let active = "select count(*) from pg_stat_replication where state <> 'startup'";
@@ -66,6 +65,11 @@ async fn a_backup_or_a_logical_consumer_is_not_a_standby() {
         assert_eq!(refusal(&url).await, None, "{url}");
     }
     assert_eq!(server.psql("select standby_seen is null from leasehold_meta"), "t");
+
+    server.set("synchronous_standby_names", "pg_recvlogical");
+    let candidates = "select count(*) from pg_stat_replication where sync_state <> 'async'";
+    eventually("a synchronous consumer", async || equal(server.psql(candidates), "1")).await;
+    assert!(refusal(&server.url()).await.is_some(), "the consumer confirms commits in place of a standby");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

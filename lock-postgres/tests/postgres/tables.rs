@@ -29,12 +29,14 @@ async fn missing_or_incompatible_tables_are_refused() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn unlogged_table_has_no_crash_guarantee() {
-    let table = Table::new().await;
-    table.server.psql(&format!("alter table {} set unlogged", table.name));
-    let store = table.open().await;
-    assert!(store.guarantees().records_survive.is_empty(), "{:?}", store.guarantees());
-    let locks = lock_core::Locks::builder_of(store).build();
-    assert_eq!(locks.for_correctness().err().unwrap().kind(), ErrorKind::TooWeak);
+    for suffix in ["", "_shares"] {
+        let table = Table::new().await;
+        table.server.psql(&format!("alter table {}{suffix} set unlogged", table.name));
+        let store = table.open().await;
+        assert!(store.guarantees().records_survive.is_empty(), "{:?}", store.guarantees());
+        let locks = lock_core::Locks::builder_of(store).build();
+        assert_eq!(locks.for_correctness().err().unwrap().kind(), ErrorKind::TooWeak);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

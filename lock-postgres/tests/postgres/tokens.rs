@@ -5,10 +5,7 @@ use std::time::Duration;
 use lock_core::{Claim, LockStore, ReleaseOutcome, Share};
 
 use crate::fixture::{LONG_TTL, Table, grant, init, locks, name, open_any};
-
-fn permit(of: u32) -> Share {
-    Share::Permit(of.try_into().unwrap())
-}
+use crate::scene::permit;
 
 /// Grants and releases a lease, and grants the same holder a newer one.
 async fn grant_twice(store: &dyn LockStore, claim: &Claim) -> u64 {

@@ -1,0 +1,90 @@
+//! Calls for one name that share a statement.
+
+use std::fmt::Debug;
+use std::pin::Pin;
+use std::task::{Context, Waker};
+use std::time::Duration;
+
+use lock_core::{Attempt, Claim, Result, Share};
+use lock_testkit::fixture::unique_name;
+
+use crate::fixture::{LONG_TTL, Table, grant};
+use crate::scene::{Point, Scene, assert_refused, claim, permit};
+
+async fn with_one_connection() -> Scene {
+    Scene::on(Table::new().await, "&connections=1").await
+}
+
+/// Starts `calls` while `blocker` occupies the connection, so that they form the next batch.
+async fn in_one_batch<T: Debug, F: Future<Output = Result<T>> + Unpin>(
+    scene: &Scene,
+    mut blocker: F,
+    mut calls: Vec<F>,
+) -> Vec<T> {
+    let pause = scene.pause(Point::RowWrite, &mut blocker).await;
+    for call in &mut calls {
+        assert!(Pin::new(call).poll(&mut Context::from_waker(Waker::noop())).is_pending());
+    }
+    pause.resume().await;
+    blocker.await.unwrap();
+    let mut outcomes = Vec::new();
+    for call in calls {
+        outcomes.push(call.await.unwrap());
+    }
+    outcomes
+}
+
+async fn release_together(scene: &Scene, releases: [(&Claim, Duration); 2]) {
+    let blocker = scene.hold(releases[0].0.share()).await;
+    let calls = releases.map(|(claim, linger)| scene.store.release(claim, linger));
+    in_one_batch(scene, scene.store.release(&blocker, Duration::ZERO), calls.into()).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn batched_requests_keep_every_limit_and_get_rising_tokens() {
+    let scene = with_one_connection().await;
+    for (shares, expected) in [(vec![Share::Lock; 3], 1), (vec![permit(3); 5], 3), (vec![permit(3), permit(1)], 1)] {
+        let earlier = scene.hold(shares[0]).await;
+        scene.release(&earlier).await;
+        let job = earlier.name();
+        let claims: Vec<_> = shares.iter().map(|share| claim(job, *share)).collect();
+        let blocker = claim(&unique_name("blocker"), shares[0]);
+        let requests = claims.iter().map(|claim| scene.store.request(claim)).collect();
+        let mut tokens = Vec::new();
+        for attempt in in_one_batch(&scene, scene.store.request(&blocker), requests).await {
+            if let Attempt::Granted(lease) = attempt {
+                tokens.push(lease.token.unwrap().number());
+            }
+        }
+        assert_eq!(tokens.len(), expected, "grants for {shares:?}");
+        tokens.sort_unstable();
+        tokens.insert(0, earlier.token().unwrap());
+        scene.expire().await;
+        tokens.push(grant(&*scene.rival, &claim(job, shares[0])).await.number());
+        assert!(tokens.is_sorted_by(|earlier, later| earlier < later), "{shares:?}: {tokens:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn batched_releases_of_strangers_and_older_leases_free_nothing() {
+    let scene = with_one_connection().await;
+    for share in [Share::Lock, Share::Read] {
+        let holder = scene.hold(share).await;
+        scene.release(&holder).await;
+        // The claim keeps the token of its first lease.
+        grant(&*scene.store, &holder).await;
+        let stranger = claim(holder.name(), share);
+        release_together(&scene, [(&holder, Duration::ZERO), (&stranger, Duration::ZERO)]).await;
+        assert_refused(&*scene.rival, &claim(holder.name(), Share::Lock)).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn minimum_hold_outlasts_the_other_release_of_its_batch() {
+    let scene = with_one_connection().await;
+    let lingering = scene.hold(Share::Read).await;
+    let other = claim(lingering.name(), Share::Read);
+    grant(&*scene.store, &other).await;
+    release_together(&scene, [(&lingering, LONG_TTL), (&other, Duration::ZERO)]).await;
+    assert_refused(&*scene.rival, &claim(other.name(), Share::Lock)).await;
+}
