@@ -253,6 +253,40 @@ mod tests {
     }
 
     #[test]
+    fn each_sign_of_another_server_removes_the_failover_guarantee() {
+        let settings = [
+            ("slave_connections", "1"),
+            ("slaves_running", "1"),
+            ("gtid_slave_pos", "0-1-7"),
+            ("wsrep_on", "ON"),
+            ("group_replication_group_name", "group"),
+        ];
+        for setting in settings {
+            assert!(!tokens(&server(&[setting])).contains(Fault::FailOver.into()), "{setting:?}");
+        }
+        for (feeds_replica, follows_source) in [(true, false), (false, true)] {
+            let mut server = server(&[("version", "8.4.2")]);
+            server.replicas.threads = Ok(Threads { feeds_replica, follows_source });
+            assert!(!tokens(&server).contains(Fault::FailOver.into()), "{:?}", server.replicas.threads);
+        }
+    }
+
+    #[test]
+    fn multi_primary_cluster_has_no_fence_and_catches_up_before_reads() {
+        let group = ("group_replication_group_name", "group");
+        for (settings, is_multi_primary) in [
+            (&[][..], false),
+            (&[("wsrep_on", "ON")], true),
+            (&[group, ("group_replication_single_primary_mode", "ON")], false),
+            (&[group, ("group_replication_single_primary_mode", "OFF")], true),
+        ] {
+            let server = ServerStatus { failover: Some(FailOver::Asynchronous), ..server(settings) };
+            assert_eq!(server.has_one_writer(), !is_multi_primary, "{settings:?}");
+            assert_eq!(server.variables.catch_up_setting().is_some(), is_multi_primary, "{settings:?}");
+        }
+    }
+
+    #[test]
     fn failed_probe_removes_the_guarantees_it_checks() {
         type Denial = fn(&mut ServerStatus);
         let fail_over = Faults::from(Fault::FailOver);

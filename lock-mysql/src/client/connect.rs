@@ -354,6 +354,7 @@ mod tests {
             (false, &[][..], ErrorKind::InvalidConfig),
             (true, &[("transaction_isolation", "REPEATABLE-READ")], ErrorKind::InvalidConfig),
             (true, &[("innodb_lock_wait_timeout", "50")], ErrorKind::InvalidConfig),
+            (true, &[("autocommit", "OFF")], ErrorKind::InvalidConfig),
             (true, &[("sql_mode", "ANSI")], ErrorKind::InvalidConfig),
             (true, &[("read_only", "ON")], ErrorKind::Unavailable),
             (true, &[("innodb_read_only", "ON")], ErrorKind::Unavailable),

@@ -1,10 +1,11 @@
 //! Diagnosis of faults that arise after a store was opened.
 
-use lock_core::{LockStore, Severity};
+use lock_core::{Attempt, LockStore, Retention, Severity, Share};
 use lock_mysql::MySqlStore;
-use lock_testkit::MariaDb;
+use lock_testkit::{MariaDb, Proxy};
 
-use crate::fixture::{Table, codes, init, open, warnings};
+use crate::fixture::{Table, codes, init, open, request, warnings};
+use crate::scene::new_claim;
 
 /// Returns the severities and codes of the warnings and errors.
 async fn found(store: &dyn LockStore) -> Vec<(Severity, &'static str)> {
@@ -48,6 +49,9 @@ async fn declaration_overrides_probe_and_refusal_names_cause() {
     let table = Table::on(MariaDb::start(&["--innodb-flush-log-at-trx-commit=2"]).into()).await;
     let refusal = crate::fixture::locks(&table.open().await).for_correctness().unwrap_err().to_string();
     assert!(refusal.contains("innodb_flush_log_at_trx_commit") && refusal.contains("durable=true"), "{refusal}");
+    // A quorum must not count the vote of a server that may have forgotten a lease.
+    let attempt = request(&*table.open().await, &new_claim(Share::Lock, "vote")).await;
+    assert!(matches!(&attempt, Attempt::Granted(lease) if lease.retention != Retention::Complete), "{attempt:?}");
     let store = open(&table.url("&durable=true&failover=none")).await;
     assert!(crate::fixture::is_safe(&*store));
     let findings = store.diagnose().await.unwrap();
@@ -67,4 +71,15 @@ async fn unreadable_replica_record_still_allows_locking() {
     let store = table.open().await;
     assert!(!crate::fixture::is_safe(&*store));
     crate::fixture::locks(&store).lock("job").acquire().await.unwrap().release().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn url_can_make_a_safe_server_too_weak() {
+    let table = Table::new().await;
+    assert!(crate::fixture::is_safe(&*table.open().await));
+    let proxy = Proxy::to(table.server.port());
+    let two_hosts = table.url("").replace('@', &format!("@127.0.0.1:{},", proxy.port()));
+    for url in [table.url("&durable=false"), table.url("&failover=asynchronous"), two_hosts] {
+        assert!(!crate::fixture::is_safe(&*open(&url).await), "{url}");
+    }
 }

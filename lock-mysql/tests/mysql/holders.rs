@@ -1,14 +1,13 @@
 //! One holder with several leases, in turn or at once.
 
-use std::num::NonZeroU32;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use lock_core::{Attempt, Claim, Clock, LockStore, ReleaseOutcome, RenewalBatch, RenewalOutcome, Share};
+use lock_core::{Attempt, Claim, Clock, Holder, LockStore, ReleaseOutcome, RenewalBatch, RenewalOutcome, Share};
+use lock_testkit::bounded;
 
-use crate::fixture::{LONG_TTL, Table, grant, name};
-
-const TWO: Share = Share::Permit(NonZeroU32::MIN.saturating_add(1));
+use crate::fixture::{LONG_TTL, Table, grant, locks, name};
+use crate::scene::{ONE, TWO};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_late_release_leaves_a_newer_lease_of_its_holder() {
@@ -34,9 +33,7 @@ async fn a_late_release_leaves_a_newer_lease_of_its_holder() {
 async fn shared_holder_is_not_granted_an_exclusive_lease() {
     let table = Table::new().await;
     let store = table.open().await;
-    for (held, wanted) in
-        [(Share::Read, Share::Lock), (Share::Read, Share::Write), (TWO, Share::Permit(NonZeroU32::MIN))]
-    {
+    for (held, wanted) in [(Share::Read, Share::Lock), (Share::Read, Share::Write), (TWO, ONE)] {
         let shared = Claim::new(name(&format!("job {wanted}")), LONG_TTL).with_share(held);
         grant(&*store, &shared).await;
         let attempt = store.request(&shared.for_member(false).with_share(wanted)).await.unwrap();
@@ -56,4 +53,16 @@ async fn a_lease_is_not_renewed_by_its_holders_lease_on_another_name() {
     store.renew(&batch).await.unwrap();
     let outcomes: Vec<_> = batch.iter().map(|entry| entry.outcome()).collect();
     assert_eq!(outcomes, [Some(RenewalOutcome::NotHeld), Some(RenewalOutcome::HeldFor(LONG_TTL))]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_lost_lease_is_noticed_although_its_holder_renews_another_name() {
+    let table = Table::new().await;
+    let locks = locks(&table.open().await);
+    let holder = Holder::fresh();
+    // Both leases are due at the same time, so one statement renews them.
+    let acquire = |job| locks.lock(job).ttl(Duration::from_secs(6)).as_holder(holder).acquire();
+    let (_kept, lost) = tokio::try_join!(acquire("kept"), acquire("lost")).unwrap();
+    table.server.sql(&format!("update {} set state = 'free' where name = 'lost'", table.name));
+    bounded("the loss", lost.lost()).await;
 }

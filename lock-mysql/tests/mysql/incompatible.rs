@@ -1,16 +1,17 @@
 //! Servers and proxies that accept the login, but reject a statement. A relay in front of a real server imitates them.
 
-use lock_core::{Error, ErrorKind, LockStore as _, Space};
+use lock_core::{Error, ErrorKind, LockStore as _, Share, Space};
 use lock_testkit::{Proxy, eventually};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, copy};
 use tokio::net::{TcpListener, TcpStream};
 
-use crate::fixture::{Table, init, name, open, try_open};
+use crate::fixture::{Table, grant, init, name, open, try_open};
+use crate::scene::{Scene, new_claim};
 
 const MESSAGE: &str = "not on this server";
 
 /// Starts a relay that answers each query containing `text` with the error `number`. Returns its port.
-async fn rejecting(table: &Table, text: &'static str, number: u16) -> u16 {
+pub(crate) async fn rejecting(table: &Table, text: &'static str, number: u16) -> u16 {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = listener.local_addr().unwrap().port();
     let target = table.server.port();
@@ -42,7 +43,7 @@ async fn relay(client: TcpStream, target: u16, text: &str, number: u16) -> std::
 }
 
 /// The administrator's URL for the table, at another port.
-fn url_at(table: &Table, port: u16) -> String {
+pub(crate) fn url_at(table: &Table, port: u16) -> String {
     let url = table.server.url().replace(&format!(":{}/", table.server.port()), &format!(":{port}/"));
     format!("{url}?table={}&sslmode=disable", table.name)
 }
@@ -99,4 +100,38 @@ async fn refused_probe_advises_a_privilege_only_after_a_denial() {
             }
         }
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn interrupted_write_has_an_unknown_effect() {
+    const WRITE: &str = "set @granted";
+    let table = Table::new().await;
+    let claim = new_claim(Share::Read, "interrupted");
+    // A shutdown, a failed commit, and a member that its group has expelled.
+    for number in [1053, 1180, 3100, 3101] {
+        let store = open(&url_at(&table, rejecting(&table, WRITE, number).await)).await;
+        let error = store.request(&claim).await.unwrap_err();
+        assert!(error.may_have_taken_effect(), "{number}: {error:?}");
+    }
+
+    let proxy = Proxy::to(table.server.port());
+    let store = open(&url_at(&table, proxy.port())).await;
+    proxy.hold_at(WRITE);
+    let cut = async {
+        eventually("the request", async || proxy.is_holding()).await;
+        proxy.cut();
+    };
+    let (outcome, ()) = tokio::join!(store.request(&claim), cut);
+    let error = outcome.unwrap_err();
+    assert!(error.may_have_taken_effect(), "{error:?}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn fence_admits_nobody_if_the_server_may_be_in_a_cluster() {
+    let mut scene = Scene::new().await;
+    let hiding_settings = rejecting(&scene.table, "innodb_doublewrite", 1227).await;
+    scene.store = open(&url_at(&scene.table, hiding_settings)).await;
+    let claim = new_claim(Share::Lock, "unknown server");
+    let token = grant(&*scene.store, &claim).await;
+    assert!(scene.fence(&claim, &token).await.is_none());
 }

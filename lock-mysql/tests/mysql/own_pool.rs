@@ -2,11 +2,14 @@
 
 use std::sync::Arc;
 
-use lock_core::{Error, ErrorKind, Sequencer};
+use lock_core::{Error, ErrorKind, LockStore, Sequencer, Share};
 use lock_mysql::{MySqlConfig, MySqlStore};
+use lock_testkit::fixture::retry;
+use lock_testkit::{equal, eventually};
 use sqlx::mysql::{MySqlConnectOptions, MySqlPool, MySqlPoolOptions};
 
-use crate::fixture::{Table, locks};
+use crate::fixture::{Table, grant, init, locks};
+use crate::scene::{Ending, SHARES, Scene, convert, new_claim};
 
 async fn pool(table: &Table, size: u32) -> MySqlPool {
     let options: MySqlConnectOptions = table.url("").split('?').next().unwrap().parse().unwrap();
@@ -150,4 +153,56 @@ async fn an_admitted_permit_blocks_no_other_permit_or_name() {
         assert!(locks.lock(format!("z {limit}")).try_acquire().await.unwrap().is_some(), "{limit}");
         transaction.commit().await.unwrap();
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn admitted_transaction_blocks_a_takeover() {
+    let scene = Scene::new().await;
+    for share in SHARES {
+        let claim = new_claim(share, "admitted");
+        let token = grant(&*scene.store, &claim).await.of_share(share);
+        let mut transaction = scene.admin.begin().await.unwrap();
+        let holder = Sequencer::new(claim.name().clone(), token, claim.holder());
+        scene.store.fence_condition().admit(&mut transaction, holder).await.unwrap();
+        scene.end(&claim, Ending::Expiry).await;
+        scene.assert_excludes(&claim).await;
+        transaction.commit().await.unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn fence_refuses_a_moving_lease_and_a_downgraded_writer() {
+    let scene = Scene::new().await;
+    let claim = new_claim(Share::Write, "refused");
+    let token = grant(&*scene.store, &claim).await;
+    let refusal = async |token| {
+        let mut transaction = scene.admin.begin().await.unwrap();
+        let holder = Sequencer::new(claim.name().clone(), token, claim.holder());
+        scene.store.fence_condition().admit(&mut transaction, holder).await.unwrap_err().kind()
+    };
+    let in_two_stores = format!("{token}+x.1.other").parse().unwrap();
+    assert_eq!(refusal(in_two_stores).await, ErrorKind::InvalidConfig);
+    convert(&scene.store, &claim, &token, Share::Read).await.unwrap();
+    assert_eq!(refusal(token).await, ErrorKind::Fenced);
+}
+
+/// Replicas filter logged statements by the selected database, and another pool may lead to another server.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn stores_share_no_connection_across_pools_or_databases() {
+    let table = Table::new().await;
+    let admin = MySqlPool::connect(&table.server.url()).await.unwrap();
+    let connect = async |pool: &MySqlPool, config: MySqlConfig| {
+        retry(|| MySqlStore::from_pool(pool.clone(), config.clone())).await
+    };
+    let first = connect(&admin, config(&table)).await;
+    // The user of this pool may not use the queue.
+    let second = connect(&pool(&table, 4).await, config(&table)).await;
+    assert_ne!(second.guarantees().waiting, first.guarantees().waiting, "both stores use the same pool");
+
+    let url = format!("{}?table=borrowed.lease", table.server.url());
+    init(&url).await.unwrap();
+    let count = || table.server.sql("select count(*) from information_schema.processlist where db = 'borrowed'");
+    eventually("the end of init's connections", async || equal(count(), "0")).await;
+    let _third = connect(&admin, MySqlConfig::new([], lock_mysql::Table::parse("borrowed.lease", None).unwrap())).await;
+    assert_ne!(count(), "0", "no connection has selected the store's database");
 }

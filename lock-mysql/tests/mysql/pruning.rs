@@ -7,6 +7,7 @@ use lock_testkit::{MariaDb, equal, eventually};
 use sqlx::{Connection, MySqlConnection};
 
 use crate::fixture::{LONG_TTL, Table, grant, init, locks, name, open, request};
+use crate::scene::{Ending, SHARES, Scene, new_claim, rival_of};
 
 /// Inserts rows of names that have been unused for eight days.
 fn insert_old_rows(table: &Table, rows: usize) {
@@ -65,4 +66,29 @@ async fn reader_granted_during_pruning_keeps_its_lock() {
     pruning.await.unwrap().unwrap();
     let attempt = request(&*store, &Claim::new(name("job"), LONG_TTL)).await;
     assert!(matches!(attempt, Attempt::Held(_)), "the lock was granted despite a reader: {attempt:?}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn pruning_keeps_leases_and_minimum_holds_and_never_lowers_the_floor() {
+    let scene = Scene::new().await;
+    let mut kept = Vec::new();
+    for share in SHARES {
+        let [held, lingering] = ["held", "lingering"].map(|case| new_claim(share, case));
+        grant(&*scene.store, &held).await;
+        grant(&*scene.store, &lingering).await;
+        scene.end(&lingering, Ending::MinimumHold).await;
+        kept.extend([held, lingering]);
+    }
+    let idle = new_claim(Share::Lock, "idle");
+    grant(&*scene.store, &idle).await;
+    let last = scene.end(&idle, Ending::Expiry).await;
+
+    for removed in [1, 0] {
+        assert_eq!(scene.other.prune(Duration::ZERO).await.unwrap(), removed);
+    }
+    for claim in &kept {
+        scene.assert_excludes(claim).await;
+    }
+    let next = grant(&*scene.other, &rival_of(&idle, Share::Lock)).await;
+    assert!(next > last, "{next} after {last}");
 }

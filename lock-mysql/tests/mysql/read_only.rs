@@ -45,7 +45,12 @@ async fn read_only_transactions_are_not_overridden() {
     let server = MariaDb::start(&[]);
     init(&server.url()).await.unwrap();
     let store = open(&server.url().replace("/locks", "/locks?connect_timeout=2s")).await;
-    server.sql("set global tx_read_only = 1");
+    // The switch comes during a grant, which the next primary may therefore lack.
+    server.sql("create trigger switch after insert on leasehold_shares for each row set global tx_read_only = 1");
+    let reader = Claim::new(name("read"), LONG_TTL).with_share(Share::Read);
+    let error = store.request(&reader).await.unwrap_err();
+    assert!(error.may_have_taken_effect(), "{error:?}");
+
     let error = try_open(&server.url()).await.unwrap_err();
     assert!(error.kind() == ErrorKind::Unavailable && error.to_string().contains("tx_read_only"), "{error}");
     assert_eq!(store.request(&Claim::new(name("job"), LONG_TTL)).await.unwrap_err().kind(), ErrorKind::Unavailable);

@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use lock_core::{Attempt, Claim, LockStore, ReleaseOutcome, Share};
-use lock_testkit::MariaDb;
+use lock_testkit::{MariaDb, Proxy, eventually};
 
-use crate::fixture::{LONG_TTL, grant, init, name, open};
+use crate::fixture::{LONG_TTL, grant, init, name, open, request};
+use crate::scene::{Ending, Scene, new_claim, rival_of};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn locks_work_with_any_server_defaults() {
@@ -21,8 +22,8 @@ async fn locks_work_with_any_server_defaults() {
         "--default-storage-engine=Aria",
         "--lower-case-table-names=1",
     ]);
-    // Each session begins with the time of the year 2001, and may return one row.
-    server.sql("set global init_connect = 'set timestamp = 1000000000, sql_select_limit = 1'");
+    // Each session begins with the time of the year 2001, may return one row, and ignores foreign keys.
+    server.sql("set global init_connect = 'set timestamp = 1000000000, sql_select_limit = 1, foreign_key_checks = 0'");
     server.sql("create user app@'127.0.0.1'; grant all on locks.* to app@'127.0.0.1'");
     let url = server.url().replace("root@", "app@");
     init(&url).await.unwrap();
@@ -38,6 +39,8 @@ async fn locks_work_with_any_server_defaults() {
         assert!(remaining <= LONG_TTL && remaining > LONG_TTL / 2, "{share}: {seen:?}");
         assert_eq!(store.release(&claim, Duration::ZERO).await.unwrap(), ReleaseOutcome::Held, "{share}");
     }
+    let tokens = |table| server.sql(&format!("select token from {table}"));
+    assert_eq!(tokens("leasehold_fence"), tokens("leasehold"), "the fence did not follow the grants");
     let age = server.sql("select max(abs(timestampdiff(second, since, utc_timestamp()))) < 600 from leasehold");
     assert_eq!(age, "1", "the lease used the session's clock");
 }
@@ -106,4 +109,27 @@ async fn a_session_whose_writes_are_not_replicated_is_refused() {
     table.server.sql(&format!("grant binlog admin on *.* to {}@'127.0.0.1'", table.name));
     let error = crate::fixture::try_open(&table.url("")).await.unwrap_err();
     assert!(error.to_string().contains("sql_log_bin"), "{error}");
+}
+
+/// With a trigger on the table, the token is read after the grant.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn token_that_is_read_late_is_not_the_next_holders() {
+    let scene = Scene::new().await;
+    let claim = new_claim(Share::Lock, "audited");
+    grant(&*scene.store, &claim).await;
+    let audit = "create table {t}_audit (id bigint auto_increment primary key);
+        create trigger {t}_audit after update on {t} for each row insert into {t}_audit values ()";
+    scene.run(audit).await;
+    let proxy = Proxy::to(scene.table.server.port());
+    let slow = scene.table.open_through(&proxy, "&sslmode=disable").await;
+
+    proxy.hold_at("as reserved");
+    let take_over = async {
+        eventually("the read of the token", async || proxy.is_holding()).await;
+        scene.end(&claim, Ending::Expiry).await;
+        grant(&*scene.other, &rival_of(&claim, Share::Lock)).await;
+        proxy.forward();
+    };
+    let (attempt, ()) = tokio::join!(request(&*slow, &claim), take_over);
+    assert!(matches!(attempt, Attempt::Held(_)), "{attempt:?}");
 }

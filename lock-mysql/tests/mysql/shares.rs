@@ -1,6 +1,5 @@
 //! Readers and permits, with concurrent transactions.
 
-use std::num::NonZeroU32;
 use std::time::Duration;
 
 use lock_core::{Attempt, BreakMode, Claim, LockStore, Share, Space};
@@ -8,8 +7,7 @@ use lock_testkit::{equal, eventually};
 use sqlx::mysql::{MySqlPool, MySqlPoolOptions};
 
 use crate::fixture::{LONG_TTL, Table, grant, grant_eventually, name, passes};
-
-const TWO: Share = Share::Permit(NonZeroU32::MIN.saturating_add(1));
+use crate::scene::TWO;
 
 fn claim_of(share: Share) -> Claim {
     Claim::new(name("job"), LONG_TTL).with_share(share)

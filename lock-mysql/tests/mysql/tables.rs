@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
-use lock_core::{Claim, ErrorKind, LockStore, Registry, Share, Space};
+use lock_core::{Attempt, Claim, ErrorKind, LockStore, Registry, Share, Space};
 use lock_mysql::MySqlDriver;
 use lock_testkit::{MariaDb, eventually};
 
 use crate::failover::{LOGS, follow};
 use crate::fixture::{LONG_TTL, Table, codes, grant, init, name, open, session, shared_server, try_open, warnings};
+use crate::scene::{Route, rival_of};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn missing_or_incompatible_tables_are_refused() {
@@ -70,10 +71,30 @@ async fn tables_and_grants_reach_a_replica_that_filters_by_database() {
     init(&primary.url()).await.unwrap();
     let store = open(&primary.url()).await;
     grant(&*store, &Claim::new(name("job"), LONG_TTL)).await;
+    // The replica lacks this fence, so it would grant a request that the primary has skipped and logged.
+    let fenced = Claim::new(name("fenced"), LONG_TTL);
+    grant(&*store, &fenced).await;
+    store.release(&fenced, Duration::ZERO).await.unwrap();
+    let fence = format!(
+        "begin; select 1 from leasehold_fence where name = 'fenced' and token = 1 and holder = unhex('{}')
+         lock in share mode",
+        fenced.holder()
+    );
+    let _fenced = session(&primary, &fence).await;
+    let attempt = Route::Batched.request(&store, &rival_of(&fenced, Share::Lock)).await;
+    assert!(matches!(attempt, Attempt::Held(_)), "{attempt:?}");
+    // The second grant of a name is a single update.
+    for _ in 0..2 {
+        let claim = Claim::new(name("reused"), LONG_TTL);
+        grant(&*store, &claim).await;
+        store.release(&claim, Duration::ZERO).await.unwrap();
+    }
     primary.sql("create table last (id int primary key)");
     let has_stopped = || replica.sql("show slave status").contains("doesn't exist");
     eventually("the replica", async || replica.try_sql("select * from last").is_ok() || has_stopped()).await;
-    assert_eq!(replica.sql("select state from leasehold"), "held");
+    assert_eq!(replica.sql("select state from leasehold where name = 'job'"), "held");
+    let leases = "select name, state, token from leasehold order by name";
+    assert_eq!(replica.sql(leases), primary.sql(leases));
     assert_eq!(replica.sql("select realm from leasehold_meta"), store.realm().as_str());
 }
 
@@ -151,4 +172,17 @@ async fn tokens_keep_rising_after_the_lease_table_is_emptied() {
     assert!(token > last, "{token} after {last}");
     assert_eq!(table.server.sql(&format!("select token from {t}_fence")), token.to_string());
     assert_eq!(store.realm(), realm);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn init_recreates_no_lease_table_if_it_may_not_change_the_realm() {
+    let table = Table::new().await;
+    let t = &table.name;
+    table.server.sql(&format!(
+        "drop table {t}_fence, {t};
+         create user {t}_owner@'127.0.0.1';
+         grant create, references, select, insert on locks.* to {t}_owner@'127.0.0.1'"
+    ));
+    let error = init(&table.url_of(&format!("{t}_owner"), "")).await.unwrap_err();
+    assert_eq!(error.kind(), ErrorKind::Denied, "{error}");
 }
