@@ -97,7 +97,19 @@ async fn waiter_acquires_after_lease_expires<S: Server>() {
     assert!(*next.token_if_any().unwrap() > token);
 }
 
+async fn longest_ttl_and_minimum_hold_do_not_overflow<S: Server>() {
+    let table = Table::<S>::new().await;
+    let store = table.open().await;
+    let claim = Claim::new(name("job"), Duration::MAX);
+    let rival = Claim::new(name("job"), LONG_TTL);
+    grant(&*store, &claim).await;
+    assert!(matches!(store.request(&rival).await.unwrap(), Attempt::Held(_)), "the lease has ended");
+    store.release(&claim, Duration::MAX).await.unwrap();
+    assert!(matches!(store.request(&rival).await.unwrap(), Attempt::Held(_)), "the minimum hold has ended");
+}
+
 on_both_servers! {
+    longest_ttl_and_minimum_hold_do_not_overflow,
     request_does_not_wait_for_a_locked_row,
     locked_row_delays_no_other_renewal,
     concurrent_readers_do_not_exclude_each_other,

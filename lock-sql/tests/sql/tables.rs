@@ -43,7 +43,16 @@ async fn diagnosis_reports_a_changed_realm<S: Server>() {
     assert_eq!(warnings(&*other).await, []);
 }
 
+/// A job must not look as if it had never run.
+async fn missing_table_is_not_a_missing_run_record<S: Server>() {
+    let table = Table::<S>::new().await;
+    let store = table.open().await;
+    table.server.sql(&format!("alter table {0}_shares rename to {0}_moved", table.name));
+    store.run_store().unwrap().read_runs(&name("job")).await.unwrap_err();
+}
+
 on_both_servers! {
+    missing_table_is_not_a_missing_run_record,
     repeated_or_concurrent_init_changes_nothing,
     printed_script_creates_the_tables,
     diagnosis_reports_a_changed_realm,
