@@ -71,3 +71,15 @@ async fn delete_unused(client: ZkClient, path: String) -> CallResult<()> {
         Err(failure) => Err(classify("recreating a lock node", failure, false)),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn repeated_and_negative_numbers_give_no_position() {
+        for (number, expected) in [(0, false), (i32::MAX - 1, false), (i32::MAX, true), (i32::MIN, true), (-1, true)] {
+            assert_eq!(is_overflowed(number.into()), expected, "{number}");
+        }
+    }
+}
