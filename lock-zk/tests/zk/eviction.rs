@@ -5,10 +5,7 @@ use std::time::Duration;
 use lock_core::{Attempt, BreakMode, Claim, ErrorKind, HeldBy, LockStore, Result, Share};
 
 use crate::fixture::{secs, shared_server, store, unique_name};
-
-fn permit(limit: u32) -> Share {
-    Share::Permit(limit.try_into().unwrap())
-}
+use crate::rivals::{Rivals, enqueue, hold, is_granted, permit, release};
 
 /// Returns the obstacle, or `None` for a grant.
 async fn obstacle(store: &dyn LockStore, claim: &Claim) -> Option<HeldBy> {
@@ -67,6 +64,31 @@ async fn admitted_waiter_is_never_evicted() -> Result<()> {
             outcome => panic!("the eviction and the waiter's request disagree: {outcome:?}"),
         }
         store.release(&waiter, Duration::ZERO).await?;
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn waiter_that_is_granted_during_its_eviction_keeps_the_lock() -> Result<()> {
+    let Rivals { relay, ours, theirs } = Rivals::connect().await;
+    for (share, leaving) in [(Share::Lock, 0), (permit(2), 0), (permit(2), 1)] {
+        for step in 0.. {
+            let name = unique_name("granted");
+            let mut holders = Vec::new();
+            for _ in 0..share.limit() {
+                holders.push(hold(&theirs, &name, share).await);
+            }
+            let waiter = enqueue(&theirs, &name, share).await;
+            let seen = theirs.waiters(&name, share.space()).await?.remove(0);
+            let evict = ours.break_lock(&name, &seen, BreakMode::Now);
+            let hand_over = async {
+                release(&theirs, &holders[leaving]).await;
+                assert!(is_granted(&theirs, &waiter).await);
+            };
+            let Some((eviction, ())) = relay.interrupt(step, evict, hand_over).await else { break };
+            assert!(eviction?.is_none(), "step {step}: the holder of a {share} was evicted as a waiter");
+            enqueue(&theirs, &name, share).await;
+        }
     }
     Ok(())
 }

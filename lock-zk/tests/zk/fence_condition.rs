@@ -1,11 +1,12 @@
 //! Fenced writes inside ZooKeeper.
 
-use lock_core::LockStore;
+use lock_core::{Converter, LockStore, Publisher, Share};
 use lock_testkit::ZooKeeper;
 use lock_zk::FenceCondition;
 use zookeeper_client::{Acls, Client, CreateMode};
 
 use crate::fixture::{client, locks_on, nodes, secs, shared_server, store, unique_name};
+use crate::rivals::{Rivals, claim, token_of};
 
 /// Writes with another client under this condition. Returns `true` if the write was committed.
 async fn write(client: &Client, condition: &FenceCondition) -> bool {
@@ -74,4 +75,17 @@ async fn new_realm_is_seen_by_later_handles() {
     let new = first.new_realm().await.unwrap();
     assert!(new != old && first.realm() == new);
     assert_eq!(store(zookeeper.endpoints()).await.realm(), new);
+}
+
+/// The `czxid` of the reader's node would exceed the token of a writer that already waits.
+#[tokio::test(flavor = "multi_thread")]
+async fn downgraded_holder_is_fenced_with_its_original_token() {
+    let Rivals { ours, theirs, .. } = Rivals::connect().await;
+    let holder = claim(&unique_name("kept"), Share::Write);
+    let token = token_of(&ours, &holder).await;
+    ours.convert(&holder, token, Share::Read).await.unwrap().unwrap();
+    // Publishing rewrites the record that keeps the token.
+    assert!(ours.publish(&holder, b"value").await.unwrap());
+    let condition = theirs.fence_condition(holder.name(), holder.holder()).await.unwrap().unwrap();
+    assert_eq!(condition.czxid.unsigned_abs(), token);
 }

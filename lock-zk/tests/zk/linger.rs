@@ -4,10 +4,11 @@ use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use lock_core::{Attempt, BreakMode, Claim, LockStore, Share, Space};
+use lock_core::{Attempt, BreakMode, Claim, Clock, LockStore, Share, Space};
 use lock_testkit::{WallClock, ZooKeeper, bounded, equal, eventually};
 
 use crate::fixture::{client, locks, locks_on, nodes, secs, shared_server, start_waiting, store, unique_name};
+use crate::rivals::{LONG_TICK, Rivals, TTL, enqueue, hold, is_granted, patient_store, permit};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn waiter_retries_when_a_vacancy_expires() {
@@ -91,12 +92,26 @@ async fn clock_set_back_extends_a_vacancy_only_once() {
     let clock = Arc::new(WallClock::new());
     let zookeeper = ZooKeeper::start_with_clock(&clock);
     let (ours, time) = (locks(zookeeper.endpoints(), secs(60)).await, secs(2));
+    // This handle reads the servers' time before the step.
+    let (local_clock, suspender) = Clock::for_tests();
+    let earlier = patient_store(zookeeper.endpoints(), LONG_TICK, &local_clock).await;
+    let assert_lingers = async || {
+        let holder = hold(&earlier, &unique_name("linger"), Share::Lock).await;
+        earlier.release(&holder, secs(600)).await.unwrap();
+        enqueue(&earlier, holder.name(), Share::Lock).await;
+    };
+    assert_lingers().await;
+
     ours.lock("job").hold_at_least(time).acquire().await.unwrap().release().await.unwrap();
     clock.set(-24 * 3600);
     // A new handle reads the servers' time again.
     let theirs = locks(zookeeper.endpoints(), secs(60)).await;
     assert!(theirs.lock("job").try_acquire().await.unwrap().is_none());
     bounded("the vacancy to expire", theirs.lock("job").acquire()).await.unwrap().release().await.unwrap();
+
+    // A new vacancy would have ended by this host's clock, and by that handle's old reading.
+    suspender.suspend(secs(20));
+    assert_lingers().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -124,10 +139,40 @@ async fn restart_neither_shortens_nor_stretches_a_hold() {
     let after_release = Instant::now();
     zookeeper.kill_all();
     zookeeper.start_all();
-    let theirs = store(zookeeper.endpoints()).await;
+    let theirs = store(zookeeper.proxy_endpoints()).await;
+    // Latency must not shorten the hold either.
+    zookeeper.server(0).proxy().delay(Duration::from_millis(50));
     let at_least = after_release.elapsed();
     let passed = time - theirs.inspect(claim.name(), Space::Locks).await.unwrap()[0].remaining.unwrap();
     // The server's times are whole milliseconds.
     let (at_most, rounding) = (before_release.elapsed(), Duration::from_millis(5));
     assert!(at_least <= passed + rounding && passed <= at_most + rounding, "{at_least:?}, {passed:?}, {at_most:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn waiter_sees_either_the_holder_or_its_vacancy() {
+    let Rivals { relay, ours, theirs } = Rivals::connect().await;
+    for share in [Share::Lock, permit(1)] {
+        for step in 0.. {
+            let holder = hold(&theirs, &unique_name("linger"), share).await;
+            let waiter = enqueue(&ours, holder.name(), share).await;
+            let release = theirs.release(&holder, TTL);
+            let Some((attempt, released)) = relay.interrupt(step, ours.request(&waiter), release).await else { break };
+            released.unwrap();
+            assert!(
+                matches!(attempt.unwrap(), Attempt::Held(_)),
+                "a {share} was granted at step {step} of its request"
+            );
+        }
+        for step in 0.. {
+            let holder = hold(&ours, &unique_name("linger"), share).await;
+            let waiter = enqueue(&theirs, holder.name(), share).await;
+            let request = is_granted(&theirs, &waiter);
+            let Some((released, has_entered)) = relay.interrupt(step, ours.release(&holder, TTL), request).await else {
+                break;
+            };
+            released.unwrap();
+            assert!(!has_entered, "a {share} was granted at step {step} of the release");
+        }
+    }
 }

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "tests panic on failure")]
 
 mod access;
+mod breaks;
 mod connections;
 mod contender;
 mod conversion;
@@ -25,11 +26,17 @@ mod overflow;
 mod privileges;
 mod probes;
 mod realm;
+mod relay;
+mod renewals;
 mod replies;
+mod rivals;
 mod runs;
 mod runtimes;
 mod servers;
 mod sessions;
 mod shares;
+mod shortcuts;
+mod snapshot;
 mod stale_follower;
 mod uncontended;
+mod upgrade_races;

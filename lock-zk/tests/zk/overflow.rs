@@ -4,20 +4,20 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use lock_core::{LockGuard, Locks};
+use lock_core::{LockGuard, LockName, LockStore, Locks, Share};
 use lock_testkit::{ZooKeeper, bounded};
 
 use crate::fixture::{client, locks, nodes, notification, secs};
+use crate::relay::{Kind, Loss};
+use crate::rivals::{Rivals, claim, hold, is_granted, release};
+use crate::snapshot;
 
 fn start_near_overflow() -> ZooKeeper {
     let mut zookeeper = ZooKeeper::start(1);
     let server = zookeeper.server_mut(0);
     server.kill();
-    std::fs::remove_dir_all(server.data()).unwrap();
-    let mut java = server.java();
-    java.arg(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/zk/Overflow.java")).arg(server.data().parent().unwrap());
-    let output = java.args(["/app", "/app/job", "/app/rw", "/app/pool", "/app/pool/leases"]).output().unwrap();
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let paths = ["/app", "/app/job", "/app/rw", "/app/pool", "/app/pool/leases", "/app/answered", "/app/unanswered"];
+    snapshot::replace_data(&server.data(), &paths, i32::MAX - 1);
     server.start();
     zookeeper
 }
@@ -60,5 +60,28 @@ async fn exclusion_and_token_order_survive_sequence_overflow() {
         }
         writer.release().await.unwrap();
         permit.release().await.unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn claims_with_the_same_number_exclude_each_other() {
+    let zookeeper = start_near_overflow();
+    let Rivals { relay, ours, .. } = Rivals::connect_to(&zookeeper).await;
+    for (name, loses_reply) in [("answered", false), ("unanswered", true)] {
+        let name = LockName::new(name).unwrap();
+        let last_numbered = hold(&ours, &name, Share::Lock).await;
+        release(&ours, &last_numbered).await;
+        // Nodes with the same number sort by their holders, so the second claim would be ahead of the first.
+        let mut claims = [claim(&name, Share::Lock), claim(&name, Share::Lock)];
+        claims.sort_by_key(|claim| claim.holder().as_u128());
+        let [second, first] = claims;
+        for (claim, is_free) in [(&first, true), (&second, false)] {
+            if loses_reply {
+                let mut request = ours.request(claim);
+                relay.pause_before(Kind::Write, &mut request).await.lose(Loss::Reply);
+                request.await.unwrap_err();
+            }
+            assert_eq!(is_granted(&ours, claim).await, is_free, "{name}");
+        }
     }
 }

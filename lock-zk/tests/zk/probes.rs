@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
-use lock_core::{ErrorKind, Evidence, Fault, Finding, LockStore, Locks, Severity};
+use lock_conformance::steps::request;
+use lock_core::{Attempt, Claim, ErrorKind, Evidence, Fault, Finding, LockStore, Locks, Retention, Severity};
 use lock_testkit::ZooKeeper;
 use zookeeper_client::{Acl, Acls, AuthId, CreateMode, Permission};
 
-use crate::fixture::{SUPERUSER, administrator, client, for_app, open_url, secs, shared_server};
+use crate::fixture::{SUPERUSER, administrator, client, for_app, open_url, secs, shared_server, unique_name};
 
 async fn finding(store: &dyn LockStore, code: &str) -> Finding {
     store.diagnose().await.unwrap().into_iter().find(|finding| finding.code == code).expect(code)
@@ -26,6 +27,8 @@ async fn denied_probe_neither_adds_guarantees_nor_prevents_locking() {
         admin.set_acl(path, &acl, None).await.unwrap();
         let denied = open_url(&url).await.unwrap();
         assert_eq!(allowed.guarantees().shortfalls(&denied.guarantees()), [], "{code}");
+        // Without its configuration, the server may have followers, for which a short tick would be unsafe.
+        assert!(denied.guarantees().limits.shortest_ttl >= Some(secs(12)), "{:?}", denied.guarantees());
         let after = finding(&*denied, code).await;
         assert!(after.severity >= before.severity && after.evidence == Some(Evidence::Unknown), "{before}; {after}");
         Locks::builder_of(denied).build().lock("job").acquire().await.unwrap().release().await.unwrap();
@@ -42,6 +45,9 @@ async fn durable_false_removes_the_power_loss_guarantee() {
     let unsynced = open_url(&url("&durable=false")).await.unwrap();
     assert!(!unsynced.guarantees().records_survive.contains(Fault::PowerLoss.into()));
     assert_eq!(finding(&*unsynced, "sync").await.severity, Severity::Warning);
+    let claim = Claim::new(unique_name("unsynced"), secs(60));
+    let Attempt::Granted(lease) = request(&*unsynced, &claim).await else { panic!("not granted") };
+    assert_eq!(lease.retention, Retention::Since(Duration::ZERO), "a quorum would trust this server's memory");
     let error = Locks::builder_of(unsynced).build().for_correctness().unwrap_err();
     assert!(error.kind() == ErrorKind::TooWeak && error.to_string().contains("durable=false"), "{error}");
 }

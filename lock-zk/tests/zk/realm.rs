@@ -6,10 +6,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use lock_core::{Claim, Clock, Error, ErrorKind, LockGuard, LockName, LockStore, Locks, LossReason, Space};
-use lock_testkit::{ZooKeeper, bounded, eventually};
+use lock_testkit::{Server as _, ZooKeeper, bounded, eventually};
 use lock_zk::ZkStore;
 
-use crate::fixture::{config, locks_on, secs, store, unique_name};
+use crate::fixture::{config, locks_on, secs, shared_server, store, unique_name};
+use crate::relay::Relay;
+use crate::rivals::patient_config;
 
 /// An unresponsive connection is abandoned in less than half of this time.
 const TTL: Duration = secs(10);
@@ -129,6 +131,11 @@ async fn servers_of_two_ensembles_are_refused_on_connect() {
         assert_eq!(error.kind(), ErrorKind::InvalidConfig, "{error}");
         assert!(error.to_string().contains(&ours) && error.to_string().contains(&theirs), "{error}");
     }
+    // Under an unused prefix, only the first server to answer gets a realm.
+    let mut unused = config(vec![ours, theirs]);
+    unused.prefix = "/unused".to_owned();
+    let error = ZkStore::connect(unused, &Clock::system()).await.unwrap_err();
+    assert_eq!(error.kind(), ErrorKind::InvalidConfig, "{error}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -151,4 +158,20 @@ async fn new_realm_keeps_its_handle_and_invalidates_others() {
     // A session that the other store opens finds another realm.
     let refusal = other_locks.lock(&name).ttl(3 * TTL).acquire().await;
     assert_refused(refusal, new.as_str());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn concurrent_first_users_agree_on_the_realm() {
+    let relay = Relay::to(shared_server().ports()[0]).await;
+    for step in 0.. {
+        let prefix = unique_name("unused");
+        let connect = async |endpoints| {
+            let mut config = patient_config(endpoints, ZooKeeper::TICK);
+            config.prefix = format!("/{prefix}");
+            ZkStore::connect(config, &Clock::system()).await
+        };
+        let rival = connect(shared_server().endpoints());
+        let Some((ours, theirs)) = relay.interrupt(step, connect(relay.endpoints()), rival).await else { break };
+        assert_eq!(ours.unwrap().realm(), theirs.unwrap().realm(), "step {step}");
+    }
 }

@@ -1,14 +1,16 @@
-//! Lost replies and abandoned requests.
+//! Lost requests, lost replies and abandoned requests.
 
 use std::time::Duration;
 
-use lock_core::{Attempt, Claim, LockName, LockStore};
+use lock_core::{Attempt, Claim, LockName, LockStore, Share};
 use lock_testkit::{bounded, equal, eventually};
 use zookeeper_client::{Acls, Client, CreateMode};
 
 use crate::fixture::{
     client, locks, locks_on, nodes, secs, shared_server, shared_server_proxy, store, through, unique_name,
 };
+use crate::relay::Loss;
+use crate::rivals::{Rivals, claim, hold, is_granted, release, token_of};
 
 /// Creates a lock node that the server does not remove while it is empty.
 async fn create_lock_node(client: &Client, name: &LockName) {
@@ -127,4 +129,23 @@ async fn acquire_dropped_while_disconnected_leaves_no_node() {
     eventually("the node's deletion", async || nodes(&client, job.as_str()).await.is_empty()).await;
     assert!(other.is_valid());
     other.release().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn disconnected_waiter_is_granted_only_after_the_release() {
+    let Rivals { relay, ours, theirs } = Rivals::connect().await;
+    for (store, loss) in
+        [(&ours, Loss::Request), (&ours, Loss::Reply), (&theirs, Loss::Request), (&theirs, Loss::Reply)]
+    {
+        for step in 0.. {
+            let name = unique_name("disconnected");
+            let holder = hold(store, &name, Share::Lock).await;
+            let waiter = claim(&name, Share::Lock);
+            let Some(_) = relay.disconnect(step, loss, ours.request(&waiter)).await else { break };
+            assert!(!is_granted(&ours, &waiter).await, "{loss:?} {step}: granted beside the holder");
+            let previous = token_of(store, &holder).await;
+            release(store, &holder).await;
+            assert!(token_of(&ours, &waiter).await > previous, "{loss:?} {step}: the token did not increase");
+        }
+    }
 }

@@ -1,10 +1,11 @@
-//! The nodes of run records. The conformance suite tests their behaviour.
+//! The nodes of run records, and who may write them. The conformance suite tests the rest of their behaviour.
 
-use lock_core::LockName;
+use lock_core::{BreakMode, Converter, LockName, RunStore, Share};
 use lock_testkit::{ZooKeeper, equal, eventually};
 use zookeeper_client::Error as ZkError;
 
-use crate::fixture::{client, open_url};
+use crate::fixture::{client, open_url, unique_name};
+use crate::rivals::{Rivals, break_lease, claim, hold, permit, token_of};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn run_record_is_private_durable_and_fully_deleted() {
@@ -29,4 +30,38 @@ async fn run_record_is_private_durable_and_fully_deleted() {
     assert_eq!(stored.text, "text");
     assert!(runs.replace_runs(&name, None, Some(&stored), None).await.unwrap());
     eventually("the sweep", async || equal(anonymous.list_children("/app/%runs").await, Err(ZkError::NoNode))).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_the_exclusive_holder_of_the_name_writes_its_record() {
+    let Rivals { ours, .. } = Rivals::connect().await;
+    let name = unique_name("job");
+    let downgraded = claim(&name, Share::Write);
+    ours.convert(&downgraded, token_of(&ours, &downgraded).await, Share::Read).await.unwrap().unwrap();
+    let reader = hold(&ours, &name, Share::Read).await;
+    let only_permit = hold(&ours, &name, permit(1)).await;
+    let other_lock = hold(&ours, &unique_name("other"), Share::Lock).await;
+    for claim in [downgraded, reader, only_permit, other_lock] {
+        assert!(!ours.replace_runs(&name, Some(&claim), None, Some("text")).await.unwrap(), "{claim:?} wrote");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn holder_that_is_broken_during_a_write_changes_no_record() {
+    let Rivals { relay, ours, theirs } = Rivals::connect().await;
+    for (old, new) in [(None, Some("new")), (Some("old"), Some("new")), (Some("old"), None)] {
+        for step in 0.. {
+            let name = unique_name("job");
+            if old.is_some() {
+                assert!(theirs.replace_runs(&name, None, None, old).await.unwrap());
+            }
+            let before = theirs.read_runs(&name).await.unwrap();
+            let holder = hold(&ours, &name, Share::Lock).await;
+            let write = ours.replace_runs(&name, Some(&holder), before.as_ref(), new);
+            let breaking = break_lease(&theirs, &holder, BreakMode::Now);
+            let Some((written, _)) = relay.interrupt(step, write, breaking).await else { break };
+            assert!(!written.unwrap(), "step {step}: a broken lease replaced {old:?} with {new:?}");
+            assert_eq!(theirs.read_runs(&name).await.unwrap(), before);
+        }
+    }
 }

@@ -141,7 +141,8 @@ async fn claim_of_an_ended_session_is_withdrawn_by_another() {
     let entries = nodes(&client, name.as_str()).await;
     zookeeper.end_session(session_of(&client, &entries[0]).await);
     let session = lease.session.unwrap();
-    bounded("the end of the session", session.lost()).await;
+    // Nothing renews this session, so it must end with the server's report.
+    assert_eq!(bounded("the end of the session", session.lost()).await, LossReason::SessionEnded);
     // If the server has not deleted the nodes of the session yet, this does it.
     ours.release(&claim, Duration::ZERO).await.unwrap();
     assert!(nodes(&client, name.as_str()).await.is_empty());

@@ -4,12 +4,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use lock_core::{Fence, FencingToken, LockGuard, LockName, Locks};
-use lock_testkit::{ZooKeeper, bounded, until};
+use lock_core::{Attempt, Claim, Clock, Fence, FencingToken, LockGuard, LockName, LockStore, Locks, RunStore, Share};
+use lock_testkit::{Proxy, Server as _, ZooKeeper, bounded, until};
 use tokio::sync::oneshot;
+use tokio::time::timeout;
 use zookeeper_client::Client;
 
-use crate::fixture::{client, locks, nodes, secs};
+use crate::fixture::{client, locks, nodes, secs, through, unique_name};
+use crate::rivals::{LONG_TICK, enqueue, hold, patient_store};
 
 /// The number of partitions: `LEASEHOLD_CUTS`, or three.
 fn cuts() -> u32 {
@@ -31,7 +33,7 @@ async fn plain_reads(
     begun.send(()).unwrap();
     let mut answered = Vec::new();
     while !over.load(Ordering::Relaxed) {
-        let read = tokio::time::timeout(Duration::from_millis(200), client.check_stat(&node)).await;
+        let read = timeout(Duration::from_millis(200), client.check_stat(&node)).await;
         if matches!(read, Ok(Ok(Some(_)))) {
             answered.push(Instant::now());
         }
@@ -103,4 +105,42 @@ async fn stale_follower_keeps_no_guard_valid_past_the_next_grant() {
     let cuts = cuts();
     println!("{cuts} cuts: {stale_reads} reads answered past the next grant; a naive client was wrong in {caught}");
     assert!(caught > 0, "no cut misled a naive client, so this test proves nothing");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn stale_follower_hides_no_run_release_or_minimum_hold() {
+    /// A correct call waits for the partition to end. One that trusts the follower returns at once.
+    const PATIENCE: Duration = secs(2);
+    let zookeeper = ZooKeeper::start_linked(3);
+    let leader = zookeeper.leader();
+    let follower = (leader + 1) % 3;
+    let connect = async |endpoints| patient_store(endpoints, LONG_TICK, &Clock::system()).await;
+    let current = connect(vec![zookeeper.server(leader).endpoint()]).await;
+    let name = unique_name("job");
+    let holder = hold(&current, &name, Share::Lock).await;
+
+    // A waiting call blocks its session, so each has its own store.
+    let proxy = Proxy::to(zookeeper.ports()[follower]);
+    let for_runs = connect(through(&proxy)).await;
+    let for_fence = connect(through(&proxy)).await;
+    let for_waiter = connect(through(&proxy)).await;
+    // This store keeps reading at the follower, but its session for another TTL is at the leader.
+    proxy.retarget_new(zookeeper.ports()[leader]);
+    let waiter = Claim::queueing(name.clone(), secs(60));
+    // Another vacancy makes it read the servers' time now, which takes a write.
+    let other = hold(&current, &unique_name("other"), Share::Lock).await;
+    current.release(&other, secs(600)).await.unwrap();
+    enqueue(&for_waiter, other.name(), Share::Lock).await;
+
+    zookeeper.isolate(follower);
+    assert!(current.replace_runs(&name, Some(&holder), None, Some("ran")).await.unwrap());
+    current.release(&holder, secs(600)).await.unwrap();
+    let (runs, condition, attempt) = tokio::join!(
+        timeout(PATIENCE, for_runs.read_runs(&name)),
+        timeout(PATIENCE, for_fence.fence_condition(&name, holder.holder())),
+        timeout(PATIENCE, for_waiter.request(&waiter)),
+    );
+    assert!(!matches!(runs, Ok(Ok(None))), "a recorded run was not read");
+    assert!(!matches!(condition, Ok(Ok(Some(_)))), "a released lock was shown as held");
+    assert!(!matches!(attempt, Ok(Ok(Attempt::Granted(_)))), "granted during a minimum hold");
 }
