@@ -373,4 +373,14 @@ mod tests {
         assert_eq!(evicting.records_survive, Faults::NONE);
         assert_eq!(evicting.tokens_survive, BEST_GUARANTEES.tokens_survive);
     }
+
+    #[test]
+    fn neither_wait_nor_absent_replicas_make_a_failover_safe() {
+        let sentinels = RedisConfig::new(Topology::Sentinels { hosts: Vec::new(), service: "s".to_owned() });
+        let waiting = RedisConfig { wait: 1, ..RedisConfig::default() };
+        for (config, replicas) in [(sentinels, 0), (waiting, 1)] {
+            let (_, guarantees) = assess(&[server("always", Some(replicas), "noeviction")], &config, true);
+            assert!(!guarantees.shortfalls(&Guarantees::FOR_CORRECTNESS).is_empty(), "{config:?}");
+        }
+    }
 }

@@ -93,3 +93,18 @@ impl Primary {
         locked(&self.0).close_all();
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn connection_to_a_master_that_was_replaced_meanwhile_is_refused() {
+        let [old, new] = ["old", "new"].map(|host| Endpoint::Address(host.to_owned(), 6379));
+        let primary = Primary::default();
+        let before_connecting = primary.announcements();
+        primary.announce(&new);
+        assert!(!primary.admit(before_connecting, &old, None, &Arc::default()));
+        assert!(primary.admit(before_connecting, &new, None, &Arc::default()));
+    }
+}

@@ -367,4 +367,20 @@ pub(crate) mod tests {
         assert_eq!((server.uptime, server.replicas), (Some(Duration::from_secs(7)), Some(2)));
         assert_eq!((server.version.as_deref(), server.setting("appendonly")), (Some("7.0.15"), Some("yes")));
     }
+
+    #[test]
+    fn backup_hides_no_replica_if_the_statistics_may_have_been_reset() {
+        // Redis 6 does not count subcommands separately.
+        for reset in ["config|resetstat", "config"] {
+            let info = format!("repl_backlog_active:1\r\ncmdstat_sync:calls=1\r\ncmdstat_{reset}:calls=1\r\n");
+            assert!(Info(&info).has_had_replicas(), "{reset}");
+        }
+    }
+
+    #[test]
+    fn garnet_is_recognised_without_info() {
+        let mut answers = vec![Value::Nil; ServerInfo::queries(false).len() - 1];
+        answers.push(redis::parse_redis_value(b"%1\r\n+garnet_version\r\n+2.0.0\r\n").unwrap());
+        assert_eq!(ServerInfo::read("s", SystemTime::now(), answers).garnet_version.as_deref(), Some("2.0.0"));
+    }
 }

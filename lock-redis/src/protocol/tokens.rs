@@ -143,4 +143,11 @@ mod tests {
             "a token of another realm should be ignored"
         );
     }
+
+    #[test]
+    fn grant_that_arrives_after_a_realm_change_keeps_its_realm() {
+        let tokens = Tokens::default();
+        tokens.adopt("new");
+        assert_eq!(tokens.record("old", 0, 7).realm(), &realm_from_id("old"));
+    }
 }

@@ -19,6 +19,7 @@ async fn tokens_are_exact_beyond_lua_precision() {
         let all = numbered(10);
         let tokens: Vec<_> = request_together(&server, &store, &all).await.iter().map(token).collect();
         assert_eq!(tokens, (before + 1..=before + 10).collect::<Vec<_>>());
+        assert_eq!(grant(&store, &all[0]).await.number(), tokens[0], "the stored token differs");
         release_together(&server, &store, &all).await;
     }
 }

@@ -373,3 +373,16 @@ async fn renewal_of_split_share_keys_backs_off() {
     store.renew(&batch).await.unwrap();
     assert_eq!(batch.iter().next().unwrap().outcome(), Some(lock_core::RenewalOutcome::HeldFor(LONG_TTL)));
 }
+
+/// Queue entries are kept out of the server's log, which must not extend to the script's later writes.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn grant_behind_a_waiter_in_its_batch_survives_a_crash() {
+    let mut server = server();
+    let store = open(&server.url()).await;
+    grant(&store, &Claim::new(name("held"), LONG_TTL)).await;
+    let all = [Claim::queueing(name("held"), LONG_TTL), Claim::new(name("job"), LONG_TTL)];
+    assert!(token(&request_together(&server, &store, &all).await[1]) > 0);
+
+    server.restart();
+    assert!(is_held(&store, "job").await, "the crash lost the lock");
+}

@@ -1,11 +1,11 @@
 //! What the store concludes from its probes, and from the operator's declarations.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use lock_core::{ErrorKind, Evidence, Guarantees, LockStore, Locks, Severity};
+use lock_core::{Attempt, ErrorKind, Evidence, Guarantees, LockStore, Locks, Retention, Severity, Share};
 use lock_testkit::{ManagedRedis, RedisSentinels, RedisServer, Release, WAIT_TIMEOUT, redlock_url, until};
 
-use crate::fixture::{codes, locks, open, open_any, server, try_open, warnings};
+use crate::fixture::{codes, locks, open, open_any, reader, request, server, try_open, warnings};
 
 fn is_for_correctness(store: &dyn LockStore) -> bool {
     store.guarantees().shortfalls(&Guarantees::FOR_CORRECTNESS).is_empty()
@@ -156,4 +156,29 @@ async fn evicting_redlock_members_are_a_configuration_error() {
     assert_eq!(majority(&locks).await, Severity::Error);
     let refusal = locks.for_correctness().unwrap_err().to_string();
     assert!(refusal.contains("appendonly"), "{refusal}");
+}
+
+/// A quorum counts a member's vote only if the member remembers all leases that may still be valid.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn server_that_may_lose_writes_remembers_only_its_uptime() {
+    for (setting, value, query) in [
+        ("appendonly", "no", ""),
+        ("no-appendfsync-on-rewrite", "yes", ""),
+        ("appendfsync", "always", "?durable=false"),
+    ] {
+        let started = Instant::now();
+        let server = server();
+        assert_eq!(server.cli(&["CONFIG", "SET", setting, value]), "OK");
+        let store = open(&(server.url() + query)).await;
+        assert!(!is_for_correctness(&*store), "{setting} {value}{query}");
+
+        let claim = reader("job");
+        let Attempt::Granted(granted) = request(&store, &claim).await else { panic!("the lock should be free") };
+        let token = granted.token.unwrap().number();
+        let upgraded = store.converter().unwrap().convert(&claim, token, Share::Write).await.unwrap().unwrap();
+        for retention in [granted.retention, upgraded.retention] {
+            let is_within_uptime = matches!(retention, Retention::Since(time) if time <= started.elapsed());
+            assert!(is_within_uptime, "{setting} {value}{query}: {retention:?}");
+        }
+    }
 }

@@ -43,6 +43,24 @@ pub(crate) fn reader(text: &str) -> Claim {
     Claim::new(name(text), LONG_TTL).with_share(Share::Read)
 }
 
+pub(crate) fn writer(text: &str) -> Claim {
+    Claim::new(name(text), LONG_TTL).with_share(Share::Write)
+}
+
+/// An exclusive claim that publishes a value.
+pub(crate) fn leader(text: &str) -> Claim {
+    writer(text).with_value(*b"address")
+}
+
+/// Checks that renewing these claims together fails, and extends the validity of none.
+pub(crate) async fn assert_renewal_fails(store: &RedisStore, claims: &[Claim]) {
+    let batch = RenewalBatch::new(&Clock::system(), claims.iter().cloned());
+    store.renew(&batch).await.expect_err("the renewal should fail");
+    for (entry, claim) in batch.leases() {
+        assert!(!matches!(entry.outcome(), Some(RenewalOutcome::HeldFor(_))), "{claim:?} counts as renewed");
+    }
+}
+
 pub(crate) async fn renews(store: &RedisStore, claim: &Claim) -> bool {
     let batch = RenewalBatch::new(&Clock::system(), [claim.clone()]);
     store.renew(&batch).await.unwrap();

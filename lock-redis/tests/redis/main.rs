@@ -2,17 +2,22 @@
 
 #![allow(clippy::unwrap_used, reason = "tests fail by panicking")]
 
+mod acknowledgements;
 mod batch;
 mod batch_tokens;
 mod batching;
 mod compatible;
+mod counters;
 mod credentials;
+mod denials;
 mod diagnosis;
+mod expiry;
 mod facts;
 mod faults;
 mod fence;
 mod fixture;
 mod interop;
+mod late_calls;
 mod listing;
 mod load;
 mod maintenance;

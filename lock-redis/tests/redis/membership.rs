@@ -2,11 +2,11 @@
 
 use std::time::{Duration, Instant};
 
-use lock_core::{Clock, ErrorKind, FencingToken, Locks, QuorumDriver, Registry, Result};
+use lock_core::{Clock, ErrorKind, FencingToken, Locks, QuorumDriver, RecordStore, Registry, Result};
 use lock_redis::RedisDriver;
 use lock_testkit::{RedisServer, WAIT_TIMEOUT, redlock_url, until};
 
-use crate::fixture::server;
+use crate::fixture::{self, server};
 
 const LONG_TTL: Duration = Duration::from_secs(50);
 
@@ -160,4 +160,18 @@ async fn held_lock_survives_rolling_restart_of_volatile_members() {
         guard.check().unwrap();
     }
     guard.release().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn member_that_lost_data_accepts_no_record_that_was_meant_for_the_old_data() {
+    let server = server();
+    let member = fixture::open(&server.url()).await;
+    let stale = member.read_record().await.unwrap();
+    assert_eq!(server.cli(&["FLUSHALL"]), "OK");
+
+    assert!(!member.replace_record(&stale, "members").await.unwrap());
+    let current = member.read_record().await.unwrap();
+    assert_eq!(current.text, None);
+    assert!(member.replace_record(&current, "members").await.unwrap());
+    assert!(!member.replace_record(&stale, "members").await.unwrap(), "an equal text of another realm counted");
 }

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use lock_core::{ErrorKind, LockStore as _, Locks, WaitStyle};
+use lock_core::{Attempt, ErrorKind, LockStore as _, Locks, Retention, WaitStyle};
 use lock_redis::{OwnConnection, RedisConfig, RedisStore};
 use lock_testkit::{CountingProxy, RedisServer, WAIT_TIMEOUT};
 use redis::AsyncConnectionConfig;
 use redis::aio::{ConnectionManager, ConnectionManagerConfig, MultiplexedConnection};
 
-use crate::fixture::{LONG_TTL, locks, open, server};
+use crate::fixture::{LONG_TTL, locks, open, request, server, writer};
 
 async fn borrow(connection: impl Into<OwnConnection>) -> Arc<RedisStore> {
     Arc::new(RedisStore::from_connection(connection, RedisConfig::default()).await.unwrap())
@@ -106,4 +106,13 @@ async fn idle_observer_polls_rarely_and_sees_a_change() {
     leader.resign().await.unwrap();
     let resigned = tokio::time::timeout(WAIT_TIMEOUT, seen.wait_for(Option::is_none)).await;
     assert!(matches!(resigned, Ok(Ok(_))), "the observer still shows the leader");
+}
+
+/// The connection can reconnect to a restarted server unnoticed, so a quorum must not count on the server's uptime.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn server_without_persistence_has_no_retention() {
+    let server = RedisServer::start(&[]);
+    let store = borrow(managed_connection(&server).await).await;
+    let Attempt::Granted(lease) = request(&store, &writer("job")).await else { panic!("the lock should be free") };
+    assert_eq!(lease.retention, Retention::Since(Duration::ZERO));
 }

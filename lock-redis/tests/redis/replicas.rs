@@ -310,3 +310,12 @@ async fn wrong_topology_error_names_the_right_scheme() {
     let error = try_open(&member.url()).await.err().unwrap();
     assert!(error.to_string().contains("redis-cluster://"), "{error}");
 }
+
+/// No write fails there, so it would grant the same locks as its master.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn writable_replica_is_refused() {
+    let master = server();
+    let replica = RedisServer::replica_of(&master, &["--replica-read-only", "no"]);
+    let error = try_open(&replica.url()).await.unwrap_err();
+    assert!(error.to_string().contains("use the address of its master"), "{error}");
+}

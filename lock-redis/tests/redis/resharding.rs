@@ -40,10 +40,9 @@ async fn upgraded_lease_survives_a_slot_migration() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "full tier"]
 async fn all_lease_kinds_are_released_during_a_migration() {
     let mut cluster = RedisCluster::start_without_replicas(&[]);
-    let store = open(&format!("{}?response_timeout=3s", cluster.url())).await;
+    let store = open(&cluster.url()).await;
     for (tag, have_moved) in [("{source}", false), ("{target}", true)] {
         let claim = |text: &str, share| Claim::new(name(&format!("{tag}{text}")), LONG_TTL).with_share(share);
         let permit = Share::Permit(NonZeroU32::new(2).unwrap());
@@ -88,7 +87,6 @@ async fn replicas_acknowledge_renewals_during_a_migration() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "full tier"]
 async fn dead_master_affects_only_its_slots() {
     let mut cluster = RedisCluster::start_without_replicas(&["--cluster-require-full-coverage", "no"]);
     let (text, living) = name_away_from_the_realm(&mut cluster);
@@ -100,10 +98,13 @@ async fn dead_master_affects_only_its_slots() {
     let findings = store.diagnose().await.unwrap();
     let errors: Vec<_> = findings.iter().filter(|finding| finding.severity == Severity::Error).collect();
     assert!(errors.len() == 1 && errors[0].code == "server", "{errors:?}");
+
+    // No declaration covers the dead master's eviction policy.
+    let declared = open(&format!("{}?durable=true&failover=none", cluster.url())).await;
+    assert!(locks(&declared).for_correctness().is_err());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "full tier"]
 async fn data_loss_on_one_master_starts_a_new_realm() {
     let mut cluster = RedisCluster::start_without_replicas(&[]);
     let (text, at) = name_away_from_the_realm(&mut cluster);

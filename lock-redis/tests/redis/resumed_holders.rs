@@ -7,7 +7,7 @@ use lock_conformance::steps;
 use lock_core::{Attempt, Claim, LockStore, Locks, ReleaseOutcome, Share};
 use lock_testkit::{Proxy, WAIT_TIMEOUT, redlock_url, until};
 
-use crate::batch::release_together;
+use crate::batch::{release_together, set_privileges};
 use crate::fixture::{LONG_TTL, grant, is_held, name, open, open_any, reader, request, server};
 
 /// Acquires, releases and acquires again as the same holder. Returns the old claim and the new one.
@@ -39,10 +39,24 @@ async fn batched_release_spares_a_newer_lease() {
     let server = server();
     let store = open(&server.url()).await;
     let (old, _new) = acquire_twice(&*store, Claim::new(name("job"), LONG_TTL)).await;
-    for released in release_together(&server, &store, &[old.clone(), old]).await {
-        assert_eq!(released.unwrap(), ReleaseOutcome::NotHeld);
+    // Without `MGET`, a batch runs its releases one by one.
+    for privilege in ["+mget", "-mget"] {
+        set_privileges(&server, &[privilege]);
+        for released in release_together(&server, &store, &[old.clone(), old.clone()]).await {
+            assert_eq!(released.unwrap(), ReleaseOutcome::NotHeld);
+        }
     }
     assert!(is_held(&store, "job").await);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn older_lease_writes_no_run_record() {
+    let server = server();
+    let store = open(&server.url()).await;
+    let (old, new) = acquire_twice(&*store, Claim::new(name("job"), LONG_TTL)).await;
+    let runs = store.run_store().unwrap();
+    assert!(!runs.replace_runs(old.name(), Some(&old), None, Some("late")).await.unwrap());
+    assert!(runs.replace_runs(new.name(), Some(&new), None, Some("started")).await.unwrap());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

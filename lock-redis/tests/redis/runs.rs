@@ -32,7 +32,6 @@ async fn record_never_expires_and_needs_a_live_holder() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "full tier"]
 async fn record_needs_replica_acks_and_is_read_from_the_master() {
     let master = server();
     let replica = RedisServer::replica_of(&master, &[]);

@@ -96,6 +96,10 @@ fn lock_that_expires_during_a_script_is_neither_unprotected_nor_endless() {
         assert_eq!(renewed, server.cli(&["EXISTS", "lock"]), "call {nth} of a renewal");
 
         hold();
+        let renewed = run(&server, &prelude, &["read", "renew"], &["lock"], &[&format!("{FIRST}."), NEW_TTL]);
+        assert_eq!(renewed, server.cli(&["EXISTS", "lock"]), "call {nth} of a plain renewal");
+
+        hold();
         assert_eq!(run(&server, &prelude, &["read", "lease", "publish"], &["lock"], &[FIRST, ".{}", "values"]), "1");
         assert_ne!(server.cli(&["PTTL", "lock"]), "-1", "call {nth} of publishing");
     }

@@ -1,5 +1,6 @@
 //! Readers and permits with other programs, limited users, a server that is out of memory, and a cluster.
 
+use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -10,6 +11,10 @@ use lock_testkit::{RedisCluster, RedisServer, Release, WAIT_TIMEOUT, until};
 
 use crate::fixture::{LONG_TTL, calls, grant, is_held, locks, name, open, reader, renews, request, server};
 use crate::security::{PASSWORD, add_user};
+
+fn permit(limit: u32) -> Claim {
+    Claim::new(name("job"), LONG_TTL).with_share(Share::Permit(NonZeroU32::new(limit).unwrap()))
+}
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn readers_exclude_a_plain_set() {
@@ -247,4 +252,48 @@ async fn observer_of_a_vacant_name_does_not_spin() {
     let before = calls(&server, "evalsha");
     tokio::time::sleep(Duration::from_secs(1)).await;
     assert!(calls(&server, "evalsha") - before < 20, "{} scripts", calls(&server, "evalsha") - before);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn raised_or_revoked_permit_keeps_its_limit() {
+    let server = server();
+    let store = open(&server.url()).await;
+    let strict = permit(2);
+    grant(&store, &strict).await;
+    grant(&store, &permit(5)).await;
+    // Readers of the same name have separate records.
+    grant(&store, &reader("job")).await;
+
+    store.token_raiser().unwrap().raise(&strict, 100).await.unwrap();
+    assert!(matches!(request(&store, &permit(5)).await, Attempt::Held(_)), "the raise lifted the limit");
+
+    let holders = store.inspect(strict.name(), Space::Permits).await.unwrap();
+    assert_eq!(holders.len(), 2, "{holders:?}");
+    let seen = holders.iter().find(|by| by.holder == Some(strict.holder())).expect("the permit should be held");
+    store.break_lock(strict.name(), seen, BreakMode::Revoke).await.unwrap().unwrap();
+    assert!(matches!(request(&store, &permit(5)).await, Attempt::Held(_)), "the revocation lifted the limit");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn sorted_set_of_another_program_is_not_taken_for_expired_readers() {
+    let server = server();
+    let store = open(&server.url()).await;
+    assert_eq!(server.cli(&["ZADD", "lock:job", "1", "other"]), "1");
+    assert!(matches!(request(&store, &reader("job")).await, Attempt::Held(_)));
+    assert!(is_held(&store, "job").await);
+    assert_eq!(server.cli(&["ZRANGE", "lock:job", "0", "-1"]), "other");
+}
+
+/// The server stores a lower bound of the holders' limits, and computes it again when it would block a request.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn limit_of_a_permit_counts_after_a_stricter_one_has_left() {
+    let server = server();
+    let store = open(&server.url()).await;
+    let strictest = permit(2);
+    grant(&store, &strictest).await;
+    grant(&store, &permit(5)).await;
+    store.release(&strictest, Duration::ZERO).await.unwrap();
+    grant(&store, &permit(5)).await;
+    grant(&store, &permit(3)).await;
+    assert!(matches!(request(&store, &permit(5)).await, Attempt::Held(_)), "four hold with a limit of three");
 }

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use lock_core::{Claim, ErrorKind, LockStore, ReleaseOutcome};
-use lock_testkit::{Proxy, RedisSentinels, RedisServer, WAIT_TIMEOUT, equal, wait_until};
+use lock_testkit::{Proxy, RedisSentinels, RedisServer, WAIT_TIMEOUT, equal, eventually, wait_until};
 
 use crate::fixture::{LONG_TTL, grant, name, open, proxy_url, reader, renews, server, swap_roles, try_open};
 
@@ -68,7 +68,7 @@ async fn all_connections_follow_a_changed_server() {
         scope.spawn(|| {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
             let busy = name("busy");
-            runtime.block_on(lock_testkit::eventually("a call at the new server", async || {
+            runtime.block_on(eventually("a call at the new server", async || {
                 let burst = (0..300).map(|_| store.inspect(&busy, lock_core::Space::Locks));
                 futures_util::future::join_all(burst).await;
                 crate::fixture::calls(&new, "evalsha") > 0
@@ -91,4 +91,48 @@ async fn a_refused_renewal_of_readers_reports_the_real_reason() {
     server.cli(&["CONFIG", "SET", "min-replicas-to-write", "1"]);
     let error = store.renew(&lock_core::RenewalBatch::new(&lock_core::Clock::system(), claims)).await.unwrap_err();
     assert!(error.is_retryable() && error.to_string().contains("too few replicas"), "{error}");
+}
+
+/// Neither master is ever demoted, so only the sentinels can lead the store to the right one.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn store_uses_only_the_master_that_most_sentinels_name() {
+    let mut current = RedisSentinels::start_with(1, &[]);
+    let stale = RedisSentinels::start_with(1, &[]);
+    let master = current.master_port().unwrap();
+    let stale_sentinel = stale.ports()[2];
+    let url = |ports: &[u16]| {
+        let hosts: Vec<_> = ports.iter().map(|port| format!("127.0.0.1:{port}")).collect();
+        format!("redis-sentinel://{}/{}", hosts.join(","), RedisSentinels::SERVICE)
+    };
+    // Two addresses give the current sentinel two votes, which arrive after the stale one's.
+    let slow = [(); 2].map(|()| Proxy::to(current.ports()[2]));
+    for proxy in &slow {
+        proxy.delay(Duration::from_millis(50));
+    }
+
+    let tie = try_open(&url(&[stale_sentinel, slow[0].port()])).await;
+    assert_eq!(tie.unwrap_err().kind(), ErrorKind::Unavailable);
+    let store = open(&url(&[stale_sentinel, slow[0].port(), slow[1].port()])).await;
+    grant(&store, &reader("job")).await;
+    assert_eq!(current.server(master).cli(&["EXISTS", "lock:job"]), "1");
+
+    let follower = open(&stale.url()).await;
+    let holders = async || follower.inspect(&name("job"), lock_core::Space::Locks).await;
+    monitor(stale_sentinel, master);
+    eventually("the current master's lock", async || holders().await.is_ok_and(|all| !all.is_empty())).await;
+
+    let replica = stale.ports()[1];
+    monitor(stale_sentinel, replica);
+    eventually("the refusal of a replica", async || {
+        holders().await.is_err_and(|error| error.to_string().contains("no longer the master"))
+    })
+    .await;
+}
+
+/// Makes a sentinel name the server at `port`, with a quorum that is too large for a failover.
+fn monitor(sentinel: u16, port: u16) {
+    let mut commands = redis::pipe();
+    commands.cmd("SENTINEL").arg(("REMOVE", RedisSentinels::SERVICE));
+    commands.cmd("SENTINEL").arg(("MONITOR", RedisSentinels::SERVICE, "127.0.0.1", port, 3));
+    commands.exec(&mut redis::Client::open(("127.0.0.1", sentinel)).unwrap()).unwrap();
 }
