@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use lock_core::{Clock, ErrorKind, FencingToken, Locks, QuorumDriver, RecordStore, Registry, Result};
 use lock_redis::RedisDriver;
-use lock_testkit::{RedisServer, WAIT_TIMEOUT, redlock_url, until};
+use lock_testkit::{RedisServer, WAIT_TIMEOUT, eventually, redlock_url, until};
 
 use crate::fixture::{self, server};
 
@@ -25,6 +25,24 @@ async fn open(url: &str) -> Locks {
             Err(error) => assert!(error.is_retryable() && started.elapsed() < WAIT_TIMEOUT, "{error}"),
         }
     }
+}
+
+/// Connects until every server has recorded all of them as members. One attempt is not enough on a busy machine,
+/// because it goes on without a server that answers later than the majority.
+async fn open_with_all(servers: &[RedisServer]) -> Locks {
+    eventually("the registration of all members", async || {
+        let locks = open(&redlock_url(servers)).await;
+        let realms: Vec<_> = servers.iter().map(|server| server.cli(&["GET", "lock:\u{1f}realm"])).collect();
+        for server in servers {
+            let record = server.cli(&["GET", "lock:\u{1f}quorum"]);
+            let members = serde_json::from_str::<serde_json::Value>(&record).unwrap_or_default()["roll"].to_string();
+            if !realms.iter().all(|realm| members.contains(realm)) {
+                return Err(record);
+            }
+        }
+        Ok(locks)
+    })
+    .await
 }
 
 /// The token of a lock that is acquired and released.
@@ -49,7 +67,7 @@ async fn quorum_forms_with_two_of_five_down_and_they_join_later() {
     let first = next_token(&open(&url).await).await;
     servers[0].restart();
     servers[1].restart();
-    let second = next_token(&open(&url).await).await;
+    let second = next_token(&open_with_all(&servers).await).await;
     assert!(second > first, "{second} after {first}");
     servers[3].kill();
     servers[4].kill();
@@ -70,7 +88,7 @@ async fn quorum_forms_with_two_of_five_down_and_they_join_later() {
 async fn member_that_lost_data_cannot_vote_until_a_new_realm() {
     let mut servers: Vec<_> = (0..3).map(|_| server()).collect();
     let url = redlock_url(&servers);
-    let first = next_token(&open(&url).await).await;
+    let first = next_token(&open_with_all(&servers).await).await;
     servers[0].cli(&["FLUSHALL"]);
     let second = next_token(&open(&url).await).await;
     assert!(second > first, "{second} after {first}");
@@ -85,7 +103,7 @@ async fn member_that_lost_data_cannot_vote_until_a_new_realm() {
     assert!(*third.realm() == realm && third.partial_cmp(&second).is_none(), "{third} after {second}");
     // The member that was down when the realm began joins it.
     servers[1].restart();
-    let fourth = next_token(&open(&url).await).await;
+    let fourth = next_token(&open_with_all(&servers).await).await;
     assert!(fourth > third, "{fourth} after {third}");
     servers[2].kill();
     let fifth = next_token(&open(&url).await).await;
@@ -133,7 +151,7 @@ fn holds(server: &RedisServer) -> bool {
 async fn held_lock_spreads_to_a_recovered_member() {
     const TTL: Duration = Duration::from_secs(6);
     let mut servers: Vec<_> = (0..3).map(|_| server()).collect();
-    let locks = open(&redlock_url(&servers)).await;
+    let locks = open_with_all(&servers).await;
     servers[0].kill();
     let guard = locks.lock("job").ttl(TTL).wait(WAIT_TIMEOUT).acquire().await.unwrap();
     servers[0].start_again();
