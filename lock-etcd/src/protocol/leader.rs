@@ -1,6 +1,6 @@
 //! The record of an election's leader. The revision at which it is written is the leader's epoch.
 
-use etcd_client::{Compare, Txn, TxnOp};
+use etcd_client::{Compare, CompareOp, Txn, TxnOp};
 use lock_core::{Error, ErrorKind, FencingToken, LockName, Result};
 
 use super::Context;
@@ -20,7 +20,9 @@ pub(super) async fn record(cx: &Context, entry: &Entry, own: &LockKey) -> Result
     let write_if_leading = Txn::new().when(still_leads.clone()).and_then(write);
 
     // After a lost reply, the record may already exist. Writing it again would give one leader two epochs.
-    let is_recorded = [still_leads, is_record_of(key, entry)].concat();
+    let mut is_recorded = [still_leads, is_record_of(key, entry)].concat();
+    // A record that is older than the key is left from before a break, and others may have held the name since.
+    is_recorded.push(Compare::mod_revision(&key[..], CompareOp::Greater, own.create_revision - 1));
     let read_or_write = Txn::new().when(is_recorded).and_then([get(key)]).or_else([TxnOp::txn(write_if_leading)]);
     let reply = cx.run_in_realm("recording a leader", TxnOp::txn(read_or_write)).await?;
 

@@ -159,7 +159,10 @@ pub(super) fn withdraw<'a>(
         // A known key that was not found may be on another lease, where an operator has put it.
         let is_known = entry.create_revision.is_some() || entry.rewrite.is_some();
         let is_gone = reply.succeeded || !is_known;
-        entry.pooled_key.set_reusable(is_gone && !is_in_doubt(claim));
+        // After an unanswered upgrade, only the lease identifies the key. A late copy of this call would therefore
+        // delete the key of the session's next claim too.
+        let is_identified_by_lease = entry.rewrite.is_some() && entry.create_revision.is_none();
+        entry.pooled_key.set_reusable(is_gone && !is_identified_by_lease && !is_in_doubt(claim));
         if !reply.succeeded && reply.in_doubt && entry.token.is_some() {
             // An earlier attempt, whose reply was lost, may have deleted it.
             let text = format!("\"{}\" is released; whether it was held until now is unknown", claim.name());

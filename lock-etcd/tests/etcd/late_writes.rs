@@ -267,3 +267,18 @@ async fn deletion_of_an_orphan_spares_a_key_that_has_changed_hands() {
         expect_held(&scene.theirs, &trying(Share::Lock)).await;
     }
 }
+
+#[tokio::test]
+async fn broken_leader_that_is_elected_again_gets_a_new_epoch() {
+    let scene = Scene::new().await;
+    let leader = holding(&scene.ours, candidate()).await;
+    scene.break_holder(Space::Locks, BreakMode::Now).await;
+    // Like another program's candidate, a plain lock leaves the leader's record as it is.
+    let successor = trying(Share::Lock);
+    let earlier = grant(&*scene.theirs, &successor).await;
+    expect_held(&scene.ours, &leader).await;
+    release(&scene.theirs, &successor).await;
+
+    let epoch = grant(&*scene.ours, &leader).await;
+    assert!(epoch > earlier, "{epoch:?} came after {earlier:?}");
+}

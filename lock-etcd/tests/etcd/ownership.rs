@@ -239,3 +239,21 @@ async fn permit_is_not_converted_to_a_lock() {
     let (permit, token) = History::Permit.play(&scene).await;
     assert!(scene.ours.convert(&permit, token, Share::Write).await.is_err());
 }
+
+#[tokio::test]
+async fn late_release_after_an_unanswered_upgrade_spares_the_next_holder() {
+    let scene = Scene::new().await;
+    let claim = trying(Share::Read);
+    let token = grant(&*scene.ours, &claim).await.number();
+    scene.relay.hold(WRITE, scene.ours.convert(&claim, token, Share::Write)).await.deliver().await;
+    // The release tries the reader's key, and then the writer's.
+    let mut release = Box::pin(release(&scene.ours, &claim));
+    let late = scene.relay.hold_last(&[ANY_CALL, ANY_CALL], &mut release).await;
+    late.fail();
+    release.await;
+    drop(claim);
+
+    let _next = holding(&scene.ours, trying(Share::Lock)).await;
+    late.deliver().await;
+    expect_held(&scene.theirs, &trying(Share::Lock)).await;
+}

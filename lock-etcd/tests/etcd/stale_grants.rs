@@ -163,3 +163,19 @@ async fn old_data_from_before_a_revocation_grants_no_fixed_lease() {
     let guard = bounded("the waiter's result", waiter).await;
     assert!(guard.is_err(), "{guard:?}");
 }
+
+#[tokio::test]
+async fn fixed_waiter_is_not_granted_a_handover_that_was_revoked() {
+    let scene = Scene::new().await;
+    let holder = holding(&scene.ours, trying(Share::Lock)).await;
+    let mut waiter = pin!(non_retrying_locks(&scene.ours, TTL).lock(job()).fixed().acquire());
+    // The waiter tries, queues, and opens its watch. It is not polled again until after the revocation.
+    scene.relay.hold_last(&[WRITE, WRITE, ANY_CALL], &mut waiter).await;
+    release(&scene.ours, &holder).await;
+    scene.break_holder(Space::Locks, BreakMode::Revoke).await;
+
+    // A guard would count from now, and so outlast the block. The waiter has to queue again instead.
+    if let Err(guard) = scene.relay.try_hold(&[WRITE], waiter).await {
+        panic!("the revoked waiter got {guard:?}");
+    }
+}

@@ -76,13 +76,15 @@ impl Watches {
             return Ok(());
         }
         let deletion = self.wait_for_predecessor(&entry, seen).await?;
-        // A dedicated lease is renewed before each read, which waits for the disk anyway.
+        // A dedicated lease is renewed by the next request, and its guard counts from then. That request must read the
+        // key linearizably, or a guard whose key was revoked in the meantime would outlast the block.
         let expects_grant = deletion.is_some() && entry.create_revision.is_some() && entry.lease.shared.is_some();
         // The release has read that the key exists and is the head, as the claim's own read would.
         let handover = deletion.filter(|it| it.next_head.as_ref().is_some_and(|head| entry.is_current(head)));
         state.update(&entry.key, |stored| {
             stored.waiting.predecessor = None;
             stored.waiting.turn = if let Some(handover) = handover
+                && expects_grant
                 && stored.create_revision == entry.create_revision
             {
                 Some(Turn::HandedOver { revision: handover.revision })
