@@ -162,7 +162,8 @@ fn nats_is_reached_at_the_second_address_and_verified_by_name() {
     let authority = Authority::new();
     authority.sign("server", &format!("DNS:{NAME}"));
     let mut server = Nats::start(1);
-    let mut host = Host::of(&format!("{}&{TIMEOUTS}", server.create_bucket("locks")));
+    // The client waits for one address after the other.
+    let mut host = Host::of(&format!("{}&connect_timeout=3s&response_timeout=15s", server.create_bucket("locks")));
     host.assert_connects_and_reconnects();
 
     let certificate = authority.file("server.pem");
@@ -170,6 +171,31 @@ fn nats_is_reached_at_the_second_address_and_verified_by_name() {
     server.restart_with(&format!(r#"tls {{ cert_file: "{certificate}", key_file: "{key}" }}"#));
     host.url += &format!("&ca={}", authority.file("ca.pem"));
     assert_success(&host.run("true").end());
+}
+
+#[test]
+#[ignore = "needs root"]
+fn nats_stays_with_a_first_address_that_is_only_slow() {
+    let server = Nats::start(1);
+    let mut host = Host::of(&format!("{}&connect_timeout=60s&response_timeout=60s", server.create_bucket("locks")));
+    let silent_port = host.silent.0.local_addr().unwrap().port();
+    let port = free_port();
+    let slow = TcpListener::bind(SocketAddr::from((SILENT, port))).unwrap();
+    // This address could lead to another server, which would grant a held lock.
+    let other = TcpListener::bind(SocketAddr::from((SERVING, port))).unwrap();
+    host.url = host.url.replace(&format!("{NAME}:{silent_port}"), &format!("{NAME}:{port}"));
+    for listener in [&slow, &other] {
+        listener.set_nonblocking(true).unwrap();
+    }
+
+    let running = host.run("true");
+    let (client, _) = until("a connection at the first address", || slow.accept().ok());
+    thread::sleep(Duration::from_secs(1));
+    let upstream = TcpStream::connect(("127.0.0.1", host.proxy.port())).unwrap();
+    pipe(&client, &upstream);
+    pipe(&upstream, &client);
+    assert_success(&running.end());
+    assert!(other.accept().is_err(), "the second address was tried");
 }
 
 #[test]

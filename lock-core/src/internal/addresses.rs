@@ -15,7 +15,7 @@ use tokio::net::{TcpStream, lookup_host};
 use tokio::time::timeout;
 
 /// How long an address has to itself. Most round trips are shorter, so a healthy server gets only one connection.
-pub const HEAD_START: Duration = Duration::from_millis(250);
+const HEAD_START: Duration = Duration::from_millis(250);
 
 /// Connects to the first address of `server` (`host:port`) that accepts. Each address has the whole `limit`.
 ///

@@ -42,8 +42,7 @@ struct Events {
 }
 
 impl Connection {
-    /// Connects to `address`. Messages name the `server`, as the URL gives it.
-    pub(super) async fn open(server: &str, address: &str, options: ConnectOptions) -> Result<Connection, ConnectError> {
+    pub(super) async fn open(server: &str, options: ConnectOptions) -> Result<Connection, ConnectError> {
         let events = Events {
             server: server.to_owned(),
             failure: watch::Sender::new(None),
@@ -61,7 +60,7 @@ impl Connection {
                 listener.handle(event);
                 ready(())
             })
-            .connect(format!("nats://{address}"))
+            .connect(format!("nats://{server}"))
             .await?;
         Ok(Connection { client, events })
     }

@@ -1,13 +1,11 @@
 //! [`Login`]: the current credentials and certificates for each new connection.
 
-use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_nats::rustls::ClientConfig;
 use async_nats::{ConnectError, ConnectErrorKind, ConnectOptions};
-use lock_core::internal::addresses::{HEAD_START, first_success, look_up};
 use lock_core::internal::{LastAccepted, Reloading};
 use lock_core::kit::{certificate_refusal, read_text, suggest_certificate};
 use lock_core::{Credentials, CredentialsProvider, Effect, Error, ErrorKind, Result, TlsFiles};
@@ -58,23 +56,11 @@ impl Login {
         Ok(Login { source, accepted: LastAccepted::default(), tls, timeout: config.connect_timeout })
     }
 
-    /// Connects to the first address of the server that works. The client would wait for each address in turn.
+    /// Connects with the current credentials, or else with those that have worked before.
     pub(super) async fn connect(&self, server: &str) -> Result<Connection> {
-        let secret = self.secret().await?;
-        let addresses = look_up(server).await.map_err(|error| cannot_connect(server, &error.to_string()))?;
-        let attempt = |address| self.connect_at(server, address, secret.clone());
-        first_success(addresses, HEAD_START, self.timeout, attempt).await.map_err(|mut failures| {
-            // A server often listens on only one address, so its refusal says more than the failures of the others.
-            let refusal = failures.iter().find(|error| !error.is_retryable()).cloned();
-            refusal.or_else(|| failures.pop()).expect("BUG: a lookup finds an address")
-        })
-    }
-
-    /// Connects with the `current` credentials, or else with those that have worked before.
-    async fn connect_at(&self, server: &str, address: SocketAddr, current: Secret) -> Result<Connection> {
         let with_secret =
-            |secret: Secret| self.tls.log_in(server, move |tls| self.attempt(server, address, secret.clone(), tls));
-        self.accepted.log_in(server, current, with_secret).await
+            |secret: Secret| self.tls.log_in(server, move |tls| self.attempt(server, secret.clone(), tls));
+        self.accepted.log_in(server, self.secret().await?, with_secret).await
     }
 
     async fn secret(&self) -> Result<Secret> {
@@ -90,26 +76,15 @@ impl Login {
         }
     }
 
-    async fn attempt(
-        &self,
-        server: &str,
-        address: SocketAddr,
-        secret: Secret,
-        tls: Option<Arc<ClientConfig>>,
-    ) -> Result<Connection> {
+    async fn attempt(&self, server: &str, secret: Secret, tls: Option<Arc<ClientConfig>>) -> Result<Connection> {
         let options = secret.into_options()?.connection_timeout(self.timeout);
         let options = match &tls {
-            Some(tls) => options.tls_client_config(ClientConfig::clone(tls)).tls_server_name(host_of(server)),
+            Some(tls) => options.tls_client_config(ClientConfig::clone(tls)),
             // If the server demands TLS, the client builds a configuration, and panics unless `rustls` has exactly one
             // provider. A CA file that cannot exist makes it fail before that.
             None => options.tls_optional().add_root_certificates(PathBuf::new()),
         };
-        let address = match address {
-            // A URL cannot express the interface of a link-local address, so the client looks up the name again.
-            SocketAddr::V6(address) if address.scope_id() != 0 => server.to_owned(),
-            _ => address.to_string(),
-        };
-        Connection::open(server, &address, options).await.map_err(|error| self.describe(server, &error, tls.is_some()))
+        Connection::open(server, options).await.map_err(|error| self.describe(server, &error, tls.is_some()))
     }
 
     fn describe(&self, server: &str, error: &ConnectError, uses_tls: bool) -> Error {
@@ -135,7 +110,8 @@ impl Login {
                 Error::no_answer(format_args!("NATS at {server}"), self.timeout, Effect::None)
             }
             ConnectErrorKind::Dns | ConnectErrorKind::Io | ConnectErrorKind::MaxReconnects => {
-                let error = cannot_connect(server, reason);
+                let error =
+                    Error::refused(ErrorKind::Unavailable, format!("cannot connect to NATS at {server}: {reason}"));
                 if uses_tls { suggest_certificate(error) } else { error }
             }
         }
@@ -156,16 +132,6 @@ impl Secret {
             }),
         }
     }
-}
-
-fn cannot_connect(server: &str, reason: &str) -> Error {
-    Error::refused(ErrorKind::Unavailable, format!("cannot connect to NATS at {server}: {reason}"))
-}
-
-/// The host of `host:port`, without the brackets of an IPv6 address.
-fn host_of(server: &str) -> &str {
-    let host = server.rsplit_once(':').map_or(server, |(host, _)| host);
-    host.trim_matches(['[', ']'])
 }
 
 fn follow(file: PathBuf, read: fn(&Path) -> Result<Secret>) -> Result<Source> {
