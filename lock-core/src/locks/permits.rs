@@ -150,7 +150,8 @@ impl Permits {
             Err(error) => return Err(error),
         };
         let may_try = match ungated {
-            UngatedTry::AtOnce | UngatedTry::AfterHeadStart => true,
+            // Where requests race, the last tries of a burst would obstruct each other until they time out.
+            UngatedTry::AtOnce | UngatedTry::AfterHeadStart => !self.owner.engine().store.races_for_permits(),
             UngatedTry::AtLimit { earlier } => !self.is_any_still_waiting(earlier).await.map_err(final_error)?,
             UngatedTry::Never => false,
         };
