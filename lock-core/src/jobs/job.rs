@@ -205,8 +205,9 @@ impl<G: Guard> Job<G> {
     ///
     /// A job [per period](Lock::once_per) can backfill earlier periods this way. As with [`at`](Job::at), the start
     /// fails with [`InvalidConfig`](crate::ErrorKind::InvalidConfig) if its period is over, and may have run and lost
-    /// its record. Backfill in order, oldest or newest first: a job remembers only 16 separate ranges of such periods,
-    /// and beyond that it also refuses some periods between them.
+    /// its record. That includes the retry of a failed period, so retry each one before you go on. Backfill in order,
+    /// oldest or newest first: a job remembers only 16 separate ranges of such periods, and beyond that it also
+    /// refuses some periods between them.
     ///
     /// A job [on a schedule](Lock::on_schedule) reports a period that is over as missed.
     #[must_use]

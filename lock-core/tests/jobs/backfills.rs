@@ -144,6 +144,20 @@ async fn forgotten_period_does_not_run_again_after_a_late_start_or_a_change_of_s
 }
 
 #[tokio::test(start_paused = true)]
+async fn current_period_does_not_run_again_after_a_frequent_schedule_was_replaced() {
+    let store = store();
+    for _ in 0..70 {
+        succeed(hourly(&store)).await;
+        sleep(HOUR).await;
+    }
+    let weekly = || job(&store, "0 3 * * MON");
+    weekly().declare_replacing(&schedule("@hourly", "UTC")).await.unwrap();
+    assert!(!runs(weekly().at(hour(NOW))).await);
+    sleep((7 * 24 - 70) * HOUR).await;
+    assert!(runs(weekly()).await);
+}
+
+#[tokio::test(start_paused = true)]
 async fn current_period_is_never_barred_as_forgotten() {
     let store = store();
     assert!(backfill(&store, NOW, false).await);

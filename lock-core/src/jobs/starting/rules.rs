@@ -63,7 +63,7 @@ pub(in crate::jobs) enum Bar {
     Replaced,
     /// The time belongs to the schedule that this one replaced.
     Predecessor,
-    /// The period is over, and its record may have been dropped.
+    /// The period may have run, and lost its record.
     Forgotten,
 }
 
@@ -203,7 +203,10 @@ impl Rules {
     pub(super) fn bar_by_retention(&self, contents: &Contents, now: SystemTime) -> Option<Bar> {
         let interval = self.id.interval()?;
         // The current period keeps its record. If it could be barred, the times of a wrong clock would stop the job.
-        if now < interval.end {
+        // The exception is a start by hand, such as for today's midnight after a daily schedule has replaced one that
+        // ran every minute. That run is recorded under the old schedule, whose later runs can have dropped it.
+        let is_inherited = self.trigger.is_manual() && self.is_before_first_run(contents);
+        if now < interval.end && !is_inherited {
             return None;
         }
         // The period has no recorded attempt, so another record of it, such as a miss, shows that it did not run.
@@ -212,6 +215,13 @@ impl Rules {
         }
         let is_forgotten = self.histories(contents).iter().any(|history| history.may_have_dropped(interval));
         if is_forgotten { Some(Bar::Forgotten) } else { None }
+    }
+
+    /// True if this start's schedule has replaced another, and its first run is later than this start's time.
+    fn is_before_first_run(&self, contents: &Contents) -> bool {
+        let RunId::Planned(schedule, interval) = &self.id else { return false };
+        let Some(definition) = contents.definitions.get(schedule.text()) else { return false };
+        definition.belongs_to_predecessor(record::unix_millis(interval.start))
     }
 
     /// Bars a time that a change of schedule has given to another schedule.
