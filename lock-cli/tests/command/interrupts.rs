@@ -285,7 +285,8 @@ fn command_starts_in_the_foreground_under_repeat_and_with_int_ignored() {
     let script = "
         until read -r _ _ _ _ group _ _ foreground _ < /proc/$$/stat && test $group = $foreground; do sleep 0.02; done
         exit 130";
-    for (setup, options) in [("", "--schedule 100y --repeat --catch-up"), ("trap '' INT", "")] {
+    for (setup, options) in [("", "--schedule 100y --repeat --catch-up"), ("trap '' INT", ""), ("trap '' INT QUIT", "")]
+    {
         let sandbox = Sandbox::new();
         std::fs::write(sandbox.path("script"), script).unwrap();
         std::fs::write(sandbox.path("caller"), format!("{setup}\n\"$LEASEHOLD\" run {options} demo -- sh script"))
