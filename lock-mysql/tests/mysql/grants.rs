@@ -79,6 +79,25 @@ async fn grant_and_repeated_request_last_the_full_ttl() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn request_that_is_repeated_during_a_fenced_transaction_lasts_the_full_ttl() {
+    let scene = Scene::new().await;
+    for share in SHARES {
+        for route in ROUTES {
+            let claim = new_claim(share, route);
+            let token = route.grant(&scene.store, &claim).await;
+            scene.pass_time(&claim, MOST_OF_THE_TTL).await;
+
+            // A rival's request locks the same fence row, but only for a moment.
+            let transaction = scene.fence(&claim, &token).await.unwrap();
+            assert_eq!(route.grant(&scene.store, &claim).await, token, "{}", claim.name());
+            transaction.commit().await.unwrap();
+            scene.pass_time(&claim, MOST_OF_THE_TTL).await;
+            scene.assert_excludes(&claim).await;
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn conversion_and_later_extensions_last_the_full_ttl() {
     let scene = Scene::new().await;
     for (from, to) in [(Share::Read, Share::Write), (Share::Write, Share::Read)] {

@@ -13,8 +13,11 @@ use crate::layout::statement::{Statement, Step, places};
 /// Missing rows are not inserted. A name whose last lease fences a transaction is skipped, because its fence row is
 /// locked. An update computes its columns from left to right, and the condition has the same value whichever of them
 /// are already assigned.
+///
+/// `lasts` is a lease's time from the start of the batch. It is less than the TTL if a claim's own lease was skipped.
 const REQUEST: &str = concat!(
     "start transaction;
+     select utc_timestamp(6) into @began;
      insert into {t} (name, holder, state, token, since, expires_at, info, value)
          select c.wanted, c.taker, 'held', {is_reserved}, utc_timestamp(6),
              timestampadd(microsecond, c.ttl, utc_timestamp(6)), c.about, c.published
@@ -30,7 +33,8 @@ const REQUEST: &str = concat!(
              expires_at = if({is_granted}, values(expires_at), expires_at);
      select ",
     row_columns!(),
-    " from {m} m join {t} l on l.name in ({names}) where m.id = 1;
+    ", timestampdiff(microsecond, @began, l.expires_at) as lasts
+     from {m} m join {t} l on l.name in ({names}) where m.id = 1;
      commit"
 );
 

@@ -9,10 +9,11 @@ use std::sync::Arc;
 use lock_core::Claim;
 use lock_core::kit::PendingOp;
 use lock_core::kit::sql::row_name_of;
-use lock_sql::{Answer, Turn, spawn};
+use lock_sql::{Answer, Turn, spawn, to_micros};
 
 use crate::client::pool::PooledConnection;
-use crate::layout::record::Row;
+use crate::client::reply::Reply;
+use crate::layout::record::{Row, number};
 use crate::layout::statement::{Statement, Value};
 use crate::layout::statements::batches::request_batch;
 use crate::layout::statements::insert_free;
@@ -65,7 +66,7 @@ async fn request(cx: &Context, connection: &mut PooledConnection, mut batch: Vec
     let turn = if has_newcomer { Turn::Newcomer } else { Turn::Unqueued };
     let step = request_batch(batch.iter().map(claim_of), turn);
     let decoded = match run_batch(&cx.client, connection, &step).await {
-        Ok(Some(reply)) => cx.decoder.rows(&reply),
+        Ok(Some(reply)) => cx.decoder.rows(&reply).map(|rows| (reply, rows)),
         Ok(None) => {
             send_alone(batch);
             return Vec::new();
@@ -73,7 +74,7 @@ async fn request(cx: &Context, connection: &mut PooledConnection, mut batch: Vec
         Err(error) => Err(error),
     };
     match decoded {
-        Ok(rows) => answer_from_rows(cx, batch, &rows),
+        Ok((reply, rows)) => answer_from_rows(cx, batch, &reply, &rows),
         Err(error) => {
             PendingOp::reject_all(batch, &error);
             Vec::new()
@@ -82,17 +83,19 @@ async fn request(cx: &Context, connection: &mut PooledConnection, mut batch: Vec
 }
 
 /// Answers each request whose name is among `rows`, and returns the others.
-fn answer_from_rows(cx: &Context, batch: Vec<Request>, rows: &[Row]) -> Vec<Request> {
-    let by_name: HashMap<_, _> = rows.iter().map(|row| (&row.name, row)).collect();
+fn answer_from_rows(cx: &Context, batch: Vec<Request>, reply: &Reply, rows: &[Row]) -> Vec<Request> {
+    let by_name: HashMap<_, _> = rows.iter().zip(reply.rows()).map(|(row, raw)| (&row.name, (row, raw))).collect();
     let mut missing = Vec::new();
     for pending in batch {
         let claim = claim_of(&pending);
-        let Some(row) = by_name.get(claim.name()) else {
+        let Some((row, raw)) = by_name.get(claim.name()) else {
             missing.push(pending);
             continue;
         };
         let answer = if row.is_held_by(claim.holder()) {
-            Some(Answer::Granted(cx.decoder.lease(claim, row.token)))
+            // The batch skips a name whose fence row is locked, so this may be an earlier grant with less time left.
+            let is_extended = number::<u64>(raw, "lasts").is_some_and(|lasts| lasts >= to_micros(claim.ttl()));
+            if is_extended { Some(Answer::Granted(cx.decoder.lease(claim, row.token))) } else { None }
         } else if row.is_taken() {
             Some(cx.decoder.held(row))
         } else {
