@@ -37,7 +37,7 @@ async fn batch_grants_no_lock_that_it_could_not_write() {
 async fn denied_downgrade_keeps_the_lock() {
     let server = RedisServer::start(&[]);
     let store = open(&server.url()).await;
-    for denial in ["-zadd", "-zrange", "-hset", "-publish"] {
+    for denial in ["-zadd", "-zrange", "-hset", "-publish", "-time", "-pexpire"] {
         let claim = writer(denial);
         let token = grant(&store, &claim).await.number();
         set_privileges(&server, &[denial]);

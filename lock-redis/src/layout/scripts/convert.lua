@@ -33,6 +33,9 @@ elseif limit ~= '1' and before == '1' then
       return failed
     end
   end
+  -- These calls only check the privileges too. The share's expiry needs the first two.
+  clock()
+  redis.call('PEXPIRE', shares, ttl)
   redis.call('PUBLISH', lock, '')
   redis.call('DEL', shares)
   redis.call('HSET', shares, holder, limit .. '.' .. token .. ending, '', limit)
