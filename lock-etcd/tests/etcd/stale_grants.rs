@@ -7,7 +7,7 @@ use futures_util::FutureExt as _;
 use lock_conformance::steps::{grant, name};
 use lock_core::{Attempt, BreakMode, Claim, Contention, LockStore, Share, Space};
 use lock_etcd::EtcdStore;
-use lock_testkit::{Etcd, bounded, equal, eventually};
+use lock_testkit::{Etcd, Proxy, Server as _, bounded, equal, eventually};
 
 use crate::fixture::{keys, locks_on, non_retrying_locks, non_retrying_store, secs, shared_server, store, unique_name};
 use crate::scene::{
@@ -75,13 +75,18 @@ async fn refusal_of_a_cut_off_member_is_not_believed() {
 #[tokio::test(flavor = "multi_thread")]
 async fn grant_that_was_revoked_before_a_renewal_is_not_returned() {
     let (etcd, job) = (shared_server(), unique_name("revoked-early"));
-    let (ours, operator) = (non_retrying_store(etcd.endpoints()).await, non_retrying_store(etcd.endpoints()).await);
+    let proxy = Proxy::to(etcd.ports()[0]);
+    let ours = non_retrying_store(vec![format!("127.0.0.1:{}", proxy.port())]).await;
+    let operator = non_retrying_store(etcd.endpoints()).await;
     let on_same_session = locks_on(&ours, TTL).lock(unique_name("same-session")).acquire().await.unwrap();
 
     // The request is sent at its first poll, and is not polled again until the session was renewed.
     let claim = Claim::new(job.clone(), TTL);
     let mut request = pin!(ours.request(&claim));
+    // Otherwise the reply could arrive within this poll.
+    proxy.hold_replies();
     assert!(request.as_mut().now_or_never().is_none());
+    proxy.forward();
     eventually("the key", async || equal(keys(etcd, job.as_str()).len(), 1)).await;
     let seen = operator.inspect(&job, Space::Locks).await.unwrap().remove(0);
     operator.break_lock(&job, &seen, BreakMode::Revoke).await.unwrap().unwrap();

@@ -80,6 +80,9 @@ async fn lease_is_independent_of_its_holders_other_names() {
             scene.end(&claim, ending).await;
             scene.pass_time(&claim, 2 * LONG_TTL).await;
         }
+        // Otherwise the next grant removes the ended share in the background. While that keeps its row locked, the
+        // upgrade can be refused.
+        scene.run("delete from {t}_shares where expires_at <= utc_timestamp(6)").await;
         let token = grant(&*scene.store, &claim).await;
         let token = convert(&scene.store, &claim, &token, Share::Write).await.unwrap();
         convert(&scene.store, &claim, &token, Share::Read).await.unwrap();

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use lock_core::{Attempt, BreakMode, Claim, Locks, LossReason, ReleaseOutcome, Space};
 use lock_testkit::fixture::retry;
-use lock_testkit::{PostgresServer, Process, equal, eventually};
+use lock_testkit::{PostgresServer, Process, Proxy, equal, eventually};
 
 use crate::fixture::{LONG_TTL, grant, grant_eventually, init, name, open_any, shared_server};
 
@@ -292,8 +292,10 @@ async fn ten_thousand_locks_are_held_listed_and_released() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn grant_that_overlaps_a_renewal_is_returned_unless_revoked() {
-    let (_, url, _) = new_table("sqlx").await;
-    let store = open_any(&url).await.unwrap();
+    let (server, url, _) = new_table("sqlx").await;
+    let proxy = Proxy::to(server.port());
+    let proxied = url.replace(&format!(":{}/", server.port()), &format!(":{}/", proxy.port()));
+    let store = open_any(&proxied).await.unwrap();
     let locks = Locks::builder_of(store.clone()).ttl(LONG_TTL).build();
     let on_same_session = locks.lock("same session").acquire().await.unwrap();
     for is_revoked in [false, true] {
@@ -302,7 +304,10 @@ async fn grant_that_overlaps_a_renewal_is_returned_unless_revoked() {
 
         // The request is sent at its first poll, and is not polled again until the session was renewed.
         let mut request = store.request(&claim);
+        // Otherwise the reply could arrive within this poll.
+        proxy.hold_replies();
         assert!(request.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
+        proxy.forward();
         let has_holder = async || locks.inspect(&job).await.unwrap().iter().any(|by| by.holder.is_some());
         eventually("the grant", has_holder).await;
         if is_revoked {

@@ -21,6 +21,8 @@ async fn primary_and_standby() -> (Scene, PostgresServer) {
     let standby = PostgresServer::standby_of(&primary, &[]);
     let scene = Scene::on(Table { server: primary, name: "public.leasehold".to_owned() }, "").await;
     require(&scene, "*", "sync").await;
+    // Commits wait only once the checkpointer has read the setting, which it does before its next checkpoint.
+    scene.table.server.psql("checkpoint");
     // Open connections notice the setting at their next check of the primary, which is due after a second.
     sleep(Duration::from_secs(1)).await;
     (scene, standby)

@@ -26,8 +26,12 @@ async fn orphaned_node_is_deleted() {
     guard.renew().await.unwrap();
     assert_eq!(nodes(&client, name.as_str()).await.len(), 1, "a claimed node was deleted");
     drop(claim);
-    guard.renew().await.unwrap();
-    assert!(nodes(&client, name.as_str()).await.is_empty());
+    // The background thread may not have dropped the last renewal's result yet, which keeps the claim alive.
+    eventually("a renewal that deletes the orphan", async || {
+        guard.renew().await.unwrap();
+        equal(nodes(&client, name.as_str()).await.len(), 0)
+    })
+    .await;
     assert!(guard.is_valid());
     guard.release().await.unwrap();
 }
@@ -141,7 +145,8 @@ async fn node_of_an_older_session_is_not_a_lease() {
 #[tokio::test(flavor = "multi_thread")]
 async fn grant_polled_after_a_break_and_renewal_is_not_a_lease() {
     let (name, client) = (unique_name("stalled"), client(shared_server()).await);
-    let ours = store(shared_server().endpoints()).await;
+    let proxy = shared_server_proxy();
+    let ours = store(through(&proxy)).await;
     let locks = locks_on(&ours, secs(60));
     let other = locks.lock(unique_name("other")).acquire().await.unwrap();
     // The lock node exists and is not swept, so that one call enters the queue and reads it.
@@ -149,7 +154,10 @@ async fn grant_polled_after_a_break_and_renewal_is_not_a_lease() {
     locks.lock(&name).acquire().await.unwrap().release().await.unwrap();
     let claim = Claim::queueing(name.clone(), secs(60));
     let mut request = ours.request(&claim);
+    // Otherwise the replies could arrive within this poll.
+    proxy.hold_replies();
     assert!((&mut request).now_or_never().is_none());
+    proxy.forward();
     eventually("the node's creation", async || equal(nodes(&client, name.as_str()).await.len(), 1)).await;
     let seen = locks.inspect(&name).await.unwrap().remove(0);
     locks.break_lock(&name, &seen, BreakMode::Revoke).await.unwrap().unwrap();

@@ -3,11 +3,11 @@
 use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use lock_core::{Claim, Clock, Error, ErrorKind, LockGuard, LockName, LockStore, Locks, LossReason, Space};
-use lock_testkit::{Server as _, ZooKeeper, bounded, eventually};
-use lock_zk::ZkStore;
+use lock_testkit::{Inconclusive, Server as _, ZooKeeper, bounded, conclude_async, eventually};
+use lock_zk::{ZkConfig, ZkStore};
 
 use crate::fixture::{config, locks_on, secs, shared_server, store, unique_name};
 use crate::relay::Relay;
@@ -120,6 +120,22 @@ async fn open_handle_refuses_older_data() {
     }
 }
 
+/// Returns the error of connecting to the servers of two ensembles.
+async fn refusal_of_two_ensembles(new_config: impl Fn() -> ZkConfig) -> Error {
+    // A server that does not report its realm in this time counts as down, and is not compared.
+    const CHECK_TIMEOUT: Duration = secs(2);
+    conclude_async(async || {
+        let started = Instant::now();
+        if let Err(error) = ZkStore::connect(new_config(), &Clock::system()).await {
+            return Ok(error);
+        }
+        let took = started.elapsed();
+        assert!(took >= CHECK_TIMEOUT, "servers of two ensembles were accepted after {took:?}");
+        Err(Inconclusive(format!("connecting took {took:?}, so a server may have counted as down")))
+    })
+    .await
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn servers_of_two_ensembles_are_refused_on_connect() {
     let (one, other) = (ZooKeeper::start(1), ZooKeeper::start(1));
@@ -127,14 +143,17 @@ async fn servers_of_two_ensembles_are_refused_on_connect() {
     // Both have a realm.
     drop((store(one.endpoints()).await, store(other.endpoints()).await));
     for servers in [vec![ours.clone(), theirs.clone()], vec![theirs.clone(), ours.clone()]] {
-        let error = ZkStore::connect(config(servers), &Clock::system()).await.unwrap_err();
+        let error = refusal_of_two_ensembles(|| config(servers.clone())).await;
         assert_eq!(error.kind(), ErrorKind::InvalidConfig, "{error}");
         assert!(error.to_string().contains(&ours) && error.to_string().contains(&theirs), "{error}");
     }
     // Under an unused prefix, only the first server to answer gets a realm.
-    let mut unused = config(vec![ours, theirs]);
-    unused.prefix = "/unused".to_owned();
-    let error = ZkStore::connect(unused, &Clock::system()).await.unwrap_err();
+    let with_unused_prefix = || {
+        let mut unused = config(vec![ours.clone(), theirs.clone()]);
+        unused.prefix = format!("/{}", unique_name("unused"));
+        unused
+    };
+    let error = refusal_of_two_ensembles(with_unused_prefix).await;
     assert_eq!(error.kind(), ErrorKind::InvalidConfig, "{error}");
 }
 
