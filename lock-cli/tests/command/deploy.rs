@@ -19,7 +19,8 @@ fn files(endings: &[&str]) -> Vec<PathBuf> {
 fn systemd_accepts_its_units() {
     let sandbox = Sandbox::new();
     let mut verify = Command::new("systemd-analyze");
-    verify.args(["verify", "--man=no"]);
+    // Other packages' units may have warnings too.
+    verify.args(["verify", "--man=no", "--recursive-errors=no"]);
     for file in files(&["service", "timer"]) {
         let (unit, copy) =
             (std::fs::read_to_string(&file).unwrap(), sandbox.path(file.file_name().unwrap().to_str().unwrap()));
