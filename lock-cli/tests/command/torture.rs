@@ -51,7 +51,7 @@ fn lossy_failover_is_detected() {
         let (result, page) = torture(&sandbox, &["--serve", "redis-replica", "--for", "20s"]);
         if !result.out.starts_with("locks were held twice") {
             assert!(matches!(result.code, Some(0 | 1)), "{result:?}");
-            return Err(Inconclusive("no failover caused two holders".into()));
+            return Err(Inconclusive(format!("no failover caused two holders: {:?}", result.out)));
         }
         assert!(result.code == Some(1) && result.out.contains("for efficiency locks only"), "{result:?}");
         assert!(page.contains("Notable events"));
