@@ -115,13 +115,28 @@ macro_rules! on_current_releases {
 }
 
 on_current_releases! {
-    etcd_3_7_keeps_its_locks: Etcd37 as "etcd:3",
     mysql_8_4_keeps_its_locks: MySql84 as "mysql",
     mysql_9_keeps_its_locks: MySql9 as "mysql",
     postgres_18_keeps_its_locks: Postgres18 as "postgres",
     redis_8_keeps_its_locks: Redis8 as "redis",
     redis_fork_valkey_9_keeps_its_locks: Valkey9 as "redis",
     zk_3_9_keeps_its_locks: ZooKeeper39 as "zk",
+}
+
+/// A frozen etcd leader may revoke renewed leases when it resumes. No client can prevent that, so only the fence must hold.
+#[test]
+#[ignore = "full tier"]
+fn etcd_3_7_keeps_its_locks_unless_frozen() {
+    let (result, timeline) = run_on(Some(Release::Etcd37), "etcd:3");
+    if timeline.overlaps.is_empty() {
+        assert_no_violation(&result, &timeline);
+        return;
+    }
+    for (_, _, start, _, _) in &timeline.overlaps {
+        assert!(timeline.follows_frozen_server(*start), "an overlap began at {start} ms: {timeline:?} {result:?}");
+    }
+    let fenced = result.out.lines().find_map(|line| line.strip_prefix("Updates lost with the fence"));
+    assert!(fenced.is_some_and(|count| count.trim_start().starts_with("0 of")), "{result:?}");
 }
 
 #[test]
@@ -172,7 +187,48 @@ fn sqlite_keeps_its_locks() {
     keeps_its_locks(None, "sqlite");
 }
 
+/// A part of the report's data, which explains a failure after the report is deleted. Times are in milliseconds.
+#[derive(Debug)]
+struct Timeline {
+    /// The worker, description, start and end of each fault.
+    faults: Vec<(Option<usize>, String, f64, f64)>,
+    /// The name, namespace, start, end and workers of each overlap.
+    overlaps: Vec<(usize, bool, f64, f64, Vec<usize>)>,
+}
+
+impl Timeline {
+    fn of(report: &str) -> Timeline {
+        let (_, rest) = report.split_once(r#"type="application/json">"#).expect("the report has no data");
+        let (data, _) = rest.split_once("</script>").unwrap();
+        let mut data: serde_json::Value = serde_json::from_str(data).unwrap();
+        let faults = serde_json::from_value(data["faults"].take()).unwrap();
+        let overlaps = serde_json::from_value(data["overlaps"].take()).unwrap();
+        Timeline { faults, overlaps }
+    }
+
+    /// Returns true if a server was paused for most of a TTL, and resumed at most one TTL before `time`.
+    fn follows_frozen_server(&self, time: f64) -> bool {
+        const TTL: f64 = 2000.0;
+        // The end of a pause is recorded after the server has resumed.
+        const RECORDING_DELAY: f64 = 200.0;
+        self.faults.iter().any(|(_, what, start, end)| {
+            let is_frozen = what.starts_with("server") && what.ends_with("paused") && end - start > TTL / 2.0;
+            is_frozen && (end - RECORDING_DELAY..end + TTL).contains(&time)
+        })
+    }
+}
+
 fn keeps_its_locks(release: Option<Release>, store: &str) {
+    let (result, timeline) = run_on(release, store);
+    assert_no_violation(&result, &timeline);
+}
+
+#[track_caller]
+fn assert_no_violation(result: &CommandOutput, timeline: &Timeline) {
+    assert!(result.code == Some(0) && result.out.starts_with("no lock violations found\n"), "{result:?} {timeline:?}");
+}
+
+fn run_on(release: Option<Release>, store: &str) -> (CommandOutput, Timeline) {
     let sandbox = Sandbox::new();
     // On a busy machine a restart can take most of a run, so an inconclusive one is repeated for twice as long.
     let mut seconds = 20;
@@ -185,5 +241,7 @@ fn keeps_its_locks(release: Option<Release>, store: &str) {
         }
         verdict(&mut command)
     });
-    assert!(result.code == Some(0) && result.out.starts_with("no lock violations found\n"), "{result:?}");
+    assert!(sandbox.path("torture.html").exists(), "{result:?}");
+    let timeline = Timeline::of(&sandbox.read("torture.html"));
+    (result, timeline)
 }
