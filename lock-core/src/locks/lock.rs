@@ -146,6 +146,9 @@ impl<G: Guard> Lock<G> {
     /// seen stays until it expires or is resumed. A resumed lease is still the old one, which a release in flight can
     /// end, so discard the saved ID before you release or upgrade its guard.
     ///
+    /// Use the same TTL in every call with one ID. A delayed call with a shorter TTL could otherwise end the lease
+    /// while the new guard is still valid.
+    ///
     /// Requires a store with a TTL per lease, rather than sessions.
     #[must_use]
     pub fn as_holder(mut self, holder: Holder) -> Self {
