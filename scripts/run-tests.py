@@ -150,7 +150,9 @@ class Job:
         self.log.unlink(missing_ok=True)
         self.ok, output = self.execute(*self.selection() or [])
         privileged = re.findall(r"^test (\S+) \.\.\. ignored, needs root$", output, re.MULTILINE)
-        if privileged and os.geteuid() == 0:
+        # Cargo does not take these options, and the same tests also run in the jobs of their own programs.
+        is_test_program = self.command[0] != "cargo"
+        if privileged and is_test_program and os.geteuid() == 0:
             ok, output = self.execute("--ignored", "--exact", *privileged)
             self.ok &= ok
             self.ignored -= len(privileged)
