@@ -10,6 +10,7 @@ use lock_conformance::Random;
 use tokio::runtime::Runtime;
 
 use crate::batch::{Batch, MIN_SEEDS_FOR_COVERAGE};
+use crate::rules::check_that_gate_is_outwaited_once;
 use crate::seeds::{self, Seeds};
 use crate::simulation::{Outcome, Plan};
 
@@ -29,17 +30,14 @@ type NewRuntime = fn() -> io::Result<Runtime>;
 /// feature would reach the command in a build of the workspace.
 pub fn run_in_paused_time(runtime: NewRuntime) -> ExitCode {
     let selected = || seeds::selected(Seeds::Fixed(FIXED_SEEDS), None).into_iter();
-    let fresh = || {
-        let started = Instant::now();
-        iter::repeat_with(seeds::fresh).take_while(move |_| started.elapsed() < FULL_TIER_TIME)
-    };
     let trials = vec![
         Trial::test("seeds_keep_the_rules", move || run_batch(selected(), runtime)),
         Trial::test("first_seeds_keep_the_rules", move || run_batch(selected().take(FIRST_SEEDS), runtime)),
         Trial::test("seed_repeats_exactly", move || replay(selected().step_by(REPLAY_INTERVAL), runtime)),
+        Trial::test("dead_holder_of_a_gate_is_outwaited_once", move || check_that_gate_is_outwaited_once(&runtime()?)),
         // Two tests, so that two threads run them.
-        Trial::test("fresh_seeds_keep_the_rules", move || run_batch(fresh(), runtime)).with_ignored_flag(true),
-        Trial::test("more_fresh_seeds_keep_the_rules", move || run_batch(fresh(), runtime)).with_ignored_flag(true),
+        Trial::test("fresh_seeds_keep_the_rules", move || run_fresh(runtime)).with_ignored_flag(true),
+        Trial::test("more_fresh_seeds_keep_the_rules", move || run_fresh(runtime)).with_ignored_flag(true),
     ];
     libtest_mimic::run(&Arguments::from_args(), trials).exit_code()
 }
@@ -53,6 +51,16 @@ fn simulate(seed: u64, traces_calls: bool, runtime: NewRuntime) -> Outcome {
         plan.scenario.has_fixed_seed = seeds::fixed_seeds(FIXED_SEEDS).any(|fixed| fixed == seed);
         plan.run(&runtime, None, traces_calls)
     })
+}
+
+/// Runs fresh seeds for a fixed time, unless `LEASEHOLD_SEED` names one to repeat.
+fn run_fresh(runtime: NewRuntime) -> Result<(), Failed> {
+    if let Some(seed) = seeds::only_seed() {
+        return run_batch(iter::once(seed), runtime);
+    }
+    let started = Instant::now();
+    let fresh = iter::repeat_with(seeds::fresh).take_while(|_| started.elapsed() < FULL_TIER_TIME);
+    run_batch(fresh, runtime)
 }
 
 fn run_batch(seeds: impl Iterator<Item = u64>, runtime: NewRuntime) -> Result<(), Failed> {

@@ -4,6 +4,7 @@
 //! run in `ending.rs`.
 
 mod evictions;
+mod gate_case;
 mod order;
 mod progress;
 mod resource;
@@ -13,6 +14,7 @@ mod wait;
 use lock_core::{LockName, Space};
 
 pub(crate) use self::evictions::Evictions;
+pub(crate) use self::gate_case::check_that_gate_is_outwaited_once;
 pub(crate) use self::progress::Progress;
 pub(crate) use self::resource::FenceAnomalies;
 pub(crate) use self::safety::Safety;

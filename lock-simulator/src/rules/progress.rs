@@ -31,6 +31,8 @@ struct Name {
     last_departure: Duration,
     /// An exclusive wait that began after the faults has been served, so no dead holder or waiter is left.
     has_recovered: bool,
+    /// The same for a semaphore's gate, which the store keeps as a separate name.
+    has_gate_recovered: bool,
     /// See [`Progress::allow_delay`].
     allowed_delay: Duration,
 }
@@ -47,6 +49,14 @@ impl Name {
             let limit = self.holds.iter().map(|hold| hold.share.limit()).fold(wait.share.limit(), u32::min);
             self.holds.len() as u32 + wait.leases_per_name() <= limit
         })
+    }
+
+    /// True if a dead holder or waiter may still be ahead of a waiter, on a store that expires nothing.
+    fn may_have_dead_entries(&self) -> bool {
+        if !self.has_recovered {
+            return true;
+        }
+        !self.has_gate_recovered && self.arrivals.waits().any(Wait::may_use_gate)
     }
 
     /// True if a part of one call's permits could keep out a waiter that states a smaller size.
@@ -138,6 +148,7 @@ impl Progress {
             state.arrivals.remove(wait, is_served);
             state.last_departure = now;
             state.has_recovered |= is_served && is_after_faults && wait.share.is_exclusive() && !wait.is_composite();
+            state.has_gate_recovered |= is_served && is_after_faults && wait.must_use_gate();
         }
     }
 
@@ -189,7 +200,7 @@ impl Progress {
                 // A full semaphore names a holder as the obstacle, so only the collector's next poll shows that waiter.
                 delay += scenario.ttl / 3;
             }
-            if scenario.store.expires_lazily() && scenario.has_faults() && !state.has_recovered {
+            if scenario.store.expires_lazily() && scenario.has_faults() && state.may_have_dead_entries() {
                 // This server expires nothing. The first waiter must itself outwait the dead holders and tickets.
                 delay += scenario.recovery_time();
             }

@@ -37,6 +37,16 @@ impl Wait {
         !matches!(self.demand, Demand::One | Demand::Leadership)
     }
 
+    /// True if the call may have to wait for the gate of its semaphore.
+    pub(crate) fn may_use_gate(&self) -> bool {
+        self.leases_per_name() > 1
+    }
+
+    /// True if the call cannot be served without the gate. One for up to half of the permits also tries without it.
+    pub(crate) fn must_use_gate(&self) -> bool {
+        self.may_use_gate() && self.leases_per_name() > self.share.limit() / 2
+    }
+
     /// The number of leases that it needs of one name.
     pub(crate) fn leases_per_name(&self) -> u32 {
         match self.demand {
