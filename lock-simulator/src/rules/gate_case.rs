@@ -1,7 +1,8 @@
 //! A scripted case for the rule of progress, which random seeds reach too rarely.
 //!
 //! A process dies while it holds a semaphore's gate, on a store that expires nothing. A grant that does not pass the
-//! gate leaves that holder in place, so a later call must still outwait it, but only once.
+//! gate leaves that holder in place, so a later call must still outwait it. That ends once a call for more than half of
+//! the permits has been served, because such a call must pass the gate.
 
 use std::sync::Arc;
 
@@ -25,7 +26,7 @@ pub(crate) fn check_that_gate_is_outwaited_once(runtime: &Runtime) -> Result<(),
     let outwaits_gate = [(&[][..], 3), (&[2], 3), (&[2], 2)];
     for (served, count) in outwaits_gate {
         if let Some(failure) = judge_slow_call(runtime, scenario, served, count) {
-            return Err(format!("a call for {count} after {served:?} was refused: {}", failure.message).into());
+            return Err(format!("a call for {count} after {served:?} broke the rule: {}", failure.message).into());
         }
     }
     let has_no_excuse = [(&[3][..], 3), (&[], 1)];

@@ -31,7 +31,8 @@ struct Name {
     last_departure: Duration,
     /// An exclusive wait that began after the faults has been served, so no dead holder or waiter is left.
     has_recovered: bool,
-    /// The same for a semaphore's gate, which the store keeps as a separate name.
+    /// A call that began after the faults and must pass the semaphore's gate has been served, so the gate has no dead
+    /// holder or waiter. The store keeps the gate as a separate name.
     has_gate_recovered: bool,
     /// See [`Progress::allow_delay`].
     allowed_delay: Duration,
