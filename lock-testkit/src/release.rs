@@ -23,8 +23,6 @@ pub enum Release {
     Redis8,
     /// Valkey 9, instead of Redis.
     Valkey9,
-    /// Kvrocks 2.14, for [`RedisServer::kvrocks`](crate::RedisServer::kvrocks).
-    Kvrocks214,
     /// ZooKeeper 3.9.
     ZooKeeper39,
     /// Kubernetes 1.34, which Debian does not have.
@@ -41,6 +39,9 @@ pub enum Release {
     MongoDb8,
     /// MongoDB 5.0, the oldest that the store accepts.
     MongoDb50,
+    /// Kvrocks 2.14, for [`RedisServer::kvrocks`](crate::RedisServer::kvrocks).
+    Kvrocks214,
+    // Add new variants last. Otherwise the numbers that `as` gives for the released ones would change.
 }
 
 const NAMES: [(Release, &str); 15] = [
@@ -50,7 +51,6 @@ const NAMES: [(Release, &str); 15] = [
     (Release::Postgres18, "postgres-18"),
     (Release::Redis8, "redis-8"),
     (Release::Valkey9, "valkey-9"),
-    (Release::Kvrocks214, "kvrocks-2.14"),
     (Release::ZooKeeper39, "zk-3.9"),
     (Release::Kubernetes134, "kubernetes-1.34"),
     (Release::Minio2025, "minio-2025"),
@@ -59,6 +59,7 @@ const NAMES: [(Release, &str); 15] = [
     (Release::Nats210, "nats-2.10"),
     (Release::MongoDb8, "mongodb-8"),
     (Release::MongoDb50, "mongodb-5.0"),
+    (Release::Kvrocks214, "kvrocks-2.14"),
 ];
 
 thread_local! {
