@@ -1,7 +1,7 @@
 //! [`FileLock`]: the lock of a fence's file.
 //!
-//! Release 13a0f63 locks only the file, and df70faf only `<file>.lock`. Taking both, the latter
-//! first, excludes either release.
+//! The first release of 0.1.0 locks only `<file>.lock`, and the second only the file. Taking both, in that
+//! order, excludes either release.
 
 use std::fs::{self, File, TryLockError};
 use std::io::{self, ErrorKind as Io};
@@ -58,10 +58,10 @@ pub(super) fn open_for_locking(path: &Path) -> io::Result<File> {
     File::options().read(true).write(true).open(path).or_else(|_| File::open(path))
 }
 
-/// Opens `<file>.lock`, and creates it if it is missing: df70faf could create it while a pass is held.
+/// Opens `<file>.lock`, and creates it if it is missing: the first 0.1.0 could create it while a pass is held.
 ///
-/// Returns `None` if this user lacks the permission. Release 13a0f63 needs none beyond the fence
-/// file, and df70faf cannot write as this user either.
+/// Returns `None` if this user lacks the permission. The second 0.1.0 needs none beyond the fence
+/// file, and the first cannot write as this user either.
 fn open_sidecar(fence: &Path, path: &Path) -> Result<Option<File>> {
     let opened = match open_for_locking(path) {
         Err(error) if error.kind() == Io::NotFound => create_sidecar(&metadata(fence)?, path),
@@ -74,7 +74,7 @@ fn open_sidecar(fence: &Path, path: &Path) -> Result<Option<File>> {
                 name: WEAKENED_EVENT,
                 path = %path.display(),
                 %error,
-                "cannot open the fence's lock file, so writers of release df70faf are not excluded; create it with the owner and mode of the fence file"
+                "cannot open the fence's lock file, so writers of the first release of 0.1.0 are not excluded; create it with the owner and mode of the fence file"
             );
             Ok(None)
         }

@@ -10,7 +10,7 @@ use crate::observe;
 use crate::types::token::BETWEEN_DOTS;
 use crate::types::{Error, FencingToken, Realm, Result, Share};
 
-/// The first word of marks with several realms. Every release up to a936a44 refuses it. The Redis script of 13a0f63
+/// The first word of marks with several realms. Every release up to 0.1.1 refuses it. The Redis script of 0.1.0
 /// skips words that it does not know, so this one contains a token, of a realm that no store has.
 const SEVERAL_REALMS: &str = "v2:x.0.upgrade=needed";
 

@@ -241,7 +241,7 @@ impl Seen {
     /// The content to change, and the condition and metadata of the write that replaces it.
     fn replace(mut self, marks: &FenceMarks, write: &str, history: &History) -> (Option<Bytes>, PutOptions) {
         self.attributes.insert(MARKS, marks.to_string().into());
-        // Only release 13a0f63 reads this.
+        // Only the second release of 0.1.0 reads this.
         self.attributes.insert(WRITE, write.to_owned().into());
         self.attributes.insert(HISTORY, history.to_string().into());
         let mode = self.version.map_or(PutMode::Create, PutMode::Update);

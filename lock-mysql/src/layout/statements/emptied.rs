@@ -5,7 +5,7 @@
 //!
 //! | `pruned_to` | meaning |
 //! |---|---|
-//! | `x'00'` | The table is new or fully pruned. `c64a118` jumps on any empty table without this value. |
+//! | `x'00'` | The table is new or fully pruned. The last 0.1.0 jumps on any empty table without this value. |
 //! | ends in `x'0000'` | The table has had rows since it was last pruned. No name sorts between the position and this. |
 //! | anything else | Unknown, except as in [`Marks::expand`] |
 
