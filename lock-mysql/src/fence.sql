@@ -106,7 +106,7 @@ begin
         insert into fence_marks values (lock_id, initial_realm, 0, 0) on duplicate key update highest = highest;
         select realm, exclusive, highest into stored_realm, stored_exclusive, stored_highest
             from fence_marks where name = lock_id for update;
-        -- Release d0b672a let any sequencer create a name's marks, so that case only warns.
+        -- Release 0.1.2 let any sequencer create a name's marks, so that case only warns.
         if is_other_lock and (stored_realm, stored_highest) <> (initial_realm, 0) then
             signal sqlstate '22023' set message_text = other_lock;
         end if;

@@ -118,7 +118,7 @@ begin
             into sequencer_name
             from regexp_matches(encoded_name, '%([0-9A-Fa-f]{2})|(.)', 'g') with ordinality as pieces (piece, place);
         if sequencer_name <> convert_to(lock_name, 'UTF8') then
-            -- Release d0b672a let any sequencer create a name's marks, so that case only warns.
+            -- Release 0.1.2 let any sequencer create a name's marks, so that case only warns.
             if exists (select from fence_marks where name = lock_name) then
                 raise exception using errcode = 'invalid_parameter_value', message = format(other_lock, token, lock_name);
             end if;
