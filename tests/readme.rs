@@ -19,7 +19,6 @@ async fn swap() -> Result<(), Box<dyn std::error::Error>> {
     let config: leasehold::Config = toml::from_str("locks.reports.url = 'sqlite:app.db'")?; // or 'redis://10.0.0.1'
     let locks = config.connect(&leasehold::registry(), "reports")?.await?;
     locks.lock("nightly").run(async |_guard| println!("cancelled if the lease is lost")).await?;
-    locks.shutdown(std::time::Duration::from_secs(30)).await; // before the program exits
     Ok(())
 }
 
