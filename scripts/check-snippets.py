@@ -25,6 +25,7 @@ ROOT = Path(__file__).resolve().parent.parent
 BLOCK = re.compile(r"^[ >]*(```+|~~~+)([^\n]*)\n(.*?)^[ >]*\1", re.MULTILINE | re.DOTALL)
 DOCTESTS = ["rust", "rust,no_run"]
 PROFILE_TEST = "tests/facade.rs"
+FEATURES_TEST = "tests/hosts/own_features.rs"
 # A page and the start of one of its blocks, and the test that runs that block.
 TESTS = {
     ("docs/guides/fencing.md", "alter table invoice"): "tests/stores/tests/scenarios/manual.rs",
@@ -99,6 +100,8 @@ def check_toml(page: str, code: str) -> None:
     table = tomllib.loads(code)
     if table.pop("locks", None) is not None:
         check_reads(PROFILE_TEST, page)
+    if table.pop("features", None) is not None:
+        check_reads(FEATURES_TEST, page)
     # A fragment may omit its section header.
     for section in [table.pop("dependencies", {}), table.pop("dev-dependencies", {}), table]:
         for name, value in section.items():

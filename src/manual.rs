@@ -46,6 +46,9 @@ mod testing {}
 #[doc = include_str!("../docs/internals/conformance.md")]
 mod conformance {}
 
+#[doc = include_str!("../docs/reference/features.md")]
+mod features {}
+
 #[doc = include_str!("../docs/reference/metrics.md")]
 mod metrics {}
 

@@ -1,9 +1,14 @@
-//! Runs the code of the guides to recipes, leader election, fencing and services.
+//! Runs the code of the guides.
 //!
 //! Each module starts with the printed code, followed by its tests.
 
+#[cfg(all(target_os = "linux", feature = "etcd", feature = "postgres", feature = "redis", feature = "zk"))]
+mod comparison;
 mod election;
 mod pool;
+// The command's default features enable Redis in plain `cargo test`, which must need no server.
+#[cfg(all(target_os = "linux", feature = "redis", feature = "redis-connection"))]
+mod profiles;
 mod readiness;
 mod scheduler;
 mod shard;
@@ -16,7 +21,11 @@ fn guide_prints_the_tested_code() {
     let elections = include_str!("../../docs/guides/leader-election.md");
     let fencing = include_str!("../../docs/guides/fencing.md");
     let services = include_str!("../../docs/guides/services.md");
+    let configuration = include_str!("../../docs/guides/configuration.md");
+    let testing = include_str!("../../docs/guides/testing.md");
     let modules = [
+        (configuration, include_str!("profiles.rs")),
+        (testing, include_str!("comparison.rs")),
         (services, include_str!("pool.rs")),
         (elections, include_str!("election.rs")),
         (elections, include_str!("readiness.rs")),
