@@ -129,7 +129,8 @@
 //!
 //! # Shut down
 //!
-//! Before the program exits, [`Locks::shutdown`] gives running work and pending releases time to finish.
+//! Returning from `#[tokio::main]` releases the locks of dropped guards. After a signal, or with unfinished tasks,
+//! [`Locks::shutdown`] gives running work and pending releases time to finish.
 //!
 //! ```
 //! # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -287,7 +288,7 @@ pub mod store {
         Attempt, BreakMode, Claim, Contention, Converter, Eviction, Evidence, Fact, Finding, HandOver, Lease, Listing,
         LockStore, PendingSession, PollInterval, Publisher, RaiseOutcome, RecordStore, ReleaseOutcome, Renewal,
         RenewalBatch, RenewalOutcome, Retention, RunStore, Session, Severity, StoreCall, StoredRecord, StoredRuns,
-        TokenRaiser, async_trait,
+        TokenRaiser,
     };
     pub use lock_core::{
         Clock, ClockKind, Effect, Error, ErrorKind, Expiry, Fault, Faults, FencingToken, Guarantees, HeldBy, Holder,
@@ -299,6 +300,9 @@ pub mod store {
         Registry, StoreKind, StoreParts, StoreUrl, Tls, TlsFiles,
     };
     pub use lock_core::{random, runtime};
+
+    #[doc(no_inline)]
+    pub use lock_core::async_trait;
 
     // `lock_core` documents it for store authors. `scripts/check-semver.sh` would take a hidden item for a removed one.
     #[cfg_attr(not(semver_checks), doc(hidden))]
@@ -416,13 +420,19 @@ pub mod blocking {
 /// A fence for HTTP services, as a `tower` layer, and a request header for their clients.
 #[cfg(feature = "http")]
 pub mod http {
-    pub use lock_fence::http::*;
+    pub use lock_fence::http::{FenceLayer, FenceService, SEQUENCER, name_from_path, set_sequencer};
+
+    #[doc(no_inline)]
+    pub use lock_fence::http::http;
 }
 
 /// Fenced writes to object stores such as S3, Google Cloud Storage and Azure.
 #[cfg(feature = "object-store")]
 pub mod object_store {
-    pub use lock_fence::object_store::*;
+    pub use lock_fence::object_store::FencedObjects;
+
+    #[doc(no_inline)]
+    pub use lock_fence::object_store::object_store;
 }
 
 /// A test store that issues fencing tokens, and can lose locks, delay calls or fail on demand. See

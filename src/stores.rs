@@ -1,4 +1,8 @@
 //! The stores that Cargo features enable.
+//!
+//! A module that re-exports its client crate lists its items, because through a glob, rustdoc would inline that whole
+//! crate. A hidden glob beside the list keeps the deprecated names, and those that a program enables with a feature of
+//! the store's own crate.
 
 use lock_core::{MemoryDriver, Registry};
 
@@ -163,6 +167,12 @@ pub mod consul {
 /// ```
 #[cfg(feature = "etcd-base")]
 pub mod etcd {
+    pub use lock_etcd::{EtcdConfig, EtcdDriver, EtcdStore, FenceCondition};
+
+    #[cfg(feature = "etcd-client")]
+    #[doc(no_inline)]
+    pub use lock_etcd::etcd_client;
+    #[doc(hidden)]
     pub use lock_etcd::*;
 }
 
@@ -189,7 +199,12 @@ pub mod etcd {
 /// privileges.
 #[cfg(feature = "kubernetes-base")]
 pub mod kubernetes {
-    pub use lock_kubernetes::*;
+    pub use lock_kubernetes::{
+        FINDING_CODES, KubernetesConfig, KubernetesDriver, KubernetesStore, LeaseVersion, Leases, connect, connect_with,
+    };
+
+    #[doc(no_inline)]
+    pub use lock_kubernetes::http;
 }
 
 /// Locks as documents in MongoDB 5.0 or later.
@@ -244,6 +259,16 @@ pub mod mongodb {
 /// data, and otherwise [`FENCE_SQL`](crate::mysql::FENCE_SQL).
 #[cfg(feature = "mysql-base")]
 pub mod mysql {
+    pub use lock_mysql::{
+        AdvisoryStore, FENCE_SQL, FailOver, FenceCondition, Mode, MySqlConfig, MySqlDriver, MySqlStore, Table, TlsMode,
+        init,
+    };
+
+    #[cfg(feature = "sqlx-pool")]
+    #[doc(no_inline)]
+    pub use lock_mysql::sqlx;
+    #[doc(hidden)]
+    #[allow(unused_imports, unreachable_pub, reason = "the list may cover every name")]
     pub use lock_mysql::*;
 }
 
@@ -334,6 +359,15 @@ pub mod nats {
 /// [`FENCE_SQL`](crate::postgres::FENCE_SQL) instead.
 #[cfg(feature = "postgres-base")]
 pub mod postgres {
+    pub use lock_postgres::{
+        AdvisoryStore, FENCE_SQL, FailOver, FenceCondition, KeyForm, Mode, PostgresConfig, PostgresDriver,
+        PostgresStore, Table, TlsMode, init,
+    };
+
+    #[cfg(feature = "sqlx-pool")]
+    #[doc(no_inline)]
+    pub use lock_postgres::sqlx;
+    #[doc(hidden)]
     pub use lock_postgres::*;
 }
 
@@ -366,6 +400,14 @@ pub mod postgres {
 /// | Redlock, which has no queue, semaphores, elections or jobs | `redlock://HOST1,HOST2,HOST3` |
 #[cfg(feature = "redis-base")]
 pub mod redis {
+    #[cfg(feature = "redis-connection")]
+    pub use lock_redis::OwnConnection;
+    pub use lock_redis::{ADOPT_FENCE_SCRIPT, FENCE_SCRIPT, FailOver, RedisConfig, RedisDriver, RedisStore, Topology};
+
+    #[cfg(feature = "redis-connection")]
+    #[doc(no_inline)]
+    pub use lock_redis::redis;
+    #[doc(hidden)]
     pub use lock_redis::*;
 }
 
