@@ -8,8 +8,10 @@ use rusqlite::Connection;
 use rusqlite::types::Value;
 
 use crate::compat::program::Program;
+use crate::compat::releases::{self, fixture_name};
 use crate::compat::side_by_side::after_first_release;
 use crate::compat::stored::{Store, assert_taken, load, store_tests};
+use crate::compat::text::{fixture, fixture_path, pinned};
 
 struct Sqlite(tempfile::TempDir);
 
@@ -154,4 +156,45 @@ fn upgrade_from_the_first_release() {
     assert!(today.token("name") > token);
     assert_eq!(today.ok("realm"), realm);
     old.expect(78, "run name -- true");
+}
+
+/// The command line that runs the daily job for the first day of this year.
+fn backfill(year: u32) -> String {
+    format!("run --schedule 1d --time-zone UTC --at {year}-01-01 daily -- echo ran")
+}
+
+/// Checks that `program` reads what 0.1.7 keeps of runs without a record: the digests of IDs and the ranges of periods.
+/// Every store has the same text, so one is enough.
+fn check_dropped_runs(store: &Sqlite, program: &Program) {
+    store.load(&fixture(&fixture_name("sqlite-dropped", "0.1.7")));
+    program.expect(75, "run --once-for 1980 inbox -- true");
+    program.ok("run --once-for 1979 inbox -- true");
+    program.expect(78, &backfill(1980));
+    assert_eq!(program.ok(&backfill(1985)), "ran");
+}
+
+#[test]
+fn dropped_runs_are_remembered() {
+    let store = Sqlite::start();
+    check_dropped_runs(&store, &Program::today(&store.url()));
+}
+
+#[test]
+#[ignore = "full tier"]
+fn last_release_remembers_dropped_runs() {
+    let store = Sqlite::start();
+    let released = Program::released(releases::last(), &store.url());
+    let path = fixture_path(&fixture_name("sqlite-dropped", "0.1.7"));
+    if !path.exists() {
+        for id in 1980..2050 {
+            released.ok(&format!("run --once-for {id} inbox -- true"));
+        }
+        released.ok(&backfill(1980));
+        for day in 0..70 {
+            let date = format!("$(date -u -d '1990-01-01 + {day} days' +%F)");
+            released.ok(&format!("run --schedule 1d --time-zone UTC --at {date} daily -- true"));
+        }
+        fs::write(path, pinned(&store.dump())).unwrap();
+    }
+    check_dropped_runs(&store, &released);
 }
