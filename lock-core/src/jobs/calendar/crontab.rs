@@ -7,9 +7,8 @@ use jiff::tz::TimeZone;
 use jiff::{Timestamp, ToSpan as _, ZonedDateTime};
 
 use super::interval::{Interval, out_of_range};
+use super::refusal;
 use crate::types::Result;
-
-const FIELD_NAMES: [&str; 6] = ["second", "minute", "hour", "day", "month", "weekday"];
 
 /// A parsed cron expression.
 #[derive(Debug)]
@@ -38,15 +37,14 @@ impl Crontab {
                 }
             }
             [_] => return Err("it is neither five fields nor a period that divides a day".to_owned()),
-            _ => return Err(format!("it has {} fields instead of 5", fields.len())),
+            // The parser refuses any other number of fields.
+            _ => {}
         }
-        let crontab = match parser.build().parse(text) {
+        let parser = parser.build();
+        let crontab = match parser.parse(text) {
             Ok(cron) => Crontab(cron),
             Err(_) if fields.len() == 1 => return Err("the name is unknown".to_owned()),
-            Err(error) => {
-                let why = describe_invalid_field(&fields);
-                return Err(why.unwrap_or_else(|| error.to_string().trim_end_matches('.').to_owned()));
-            }
+            Err(error) => return Err(refusal::explain(&parser, &fields, &error)),
         };
         // Dates and weekdays repeat after 28 years.
         let mut days = date(2001, 1, 1).series(1.day()).take(28 * 366);
@@ -87,27 +85,4 @@ impl Crontab {
 
 fn is_start_of_day(time: &ZonedDateTime) -> bool {
     time.start_of_day().is_ok_and(|midnight| midnight == *time)
-}
-
-/// Finds the invalid one of five or six fields by parsing each alone, because the parser's error does not name it.
-fn describe_invalid_field(fields: &[&str]) -> Option<String> {
-    let parser = CronParser::builder().sloppy_ranges(true).year(Year::Disallowed).build();
-    let names = &FIELD_NAMES[FIELD_NAMES.len() - fields.len()..];
-    for (at, (field, name)) in fields.iter().zip(names).enumerate() {
-        let mut alone = vec!["*"; fields.len()];
-        alone[at] = field;
-        let Err(error) = parser.parse(&alone.join(" ")) else { continue };
-        let why = if field.split([',', '/']).any(is_descending_range) {
-            "a range cannot wrap around, so split it as in 22-23,0-2".to_owned()
-        } else {
-            error.to_string().trim_start_matches("Component error: ").trim_end_matches('.').to_owned()
-        };
-        return Some(format!("the {name} '{field}' is invalid: {why}"));
-    }
-    None
-}
-
-fn is_descending_range(text: &str) -> bool {
-    let Some((from, to)) = text.split_once('-') else { return false };
-    matches!((from.parse::<u8>(), to.parse::<u8>()), (Ok(from), Ok(to)) if from > to)
 }

@@ -2,6 +2,8 @@
 
 use crate::input::likely_mistake::{MISTAKE_TARGET, warn_of_mistake};
 
+const WEEKDAYS: [&str; 7] = ["sun", "mon", "tue", "wed", "thu", "fri", "sat"];
+
 /// Warns of a period that was written like a time of day, such as `03:00:00`.
 pub(super) fn warn_of_time_of_day(period: &str) {
     tracing::warn!(
@@ -25,19 +27,71 @@ pub(super) fn warn_of_dialects(text: &str) {
     }
 
     let [.., day, _, weekday] = fields[..] else { return };
-    if !is_stepped_beside_restricted(day, weekday) && !is_stepped_beside_restricted(weekday, day) {
-        return;
+    let has_seconds = fields.len() == 6;
+    let may_be_quartz = has_seconds && day == "?";
+    if may_be_quartz && depends_on_numbering(weekday) {
+        warn_of_mistake(format_args!(
+            "in '{text}', the weekday 1 is Monday, as in cron and Spring, but in Quartz it is Sunday; use names, such as \
+             MON-FRI, FRIL or FRI#3"
+        ));
+    } else if (may_be_quartz || !has_seconds)
+        && let Some(range) = weekday.split(',').find_map(step_without_sunday)
+    {
+        warn_of_kubernetes(&format!(
+            "'{text}' includes Sunday, but on Kubernetes and in Quartz a step ends at Saturday; for that, write {range}"
+        ));
     }
-    let warning = format!(
-        "'{text}' runs on days that match both the day and the weekday, as in Debian's cron, but Kubernetes starts it \
-         on days that match either; for that, write a range such as 1-31/2 in place of */2"
-    );
+    if has_seconds && matches_either(day, weekday) {
+        warn_of_mistake(format_args!(
+            "'{text}' runs on days that match either the day or the weekday, as in cron, but Spring requires both; for \
+             that, write the weekday as +{weekday}"
+        ));
+    }
+    if is_stepped_beside_restricted(day, weekday) || is_stepped_beside_restricted(weekday, day) {
+        warn_of_kubernetes(&format!(
+            "'{text}' runs on days that match both the day and the weekday, as in Debian's cron, but Kubernetes starts \
+             it on days that match either; for that, write a range such as 1-31/2 in place of */2"
+        ));
+    }
+}
+
+fn warn_of_kubernetes(warning: &str) {
     // Under cron the expression is read as intended, and a warning would be mailed after every run.
     if std::env::var_os("KUBERNETES_SERVICE_HOST").is_some() {
         tracing::warn!(target: MISTAKE_TARGET, may_not_exclude = true, "{warning}");
     } else {
         warn_of_mistake(warning);
     }
+}
+
+fn depends_on_numbering(weekday: &str) -> bool {
+    // This is the whole week, wherever that begins.
+    if weekday == "1-7" {
+        return false;
+    }
+    weekday.split(',').any(|item| {
+        // The numbers in `FRI#3` and `*/2` are not weekdays.
+        let days = item.split_once(['#', '/']).map_or(item, |(days, _)| days);
+        days.contains(|c: char| c.is_ascii_digit())
+    })
+}
+
+/// For a step such as `1/2`, which reaches Sunday as weekday 7, returns the range that ends at Saturday.
+fn step_without_sunday(item: &str) -> Option<String> {
+    let (first, step) = item.split_once('/')?;
+    let step: usize = step.parse().ok()?;
+    let (number, saturday) = match WEEKDAYS.iter().position(|name| name.eq_ignore_ascii_case(first)) {
+        Some(number) => (number, "sat"),
+        None => (first.parse::<usize>().ok()?, "6"),
+    };
+    let reaches_sunday = (1..7).contains(&number) && (7 - number).is_multiple_of(step);
+    if reaches_sunday { Some(format!("{first}-{saturday}/{step}")) } else { None }
+}
+
+/// True if a date needs to match only one of the two fields.
+fn matches_either(day: &str, weekday: &str) -> bool {
+    let is_restricted = |field: &str| field != "?" && !field.starts_with('*');
+    is_restricted(day) && is_restricted(weekday) && !weekday.starts_with('+')
 }
 
 fn is_stepped_beside_restricted(field: &str, other: &str) -> bool {

@@ -5,6 +5,7 @@ mod interval;
 mod mistakes;
 mod period;
 mod planned_time;
+mod refusal;
 mod schedule;
 mod zone;
 

@@ -29,7 +29,12 @@ const EARLY_START_TOLERANCE: Duration = Duration::from_secs(5);
 /// | `0 3 * * *`, `*/5 9-17 * * mon-fri` | as in crontab(5); Sunday is 0 or 7 |
 /// | `@hourly`, `@daily`, `@weekly`, `@monthly`, `@yearly` | as in crontab(5) |
 /// | `*/10 * * * * *` | with six fields, the first is the second |
+/// | `0 3 L * ?`, `0 3 * * FRIL` | the month's last day, and its last Friday; `?` is any day |
+/// | `0 3 15W * *`, `0 3 * * FRI#3` | the working day nearest to the 15th, and the third Friday |
 /// | `30s`, `15m`, `1d` | the start of each [`Period`] |
+///
+/// Six fields follow crontab's rules too. Unlike in Quartz, the weekday 1 is Monday. Unlike in Spring, a date needs to
+/// match only one of a day and a weekday; `1-7 * +MON` requires both. A job logs a warning where that matters.
 ///
 /// A parsed schedule uses the host's time zone, as cron does, unless you call
 /// [`in_time_zone`](Schedule::in_time_zone). When the clocks change, an expression with a fixed time of day runs
