@@ -139,10 +139,7 @@ impl Scanner {
 }
 
 fn describe_job(name: &LockName, status: JobStatus) -> Job {
-    // The page shows consecutive runs, so it leaves out single records that are much older.
-    let complete_since = status.complete_since();
-    let consecutive = status.due_runs.iter().filter(|due| due.scheduled_time >= complete_since);
-    let due_runs = consecutive.take(SHOWN_DUE_RUNS).map(|due| {
+    let due_runs = status.consecutive_runs().iter().take(SHOWN_DUE_RUNS).map(|due| {
         json!({
             "period": due.period,
             "scheduled_time": due.scheduled_time.map(runs::format_utc),

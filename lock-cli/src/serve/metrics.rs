@@ -201,10 +201,8 @@ fn is_problem(due: &DueRun) -> bool {
 
 /// How often the job has recently begun to fail. One long outage counts once, because other alerts report it.
 fn problem_streaks(status: &JobStatus) -> usize {
-    // The job's last failure may be much older than its other records.
-    let complete_since = status.complete_since();
-    let consecutive = status.due_runs.iter().take_while(|due| due.scheduled_time >= complete_since).count();
-    let recent = &status.due_runs[..consecutive.min(RECENT_RUNS)];
+    let consecutive = status.consecutive_runs();
+    let recent = &consecutive[..consecutive.len().min(RECENT_RUNS)];
     let between_successes = recent.split(|due| due.state == JobState::Succeeded);
     between_successes.filter(|streak| streak.iter().any(is_problem)).count()
 }

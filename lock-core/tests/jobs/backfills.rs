@@ -8,7 +8,8 @@ use lock_core::testing::{Random, TestStore};
 use lock_core::{Clock, ErrorKind, Guard, Job, JobState, Locks, MemoryDriver, Period, Registry, Start};
 use tokio::time::sleep;
 
-use crate::jobs::health::{hourly, job, start, store, succeed};
+use crate::fixture::SECOND;
+use crate::jobs::health::{health, hourly, job, start, store, succeed};
 use crate::jobs::many_ids::{rewrite, stored};
 use crate::jobs::schedules::{HOUR, MINUTE, schedule, time};
 
@@ -44,52 +45,145 @@ async fn backfill(store: &TestStore, number: u32, is_by_hand: bool) -> bool {
 }
 
 #[tokio::test(start_paused = true)]
-async fn period_runs_exactly_if_it_has_not_run() {
+async fn starts_and_health_follow_from_what_has_run() {
     check_histories(0..1).await;
 }
 
 #[tokio::test(start_paused = true)]
 #[ignore = "full tier"]
-async fn period_runs_exactly_if_it_has_not_run_on_more_seeds() {
+async fn starts_and_health_follow_from_what_has_run_on_more_seeds() {
     check_histories(1..8).await;
 }
 
-/// Compares the product with a plain set of the hours that have run. The rounds are too few for ranges to be merged.
+/// A job per hour, beside plain sets of what it has done.
+struct Model {
+    seed: u64,
+    store: TestStore,
+    now: u32,
+    ran: BTreeSet<u32>,
+    /// The hours whose failure stands.
+    failed: BTreeSet<u32>,
+}
+
+impl Model {
+    async fn advance(&mut self, hours: u32) {
+        sleep(hours * HOUR).await;
+        self.now += hours;
+    }
+
+    async fn run(&mut self, number: u32, is_by_hand: bool) {
+        let has_run = backfill(&self.store, number, is_by_hand).await;
+        assert_eq!(has_run, self.ran.insert(number), "seed {}, hour {number}", self.seed);
+    }
+
+    /// Checks the health during the next hour's run, which then fails or is abandoned.
+    async fn fail_next_hour(&mut self, is_abandoned: bool) {
+        self.advance(1).await;
+        let run = start(per_hour(&self.store.locks())).await;
+        self.check_health().await;
+        if is_abandoned {
+            drop(run);
+            // In paused time, this lets the release finish.
+            sleep(SECOND).await;
+        } else {
+            run.fail("broken").await.unwrap();
+        }
+        self.ran.insert(self.now);
+        self.failed.insert(self.now);
+    }
+
+    async fn repair_last_failure(&mut self) {
+        let Some(number) = self.failed.pop_last() else { return };
+        succeed(per_hour(&self.store.locks()).at(hour(number)).retry()).await;
+    }
+
+    fn state_of(&self, number: u32) -> JobState {
+        if self.failed.contains(&number) {
+            JobState::Failed
+        } else if self.ran.contains(&number) {
+            JobState::Succeeded
+        } else if number == self.now {
+            JobState::Running
+        } else {
+            JobState::Missed
+        }
+    }
+
+    async fn check_health(&self) {
+        let context = format!("seed {}, at hour {}", self.seed, self.now);
+        let status = health(&self.store).await;
+        let mut failed = BTreeSet::new();
+        for due in &status.due_runs {
+            let elapsed = due.scheduled_time.unwrap().duration_since(hour(0)).unwrap();
+            let number = (elapsed.as_secs() / HOUR.as_secs()) as u32;
+            assert_eq!(due.state, self.state_of(number), "{context}: hour {number}");
+            if due.state == JobState::Failed {
+                failed.insert(number);
+            }
+        }
+        assert_eq!(failed, self.failed, "{context}: the failures that stand");
+        let last_due = if self.ran.contains(&self.now) { self.now } else { self.now - 1 };
+        assert_eq!(status.state.is_healthy(), self.state_of(last_due).is_healthy(), "{context}: {}", status.state);
+    }
+}
+
+/// Compares the product with a [`Model`]. The rounds are too few for ranges to be merged, or failures to be dropped.
 async fn check_histories(seeds: Range<u64>) {
     for seed in seeds {
         let mut random = Random::new(seed);
-        let store = store();
-        let mut now = NOW;
-        let mut ran = BTreeSet::new();
+        let mut model = Model { seed, store: store(), now: NOW, ran: BTreeSet::new(), failed: BTreeSet::new() };
         for _ in 0..5 {
-            let outage = random.one_of(&[0, 0, 80]);
-            sleep(outage * HOUR).await;
-            now += outage;
+            model.advance(random.one_of(&[0, 0, 80])).await;
             let is_by_hand = random.one_in(2);
             for _ in 0..random.one_of(&[1, 70]) {
-                sleep(HOUR).await;
-                now += 1;
-                assert_eq!(backfill(&store, now, is_by_hand).await, ran.insert(now), "seed {seed}, hour {now}");
+                model.advance(1).await;
+                model.run(model.now, is_by_hand).await;
             }
+            if random.one_in(3) {
+                model.repair_last_failure().await;
+            }
+            model.check_health().await;
 
-            let end = now - random.below(300) as u32;
+            let end = model.now - random.below(300) as u32;
             let mut hours: Vec<_> = (end - 90..end).collect();
             if random.one_in(2) {
                 hours.reverse();
             }
             let is_by_hand = random.one_in(2);
             for number in hours {
-                assert_eq!(
-                    backfill(&store, number, is_by_hand).await,
-                    ran.insert(number),
-                    "seed {seed}, hour {number}"
-                );
+                model.run(number, is_by_hand).await;
             }
-            assert!(!runs(per_hour(&store.locks())).await, "seed {seed}: the current hour ran again");
+            assert!(!runs(per_hour(&model.store.locks())).await, "seed {seed}: the current hour ran again");
+            model.check_health().await;
+
+            model.fail_next_hour(random.one_in(2)).await;
+            model.check_health().await;
         }
-        for number in ran {
-            assert!(!backfill(&store, number, random.one_in(2)).await, "seed {seed}: hour {number} ran again");
+        for number in model.ran.clone() {
+            model.run(number, random.one_in(2)).await;
         }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn backfill_does_not_turn_the_latest_success_into_a_miss() {
+    for is_by_hand in [false, true] {
+        let store = store();
+        assert!(backfill(&store, NOW, false).await);
+        sleep(HOUR).await;
+        assert!(backfill(&store, NOW + 1, is_by_hand).await);
+        // A time that has not come must not take its place.
+        assert!(backfill(&store, NOW + 100, false).await);
+        for number in NOW - 70..NOW {
+            assert!(backfill(&store, number, false).await);
+        }
+        sleep(HOUR).await;
+        let run = start(per_hour(&store.locks())).await;
+        assert_eq!(health(&store).await.state, JobState::Running);
+        run.cancel().await.unwrap();
+        assert_eq!(health(&store).await.state, JobState::Succeeded);
+        sleep(HOUR).await;
+        assert_eq!(health(&store).await.state, JobState::Missed);
     }
 }
 

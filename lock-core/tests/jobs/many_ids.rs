@@ -19,12 +19,12 @@ use crate::jobs::steering::skip;
 
 const REMEMBERED: usize = 1000;
 
-fn import<G: Guard>(locks: &Locks<G>, id: impl ToString) -> Job<G> {
+pub(crate) fn import<G: Guard>(locks: &Locks<G>, id: impl ToString) -> Job<G> {
     locks.lock("job").once_for(id.to_string())
 }
 
 /// Starts each ID, and returns how many ran.
-async fn pass<G: Guard>(locks: &Locks<G>, ids: Range<usize>) -> usize {
+pub(crate) async fn pass<G: Guard>(locks: &Locks<G>, ids: Range<usize>) -> usize {
     let mut count = 0;
     for id in ids {
         if let Start::Started(run) = import(locks, id).start().await.unwrap() {
@@ -151,7 +151,8 @@ async fn remembered_failure_keeps_its_retry_delay_and_survives_a_cancelled_retry
         let store = store();
         let locks = store.locks();
         let failed_at = Instant::now();
-        for id in ["old", "last failure"] {
+        // The later failures keep their records, so that the first has only its digest.
+        for id in ["old", "a", "b", "c", "d"] {
             start(import(&locks, id)).await.fail("broken").await.unwrap();
         }
         pass(&locks, 0..70).await;

@@ -9,6 +9,8 @@ mod changes;
 #[cfg(feature = "test-util")]
 mod definitions;
 #[cfg(feature = "test-util")]
+mod dialects;
+#[cfg(feature = "test-util")]
 mod health;
 #[cfg(feature = "test-util")]
 mod holders;
@@ -20,6 +22,8 @@ mod model;
 mod model_calendar;
 #[cfg(feature = "test-util")]
 mod moves;
+#[cfg(feature = "test-util")]
+mod old_failures;
 #[cfg(feature = "test-util")]
 mod outages;
 mod periods;

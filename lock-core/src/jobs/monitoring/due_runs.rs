@@ -38,7 +38,7 @@ pub(super) fn of(seen: &Observation<'_>, history: &History<'_>, runs: &[RunRecor
             list.walk(term)?;
         }
     } else if let Some(end_ms) = history.definition.dropped.end_ms() {
-        // Otherwise the last failure, which may be much older than the other records, would make them look complete.
+        // Otherwise the old failures would make the records look complete.
         list.horizon = Some(record::from_unix_millis(end_ms.saturating_sub(1)));
     }
     Ok(list.finish())

@@ -15,6 +15,7 @@ use super::status::{self, DueRun, JobState, JobStatus};
 use crate::jobs::calendar::{PlannedTime, Schedule};
 use crate::jobs::records::identity::{self, RunId};
 use crate::jobs::records::record::{self, RunOutcome, RunRecord};
+use crate::jobs::records::retention;
 use crate::jobs::schedules::definition::Definition;
 use crate::jobs::schedules::history::History;
 use crate::jobs::starting::rules::Bar;
@@ -154,7 +155,18 @@ fn judge(seen: &Observation<'_>, runs: Vec<RunRecord>, due_runs: Vec<DueRun>) ->
     }
     debug_assert_eq!(state.is_healthy(), problem.is_none() && future_run.is_none(), "the job is {state}");
     let paused_until = pause.map(|pause| record::from_unix_millis(pause.until_ms));
-    JobStatus { schedule: None, runs, state, period, next_run: None, due_runs, paused_until, future_run, horizon: None }
+    JobStatus {
+        schedule: None,
+        runs,
+        state,
+        period,
+        next_run: None,
+        due_runs,
+        paused_until,
+        future_run,
+        horizon: None,
+        first_old_run: None,
+    }
 }
 
 /// Stands in for the records of a schedule that has none, because [`JobStatus::runs`] is never empty.
@@ -174,7 +186,10 @@ fn without_schedule(seen: &Observation<'_>, runs: Vec<RunRecord>) -> JobStatus {
         due_runs.push(due);
     }
     due_runs.extend(runs.iter().map(|run| seen.due_run(run)));
-    judge(seen, runs, due_runs)
+    // Without planned times, nothing else shows where records were dropped.
+    let old_runs = retention::old_runs(&seen.contents.runs, &seen.contents.definitions);
+    let first_old_run = due_runs.iter().position(|due| old_runs.iter().any(|run| due.has_record(run)));
+    JobStatus { first_old_run, ..judge(seen, runs, due_runs) }
 }
 
 /// The period after one of version 0.1.0, once it is over. It is assumed to be as long.

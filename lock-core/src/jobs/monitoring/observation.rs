@@ -21,9 +21,8 @@ pub(in crate::jobs) struct Observation<'a> {
 }
 
 impl Observation<'_> {
-    /// False for a record that only a wrong clock can explain.
     pub(super) fn is_past(&self, run: &RunRecord) -> bool {
-        !run.is_from_future(self.read_at) && !run.is_planned_in_future(self.read_at)
+        run.is_past(self.read_at)
     }
 
     pub(super) fn due_run(&self, run: &RunRecord) -> DueRun {

@@ -32,6 +32,8 @@ pub struct JobStatus {
     pub future_run: Option<RunRecord>,
     /// The latest planned time that is too old to be judged, if there is one.
     pub(super) horizon: Option<SystemTime>,
+    /// For a job without a schedule, the position in `due_runs` at which its old failures begin.
+    pub(super) first_old_run: Option<usize>,
 }
 
 /// What became of one planned time of a job.
@@ -152,6 +154,14 @@ impl JobStatus {
         self.due_runs.iter().filter_map(|due| due.scheduled_time).filter(|time| *time > horizon).min()
     }
 
+    /// The due runs without the much older ones that have kept a record, for the command.
+    #[doc(hidden)]
+    pub fn consecutive_runs(&self) -> &[DueRun] {
+        let complete_since = self.complete_since();
+        let complete = self.due_runs.iter().take_while(|due| due.scheduled_time >= complete_since).count();
+        &self.due_runs[..self.first_old_run.unwrap_or(complete)]
+    }
+
     /// Counts the [due runs](JobStatus::due_runs) that failed or were missed since the last one that succeeded.
     pub fn problems_since_success(&self) -> usize {
         open_problems(&self.due_runs).count()
@@ -160,8 +170,8 @@ impl JobStatus {
     /// Returns the latest [due run](JobStatus::due_runs) that failed or became missed at `time` or later, even if a
     /// success has followed. A planned time that a retry or a late start has completed is no problem.
     ///
-    /// A job keeps its last failure however old it is. A miss without a record is found only among the last
-    /// [`RunRecord::KEPT`] planned times.
+    /// It sees the failures among the job's [recent records](RunRecord::KEPT), and the newest four before those. A miss
+    /// without a record is found only among the last [`RunRecord::KEPT`] planned times.
     pub fn problem_since(&self, time: SystemTime) -> Option<&DueRun> {
         self.due_runs.iter().find(|due| !due.state.is_healthy() && due.since >= time)
     }

@@ -32,8 +32,13 @@ impl Dropped {
         self.0.last().map(|range| range.until_ms)
     }
 
-    pub(super) fn add(&mut self, period: Span) {
+    /// Adds a period. The `recorded` periods have run too, but keep their records, as old failures do.
+    pub(super) fn add(&mut self, period: Span, recorded: &[Span]) {
         period.join_into(&mut self.0);
+        if self.0.len() > RANGES_KEPT {
+            // Closing such a gap refuses no period that never ran.
+            self.close_smallest_gap(|gap| gap.covered_by(recorded).is_some());
+        }
         if self.0.len() > RANGES_KEPT {
             // A backfill continues on one side of this period, so those two gaps stay open.
             self.close_smallest_gap(|gap| !gap.touches(period));

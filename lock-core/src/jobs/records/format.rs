@@ -240,7 +240,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::jobs::records::retention::MISSED_KEPT;
+    use crate::jobs::records::retention::{MISSED_KEPT, OLD_FAILURES_KEPT};
 
     const TEXT: &str = r#"{"format":1,"runs":[{"period":"2026-03-29","attempt":2,"holder":"00000000000000000000000000000007","token":41,"host":"web-1","pid":9,"outcome":"failed","reason":"exit code 3","started_ms":1774749600000,"duration_ms":1500,"period_end_ms":1774828800000}]}"#;
 
@@ -288,7 +288,7 @@ mod tests {
     fn the_oldest_runs_are_dropped_to_stay_within_the_limits() {
         let name = LockName::new("job").unwrap();
         let one = decode(&name, TEXT).unwrap().remove(0);
-        for (host_bytes, kept) in [(5, RunRecord::KEPT), (10_000, 5)] {
+        for (host_bytes, kept) in [(5, RunRecord::KEPT + OLD_FAILURES_KEPT), (10_000, 5)] {
             let run = |attempt| RunRecord { attempt, host: "h".repeat(host_bytes), ..one.clone() };
             let runs: Vec<_> = (0..100).map(run).collect();
             assert_eq!(decode(&name, &encode(&runs).unwrap()).unwrap(), runs[100 - kept..]);
@@ -319,7 +319,7 @@ mod tests {
         runs.extend((0..100).flat_map(|_| [run("5m", RunOutcome::Failed), run("5m", RunOutcome::Missed)]));
         let text = encode(&runs).unwrap();
         let kept = decode(&name, &text).unwrap();
-        assert_eq!((&kept[..2], kept.len()), (&runs[..2], RunRecord::KEPT + MISSED_KEPT));
+        assert_eq!((&kept[..2], kept.len()), (&runs[..2], RunRecord::KEPT + OLD_FAILURES_KEPT + MISSED_KEPT));
         assert!(kept.ends_with(&runs[runs.len() - 2 * MISSED_KEPT..]));
 
         let stored: serde_json::Value = serde_json::from_str(&text).unwrap();

@@ -10,5 +10,6 @@ pub(crate) mod merged;
 pub(super) mod older_versions;
 pub(super) mod pause;
 pub(super) mod record;
-mod retention;
+pub(super) mod retention;
+mod selection;
 pub(super) mod span;

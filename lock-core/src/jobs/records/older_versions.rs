@@ -5,6 +5,7 @@
 
 use super::identity;
 use super::record::{self, RunOutcome, RunRecord};
+use super::retention::OLD_FAILURES_KEPT;
 use super::span::Span;
 use crate::jobs::calendar::Schedule;
 use crate::jobs::schedules::definition::{Declaration, Definition, Definitions, Standing};
@@ -14,9 +15,9 @@ const BACKUP_PERIOD: &str = "(schedules)";
 const BACKUP_PREFIX: &str = "not a run, but data of a newer version: ";
 /// Records are dropped only from a full list, but some may have been cleared since.
 const NEARLY_FULL: usize = RunRecord::KEPT * 3 / 4;
-/// These can outlast the records that followed them: a schedule's last success, last regular run, current run and last
-/// failure, and the run after an abandoned one.
-const OUTLASTING_RECORDS: usize = 5;
+/// These can outlast the records that followed them: a schedule's last success, last regular run and current run, the
+/// two that decide its health, and each old failure with the run after it.
+const OUTLASTING_RECORDS: usize = 5 + 2 * OLD_FAILURES_KEPT;
 
 /// Adds a definition for each schedule that only has records.
 pub(in crate::jobs) fn define_recorded(definitions: &mut Definitions, runs: &[RunRecord]) {
@@ -52,7 +53,7 @@ fn rebuild(schedule: &Schedule, runs: &[RunRecord]) -> Option<Definition> {
         definition.changed_ms = 0;
     }
     if let Some(span) = possibly_dropped(&own, &others) {
-        definition.dropped.add(span);
+        definition.dropped.add(span, &[]);
     }
     Some(definition)
 }

@@ -85,6 +85,8 @@ pub enum RunOutcome {
 impl RunRecord {
     /// The number of records that are kept for each job. Schedules that share a name share this number, and the one
     /// with the most records loses its oldest. An [ID](crate::Lock::once_for) is remembered for longer than its record.
+    ///
+    /// Beyond this number, each schedule keeps its newest four older failures, and so do a job's IDs.
     pub const KEPT: usize = 64;
 
     /// The maximum length of a period's ID, and of a reason, in bytes.
@@ -177,6 +179,11 @@ impl RunRecord {
     /// True if a job with this limit makes no further attempt in the period.
     pub(in crate::jobs) fn is_final(&self, max_attempts: u32) -> bool {
         self.has_succeeded() || self.outcome == RunOutcome::Skipped || self.attempt >= max_attempts
+    }
+
+    /// False for a record that only a wrong clock can explain.
+    pub(in crate::jobs) fn is_past(&self, now: SystemTime) -> bool {
+        !self.is_from_future(now) && !self.is_planned_in_future(now)
     }
 
     pub(in crate::jobs) fn is_from_future(&self, now: SystemTime) -> bool {
