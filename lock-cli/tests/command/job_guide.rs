@@ -9,7 +9,8 @@ use crate::command::schedules::{Host, NIGHTLY};
 
 const GUIDE: &str = include_str!("../../../docs/guides/scheduled-jobs.md");
 const REFERENCE: &str = include_str!("../../../docs/reference/schedules.md");
-const LOOP_START: &str = "sh\nfor file";
+const FILE_LOOP_START: &str = "sh\nfor file";
+const BACKFILL_START: &str = "sh\nfor day";
 
 struct Example {
     /// What follows `leasehold`.
@@ -26,8 +27,8 @@ impl<'a> Page<'a> {
     fn new(sandbox: &'a Sandbox, text: &'static str) -> Page<'a> {
         let mut examples = VecDeque::new();
         for block in text.split("```").skip(1).step_by(2).filter(|block| !block.starts_with("rust")) {
-            // These need a shell, so they have their own test.
-            if block.starts_with(LOOP_START) {
+            // These need a shell, so they have their own tests.
+            if block.starts_with(FILE_LOOP_START) || block.starts_with(BACKFILL_START) {
                 continue;
             }
             for line in block.lines().skip(1) {
@@ -135,8 +136,23 @@ fn reference_for_schedules_shows_real_output() {
 }
 
 #[test]
+fn backfill_loop_continues_after_errors_and_repeats_nothing() {
+    let block = GUIDE.split("```").find(|block| block.starts_with(BACKFILL_START)).unwrap();
+    let pass =
+        block.trim_start_matches("sh\n").replace("/usr/local/bin/", "sh ").replace("leasehold", "\"$LEASEHOLD\"");
+    let sandbox = Sandbox::new();
+    let report = "echo $LEASEHOLD_PERIOD >> log; case $LEASEHOLD_PERIOD in *-21T*) exit 3; esac";
+    std::fs::write(sandbox.path("build-report"), report).unwrap();
+    let host = Host::new(&sandbox, "UTC");
+    let result = host.at("2026-03-29T09:00:00Z").run(&[], &format!("set -e\n{pass}{pass}"));
+    assert!(result.code == Some(0) && result.out.starts_with("2026-03-21: exit code 3\n"), "{result:?}");
+    let days: Vec<_> = sandbox.read("log").lines().map(|period| period[8..10].to_owned()).collect();
+    assert_eq!(days, ["20", "21", "22"]);
+}
+
+#[test]
 fn loops_over_files_import_each_once() {
-    let loops: Vec<_> = GUIDE.split("```").filter(|block| block.starts_with(LOOP_START)).collect();
+    let loops: Vec<_> = GUIDE.split("```").filter(|block| block.starts_with(FILE_LOOP_START)).collect();
     assert_eq!(loops.len(), 2);
     for block in loops {
         let sandbox = Sandbox::new();
