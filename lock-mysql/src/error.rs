@@ -2,7 +2,9 @@
 
 use lock_core::internal::{Cause, SERVER_FULL, UNKNOWN_ANSWER, is_interruption};
 use lock_core::{Effect, Error, ErrorKind};
-use lock_sql::{connect_error, connection_broke, connection_closed, message, rejected, unlisted_kind};
+use lock_sql::{
+    connect_error, connecting_failed, connection_broke, connection_closed, message, rejected, unlisted_kind,
+};
 use sqlx::mysql::MySqlDatabaseError;
 
 use crate::config::table::Table;
@@ -141,8 +143,7 @@ pub(crate) fn classify_connect(server: &str, error: &sqlx::Error) -> Error {
 pub(crate) fn classify_check(server: &str, error: &sqlx::Error) -> Error {
     let Some(number) = number(error) else { return classify_connect(server, error) };
     // A proxy connects to its server only now, so an unknown number may report an outage.
-    known_connect_error(server, error)
-        .unwrap_or_else(|| rejected(ErrorKind::Unavailable, server, "connecting", number, error))
+    known_connect_error(server, error).unwrap_or_else(|| connecting_failed(server, number, error))
 }
 
 fn known_connect_error(server: &str, error: &sqlx::Error) -> Option<Error> {

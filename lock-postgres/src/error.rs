@@ -2,7 +2,9 @@
 
 use lock_core::internal::{Cause, SERVER_FULL, UNKNOWN_ANSWER};
 use lock_core::{Effect, Error, ErrorKind};
-use lock_sql::{connect_error, connection_broke, connection_closed, message, rejected, unlisted_kind};
+use lock_sql::{
+    connect_error, connecting_failed, connection_broke, connection_closed, message, rejected, unlisted_kind,
+};
 use sqlx::error::DatabaseError;
 use sqlx::postgres::PgDatabaseError;
 
@@ -180,12 +182,11 @@ pub(crate) fn classify_connect(server: &str, error: &sqlx::Error) -> Error {
 /// The error of a statement that sets up or checks a new connection.
 pub(crate) fn classify_check(server: &str, error: &sqlx::Error) -> Error {
     let Some(sqlstate) = sqlstate(error) else { return classify_connect(server, error) };
-    let reject = |kind| rejected(kind, server, "connecting", &sqlstate, error);
     if is_unsupported(error) {
-        return reject(ErrorKind::Protocol);
+        return rejected(ErrorKind::Protocol, server, "connecting", &sqlstate, error);
     }
     // A pooler connects to its server only now, so any other code may report an outage or a refused login.
-    known_connect_error(server, error).unwrap_or_else(|| reject(ErrorKind::Unavailable))
+    known_connect_error(server, error).unwrap_or_else(|| connecting_failed(server, &sqlstate, error))
 }
 
 fn known_connect_error(server: &str, error: &sqlx::Error) -> Option<Error> {

@@ -20,6 +20,10 @@ pub fn server_message(error: &Error) -> String {
 
 /// The error of a connection attempt. `known` is its kind and cause, if the dialect recognises it.
 pub fn connect_error(server: &str, error: &sqlx::Error, known: Option<(ErrorKind, &str)>) -> Error {
+    if is_closed_by_peer(error) {
+        let text = "the server or proxy closed the connection; check that the database is running";
+        return Error::refused(ErrorKind::Unavailable, format!("{server}: cannot connect: {text}"));
+    }
     let is_reported = error.as_database_error().is_some();
     let (kind, what) = known.unwrap_or(match error {
         _ if is_reported => (ErrorKind::Unavailable, "the server refused the connection"),
@@ -31,6 +35,25 @@ pub fn connect_error(server: &str, error: &sqlx::Error, known: Option<(ErrorKind
     // A server's message can quote the user's text.
     let refusal = if is_reported { None } else { certificate_refusal(&text) };
     Error::refused(kind, format!("{server}: {what}: {}", refusal.unwrap_or(text)))
+}
+
+/// Returns true if the peer closed a new connection without a message, as HAProxy does while it has no primary.
+fn is_closed_by_peer(error: &sqlx::Error) -> bool {
+    match error {
+        sqlx::Error::Io(error) if error.kind() == std::io::ErrorKind::UnexpectedEof => {
+            // A peer that has agreed to TLS is running, so the TLS library's own message is the better hint.
+            !error.to_string().to_ascii_lowercase().contains("tls")
+        }
+        // After asking PostgreSQL for TLS, sqlx takes the end of the stream for a zero byte.
+        sqlx::Error::Protocol(text) => text.contains("SSLRequest: 0x00"),
+        _ => false,
+    }
+}
+
+/// The error of a new connection whose first statements failed with an unlisted `code`. A pooler connects to its
+/// server only then, so this may well be an outage, and must not read as an incompatible server.
+pub fn connecting_failed(server: &str, code: impl fmt::Display, error: &sqlx::Error) -> Error {
+    Error::refused(ErrorKind::Unavailable, format!("{server}: connecting failed ({code}): {}", message(error)))
 }
 
 /// The server's message about a statement that it rejected. As an error's source, it also identifies that error.
@@ -49,7 +72,7 @@ fn is_rejection(error: &Error) -> bool {
     std::error::Error::source(error).is_some_and(|source| source.is::<Rejection>())
 }
 
-/// The error of a statement that the server or a proxy rejected with `code`, after it had accepted the login.
+/// The error of a statement that the server or a proxy does not support, as its `code` shows.
 pub fn rejected(kind: ErrorKind, server: &str, action: &str, code: impl fmt::Display, error: &sqlx::Error) -> Error {
     let words = message(error);
     let text =

@@ -11,7 +11,7 @@ use super::rules::Rules;
 use super::vote::{Votes, turn_timeout};
 use crate::contract::{LockStore, Renewal, RenewalBatch, RenewalOutcome};
 use crate::erased;
-use crate::types::{Clock, Effect, Error, Moment, Result};
+use crate::types::{Clock, Effect, Error, ErrorKind, Moment, Result};
 
 /// Tally of one entry of a batch, while the members answer.
 ///
@@ -86,7 +86,8 @@ impl Quorum {
             }
         }
         if undecided > 0 {
-            return Err(self.too_few(0, &[], Effect::Unknown));
+            let text = format!("fewer than {} of {} members confirmed the renewal", self.majority(), self.len());
+            return Err(Error::new(ErrorKind::Unavailable, Effect::Unknown, text));
         }
         Ok(())
     }

@@ -50,6 +50,15 @@ async fn token_needs_acknowledgement_by_a_majority() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn error_names_a_member_that_failed_after_its_vote() {
+    let fixture = Fixture::of(3).await;
+    fixture.always([2], ALL, Disturbance::Hang);
+    fixture.always([0], &[Call::Raise], Disturbance::Fail);
+    let error = fixture.quorum.request(&claim()).await.unwrap_err();
+    assert!(error.to_string().starts_with("a member failed during the call") && error.is_retryable(), "{error}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn retry_keeps_the_token_unless_another_holder_intervened() {
     let fixture = Fixture::of(3).await;
     let ours = claim();

@@ -55,6 +55,36 @@ fn assert_rejected(error: &Error, kind: ErrorKind) {
     assert_eq!(error.kind(), kind, "{error}");
 }
 
+/// Checks the error of a new connection, which calls the server incompatible only if it is permanent.
+#[track_caller]
+fn assert_failed_check(error: &Error, code: u16, kind: ErrorKind) {
+    if kind == ErrorKind::Protocol {
+        assert_rejected(error, kind);
+    } else {
+        assert!(error.to_string().contains(&format!("connecting failed ({code}): {MESSAGE}")), "{error:?}");
+        assert_eq!(error.kind(), kind, "{error}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn proxy_without_a_server_is_reported_as_a_closed_connection() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap();
+    tokio::spawn(async move {
+        // Dropping a socket with unread data would reset the connection instead.
+        let mut clients = Vec::new();
+        while let Ok((mut client, _)) = listener.accept().await {
+            let _ = client.shutdown().await;
+            clients.push(client);
+        }
+    });
+    for mode in ["disable", "prefer", "require"] {
+        let error = try_open(&format!("mysql://app@{address}/orders?sslmode={mode}")).await.unwrap_err();
+        assert!(error.to_string().contains("the server or proxy closed the connection"), "{mode}: {error}");
+        assert_eq!(error.kind(), ErrorKind::Unavailable, "{mode}: {error}");
+    }
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rejected_check_is_permanent_only_for_a_missing_feature() {
     let table = Table::new().await;
@@ -67,8 +97,8 @@ async fn rejected_check_is_permanent_only_for_a_missing_feature() {
         ("set @leasehold", 9001, ErrorKind::Unavailable),
     ] {
         let url = url_at(&table, rejecting(&table, text, number).await);
-        assert_rejected(&try_open(&url).await.unwrap_err(), kind);
-        assert_rejected(&init(&url).await.unwrap_err(), kind);
+        assert_failed_check(&try_open(&url).await.unwrap_err(), number, kind);
+        assert_failed_check(&init(&url).await.unwrap_err(), number, kind);
     }
 }
 

@@ -2,6 +2,8 @@
 
 use lock_core::{Claim, Error, ErrorKind, LockStore as _, Space};
 use lock_testkit::{PostgresServer, eventually};
+use tokio::io::AsyncWriteExt as _;
+use tokio::net::TcpListener;
 
 use crate::fixture::{LONG_TTL, Table, as_app, grant, init, name, open, refusal, server_with_app, try_open};
 
@@ -30,6 +32,36 @@ fn assert_rejected(error: &Error, kind: ErrorKind) {
     assert_eq!(error.kind(), kind, "{error}");
 }
 
+/// Checks the error of a new connection, which calls the server incompatible only if it is permanent.
+#[track_caller]
+fn assert_failed_check(error: &Error, code: &str, kind: ErrorKind) {
+    if kind == ErrorKind::Protocol {
+        assert_rejected(error, kind);
+    } else {
+        assert!(error.to_string().contains(&format!("connecting failed ({code}): {MESSAGE}")), "{error:?}");
+        assert_eq!(error.kind(), kind, "{error}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn proxy_without_a_server_is_reported_as_a_closed_connection() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap();
+    tokio::spawn(async move {
+        // Dropping a socket with unread data would reset the connection instead.
+        let mut clients = Vec::new();
+        while let Ok((mut client, _)) = listener.accept().await {
+            let _ = client.shutdown().await;
+            clients.push(client);
+        }
+    });
+    for mode in ["disable", "prefer", "require"] {
+        let error = try_open(&format!("postgres://app@{address}/orders?sslmode={mode}")).await.unwrap_err();
+        assert!(error.to_string().contains("the server or proxy closed the connection"), "{mode}: {error}");
+        assert_eq!(error.kind(), ErrorKind::Unavailable, "{mode}: {error}");
+    }
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rejected_first_statement_is_permanent_only_for_a_missing_feature() {
     let server = server_with_app(&[]).await;
@@ -44,8 +76,8 @@ async fn rejected_first_statement_is_permanent_only_for_a_missing_feature() {
     ] {
         break_function(&server, OF_FIRST_STATEMENT, sqlstate);
         for url in [server.url(), format!("{}?pooler=true", server.url())] {
-            assert_rejected(&try_open(&url).await.unwrap_err(), kind);
-            assert_rejected(&init(&url).await.unwrap_err(), kind);
+            assert_failed_check(&try_open(&url).await.unwrap_err(), sqlstate, kind);
+            assert_failed_check(&init(&url).await.unwrap_err(), sqlstate, kind);
         }
     }
     break_function(&server, OF_FIRST_STATEMENT, "42501");

@@ -238,7 +238,10 @@ impl RedisConfig {
             return Err(Error::invalid_config("this platform has no Unix sockets; use redis://HOST"));
         }
         if self.is_cluster() && self.database != 0 {
-            let text = format!("Redis Cluster has no database {}; use database 0", self.database);
+            let text = format!(
+                "leasehold uses only database 0 in a cluster, not database {}; remove it from the URL",
+                self.database
+            );
             return Err(Error::invalid_config(text));
         }
         if let (Topology::Sentinels { .. }, Some(FailOver::None | FailOver::Synchronous)) =
@@ -363,7 +366,7 @@ mod tests {
             ("redis://a/x", "a number"),
             ("redis://a/1?db=2", "databases 1 and 2"),
             ("redis://a?db=1&database=2", "db contradicts"),
-            ("redis-cluster://a?db=1", "no database 1"),
+            ("redis-cluster://a?db=1", "only database 0 in a cluster, not database 1"),
             ("redis://:a@a?password=b", "remove one"),
             ("redis://a?pasword=b", "did you mean password?"),
             ("rediss://a?ssl_cert_req=none", "did you mean ssl_cert_reqs?"),
