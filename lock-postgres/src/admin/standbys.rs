@@ -163,7 +163,14 @@ impl Standbys {
         if senders.substitutes > 0 {
             return lagging("a backup or a logical consumer can confirm a commit in place of a standby");
         }
-        Fact::confirmed(CODE, format!("{} connected, each with every commit", senders.waited_for))
+        // The setting is judged only here. Enforcing it later would stop efficiency locks too whenever a standby is
+        // away, because the store does not know the purpose of its locks.
+        let reason = format!(
+            "{} connected, each with every commit, as long as synchronous_standby_names is unchanged; a cluster \
+             manager such as Patroni or CloudNativePG can change it",
+            senders.waited_for
+        );
+        Fact::confirmed(CODE, reason)
     }
 
     fn lone_fact(&self) -> Fact {
@@ -186,7 +193,9 @@ impl Standbys {
 
 fn lagging(sign: &str) -> Fact {
     let reason = format!("a lagging standby may be able to take over ({sign}), and could issue a token twice");
-    Fact::refuted(CODE, reason, format!("make synchronous_standby_names wait for every standby, or {DECLARE}"))
+    // A manager's mode that lists exactly the connected standbys may be the one that drops an absent standby.
+    let wait = "make synchronous_standby_names wait for every standby (unless a cluster manager sets it)";
+    Fact::refuted(CODE, reason, format!("{wait}, or {DECLARE}"))
 }
 
 const RECORD: &str = "update {m} set standby_seen = clock_timestamp()
@@ -273,6 +282,14 @@ mod tests {
         ] {
             assert!(standbys("a", senders).fact(None).holds(), "{senders:?}");
             assert!(!standbys("a", Senders { is_blind: true, ..senders }).fact(None).holds(), "{senders:?}");
+        }
+    }
+
+    #[test]
+    fn accepted_standbys_name_the_setting_that_must_stay() {
+        for declared in [None, Some(FailOver::Synchronous)] {
+            let fact = standbys("a", synchronous(1)).fact(declared);
+            assert!(fact.holds() && fact.reason.contains("as long as synchronous_standby_names"), "{fact:?}");
         }
     }
 
