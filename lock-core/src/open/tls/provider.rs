@@ -52,6 +52,7 @@ fn compiled_in() -> Option<CryptoProvider> {
     use {absent as aws_lc_rs, absent as ring};
     {
         use rustls::crypto::*;
+        #[allow(deprecated, reason = "rustls deprecates it from 0.23.49, so `expect` would fail with older versions")]
         let with_ring = || Option::<CryptoProvider>::from(ring::default_provider());
         let with_aws_lc = || Option::<CryptoProvider>::from(aws_lc_rs::default_provider());
         if cfg!(feature = "tls-ring") { with_ring() } else { with_aws_lc().or_else(with_ring) }
