@@ -49,6 +49,27 @@ pub fn redact(message: &str) -> String {
     words.collect()
 }
 
+/// Like [`redact`], for a phrase that another library has built around a value. It also hides a password that contains
+/// whitespace. The value's end is unknown, so some of the text after it may be hidden too.
+pub(crate) fn redact_phrase(phrase: &str) -> String {
+    let text = phrase.strip_suffix(['"', '`']).unwrap_or(phrase);
+    let mut spans: Vec<_> = parameters(text).collect();
+    let mut start = 0;
+    for word in text.split_inclusive(char::is_whitespace) {
+        // A colon at the end of a word is punctuation.
+        let may_start_url = word.trim_end().trim_end_matches(':').contains(':');
+        if may_start_url {
+            // Each URL is searched separately, or it could pass for the rest of an earlier secret that is hidden.
+            let rest = &text[start..];
+            for secret in login(rest).into_iter().chain(parameters(rest)) {
+                spans.push(start + secret.start..start + secret.end);
+            }
+        }
+        start += word.len();
+    }
+    redact(&hide(phrase, spans))
+}
+
 /// Replaces the passwords and tokens in one URL or connection string with `***`, even if it is malformed.
 ///
 /// ```
@@ -150,9 +171,12 @@ fn login(text: &str) -> Option<Range<usize>> {
     let login = before[start..].trim_start_matches('/');
     let span = |secret: &str| before.len() - secret.len()..before.len();
     let Some((user, password)) = login.split_once(':') else {
-        let is_secret = at.is_some() && kind.is_some_and(|kind| SECRET_AS_USER.contains(&kind));
-        let is_hint = PLACEHOLDERS.contains(&login) || login == "USER";
-        return (is_secret && !is_hint && !login.contains(['/', '?'])).then(|| span(login));
+        if at.is_none() || !kind.is_some_and(|kind| SECRET_AS_USER.contains(&kind)) {
+            return None;
+        }
+        let secret = secret_as_user(&before[..start], login)?;
+        let secret_start = span(login).start;
+        return Some(secret_start..secret_start + secret.len());
     };
     let is_secret = match at.map(|at| &text[at + 1..]) {
         Some(host) if password == "password" && host.starts_with("host") => false,
@@ -170,6 +194,27 @@ fn login(text: &str) -> Option<Range<usize>> {
         }
     };
     (is_secret && !PLACEHOLDERS.contains(&password) && !password.starts_with("***@")).then(|| span(password))
+}
+
+/// The secret in `redis://SECRET@HOST`, given the text between the slashes and the last `@`. A generated secret may
+/// contain an unencoded `/` or `?`.
+fn secret_as_user<'a>(scheme: &str, text: &'a str) -> Option<&'a str> {
+    let secret = match text.split_once('?') {
+        // The last @ is in a parameter, as in `redis://HOST?ca=/home/me@here`, so only an earlier one ends a secret.
+        Some((location, query)) if starts_with_parameter(query) => location.rsplit_once('@')?.0,
+        _ => text,
+    };
+    let is_socket_path = scheme.contains("unix") && secret.contains('/');
+    // A sentence may start with a URL and go on to an email address.
+    let is_sentence = secret.contains('/') && secret.contains(' ');
+    let is_hint = PLACEHOLDERS.contains(&secret) || secret == "USER";
+    let is_hidden = secret.starts_with("***@");
+    if is_socket_path || is_sentence || is_hint || is_hidden { None } else { Some(secret) }
+}
+
+fn starts_with_parameter(query: &str) -> bool {
+    let Some((key, _)) = query.split_once('=') else { return false };
+    !key.is_empty() && key.chars().all(|letter| letter.is_ascii_lowercase() || "_-".contains(letter))
 }
 
 /// The values of secret parameters, in a query or a keyword string.
@@ -249,6 +294,7 @@ mod tests {
             "redis:/:{}@h",
             "redis//:{}@h",
             "redis://{}@h",
+            "redis://{}@h/0?ca=/home/me@here/ca.pem",
             "redis://app:{}",
             "s3://key:{}",
             "az://account:{}@locks",
@@ -275,6 +321,12 @@ mod tests {
     }
 
     #[test]
+    fn phrase_hides_a_second_secret_with_whitespace() {
+        let phrase = |secret| format!("unknown consul://a?token=*** for key `consul://b?token={secret}`");
+        assert_eq!(redact_phrase(&phrase("S3 cret")), phrase("***"));
+    }
+
+    #[test]
     fn text_without_a_secret_is_unchanged() {
         for text in [
             "\"user:alice@example.com\" is held",
@@ -282,6 +334,7 @@ mod tests {
             "redis://app:***@h:1/0?ca=/home/me@here/ca.pem: no answer",
             "etcd://[::1]:2379,b:2379/app and postgres://app@h:5432/db?user=me@there",
             "sqlite:/home/me@here/x.db redis+unix:///run/user@1000/redis.sock ssh://git@host/repo",
+            "rediss://h/0?ca=/home/me@here/ca.pem consul://***@h/team@here",
             "zk://app:***@h/app?auth=sasl",
             "acquired name=a token=x.7.sqlite:6f0c LEASEHOLD_TOKEN=7 passfile=/run/pgpass",
         ] {

@@ -4,6 +4,7 @@ use std::fs::File;
 use std::io::{self, Read as _};
 use std::path::Path;
 
+use super::redact::redact_value;
 use crate::input::likely_mistake::warn_of_mistake;
 use crate::types::{Error, Result};
 
@@ -61,8 +62,11 @@ pub fn read_secret(file: &Path) -> Result<String> {
 
 /// Like [`read_secret`], without the warnings.
 pub(crate) fn read_secret_silently(file: &Path) -> Result<String> {
-    let text = read_text(file, MAX_SECRET_BYTES)
-        .map_err(|error| Error::invalid_config(format!("cannot read the password file {}: {error}", file.display())))?;
+    let text = read_text(file, MAX_SECRET_BYTES).map_err(|error| {
+        // A URL may have been given in place of the path.
+        let file = redact_value(&file.to_string_lossy());
+        Error::invalid_config(format!("cannot read the password file {file}: {error}"))
+    })?;
     // Spaces on the last line of text stay, because a password can end with one.
     let text_end = text.trim_end().len();
     let line_end = text[text_end..].find(['\r', '\n']).map_or(text.len(), |offset| text_end + offset);

@@ -2,6 +2,7 @@
 
 mod environment;
 mod nested;
+mod read;
 mod write;
 
 use std::collections::BTreeMap;
@@ -9,13 +10,13 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use serde::{Deserialize, Deserializer, Serialize, de};
+use serde::{Deserialize, Serialize};
 
 use self::environment::is_same_server;
 use super::connect::Connect;
 use super::registry::Registry;
 use super::url::{StoreUrl, parse_host};
-use crate::input::likely_mistake::{parse_duration, warn_of_mistake, warn_of_other_locks};
+use crate::input::likely_mistake::{warn_of_mistake, warn_of_other_locks};
 use crate::input::redact::redact_value;
 use crate::locks::options::LockOptions;
 use crate::locks::settings::DEFAULT_TTL;
@@ -56,88 +57,67 @@ use crate::types::{Error, Expiry, Faults, Guarantees, LeaseNeeds, Offers, Result
 /// `password-file` then applies only if the server is the same; `LEASEHOLD_LOCKS_LEDGER_PASSWORD_FILE` names another.
 /// Likewise, `move-from` applies only if the store is the same; `LEASEHOLD_LOCKS_LEDGER_MOVE_FROM` names another.
 ///
-/// An unknown key in a profile is a deserialization error. `Debug` hides passwords, but a deserialization
-/// error may quote the offending line. `Serialize` writes `***` for passwords and tokens; to include them,
-/// serialize [`reveal`](Config::reveal).
-#[derive(Clone, Debug, Default, Deserialize)]
+/// An unknown key in a profile is a deserialization error. Such errors and `Debug` hide passwords, but a parser may add
+/// the offending line. `toml` does, so log only its error's `message()`. `Serialize` writes `***` for passwords and
+/// tokens; to include them, serialize [`reveal`](Config::reveal).
+#[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Config {
     /// The profiles by name.
-    #[serde(default)]
     pub locks: BTreeMap<String, Profile>,
 }
 
 /// A store and its default lock settings.
-#[derive(Clone, Default, Deserialize)]
-#[serde(
-    deny_unknown_fields,
-    rename_all = "kebab-case",
-    default,
-    expecting = "a table of profile settings under [locks.NAME]"
-)]
+#[derive(Clone, Default)]
 #[non_exhaustive]
 pub struct Profile {
     /// The store URL. Set exactly one of this, [`url_env`](Profile::url_env) and [`store`](Profile::store).
     pub url: Option<String>,
     /// The name of an environment variable that contains the store URL.
-    #[serde(alias = "url_env")]
     pub url_env: Option<String>,
     /// The store's URL, in parts.
     pub store: Option<StoreParts>,
     /// The members of a [`Quorum`](crate::Quorum), which is then the store. Each is a URL, or a table with the keys
     /// that name a store. They share [`password_file`](Profile::password_file) unless they have their own. To set the
     /// quorum's parameters, add a [`url`](Profile::url) such as `quorum:?longest_ttl=5m`.
-    #[serde(deserialize_with = "nested::members")]
     pub members: Vec<Profile>,
     /// The store to [move from](Connect::move_from): a URL, or a table with the keys that name a store.
-    #[serde(deserialize_with = "nested::old_store", alias = "move_from")]
     pub move_from: Option<Box<Profile>>,
     /// A file that contains the password, such as a mounted secret, used if the URL has none. A trailing newline is
     /// ignored. It is read again for later logins, so the password can be rotated. While the file is missing or empty,
     /// the last password stays in use.
-    #[serde(alias = "password_file")]
     pub password_file: Option<PathBuf>,
     /// Purpose of the locks; by default efficiency.
     pub purpose: Purpose,
     /// The default TTL, such as `30s`.
-    #[serde(deserialize_with = "time")]
     pub ttl: Option<Duration>,
     /// The default wait limit, such as `1m 30s`. Unlimited if unset. Elections ignore it.
-    #[serde(deserialize_with = "time")]
     pub wait: Option<Duration>,
     /// The timeout for one call to the store, such as `500ms`.
-    #[serde(deserialize_with = "time", alias = "call_timeout")]
     pub call_timeout: Option<Duration>,
     /// The safety margin: how long before its expiry in the store a lease is treated as lost.
-    #[serde(deserialize_with = "time")]
     pub margin: Option<Duration>,
     /// A human-readable description of the holders.
-    #[serde(alias = "holder_info")]
     pub holder_info: Option<String>,
     /// Further requirements on the store.
     pub require: Option<Require>,
 }
 
 /// A [`StoreUrl`] as separate fields.
-#[derive(Clone, Default, Deserialize)]
-#[serde(deny_unknown_fields, expecting = "a table with `scheme`, `hosts` and `path`")]
+#[derive(Clone, Default)]
 #[non_exhaustive]
 pub struct StoreParts {
     /// The scheme, which chooses the store.
     pub scheme: String,
     /// The hosts, each with its port if it is not the default one.
-    #[serde(default)]
     pub hosts: Vec<String>,
     /// The path. It begins with a slash if there are hosts.
-    #[serde(default)]
     pub path: String,
     /// The user.
     pub user: Option<String>,
     /// The password.
-    #[serde(default, deserialize_with = "password")]
     pub password: Option<String>,
     /// The URL parameters. Values may be strings, integers or booleans.
-    #[serde(default)]
     pub keys: BTreeMap<String, KeyValue>,
 }
 
@@ -158,16 +138,14 @@ pub enum Purpose {
 }
 
 /// Requirements on a store. A requirement that is not set is not checked.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields, rename_all = "kebab-case", default)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub struct Require {
     /// Faults that the record of a held lock must survive, such as `["crash", "failover"]`.
-    #[serde(alias = "records_survive")]
     pub records_survive: Faults,
     /// Faults that the order of fencing tokens must survive; an empty list requires only that there
     /// are tokens.
-    #[serde(alias = "tokens_survive")]
     pub tokens_survive: Option<Faults>,
     /// How a lease must end, such as `{ ttl = "boot-time" }` or `"connection"`.
     pub expiry: Option<Expiry>,
@@ -176,7 +154,6 @@ pub struct Require {
     /// Features that the store must support beyond exclusive locks, such as `["read", "permits"]`.
     pub offers: Offers,
     /// True if the store must keep run records.
-    #[serde(alias = "run_records")]
     pub run_records: bool,
     /// Requirements on leases, such as `{ longest-ttl = "30m", outlives-process = true }`.
     pub leases: LeaseNeeds,
@@ -194,7 +171,7 @@ impl Config {
     pub fn connect(&self, registry: &Registry, profile: &str) -> Result<Connect> {
         self.profile(profile)?
             .connect(registry)
-            .map_err(|error| Error::invalid_config(format!("lock profile {profile:?}: {error}")))
+            .map_err(|error| Error::invalid_config(format!("lock profile {:?}: {error}", redact_value(profile))))
     }
 
     /// Returns the named profile, with any store override from the environment applied.
@@ -205,14 +182,14 @@ impl Config {
     /// those that do.
     pub fn profile(&self, name: &str) -> Result<Profile> {
         let Some(found) = self.locks.get(name) else {
-            let known: Vec<_> = self.locks.keys().map(String::as_str).collect();
+            let known: Vec<_> = self.locks.keys().map(|name| redact_value(name)).collect();
             let known = if known.is_empty() {
                 " (no `locks` section was read; a `Config` field needs `#[serde(flatten)]`); available profiles: none"
                     .to_owned()
             } else {
                 format!("; available profiles: {}", known.join(", "))
             };
-            return Err(Error::invalid_config(format!("unknown lock profile {name:?}{known}")));
+            return Err(Error::invalid_config(format!("unknown lock profile {:?}{known}", redact_value(name))));
         };
         let password_file = environment::password_file_of(name);
         let override_url = environment::override_of(name)?;
@@ -456,65 +433,6 @@ impl KeyValue {
     pub fn as_str(&self) -> &str {
         &self.0
     }
-}
-
-impl<'de> Deserialize<'de> for KeyValue {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<KeyValue, D::Error> {
-        struct Visitor;
-
-        impl de::Visitor<'_> for Visitor {
-            type Value = KeyValue;
-
-            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("a string, an integer or a boolean")
-            }
-
-            fn visit_str<E>(self, text: &str) -> Result<KeyValue, E> {
-                Ok(KeyValue(text.to_owned()))
-            }
-
-            fn visit_u64<E>(self, number: u64) -> Result<KeyValue, E> {
-                Ok(KeyValue(number.to_string()))
-            }
-
-            fn visit_i64<E>(self, number: i64) -> Result<KeyValue, E> {
-                Ok(KeyValue(number.to_string()))
-            }
-
-            fn visit_bool<E>(self, flag: bool) -> Result<KeyValue, E> {
-                Ok(KeyValue(flag.to_string()))
-            }
-        }
-
-        // The deserializer's own error would quote the value, which may be a secret.
-        deserializer
-            .deserialize_any(Visitor)
-            .map_err(|_| de::Error::custom("expected a string, an integer or a boolean"))
-    }
-}
-
-/// Deserializes a password, with an error that does not quote it.
-fn password<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<String>, D::Error> {
-    Option::deserialize(deserializer).map_err(|_| de::Error::custom("the password must be a string; put it in quotes"))
-}
-
-/// A time as text, in the same format as in a URL.
-fn time<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Duration>, D::Error> {
-    struct Visitor;
-
-    impl de::Visitor<'_> for Visitor {
-        type Value = Duration;
-
-        fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-            f.write_str("a duration with a unit, such as \"500ms\", \"2s\" or \"1m\"")
-        }
-
-        fn visit_str<E: de::Error>(self, text: &str) -> Result<Duration, E> {
-            parse_duration(text).ok_or_else(|| E::invalid_value(de::Unexpected::Str(&redact_value(text)), &self))
-        }
-    }
-
-    deserializer.deserialize_str(Visitor).map(Some)
 }
 
 impl fmt::Debug for Profile {

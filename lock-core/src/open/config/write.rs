@@ -5,6 +5,7 @@ use serde_json::{Map, Value, json};
 
 use super::{Config, Profile, StoreParts};
 use crate::input::redact::{HIDDEN, is_secret, redact_parameters, redact_value};
+use crate::open::url::StoreUrl;
 
 impl Config {
     /// Returns a value that serializes like this configuration, but includes its passwords and tokens. Use it
@@ -32,23 +33,39 @@ impl Serialize for Profile {
 
 impl Profile {
     fn redacted(&self) -> Profile {
-        let url = |url: &str| match redact_value(url) {
-            // With a password file, a lone user name is not a password.
-            hidden if self.password_file.is_some() && hidden.contains("//***@") => redact_parameters(url),
-            hidden => hidden,
-        };
         let mut profile = self.clone();
-        profile.url = self.url.as_deref().map(url);
+        profile.url = self.url.as_deref().map(|url| self.redacted_url(url));
         profile.url_env = self.url_env.as_deref().map(redact_value);
         profile.members = self.members.iter().map(Profile::redacted).collect();
         profile.move_from = self.move_from.as_ref().map(|old| Box::new(old.redacted()));
         if let Some(store) = &mut profile.store {
+            // A whole URL may have been written in place of these parts.
+            store.scheme = redact_value(&store.scheme);
+            for host in &mut store.hosts {
+                *host = redact_value(host);
+            }
             store.password = store.password.as_ref().map(|_| HIDDEN.to_owned());
             for (key, value) in &mut store.keys {
                 value.0 = if is_secret(key, &value.0) { HIDDEN.to_owned() } else { redact_value(&value.0) };
             }
         }
         profile
+    }
+
+    fn redacted_url(&self, url: &str) -> String {
+        let hidden = redact_value(url);
+        let Some((scheme, rest)) = hidden.split_once("://") else { return hidden };
+        let Some((login, address)) = rest.rsplit_once('@') else { return hidden };
+        // With a password file, a lone user name is not a password.
+        let may_be_user = login == HIDDEN && self.password_file.is_some();
+        if may_be_user && url.parse::<StoreUrl>().is_ok() {
+            return redact_parameters(url);
+        }
+        // What looks like a path or a parameter before the @ of an invalid URL may be the rest of a secret.
+        if login.contains(['/', '?']) && url.parse::<StoreUrl>().is_err() {
+            return format!("{scheme}://{HIDDEN}@{address}");
+        }
+        hidden
     }
 
     pub(super) fn written(&self) -> Value {
