@@ -86,8 +86,9 @@ fn main() -> ExitCode {
             Err(result) => result,
         }
     };
-    // Do not wait for a store's threads, which may be stuck in an abandoned call.
-    runtime.shutdown_background();
+    // The command has already waited as long as it should for its releases. Any way to end the runtime would wait for
+    // them again, and dropping it also for a store's threads, which may be stuck in an abandoned call.
+    std::mem::forget(runtime);
     match result {
         Ok(code) => code,
         Err(failure) => output::report(&failure),

@@ -7,6 +7,7 @@ mod abandonment;
 mod application;
 #[cfg(feature = "blocking")]
 mod blocking;
+mod config_secrets;
 mod cost;
 #[cfg(feature = "test-util")]
 mod denied_access;
@@ -18,4 +19,6 @@ mod jobs;
 mod metrics;
 mod moving;
 mod quorum;
+#[cfg(feature = "test-util")]
+mod runtime_end;
 mod shares;

@@ -19,7 +19,7 @@ use crate::{observe, runtime};
 ///
 /// The lease is renewed in the background even while the thread is busy. Dropping the guard releases the
 /// lock and waits for that for up to 2 seconds, so the process may exit afterwards. Inside a tokio runtime
-/// it does not wait; [`Locks::shutdown`](super::Locks::shutdown) does.
+/// it does not wait; the runtime's end does, as does [`Locks::shutdown`](super::Locks::shutdown).
 ///
 /// Use it through the aliases [`LockGuard`], [`FencedGuard`], [`ReadGuard`], [`Permit`],
 /// [`Leader`](super::Leader) and [`MultiGuard`](super::MultiGuard).

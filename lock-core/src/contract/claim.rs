@@ -54,6 +54,8 @@ struct Inner {
     settled: AtomicBool,
     /// A retry needs another claim.
     retired: AtomicBool,
+    /// The runtime of one of its calls has stopped during that call.
+    stranded: AtomicBool,
     /// The lease's token number; zero if unknown.
     token: AtomicU64,
     deadline: Deadline,
@@ -158,6 +160,7 @@ impl Claim {
             in_doubt_since: AtomicU64::new(0),
             settled: AtomicBool::new(false),
             retired: AtomicBool::new(false),
+            stranded: AtomicBool::new(false),
             token: AtomicU64::new(0),
             deadline: Deadline::until(Deadline::NEVER),
             session: AtomicU64::new(0),
@@ -350,6 +353,16 @@ impl Claim {
     /// True if the store has retired this holder.
     pub fn is_retired(&self) -> bool {
         self.0.retired.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn set_stranded(&self) {
+        self.0.stranded.store(true, Ordering::Release);
+    }
+
+    /// True if a runtime's end has cancelled a call of this claim. The tasks of that call will never run again, but may
+    /// not be dropped until the release has ended. So the release must not wait for them.
+    pub(crate) fn is_stranded(&self) -> bool {
+        self.0.stranded.load(Ordering::Acquire)
     }
 
     /// Returns the store's state for this claim, such as a key or a connection, creating it on the first

@@ -16,6 +16,7 @@ use super::shared::{Engine, closed};
 use super::withdrawal_state::SentRequest;
 use crate::contract::{Attempt, Claim, Contention, Lease, Session};
 use crate::observe::{self, Verb};
+use crate::runtime::current_unless_for_engine;
 use crate::sync::locked;
 use crate::types::{Effect, Error, ErrorKind, FencingToken, Moment, Result, WaitStyle};
 
@@ -55,6 +56,8 @@ pub(super) struct Pending<'e> {
     /// The last refusal of this claim.
     pub(super) refusal: Option<Arc<Contention>>,
     hint_runtime: Option<runtime::Id>,
+    /// The [`Handover::request_runtime`] of an inherited request.
+    request_runtime: Option<Handle>,
     /// When it sent a request that has timed out in a backlog. The retry can inherit that place, ahead of later releases.
     in_backlog_since: Option<Moment>,
     /// True if the store may have a lease or a queue entry of this claim.
@@ -90,6 +93,7 @@ impl<'e> Pending<'e> {
             step: Step::Idle,
             refusal: None,
             hint_runtime: None,
+            request_runtime: None,
             in_backlog_since: None,
             may_be_known: false,
             is_registered: false,
@@ -116,7 +120,23 @@ impl<'e> Pending<'e> {
         if pending.hint_runtime != current_runtime() {
             pending.end_wait();
         }
+        if let Some(origin) = handover.request_runtime {
+            pending.inherit_request_from(origin);
+        }
         pending
+    }
+
+    /// Makes a request from another runtime fail when that runtime ends, because its timers would then panic.
+    fn inherit_request_from(&mut self, origin: Handle) {
+        if Some(origin.id()) == current_runtime() {
+            self.request_runtime = Some(origin);
+            return;
+        }
+        let Step::Requesting { call, sent } = mem::take(&mut self.step) else {
+            unreachable!("BUG: only a request in flight has a runtime");
+        };
+        let call = self.engine.runtime_ends.of(&origin).cancel_at_end(&self.claim, call);
+        self.step = Step::Requesting { call, sent };
     }
 
     /// Gives up the claim without withdrawing it. Returns `None` and keeps it if no other waiter could use it.
@@ -132,12 +152,18 @@ impl<'e> Pending<'e> {
             self.unregister_waiter();
         }
         self.is_decided = true;
+        let request_runtime = match self.step {
+            Step::Requesting { .. } if self.has_inherited_request => self.request_runtime.take(),
+            Step::Requesting { .. } => current_unless_for_engine(),
+            Step::Idle | Step::Refused { .. } | Step::Granted { .. } => None,
+        };
         Some(Handover {
             claim: self.claim.clone(),
             step: mem::take(&mut self.step),
             refusal: self.refusal.take(),
             may_be_known: mem::take(&mut self.may_be_known),
             hint_runtime: self.hint_runtime,
+            request_runtime,
         })
     }
 

@@ -101,9 +101,12 @@ guard! {
     /// `guard.while_held(work).await`. Unless the lock is [`fixed`](crate::Lock::fixed), the lease is
     /// renewed in the background every third of its TTL.
     ///
-    /// Dropping the guard releases the lock in the background. It never blocks or panics, with or without a
-    /// runtime. Use [`Locks::shutdown`](crate::Locks::shutdown) to wait for such releases at exit, or
-    /// [`release`](LockGuard::release) to release now and get the result.
+    /// Dropping the guard releases the lock in the background. It never panics, needs no runtime, and does not block a
+    /// running one. Use [`release`](LockGuard::release) to release now and get the result.
+    ///
+    /// When a tokio runtime ends, it waits up to two seconds for one attempt to release each guard that was dropped on
+    /// it. So returning from `#[tokio::main]` frees the lock. Other ways to exit need
+    /// [`Locks::shutdown`](crate::Locks::shutdown).
     ///
     /// ```
     /// # use lock_core as leasehold;

@@ -16,8 +16,8 @@ impl<G: Guard> Lock<G> {
     /// Acquires the lock, runs `work` while it is held, and releases it.
     ///
     /// One attempt to release is awaited however `work` ends, including by a panic. If it fails, the output is returned
-    /// at once, unless a minimum hold has yet to be written. The release then continues in the background, so await
-    /// [`Locks::shutdown`](crate::Locks::shutdown) before the process exits.
+    /// at once, unless a minimum hold has yet to be written. The release then continues in the background, and
+    /// [`Locks::shutdown`](crate::Locks::shutdown) waits for those retries.
     ///
     /// If the lease is lost, `work` is dropped at its current await point.
     ///

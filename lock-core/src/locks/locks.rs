@@ -143,7 +143,11 @@ impl<G: Guard> Locks<G> {
 /// # Shutting down
 impl<G: Guard> Locks<G> {
     /// Lets running work finish for up to `grace`, cancels the rest, and closes the handle and its clones. Call it
-    /// before the process exits, on leaders and standbys alike.
+    /// when a service stops, on leaders and standbys alike.
+    ///
+    /// A program that finishes its work and returns from `#[tokio::main]` does not need it, because the runtime's end
+    /// waits up to two seconds for one attempt at each release. It is needed after a signal, with unfinished tasks,
+    /// before [`std::process::exit`], on other executors, and to retry a release during an outage.
     ///
     /// 1. Campaigns and schedules end, and [`shutting_down`](Locks::shutting_down) completes. New and queued callers
     ///    fail with [`Closed`](ErrorKind::Closed). Running work can still take locks: that is code inside `run`,

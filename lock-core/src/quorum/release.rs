@@ -116,6 +116,9 @@ impl Quorum {
         // Clear `wanted` before reading `may_hold`: a concurrent request is then either seen here or not sent.
         votes.set_wanted(false);
         votes.forget();
+        if claim.is_stranded() {
+            votes.set_stranded();
+        }
         let had: Vec<_> = votes.each.iter().map(|vote| vote.may_hold()).collect();
         // Another process acquired the lease, so the members' own tokens are unknown here.
         let is_foreign = claim.reuses_holder() && token.is_some() && !had.contains(&true);

@@ -22,6 +22,8 @@ pub(super) struct Votes {
     token: Mutex<Option<FencingToken>>,
     /// False once the claim is released, so that no further member is asked.
     wanted: AtomicBool,
+    /// True if earlier calls may belong to a runtime that has stopped, and so keep their turn without ever finishing.
+    is_stranded: AtomicBool,
     late_releases: Arc<LateReleases>,
 }
 
@@ -76,7 +78,13 @@ impl Votes {
         };
         let each = (0..members).map(|_| vote()).collect();
         // Another process may have acquired the lease of a known holder, so it can be renewed without a request.
-        Votes { each, token: Mutex::default(), wanted: AtomicBool::new(claim.reuses_holder()), late_releases }
+        let wanted = AtomicBool::new(claim.reuses_holder());
+        Votes { each, token: Mutex::default(), wanted, is_stranded: AtomicBool::new(false), late_releases }
+    }
+
+    /// Makes releases proceed at once, as they otherwise would when their wait for an earlier call has timed out.
+    pub(super) fn set_stranded(&self) {
+        self.is_stranded.store(true, Ordering::Release);
     }
 
     /// Marks the claim as wanted before members are asked, or as unwanted before it is released.
@@ -186,7 +194,8 @@ impl Votes {
         let vote = &self.each[at];
         // Record the release before waiting, because the holder's next claim does not share this turn.
         let late = self.late_releases.begin(&vote.claim(), at, turn_timeout(limit));
-        let _turn = vote.turn(turn_timeout(limit)).await;
+        let timeout = if self.is_stranded.load(Ordering::Acquire) { Duration::ZERO } else { turn_timeout(limit) };
+        let _turn = vote.turn(timeout).await;
         // Only a later claim of this holder can have a lease here.
         if !vote.may_hold() && !vote.claim().is_in_doubt() {
             vote.claim().set_token(token);

@@ -47,6 +47,8 @@ pub(in crate::engine) struct Handover {
     pub(in crate::engine) may_be_known: bool,
     /// The runtime whose timers and connections the hint uses.
     pub(in crate::engine) hint_runtime: Option<runtime::Id>,
+    /// The caller's runtime on which the request in flight began, unless the request has already left it.
+    pub(in crate::engine) request_runtime: Option<runtime::Handle>,
 }
 
 impl Handover {

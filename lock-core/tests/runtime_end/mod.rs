@@ -1,0 +1,220 @@
+//! The end of a runtime waits for the releases that began on it.
+//!
+//! These tests use real time, because a paused runtime does its own background work. `scripts/check-tokio.sh` builds this
+//! module alone with other versions of tokio, so it imports only `lock_core` and `tokio`.
+
+mod timed_store;
+
+use std::future::{pending, poll_fn};
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::Poll;
+use std::time::{Duration, Instant};
+
+use lock_core::testing::{Call, Disturbance, Faulty};
+use lock_core::{ErrorKind, LockName, LockStore, Locks, MemoryStore, Quorum, Space};
+use tokio::runtime::{Builder, Runtime};
+
+use self::timed_store::TimedStore;
+
+/// The documented limit.
+const MAX_DELAY: Duration = Duration::from_secs(2);
+
+/// A call with this fault arrives after the end of a runtime that does not wait for it.
+const SLOW: Disturbance = Disturbance::Delay(Duration::from_millis(50));
+
+macro_rules! on_both_schedulers {
+    ($($function:ident,)+) => {$(
+        mod $function {
+            #[test]
+            fn current_thread() {
+                super::$function(super::current_thread());
+            }
+
+            #[test]
+            fn multi_thread() {
+                super::$function(super::multi_thread());
+            }
+        }
+    )+};
+}
+
+on_both_schedulers!(
+    dropped_guard_is_released,
+    guards_of_unfinished_tasks_are_released,
+    waiter_that_gave_up_leaves_the_queue,
+    unanswered_request_is_undone_without_a_panic,
+    unanswered_release_is_repeated_without_a_panic,
+    request_passes_to_another_runtime_without_a_panic,
+    quorum_does_not_wait_for_its_stopped_tasks,
+    all_releases_share_one_time_limit,
+    failed_release_is_not_awaited_again,
+    dropped_guards_share_one_task,
+);
+
+fn current_thread() -> Runtime {
+    Builder::new_current_thread().enable_all().build().unwrap()
+}
+
+fn multi_thread() -> Runtime {
+    Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap()
+}
+
+/// Its call timeout is so long that only the runtime's end can cancel a call.
+fn locks_on(store: &Arc<TimedStore>) -> Locks {
+    Locks::builder_of(store.clone()).call_timeout(30 * MAX_DELAY).build()
+}
+
+/// Polls `future` until it has to wait.
+async fn start<F: Future>(future: F) -> Pin<Box<F>> {
+    let mut future = Box::pin(future);
+    let is_pending = poll_fn(|context| Poll::Ready(future.as_mut().poll(context).is_pending())).await;
+    assert!(is_pending, "it completed at once");
+    future
+}
+
+/// Keeps `value` in a task, until the runtime's end drops it.
+fn keep_in_task(value: impl Send + 'static) {
+    tokio::spawn(async move {
+        let _kept = value;
+        pending::<()>().await;
+    });
+}
+
+fn time_to_end(runtime: Runtime) -> Duration {
+    let began = Instant::now();
+    drop(runtime);
+    began.elapsed()
+}
+
+#[track_caller]
+fn assert_nothing_is_held(store: &TimedStore) {
+    assert_eq!(current_thread().block_on(store.list(Space::Locks, None, 100)).unwrap(), []);
+    assert_eq!(store.panics(), 0);
+}
+
+fn dropped_guard_is_released(runtime: Runtime) {
+    let store = TimedStore::new();
+    store.faults.always(Call::Release, SLOW);
+    runtime.block_on(async { drop(locks_on(&store).lock("a").acquire().await.unwrap()) });
+    drop(runtime);
+    assert_nothing_is_held(&store);
+    assert_eq!(store.faults.calls(Call::Release), 1);
+}
+
+fn guards_of_unfinished_tasks_are_released(runtime: Runtime) {
+    let store = TimedStore::new();
+    store.faults.always(Call::Release, SLOW);
+    runtime.block_on(async {
+        let locks = locks_on(&store);
+        for name in ["a", "b", "c"] {
+            keep_in_task(locks.lock(name).acquire().await.unwrap());
+        }
+    });
+    drop(runtime);
+    assert_nothing_is_held(&store);
+}
+
+fn waiter_that_gave_up_leaves_the_queue(runtime: Runtime) {
+    let store = TimedStore::new();
+    store.faults.always(Call::Release, SLOW);
+    let _holder = runtime.block_on(locks_on(&store).lock("a").acquire()).unwrap();
+    let waited = runtime.block_on(locks_on(&store).lock("a").wait(Duration::from_millis(10)).acquire());
+    assert_eq!(waited.unwrap_err().kind(), ErrorKind::Contended);
+    drop(runtime);
+    let name = LockName::new("a").unwrap();
+    assert_eq!(current_thread().block_on(store.faults.waiters(&name, Space::Locks)).unwrap(), []);
+}
+
+fn unanswered_request_is_undone_without_a_panic(runtime: Runtime) {
+    let store = TimedStore::new();
+    store.faults.script(Call::Request, [Disturbance::LoseReply]);
+    runtime.block_on(async { drop(start(locks_on(&store).lock("a").try_acquire()).await) });
+    assert_eq!(store.faults.calls(Call::Request), 1);
+    drop(runtime);
+    assert_nothing_is_held(&store);
+}
+
+fn unanswered_release_is_repeated_without_a_panic(runtime: Runtime) {
+    let store = TimedStore::new();
+    store.faults.script(Call::Release, [Disturbance::Hang]);
+    runtime.block_on(async {
+        let guard = locks_on(&store).lock("a").acquire().await.unwrap();
+        keep_in_task(start(guard.release()).await);
+    });
+    drop(runtime);
+    assert_nothing_is_held(&store);
+    assert_eq!(store.faults.calls(Call::Release), 2);
+}
+
+fn request_passes_to_another_runtime_without_a_panic(runtime: Runtime) {
+    let store = TimedStore::new();
+    // The second waiter's own request is slow, so that it continues the first one's.
+    store.faults.script(Call::Request, [Disturbance::Hang, SLOW]);
+    let locks = locks_on(&store);
+    let lock = locks.lock("a");
+    let other = current_thread();
+    let first = runtime.block_on(start(lock.acquire()));
+    let second = other.block_on(start(lock.acquire()));
+    runtime.block_on(async { drop(first) });
+    drop(runtime);
+    other.block_on(async { second.await.unwrap().release().await.unwrap() });
+    other.block_on(locks.close());
+    assert_nothing_is_held(&store);
+}
+
+fn quorum_does_not_wait_for_its_stopped_tasks(runtime: Runtime) {
+    let members = [(); 3].map(|()| Faulty::new(Arc::new(MemoryStore::new())));
+    for member in &members {
+        member.always(Call::Request, Disturbance::LoseReply);
+    }
+    let stores = members.iter().map(|member| member.clone() as Arc<dyn LockStore>);
+    let quorum = runtime.block_on(Quorum::open(stores)).unwrap();
+    let locks = Locks::new(quorum.member_timeout(30 * MAX_DELAY));
+    runtime.block_on(async {
+        // With several callers, one is dropped before the tasks that call the members for it.
+        for number in 0..8 {
+            keep_in_task(start(locks.lock(number.to_string()).try_acquire()).await);
+            // Tokio drops its tasks in groups by ID, so this varies the callers' groups.
+            keep_in_task(());
+        }
+    });
+    assert_eq!(members[0].calls(Call::Request), 8);
+    let delay = time_to_end(runtime);
+    assert!(delay < MAX_DELAY, "{delay:?}");
+    assert_eq!(current_thread().block_on(locks.list(None, 100)).unwrap(), []);
+}
+
+fn all_releases_share_one_time_limit(runtime: Runtime) {
+    let store = TimedStore::new();
+    store.faults.always(Call::Release, Disturbance::Hang);
+    runtime.block_on(async {
+        for number in 0..10 {
+            let locks = locks_on(&store);
+            drop(locks.lock(format!("dropped/{number}")).acquire().await.unwrap());
+            let guard = locks.lock(format!("releasing/{number}")).acquire().await.unwrap();
+            keep_in_task(start(guard.release()).await);
+        }
+    });
+    // A limit for each handle would add up to at least five times as much on one of two threads.
+    let delay = time_to_end(runtime);
+    assert!((MAX_DELAY..4 * MAX_DELAY).contains(&delay), "{delay:?}");
+    assert_eq!(store.panics(), 0);
+}
+
+fn failed_release_is_not_awaited_again(runtime: Runtime) {
+    let store = TimedStore::new();
+    store.faults.always(Call::Release, Disturbance::Fail);
+    runtime.block_on(async { drop(locks_on(&store).lock("a").acquire().await.unwrap()) });
+    let delay = time_to_end(runtime);
+    assert!(delay < MAX_DELAY, "{delay:?}");
+    assert!(store.faults.calls(Call::Release) > 0);
+}
+
+fn dropped_guards_share_one_task(runtime: Runtime) {
+    let locks = locks_on(&TimedStore::new());
+    for number in 0..100 {
+        runtime.block_on(async { drop(locks.lock(number.to_string()).acquire().await.unwrap()) });
+    }
+    assert_eq!(runtime.metrics().num_alive_tasks(), 1);
+}
