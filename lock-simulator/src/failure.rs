@@ -93,9 +93,6 @@ fn install_hook() {
                 run.panic.get_or_insert(failure);
                 run.panicked.notify_one();
             }
-            // The engine continues a dropped call, whose timers may belong to the runtime of a seed that has ended. It
-            // catches that panic, and repeats the call.
-            None if failure.message.contains("it is being shutdown") => {}
             None => {
                 locked(&OTHER_THREADS).get_or_insert(failure);
                 previous(info);

@@ -16,9 +16,7 @@ pub(super) fn in_product() -> Vec<String> {
             let is_in_test = file.contains("tests/") || file.contains("lock-testkit");
             // The core detects a runtime without timers by catching tokio's panic, and another test may use one.
             let is_probe = file.ends_with("runtime.rs") && panic.to_string().contains("timers are disabled");
-            // The engine finishes the dropped call of another test, and catches the panic if that test's runtime has ended.
-            let is_of_ended_runtime = panic.to_string().contains("it is being shutdown");
-            if !is_in_test && !is_probe && !is_of_ended_runtime {
+            if !is_in_test && !is_probe {
                 // The report of a background thread goes to the captured output of the test that started the thread.
                 locked(&PANICS).push(panic.to_string());
             }

@@ -28,6 +28,7 @@ mod clusters;
 mod connections;
 mod defaults;
 mod diagnosis;
+mod exits;
 mod faults;
 mod fence_condition;
 mod fence_moves;
