@@ -3,7 +3,6 @@
 //! Run with `cargo run --example accounts`.
 
 use std::sync::atomic::{AtomicI64, Ordering::SeqCst};
-use std::time::Duration;
 
 use leasehold::{Locks, Result};
 use tokio::task::{JoinSet, yield_now};
@@ -38,6 +37,5 @@ pub(crate) async fn main() -> Result<()> {
     let balances = BALANCES.each_ref().map(|balance| balance.load(SeqCst));
     println!("After 80 transfers {ACCOUNTS:?} have {balances:?}.");
     assert_eq!(balances, [120, 80, 100], "the total balance changed");
-    locks.shutdown(Duration::from_secs(10)).await;
     Ok(())
 }

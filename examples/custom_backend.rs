@@ -150,7 +150,5 @@ pub(crate) async fn main() -> Result<(), Box<dyn std::error::Error>> {
     println!("After the release, the second handle holds the lock with token {:?}.", guard.token_if_any());
     assert!(guard.token_if_any() > first_token.as_ref(), "tokens must rise");
     guard.release().await?;
-    ours.shutdown(Duration::from_secs(10)).await;
-    theirs.shutdown(Duration::from_secs(10)).await;
     Ok(())
 }

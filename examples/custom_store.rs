@@ -219,7 +219,5 @@ pub(crate) async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let refused = ours.for_correctness().expect_err("a store that may lose its counter");
     println!("Requiring correctness fails: {refused}.");
     drop(guard);
-    ours.shutdown(Duration::from_secs(10)).await;
-    theirs.shutdown(Duration::from_secs(10)).await;
     Ok(())
 }

@@ -68,6 +68,5 @@ pub(crate) async fn main() -> Result<(), Box<dyn std::error::Error + Send + Sync
     println!("The late write was rejected: {}", late.text().await?.trim_end());
     println!("The ledger is {}.", ledger.lock().expect("the mutex is not poisoned"));
     second.release().await?;
-    locks.shutdown(Duration::from_secs(10)).await;
     Ok(())
 }

@@ -3,7 +3,6 @@
 //! Run with `cargo run --example job_queue`.
 
 use std::sync::atomic::{AtomicU32, Ordering::SeqCst};
-use std::time::Duration;
 
 use leasehold::{Locks, Result};
 use tokio::task::{JoinSet, yield_now};
@@ -42,6 +41,5 @@ pub(crate) async fn main() -> Result<()> {
     deliveries.join_all().await.into_iter().collect::<Result<()>>()?;
     println!("{ORDERS} orders were delivered three times each. Parcels: {PARCELS:?}");
     assert!(PARCELS.iter().all(|parcels| parcels.load(SeqCst) == 1));
-    locks.shutdown(Duration::from_secs(10)).await;
     Ok(())
 }

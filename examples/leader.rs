@@ -4,7 +4,6 @@
 
 use std::error::Error;
 use std::sync::atomic::{AtomicU32, Ordering::SeqCst};
-use std::time::Duration;
 
 use leasehold::Locks;
 use leasehold::inspecting::HeldBy;
@@ -49,6 +48,5 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     // The first failure ends the program, so the client never waits for a candidate that has given up.
     tokio::try_join!(scheduler(&locks, "10.0.0.7:80"), scheduler(&locks, "10.0.0.8:80"), client(&locks))?;
     assert!(locks.election("scheduler").leader().await?.is_none(), "a leader remains after both schedulers ended");
-    locks.shutdown(Duration::from_secs(10)).await;
     Ok(())
 }

@@ -35,6 +35,5 @@ pub(crate) async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let release = guard.release().await.expect_err("a lost lease cannot be released");
     assert_eq!(release.kind(), ErrorKind::Lost);
     println!("The release reports the loss too: {release}.");
-    locks.shutdown(Duration::from_secs(10)).await;
     Ok(())
 }

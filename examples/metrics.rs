@@ -45,7 +45,6 @@ pub(crate) async fn main() -> Result<()> {
         .for_each(|line| println!("{line}"));
     assert!(text.contains(&format!("class=\"report\",reason=\"not_held\"}} {rounds}\n")), "a loss was not counted");
     assert!(!text.contains("invoice/"), "the name of a lock is a label");
-    locks.shutdown(Duration::from_secs(10)).await;
     Ok(())
 }
 

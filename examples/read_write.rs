@@ -3,7 +3,6 @@
 //! Run with `cargo run --example read_write`.
 
 use std::sync::atomic::{AtomicU32, Ordering::SeqCst};
-use std::time::Duration;
 
 use leasehold::{Locks, Result};
 use tokio::task::{JoinSet, yield_now};
@@ -55,6 +54,5 @@ pub(crate) async fn main() -> Result<()> {
     }
     readers.join_all().await.into_iter().collect::<Result<()>>()?;
     println!("The configuration changed {LAST_VERSION} times, and no reader saw a partial update.");
-    locks.shutdown(Duration::from_secs(10)).await;
     Ok(())
 }

@@ -3,7 +3,6 @@
 //! Run with `cargo run --example worker_pool`.
 
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::SeqCst};
-use std::time::Duration;
 
 use leasehold::{Locks, Result};
 use tokio::task::{JoinSet, yield_now};
@@ -44,6 +43,5 @@ pub(crate) async fn main() -> Result<()> {
     }
     jobs.join_all().await.into_iter().collect::<Result<()>>()?;
     println!("Ten jobs shared three licences, and ten more shared two machines.");
-    locks.shutdown(Duration::from_secs(10)).await;
     Ok(())
 }
