@@ -149,17 +149,21 @@ fn unanswered_release_is_repeated_without_a_panic(runtime: Runtime) {
 
 fn request_passes_to_another_runtime_without_a_panic(runtime: Runtime) {
     let store = TimedStore::new();
-    // The second waiter's own request is slow, so that it continues the first one's.
-    store.faults.script(Call::Request, [Disturbance::Hang, SLOW]);
-    let locks = locks_on(&store);
-    let lock = locks.lock("a");
     let other = current_thread();
-    let first = runtime.block_on(start(lock.acquire()));
-    let second = other.block_on(start(lock.acquire()));
+    let holder = other.block_on(locks_on(&store).lock("a").acquire()).unwrap();
+    let locks = locks_on(&store);
+    store.faults.script(Call::Request, [Disturbance::Hang]);
+    let first = runtime.block_on(start(locks.lock("a").acquire()));
+    // The store refuses the second waiter, which therefore continues the first one's request.
+    let second = other.block_on(start(locks.lock("a").acquire()));
     runtime.block_on(async { drop(first) });
     drop(runtime);
-    other.block_on(async { second.await.unwrap().release().await.unwrap() });
-    other.block_on(locks.close());
+    assert_eq!(store.faults.calls(Call::Release), 0, "the request was withdrawn instead");
+    other.block_on(async {
+        holder.release().await.unwrap();
+        second.await.unwrap().release().await.unwrap();
+        locks.close().await;
+    });
     assert_nothing_is_held(&store);
 }
 
