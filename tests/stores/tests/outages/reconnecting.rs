@@ -16,7 +16,6 @@ use super::fixture::{Client, GRACE, deploy};
 
 const WAIT_LIMIT: Duration = Duration::from_secs(90);
 const NEWCOMERS: usize = 8;
-const FAILOVER: Duration = Duration::from_secs(9);
 /// After the failover, a first connection may still wait for 12 s. The longest pause and one call's timeout follow.
 const NEWCOMER_LIMIT: Duration = Duration::from_secs(18);
 /// The retry policy's longest pause. No store repeats an unanswered request sooner.
@@ -32,6 +31,16 @@ macro_rules! per_network_store {
             postgres, postgres_pooler, redis, redlock, s3, zk, zk_cluster
         );
     };
+}
+
+/// How long the proxies have no server. According to the manual, a command with the default TTL survives that.
+fn failover_time(store: &str) -> Duration {
+    match store {
+        // These make one attempt to connect at a time, which lasts 3 s. After 13 s, less than 2 s remain to renew, so
+        // an attempt that began just before the new server arrived would use them up.
+        "mongodb" | "nats" | "nats_cluster" => Duration::from_secs(9),
+        _ => Duration::from_secs(13),
+    }
 }
 
 fn attempts(proxies: &[Proxy]) -> usize {
@@ -182,7 +191,7 @@ impl Role {
         const RACING_WRITES: usize = 4;
         /// Opening tests two false conditions, and runs two races that each have one winner.
         const REFUSED_WRITES: usize = 2 + 2 * (RACING_WRITES - 1);
-        let attempts = 1 + FAILOVER.div_duration_f64(ATTEMPT_INTERVAL) as usize;
+        let attempts = 1 + failover_time(store).div_duration_f64(ATTEMPT_INTERVAL) as usize;
         let per_request = attempts + AFTERWARDS;
 
         // HTTP/1.1 takes a connection for each concurrent request.
@@ -211,7 +220,7 @@ async fn replace_server(deployment: &Deployment, store: &str, start: Duration) -
     let all_proxies = || roles.iter().flat_map(|(_, proxies)| *proxies);
     all_proxies().for_each(Proxy::lose_server);
     let mut newcomer = Box::pin(run_newcomer(&url, format!("{name}-new")));
-    let early = timeout(FAILOVER, &mut newcomer).await;
+    let early = timeout(failover_time(store), &mut newcomer).await;
     assert!(early.is_err(), "{name}: the newcomer bypassed the proxies");
 
     // The holder is checked only from here on, because a renewal's reply can be in flight when the server is lost.
