@@ -70,6 +70,15 @@ fn planned_time_runs_once_and_skips_are_silent() {
 }
 
 #[test]
+fn quartz_and_spring_schedules_warn_without_a_terminal() {
+    for (schedule, dialect) in [("0 0 3 ? * 1-5", "Quartz"), ("0 0 3 1-7 * MON", "Spring")] {
+        let sandbox = Sandbox::new();
+        let host = Host::new(&sandbox, "UTC");
+        assert_message(host.at("2027-03-01T03:00:01Z").run(&["--schedule", schedule], "true"), 0, dialect);
+    }
+}
+
+#[test]
 fn host_in_another_zone_warns_and_skips_the_run() {
     let sandbox = Sandbox::new();
     assert_silent(

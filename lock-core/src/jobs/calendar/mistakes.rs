@@ -30,7 +30,7 @@ pub(super) fn warn_of_dialects(text: &str) {
     let has_seconds = fields.len() == 6;
     let may_be_quartz = has_seconds && day == "?";
     if may_be_quartz && depends_on_numbering(weekday) {
-        warn_of_mistake(format_args!(
+        warn_of_other_days(&format!(
             "in '{text}', the weekday 1 is Monday, as in cron and Spring, but in Quartz it is Sunday; use names, such as \
              MON-FRI, FRIL or FRI#3"
         ));
@@ -42,7 +42,7 @@ pub(super) fn warn_of_dialects(text: &str) {
         ));
     }
     if has_seconds && matches_either(day, weekday) {
-        warn_of_mistake(format_args!(
+        warn_of_other_days(&format!(
             "'{text}' runs on days that match either the day or the weekday, as in cron, but Spring requires both; for \
              that, write the weekday as +{weekday}"
         ));
@@ -55,10 +55,15 @@ pub(super) fn warn_of_dialects(text: &str) {
     }
 }
 
+/// The command prints this even without a terminal, because nothing else would reveal the mistake in a service.
+fn warn_of_other_days(warning: &str) {
+    tracing::warn!(target: MISTAKE_TARGET, may_not_exclude = true, "{warning}");
+}
+
 fn warn_of_kubernetes(warning: &str) {
     // Under cron the expression is read as intended, and a warning would be mailed after every run.
     if std::env::var_os("KUBERNETES_SERVICE_HOST").is_some() {
-        tracing::warn!(target: MISTAKE_TARGET, may_not_exclude = true, "{warning}");
+        warn_of_other_days(warning);
     } else {
         warn_of_mistake(warning);
     }

@@ -8,17 +8,18 @@ const FIELD_NAMES: [&str; 6] = ["second", "minute", "hour", "day", "month", "wee
 /// Explains why `parser` has refused these fields with `error`.
 pub(super) fn explain(parser: &CronParser, fields: &[&str], error: &CronError) -> String {
     // These two mistakes change the number of fields, so a correct field would get the blame.
-    let why = if has_space_in_list(fields) {
-        "a list cannot contain spaces".to_owned()
-    } else if ends_with_year(fields) {
-        "its last field is a year, so remove that, and give weekdays by name, because AWS and Quartz number them \
-         differently"
-            .to_owned()
-    } else if matches!(fields.len(), 5 | 6) {
-        describe_invalid_field(parser, fields).unwrap_or_else(|| describe_error(error))
-    } else {
-        format!("it has {} fields instead of 5", fields.len())
-    };
+    if has_space_in_list(fields) {
+        return "a list cannot contain spaces".to_owned();
+    }
+    if ends_with_year(fields) {
+        return "its last field is a year, so remove that, and give weekdays by name, because AWS and Quartz number \
+                them differently"
+            .to_owned();
+    }
+    if !matches!(fields.len(), 5 | 6) {
+        return format!("it has {} fields instead of 5", fields.len());
+    }
+    let why = describe_invalid_field(parser, fields).unwrap_or_else(|| describe_error(error));
     if fields.len() == 6 { format!("{why} (of six fields, the first is the second, and none is a year)") } else { why }
 }
 
