@@ -178,6 +178,12 @@ fn login(text: &str) -> Option<Range<usize>> {
         let secret_start = span(login).start;
         return Some(secret_start..secret_start + secret.len());
     };
+    // In `nats://SECRET@a:1,nats://SECRET@b:1`, the first colon belongs to a port, and the secret comes before it.
+    let after_digits = password.trim_start_matches(|c: char| c.is_ascii_digit());
+    let is_after_host = user.contains('@') && after_digits != password && after_digits.starts_with([',', '/', '?']);
+    if is_after_host && !user.starts_with("***@") && kind.is_some_and(|kind| SECRET_AS_USER.contains(&kind)) {
+        return Some(span(login));
+    }
     let is_secret = match at.map(|at| &text[at + 1..]) {
         Some(host) if password == "password" && host.starts_with("host") => false,
         // Without any other sign of a URL, this is a name such as `user:alice@example.com`.
@@ -318,6 +324,13 @@ mod tests {
             assert_eq!(redact(&message("***")), message("***"));
         }
         assert_eq!(redact("x.7.redis:%2F%2F:S3cret%40h"), "x.7.redis://:***@h");
+    }
+
+    #[test]
+    fn secret_as_user_is_hidden_before_a_port_and_another_at_sign() {
+        assert_eq!(redact_value("nats://S3c@a:1,nats://S3c@b:1"), "nats://***@b:1");
+        assert!(!redact_value("redis://S3c@h:6379?ca=/home/me@here/ca.pem").contains("S3c"));
+        assert_eq!(redact_value("redis://me@here:S3c@h"), "redis://me@here:***@h");
     }
 
     #[test]
