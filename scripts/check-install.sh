@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Rehearses a release outside the checkout: publishes the crates as a dry run, builds the release archive from their
 # packages, and installs the command from a git URL, with and without Cargo.lock. Each command must run a lock.
+# With the newest dependencies, our crates must have no warning.
 # The packages are of the working tree, and the git URL is of HEAD. LEASEHOLD_INSTALL_TARGET_DIR sets the build directory.
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -68,3 +69,15 @@ run_lock git
 # A user of the library gets the newest dependencies too, so this build has every store.
 cargo install --quiet --debug --all-features --root "$work/newest" --git "file://$repository" --rev "$commit" lock-cli
 run_lock newest
+
+# Cargo shows a user the warnings of a path dependency, but not those of a registry's crates.
+# Unlike RUSTFLAGS, the wrapper applies only to our crates.
+git clone --quiet "$repository" "$work/clone"
+cd "$work/clone"
+git checkout --quiet "$commit"
+rm Cargo.lock
+printf '#!/bin/sh\nexec "$@" --deny warnings\n' >"$work/deny-warnings"
+chmod +x "$work/deny-warnings"
+RUSTC_WORKSPACE_WRAPPER=$work/deny-warnings cargo check --quiet --all-features --package leasehold --package lock-cli ||
+  fail "with the newest dependencies, our crates have a warning or an error"
+echo "no warning with the newest dependencies"
