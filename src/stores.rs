@@ -121,8 +121,8 @@ pub mod consul {
 ///   client.
 /// - **URL:** `etcd://[USER:PASSWORD@]HOST[:PORT][,HOST...]/PREFIX`, or `etcds://` for TLS. List every member, and use
 ///   a prefix that holds nothing else.
-/// - **Main limit:** if etcd's own leader is paused, it can end leases early when it resumes. [Fence](crate::fencing)
-///   important writes.
+/// - **Main limit:** a frozen etcd leader can end a lease early if etcd is at its quota, or the handle has called
+///   `fence_condition`. [Fence](crate::fencing) important writes.
 ///
 /// ```no_run
 /// #[tokio::main]
