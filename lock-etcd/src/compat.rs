@@ -7,7 +7,7 @@ use std::panic::{RefUnwindSafe, UnwindSafe};
 pub use lock_core::Tls;
 use lock_core::{Holder, LockName, Result};
 
-use crate::admin::inspect::FenceCondition;
+use crate::admin::conditions::FenceCondition;
 use crate::store::EtcdStore;
 
 #[doc(hidden)]

@@ -18,6 +18,8 @@ pub(crate) struct Failure {
     pub(crate) is_reply: bool,
     /// The lease that the call was to use is gone.
     pub(crate) lease_is_gone: bool,
+    /// The cluster has reached its quota.
+    pub(crate) is_out_of_space: bool,
     /// The login of the call has expired: the call may be repeated with a new one.
     pub(crate) login_expired: bool,
 }
@@ -36,7 +38,15 @@ impl Failure {
 impl From<Error> for Failure {
     /// A failure that no other member can avoid.
     fn from(error: Error) -> Failure {
-        Failure { error, fail_over: false, reached: true, is_reply: false, lease_is_gone: false, login_expired: false }
+        Failure {
+            error,
+            fail_over: false,
+            reached: true,
+            is_reply: false,
+            lease_is_gone: false,
+            is_out_of_space: false,
+            login_expired: false,
+        }
     }
 }
 
@@ -158,6 +168,7 @@ fn classify_text(action: &str, member: &str, code: i32, causes: &[String]) -> Fa
         reached: kind != ErrorKind::Denied && !status.was_never_sent(),
         is_reply: status.is_reply(),
         lease_is_gone: status.server_error == Some(ServerError::LeaseNotFound),
+        is_out_of_space: status.server_error == Some(ServerError::OutOfSpace),
         login_expired: status.is_login_expired(),
     }
 }

@@ -32,15 +32,16 @@
 //! The realm is stored at `<prefix>%realm`. A handle that sees a different realm, a different cluster or
 //! older data loses all its locks and fails every later call.
 //!
-//! Renewed leases with the same TTL share an etcd lease, so thousands of held locks cost one heartbeat. The
+//! Renewed leases with the same TTL share an etcd lease, so up to 500 held locks cost one heartbeat. After
+//! etcd elects a leader, their keys move to a new etcd lease, which a frozen former leader cannot revoke. The
 //! fencing token is the revision of the read that found the key at the head of the queue.
 //!
 //! # Limits
 //!
 //! - TTLs are rounded up to whole seconds and to etcd's minimum.
 //! - If no member is reachable for a TTL, every guard is lost at its deadline.
-//! - An etcd leader that was paused may expire a renewed lease early when it resumes. Only a fence or a
-//!   [`FenceCondition`] protects against that.
+//! - A frozen etcd leader that resumes can still end a lock early if etcd is at its quota, or the handle has called
+//!   [`EtcdStore::fence_condition`]. A fence or a [`HolderCondition`] protects against that.
 
 mod admin;
 mod client;
@@ -56,7 +57,7 @@ mod store;
 #[cfg(feature = "etcd-client")]
 pub use etcd_client;
 
-pub use self::admin::inspect::FenceCondition;
+pub use self::admin::conditions::{FenceCondition, HolderCondition};
 #[doc(hidden)]
 pub use self::compat::*;
 pub use self::config::EtcdConfig;

@@ -6,7 +6,7 @@ use lock_core::{BreakMode, Effect, Error, ErrorKind, Eviction, FencingToken, Hel
 
 use super::inspect::lease_times;
 use crate::client::connect::CallKind;
-use crate::client::session::{grant, revoke};
+use crate::client::lease::{grant, revoke};
 use crate::client::txn::{created_at, delete, get, modified_at, on_lease, put, txn};
 use crate::layout::record::{encode_vacant, held_by};
 use crate::protocol::Context;

@@ -11,8 +11,8 @@ use lock_core::{Error, ErrorKind, Finding, Guarantees, Result};
 use super::guarantees::{self, ClusterFacts, sync_finding, version_finding};
 use crate::client::connect::CallKind;
 use crate::client::identity::RealmMark;
+use crate::client::lease::{grant, revoke};
 use crate::client::metrics::LogSyncs;
-use crate::client::session::{grant, revoke};
 use crate::error::Failure;
 use crate::protocol::{Context, realm};
 

@@ -1,6 +1,6 @@
 //! The facts about a cluster, and the guarantees that follow from them.
 
-use lock_core::{Evidence, Fact, Fault, Finding, Guarantees, LeaseLimits, Offers, Result, Severity};
+use lock_core::{Fact, Fault, Finding, Guarantees, LeaseLimits, Offers, Result, Severity};
 
 /// What a handle knows about its cluster.
 #[derive(Debug)]
@@ -83,17 +83,19 @@ pub(crate) fn sync_finding(observed: Option<bool>, durable: Option<bool>) -> Fin
     finding
 }
 
+const EXPOSED_HOLDERS: &str = "leasehold protects its locks from 0.1.8, unless etcd is full or the program calls \
+                               fence_condition; other holders need a fence";
+
 /// The finding about a deposed leader that revokes the leases which expired by its own clock.
 ///
 /// The fix, etcd#16822, covers a leader whose raft loop is stuck. It skips its check if the loop has just ticked,
 /// as it can have when a frozen process resumes. No release is free of that, so it is not a warning.
+/// This store's own locks move to a new lease after an election, but the clients that share its queues do not.
 pub(crate) fn version_finding(version: &str, is_only_voter: bool) -> Finding {
     let fact = if lacks_revocation_fix(version) {
         Fact::refuted(
             "version",
-            format!(
-                "{version:?} may expire a renewed lease early after a leader pause, which only a fence protects against"
-            ),
+            format!("{version:?} may expire a renewed lease early after a leader pause; {EXPOSED_HOLDERS}"),
             "use 3.4.31, 3.5.13, 3.6 or later, where this is limited to a frozen process or machine",
         )
     } else if is_only_voter {
@@ -101,11 +103,9 @@ pub(crate) fn version_finding(version: &str, is_only_voter: bool) -> Finding {
     } else {
         let text = format!(
             "{version}; a leader whose process or machine was frozen for most of a TTL may expire a renewed lease \
-             early when it resumes, which only a fence protects against"
+             early when it resumes; {EXPOSED_HOLDERS}"
         );
-        let mut finding = Finding::info("version", text);
-        finding.evidence = Some(Evidence::Refuted);
-        return finding;
+        return Finding::info("version", text);
     };
     fact.finding()
 }
@@ -122,7 +122,7 @@ fn lacks_revocation_fix(version: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use lock_core::{Error, ErrorKind};
+    use lock_core::{Error, ErrorKind, Evidence};
 
     use super::*;
 
@@ -133,7 +133,7 @@ mod tests {
         for (version, old) in old.into_iter().chain(new) {
             let finding = version_finding(version, false);
             assert_eq!(finding.severity > Severity::Info, old, "{version}");
-            assert_eq!(finding.evidence, Some(Evidence::Refuted), "{version}");
+            assert_eq!(finding.evidence, old.then_some(Evidence::Refuted), "{version}");
         }
         assert_eq!(version_finding("3.7.4", true).evidence, Some(Evidence::Confirmed));
     }

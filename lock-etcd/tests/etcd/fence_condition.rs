@@ -3,12 +3,15 @@
 use std::io::Write as _;
 use std::process::Stdio;
 
-use lock_core::{BreakMode, Share, Space};
-use lock_etcd::FenceCondition;
+use etcd_client::{Compare, CompareOp, Txn, TxnOp};
+use lock_conformance::steps::grant;
+use lock_core::{BreakMode, Claim, LockStore, Publisher, Share, Space};
+use lock_etcd::{FenceCondition, HolderCondition};
 use lock_testkit::Etcd;
 
-use crate::fixture::{locks_on, secs, shared_server, store, unique_name};
-use crate::scene::{Scene, holding, job, queueing, waiting};
+use crate::fixture::{elect, locks_on, secs, shared_server, store, unique_name};
+use crate::ownership::is_renewed;
+use crate::scene::{Scene, TTL, candidate, convert, holding, job, queueing, release, waiting};
 
 /// Writes with another client under this condition. Returns `true` if the write was committed.
 fn write(etcd: &Etcd, condition: &FenceCondition, key: &str) -> bool {
@@ -59,4 +62,100 @@ async fn neither_a_waiter_nor_a_revoked_holder_can_write() {
     scene.break_holder(Space::Locks, BreakMode::Revoke).await;
     assert!(!write(shared_server(), &condition, "target"));
     assert_eq!(scene.ours.fence_condition(&job(), holder.holder()).await.unwrap(), None);
+}
+
+#[tokio::test]
+async fn handle_that_has_returned_a_mod_revision_keeps_it_through_an_election() {
+    let etcd = Etcd::start(2);
+    let scene = Scene::on(&etcd).await;
+    let holder = holding(&scene.ours, queueing(Share::Lock)).await;
+    let condition = scene.ours.fence_condition(&job(), holder.holder()).await.unwrap().unwrap();
+    elect(&etcd);
+    assert!(is_renewed(&scene, &holder).await);
+    assert!(write(&etcd, &condition, "target"));
+}
+
+async fn condition_of(scene: &Scene, claim: &Claim) -> Option<HolderCondition> {
+    scene.ours.holder_condition(&job(), claim.holder()).await.unwrap()
+}
+
+async fn passes(scene: &Scene, condition: &HolderCondition) -> bool {
+    let held = [
+        Compare::create_revision(condition.key.clone(), CompareOp::Equal, condition.create_revision),
+        Compare::value(condition.key.clone(), CompareOp::Equal, condition.value.clone()),
+    ];
+    let write = Txn::new().when(held).and_then([TxnOp::put("target", "x", None)]);
+    scene.client.kv_client().txn(write).await.unwrap().succeeded()
+}
+
+#[derive(Clone, Copy, Debug)]
+enum End {
+    Expiry,
+    Release,
+    Break(BreakMode),
+    MinimumHold,
+    KeyReuse,
+}
+
+#[tokio::test]
+async fn holder_condition_survives_a_move_and_ends_with_the_lock() {
+    let etcd = Etcd::start(2);
+    let breaks = [BreakMode::Revoke, BreakMode::Now].map(End::Break);
+    let mut cases = Vec::new();
+    for end in [End::Expiry, End::Release, End::MinimumHold, End::KeyReuse].into_iter().chain(breaks) {
+        let without_value = queueing(Share::Lock).with_value(&b""[..]);
+        for claim in [queueing(Share::Lock), queueing(Share::Read), queueing(Share::Write), candidate(), without_value]
+        {
+            let scene = Scene::on(&etcd).await;
+            grant(&*scene.ours, &claim).await;
+            let condition = condition_of(&scene, &claim).await.unwrap();
+            cases.push((end, scene, claim, condition));
+        }
+    }
+    elect(&etcd);
+    for (end, scene, claim, condition) in cases {
+        let old = scene.queue(Space::Locks).await[0].lease();
+        assert!(is_renewed(&scene, &claim).await);
+        let new = scene.queue(Space::Locks).await[0].lease();
+        assert_ne!(new, old, "the key did not move");
+        assert!(passes(&scene, &condition).await, "{claim:?} was refused after a move");
+        match end {
+            // etcd expires a lease by revoking it.
+            End::Expiry => _ = scene.client.lease_client().revoke(new).await.unwrap(),
+            End::Release => release(&scene.ours, &claim).await,
+            End::Break(mode) => scene.break_holder(Space::Locks, mode).await,
+            End::MinimumHold => _ = scene.ours.release(&claim, TTL).await.unwrap(),
+            End::KeyReuse => {
+                release(&scene.ours, &claim).await;
+                grant(&*scene.ours, &claim).await;
+                let again = condition_of(&scene, &claim).await.unwrap();
+                assert_eq!((&again.key, &again.value), (&condition.key, &condition.value));
+            }
+        }
+        assert!(!passes(&scene, &condition).await, "{claim:?} wrote after {end:?}");
+    }
+}
+
+#[tokio::test]
+async fn holder_condition_ends_with_a_downgrade_or_another_value() {
+    let scene = Scene::new().await;
+    let writer = queueing(Share::Write);
+    let token = grant(&*scene.ours, &writer).await.number();
+    let leader = waiting(&scene.ours, candidate()).await;
+    assert_eq!(condition_of(&scene, &leader).await, None);
+    let condition = condition_of(&scene, &writer).await.unwrap();
+    convert(&scene.ours, &writer, token, Share::Read).await;
+    assert!(!passes(&scene, &condition).await);
+    release(&scene.ours, &writer).await;
+
+    grant(&*scene.ours, &leader).await;
+    let condition = condition_of(&scene, &leader).await.unwrap();
+    assert!(scene.ours.publish(&leader, b"other").await.unwrap());
+    assert!(!passes(&scene, &condition).await);
+    assert!(scene.ours.publish(&leader, &condition.value).await.unwrap());
+    assert!(passes(&scene, &condition).await);
+
+    scene.break_holder(Space::Locks, BreakMode::Revoke).await;
+    let blocker = scene.holder(Space::Locks).await.holder.unwrap();
+    assert_eq!(scene.ours.holder_condition(&job(), blocker).await.unwrap(), None);
 }

@@ -43,6 +43,11 @@ pub(crate) async fn locks(endpoints: Vec<String>, ttl: Duration) -> Locks {
     locks_on(&store(endpoints).await, ttl)
 }
 
+/// Starts a new Raft term, by transferring the leadership to the next member.
+pub(crate) fn elect(etcd: &Etcd) {
+    etcd.move_leader((etcd.leader() + 1) % etcd.endpoints().len());
+}
+
 /// Runs `etcdctl` with these space-separated arguments, and returns its output.
 pub(crate) fn ctl(etcd: &Etcd, line: &str) -> String {
     let output = etcd.etcdctl().args(line.split_whitespace()).output().unwrap();

@@ -13,7 +13,7 @@ use crate::scene::{
 
 /// How a claim came by its key. A claim recognises its key differently after each of these.
 #[derive(Clone, Copy, Debug)]
-enum History {
+pub(crate) enum History {
     Lock,
     Reader,
     Permit,
@@ -26,7 +26,7 @@ enum History {
 }
 
 impl History {
-    const ALL: [History; 9] = [
+    pub(crate) const ALL: [History; 9] = [
         History::Lock,
         History::Reader,
         History::Permit,
@@ -39,7 +39,7 @@ impl History {
     ];
 
     /// Makes one of our claims the holder, and returns it with the last token that it has received.
-    async fn play(self, scene: &Scene) -> (Claim, u64) {
+    pub(crate) async fn play(self, scene: &Scene) -> (Claim, u64) {
         println!("history: {self:?}");
         let claim = match self {
             History::Lock | History::HandedOver => queueing(Share::Lock),
@@ -66,13 +66,13 @@ impl History {
     }
 }
 
-async fn is_renewed(scene: &Scene, claim: &Claim) -> bool {
+pub(crate) async fn is_renewed(scene: &Scene, claim: &Claim) -> bool {
     let batch = RenewalBatch::new(&Clock::system(), [claim.clone()]);
     scene.ours.renew(&batch).await.unwrap();
     batch.iter().next().unwrap().outcome().unwrap() != RenewalOutcome::NotHeld
 }
 
-async fn records_a_run(scene: &Scene, claim: &Claim) -> bool {
+pub(crate) async fn records_a_run(scene: &Scene, claim: &Claim) -> bool {
     scene.ours.replace_runs(&job(), Some(claim), None, Some("started")).await.unwrap()
 }
 

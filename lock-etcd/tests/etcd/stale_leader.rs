@@ -10,7 +10,7 @@ use lock_core::{
     Attempt, Claim, Converter, ErrorKind, Fence, FencingToken, LockGuard, LockName, LockStore, Locks, LossReason,
     RunStore, Share,
 };
-use lock_testkit::{Etcd, bounded, equal, eventually, until, wait_until};
+use lock_testkit::{Etcd, Inconclusive, bounded, conclude_async, equal, eventually, until, wait_until};
 use tokio::time::timeout;
 
 use crate::fixture::{keys, lease_of, locks, non_retrying_locks, non_retrying_store, secs};
@@ -73,6 +73,10 @@ async fn expect_fenced(name: &LockName, old: &FencingToken, new: &FencingToken) 
 /// more election timeout.
 #[tokio::test(flavor = "multi_thread")]
 async fn stale_leader_confirms_nothing_that_the_majority_has_changed() {
+    conclude_async(ask_a_stale_leader).await;
+}
+
+async fn ask_a_stale_leader() -> Result<(), Inconclusive> {
     let etcd = Etcd::start_linked(3);
     let proxy = etcd.start_grpc_proxy(&[]);
     let stale = etcd.leader();
@@ -90,8 +94,11 @@ async fn stale_leader_confirms_nothing_that_the_majority_has_changed() {
     for (name, proxy) in [("direct", None), ("proxied", Some(proxy.endpoint()))] {
         let relay = Relay::to(&current_member).await;
         let endpoints = [relay.endpoint.clone(), stale_member.clone()].into_iter().chain(proxy).collect();
-        let locks = non_retrying_locks(&non_retrying_store(endpoints).await, LONG_TTL);
-        failing_over.push((relay, locks.lock(name).acquire().await.unwrap()));
+        let store = non_retrying_store(endpoints).await;
+        let guard = non_retrying_locks(&store, LONG_TTL).lock(name).acquire().await.unwrap();
+        // The handle now keeps its lease. It would otherwise renew a new one, which the old leader does not know.
+        store.fence_condition(guard.name(), guard.holder()).await.unwrap();
+        failing_over.push((relay, guard));
     }
 
     pause_and_depose(&etcd, stale);
@@ -119,24 +126,38 @@ async fn stale_leader_confirms_nothing_that_the_majority_has_changed() {
     for keepalive in &keepalives {
         keepalive.fail();
     }
-    // Most of these calls get no answer.
+    // The calls that need a quorum get no answer.
     let limit = Etcd::ELECTION_TIMEOUT * 3;
     let (renewed, attempt, converted, runs, condition) = tokio::join!(
         join_all(renewals.into_iter().map(|renewal| timeout(limit, renewal))),
         timeout(limit, store.request(&claim)),
         timeout(limit, store.convert(&claim, token, Share::Write)),
         timeout(limit, store.read_runs(claim.name())),
-        timeout(limit, store.fence_condition(claim.name(), claim.holder())),
+        timeout(limit, store.holder_condition(claim.name(), claim.holder())),
     );
     assert!(!renewed.iter().any(|renewed| matches!(renewed, Ok(Ok(())))), "a revoked lease was renewed: {renewed:?}");
     assert!(!matches!(attempt, Ok(Ok(Attempt::Granted(_)))), "a lost lock was granted again");
     assert!(!matches!(converted, Ok(Ok(Some(_)))), "a lost lock was converted");
     assert!(!matches!(runs, Ok(Ok(None))), "a recorded run was missed");
     assert!(!matches!(condition, Ok(Ok(Some(_)))), "a lost lock was shown as held");
+
+    // Timeouts alone would pass those checks. So the old leader must have confirmed each keepalive that reached it.
+    let mut refused_answers = 0;
+    for renewal in &renewed {
+        if let Ok(Err(error)) = renewal
+            && error.to_string().contains("a stale etcd leader")
+        {
+            refused_answers += 1;
+        }
+    }
+    if refused_answers < failing_over.len() {
+        return Err(Inconclusive(format!("the old leader answered {refused_answers} renewals: {renewed:?}")));
+    }
+    Ok(())
 }
 
 /// Lets the other members elect a new leader, of which the paused one learns nothing.
-fn pause_and_depose(etcd: &Etcd, leader: usize) {
+pub(crate) fn pause_and_depose(etcd: &Etcd, leader: usize) {
     let followers = [1, 2].map(|offset| etcd.member((leader + offset) % 3).process());
     // A partition takes time. If the election began meanwhile, the leader would read its messages when it resumes.
     for follower in followers {
@@ -226,7 +247,7 @@ async fn stale_leader_keeps_no_guard_valid_past_the_next_grant() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "full tier"]
-async fn early_revocation_by_an_old_server_is_detected_and_fenced() {
+async fn waiter_is_not_granted_beside_the_holder_when_a_paused_leader_resumes() {
     let etcd = Arc::new(Etcd::start(3));
     let name = LockName::new("job").unwrap();
     let holder = locks(etcd.endpoints(), TTL).await.lock(&name).acquire().await.unwrap();
@@ -236,18 +257,14 @@ async fn early_revocation_by_an_old_server_is_detected_and_fenced() {
     let stale = etcd.leader();
     let process = etcd.member(stale).process();
     process.pause();
-    // The new leader keeps the lease alive, but by the old leader's clock it has long expired.
+    // The holder renews at the new leader, but by the old leader's clock its lease has long expired.
     tokio::time::sleep(TTL * 2).await;
-    let kept = holder.is_valid();
     process.resume();
     let mut next = next;
-    let early = timeout(TTL, &mut next).await;
-    println!("kept through the pause: {kept}; ended early by the old leader: {}", kept && early.is_ok());
-    let granted = match early {
+    let granted = match timeout(TTL, &mut next).await {
         Ok(granted) => {
-            // Two guards may be valid for a moment, until the holder's next renewal.
-            let reason = bounded("the loss", holder.lost()).await;
-            assert_ne!(reason, LossReason::Released);
+            // On a busy machine, the guard may have expired during the election.
+            assert_eq!(holder.check(), Err(LossReason::Expired), "the lock was taken from its holder");
             granted.unwrap()
         }
         Err(_) => {
