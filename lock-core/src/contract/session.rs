@@ -65,6 +65,9 @@ static BY_NUMBER: Mutex<BTreeMap<u64, Weak<Inner>>> = Mutex::new(BTreeMap::new()
 /// The minimum number of entries for a sweep, so that a small session is not swept on every insert.
 const MIN_SWEEP_ENTRIES: usize = 64;
 
+/// How often a lock delay checks whether its leases were released. A claim does not tell its session when it ends.
+const RELEASE_CHECK_INTERVAL: Duration = Duration::from_millis(100);
+
 /// A session that is being opened. It records when the request was sent.
 #[derive(Debug)]
 pub struct PendingSession {
@@ -124,13 +127,30 @@ impl Session {
         Duration::from_nanos(self.0.lock_delay.load(Ordering::Acquire))
     }
 
-    /// True if the session has expired in this process, but its locks must still block others.
+    /// True if the session has ended in this process, but its locks must still block others.
     pub(crate) fn is_in_lock_delay(&self) -> bool {
-        if self.lock_delay().is_zero() || self.loss() != Some(LossReason::Expired) {
+        if self.lock_delay().is_zero() || self.is_valid() {
             return false;
         }
         let renewed = self.schedule().last_renewal();
         self.now() < renewed.after(self.ttl())
+    }
+
+    /// Waits until the session has ended, and closing it at the server would cut no lock delay short. For the stores of
+    /// this workspace. Not a stable API.
+    ///
+    /// The delay counts only while `is_granted` accepts one of the session's claims. Otherwise a program that locks
+    /// once a minute with a delay of an hour would keep sixty idle connections.
+    ///
+    /// # Cancel safety
+    ///
+    /// This method is cancel safe.
+    #[doc(hidden)]
+    pub async fn until_closable(&self, is_granted: fn(&Claim) -> bool) {
+        self.lost().await;
+        while self.is_in_lock_delay() && self.claims().iter().any(is_granted) {
+            tokio::time::sleep(RELEASE_CHECK_INTERVAL).await;
+        }
     }
 
     /// Ends the validity this much earlier than the store ends the session. It is called before any holder

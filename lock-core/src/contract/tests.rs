@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use tokio::time::{advance, timeout};
+use tokio::time::{Instant, advance, timeout};
 
-use super::{RenewalBatch, RenewalOutcome, Session};
-use crate::types::{Clock, LossReason};
+use super::{Claim, RenewalBatch, RenewalOutcome, Session};
+use crate::types::{Clock, LockName, LossReason};
 
 const SECOND: Duration = Duration::from_secs(1);
 const TTL: Duration = Duration::from_secs(30);
@@ -62,6 +62,47 @@ async fn lock_delay_is_never_part_of_the_validity() {
     assert_eq!(session.remaining(), 15 * SECOND);
     session.confirm(clock.now(), TTL);
     assert_eq!(session.remaining(), 19 * SECOND);
+}
+
+/// Returns a session with this lock delay, and its only claim.
+fn session_with_delay(delay: Duration) -> (Session, Claim) {
+    let session = Session::start(&clock()).established(1, TTL);
+    let claim = Claim::new(LockName::new("job").unwrap(), TTL);
+    session.carry(&claim);
+    session.delay_locks(delay);
+    (session, claim)
+}
+
+async fn seconds_until_closable(session: &Session, is_granted: fn(&Claim) -> bool) -> u64 {
+    let started = Instant::now();
+    session.until_closable(is_granted).await;
+    started.elapsed().as_secs()
+}
+
+#[tokio::test(start_paused = true)]
+async fn session_stays_open_for_the_lock_delay_of_a_holder_but_not_of_a_waiter() {
+    let (session, _holder) = session_with_delay(20 * SECOND);
+    assert_eq!(seconds_until_closable(&session, |_| true).await, 30);
+    let (session, _waiter) = session_with_delay(20 * SECOND);
+    assert_eq!(seconds_until_closable(&session, |_| false).await, 9);
+}
+
+#[tokio::test(start_paused = true)]
+async fn ended_session_is_closable_at_once_unless_it_has_a_lock_delay() {
+    for (delay, expected) in [(0, 0), (20, 30)] {
+        let (session, _holder) = session_with_delay(delay * SECOND);
+        session.end(LossReason::SessionEnded);
+        assert_eq!(seconds_until_closable(&session, |_| true).await, expected, "with a delay of {delay} s");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn last_release_ends_the_lock_delay_of_a_session() {
+    let (session, holder) = session_with_delay(20 * SECOND);
+    let mut closable = Box::pin(seconds_until_closable(&session, |_| true));
+    timeout(15 * SECOND, &mut closable).await.unwrap_err();
+    holder.settle();
+    assert_eq!(closable.await, 15);
 }
 
 #[tokio::test(start_paused = true)]

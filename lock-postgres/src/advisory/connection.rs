@@ -20,8 +20,8 @@ use crate::layout::record::token_limit;
 /// A connection that holds advisory locks. A dedicated task owns it, so cancelling a caller aborts no statement. The
 /// task runs one statement at a time, and batches the commands that arrive meanwhile.
 ///
-/// If a statement's outcome is unknown, the connection is closed. The server then frees its locks, and all leases of
-/// the session are lost.
+/// If a statement's outcome is unknown, all leases of the session are lost. The connection is closed after their lock
+/// delay, and the server then frees its locks.
 #[derive(Clone, Debug)]
 pub(super) struct LockConnection {
     /// The session whose leases it carries.
@@ -38,12 +38,13 @@ impl LockConnection {
         limit: Duration,
         session: Session,
         ends_with_session: bool,
+        is_granted: fn(&Claim) -> bool,
     ) -> LockConnection {
         let (commands, inbox) = mpsc::unbounded_channel();
         let end_session = EndOnDrop(session.clone());
         let has_locks = Arc::new(AtomicBool::new(false));
         let locks = HeldLocks::new(connection, statements, limit, has_locks.clone());
-        let task = Task::new(locks, session.clone(), ends_with_session);
+        let task = Task::new(locks, session.clone(), ends_with_session, is_granted);
         // This runs on the background runtime, which opened the connection.
         let running = Box::pin(async move {
             // Also dropped if the runtime shuts down.
@@ -59,12 +60,12 @@ impl LockConnection {
         self.has_locks.load(Ordering::Acquire)
     }
 
-    /// True if the task still runs, so that the connection may be alive.
+    /// True if the task still takes commands, so that the connection may be alive.
     pub(super) fn is_open(&self) -> bool {
         !self.commands.is_closed()
     }
 
-    /// Requests a lock. Returns `None` if the connection has ended, and so holds no locks.
+    /// Requests a lock. Returns `None` if the connection has ended.
     pub(super) async fn acquire(&self, claim: &Claim, key: AdvisoryKey) -> Option<Result<Acquisition>> {
         self.call(|reply| Command::Acquire(PendingAcquire { claim: claim.clone(), key, reply })).await
     }

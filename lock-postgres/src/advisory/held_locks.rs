@@ -15,7 +15,8 @@
 //! 1. A key is recorded before it is requested, so `held` includes every lock that the connection may have.
 //! 2. A recorded key is not locked again, because the server would grant it to a second holder on this connection.
 //! 3. A lock is granted only after its row is written. If the row is locked, the advisory lock is released again.
-//! 4. After a statement with an unknown outcome, the task closes the connection, which frees all of its locks.
+//! 4. After a statement with an unknown outcome, no other is sent. The task closes the connection after any lock delay,
+//!    which frees all of its locks.
 
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -45,7 +45,8 @@ impl LockConnections {
         let connection = self.client.detach().await?;
         let session = pending.established(self.opened.fetch_add(1, Ordering::Relaxed) + 1, ttl);
         let limit = self.client.config().response_timeout;
-        Ok(LockConnection::start(connection, self.statements.clone(), limit, session, ends_with_session))
+        let is_granted = |claim: &Claim| ClaimState::of(claim).is_granted();
+        Ok(LockConnection::start(connection, self.statements.clone(), limit, session, ends_with_session, is_granted))
     }
 }
 

@@ -78,7 +78,7 @@ impl LockStore for AdvisoryStore {
         let key = self.form.key(claim.name())?;
         match connection.release(claim, key).await {
             Some(Ok(was_held)) => Ok(if was_held { ReleaseOutcome::Held } else { ReleaseOutcome::NotHeld }),
-            // In both cases the connection has ended, which frees its locks.
+            // In both cases the connection has ended. That frees its locks, once none is in its lock delay.
             None => Ok(ReleaseOutcome::NotHeld),
             Some(Err(error)) if is_connection_lost(&error) => Ok(ReleaseOutcome::NotHeld),
             Some(Err(error)) => Err(error),
@@ -192,7 +192,7 @@ impl AdvisoryStore {
             let connection = self.connection_for(claim).await?;
             match connection.acquire(claim, key).await {
                 None => {}
-                // The server has freed that connection's locks.
+                // That connection's locks end with it.
                 Some(Err(error)) if is_connection_lost(&error) => {}
                 Some(Err(error)) => return Err(error),
                 Some(Ok(Acquisition::Granted(row, system))) => {
@@ -240,11 +240,14 @@ impl AdvisoryStore {
         lease
     }
 
-    /// Returns the connection of the claim's last request if it is still open, or else assigns another.
+    /// Returns the connection of the claim's last request if it is still usable, or else assigns another.
     async fn connection_for(&self, claim: &Claim) -> Result<LockConnection> {
         let state = ClaimState::of(claim);
         if let Some(connection) = state.connection().filter(LockConnection::is_open) {
-            return Ok(connection);
+            // The connection of an expired session stays open for a lock delay, but a new lease on it would be invalid.
+            if claim.is_fixed() || connection.session.is_valid() {
+                return Ok(connection);
+            }
         }
         let connection = if claim.is_fixed() {
             self.connections.open_single(claim.ttl()).await?

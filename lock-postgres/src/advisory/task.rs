@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
-use lock_core::{Claim, Error, Holder, Result, Session};
+use lock_core::{Claim, Error, Holder, LossReason, Result, Session};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep_until};
 
@@ -17,6 +17,8 @@ pub(super) struct Task {
     session: Session,
     /// If true, the task ends with its session. Otherwise it ends when the last handle is dropped.
     ends_with_session: bool,
+    /// Tells the session's holders from its waiters.
+    is_granted: fn(&Claim) -> bool,
 }
 
 /// The connection must be closed.
@@ -29,12 +31,27 @@ const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_BATCH_COMMANDS: usize = 128;
 
 impl Task {
-    pub(super) fn new(locks: HeldLocks, session: Session, ends_with_session: bool) -> Task {
-        Task { locks, session, ends_with_session }
+    pub(super) fn new(
+        locks: HeldLocks,
+        session: Session,
+        ends_with_session: bool,
+        is_granted: fn(&Claim) -> bool,
+    ) -> Task {
+        Task { locks, session, ends_with_session, is_granted }
     }
 
-    /// Executes commands until the connection must be closed.
-    pub(super) async fn run(mut self, mut inbox: mpsc::UnboundedReceiver<Command>) {
+    /// Executes commands, and then closes the connection.
+    pub(super) async fn run(mut self, inbox: mpsc::UnboundedReceiver<Command>) {
+        self.serve(inbox).await;
+        self.session.end(LossReason::SessionEnded);
+        // A statement also times out if this process pauses during it. The server then still has the locks, and closing
+        // the connection now would free them before their lock delay.
+        self.session.until_closable(self.is_granted).await;
+    }
+
+    /// Executes commands until the connection is unusable or no longer needed. It continues during the lock delay of an
+    /// expired session, so that each of its locks can be released or broken.
+    async fn serve(&mut self, mut inbox: mpsc::UnboundedReceiver<Command>) {
         let mut next = Instant::now() + HEARTBEAT_INTERVAL;
         let session = self.session.clone();
         let mut commands = Vec::new();
@@ -48,7 +65,7 @@ impl Task {
                     next = Instant::now() + HEARTBEAT_INTERVAL;
                     closed_if_in_doubt(self.heartbeat().await.as_ref().err())
                 }
-                _ = session.lost(), if self.ends_with_session => Err(Closed),
+                () = session.until_closable(self.is_granted), if self.ends_with_session => Err(Closed),
             };
             if executed.is_err() {
                 return;

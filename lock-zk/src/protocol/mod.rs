@@ -142,7 +142,8 @@ impl Context {
                     );
                     return Err(Error::invalid_config(text).into());
                 }
-                let session = ZkSession::start(opened, is_fixed, &clock, &parent, tick)?;
+                let is_granted = |claim: &Claim| QueueEntry::of(claim).is_some_and(|entry| entry.granted);
+                let session = ZkSession::start(opened, is_fixed, &clock, &parent, tick, is_granted)?;
                 // A new transaction follows all that were seen before it was sent, unless the data was rolled back.
                 let before = latest_zxid.load(Ordering::Acquire);
                 let created = session.heartbeat.create_node(&clock, &parent, acls).await?;

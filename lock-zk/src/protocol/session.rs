@@ -34,7 +34,7 @@ pub(crate) struct ZkSession {
     pub(super) ttl: Duration,
     /// The core's side, which renews the session and notifies its guards. `None` for a fixed lease.
     pub(super) shared: Option<Session>,
-    /// Until when a fixed lease is valid.
+    /// When a fixed lease and its lock delay end.
     fixed_until: Mutex<Moment>,
     clock: Clock,
     pub(super) client: SessionClient,
@@ -73,13 +73,14 @@ pub(super) struct Reservation {
 
 impl ZkSession {
     /// Wraps a new session, whose heartbeat node belongs under `parent`. The cleanup task starts before anything is
-    /// written, so the session ends even if the caller is cancelled.
+    /// written, so the session ends even if the caller is cancelled. `is_granted` tells holders from waiters.
     pub(super) fn start(
         opened: OpenedSession,
         is_fixed: bool,
         clock: &Clock,
         parent: &str,
         tick: Duration,
+        is_granted: fn(&Claim) -> bool,
     ) -> Result<Arc<ZkSession>> {
         let OpenedSession { client, pending, ttl, .. } = opened;
         let id = client.session_id().0;
@@ -107,7 +108,7 @@ impl ZkSession {
             queue_reader: QueueReader::default(),
             dir_watcher: DirWatcher::default(),
         });
-        runtime::background()?.spawn(end_on_expiry(Arc::downgrade(&session), states).boxed());
+        runtime::background()?.spawn(end_on_expiry(Arc::downgrade(&session), states, is_granted).boxed());
         Ok(session)
     }
 
@@ -152,13 +153,15 @@ impl Drop for ZkSession {
 
 /// Closes a session that has expired locally, which its client would keep alive forever. Also ends it locally
 /// as soon as a server reports its expiry, so that its guards are lost immediately.
-async fn end_on_expiry(session: Weak<ZkSession>, mut states: StateWatcher) {
+///
+/// Closing deletes the session's nodes, so it waits for their lock delay. That of a fixed lease is part of `fixed_until`.
+async fn end_on_expiry(session: Weak<ZkSession>, mut states: StateWatcher, is_granted: fn(&Claim) -> bool) {
     let validity =
         |session: Arc<ZkSession>| (session.shared.clone(), *locked(&session.fixed_until), session.clock.clone());
     while let Some((shared, until, clock)) = session.upgrade().map(validity) {
         let expiry = async {
             match shared {
-                Some(shared) => drop(shared.lost().await),
+                Some(shared) => shared.until_closable(is_granted).await,
                 None => clock.sleep_until(until).await,
             }
         };

@@ -1,5 +1,7 @@
 //! A lease is identified by its holder and its token together, on every store.
 
+mod lock_delay;
+
 use std::time::Duration;
 
 use leasehold::testing::{Call, Disturbance, Faulty};
