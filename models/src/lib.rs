@@ -9,6 +9,7 @@
 //! returns, is modelled as one whose messages were lost.
 
 pub mod etcd_grant;
+pub mod etcd_lease;
 mod model;
 pub mod places;
 mod rule;

@@ -1,6 +1,7 @@
 //! Checks the token model exhaustively. A search ends at a counterexample or when all states are visited.
 
 mod etcd_grant;
+mod etcd_lease;
 
 use std::time::Instant;
 
