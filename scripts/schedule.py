@@ -85,6 +85,7 @@ PROGRAMS = {
     "macos-ci": PACKAGING,
     "oldest-rust": PACKAGING,
     "targets": PACKAGING,
+    "tokio": PACKAGING,
     "windows": PACKAGING,
     "wine": PACKAGING,
 }
