@@ -1,5 +1,6 @@
 //! [`Azurite`]: Microsoft's emulator of Azure Blob Storage.
 
+use std::path::PathBuf;
 use std::process::Command;
 
 use tempfile::TempDir;
@@ -51,6 +52,14 @@ impl Azurite {
         self.restart();
     }
 
+    /// The version in the `Server` header of its replies, or `None` if it does not answer.
+    pub fn version(&self) -> Option<String> {
+        let container = format!("{}/locks?restype=container&{}", self.endpoint(), Azurite::SAS);
+        let (_, reply) = curl("GET", &container, &["--include"])?;
+        let (_, rest) = reply.split_once("Azurite-Blob/")?;
+        rest.lines().next().map(str::to_owned)
+    }
+
     /// The account's address, as `http://host:port/ACCOUNT`.
     pub fn endpoint(&self) -> String {
         format!("http://127.0.0.1:{}/testaccount", self.port)
@@ -65,6 +74,10 @@ impl Azurite {
 impl Server for Azurite {
     fn ports(&self) -> Vec<u16> {
         vec![self.port]
+    }
+
+    fn logs(&self) -> Vec<PathBuf> {
+        vec![self.daemon.log_file()]
     }
 
     fn pause(&self) {

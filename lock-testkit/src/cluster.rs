@@ -58,6 +58,10 @@ macro_rules! cluster {
                 self.$servers.iter().map(|server| server.$port).collect()
             }
 
+            fn logs(&self) -> Vec<std::path::PathBuf> {
+                crate::folder::logs_in(self.folder.path())
+            }
+
             fn pause(&self) {
                 self.$servers.iter().for_each(|server| server.process().pause());
             }

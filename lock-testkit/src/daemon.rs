@@ -54,6 +54,10 @@ impl Daemon {
         &self.running.as_ref().expect("the server runs").0
     }
 
+    pub(crate) fn log_file(&self) -> PathBuf {
+        self.log.clone()
+    }
+
     pub(crate) fn log(&self) -> String {
         fs::read_to_string(&self.log).unwrap_or_default()
     }

@@ -25,6 +25,19 @@ pub(crate) fn folder_on_disk() -> Option<TempDir> {
     Some(tempfile::tempdir_in(disk).expect("a directory on the dedicated disk"))
 }
 
+/// The files in a directory that are named `log` or `*.log`, in the order of their names.
+pub(crate) fn logs_in(folder: &Path) -> Vec<PathBuf> {
+    let mut logs = Vec::new();
+    for entry in folder.read_dir().expect("a readable data directory").flatten() {
+        let path = entry.path();
+        if path.ends_with("log") || path.extension().is_some_and(|extension| extension == "log") {
+            logs.push(path);
+        }
+    }
+    logs.sort();
+    logs
+}
+
 /// Runs `start` with new data directories placed under this mount point.
 pub(crate) fn with_disk<T>(mounted: &Path, start: impl FnOnce() -> T) -> T {
     DISK.set(Some(mounted.to_owned()));

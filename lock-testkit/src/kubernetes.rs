@@ -203,6 +203,10 @@ impl Server for Kubernetes {
         vec![self.port]
     }
 
+    fn logs(&self) -> Vec<PathBuf> {
+        [vec![self.daemon.log_file()], Server::logs(&self.etcd)].concat()
+    }
+
     fn pause(&self) {
         self.daemon.process().pause();
         self.etcd.member(0).process().pause();

@@ -1,6 +1,6 @@
 //! [`Minio`]: an S3 server.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use tempfile::TempDir;
@@ -117,6 +117,10 @@ fn request(endpoint: &str, method: &str, path: &str, body: &str) -> Option<(u16,
 impl Server for Minio {
     fn ports(&self) -> Vec<u16> {
         vec![self.port]
+    }
+
+    fn logs(&self) -> Vec<PathBuf> {
+        vec![self.daemon.log_file()]
     }
 
     fn pause(&self) {

@@ -28,7 +28,7 @@ print(json_util.dumps(client[database].command(json_util.loads(command))))
 pub struct MongoDb {
     members: Vec<Member>,
     program: PathBuf,
-    _folder: TempDir,
+    folder: TempDir,
     _removal: KillOnExit,
 }
 
@@ -88,7 +88,7 @@ impl MongoDb {
         for index in 0..servers {
             members.push(Member::new(&program, free_port(), folder.path().join(index.to_string()), options));
         }
-        let mut started = MongoDb { members, program, _removal: KillOnExit::remove(folder.path()), _folder: folder };
+        let mut started = MongoDb { members, program, _removal: KillOnExit::remove(folder.path()), folder };
         started.start_processes();
         started
     }

@@ -1,9 +1,16 @@
 //! [`Server`]: the operations that all servers share.
 
+use std::path::PathBuf;
+
 /// Operations that all servers share. An implementation is a single server, or several that form one store.
 pub trait Server: Send + Sync {
     /// The ports by which clients reach it.
     fn ports(&self) -> Vec<u16>;
+
+    /// The log file of each of its servers. A restarted server appends to its file, and dropping the server removes it.
+    fn logs(&self) -> Vec<PathBuf> {
+        Vec::new()
+    }
 
     /// Suspends it.
     fn pause(&self);
@@ -55,6 +62,10 @@ impl<S: Server> Server for Vec<S> {
         self.iter().flat_map(Server::ports).collect()
     }
 
+    fn logs(&self) -> Vec<PathBuf> {
+        self.iter().flat_map(Server::logs).collect()
+    }
+
     fn pause(&self) {
         self.iter().for_each(Server::pause);
     }
@@ -87,6 +98,10 @@ macro_rules! single_server {
         impl crate::Server for $server {
             fn ports(&self) -> Vec<u16> {
                 vec![self.port()]
+            }
+
+            fn logs(&self) -> Vec<std::path::PathBuf> {
+                crate::folder::logs_in(self.folder.path())
             }
 
             fn pause(&self) {

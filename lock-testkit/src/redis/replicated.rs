@@ -1,5 +1,6 @@
 //! [`ReplicatedRedis`]: a master and an asynchronous replica.
 
+use std::path::PathBuf;
 use std::thread;
 use std::time::Duration;
 
@@ -66,6 +67,10 @@ fn offset(server: &RedisServer, field: &str) -> Option<u64> {
 impl Server for ReplicatedRedis {
     fn ports(&self) -> Vec<u16> {
         vec![self.clients.port()]
+    }
+
+    fn logs(&self) -> Vec<PathBuf> {
+        self.servers.iter().flat_map(Server::logs).collect()
     }
 
     fn pause(&self) {

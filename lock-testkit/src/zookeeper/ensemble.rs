@@ -24,7 +24,7 @@ pub struct ZooKeeper {
     links: Vec<Vec<Option<PeerLink>>>,
     /// The configuration line of each server as a member, in the order of the servers.
     members: Vec<String>,
-    _folder: TempDir,
+    folder: TempDir,
     /// Removes the directory if the program exits without dropping the ensemble.
     _removal: KillOnExit,
 }
@@ -117,7 +117,7 @@ impl ZooKeeper {
                 kill_on_exit: None,
             });
         }
-        let mut zookeeper = ZooKeeper { servers, links, members, _folder: folder, _removal: removal };
+        let mut zookeeper = ZooKeeper { servers, links, members, folder, _removal: removal };
         zookeeper.start_all();
         zookeeper
     }

@@ -1,5 +1,6 @@
 //! [`ZooKeeperServer`]: one server of an ensemble.
 
+use std::ffi::OsString;
 use std::fs::File;
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -31,6 +32,10 @@ pub struct ZooKeeperServer {
 /// needs beside them.
 const CLASS_PATH: &str =
     "/usr/share/java/zookeeper.jar:/usr/share/java/netty-codec.jar:/usr/share/java/netty-resolver.jar";
+
+/// A logger for standard error, with the version of the logging API that it implements. No release brings one, so a server
+/// would not record its elections and expired sessions.
+const LOGGER: [&str; 2] = ["/usr/share/java/slf4j-api.jar", "/usr/share/java/slf4j-simple.jar"];
 
 impl Drop for ZooKeeperServer {
     fn drop(&mut self) {
@@ -95,6 +100,11 @@ impl ZooKeeperServer {
 
     /// A `java` command with the classes of its release.
     pub fn java(&self) -> Command {
+        self.java_with(&[])
+    }
+
+    /// Like [`java`](ZooKeeperServer::java), with these libraries first on the class path.
+    fn java_with(&self, jars: &[&str]) -> Command {
         if self.release.is_none()
             && let Some(jar) = CLASS_PATH.split(':').next()
             && let Err(error) = std::fs::metadata(jar)
@@ -106,7 +116,12 @@ impl ZooKeeperServer {
         command.args(["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xshare:auto", "-Xmx256m"]);
         // The counters are a file in /tmp, which a killed server leaves behind.
         command.args(["-XX:-UsePerfData", "-cp"]);
-        command.arg(self.release.map_or_else(|| CLASS_PATH.into(), |release| release.directory().join("jars/*")));
+        let mut class_path = OsString::new();
+        for jar in jars {
+            class_path.push(format!("{jar}:"));
+        }
+        class_path.push(self.release.map_or_else(|| CLASS_PATH.into(), |release| release.directory().join("jars/*")));
+        command.arg(class_path);
         command
     }
 
@@ -125,9 +140,10 @@ impl ZooKeeperServer {
         if self.process.is_some() {
             return;
         }
-        let log = File::options().create(true).append(true).open(self.folder.join("log")).expect("a log");
-        let mut command = self.java();
+        let log = File::options().create(true).append(true).open(self.folder.with_extension("log")).expect("a log");
+        let mut command = self.java_with(&LOGGER);
         command
+            .arg("-Dorg.slf4j.simpleLogger.showDateTime=true")
             .args(self.properties.iter().map(|property| format!("-D{property}")))
             .arg("org.apache.zookeeper.server.quorum.QuorumPeerMain")
             .arg(self.folder.join("zoo.cfg"))
