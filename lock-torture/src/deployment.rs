@@ -1,6 +1,7 @@
 //! [`Deployment`]: the store under test.
 
 use std::fmt;
+use std::path::PathBuf;
 
 use leasehold::StoreUrl;
 use lock_testkit::Proxy;
@@ -19,6 +20,10 @@ pub struct Deployment {
     pub(crate) has_clock: bool,
     /// False if the servers may be paused, but not killed.
     pub(crate) allows_kills: bool,
+    /// True for etcd with several members, whose leader is frozen regularly.
+    pub(crate) has_etcd_elections: bool,
+    /// The version that the server reported, for a store whose diagnosis has none.
+    pub(crate) version: Option<String>,
     /// The data directory of a serverless store.
     directory: Option<TempDir>,
 }
@@ -33,6 +38,8 @@ impl Deployment {
             servers: Servers::None,
             has_clock: false,
             allows_kills: true,
+            has_etcd_elections: false,
+            version: None,
             directory: None,
         }
     }
@@ -51,7 +58,7 @@ impl Deployment {
             links.fold(url.clone(), |url, (port, link)| url.replace(&format!(":{port}"), &format!(":{}", link.port())))
         };
         let urls = urls.iter().flat_map(|url| [url.clone(), linked(url)]).collect();
-        Deployment { urls, links, servers, has_clock: false, allows_kills: true, directory: None }
+        Deployment { urls, links, servers, ..Deployment::running("") }
     }
 
     /// Marks the server as having an adjustable wall clock.
@@ -61,6 +68,16 @@ impl Deployment {
 
     pub(crate) fn without_kills(self) -> Deployment {
         Deployment { allows_kills: false, ..self }
+    }
+
+    pub(crate) fn with_version(self, version: Option<String>) -> Deployment {
+        Deployment { version, ..self }
+    }
+
+    /// Returns the log files of the servers that were started for this run. They are removed when the run ends, so open
+    /// them before it.
+    pub fn server_logs(&self) -> Vec<PathBuf> {
+        self.servers.logs()
     }
 
     /// Returns true if the store was started for this run.

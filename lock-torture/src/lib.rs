@@ -25,6 +25,7 @@
 //! |---|---|
 //! | `plan.rs` | the parameters of a run |
 //! | `served_store.rs`, `deployment.rs`, `servers.rs` | stores that this program starts |
+//! | `server_version.rs` | the version that a server reports, and its known bugs |
 //! | `run.rs` | a whole run, and its outcome |
 //! | `worker.rs`, `worker_process.rs` | the worker process, and the parent's handle to it |
 //! | `resource.rs`, `resource_client.rs` | the counters that the locks protect |
@@ -45,6 +46,7 @@ mod resource;
 mod resource_client;
 mod run;
 mod served_store;
+mod server_version;
 mod servers;
 mod time;
 mod verdict;

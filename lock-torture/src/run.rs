@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use leasehold::store::kit::locked;
-use leasehold::{BreakMode, Error, ErrorKind, Evidence, Finding, Guarantees, Locks, Result, Space, registry};
+use leasehold::{BreakMode, Error, ErrorKind, Finding, Guarantees, Locks, Result, Space, registry};
 use lock_conformance::Random;
 
 use crate::deployment::Deployment;
@@ -15,6 +15,7 @@ use crate::nemesis::{StoreNemesis, WorkerNemesis};
 use crate::overlap::{LeaseEnd, Overlap, overlaps};
 use crate::plan::Plan;
 use crate::resource::Resource;
+use crate::server_version::{known_bug, reported_version};
 use crate::time::now;
 use crate::verdict::Verdict;
 use crate::worker::WorkerConfig;
@@ -30,6 +31,8 @@ pub struct Run {
     pub(crate) figures: Figures,
     /// A description of the first violation that the checker found.
     pub(crate) violation: Option<String>,
+    /// The version that the server reported.
+    pub(crate) version: Option<String>,
     /// A bug of the server's version, as the store's diagnosis describes it.
     pub(crate) known_bug: Option<String>,
     /// Number of processes that took locks.
@@ -54,7 +57,8 @@ pub struct Run {
 pub fn run(plan: &Plan, mut deployment: Deployment, is_over: impl Fn() -> bool + Sync) -> Result<Run> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| Error::invalid_config(format!("cannot start the async runtime: {error}")))?;
-    let (guarantees, known_bug) = runtime.block_on(prepare(&deployment))?;
+    let (guarantees, findings) = runtime.block_on(prepare(&deployment))?;
+    let version = deployment.version.clone().or_else(|| reported_version(&findings));
     let journal = Arc::new(Mutex::new(Journal::new(plan.journal.as_deref())?));
     let configs = configs(plan, &deployment, Resource::start(&journal)?.port());
     let mut random = Random::new(plan.seed);
@@ -68,27 +72,31 @@ pub fn run(plan: &Plan, mut deployment: Deployment, is_over: impl Fn() -> bool +
         Instant::now() >= end || has_failed.load(Ordering::Relaxed) || has_enough() || is_over()
     };
     let store = deployment.shown_url();
+    let is_freezing = AtomicBool::new(false);
     let workers = std::thread::scope(|scope| {
         let nemesis = StoreNemesis::new(&mut deployment, &journal, of_store, plan.fault_interval, plan.ttl);
-        scope.spawn(|| nemesis.run(is_over));
-        let workers = WorkerNemesis::start(configs, clocks, &journal, of_workers, plan.fault_interval).run(is_over);
+        scope.spawn(|| nemesis.run(is_over, &is_freezing));
+        let workers =
+            WorkerNemesis::start(configs, clocks, &journal, of_workers, plan.fault_interval).run(is_over, &is_freezing);
         has_failed.store(workers.is_err(), Ordering::Relaxed);
         workers
     });
     let ended = now();
     runtime.block_on(clean_up(plan, &deployment));
+    // Take the journal before returning an error. Otherwise the resource's threads would keep it, and the end of the
+    // history would never reach its file.
+    let journal = std::mem::take(&mut *locked(&journal));
     let workers = workers?;
 
-    let journal = std::mem::take(&mut *locked(&journal));
     let run = Run::of(plan, store, guarantees, journal, deployment.servers.count() <= 1);
-    Ok(Run { known_bug, workers, started, ended, ..run })
+    Ok(Run { version, known_bug: known_bug(findings), workers, started, ended, ..run })
 }
 
 /// Time limit for the first answer of a server that was started for this run.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Initializes the store if it was started for this run. Returns its guarantees, and any known bug in its server.
-async fn prepare(deployment: &Deployment) -> Result<(Guarantees, Option<String>)> {
+/// Initializes the store if it was started for this run. Returns its guarantees and its diagnosis.
+async fn prepare(deployment: &Deployment) -> Result<(Guarantees, Vec<Finding>)> {
     let started = Instant::now();
     loop {
         match try_prepare(deployment).await {
@@ -101,28 +109,22 @@ async fn prepare(deployment: &Deployment) -> Result<(Guarantees, Option<String>)
     }
 }
 
-async fn try_prepare(deployment: &Deployment) -> Result<(Guarantees, Option<String>)> {
+async fn try_prepare(deployment: &Deployment) -> Result<(Guarantees, Vec<Finding>)> {
     if deployment.is_own() {
         registry().init(&deployment.url().parse()?).await?;
     }
     let locks = leasehold::connect(deployment.url()).await?;
     let guarantees = locks.guarantees();
-    // Without a diagnosis, the report only lacks a hint.
-    let known_bug = known_bug(locks.diagnose().await.unwrap_or_default());
+    // Without a diagnosis, the report only lacks the server's version and its known bugs.
+    let findings = locks.diagnose().await.unwrap_or_default();
     locks.close().await;
     match guarantees.tokens_survive {
-        Some(_) => Ok((guarantees, known_bug)),
+        Some(_) => Ok((guarantees, findings)),
         None => {
             let text = "cannot test this store: it has no fencing tokens, which the checker needs to order leases";
             Err(Error::refused(ErrorKind::TooWeak, text))
         }
     }
-}
-
-/// The first finding that the server's version has a bug. A version that is merely untested has none.
-fn known_bug(findings: Vec<Finding>) -> Option<String> {
-    let is_bug = |finding: &Finding| finding.code == "version" && finding.evidence == Some(Evidence::Refuted);
-    findings.into_iter().find(is_bug).map(|finding| finding.text)
 }
 
 /// Returns the settings of each worker.
@@ -177,6 +179,7 @@ impl Run {
             journal,
             overlaps,
             violation,
+            version: None,
             known_bug: None,
             workers: plan.workers,
             started: Duration::ZERO,
@@ -213,7 +216,9 @@ impl Run {
     }
 
     pub(crate) fn conclusion(&self) -> String {
-        let conclusion = self.verdict().conclusion(&self.figures, &self.guarantees, self.known_bug.as_deref());
+        // The known bug of old etcd versions is a deposed leader's revocations, which our locks must survive.
+        let known_bug = if self.store.starts_with("etcd") { None } else { self.known_bug.as_deref() };
+        let conclusion = self.verdict().conclusion(&self.figures, &self.guarantees, known_bug);
         match &self.violation {
             Some(violation) => format!("{conclusion} First violation: {violation}."),
             None => conclusion,
@@ -223,7 +228,7 @@ impl Run {
 
 #[cfg(test)]
 mod tests {
-    use leasehold::{Holder, LockName, Realm};
+    use leasehold::{Evidence, Holder, LockName, Realm};
     use lock_conformance::contention::Observation;
     use lock_conformance::history::ObservedLease;
 
@@ -265,11 +270,18 @@ mod tests {
     }
 
     #[test]
+    fn old_etcd_does_not_excuse_an_overlap() {
+        let known_bug = Some("3.4.23 revokes leases early".to_owned());
+        let text = summary(&Run { known_bug, ..run_with(ENDED_EARLY) });
+        assert!(text.contains("violates its guarantees") && !text.contains("known bug"), "{text}");
+    }
+
+    #[test]
     fn known_server_bug_is_named() {
         let mut bug = Finding::info("version", "3.4.23 revokes leases early");
         bug.evidence = Some(Evidence::Refuted);
         let known_bug = known_bug(vec![Finding::warning("version", "untested"), bug]);
-        let text = summary(&Run { known_bug, ..run_with(ENDED_EARLY) });
+        let text = summary(&Run { known_bug, store: "redis://host".to_owned(), ..run_with(ENDED_EARLY) });
         assert!(text.contains("known bug") && text.contains("3.4.23 revokes leases early"), "{text}");
     }
 }

@@ -106,7 +106,8 @@ impl fmt::Display for ServedStore {
 
 /// Azurite loses acknowledged writes when it is killed.
 fn azure(server: Azurite) -> Deployment {
-    single(server.url("app"), server).without_kills()
+    let version = server.version();
+    single(server.url("app"), server).without_kills().with_version(version)
 }
 
 fn consul(servers: usize) -> Deployment {
@@ -118,12 +119,15 @@ fn consul(servers: usize) -> Deployment {
 fn etcd(servers: usize) -> Deployment {
     let cluster = Etcd::start(servers);
     let url = format!("etcd://{}", cluster.endpoints().join(","));
-    Deployment::served(&[url], Servers::Cluster(Box::new(cluster)))
+    let mut deployment = Deployment::served(&[url], Servers::Cluster(Box::new(cluster)));
+    deployment.has_etcd_elections = servers > 1;
+    deployment
 }
 
 /// An administrator would skip RBAC, which refuses ordinary accounts while the server starts.
 fn kubernetes(cluster: Kubernetes) -> Deployment {
-    single(cluster.deploy("locks", include_str!("kubernetes-role.yaml")).0, cluster)
+    let version = json_string(cluster.request("GET", "/version", ""), "/gitVersion");
+    single(cluster.deploy("locks", include_str!("kubernetes-role.yaml")).0, cluster).with_version(version)
 }
 
 fn mongodb(server: MongoDb) -> Deployment {
@@ -136,7 +140,15 @@ fn nats(servers: usize) -> Deployment {
 }
 
 fn s3(server: Minio) -> Deployment {
-    single(format!("{}&durable=true", server.url("app")), server)
+    let version = json_string(server.request("GET", "/minio/admin/v3/info", ""), "/servers/0/version");
+    single(format!("{}&durable=true", server.url("app")), server).with_version(version)
+}
+
+/// The string at this JSON pointer in the body of a response.
+fn json_string(response: Option<(u16, String)>, pointer: &str) -> Option<String> {
+    let (_, body) = response?;
+    let body: serde_json::Value = serde_json::from_str(&body).ok()?;
+    body.pointer(pointer)?.as_str().map(str::to_owned)
 }
 
 fn mysql(server: MariaDb) -> Deployment {

@@ -1,6 +1,7 @@
 //! [`Servers`]: the servers started for a run.
 
 use std::fmt;
+use std::path::PathBuf;
 
 use lock_testkit::{Cluster, RedisServer, ReplicatedRedis, Server};
 
@@ -35,6 +36,16 @@ impl Servers {
             Servers::Members(members) => members.ports(),
             Servers::Cluster(cluster) => cluster.ports(),
             Servers::Replicated(pair) => pair.ports(),
+        }
+    }
+
+    pub(crate) fn logs(&self) -> Vec<PathBuf> {
+        match self {
+            Servers::None => Vec::new(),
+            Servers::Single(server) => server.logs(),
+            Servers::Members(members) => members.logs(),
+            Servers::Cluster(cluster) => cluster.logs(),
+            Servers::Replicated(pair) => pair.logs(),
         }
     }
 

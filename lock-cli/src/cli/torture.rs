@@ -41,4 +41,7 @@ pub(crate) struct Torture {
     /// Also write every event to this file, one JSON object per line
     #[arg(long, value_name = "FILE")]
     pub(crate) history: Option<PathBuf>,
+    /// Save the logs of the servers that --serve starts in this directory
+    #[arg(long, value_name = "DIRECTORY", requires = "serve", conflicts_with = URL_ARGUMENT)]
+    pub(crate) server_logs: Option<PathBuf>,
 }

@@ -1,5 +1,8 @@
 //! `leasehold torture`: tests a store under injected faults, and writes a report.
 
+use std::fs::File;
+use std::io;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -17,9 +20,12 @@ pub(crate) async fn run(args: Torture, store_args: &StoreArgs) -> Result<ExitCod
         Some(_) => None,
         None => Some(running_store(&store_args.or_at(args.url.as_ref()))?),
     };
+    if let Some(directory) = &args.server_logs {
+        std::fs::create_dir_all(directory).map_err(|error| Failure::config(cannot_save_logs(directory, &error)))?;
+    }
     // Check before the run that the report is writable, without truncating an earlier report.
     let is_new = !args.report.exists();
-    let report = std::fs::File::options().create(true).append(true).open(&args.report);
+    let report = File::options().create(true).append(true).open(&args.report);
     drop(report.map_err(|error| cannot_write(&args, &error))?);
     let plan = Plan {
         duration: args.duration,
@@ -31,7 +37,7 @@ pub(crate) async fn run(args: Torture, store_args: &StoreArgs) -> Result<ExitCod
         journal: args.history.clone(),
     };
     announce(&args, &plan, url.as_ref());
-    let run = run_until_interrupted(plan, args.serve, url).await.inspect_err(|_| {
+    let run = run_until_interrupted(plan, args.serve, url, args.server_logs.clone()).await.inspect_err(|_| {
         if is_new {
             drop(std::fs::remove_file(&args.report));
         }
@@ -75,6 +81,7 @@ async fn run_until_interrupted(
     plan: Plan,
     serve: Option<lock_torture::ServedStore>,
     url: Option<StoreUrl>,
+    log_directory: Option<PathBuf>,
 ) -> Result<Run, Failure> {
     // A server that fails to start panics. Silence the hook, and report the panic message as an error below.
     std::panic::set_hook(Box::new(|_| {}));
@@ -86,6 +93,7 @@ async fn run_until_interrupted(
                 Some(store) => store.start(),
                 None => Deployment::running(url.map(|url| url.reveal()).unwrap_or_default()),
             };
+            let _logs = log_directory.map(|directory| ServerLogs::open(&deployment, directory));
             lock_torture::run(&plan, deployment, || is_interrupted.load(Ordering::Relaxed))
         }
     });
@@ -105,6 +113,37 @@ async fn run_until_interrupted(
     }
 }
 
-fn cannot_write(args: &Torture, error: &std::io::Error) -> Failure {
+/// Saves the servers' logs when it is dropped, and so also after an error or a panic. The run has removed the files by
+/// then, but an open file stays readable.
+struct ServerLogs {
+    files: Vec<io::Result<File>>,
+    directory: PathBuf,
+}
+
+impl ServerLogs {
+    fn open(deployment: &Deployment, directory: PathBuf) -> ServerLogs {
+        ServerLogs { files: deployment.server_logs().iter().map(File::open).collect(), directory }
+    }
+}
+
+impl Drop for ServerLogs {
+    fn drop(&mut self) {
+        for (index, file) in self.files.drain(..).enumerate() {
+            // The report also numbers the servers from 1.
+            let copy = self.directory.join(format!("server-{}.log", index + 1));
+            let copied = file.and_then(|mut file| io::copy(&mut file, &mut File::create(copy)?));
+            // A missing log must not cost the run its report.
+            if let Err(error) = copied {
+                output::print_notice(&cannot_save_logs(&self.directory, &error));
+            }
+        }
+    }
+}
+
+fn cannot_save_logs(directory: &Path, error: &io::Error) -> String {
+    format!("cannot save the server logs in {}: {error}; give --server-logs a writable directory", directory.display())
+}
+
+fn cannot_write(args: &Torture, error: &io::Error) -> Failure {
     Failure::config(format!("cannot write the report {}: {error}", args.report.display()))
 }

@@ -1,5 +1,7 @@
 //! Fault injection. One nemesis targets the workers, and another the servers and connections.
 
+mod leader_freeze;
+mod replica_lag;
 mod store_nemesis;
 mod worker_nemesis;
 
@@ -17,6 +19,14 @@ const TICK: Duration = Duration::from_millis(5);
 
 /// Wall clock steps in seconds: far more than any TTL, and about one TTL, in both directions.
 const CLOCK_STEPS: [i64; 4] = [-86_400, -2, 2, 86_400];
+
+/// Sleeps for `time`, or until `is_done` returns true.
+fn sleep_unless(time: Duration, is_done: impl Fn() -> bool) {
+    let started = Instant::now();
+    while started.elapsed() < time && !is_done() {
+        std::thread::sleep(TICK);
+    }
+}
 
 /// A fault in progress.
 #[derive(Clone, Copy, Debug)]

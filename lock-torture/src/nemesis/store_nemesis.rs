@@ -1,13 +1,17 @@
 //! [`StoreNemesis`]: injects server and network faults.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::Duration;
 
 use leasehold::store::kit::locked;
 use lock_conformance::Random;
+use lock_testkit::Server as _;
 
-use super::{ActiveFault, CLOCK_STEPS, Schedule, TICK};
+use super::leader_freeze::freeze_leader;
+use super::replica_lag::{MAX_LAG_TTLS, has_grants_to_lose};
+use super::{ActiveFault, CLOCK_STEPS, Schedule, TICK, sleep_unless};
 use crate::deployment::Deployment;
 use crate::fault::{Fault, FaultKind, Target};
 use crate::journal::Journal;
@@ -29,6 +33,9 @@ pub(crate) struct StoreNemesis<'d> {
 const LINK_FAULTS: [FaultKind; 5] =
     [FaultKind::Cut, FaultKind::Held, FaultKind::Delayed, FaultKind::RepliesLost, FaultKind::Silenced];
 
+/// The time of random faults between two freezes of etcd's leader, in fault intervals.
+const INTERVALS_BETWEEN_FREEZES: u32 = 40;
+
 impl StoreNemesis<'_> {
     pub(crate) fn new<'d>(
         deployment: &'d mut Deployment,
@@ -49,24 +56,33 @@ impl StoreNemesis<'_> {
         }
     }
 
-    /// Injects faults until `is_over` returns true, then ends those still in progress.
-    pub(crate) fn run(mut self, is_over: impl Fn() -> bool) {
+    /// Injects faults until `is_over` returns true, then ends those still in progress. Sets `is_freezing` during a
+    /// freeze of etcd's leader.
+    pub(crate) fn run(mut self, is_over: impl Fn() -> bool, is_freezing: &AtomicBool) {
+        let between_freezes = self.schedule.interval.saturating_mul(INTERVALS_BETWEEN_FREEZES);
+        // The first one comes early, so that a short run has it too.
+        let mut next_freeze = now() + between_freezes / 4;
         while !is_over() {
+            if self.deployment.has_etcd_elections && now() >= next_freeze {
+                self.freeze(&is_over, is_freezing);
+                next_freeze = now() + between_freezes;
+                continue;
+            }
             self.end(ActiveFault::is_due);
             // A store that this program has not started is left alone.
             if !self.deployment.links.is_empty() && self.schedule.is_due(&mut self.random) {
-                self.inflict();
+                self.inflict(&is_over);
             }
             thread::sleep(TICK);
         }
         self.end(|_| true);
     }
 
-    fn inflict(&mut self) {
+    fn inflict(&mut self, is_over: &impl Fn() -> bool) {
         let choices = if self.deployment.servers.count() == 0 { 4 } else { 3 };
         match self.random.below(choices) {
             0 if self.deployment.servers.count() > 0 => self.disturb_server(),
-            3 => self.fail_over(),
+            3 => self.fail_over(is_over),
             _ => self.disturb_link(),
         }
     }
@@ -115,13 +131,28 @@ impl StoreNemesis<'_> {
         self.active.push(ActiveFault::begin(kind, target, from, lasts));
     }
 
-    fn fail_over(&mut self) {
+    /// Ends all other faults, and freezes etcd's leader.
+    fn freeze(&mut self, is_over: &impl Fn() -> bool, is_freezing: &AtomicBool) {
         self.end(|_| true);
-        let (from, lag) = (now(), self.ttl / 4 + self.random.duration_below(self.ttl / 4));
-        if let Servers::Replicated(pair) = &mut self.deployment.servers {
-            pair.swap(lag);
-            self.note(FaultKind::FailOver, Target::Server(0), from);
+        let Servers::Cluster(etcd) = &mut self.deployment.servers else { return };
+        is_freezing.store(true, Ordering::Relaxed);
+        if let Some(pause) = freeze_leader(etcd.as_mut(), self.ttl, is_over) {
+            locked(&self.journal).note_fault(pause);
         }
+        is_freezing.store(false, Ordering::Relaxed);
+    }
+
+    /// Promotes a replica that has missed some grants. A fixed lag would contain none on a busy machine.
+    fn fail_over(&mut self, is_over: &impl Fn() -> bool) {
+        self.end(|_| true);
+        let Servers::Replicated(pair) = &mut self.deployment.servers else { return };
+        let from = now();
+        pair.hold_replication();
+        let held_since = now();
+        sleep_unless(MAX_LAG_TTLS * self.ttl, || is_over() || has_grants_to_lose(&locked(&self.journal), held_since));
+        pair.fail_over();
+        pair.recover();
+        self.note(FaultKind::FailOver, Target::Server(0), from);
     }
 
     fn end(&mut self, which: impl Fn(&ActiveFault) -> bool) {

@@ -1,5 +1,6 @@
 //! [`WorkerNemesis`]: pauses and kills workers, and sets their wall clocks.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::Duration;
@@ -9,7 +10,8 @@ use leasehold::store::kit::locked;
 use lock_conformance::Random;
 use lock_testkit::WallClock;
 
-use super::{ActiveFault, CLOCK_STEPS, Schedule, TICK};
+use super::leader_freeze::freeze_ttl;
+use super::{ActiveFault, CLOCK_STEPS, Schedule, TICK, sleep_unless};
 use crate::fault::{Fault, FaultKind, Target};
 use crate::journal::Journal;
 use crate::time::now;
@@ -61,15 +63,18 @@ impl WorkerNemesis {
     }
 
     /// Injects faults until `is_over` returns true, then kills the workers. Returns the number of workers started,
-    /// including replacements.
+    /// including replacements. `is_freezing` is set during a freeze of etcd's leader.
     ///
     /// # Errors
     ///
     /// Fails if a worker exited unexpectedly.
-    pub(crate) fn run(mut self, is_over: impl Fn() -> bool) -> Result<usize> {
+    pub(crate) fn run(mut self, is_over: impl Fn() -> bool, is_freezing: &AtomicBool) -> Result<usize> {
         while !is_over() {
             self.end(ActiveFault::is_due);
-            if self.schedule.is_due(&mut self.random) {
+            if is_freezing.load(Ordering::Relaxed) {
+                self.prepare_for_freeze()?;
+                sleep_unless(Duration::MAX, || is_over() || !is_freezing.load(Ordering::Relaxed));
+            } else if self.schedule.is_due(&mut self.random) {
                 self.inflict();
             }
             self.workers.iter_mut().try_for_each(WorkerProcess::check)?;
@@ -88,7 +93,7 @@ impl WorkerNemesis {
         }
         let paused = self.active.iter().filter(|fault| fault.kind == FaultKind::Paused).count();
         if self.random.one_in(4) {
-            self.replace(number);
+            self.replace(number, self.configs[number].ttl);
         } else if self.random.one_in(4) && !self.clocks.is_empty() {
             // Leases do not depend on a worker's wall clock, so any duration is safe.
             let lasts = self.random.duration_below(4 * self.configs[number].ttl);
@@ -107,10 +112,23 @@ impl WorkerNemesis {
         }
     }
 
-    /// Kills a worker and starts a replacement.
-    fn replace(&mut self, number: usize) {
+    /// Ends all faults, and replaces the workers with ones whose leases outlast an election. A worker that is killed
+    /// later gets the run's TTL again.
+    fn prepare_for_freeze(&mut self) -> Result<()> {
+        self.end(|_| true);
+        for number in 0..self.workers.len() {
+            // A replacement would hide that the worker has crashed.
+            self.workers[number].check()?;
+            self.replace(number, freeze_ttl(self.configs[number].ttl));
+        }
+        Ok(())
+    }
+
+    /// Kills a worker and starts a replacement with this TTL.
+    fn replace(&mut self, number: usize, ttl: Duration) {
         let from = now();
-        let next = start(&self.configs[number], &self.clocks, &mut self.random, &self.journal);
+        let config = WorkerConfig { ttl, ..self.configs[number].clone() };
+        let next = start(&config, &self.clocks, &mut self.random, &self.journal);
         std::mem::replace(&mut self.workers[number], next).kill();
         self.started += 1;
         let fault = Fault { kind: FaultKind::Killed, target: Target::Worker(number), from, until: now() };

@@ -21,7 +21,11 @@ pub fn page(run: &Run) -> String {
     };
     let row =
         |(what, figure): (String, String)| format!("<tr><th>{}</th><td>{}</td></tr>", escape(&what), escape(&figure));
-    let rows: String = rows(run).into_iter().map(row).collect();
+    let mut rows = rows(run);
+    if let Some(version) = &run.version {
+        rows.push(("Server version".to_owned(), version.clone()));
+    }
+    let rows: String = rows.into_iter().map(row).collect();
     let subtitle = format!(
         "{}, {} workers, {}, seed {}",
         run.store,
