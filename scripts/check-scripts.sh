@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# Runs ruff on Python, mypy on Python that is not a test, and shellcheck on shell scripts.
+# Runs ruff on Python, mypy on Python that is not a test, shellcheck on shell scripts, and gofmt and go vet on the
+# history checker.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -34,4 +35,9 @@ done < <(git ls-files -z --cached --others --exclude-standard -- . ':!*.rs' "${e
 "$tools/bin/ruff" check --quiet --no-cache "${python[@]}"
 "$tools/bin/mypy" --strict --no-error-summary --cache-dir "$tools/mypy-cache" "${typed[@]}"
 "$tools/bin/shellcheck" --external-sources "${shell[@]}"
-echo "${#python[@]} Python and ${#shell[@]} shell scripts pass"
+
+scripts/install-test-tools.sh --go
+unformatted=$(gofmt -l scripts/porcupine)
+[ -z "$unformatted" ] || { echo "not formatted; run gofmt -w on: $unformatted" >&2; exit 1; }
+(cd scripts/porcupine && go vet .)
+echo "${#python[@]} Python scripts, ${#shell[@]} shell scripts and the history checker pass"

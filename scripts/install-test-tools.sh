@@ -2,7 +2,7 @@
 # Installs the servers and tools of the standard tier. With --full, also those of the full tier. With --build, only
 # those that compile every crate. With --cloud, only those of the Kubernetes and S3 stores. With --consul, only Consul and Go.
 # With --nats or --mongodb, only those of that store. With --first, only those of plain `./test.sh`.
-# With --wine, only those of check-wine.sh.
+# With --wine, only those of check-wine.sh. With --go, only Go.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -97,7 +97,7 @@ case $* in
   --build) needed=("${needed_to_build[@]}") ;;
   --first) needed=("${needed_by_first_tier[@]}") ;;
   --cloud) needed=("${needed_by_cloud[@]}") ;;
-  --consul) needed=(go:golang-go) ;;
+  --consul | --go) needed=(go:golang-go) ;;
   --nats) needed=(go:golang-go curl:curl) ;;
   --mongodb) needed=("${needed_by_mongodb[@]}") ;;
   --wine) needed=("${needed_by_wine[@]}") ;;

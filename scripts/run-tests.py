@@ -244,6 +244,7 @@ def checks(full: bool) -> Iterator[Job]:
         yield Job("cargo-test", ["cargo", "test", "--locked"])
         yield Job("cost", ["cargo", "run", "--release", "--locked", "--package=cycle-cost"])
         yield Job("code-size", ["scripts/check-code-size.py"])
+        yield Job("history-model", ["go", "test", "-count=1", "."], ROOT / "scripts/porcupine")
         yield Job("seeds", ["cargo", "test", "--locked", *OPTIMISED, "--test=simulator", "--", "--ignored"])
         yield Job("comparison", ["python3", "-B", "scripts/compare-releases.py", "--full"])
         yield Job("features", ["scripts/check-each-feature.sh"])
@@ -251,6 +252,7 @@ def checks(full: bool) -> Iterator[Job]:
         yield Job("targets", ["scripts/check-platforms.sh", "--targets"])
         yield Job("semver", ["scripts/check-semver.sh"])
         yield Job("install", ["scripts/check-install.sh"])
+        yield Job("tokio", ["scripts/check-tokio.sh"])
         yield from (Job(system, ["scripts/check-cross.sh", system]) for system in ["macos", "macos-ci", "windows"])
         yield Job("wine", ["scripts/check-wine.sh"])
 
