@@ -144,6 +144,7 @@ impl ZooKeeperServer {
         let mut command = self.java_with(&LOGGER);
         command
             .arg("-Dorg.slf4j.simpleLogger.showDateTime=true")
+            .arg("-Dorg.slf4j.simpleLogger.dateTimeFormat=HH:mm:ss.SSS")
             .args(self.properties.iter().map(|property| format!("-D{property}")))
             .arg("org.apache.zookeeper.server.quorum.QuorumPeerMain")
             .arg(self.folder.join("zoo.cfg"))
