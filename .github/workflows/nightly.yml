@@ -34,5 +34,11 @@ jobs:
           key: ${{ matrix.part }}
       # Some tests mount file systems and create namespaces.
       - run: sudo --preserve-env env "PATH=$PATH" ./test.sh --full --part ${{ matrix.part }}
+      - if: failure()
+        uses: actions/upload-artifact@v4
+        with:
+          name: torture-${{ matrix.part }}
+          path: target/tmp/torture
+          if-no-files-found: ignore
       # The cache is saved without root.
       - run: sudo chown --recursive "$USER" target ~/.cargo ~/.cache
