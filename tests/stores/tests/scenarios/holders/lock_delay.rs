@@ -96,9 +96,14 @@ async fn waiter_leaves_the_expired_session(store: &str) {
     timeout(RIVAL_WAIT, &mut waiting).await.expect_err("the rival holds the lock");
 
     suspender.suspend(TTL);
+    let previous = awaited.token_if_any().unwrap().number();
     awaited.release().await.unwrap();
     let granted = timeout(DELAY / 2, waiting).await.expect("another lock's delay does not stop a waiter").unwrap();
     assert_eq!(granted.check(), Ok(()));
+    // Only this store numbers the grants of a name without gaps.
+    if store == "postgres_advisory" {
+        assert_eq!(granted.token_if_any().unwrap().number(), previous + 1, "the expired session got a grant first");
+    }
     assert_blocked(&rival, &kept).await;
 }
 
