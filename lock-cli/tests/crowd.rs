@@ -30,6 +30,9 @@ fn no_holder_loses_its_lease(url: &str) {
     let start_waiter = |_| Process::start(leasehold(url).args(["run", "-q", "--wait", "20m", "7", "--", "true"]));
     let mut waiters: Vec<_> = (0..WAITERS).map(start_waiter).collect();
     std::thread::sleep(HOLD_TIME);
+    for (number, waiter) in waiters.iter_mut().enumerate() {
+        assert_eq!(waiter.try_wait(), None, "waiter {number} ended while the lock was held");
+    }
     std::fs::write(directory.path().join("stop"), "").unwrap();
     assert_eq!(holder.wait().code(), Some(0));
     let released = Instant::now();

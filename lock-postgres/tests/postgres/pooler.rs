@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use lock_core::{Attempt, Claim, ErrorKind, LockStore, Registry, Space, WaitStyle};
 use lock_postgres::PostgresDriver;
-use lock_testkit::PgBouncer;
+use lock_testkit::{PgBouncer, bounded};
 
 use crate::fixture::{LONG_TTL, Table, codes, grant, init, locks, name, open, open_any, shared_server, warnings};
 
@@ -71,6 +71,13 @@ async fn advisory_locks_are_refused() {
     open_any(&format!("{}{keys}", server.url())).await.unwrap();
 }
 
+/// Counts the statements that try to write a lease or a queue entry, as every request does, even if they change no row.
+const COUNT_WRITES: &str = "create table {t}_writes ();
+    create function {t}_count() returns trigger language plpgsql
+        as 'begin insert into {t}_writes default values; return null; end';
+    create trigger counted before insert or update on {t} for each statement execute function {t}_count();
+    create trigger counted before insert or update on {t}_queue for each statement execute function {t}_count()";
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn first_waiter_polls_without_requests_until_the_release() {
     let table = Table::new().await;
@@ -78,11 +85,17 @@ async fn first_waiter_polls_without_requests_until_the_release() {
     let store = open(&format!("{}?table={}&poll_interval=10ms", pooler.url(), table.name)).await;
     let (holder, waiter) = (Claim::new(name("job"), LONG_TTL), Claim::queueing(name("job"), LONG_TTL));
     grant(&*store, &holder).await;
+    table.server.psql(&COUNT_WRITES.replace("{t}", &table.name));
+    let writes = || table.server.psql(&format!("select count(*) from {}_writes", table.name));
     let Attempt::Held(held) = store.request(&waiter).await.unwrap() else { panic!("a held lock was granted") };
+    let after_request = writes();
+    assert_ne!(after_request, "0", "the triggers missed a request");
+
     let mut waiting = store.wait(&waiter, &held);
     assert!(tokio::time::timeout(Duration::from_millis(500), &mut waiting).await.is_err(), "the lock is still held");
+    assert_eq!(writes(), after_request, "the waiter sent requests while it polled");
     store.release(&holder, Duration::ZERO).await.unwrap();
-    waiting.await.unwrap();
+    bounded("a poll to see the release", waiting).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

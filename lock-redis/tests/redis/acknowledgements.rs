@@ -1,33 +1,44 @@
 //! With `wait`, a change counts only when enough replicas have acknowledged it.
 
-use lock_core::{Converter, LockStore, RecordStore, RunStore, Share, TokenRaiser};
+use std::fmt::Debug;
+
+use lock_core::{Converter, ErrorKind, LockStore, RecordStore, Result, RunStore, Share, TokenRaiser};
 use lock_redis::RedisStore;
 use lock_testkit::{RedisCluster, RedisServer};
 
 use crate::batch::set_privileges;
 use crate::fixture::{assert_renewal_fails, calls, grant, leader, name, open, reader, renews, writer};
 
+#[track_caller]
+fn assert_unconfirmed(outcome: Result<impl Debug>, kind: ErrorKind) {
+    let error = outcome.expect_err("the step needs the replicas");
+    assert_eq!(error.kind(), kind, "{error}");
+    assert!(error.to_string().contains("replicas"), "it failed for another reason: {error}");
+}
+
 /// Checks that each step that needs the replicas fails on `waiting`. `plain` has the same data, and does not wait.
-async fn assert_nothing_is_confirmed(plain: &RedisStore, waiting: &RedisStore) {
+///
+/// The errors are of this `kind`, except that an unconfirmed grant is always `Unavailable`.
+async fn assert_nothing_is_confirmed(plain: &RedisStore, waiting: &RedisStore, kind: ErrorKind) {
     for claim in [writer("lock"), reader("share"), leader("election")] {
-        waiting.request(&claim).await.expect_err("a grant needs the replicas");
+        assert_unconfirmed(waiting.request(&claim).await, ErrorKind::Unavailable);
         let token = grant(plain, &claim).await.number();
-        assert_renewal_fails(waiting, std::slice::from_ref(&claim)).await;
-        assert_renewal_fails(waiting, &[claim.clone(), writer("lost"), reader("lost")]).await;
-        waiting.raise(&claim, token + 10).await.expect_err("a raise needs the replicas");
-        waiting.request(&claim).await.expect_err("a repeated grant needs the replicas");
+        assert_renewal_fails(waiting, std::slice::from_ref(&claim), kind).await;
+        assert_renewal_fails(waiting, &[claim.clone(), writer("lost"), reader("lost")], kind).await;
+        assert_unconfirmed(waiting.raise(&claim, token + 10).await, kind);
+        assert_unconfirmed(waiting.request(&claim).await, ErrorKind::Unavailable);
     }
     for (claim, to) in [(reader("upgraded"), Share::Write), (writer("downgraded"), Share::Read)] {
         let token = grant(plain, &claim).await.number();
-        waiting.convert(&claim, token, to).await.expect_err("a conversion needs the replicas");
+        assert_unconfirmed(waiting.convert(&claim, token, to).await, kind);
     }
 
     // The master applies both writes. Their callers read them back to learn the outcome, so the reads must fail too.
-    waiting.replace_runs(&name("job"), None, None, Some("started")).await.expect_err("a run record needs the replicas");
-    waiting.read_runs(&name("job")).await.expect_err("the run record is unconfirmed");
+    assert_unconfirmed(waiting.replace_runs(&name("job"), None, None, Some("started")).await, kind);
+    assert_unconfirmed(waiting.read_runs(&name("job")).await, kind);
     let before = plain.read_record().await.unwrap();
-    waiting.replace_record(&before, "members").await.expect_err("a quorum record needs the replicas");
-    waiting.read_record().await.expect_err("the quorum record is unconfirmed");
+    assert_unconfirmed(waiting.replace_record(&before, "members").await, kind);
+    assert_unconfirmed(waiting.read_record().await, kind);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -38,7 +49,7 @@ async fn one_of_two_replicas_confirms_nothing() {
     grant(&*open(&format!("{}?wait=1", master.url())).await, &writer("first")).await;
 
     let waiting = open(&format!("{}?wait=2&wait_timeout=30ms", master.url())).await;
-    assert_nothing_is_confirmed(&*open(&master.url()).await, &waiting).await;
+    assert_nothing_is_confirmed(&*open(&master.url()).await, &waiting, ErrorKind::Unavailable).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -46,7 +57,7 @@ async fn denied_wait_confirms_nothing() {
     let master = RedisServer::start(&[]);
     let waiting = open(&format!("{}?wait=1", master.url())).await;
     set_privileges(&master, &["-wait"]);
-    assert_nothing_is_confirmed(&*open(&master.url()).await, &waiting).await;
+    assert_nothing_is_confirmed(&*open(&master.url()).await, &waiting, ErrorKind::Denied).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -57,9 +68,9 @@ async fn renewal_in_a_migrating_slot_needs_the_replicas() {
     grant(&*open(&cluster.url()).await, &held[0]).await;
 
     let migration = cluster.start_slot_migration(cluster.slot_of("lock:job"));
-    assert_renewal_fails(&waiting, &held).await;
+    assert_renewal_fails(&waiting, &held, ErrorKind::Unavailable).await;
     migration.move_key("lock:job");
-    assert_renewal_fails(&waiting, &held).await;
+    assert_renewal_fails(&waiting, &held, ErrorKind::Unavailable).await;
 }
 
 /// `WAIT` promises to cover only the writes of its own connection. Some servers cover more, so a paused replica would
@@ -86,5 +97,5 @@ async fn user_who_gained_write_access_needs_the_replicas() {
     set_privileges(&master, &["-@scripting"]);
     let waiting = open(&format!("{}?wait=1&wait_timeout=30ms", master.url())).await;
     set_privileges(&master, &["+@all"]);
-    assert_nothing_is_confirmed(&plain, &waiting).await;
+    assert_nothing_is_confirmed(&plain, &waiting, ErrorKind::Unavailable).await;
 }

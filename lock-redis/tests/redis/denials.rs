@@ -16,7 +16,7 @@ async fn unreadable_lock_is_neither_free_nor_owned() {
 
     for claim in [writer("job"), reader("job")] {
         assert_eq!(store.request(&claim).await.unwrap_err().kind(), ErrorKind::Denied);
-        assert_renewal_fails(&store, &[claim.clone(), claim]).await;
+        assert_renewal_fails(&store, &[claim.clone(), claim], ErrorKind::Denied).await;
     }
     let written = store.replace_runs(&name("job"), Some(&writer("job")), None, Some("started")).await;
     assert_eq!(written.unwrap_err().kind(), ErrorKind::Denied);

@@ -53,9 +53,10 @@ pub(crate) fn leader(text: &str) -> Claim {
 }
 
 /// Checks that renewing these claims together fails, and extends the validity of none.
-pub(crate) async fn assert_renewal_fails(store: &RedisStore, claims: &[Claim]) {
+pub(crate) async fn assert_renewal_fails(store: &RedisStore, claims: &[Claim], kind: ErrorKind) {
     let batch = RenewalBatch::new(&Clock::system(), claims.iter().cloned());
-    store.renew(&batch).await.expect_err("the renewal should fail");
+    let error = store.renew(&batch).await.expect_err("the renewal should fail");
+    assert_eq!(error.kind(), kind, "{error}");
     for (entry, claim) in batch.leases() {
         assert!(!matches!(entry.outcome(), Some(RenewalOutcome::HeldFor(_))), "{claim:?} counts as renewed");
     }

@@ -47,22 +47,23 @@ async fn slow_revocation_outlasts_the_lease_or_is_refused() {
     let relay = Relay::to(shared_server().ports()[0]).await;
     let (clock, suspender) = Clock::for_tests();
     let operator = patient_store(relay.endpoints(), LONG_TICK, &clock).await;
-    for delay in [LONG_TICK, LONG_TICK * 3] {
-        let holder = Claim::new(unique_name("slow"), secs(60));
+    let ttl = secs(60);
+    let revoke_after = async |delay| {
+        let holder = Claim::new(unique_name("slow"), ttl);
         assert!(is_granted(&theirs, &holder).await);
         let seen = theirs.inspect(holder.name(), Space::Locks).await.unwrap().remove(0);
         let mut revocation = operator.break_lock(holder.name(), &seen, BreakMode::Revoke);
         let opening = relay.pause_before(Kind::Handshake, &mut revocation).await;
         suspender.suspend(delay);
         drop(opening);
-        match revocation.await {
-            Ok(eviction) => {
-                let free_in = eviction.unwrap().free_in;
-                assert!(free_in >= holder.ttl() + delay, "blocked for {free_in:?} after a delay of {delay:?}");
-            }
-            Err(error) => assert_eq!(error.kind(), ErrorKind::Unavailable, "{error}"),
-        }
-    }
+        revocation.await
+    };
+
+    // The block allows two ticks for the opening.
+    let free_in = revoke_after(LONG_TICK).await.expect("a short delay is allowed for").unwrap().free_in;
+    assert!(free_in >= ttl + LONG_TICK, "blocked for only {free_in:?}");
+    let error = revoke_after(LONG_TICK * 3).await.expect_err("the block could end before the lease");
+    assert_eq!(error.kind(), ErrorKind::Unavailable, "{error}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
