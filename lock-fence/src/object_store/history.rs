@@ -1,4 +1,9 @@
-//! [`History`]: the latest writes of an object.
+//! [`History`]: the latest writes of an object, which are kept in its metadata. It answers two questions for a writer.
+//!
+//! - **Was my write applied?** After a lost response, the client repeats a write, which then conflicts with itself. The
+//!   writer finds its ID here even if others have written since, and so does not apply its change twice.
+//! - **Has an `ETag` returned?** Equal content can have an equal `ETag`. An earlier holder's delayed write could then
+//!   pass its `If-Match` condition, although the object has been written since it was read.
 
 use std::collections::HashSet;
 use std::fmt;
@@ -11,7 +16,7 @@ const TAG_CHARS: usize = 8;
 /// The latest writes of an object, newest first. Each is stored as `ID:TAG`: the start of the write's ID, and
 /// the end of the `ETag` that it replaced.
 ///
-/// Release 13a0f63 does not add its writes, but preserves this metadata.
+/// The second release of 0.1.0 does not add its writes, but preserves this metadata.
 pub(super) struct History(Vec<(String, String)>);
 
 impl History {

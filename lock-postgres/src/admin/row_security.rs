@@ -9,6 +9,9 @@ const ACTION: &str = "inspecting the tables";
 
 /// Each table with row-level security, and an SQL condition that is true if this user sees all of its rows. A policy
 /// counts as false unless it mentions no column and matches `$1`.
+///
+/// The pattern alone would accept the column `name`, which is spelled like a type. So the policy's parse tree, `polqual`,
+/// is searched too: there, each reference to a column is a node that starts with `{VAR `.
 const CONDITIONS: &str = "select t::text as name, (
         select format('(%s) and %s', coalesce(string_agg(qual, ' or ') filter (where polpermissive), 'false'),
             coalesce(string_agg(qual, ' and ') filter (where not polpermissive), 'true'))

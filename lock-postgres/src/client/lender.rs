@@ -42,6 +42,9 @@ pub(super) fn options(lender: &PgLender) -> PgConnectOptions {
 }
 
 /// Takes a slot of the pool, and fills it with a new connection to the primary, made with the pool's options and hooks.
+///
+/// The slot keeps the store within the pool's size. Its old connection is replaced, because the application may have
+/// left a transaction open on it. A grant inside that transaction would be reported, but never committed.
 pub(super) fn lend<'a>(
     lender: &'a PgLender,
     config: &'a PostgresConfig,
@@ -50,6 +53,7 @@ pub(super) fn lend<'a>(
 ) -> BoxFuture<'a, Result<Connection>> {
     let open = move |mut slot: PoolConnection<sqlx::Postgres>| async move {
         let failure = |failed| error::classify_check(&lender.server, &failed);
+        // sqlx runs the `after_connect` hook only for a pool, so a temporary one opens the connection.
         let opener = lender.pool.options().clone().max_connections(1).min_connections(0);
         let opener = opener.idle_timeout(None).max_lifetime(None).connect_lazy_with(options(lender));
         let new = sqlx_calls::acquire(&opener).await.map_err(|failed| lender.error(&failed))?.detach();

@@ -30,6 +30,12 @@ const ANY_SERVER: &str = "";
 
 const OPENING: &str = "opening a ZooKeeper session";
 
+/// Returns the session timeout to request, given how many attempts have timed out.
+///
+/// The client waits for a server for only a part of that timeout. A caller that wants a very short session must therefore
+/// raise it, or would never reach a slow server.
+type TtlForAttempt<'a> = &'a (dyn Fn(u32) -> Duration + Sync);
+
 /// A check that each new session must pass before it is used.
 #[async_trait]
 pub(crate) trait SessionCheck: Send + Sync {
@@ -84,7 +90,7 @@ impl Dialer {
     /// The check is part of the login, because a server accepts any digest password and only then denies access.
     pub(super) fn open<'a>(
         &'a self,
-        ttl: &'a (dyn Fn(u32) -> Duration + Sync),
+        ttl: TtlForAttempt<'a>,
         kind: SessionKind,
         check: Option<&'a dyn SessionCheck>,
     ) -> BoxFuture<'a, CallResult<OpenedSession>> {
@@ -116,7 +122,7 @@ impl Dialer {
     async fn open_with(
         &self,
         connector: &Connector,
-        ttl: &(dyn Fn(u32) -> Duration + Sync),
+        ttl: TtlForAttempt<'_>,
         kind: SessionKind,
     ) -> CallResult<OpenedSession> {
         let mut timeouts = 0;
