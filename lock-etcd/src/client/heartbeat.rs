@@ -1,9 +1,10 @@
 //! [`Heartbeat`]: the renewal of a [`Lineage`], whose module explains why the Raft term matters.
 //!
 //! 1. A linearizable read shows the current term.
-//! 2. If the lease is from an earlier term, a new one replaces it, and the keys move there.
-//! 3. A keepalive renews the lease.
-//! 4. A second read proves that the term has lasted until then. Otherwise the heartbeat returns to step 2.
+//! 2. If the lease is from an earlier term, a new one replaces it, and the keys move there. That completes the
+//!    heartbeat, because no leader starts its countdown before the grant was sent.
+//! 3. Otherwise a keepalive renews the lease.
+//! 4. A second read proves that the term has lasted until then. If not, the heartbeat returns to step 2.
 //!
 //! The caller must then check that a guard's key is on a renewed lease.
 //!
@@ -54,6 +55,8 @@ struct Target {
     lease_id: i64,
     /// The only term in which the renewal counts; `None` if the lease could not be replaced.
     term: Option<u64>,
+    /// The lease's TTL, if this heartbeat has granted it and moved the keys. It then needs no keepalive.
+    fresh_ttl: Option<Duration>,
     unmoved: Vec<i64>,
 }
 
@@ -85,6 +88,10 @@ impl Heartbeat {
             let mut read = self.read("reading before a renewal").await?;
             for _ in 0..MAX_TERMS {
                 let target = self.follow_term(lineage, read.raft_term()).await?;
+                if let Some(ttl) = target.fresh_ttl {
+                    self.client.keep_alive.extend(ttl);
+                    return Ok(Some(Renewed { since, ttl, lease_id: target.lease_id, unmoved: Vec::new() }));
+                }
                 let Some(ttl) = self.keep_alives.send(clock, since, &read, target.lease_id, slot).await? else {
                     if lineage.current() == target.lease_id {
                         return Ok(None);
@@ -113,9 +120,10 @@ impl Heartbeat {
     /// Moves the keys to a lease of this term, as far as that is possible.
     async fn follow_term(&self, lineage: &Lineage, term: u64) -> Result<Target> {
         let mut keeps_lease = self.keeps_leases.load(Ordering::Acquire);
+        let mut granted = None;
         if !keeps_lease && lineage.leases().term < term {
             match lineage.grant(&self.client, CallKind::Heartbeat).await {
-                Ok(_) => {}
+                Ok(lease) => granted = Some(lease),
                 Err(failed) if failed.is_out_of_space => keeps_lease = true,
                 Err(failed) => return Err(failed.error),
             }
@@ -126,12 +134,19 @@ impl Heartbeat {
         }
         let leases = lineage.leases();
         let term = if keeps_lease { None } else { Some(leases.term) };
-        let mut target = Target { lease_id: leases.current, term, unmoved: Vec::new() };
+        let mut target = Target { lease_id: leases.current, term, fresh_ttl: None, unmoved: Vec::new() };
         if leases.earlier.is_empty() {
             return Ok(target);
         }
         match self.mover.move_all(lineage, &leases).await {
-            Ok(()) => {}
+            Ok(()) => {
+                // A concurrent renewal's lease may have been granted before this one began.
+                if let Some((lease_id, ttl)) = granted
+                    && lease_id == leases.current
+                {
+                    target.fresh_ttl = Some(ttl);
+                }
+            }
             Err(failed) if failed.is_out_of_space => target.unmoved = leases.earlier,
             // The keepalive reports that.
             Err(failed) if failed.lease_is_gone => {}

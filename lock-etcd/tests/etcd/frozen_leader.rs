@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use etcd_client::Client;
 use lock_core::{LockGuard, LossReason};
-use lock_testkit::{Etcd, Inconclusive, Release, conclude_async, eventually};
+use lock_testkit::{Etcd, Inconclusive, conclude_async, eventually};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use crate::fixture::{lease_of, locks, secs};
@@ -19,18 +19,14 @@ const REVOCATIONS_IN_FLIGHT: usize = 16;
 /// More than twice etcd's timeout for a proposal.
 const REVOCATION_TIMEOUT: Duration = secs(15);
 
+/// Debian 12's etcd revokes every time. From 3.4.31 and 3.5.13, that depends on a race within the server.
 #[tokio::test(flavor = "multi_thread")]
 async fn leader_that_resumes_frees_no_held_lock() {
-    conclude_async(async || freeze_and_resume(Etcd::start_linked(3)).await).await;
+    conclude_async(freeze_and_resume).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "full tier"]
-async fn current_leader_that_resumes_frees_no_held_lock() {
-    conclude_async(async || freeze_and_resume(Release::Etcd37.select(|| Etcd::start_linked(3))).await).await;
-}
-
-async fn freeze_and_resume(etcd: Etcd) -> Result<(), Inconclusive> {
+async fn freeze_and_resume() -> Result<(), Inconclusive> {
+    let etcd = Etcd::start_linked(3);
     let frozen = etcd.leader();
     let mut others = etcd.endpoints();
     others.remove(frozen);

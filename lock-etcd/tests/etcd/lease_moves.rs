@@ -7,14 +7,14 @@ use etcd_client::{AlarmAction, AlarmType, GetOptions, KeyValue, PutOptions};
 use futures_util::future::try_join_all;
 use lock_conformance::steps::grant;
 use lock_core::{BreakMode, LockGuard, LockStore, Publisher, Share, Space};
-use lock_testkit::Etcd;
+use lock_testkit::{Etcd, Release, eventually};
 
 use crate::fixture::{elect, non_retrying_locks};
 use crate::ownership::{History, is_renewed, records_a_run};
 use crate::relay::number_marker;
 use crate::scene::{
-    ANY_CALL, LONG_TTL, Scene, TTL, WRITE, assert_held, candidate, convert, expect_held, holding, job, queueing,
-    release, rival_of, trying, waiting,
+    ANY_CALL, LONG_TTL, RENEWAL, Scene, TTL, WRITE, assert_held, candidate, convert, expect_held, holding, job,
+    queueing, release, rival_of, trying, waiting,
 };
 
 async fn head(scene: &Scene) -> KeyValue {
@@ -109,6 +109,25 @@ async fn keepalive_that_reaches_a_later_leader_does_not_count() {
 }
 
 #[tokio::test]
+async fn renewal_whose_new_lease_comes_second_renews_the_first() {
+    let etcd = Etcd::start(2);
+    let scene = Scene::on(&etcd).await;
+    let guard = acquire(&scene, false).await;
+    elect(&etcd);
+    let mut first = pin!(guard.renew());
+    let first_grant = scene.relay.hold(number_marker(LONG_TTL.as_secs()), &mut first).await;
+    first_grant.deliver().await;
+    let mut second = pin!(guard.renew());
+    let second_grant = scene.relay.hold(number_marker(LONG_TTL.as_secs()), &mut second).await;
+    first.await.unwrap();
+    second_grant.deliver().await;
+    // The key's lease is older than the second renewal, which therefore needs a keepalive and the read after it.
+    let lease = number_marker(head(&scene).await.lease().unsigned_abs());
+    scene.relay.hold_last(&[&lease[..], RENEWAL.as_bytes()], &mut second).await.deliver().await;
+    second.await.unwrap();
+}
+
+#[tokio::test]
 async fn slow_calls_that_find_the_old_lease_gone_do_not_end_the_session() {
     let etcd = Etcd::start(2);
     let scene = Scene::on(&etcd).await;
@@ -144,6 +163,26 @@ async fn key_that_is_created_after_the_move_is_moved_before_its_grant() {
     let epoch = request.await;
     revoke(&scene, old).await;
     assert_eq!(scene.holder(Space::Locks).await.token, Some(epoch));
+}
+
+#[tokio::test]
+async fn renewal_moves_a_granted_key_that_its_listing_has_missed() {
+    let etcd = Etcd::start(2);
+    for is_fixed in [false, true] {
+        let scene = Scene::on(&etcd).await;
+        let guard = acquire(&scene, is_fixed).await;
+        let key = head(&scene).await;
+        elect(&etcd);
+        guard.renew().await.unwrap();
+        let mut renewal = pin!(guard.renew());
+        let second_read = scene.relay.hold_last(&[RENEWAL, RENEWAL], &mut renewal).await;
+        let on_old_lease = PutOptions::new().with_lease(key.lease());
+        scene.client.kv_client().put(key.key(), key.value(), Some(on_old_lease)).await.unwrap();
+        second_read.deliver().await;
+        renewal.await.unwrap();
+        revoke(&scene, key.lease()).await;
+        expect_held(&scene.theirs, &trying(Share::Lock)).await;
+    }
 }
 
 #[tokio::test]
@@ -264,20 +303,27 @@ async fn full_cluster_keeps_its_locks_through_an_election_and_moves_them_later()
     }
 }
 
+/// Older servers do not count nested writes towards their quota, and so never refuse a move.
 #[tokio::test]
+#[ignore = "full tier"]
 async fn cluster_that_fills_up_during_a_move_keeps_its_locks() {
-    let etcd = Etcd::start_with(2, &["--quota-backend-bytes", "1000000"]);
+    let etcd = Release::Etcd37.select(|| Etcd::start_with(2, &["--quota-backend-bytes", "1000000"]));
     let scene = Scene::on(&etcd).await;
-    let guard = acquire(&scene, false).await;
+    let guard = non_retrying_locks(&scene.ours, TTL).lock(job()).acquire().await.unwrap();
     elect(&etcd);
     let mut renewal = pin!(guard.renew());
     let held_move = scene.relay.hold(ANY_CALL, &mut renewal).await;
-    while scene.client.kv_client().put("filler", vec![0; 200_000], None).await.is_ok() {}
-    // Until its next commit, etcd does not count the last writes.
-    scene.client.maintenance_client().defragment().await.unwrap();
+    scene.client.kv_client().put("filler", vec![0; 1_200_000], None).await.unwrap_err();
+    let old = head(&scene).await.lease();
+    let left = async || scene.client.lease_client().time_to_live(old, None).await.unwrap().ttl().unsigned_abs();
+    eventually("the old lease to age", async || left().await <= TTL.as_secs() - 3).await;
     held_move.deliver().await;
     renewal.await.unwrap();
+
     guard.renew().await.unwrap();
+    assert_eq!(head(&scene).await.lease(), old);
+    let stored = scene.holder(Space::Locks).await.remaining.unwrap();
+    assert!(guard.remaining() <= stored, "valid for {:?}, but stored for {stored:?}", guard.remaining());
 }
 
 #[tokio::test]
