@@ -6,7 +6,7 @@
 //! 3. Otherwise a keepalive renews the lease.
 //! 4. A second read proves that the term has lasted until then. If not, the heartbeat returns to step 2.
 //!
-//! The caller must then check that a guard's key is on a renewed lease.
+//! The caller checks that its keys are on a renewed lease. That runs beside step 4, which so adds no round trip.
 //!
 //! In two cases a lease of an earlier term is renewed, and a frozen leader can still revoke it: the handle
 //! [keeps its leases](Heartbeat::keep_leases), or etcd has no space for a move. Raising etcd's quota takes a restart,
@@ -17,7 +17,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use etcd_client::{Client as Etcd, ResponseHeader};
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, join};
 use lock_core::{Clock, Effect, Error, ErrorKind, Moment, Result};
 
 use super::Client;
@@ -40,7 +40,7 @@ pub(crate) struct Heartbeat {
     keeps_leases: AtomicBool,
 }
 
-/// A confirmed renewal.
+/// A renewal.
 pub(crate) struct Renewed {
     pub(crate) since: Moment,
     pub(crate) ttl: Duration,
@@ -53,11 +53,18 @@ pub(crate) struct Renewed {
 /// What a heartbeat renews.
 struct Target {
     lease_id: i64,
-    /// The only term in which the renewal counts; `None` if the lease could not be replaced.
-    term: Option<u64>,
-    /// The lease's TTL, if this heartbeat has granted it and moved the keys. It then needs no keepalive.
-    fresh_ttl: Option<Duration>,
+    proof: Proof,
     unmoved: Vec<i64>,
+}
+
+/// What makes a renewal count.
+enum Proof {
+    /// This heartbeat has granted the lease, and moved the keys there.
+    Grant { ttl: Duration },
+    /// A keepalive that is answered in the lease's term.
+    KeepAliveIn { term: u64 },
+    /// A keepalive in any term, because the lease cannot be replaced.
+    AnyKeepAlive,
 }
 
 impl Heartbeat {
@@ -76,45 +83,62 @@ impl Heartbeat {
         self.keeps_leases.store(true, Ordering::Release);
     }
 
-    /// Sends one heartbeat, with the keepalive stream in `slot`. Returns `None` if the current lease is gone.
-    pub(crate) fn send<'a>(
+    /// Sends one heartbeat, with the keepalive stream in `slot`. Returns what `check` has made of the renewal that
+    /// counts, or `None` if the current lease is gone. `check` must extend no guard, because its renewal may not count.
+    pub(crate) fn send<'a, T: Send + 'a>(
         &'a self,
         clock: &'a Clock,
         lineage: &'a Lineage,
         slot: &'a Mutex<Option<KeepAliveStream>>,
-    ) -> BoxFuture<'a, Result<Option<Renewed>>> {
+        check: impl Fn(Renewed) -> BoxFuture<'a, Result<T>> + Send + Sync + 'a,
+    ) -> BoxFuture<'a, Result<Option<T>>> {
         Box::pin(async move {
             let since = clock.now();
             let mut read = self.read("reading before a renewal").await?;
             for _ in 0..MAX_TERMS {
                 let target = self.follow_term(lineage, read.raft_term()).await?;
-                if let Some(ttl) = target.fresh_ttl {
-                    self.client.keep_alive.extend(ttl);
-                    return Ok(Some(Renewed { since, ttl, lease_id: target.lease_id, unmoved: Vec::new() }));
-                }
-                let Some(ttl) = self.keep_alives.send(clock, since, &read, target.lease_id, slot).await? else {
+                let Some(renewed) = self.renew(clock, since, &read, &target, slot).await? else {
                     if lineage.current() == target.lease_id {
                         return Ok(None);
                     }
                     // A concurrent renewal has replaced the lease, so its end says nothing about the keys.
                     continue;
                 };
-                let mut renewed = Renewed { since, ttl, lease_id: target.lease_id, unmoved: Vec::new() };
-                for lease_id in target.unmoved {
-                    if let Some(ttl) = self.keep_alives.send(clock, since, &read, lease_id, &Mutex::default()).await? {
-                        renewed.ttl = renewed.ttl.min(ttl);
-                        renewed.unmoved.push(lease_id);
-                    }
-                }
-                let Some(term) = target.term else { return Ok(Some(renewed)) };
+                let Proof::KeepAliveIn { term } = target.proof else { return check(renewed).await.map(Some) };
                 // The keepalive's own header is no proof: a follower fills it in before it forwards the request.
-                read = self.read("reading after a renewal").await?;
+                let (second_read, checked) = join(self.read("reading after a renewal"), check(renewed)).await;
+                read = second_read?;
                 if read.raft_term() <= term {
-                    return Ok(Some(renewed));
+                    return checked.map(Some);
                 }
             }
             Err(Error::new(ErrorKind::Unavailable, Effect::Unknown, "etcd kept electing leaders during a renewal"))
         })
+    }
+
+    /// Sends the keepalives that the target needs; `None` if its lease is gone.
+    async fn renew(
+        &self,
+        clock: &Clock,
+        since: Moment,
+        read: &ResponseHeader,
+        target: &Target,
+        slot: &Mutex<Option<KeepAliveStream>>,
+    ) -> Result<Option<Renewed>> {
+        let lease_id = target.lease_id;
+        if let Proof::Grant { ttl } = target.proof {
+            self.client.keep_alive.extend(ttl);
+            return Ok(Some(Renewed { since, ttl, lease_id, unmoved: Vec::new() }));
+        }
+        let Some(ttl) = self.keep_alives.send(clock, since, read, lease_id, slot).await? else { return Ok(None) };
+        let mut renewed = Renewed { since, ttl, lease_id, unmoved: Vec::new() };
+        for earlier in &target.unmoved {
+            if let Some(ttl) = self.keep_alives.send(clock, since, read, *earlier, &Mutex::default()).await? {
+                renewed.ttl = renewed.ttl.min(ttl);
+                renewed.unmoved.push(*earlier);
+            }
+        }
+        Ok(Some(renewed))
     }
 
     /// Moves the keys to a lease of this term, as far as that is possible.
@@ -133,9 +157,9 @@ impl Heartbeat {
             lineage.reject_pending_grants();
         }
         let leases = lineage.leases();
-        let term = if keeps_lease { None } else { Some(leases.term) };
-        let mut target = Target { lease_id: leases.current, term, fresh_ttl: None, unmoved: Vec::new() };
-        if leases.earlier.is_empty() {
+        let proof = if keeps_lease { Proof::AnyKeepAlive } else { Proof::KeepAliveIn { term: leases.term } };
+        let mut target = Target { lease_id: leases.current, proof, unmoved: Vec::new() };
+        if !leases.needs_move {
             return Ok(target);
         }
         match self.mover.move_all(lineage, &leases).await {
@@ -144,7 +168,7 @@ impl Heartbeat {
                 if let Some((lease_id, ttl)) = granted
                     && lease_id == leases.current
                 {
-                    target.fresh_ttl = Some(ttl);
+                    target.proof = Proof::Grant { ttl };
                 }
             }
             Err(failed) if failed.is_out_of_space => target.unmoved = leases.earlier,

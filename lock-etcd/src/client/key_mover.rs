@@ -2,134 +2,182 @@
 //!
 //! A key keeps its value and its create revision, and so its place in the queue and its token. Only a leader's record
 //! gets another value, because its mod revision was its epoch.
+//!
+//! For each write by a user other than root, etcd checks the privileges on every key that the lease had before the
+//! transaction. So all keys move in one transaction, while the new lease is empty. A second copy of it would cost
+//! 250,000 checks for 500 keys, during which etcd applies nothing else. A large move is therefore repeated only for
+//! the keys that it has not moved.
 
 use std::sync::Arc;
 
-use etcd_client::{PutOptions, TxnOp, TxnOpResponse};
+use etcd_client::{PutOptions, Txn, TxnOp};
 use futures_util::future::BoxFuture;
 use lock_core::internal::erased::{join_all, try_join_all};
-use lock_core::kit::ConcurrencyLimit;
-use lock_core::{Error, ErrorKind};
+use lock_core::kit::{ConcurrencyLimit, ConcurrencyPermit};
+use lock_core::{Error, ErrorKind, Result};
 
 use super::Client;
 use super::connect::CallKind;
 use super::lease::list_keys;
 use super::lineage::{Leases, Lineage, is_before, on_lease_before};
-use super::txn::{get, modified_at, put, txn};
+use super::txn::{modified_at, put, txn};
 use crate::error::Failure;
-use crate::layout::keys::{Keys, LockKey};
+use crate::layout::keys::Keys;
 use crate::layout::leader_record;
 
-/// By default, etcd takes 128 operations in a transaction, minus the two conditions of a nested one.
-const MAX_BATCH_KEYS: usize = 125;
+const ACTION: &str = "moving locks to a new lease after an election";
 
-/// The limit for all sessions of a handle. A slow call is repeated at the other members, so sending all batches at once
-/// doubled the writes, and cost locks.
-const MAX_BATCHES_IN_FLIGHT: usize = 4;
+/// The number of keys in one nested transaction. By default, etcd takes 128 operations on each path through them.
+///
+/// A move of one group is cheap enough to repeat, and waits for no other. Otherwise many `fixed()` locks would move
+/// only four at a time, and a single lock with a short TTL would wait behind thousands with a long one.
+const GROUP_KEYS: usize = 32;
 
-/// A batch of this size is exempt from that limit. Otherwise many `fixed()` locks would move only four at a time, and a
-/// single lock with a short TTL would wait behind thousands with a long one.
-const MAX_SMALL_BATCH_KEYS: usize = 8;
+/// The limit for all sessions of a handle. More would only make each move, and every other call, wait for longer.
+const MAX_LARGE_MOVES_IN_FLIGHT: usize = 4;
+
+/// The maximum number of attempts at a large move in one renewal.
+const MAX_ATTEMPTS: u32 = 3;
 
 /// Moves the keys of one handle.
 pub(crate) struct KeyMover {
     client: Arc<Client>,
     leader_prefix: Vec<u8>,
-    batches: ConcurrencyLimit,
+    large_moves: ConcurrencyLimit,
 }
 
 impl KeyMover {
     pub(super) fn new(client: Arc<Client>, keys: &Keys) -> KeyMover {
         let leader_prefix = keys.leader_prefix().into_bytes();
-        KeyMover { client, leader_prefix, batches: ConcurrencyLimit::new(MAX_BATCHES_IN_FLIGHT) }
+        KeyMover { client, leader_prefix, large_moves: ConcurrencyLimit::new(MAX_LARGE_MOVES_IN_FLIGHT) }
     }
 
-    /// Moves the keys that the earlier leases have now. It can miss one that a request is just creating, so each
-    /// renewal repeats it until those leases have expired, and no guard relies on it without a check.
+    /// Moves the keys that the earlier leases have now. It can miss one that a request is just creating, so no guard
+    /// relies on it without a check.
     pub(super) fn move_all<'a>(
         &'a self,
         lineage: &'a Lineage,
         leases: &'a Leases,
     ) -> BoxFuture<'a, Result<(), Failure>> {
         Box::pin(async move {
-            let listings = try_join_all(leases.earlier.iter().map(|id| list_keys(&self.client, *id))).await?;
-            let mut keys = Vec::new();
-            let mut ended = Vec::new();
-            for (lease_id, listing) in leases.earlier.iter().zip(listings) {
-                match listing {
-                    Some(listed) => keys.extend(listed),
-                    None => ended.push(*lease_id),
-                }
+            let keys = self.list_earlier(lineage, leases).await?;
+            if keys.len() <= GROUP_KEYS {
+                self.move_keys(&keys, leases.current).await?;
+            } else {
+                self.move_many(lineage, leases, keys).await?;
             }
-            let batches = keys.chunks(MAX_BATCH_KEYS).map(|batch| self.move_batch(lineage, leases, batch));
-            for moved in join_all(batches).await {
-                moved?;
-            }
-            lineage.finish_move(&ended);
+            lineage.finish_move(leases.current);
             Ok(())
         })
     }
 
-    async fn move_batch(&self, lineage: &Lineage, leases: &Leases, keys: &[Vec<u8>]) -> Result<(), Failure> {
-        if keys.len() <= MAX_SMALL_BATCH_KEYS {
-            return self.move_keys(keys, leases.current).await;
+    /// Moves the keys that a finished move has missed. A waiter would otherwise lose its place with the earlier lease.
+    pub(crate) async fn move_late_keys(&self, lineage: &Lineage) -> Result<()> {
+        let leases = lineage.leases();
+        if !leases.needs_move && !leases.earlier.is_empty() {
+            self.move_all(lineage, &leases).await?;
         }
-        let Some(_permit) = self.batches.acquire(lineage.ttl, self.client.slot_timeouts().hold).await else {
-            let text = "this process has too many locks to move within their TTL after an etcd election; raise the TTL";
-            return Err(Error::refused(ErrorKind::Unavailable, text).into());
-        };
-        // The core repeats a slow renewal while it is still running. Both would otherwise send every batch.
-        if lineage.leases().finished_moves != leases.finished_moves {
-            return Ok(());
-        }
-        self.move_keys(keys, leases.current).await
+        Ok(())
     }
 
-    /// Moves those of the keys that are on an earlier lease of the same lineage to the lease `to`.
+    /// Moves those of a few keys that are on an earlier lease of the same lineage to the lease `to`.
     pub(crate) fn move_keys<'a>(&'a self, keys: &'a [Vec<u8>], to: i64) -> BoxFuture<'a, Result<(), Failure>> {
-        Box::pin(async move {
-            let mut ops = Vec::new();
-            for key in keys {
-                if key.starts_with(&self.leader_prefix) {
-                    // Its new value depends on its revision, so it moves in a second step.
-                    ops.push(get(key));
-                } else {
-                    let keep_value = PutOptions::new().with_lease(to).with_ignore_value();
-                    let write = TxnOp::put(key.as_slice(), "", Some(keep_value));
-                    ops.push(TxnOp::txn(txn(on_lease_before(key, to), [write], [])));
-                }
-            }
-            let mut record_moves = Vec::new();
-            for reply in self.run(&ops).await? {
-                if let TxnOpResponse::Get(read) = reply
-                    && let Some(record) = LockKey::first(&read)
-                    && is_before(record.lease_id, to)
-                {
-                    let write = put(&record.key, &leader_record::after_move(&record), to);
-                    record_moves.push(TxnOp::txn(txn([modified_at(&record.key, record.mod_revision)], [write], [])));
-                }
-            }
-            self.run(&record_moves).await?;
-            Ok(())
-        })
+        Box::pin(async move { self.send_in_groups(&self.prepare(keys, to).await?).await })
     }
 
-    /// Runs independent operations in one transaction, or singly if etcd has a lower limit.
-    async fn run(&self, ops: &[TxnOp]) -> Result<Vec<TxnOpResponse>, Failure> {
-        if ops.is_empty() {
-            return Ok(Vec::new());
+    async fn move_many(&self, lineage: &Lineage, leases: &Leases, mut keys: Vec<Vec<u8>>) -> Result<(), Failure> {
+        // The core repeats a slow renewal while it is still running.
+        let _only_move = self.wait_for(&lineage.large_move, lineage).await?;
+        let _permit = self.wait_for(&self.large_moves, lineage).await?;
+        let mut attempt = 1;
+        loop {
+            let is_repeated = lineage.begin_large_move(leases.current);
+            if is_repeated {
+                // This read finds a working member, and waits until that has applied an earlier copy.
+                self.client.read_keys(CallKind::Heartbeat, &[&keys[0]]).await?;
+                keys = self.list_earlier(lineage, leases).await?;
+            }
+            let moves = self.prepare(&keys, leases.current).await?;
+            if moves.is_empty() {
+                return Ok(());
+            }
+            let groups = Vec::from_iter(moves.chunks(GROUP_KEYS).map(|group| TxnOp::txn(all_of(group))));
+            // The timeout grows, so that a slow link gets the whole transaction through.
+            let limit = self.client.timeout * attempt;
+            match self.client.execute_once(CallKind::Heartbeat, ACTION, all_of(&groups), limit).await {
+                Ok(()) => return Ok(()),
+                Err(failed) if failed.fail_over && attempt < MAX_ATTEMPTS => attempt += 1,
+                Err(failed) if may_be_too_large(&failed) => return self.send_in_groups(&moves).await,
+                Err(failed) => return Err(failed),
+            }
         }
-        let action = "moving locks to a new lease after an election";
-        let send = |ops: &[TxnOp]| self.client.execute(CallKind::Heartbeat, action, txn([], ops, []));
-        match send(ops).await {
-            Ok(reply) => return Ok(reply.ops),
-            Err(failed) if failed.error.is_retryable() || failed.lease_is_gone || ops.len() == 1 => return Err(failed),
-            Err(_) => {}
-        }
-        let mut replies = Vec::new();
-        for reply in join_all(ops.chunks(1).map(send)).await {
-            replies.extend(reply?.ops);
-        }
-        Ok(replies)
     }
+
+    async fn wait_for(&self, limit: &ConcurrencyLimit, lineage: &Lineage) -> Result<ConcurrencyPermit> {
+        let permit = limit.acquire(lineage.ttl, self.client.slot_timeouts().hold).await;
+        let text = "this process has too many locks to move within their TTL after an etcd election; raise the TTL";
+        permit.ok_or_else(|| Error::refused(ErrorKind::Unavailable, text))
+    }
+
+    /// Lists the keys of the earlier leases, and forgets the leases that have ended.
+    async fn list_earlier(&self, lineage: &Lineage, leases: &Leases) -> Result<Vec<Vec<u8>>> {
+        let listings = try_join_all(leases.earlier.iter().map(|id| list_keys(&self.client, *id))).await?;
+        let mut keys = Vec::new();
+        for (lease_id, listing) in leases.earlier.iter().zip(listings) {
+            match listing {
+                Some(listed) => keys.extend(listed),
+                None => lineage.forget(*lease_id),
+            }
+        }
+        // A late move can put a key into two listings, and etcd refuses a transaction that writes it twice.
+        keys.sort_unstable();
+        keys.dedup();
+        Ok(keys)
+    }
+
+    /// Returns a conditional write for each key.
+    async fn prepare(&self, keys: &[Vec<u8>], to: i64) -> Result<Vec<TxnOp>> {
+        let mut moves = Vec::new();
+        let mut records = Vec::new();
+        for key in keys {
+            if key.starts_with(&self.leader_prefix) {
+                records.push(key.as_slice());
+            } else {
+                let keep_value = PutOptions::new().with_lease(to).with_ignore_value();
+                let write = TxnOp::put(key.as_slice(), "", Some(keep_value));
+                moves.push(TxnOp::txn(txn(on_lease_before(key, to), [write], [])));
+            }
+        }
+        // The new value of a leader's record depends on its revision.
+        for record in self.client.read_keys(CallKind::Heartbeat, &records).await?.into_iter().flatten() {
+            if is_before(record.lease_id, to) {
+                let write = put(&record.key, &leader_record::after_move(&record), to);
+                moves.push(TxnOp::txn(txn([modified_at(&record.key, record.mod_revision)], [write], [])));
+            }
+        }
+        Ok(moves)
+    }
+
+    /// Sends one group at a time, or its writes singly if etcd has a lower limit.
+    async fn send_in_groups(&self, moves: &[TxnOp]) -> Result<(), Failure> {
+        let send = |moves: &[TxnOp]| self.client.execute(CallKind::Heartbeat, ACTION, all_of(moves));
+        for group in moves.chunks(GROUP_KEYS) {
+            let Err(failed) = send(group).await else { continue };
+            if !may_be_too_large(&failed) {
+                return Err(failed);
+            }
+            for reply in join_all(group.chunks(1).map(send)).await {
+                reply?;
+            }
+        }
+        Ok(())
+    }
+}
+
+fn all_of(ops: &[TxnOp]) -> Txn {
+    txn([], ops, [])
+}
+
+fn may_be_too_large(failed: &Failure) -> bool {
+    failed.error.kind() == ErrorKind::Protocol && !failed.lease_is_gone
 }

@@ -14,7 +14,7 @@ use crate::client::keep_alive::KeepAliveStream;
 use crate::client::lineage::Lineage;
 
 /// The maximum number of entries on one session. For each write by a user other than root, etcd checks the privileges
-/// on every key of its lease. Moving thousands of keys to one lease would stall the cluster for longer than their TTL.
+/// on every key of its lease. A session must also fit into the one transaction that moves it after an election.
 const MAX_SESSION_ENTRIES: usize = 500;
 
 /// The etcd lease of an entry.

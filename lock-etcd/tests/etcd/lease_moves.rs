@@ -174,12 +174,10 @@ async fn renewal_moves_a_granted_key_that_its_listing_has_missed() {
         let key = head(&scene).await;
         elect(&etcd);
         guard.renew().await.unwrap();
-        let mut renewal = pin!(guard.renew());
-        let second_read = scene.relay.hold_last(&[RENEWAL, RENEWAL], &mut renewal).await;
         let on_old_lease = PutOptions::new().with_lease(key.lease());
         scene.client.kv_client().put(key.key(), key.value(), Some(on_old_lease)).await.unwrap();
-        second_read.deliver().await;
-        renewal.await.unwrap();
+        // A session lists its old lease again, but only after it has extended its guards.
+        _ = scene.relay.try_hold(&[number_marker(key.lease().unsigned_abs())], guard.renew()).await;
         revoke(&scene, key.lease()).await;
         expect_held(&scene.theirs, &trying(Share::Lock)).await;
     }
@@ -328,7 +326,7 @@ async fn cluster_that_fills_up_during_a_move_keeps_its_locks() {
 
 #[tokio::test]
 async fn burst_is_spread_over_sessions_that_all_move() {
-    for (args, count, expected) in [(&[][..], 520, &[20, 500][..]), (&["--max-txn-ops", "16"], 20, &[20])] {
+    for (args, count, expected) in [(&[][..], 520, &[20, 500][..]), (&["--max-txn-ops", "16"], 40, &[40])] {
         let etcd = Etcd::start_with(2, args);
         let scene = Scene::on(&etcd).await;
         let locks = non_retrying_locks(&scene.theirs, LONG_TTL);
@@ -349,5 +347,32 @@ async fn burst_is_spread_over_sessions_that_all_move() {
             revoke(&scene, old).await;
         }
         assert_eq!(keys_below(&scene, "many").await.len(), count);
+    }
+}
+
+/// With a restricted role, each further transaction would make etcd check every moved key for every write.
+#[tokio::test]
+async fn large_session_moves_in_one_transaction_that_is_repeated_only_if_it_was_lost() {
+    let etcd = Etcd::start(2);
+    let scene = Scene::on(&etcd).await;
+    let locks = non_retrying_locks(&scene.ours, LONG_TTL);
+    let guards = try_join_all((0..70).map(|i| locks.lock(format!("many{i}")).acquire())).await.unwrap();
+    // This key is not the first, so only a move names it.
+    let a_move = "many1/";
+    for is_applied in [true, false] {
+        let old = keys_below(&scene, "many").await[0].lease();
+        elect(&etcd);
+        let mut renewal = pin!(guards[0].renew());
+        let first = scene.relay.hold(a_move, &mut renewal).await;
+        if is_applied {
+            first.lose_reply().await;
+            let repeated = scene.relay.try_hold(&[a_move], renewal).await;
+            assert!(matches!(repeated, Err(Ok(()))), "the move was repeated, or the renewal failed");
+        } else {
+            first.fail();
+            renewal.await.unwrap();
+        }
+        let keys = keys_below(&scene, "many").await;
+        assert!(keys.iter().all(|key| key.lease() != old && key.mod_revision() == keys[0].mod_revision()));
     }
 }
