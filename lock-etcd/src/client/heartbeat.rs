@@ -1,0 +1,188 @@
+//! [`Heartbeat`]: the renewal of a [`Lineage`], whose module explains why the Raft term matters.
+//!
+//! 1. A linearizable read shows the current term.
+//! 2. If the lease is from an earlier term, a new one replaces it, and the keys move there. That completes the
+//!    heartbeat, because no leader starts its countdown before the grant was sent.
+//! 3. Otherwise a keepalive renews the lease.
+//! 4. A second read proves that the term has lasted until then. If not, the heartbeat returns to step 2.
+//!
+//! The caller checks that its keys are on a renewed lease. That runs beside step 4, which so adds no round trip.
+//!
+//! In two cases a lease of an earlier term is renewed, and a frozen leader can still revoke it: the handle
+//! [keeps its leases](Heartbeat::keep_leases), or etcd has no space for a move. Raising etcd's quota takes a restart,
+//! which would otherwise end every lock.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use etcd_client::{Client as Etcd, ResponseHeader};
+use futures_util::future::{BoxFuture, join};
+use lock_core::{Clock, Effect, Error, ErrorKind, Moment, Result};
+
+use super::Client;
+use super::connect::CallKind;
+use super::keep_alive::{KeepAliveStream, KeepAlives};
+use super::key_mover::KeyMover;
+use super::lineage::Lineage;
+use crate::layout::keys::Keys;
+
+/// The maximum number of terms in which one heartbeat tries to renew.
+const MAX_TERMS: usize = 3;
+
+/// Renews the leases of one handle.
+pub(crate) struct Heartbeat {
+    pub(crate) mover: KeyMover,
+    client: Arc<Client>,
+    keep_alives: KeepAlives,
+    /// The key that is read; it need not exist.
+    key: Vec<u8>,
+    keeps_leases: AtomicBool,
+}
+
+/// A renewal.
+pub(crate) struct Renewed {
+    pub(crate) since: Moment,
+    pub(crate) ttl: Duration,
+    /// The lease that was renewed. Any lease that replaces it lasts at least as long.
+    pub(crate) lease_id: i64,
+    /// The earlier leases that were renewed too, because etcd had no space to move their keys.
+    pub(crate) unmoved: Vec<i64>,
+}
+
+/// What a heartbeat renews.
+struct Target {
+    lease_id: i64,
+    proof: Proof,
+    unmoved: Vec<i64>,
+}
+
+/// What makes a renewal count.
+enum Proof {
+    /// This heartbeat has granted the lease, and moved the keys there.
+    Grant { ttl: Duration },
+    /// A keepalive that is answered in the lease's term.
+    KeepAliveIn { term: u64 },
+    /// A keepalive in any term, because the lease cannot be replaced.
+    AnyKeepAlive,
+}
+
+impl Heartbeat {
+    pub(crate) fn new(client: Arc<Client>, keys: &Keys) -> Heartbeat {
+        Heartbeat {
+            mover: KeyMover::new(client.clone(), keys),
+            keep_alives: KeepAlives::new(client.clone()),
+            key: keys.tombstone_prefix().into_bytes(),
+            keeps_leases: AtomicBool::new(false),
+            client,
+        }
+    }
+
+    /// From now on, no lease of this handle is replaced, so that its keys keep their mod revisions.
+    pub(crate) fn keep_leases(&self) {
+        self.keeps_leases.store(true, Ordering::Release);
+    }
+
+    /// Sends one heartbeat, with the keepalive stream in `slot`. Returns what `check` has made of the renewal that
+    /// counts, or `None` if the current lease is gone. `check` must extend no guard, because its renewal may not count.
+    pub(crate) fn send<'a, T: Send + 'a>(
+        &'a self,
+        clock: &'a Clock,
+        lineage: &'a Lineage,
+        slot: &'a Mutex<Option<KeepAliveStream>>,
+        check: impl Fn(Renewed) -> BoxFuture<'a, Result<T>> + Send + Sync + 'a,
+    ) -> BoxFuture<'a, Result<Option<T>>> {
+        Box::pin(async move {
+            let since = clock.now();
+            let mut read = self.read("reading before a renewal").await?;
+            for _ in 0..MAX_TERMS {
+                let target = self.follow_term(lineage, read.raft_term()).await?;
+                let Some(renewed) = self.renew(clock, since, &read, &target, slot).await? else {
+                    if lineage.current() == target.lease_id {
+                        return Ok(None);
+                    }
+                    // A concurrent renewal has replaced the lease, so its end says nothing about the keys.
+                    continue;
+                };
+                let Proof::KeepAliveIn { term } = target.proof else { return check(renewed).await.map(Some) };
+                // The keepalive's own header is no proof: a follower fills it in before it forwards the request.
+                let (second_read, checked) = join(self.read("reading after a renewal"), check(renewed)).await;
+                read = second_read?;
+                if read.raft_term() <= term {
+                    return checked.map(Some);
+                }
+            }
+            Err(Error::new(ErrorKind::Unavailable, Effect::Unknown, "etcd kept electing leaders during a renewal"))
+        })
+    }
+
+    /// Sends the keepalives that the target needs; `None` if its lease is gone.
+    async fn renew(
+        &self,
+        clock: &Clock,
+        since: Moment,
+        read: &ResponseHeader,
+        target: &Target,
+        slot: &Mutex<Option<KeepAliveStream>>,
+    ) -> Result<Option<Renewed>> {
+        let lease_id = target.lease_id;
+        if let Proof::Grant { ttl } = target.proof {
+            self.client.keep_alive.extend(ttl);
+            return Ok(Some(Renewed { since, ttl, lease_id, unmoved: Vec::new() }));
+        }
+        let Some(ttl) = self.keep_alives.send(clock, since, read, lease_id, slot).await? else { return Ok(None) };
+        let mut renewed = Renewed { since, ttl, lease_id, unmoved: Vec::new() };
+        for earlier in &target.unmoved {
+            if let Some(ttl) = self.keep_alives.send(clock, since, read, *earlier, &Mutex::default()).await? {
+                renewed.ttl = renewed.ttl.min(ttl);
+                renewed.unmoved.push(*earlier);
+            }
+        }
+        Ok(Some(renewed))
+    }
+
+    /// Moves the keys to a lease of this term, as far as that is possible.
+    async fn follow_term(&self, lineage: &Lineage, term: u64) -> Result<Target> {
+        let mut keeps_lease = self.keeps_leases.load(Ordering::Acquire);
+        let mut granted = None;
+        if !keeps_lease && lineage.leases().term < term {
+            match lineage.grant(&self.client, CallKind::Heartbeat).await {
+                Ok(lease) => granted = Some(lease),
+                Err(failed) if failed.is_out_of_space => keeps_lease = true,
+                Err(failed) => return Err(failed.error),
+            }
+        }
+        if keeps_lease {
+            // The keys could otherwise move to a lease that was granted before this renewal, and so ends sooner.
+            lineage.reject_pending_grants();
+        }
+        let leases = lineage.leases();
+        let proof = if keeps_lease { Proof::AnyKeepAlive } else { Proof::KeepAliveIn { term: leases.term } };
+        let mut target = Target { lease_id: leases.current, proof, unmoved: Vec::new() };
+        if !leases.needs_move {
+            return Ok(target);
+        }
+        match self.mover.move_all(lineage, &leases).await {
+            Ok(()) => {
+                // A concurrent renewal's lease may have been granted before this one began.
+                if let Some((lease_id, ttl)) = granted
+                    && lease_id == leases.current
+                {
+                    target.proof = Proof::Grant { ttl };
+                }
+            }
+            Err(failed) if failed.is_out_of_space => target.unmoved = leases.earlier,
+            // The keepalive reports that.
+            Err(failed) if failed.lease_is_gone => {}
+            Err(failed) => return Err(failed.error),
+        }
+        Ok(target)
+    }
+
+    /// The header of a linearizable read.
+    async fn read(&self, action: &str) -> Result<ResponseHeader> {
+        let read = |etcd: Arc<Etcd>| async move { etcd.kv_client().get(&self.key[..], None).await };
+        let mut reply = self.client.call(CallKind::Heartbeat, action, read).await?.value;
+        reply.take_header().ok_or_else(|| Error::unexpected_reply("an etcd read response has no header"))
+    }
+}
