@@ -167,7 +167,7 @@ pub mod consul {
 /// ```
 #[cfg(feature = "etcd-base")]
 pub mod etcd {
-    pub use lock_etcd::{EtcdConfig, EtcdDriver, EtcdStore, FenceCondition};
+    pub use lock_etcd::{EtcdConfig, EtcdDriver, EtcdStore, FenceCondition, HolderCondition};
 
     #[cfg(feature = "etcd-client")]
     #[doc(no_inline)]
