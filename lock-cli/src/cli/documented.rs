@@ -48,9 +48,11 @@ fn files(directory: impl AsRef<Path>) -> Vec<PathBuf> {
     entries(directory).into_iter().flat_map(|path| if path.is_dir() { files(path) } else { vec![path] }).collect()
 }
 
-/// Returns the parse error of a command line, if any. Variables are replaced by a holder ID, and ellipses are removed.
+/// Returns the parse error of a command line, if any. `${day}` is replaced by a date and other variables by a holder
+/// ID, and ellipses are removed.
 fn parse_error(file: &Path, words: &[String]) -> Option<String> {
     let args = words.iter().map(|word| {
+        let word = word.replace("${day}", "2026-03-20");
         if word.starts_with('$') {
             OsString::from("00000000000000000000000000000001")
         } else {
