@@ -132,9 +132,21 @@ async fn stale_prepared_statement_is_temporary() {
     // The second use prepares the statement.
     read().await.unwrap();
     read().await.unwrap();
-    table.server.psql(&format!("alter table {}_shares alter info type varchar", table.name));
+    let shares = format!("{}_shares", table.name);
+    table.server.psql(&format!("alter table {shares} alter info type varchar"));
+    // Outside a transaction, sqlx prepares the statement again.
+    read().await.unwrap();
+
+    // It does not if the error lacks the server's routine, as behind some proxies.
+    table.server.psql(&format!(
+        "create function {shares}_stale() returns boolean stable language plpgsql as
+             $$ begin raise 'cached plan must not change result type' using errcode = '0A000'; end $$;
+         alter table {shares} rename to {shares}_real;
+         create view {shares} as select * from {shares}_real where {shares}_stale()"
+    ));
     let error = read().await.unwrap_err();
     assert!(error.is_retryable() && error.to_string().contains("prepared statement"), "{error:?}");
+    table.server.psql(&format!("drop view {shares}; alter table {shares}_real rename to {shares}"));
     read().await.unwrap();
 }
 
