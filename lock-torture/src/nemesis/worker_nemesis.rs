@@ -72,8 +72,14 @@ impl WorkerNemesis {
         while !is_over() {
             self.end(ActiveFault::is_due);
             if is_freezing.load(Ordering::Relaxed) {
-                self.prepare_for_freeze()?;
+                self.end(|_| true);
+                // The leases must outlast the election.
+                self.replace_all(freeze_ttl)?;
                 sleep_unless(Duration::MAX, || is_over() || !is_freezing.load(Ordering::Relaxed));
+                // Pauses are sized by the run's TTL, so none would outlast the longer leases.
+                if !is_over() {
+                    self.replace_all(|ttl| ttl)?;
+                }
             } else if self.schedule.is_due(&mut self.random) {
                 self.inflict();
             }
@@ -112,14 +118,12 @@ impl WorkerNemesis {
         }
     }
 
-    /// Ends all faults, and replaces the workers with ones whose leases outlast an election. A worker that is killed
-    /// later gets the run's TTL again.
-    fn prepare_for_freeze(&mut self) -> Result<()> {
-        self.end(|_| true);
+    /// Replaces every worker. `new_ttl` computes its TTL from that of the run.
+    fn replace_all(&mut self, new_ttl: fn(Duration) -> Duration) -> Result<()> {
         for number in 0..self.workers.len() {
             // A replacement would hide that the worker has crashed.
             self.workers[number].check()?;
-            self.replace(number, freeze_ttl(self.configs[number].ttl));
+            self.replace(number, new_ttl(self.configs[number].ttl));
         }
         Ok(())
     }
