@@ -180,7 +180,9 @@ fn login(text: &str) -> Option<Range<usize>> {
     };
     // In `nats://SECRET@a:1,nats://SECRET@b:1`, the first colon belongs to a port, and the secret comes before it.
     let after_digits = password.trim_start_matches(|c: char| c.is_ascii_digit());
-    let is_after_host = user.contains('@') && after_digits != password && after_digits.starts_with([',', '/', '?']);
+    let starts_with_port = after_digits != password && after_digits.starts_with([',', ';', '/', '?']);
+    let is_in_ipv6_address = user.contains("@[");
+    let is_after_host = is_in_ipv6_address || user.contains('@') && starts_with_port;
     if is_after_host && !user.starts_with("***@") && kind.is_some_and(|kind| SECRET_AS_USER.contains(&kind)) {
         return Some(span(login));
     }
@@ -329,6 +331,8 @@ mod tests {
     #[test]
     fn secret_as_user_is_hidden_before_a_port_and_another_at_sign() {
         assert_eq!(redact_value("nats://S3c@a:1,nats://S3c@b:1"), "nats://***@b:1");
+        assert_eq!(redact_value("nats://S3c@a:1;nats://S3c@b:1"), "nats://***@b:1");
+        assert_eq!(redact_value("nats://S3c@[::1]:1,nats://S3c@[::2]:1"), "nats://***@[::2]:1");
         assert!(!redact_value("redis://S3c@h:6379?ca=/home/me@here/ca.pem").contains("S3c"));
         assert_eq!(redact_value("redis://me@here:S3c@h"), "redis://me@here:***@h");
     }
