@@ -44,7 +44,7 @@ pub(super) fn warn_of_dialects(text: &str) {
     if has_seconds && matches_either(day, weekday) {
         warn_of_other_days(&format!(
             "'{text}' runs on days that match either the day or the weekday, as in cron, but Spring requires both; for \
-             that, write the weekday as +{weekday}"
+             that, write the weekday as +{weekday}, or to keep these days, remove the seconds"
         ));
     }
     if is_stepped_beside_restricted(day, weekday) || is_stepped_beside_restricted(weekday, day) {
