@@ -138,15 +138,16 @@ async fn stale_prepared_statement_is_temporary() {
     read().await.unwrap();
 
     // It does not if the error lacks the server's routine, as behind some proxies.
+    let (schema, unqualified) = shares.split_once('.').unwrap();
     table.server.psql(&format!(
         "create function {shares}_stale() returns boolean stable language plpgsql as
              $$ begin raise 'cached plan must not change result type' using errcode = '0A000'; end $$;
-         alter table {shares} rename to {shares}_real;
-         create view {shares} as select * from {shares}_real where {shares}_stale()"
+         alter table {shares} rename to real_shares;
+         create view {shares} as select * from {schema}.real_shares where {shares}_stale()"
     ));
     let error = read().await.unwrap_err();
     assert!(error.is_retryable() && error.to_string().contains("prepared statement"), "{error:?}");
-    table.server.psql(&format!("drop view {shares}; alter table {shares}_real rename to {shares}"));
+    table.server.psql(&format!("drop view {shares}; alter table {schema}.real_shares rename to {unqualified}"));
     read().await.unwrap();
 }
 
