@@ -72,6 +72,8 @@ fn extensions_plan_the_documented_days() {
         ("1-7 * +MON", "05-03"),
         ("13 * +FRI", "08-13"),
         ("* * 1/2", "05-02"),
+        ("* * 2,fri/2", "05-02"),
+        ("1-7 * +5/2", "05-02"),
         ("* * 1-6/2", "05-03"),
     ] {
         let next = schedule(&format!("0 0 0 {days}"), "UTC").next_after(time("2027-05-01T12:00Z")).unwrap();

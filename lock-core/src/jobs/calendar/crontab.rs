@@ -41,7 +41,7 @@ impl Crontab {
             _ => {}
         }
         let parser = parser.build();
-        let crontab = match parser.parse(text) {
+        let crontab = match parser.parse(&with_weekday_ranges(&fields)) {
             Ok(cron) => Crontab(cron),
             Err(_) if fields.len() == 1 => return Err("the name is unknown".to_owned()),
             Err(error) => return Err(refusal::explain(&parser, &fields, &error)),
@@ -81,6 +81,25 @@ impl Crontab {
             && pattern.minute_match(second / 60 % 60).unwrap_or(false)
             && pattern.hour_match(second / 3600).unwrap_or(false)
     }
+}
+
+/// Joins the fields, and writes a step of weekdays such as `1/2` as `1-7/2`.
+///
+/// croner 5.1.0 ends that step at Sunday, but 5.1.3 at Saturday. A dependency update must not change a job's days.
+fn with_weekday_ranges(fields: &[&str]) -> String {
+    let [before @ .., weekday] = fields else { return String::new() };
+    let mut items = Vec::new();
+    for item in weekday.split(',') {
+        match item.split_once('/') {
+            Some((first, step)) if is_single_day(first) => items.push(format!("{first}-7/{step}")),
+            _ => items.push(item.to_owned()),
+        }
+    }
+    [before, &[&items.join(",")]].concat().join(" ")
+}
+
+fn is_single_day(text: &str) -> bool {
+    !text.contains('-') && text.ends_with(|c: char| c.is_ascii_alphanumeric())
 }
 
 fn is_start_of_day(time: &ZonedDateTime) -> bool {
