@@ -47,6 +47,7 @@ fn secret_urls() -> Vec<String> {
     for form in [
         "redis://:{}@h",
         "redis://{}@h",
+        "nats://{}@a,nats://{}@b",
         "postgres://app:{}@h:1/db",
         "consul://h?token={}",
         "app:{}@tcp(h:3306)/db",
@@ -194,5 +195,27 @@ fn serialization_hides_a_secret_with_unencoded_punctuation() {
             let written = serde_json::to_string(&profile).unwrap();
             assert!(written.contains("***@h/0") && !written.contains("S3c"), "{secret}: {written}");
         }
+    }
+}
+
+#[test]
+fn serialization_hides_a_password_that_starts_like_a_port() {
+    let mut profile = Profile::at("redis://me@corp:1,S3c@h");
+    profile.password_file = Some("/run/secret".into());
+    let written = serde_json::to_string(&profile).unwrap();
+    assert!(!written.contains("S3c"), "{written}");
+}
+
+#[test]
+fn serialization_hides_a_url_in_place_of_a_name_or_path() {
+    for position in
+        ["locks.URL.ttl = '1s'", "locks.p.password-file = URL", "locks.p.store = { scheme = 'redis', path = URL }"]
+    {
+        let written = |value: &str| {
+            let config: Config = toml::from_str(&position.replace("URL", &format!("{value:?}"))).unwrap();
+            serde_json::to_string(&config).unwrap()
+        };
+        assert!(written("redis://:S3c@h").contains("redis://:***@h"), "{position}");
+        assert!(written("/run/token=a/b").contains("/run/token=a/b"), "{position}");
     }
 }

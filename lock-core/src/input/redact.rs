@@ -178,11 +178,13 @@ fn login(text: &str) -> Option<Range<usize>> {
         let secret_start = span(login).start;
         return Some(secret_start..secret_start + secret.len());
     };
-    // In `nats://SECRET@a:1,nats://SECRET@b:1`, the first colon belongs to a port, and the secret comes before it.
+    // In a list such as `nats://SECRET@a:1,nats://SECRET@b:1`, the first colon belongs to a port, an IPv6 address or the
+    // next scheme. The secret comes before it.
     let after_digits = password.trim_start_matches(|c: char| c.is_ascii_digit());
     let starts_with_port = after_digits != password && after_digits.starts_with([',', ';', '/', '?']);
     let is_in_ipv6_address = user.contains("@[");
-    let is_after_host = is_in_ipv6_address || user.contains('@') && starts_with_port;
+    let ends_scheme = password.starts_with("//");
+    let is_after_host = is_in_ipv6_address || user.contains('@') && (starts_with_port || ends_scheme);
     if is_after_host && !user.starts_with("***@") && kind.is_some_and(|kind| SECRET_AS_USER.contains(&kind)) {
         return Some(span(login));
     }

@@ -1,27 +1,29 @@
 //! Serializes a [`Config`] in the form in which it is deserialized.
 
+use std::path::PathBuf;
+
 use serde::{Serialize, Serializer};
 use serde_json::{Map, Value, json};
 
 use super::{Config, Profile, StoreParts};
-use crate::input::redact::{HIDDEN, is_secret, redact_parameters, redact_value};
+use crate::input::redact::{HIDDEN, is_secret, redact_parameters, redact_value, resembles_store_url};
 use crate::open::url::StoreUrl;
 
 impl Config {
     /// Returns a value that serializes like this configuration, but includes its passwords and tokens. Use it
     /// to write a configuration file, and do not log it.
     pub fn reveal(&self) -> impl Serialize + use<> {
-        self.written(Profile::written)
+        self.written(|name, profile| (name.to_owned(), profile.written()))
     }
 
-    fn written(&self, profile: impl Fn(&Profile) -> Value) -> Value {
-        json!({ "locks": self.locks.iter().map(|(name, each)| (name.clone(), profile(each))).collect::<Map<_, _>>() })
+    fn written(&self, entry: impl Fn(&str, &Profile) -> (String, Value)) -> Value {
+        json!({ "locks": self.locks.iter().map(|(name, profile)| entry(name, profile)).collect::<Map<_, _>>() })
     }
 }
 
 impl Serialize for Config {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        self.written(|profile| profile.redacted().written()).serialize(serializer)
+        self.written(|name, profile| (redacted_if_url(name), profile.redacted().written())).serialize(serializer)
     }
 }
 
@@ -36,6 +38,8 @@ impl Profile {
         let mut profile = self.clone();
         profile.url = self.url.as_deref().map(|url| self.redacted_url(url));
         profile.url_env = self.url_env.as_deref().map(redact_value);
+        profile.password_file =
+            self.password_file.as_ref().map(|file| PathBuf::from(redacted_if_url(&file.to_string_lossy())));
         profile.members = self.members.iter().map(Profile::redacted).collect();
         profile.move_from = self.move_from.as_ref().map(|old| Box::new(old.redacted()));
         if let Some(store) = &mut profile.store {
@@ -44,6 +48,7 @@ impl Profile {
             for host in &mut store.hosts {
                 *host = redact_value(host);
             }
+            store.path = redacted_if_url(&store.path);
             store.password = store.password.as_ref().map(|_| HIDDEN.to_owned());
             for (key, value) in &mut store.keys {
                 value.0 = if is_secret(key, &value.0) { HIDDEN.to_owned() } else { redact_value(&value.0) };
@@ -58,7 +63,7 @@ impl Profile {
         let Some((login, address)) = rest.rsplit_once('@') else { return hidden };
         // With a password file, a lone user name is not a password.
         let may_be_user = login == HIDDEN && self.password_file.is_some();
-        if may_be_user && url.parse::<StoreUrl>().is_ok() {
+        if may_be_user && url.parse::<StoreUrl>().is_ok_and(|url| url.password().is_none()) {
             return redact_parameters(url);
         }
         // What looks like a path or a parameter before the @ of an invalid URL may be the rest of a secret.
@@ -107,6 +112,11 @@ impl Profile {
             "require": require,
         }))
     }
+}
+
+/// Hides the secret of a URL that stands in place of a name or path. A path such as `/run/token=a` has none.
+fn redacted_if_url(text: &str) -> String {
+    if resembles_store_url(text) { redact_value(text) } else { text.to_owned() }
 }
 
 /// TOML has no null.
