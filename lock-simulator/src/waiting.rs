@@ -60,6 +60,8 @@ pub(crate) struct Waiting {
     is_served: bool,
     /// True if the call also writes a run record or a mark after the grant, which has its own retries and can fail.
     pub(crate) writes_record: bool,
+    /// True if the caller supplies the holder, with `as_holder`.
+    pub(crate) reuses_holder: bool,
 }
 
 impl Waiting {
@@ -92,6 +94,7 @@ impl Waiting {
             patience,
             is_served: false,
             writes_record: false,
+            reuses_holder: false,
         }
     }
 
@@ -199,8 +202,10 @@ impl Waiting {
         }
         // A step that begins without any time left is a try, and first awaits a pending release of its process.
         let may_try = limit.is_zero() || self.wait.is_composite();
+        // So does a supplied holder, whatever its limit, because that release could end its new lease.
+        let may_await_release = may_try || self.reuses_holder;
         let recently = self.wait.start.saturating_sub(2 * scenario.call_timeout())..=self.wait.start + limit;
-        if may_try && self.process.has_departed_during(recently) {
+        if may_await_release && self.process.has_departed_during(recently) {
             documented += scenario.call_timeout();
         }
         // On `lock-cas`, a request takes longer if it loses a race, or pauses for a slower writer.

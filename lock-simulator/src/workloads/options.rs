@@ -83,7 +83,7 @@ impl Fleet {
         let scenario = &app.world.scenario;
         let terms = if caller.random.one_in(4) { Terms::default() } else { self.terms };
         let mut lock = terms.apply(app.locks.lock(NAME), scenario.ttl_of(app.process.id));
-        if self.supplies_holders && matches!(app.locks.guarantees().expiry, Some(Expiry::Ttl(_))) {
+        if self.reuses_holders(&app) {
             app.world.timeline.reach(REUSED_HOLDER);
             lock = lock.as_holder(Holder::fresh());
         }
@@ -93,6 +93,10 @@ impl Fleet {
         }
     }
 
+    fn reuses_holders(&self, app: &App) -> bool {
+        self.supplies_holders && matches!(app.locks.guarantees().expiry, Some(Expiry::Ttl(_)))
+    }
+
     async fn take_turn(&self, app: &App, lock: Lock, terms: Terms, random: &mut Random) {
         let world = &app.world;
         let scenario = &world.scenario;
@@ -100,6 +104,7 @@ impl Fleet {
         let invoked = world.now();
         let mut waiting = app.begin_wait(&[NAME], Share::Lock, Demand::One, patience);
         waiting.writes_record = terms.detects_abandonment;
+        waiting.reuses_holder = self.reuses_holders(app);
         let Some(guard) = waiting.run(patience.apply(lock, Lock::wait).acquire()).await else { return };
         let granted = world.now();
         let mut tenure = app.tenure_with(&guard, invoked, terms);
