@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use lock_conformance::faults::{Call, Disturbance, Faulty};
 use lock_core::*;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::fixture::{SECOND, pairs};
 
@@ -35,6 +35,19 @@ async fn release_of_a_dropped_guard_spares_the_next_lease() {
             drop(own.acquire().await.unwrap());
             assert_exclusive(&own.acquire().await.unwrap(), &other).await;
         }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn slow_release_delays_a_short_wait_by_less_than_a_call_timeout() {
+    for (faults, own, _) in contenders() {
+        faults.script(Call::Release, [Disturbance::Delay(4 * SECOND)]);
+        drop(own.acquire().await.unwrap());
+        sleep(SECOND).await;
+        let started = Instant::now();
+        let _guard = own.wait(SECOND).acquire().await.unwrap();
+        let waited = started.elapsed();
+        assert!((3 * SECOND..4 * SECOND).contains(&waited), "the release had 3 s left, but the call took {waited:?}");
     }
 }
 
