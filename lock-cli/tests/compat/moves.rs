@@ -59,7 +59,7 @@ fn full_list_of_ids_survives_a_run_and_a_move_by_a_release_without_such_lists() 
 #[test]
 #[ignore = "full tier"]
 fn full_list_of_ids_survives_a_run_and_a_move_by_the_release() {
-    // Its first run displaces ID 1. Its second one takes the place of the cleared ID.
+    // Each run moves the oldest record into the list. The first displaces ID 1, and the second fills the cleared place.
     assert_list_of_ids_survives(releases::last(), 2);
 }
 
@@ -86,7 +86,8 @@ fn assert_list_of_ids_survives(release: &'static str, oldest_remembered: u32) {
         today.expect(75, &import(id));
     }
     assert_eq!(today.expect(0, &import(500)).stderr, "");
-    // The sample of forgotten IDs has room for only some of them, and keeps this one.
+    // The first and third forgotten IDs share a slot of the sample. If the release has displaced ID 1, the run of 500
+    // has displaced ID 2, which overwrites ID 0. Either way, the ID that was forgotten last before that run remains.
     let repeated = today.expect(0, &import(oldest_remembered - 1));
     assert!(repeated.stderr.contains("has run before"), "{repeated:?}");
 }
