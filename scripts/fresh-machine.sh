@@ -37,7 +37,7 @@ remove() {
   local mounted
   while read -r mounted; do
     umount --lazy "$mounted" || fail "$mounted is still mounted, and $root was not removed"
-  done < <(awk -v root="$root/" 'index($2, root) == 1 { print $2 }' /proc/self/mounts | tac)
+  done < <(awk -v root="$root/" 'index($2 "/", root) == 1 { print $2 }' /proc/self/mounts | tac)
   rm -rf --one-file-system "$root"
 }
 
@@ -76,6 +76,8 @@ bootstrap() {
   cp /etc/apt/apt.conf.d/*artifact* "$root/etc/apt/apt.conf.d/" 2>/dev/null || true
   # A plain image has none, and each machine its own.
   rm -f "$root/etc/machine-id" "$root/var/lib/dbus/machine-id"
+  # Some tests run `unshare --mount`, which needs a root that is a mount point.
+  mount --bind "$root" "$root"
   mount -t proc proc "$root/proc"
   mount --rbind /dev "$root/dev"
   mount --rbind /sys "$root/sys"
