@@ -350,9 +350,11 @@ impl HeldLease {
     }
 
     fn release_in_background(&self) {
+        // An acquire that is dropped while it writes its mark has damaged nothing.
+        let has_marked_work = self.marked.is_some() && self.caller.get().is_some();
         // A panic or a runtime's end has cut the work short. `panicking` alone would miss a panic in `main`, after which
         // the worker threads drop the tasks.
-        if self.marked.is_some() && (std::thread::panicking() || runtime::is_ending()) {
+        if has_marked_work && (std::thread::panicking() || runtime::is_ending()) {
             self.mark_abandoned();
         }
         let now = self.engine.clock.now();

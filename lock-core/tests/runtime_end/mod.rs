@@ -12,7 +12,7 @@ use std::task::Poll;
 use std::time::{Duration, Instant};
 
 use lock_core::testing::{Call, Disturbance, Faulty};
-use lock_core::{BreakMode, ErrorKind, LockName, LockStore, Locks, MemoryStore, Quorum, Space};
+use lock_core::{BreakMode, ErrorKind, Holder, LockName, LockStore, Locks, MemoryStore, Quorum, Space};
 use tokio::runtime::{Builder, Runtime};
 
 use self::timed_store::TimedStore;
@@ -22,6 +22,9 @@ const MAX_DELAY: Duration = Duration::from_secs(2);
 
 /// A call with this fault arrives after the end of a runtime that does not wait for it.
 const SLOW: Disturbance = Disturbance::Delay(Duration::from_millis(50));
+
+/// A call with this fault is applied, but no test lasts until its reply.
+const NO_REPLY: Disturbance = Disturbance::DelayReply(Duration::from_secs(600));
 
 macro_rules! on_both_schedulers {
     ($($function:ident,)+) => {$(
@@ -44,6 +47,9 @@ on_both_schedulers!(
     guards_of_unfinished_tasks_are_released,
     waiter_that_gave_up_leaves_the_queue,
     unanswered_request_is_undone_without_a_panic,
+    unanswered_request_of_a_supplied_holder_is_undone,
+    unanswered_request_of_a_supplied_holder_is_undone_on_a_quorum,
+    cancelled_request_spares_the_holders_later_lease,
     unanswered_release_is_repeated_without_a_panic,
     request_passes_to_another_runtime_without_a_panic,
     quorum_does_not_wait_for_its_stopped_tasks,
@@ -56,6 +62,7 @@ on_both_schedulers!(
     repeated_release_keeps_the_minimum_hold,
     repeated_release_spares_the_next_holder,
     only_a_guard_that_the_end_drops_keeps_its_mark,
+    acquire_that_the_end_drops_leaves_no_mark,
     work_that_runs_to_completion_keeps_its_mark,
 );
 
@@ -140,6 +147,51 @@ fn unanswered_request_is_undone_without_a_panic(runtime: Runtime) {
     assert_eq!(store.faults.calls(Call::Request), 1);
     drop(runtime);
     assert_nothing_is_held(&store);
+}
+
+fn unanswered_request_of_a_supplied_holder_is_undone(runtime: Runtime) {
+    let store = TimedStore::new();
+    store.faults.script(Call::Request, [NO_REPLY]);
+    let lock = locks_on(&store).lock("a").as_holder(Holder::fresh());
+    runtime.block_on(async { keep_in_task(start(lock.try_acquire()).await) });
+    assert_eq!(store.faults.calls(Call::Request), 1);
+    drop(runtime);
+    assert_nothing_is_held(&store);
+}
+
+fn unanswered_request_of_a_supplied_holder_is_undone_on_a_quorum(runtime: Runtime) {
+    let members = [(); 3].map(|()| Faulty::new(Arc::new(MemoryStore::new())));
+    for member in &members {
+        member.script(Call::Request, [NO_REPLY]);
+    }
+    let stores = members.iter().map(|member| member.clone() as Arc<dyn LockStore>);
+    let quorum = runtime.block_on(Quorum::open(stores)).unwrap();
+    let locks = Locks::new(quorum.member_timeout(30 * MAX_DELAY));
+    runtime.block_on(async {
+        keep_in_task(start(locks.lock("a").as_holder(Holder::fresh()).try_acquire()).await);
+        while members.iter().any(|member| member.calls(Call::Request) == 0) {
+            tokio::task::yield_now().await;
+        }
+    });
+    drop(runtime);
+    assert!(current_thread().block_on(locks.lock("a").try_acquire()).unwrap().is_some());
+}
+
+fn cancelled_request_spares_the_holders_later_lease(runtime: Runtime) {
+    const TTL: Duration = Duration::from_secs(3600);
+    let store = TimedStore::new();
+    store.faults.script(Call::Request, [NO_REPLY]);
+    let locks = locks_on(&store);
+    let lock = locks.lock("a").as_holder(Holder::fresh());
+    runtime.block_on(async { keep_in_task(start(lock.try_acquire()).await) });
+    let other = current_thread();
+    let later = other.block_on(lock.ttl(TTL).try_acquire()).unwrap().expect("it resumes the holder's lease");
+    drop(runtime);
+
+    // A repetition of the first request would have shortened the lease.
+    let remaining = other.block_on(locks.inspect("a")).unwrap()[0].remaining.unwrap();
+    assert!(remaining > TTL / 2, "{remaining:?}");
+    other.block_on(later.release()).unwrap();
 }
 
 fn unanswered_release_is_repeated_without_a_panic(runtime: Runtime) {
@@ -352,6 +404,18 @@ fn only_a_guard_that_the_end_drops_keeps_its_mark(runtime: Runtime) {
             assert_eq!(guard.abandoned_by().is_some(), is_marked, "{name}");
         }
     });
+}
+
+fn acquire_that_the_end_drops_leaves_no_mark(runtime: Runtime) {
+    let store = Faulty::new(Arc::new(MemoryStore::new()));
+    store.script(Call::ReplaceRuns, [NO_REPLY]);
+    let locks = Locks::builder_of(store.clone()).call_timeout(30 * MAX_DELAY).build();
+    let lock = locks.lock("a").detect_abandonment();
+    runtime.block_on(async { keep_in_task(start(lock.acquire()).await) });
+    assert_eq!(store.calls(Call::ReplaceRuns), 1);
+    drop(runtime);
+    let next = current_thread().block_on(lock.try_acquire()).unwrap().expect("the lock was released");
+    assert_eq!(next.abandoned_by(), None);
 }
 
 fn work_that_runs_to_completion_keeps_its_mark(runtime: Runtime) {
