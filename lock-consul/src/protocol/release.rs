@@ -34,8 +34,9 @@ use crate::layout::record::Blocker;
 
 /// The maximum number of attempts to release a lock whose value is being changed.
 const MAX_LOCK_ATTEMPTS: usize = 3;
-/// After this many lost races, a release without a hold leaves the semaphore's document to the next holder.
-const MAX_PERMIT_ATTEMPTS: usize = 8;
+/// A release without a hold stops retrying once its editor has ended this many batches, and leaves the semaphore's
+/// document to the next holder. The batches of other changes count too, because each retry waits behind them.
+const MAX_RELEASE_BATCHES: u64 = 4;
 
 pub(crate) async fn release(
     cx: &Arc<Context>,
@@ -159,9 +160,13 @@ async fn release_permit<'a>(
         }
     }
     let editor = editors.of(cx, claim.name());
-    for _ in 0..MAX_PERMIT_ATTEMPTS {
+    let gives_up_at = editor.ended_batches() + MAX_RELEASE_BATCHES;
+    loop {
         if let Outcome::Applied(was_held) = editor.remove(claim, carrier.id()).await? {
             return Ok(was_held);
+        }
+        if editor.ended_batches() >= gives_up_at {
+            break;
         }
     }
     // A session without its key is not a holder, and the next holder corrects the document.

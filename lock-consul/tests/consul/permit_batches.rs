@@ -284,3 +284,53 @@ async fn batch_that_is_too_large_for_the_agent_is_split() -> Result<()> {
     assert_eq!(keys(consul.server(0), "pool"), [""; 0]);
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn releases_that_lose_every_race_do_not_multiply_their_attempts() -> Result<()> {
+    // Too many for one batch, so each retry waits behind another batch.
+    const PERMITS: u32 = 40;
+    let server = shared_server().server(0);
+    let name = unique_name("races");
+    let has_rival = Arc::new(AtomicBool::new(false));
+    let lost_races = Arc::new(AtomicUsize::new(0));
+    let agent = Relay::to(server, {
+        let (name, has_rival, lost_races) = (name.clone(), has_rival.clone(), lost_races.clone());
+        move |request| {
+            if has_rival.load(Ordering::SeqCst) && request.body.contains("/.lock") && request.body.contains("cas\"") {
+                lost_races.fetch_add(1, Ordering::SeqCst);
+                rewrite_document(server, &name);
+            }
+            request.forward()
+        }
+    });
+    let store = store(vec![agent.endpoint]).await;
+    let grant_all = async || {
+        let claims: Vec<_> = (0..PERMITS).map(|_| permit_claim(&name, PERMITS)).collect();
+        for claim in &claims {
+            assert!(matches!(store.request(claim).await.unwrap(), Attempt::Granted(_)));
+        }
+        claims
+    };
+
+    let claims = grant_all().await;
+    has_rival.store(true, Ordering::SeqCst);
+    let outcomes = try_join_all(claims.iter().map(|claim| store.release(claim, Duration::ZERO))).await?;
+    has_rival.store(false, Ordering::SeqCst);
+    assert!(outcomes.iter().all(|outcome| *outcome == ReleaseOutcome::Held), "{outcomes:?}");
+    let lost_races = lost_races.load(Ordering::SeqCst);
+    assert!((1..8).contains(&lost_races), "the releases waited for {lost_races} writes");
+
+    // The document still lists the former holders, which must not take any room.
+    let claims = grant_all().await;
+    try_join_all(claims.iter().map(|claim| store.release(claim, Duration::ZERO))).await?;
+    Ok(())
+}
+
+/// Changes the index of a semaphore's document, as another process's request or release would.
+fn rewrite_document(server: &ConsulServer, name: &LockName) {
+    let key = keys(server, name.as_str()).into_iter().find(|key| key.ends_with("/.lock")).unwrap();
+    let (_, pairs) = server.http("GET", &format!("/v1/kv/{key}"), "").unwrap();
+    let flags = &serde_json::from_str::<serde_json::Value>(&pairs).unwrap()[0]["Flags"];
+    let (_, document) = server.http("GET", &format!("/v1/kv/{key}?raw"), "").unwrap();
+    server.http("PUT", &format!("/v1/kv/{key}?flags={flags}"), &format!("{document} ")).unwrap();
+}

@@ -38,7 +38,7 @@ pub(super) async fn request(
     let mut races = Races::new();
     let editor = editors.of(cx, claim.name());
     loop {
-        let version = editor.version();
+        let version = editor.ended_batches();
         let (holders, waiters) = queue::read(cx, CallKind::Request, claim).await?;
         let holders = holders.without_ended_holds().await?;
         if let Some(own) = &opened

@@ -56,7 +56,7 @@ pub(super) struct Editor {
 /// A request's own transaction, which saves the editor a read if that request is alone.
 pub(super) struct Prepared {
     pub(super) ops: Vec<KvOp>,
-    /// The editor's [version](Editor::version) before the request read the semaphore.
+    /// The editor's [count of batches](Editor::ended_batches) before the request read the semaphore.
     pub(super) version: u64,
 }
 
@@ -92,8 +92,8 @@ impl Editors {
 }
 
 impl Editor {
-    /// Changes whenever the editor may have outdated a snapshot.
-    pub(super) fn version(&self) -> u64 {
+    /// The number of batches that have ended, whatever their result. Each may have outdated a snapshot.
+    pub(super) fn ended_batches(&self) -> u64 {
         self.ended_batches.load(Ordering::Relaxed)
     }
 
@@ -161,7 +161,7 @@ impl Editor {
     fn prepared_ops(&self, batch: &[Pending]) -> Option<Vec<KvOp>> {
         let [only] = batch else { return None };
         match &only.op.kind {
-            ChangeKind::Add(prepared) if prepared.version == self.version() => Some(prepared.ops.clone()),
+            ChangeKind::Add(prepared) if prepared.version == self.ended_batches() => Some(prepared.ops.clone()),
             ChangeKind::Add(_) | ChangeKind::Remove => None,
         }
     }
