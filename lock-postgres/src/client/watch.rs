@@ -31,7 +31,7 @@ use crate::layout::statement::{Statement, Value};
 /// It is opened for the first waiter, and again after it broke. It then replaces a connection of the store's pool, so
 /// that waiting takes no further connection. Beside a borrowed pool, it closes when nobody has waited for a while.
 ///
-/// Each notification wakes every listening backend of the database. So a store without subscribers soon stops
+/// Each notification wakes every listening backend of the database. So a store without holders or subscribers soon stops
 /// listening, and starts again with its next wait.
 pub(crate) struct Wakeups {
     client: Arc<Client>,
@@ -61,12 +61,12 @@ impl Listener {
 struct Requests {
     pause: Notify,
     resume: Notify,
-    /// The number of notifications that have found no subscriber since the last wait began.
+    /// The number of notifications that have found no holder or subscriber since the last wait began.
     unwanted: AtomicU64,
 }
 
 impl Requests {
-    /// Counts a notification that found no subscriber, and requests a pause at the limit.
+    /// Counts a notification that found no holder or subscriber, and requests a pause at the limit.
     fn count_unwanted(&self) {
         let count = self.unwanted.fetch_add(1, Ordering::Relaxed) + 1;
         if count >= MAX_UNWANTED_NOTIFICATIONS {
@@ -98,8 +98,8 @@ const LIVENESS_CHECK_INTERVAL: Duration = Duration::from_secs(3);
 /// How long waiters poll after a listening connection was refused, before the next attempt.
 const REOPEN_INTERVAL: Duration = Duration::from_secs(15);
 
-/// A store without subscribers stops listening after this many notifications. A pause costs two statements and can
-/// delay the next wait by a round trip, so a process that waits often should not pause between its waits.
+/// A store without holders or subscribers stops listening after this many notifications. A pause costs two statements and
+/// can delay the next wait by a round trip, so a process that waits often should not pause between its waits.
 const MAX_UNWANTED_NOTIFICATIONS: u64 = 16;
 
 impl Wakeups {
@@ -256,7 +256,7 @@ const ACTION: &str = "listening for releases";
 
 /// Opens a listening connection to the primary. The connection that it replaces stays open until it works.
 async fn open_listener(
-    client: &Client,
+    client: &Arc<Client>,
     channel: &str,
     subscribers: &Arc<Subscribers>,
     requests: &Arc<Requests>,
@@ -280,8 +280,12 @@ async fn open_listener(
     }
     let subscribers = subscribers.clone();
     let requests = requests.clone();
+    // Weak, because the client's pool will own this connection.
+    let owner = Arc::downgrade(client);
     let deliver = move |payload: &str| {
-        if subscribers.is_empty() {
+        // A holder keeps listening, because its release would wait behind `unlisten` and so delay the handover.
+        let has_users = owner.upgrade().is_some_and(|client| client.usage.has_users());
+        if subscribers.is_empty() && !has_users {
             requests.count_unwanted();
         }
         subscribers.notify(payload);
