@@ -21,7 +21,7 @@ use crate::protocol::{Context, dialect};
 ///
 /// By default all runtimes share one connection, and a renewal that finds it in use opens a second one. Connections
 /// close after a minute without holders, waiters or calls. Closing the store closes them at once, unless it has a
-/// holder, waiter or observer. Concurrent operations are batched into one message.
+/// holder, waiter or observer, or was closed before. Concurrent operations are batched into one message.
 ///
 /// # Cancel safety
 ///

@@ -209,7 +209,9 @@ impl LockStore for AdvisoryStore {
     }
 
     async fn close(&self) {
-        self.named_locks.close();
+        if !self.rows.context.client.was_closed() {
+            self.named_locks.close();
+        }
         self.rows.close().await;
     }
 

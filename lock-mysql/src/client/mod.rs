@@ -13,6 +13,7 @@ mod tls;
 pub(crate) mod variables;
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use lock_core::Result;
 use lock_core::internal::shared_pools;
@@ -40,6 +41,7 @@ pub(crate) struct Client {
     pub(crate) usage: Usage,
     /// A step is sent immediately while half of the connections are free. Later ones share a message.
     steps: Batcher<Step, Outcome>,
+    was_closed: AtomicBool,
 }
 
 impl Client {
@@ -66,7 +68,9 @@ impl Client {
     fn new(pools: Pools<PrimaryConnector>, config: Arc<MySqlConfig>) -> Result<Arc<Client>> {
         let steps = Batcher::new("mysql", MAX_BATCH_STEPS).with_in_flight(config.connections / 2, config.connections);
         let pool = pools.get()?;
-        Ok(Arc::new(Client { steps: steps.in_background(), usage: Usage::new(&pool)?, config, pools, pool }))
+        let usage = Usage::new(&pool)?;
+        let was_closed = AtomicBool::new(false);
+        Ok(Arc::new(Client { config, pools, pool, usage, steps: steps.in_background(), was_closed }))
     }
 
     /// Returns true if the connections belong to the application's pool.
@@ -90,11 +94,20 @@ impl Client {
         if self.is_borrowed() || self.usage.has_users() {
             return;
         }
+        // A store that is closed again is shared by several handles, each of which would have to log in.
+        if self.was_closed.swap(true, Ordering::Relaxed) {
+            return;
+        }
         // A task returns its connection just after it has answered its caller. It does both in one poll of the
         // background thread, so on that thread the connection of the last call is idle.
         let pool = self.pool.clone();
         let Ok(closed) = in_background(Box::pin(async move { pool.close_idle() })) else { return };
         _ = closed.await;
+    }
+
+    /// Returns true if [`close`](Client::close) has closed the connections, which it does only once.
+    pub(crate) fn was_closed(&self) -> bool {
+        self.was_closed.load(Ordering::Relaxed)
     }
 
     /// Runs one step. A row that stays locked for too long is an error.

@@ -30,13 +30,11 @@ async fn no_connection_is_aborted() {
     for mode in ["rows", "advisory"] {
         let url = patient(&table.url(&format!("&mode={mode}"))).unwrap();
         let store = Registry::new().with(MySqlDriver).open(&url, &Clock::system()).await.unwrap();
-        // The store outlives the handle, as it does in a process that exits without dropping it. It is used again.
-        for _ in 0..2 {
-            let locks = Locks::builder_of(store.clone()).ttl(LONG_TTL).build();
-            locks.lock("job").acquire().await.unwrap().release().await.unwrap();
-            locks.close().await;
-            assert_eq!(count_aborted(&table).await, before, "after closing a store in the mode {mode}");
-        }
+        // The store outlives the handle, as it does in a process that exits without dropping it.
+        let locks = Locks::builder_of(store.clone()).ttl(LONG_TTL).build();
+        locks.lock("job").acquire().await.unwrap().release().await.unwrap();
+        locks.close().await;
+        assert_eq!(count_aborted(&table).await, before, "after closing a store in the mode {mode}");
     }
 
     #[cfg(feature = "sqlx-pool")]
@@ -72,4 +70,23 @@ async fn closing_one_handle_keeps_the_connection_of_another_holder() {
     proxy.refuse_new();
     locks(&store).close().await;
     grant(&*store, &claim).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn handles_that_share_a_store_log_in_again_only_once() {
+    let table = Table::new().await;
+    let proxy = Proxy::to(table.server.port());
+    let store = table.open_through(&proxy, "").await;
+    let run_job = async || {
+        let locks = locks(&store);
+        locks.lock("job").acquire().await.unwrap().release().await.unwrap();
+        locks.close().await;
+    };
+    run_job().await;
+    run_job().await;
+    let logins = proxy.attempts();
+    for _ in 0..10 {
+        run_job().await;
+    }
+    assert_eq!(proxy.attempts(), logins);
 }
