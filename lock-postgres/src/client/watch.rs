@@ -31,7 +31,7 @@ use crate::layout::statement::{Statement, Value};
 /// It is opened for the first waiter, and again after it broke. It then replaces a connection of the store's pool, so
 /// that waiting takes no further connection. Beside a borrowed pool, it closes when nobody has waited for a while.
 ///
-/// Each notification wakes every listening backend of the database. So a store without holders or subscribers soon stops
+/// Each notification wakes every listening backend of the database. So a store without subscribers soon stops
 /// listening, and starts again with its next wait.
 pub(crate) struct Wakeups {
     client: Arc<Client>,
@@ -61,13 +61,23 @@ impl Listener {
 struct Requests {
     pause: Notify,
     resume: Notify,
-    /// The number of notifications that have found no holder or subscriber since the last wait began.
+    /// The number of notifications that have found no subscriber since the last wait began.
     unwanted: AtomicU64,
+    /// When a notification last found a subscriber.
+    last_wanted: Mutex<Option<Instant>>,
 }
 
 impl Requests {
-    /// Counts a notification that found no holder or subscriber, and requests a pause at the limit.
-    fn count_unwanted(&self) {
+    fn note_wanted(&self) {
+        *locked(&self.last_wanted) = Some(Instant::now());
+    }
+
+    /// Counts a notification that found no subscriber, and requests a pause at the limit.
+    fn count_unwanted(&self, may_hold_lease: bool) {
+        let has_just_waited = locked(&self.last_wanted).is_some_and(|at| at.elapsed() < SHORT_HOLD);
+        if may_hold_lease && has_just_waited {
+            return;
+        }
         let count = self.unwanted.fetch_add(1, Ordering::Relaxed) + 1;
         if count >= MAX_UNWANTED_NOTIFICATIONS {
             self.pause.notify_one();
@@ -98,9 +108,13 @@ const LIVENESS_CHECK_INTERVAL: Duration = Duration::from_secs(3);
 /// How long waiters poll after a listening connection was refused, before the next attempt.
 const REOPEN_INTERVAL: Duration = Duration::from_secs(15);
 
-/// A store without holders or subscribers stops listening after this many notifications. A pause costs two statements and
-/// can delay the next wait by a round trip, so a process that waits often should not pause between its waits.
+/// A store without subscribers stops listening after this many notifications. A pause costs two statements and can
+/// delay the next wait by a round trip, so a process that waits often should not pause between its waits.
 const MAX_UNWANTED_NOTIFICATIONS: u64 = 16;
+
+/// A holder keeps listening for this long after its wait. On a busy table, the release of a short hold would otherwise
+/// wait behind `unlisten`, which adds a round trip to each handover. Beside a longer hold, that round trip is negligible.
+const SHORT_HOLD: Duration = Duration::from_secs(3);
 
 impl Wakeups {
     pub(crate) fn new(client: &Arc<Client>) -> Wakeups {
@@ -283,10 +297,10 @@ async fn open_listener(
     // Weak, because the client's pool will own this connection.
     let owner = Arc::downgrade(client);
     let deliver = move |payload: &str| {
-        // A holder keeps listening, because its release would wait behind `unlisten` and so delay the handover.
-        let has_users = owner.upgrade().is_some_and(|client| client.usage.has_users());
-        if subscribers.is_empty() && !has_users {
-            requests.count_unwanted();
+        if subscribers.is_empty() {
+            requests.count_unwanted(owner.upgrade().is_some_and(|client| client.usage.has_users()));
+        } else {
+            requests.note_wanted();
         }
         subscribers.notify(payload);
     };

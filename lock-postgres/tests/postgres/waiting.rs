@@ -1,6 +1,6 @@
 //! Waiters, and their cost.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use lock_core::{Attempt, BreakMode, Claim, Contention, LockStore, Share, Space};
 use lock_testkit::{PostgresServer, Proxy, bounded, equal, eventually};
@@ -185,28 +185,23 @@ async fn store_without_waiters_stops_listening_until_its_next_wait() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn holder_keeps_listening_so_that_nothing_delays_its_release() {
+async fn holder_stops_listening_only_after_a_short_hold_would_have_ended() {
+    const SHORT_HOLD: Duration = Duration::from_secs(3);
     let table = Table::new().await;
     let (store, other) = (table.open().await, table.open().await);
-    let is_paused = "state = 'idle' and query like 'unlisten%'";
     let channel = format!("leasehold_{:08x}", crc32fast::hash(table.name.as_bytes()));
-    let notify =
-        || table.server.psql(&format!("select pg_notify('{channel}', 'job ' || n) from generate_series(1, 40) n"));
-    wait_for_two_releases(&table, &*store, &*other).await;
     let holder = Claim::new(name("job"), LONG_TTL);
     grant(&*store, &holder).await;
 
-    notify();
-    // The notifications precede the first reply on the store's only connection, and a pause would precede the second.
-    for _ in 0..2 {
-        store.inspect(holder.name(), Space::Locks).await.unwrap();
-    }
+    let began = Instant::now();
+    wait_for_two_releases(&table, &*store, &*other).await;
+    eventually("the end of listening", async || {
+        table.server.psql(&format!("select pg_notify('{channel}', 'job ' || n) from generate_series(1, 40) n"));
+        equal(count_connections(&table, "state = 'idle' and query like 'unlisten%'"), 1)
+    })
+    .await;
+    assert!(began.elapsed() >= SHORT_HOLD, "it stopped listening after {:?}", began.elapsed());
     store.release(&holder, Duration::ZERO).await.unwrap();
-    drop(holder);
-
-    // A store that had paused would not receive these, and its last statement would remain the release.
-    notify();
-    eventually("the end of listening", async || equal(count_connections(&table, is_paused), 1)).await;
 }
 
 /// Lets three stores take a lock in turn, and returns the number of the queue's index entries that have been read so far.
