@@ -4,15 +4,20 @@ use std::convert::Infallible;
 use std::fs;
 use std::future::ready;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use lock_core::{Clock, Credentials, CredentialsProvider, ErrorKind, Faults, Locks, StoreUrl};
 use lock_testkit::fixture::create_ca;
 use lock_testkit::{Cluster as _, MongoDb, Server as _};
 use mongodb::bson::doc;
+use tokio::time::sleep;
 
 use crate::fixture::{
     LONG_TIMEOUTS, administer, assert_refused, connect, cycle, open, open_existing, registry, was_probed,
 };
+
+/// The store asks for the password again only once its pool is this old.
+const MIN_POOL_AGE: Duration = Duration::from_secs(5);
 
 /// A server with users that are named after their roles. Returns it with the administrator's URL.
 async fn with_users() -> (MongoDb, String) {
@@ -84,9 +89,11 @@ async fn password_is_rotated_without_a_restart() {
     let locks = Locks::builder_of(registry().open(&url, &Clock::system()).await.unwrap()).build();
 
     // The client learns the new password first. Each restart forces a login.
+    sleep(MIN_POOL_AGE).await;
     *password.lock().unwrap() = "new";
     server.restart();
     let before = cycle(&locks, "report").await;
+    sleep(MIN_POOL_AGE).await;
     administer(&admin, doc! { "updateUser": "readWrite", "pwd": "new", "writeConcern": { "j": true } }).await;
     server.restart();
     assert!(cycle(&locks, "report").await > before);
