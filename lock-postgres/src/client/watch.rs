@@ -109,7 +109,7 @@ const LIVENESS_CHECK_INTERVAL: Duration = Duration::from_secs(3);
 const REOPEN_INTERVAL: Duration = Duration::from_secs(15);
 
 /// A store without subscribers stops listening after this many notifications. A pause costs two statements and can
-/// delay the next wait by a round trip, so a process that waits often should not pause between its waits.
+/// delay the next wait by a round trip or two, so a process that waits often should not pause between its waits.
 const MAX_UNWANTED_NOTIFICATIONS: u64 = 16;
 
 /// A holder keeps listening for this long after its wait. On a busy table, the release of a short hold would otherwise
