@@ -12,6 +12,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::Client;
 use super::connect::CallKind;
+use super::grpc_proxy::GrpcProxy;
 use super::identity::Reply;
 use super::lease::time_to_live;
 
@@ -22,12 +23,12 @@ use super::lease::time_to_live;
 /// if the keepalive's raft term is not older than the read's. In that case the replying member was the leader when the
 /// read was sent, or became it later, and keeps the lease for at least a full TTL from that moment.
 ///
-/// A `grpc-proxy` does not forward keepalives. It starts renewing the lease itself when a stream opens, and
-/// answers with the replies to those renewals, which are rare and may be older than the request. So behind a
-/// proxy each heartbeat opens a stream, closes it, and then asks how long the lease lasts.
+/// The replies of a [`GrpcProxy`] are rare, and may be older than the request. So behind a proxy each heartbeat opens a
+/// stream, closes it, and then asks how long the lease lasts.
 pub(super) struct KeepAlives {
     client: Arc<Client>,
     idle_streams: Arc<Semaphore>,
+    proxy: GrpcProxy,
 }
 
 /// Maximum number of streams that stay open between heartbeats. Servers limit the streams of a connection.
@@ -66,7 +67,8 @@ impl Reply for Opened {
 
 impl KeepAlives {
     pub(super) fn new(client: Arc<Client>) -> KeepAlives {
-        KeepAlives { client, idle_streams: Arc::new(Semaphore::new(MAX_IDLE_STREAMS)) }
+        let proxy = GrpcProxy::new(client.has_login);
+        KeepAlives { client, idle_streams: Arc::new(Semaphore::new(MAX_IDLE_STREAMS)), proxy }
     }
 
     /// Sends one keepalive on the stream in `slot`, or on a new stream that is then stored there. `read` is the reply
@@ -150,15 +152,15 @@ impl KeepAlives {
     }
 
     async fn open_stream(&self, etcd: Arc<Etcd>, lease_id: i64) -> Result<Opened, etcd_client::Error> {
-        let (keeper, replies) = match etcd.lease_client().keep_alive(lease_id).await {
-            // This is how the client reports a TTL of 0. A proxy may send it for a lease with less than a second left.
-            Err(etcd_client::Error::LeaseKeepAliveError(_)) if !self.client.is_proxied() => return Ok(Opened::Gone),
-            Err(etcd_client::Error::LeaseKeepAliveError(_)) => return Ok(Opened::Unconfirmed),
-            opened => opened?,
-        };
         if self.client.is_proxied() {
+            self.proxy.request_renewal(&etcd, lease_id).await?;
             return Ok(Opened::Unconfirmed);
         }
+        let (keeper, replies) = match etcd.lease_client().keep_alive(lease_id).await {
+            // This is how the client reports a TTL of 0.
+            Err(etcd_client::Error::LeaseKeepAliveError(_)) => return Ok(Opened::Gone),
+            opened => opened?,
+        };
         let mut stream = KeepAliveStream {
             etcd: Arc::downgrade(&etcd),
             member: usize::MAX,

@@ -1,9 +1,55 @@
 //! Locks behind `etcd grpc-proxy`.
 
-use lock_core::LossReason;
-use lock_testkit::{Etcd, Release, bounded};
+use std::pin::pin;
+use std::sync::Arc;
 
-use crate::fixture::{ctl, lease_of, locks, secs, shared_server, start_waiting, unique_name};
+use etcd_client::{Client, ConnectOptions, GetOptions, LeaseKeepAliveStream, LeaseKeeper};
+use lock_core::{Clock, ErrorKind, Locks, LossReason};
+use lock_etcd::{EtcdConfig, EtcdStore};
+use lock_testkit::{Etcd, EtcdGrpcProxy, Release, bounded, eventually};
+use tokio::time::timeout;
+
+use crate::fixture::{
+    ctl, lease_of, locks, locks_on, non_retrying_locks, non_retrying_store, secs, shared_server, start_waiting,
+    unique_name,
+};
+use crate::relay::{Relay, number_marker};
+use crate::scene::LONG_TTL;
+
+async fn connect(endpoint: String) -> Client {
+    Client::connect([endpoint], None).await.unwrap()
+}
+
+async fn lease_id(client: &Client, key_prefix: impl Into<Vec<u8>>) -> i64 {
+    let keys = client.kv_client().get(key_prefix, Some(GetOptions::new().with_prefix())).await.unwrap();
+    keys.kvs()[0].lease()
+}
+
+/// Makes the proxy start its timer for keepalives. Its very first one is otherwise sent at once, and on a busy machine
+/// it can drop a reply that early. Only a store that may do without the reply is protected from that.
+async fn start_timer(proxy: &EtcdGrpcProxy) {
+    const MISSING_LEASE: i64 = 1;
+    let mut leases = connect(proxy.endpoint()).await.lease_client();
+    let refusal = bounded("the proxy's refusal", leases.keep_alive(MISSING_LEASE)).await.unwrap_err();
+    assert!(matches!(refusal, etcd_client::Error::LeaseKeepAliveError(_)), "{refusal}");
+}
+
+/// While the result is kept, the proxy answers a new stream of this lease only every third of its TTL.
+async fn occupy(proxy: &EtcdGrpcProxy, lease_id: i64) -> (LeaseKeeper, LeaseKeepAliveStream) {
+    let mut leases = connect(proxy.endpoint()).await.lease_client();
+    // An attempt goes unanswered if it meets an earlier stream that is still closing.
+    let open = async || Ok::<_, Box<dyn std::error::Error>>(timeout(secs(2), leases.keep_alive(lease_id)).await??);
+    eventually("an open stream", open).await
+}
+
+async fn log_in(etcd: &Etcd, proxy: &EtcdGrpcProxy) -> (Locks, Client) {
+    etcd.require_login("app", "s3cret", "app/");
+    let mut config = EtcdConfig::new([proxy.endpoint()]).prefix("app/");
+    config.login = Some(("app".to_owned(), "s3cret".to_owned()));
+    let store = Arc::new(EtcdStore::connect(config, &Clock::system()).await.unwrap());
+    let login = ConnectOptions::new().with_user("app", "s3cret");
+    (locks_on(&store, LONG_TTL), Client::connect(etcd.endpoints(), Some(login)).await.unwrap())
+}
 
 /// The TTL is long enough that the proxy's own renewals, every third of it, are too rare for a call.
 async fn renew_and_hand_over(etcd: &Etcd) {
@@ -41,6 +87,7 @@ async fn leases_are_renewed_behind_a_current_proxy_of_three_members() {
 #[tokio::test(flavor = "multi_thread")]
 async fn leases_are_renewed_behind_a_proxy_that_looks_like_a_member() {
     let proxy = shared_server().start_grpc_proxy(&["--advertise-client-url="]);
+    start_timer(&proxy).await;
     let locks = locks(vec![proxy.endpoint()], secs(60)).await;
     let holder = locks.lock(unique_name("hidden")).acquire().await.unwrap();
     for _ in 0..2 {
@@ -53,6 +100,7 @@ async fn leases_are_renewed_behind_a_proxy_that_looks_like_a_member() {
 async fn fixed_lease_has_its_whole_ttl_after_waiting_behind_a_proxy() {
     for args in [&[][..], &["--advertise-client-url="]] {
         let (proxy, name) = (shared_server().start_grpc_proxy(args), unique_name("fixed"));
+        start_timer(&proxy).await;
         let holder = locks(shared_server().endpoints(), secs(60)).await.lock(&name).acquire().await.unwrap();
         let (waits, mut is_waiting) = tokio::sync::mpsc::unbounded_channel();
         let lock = locks(vec![proxy.endpoint()], secs(60)).await.lock(&name).fixed();
@@ -62,4 +110,69 @@ async fn fixed_lease_has_its_whole_ttl_after_waiting_behind_a_proxy() {
         let guard = bounded("the waiter's grant", waiter).await.unwrap().unwrap();
         assert_eq!(guard.ttl(), secs(60), "{args:?}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn renewal_succeeds_while_the_proxy_withholds_its_reply() {
+    let proxy = shared_server().start_grpc_proxy(&[]);
+    let member = connect(shared_server().endpoints().remove(0)).await;
+    let locks = locks(vec![proxy.endpoint()], LONG_TTL).await;
+    let renewed = locks.lock(unique_name("renewed")).acquire().await.unwrap();
+    let fixed = locks.lock(unique_name("fixed")).fixed().acquire().await.unwrap();
+    for guard in [renewed, fixed] {
+        let lease_id = lease_id(&member, format!("{}/", guard.name())).await;
+        let _other_stream = occupy(&proxy, lease_id).await;
+        guard.renew().await.unwrap();
+
+        let stored = member.lease_client().time_to_live(lease_id, None).await.unwrap().ttl().unsigned_abs();
+        let valid_for = guard.remaining();
+        // etcd rounds its figure down.
+        assert!(valid_for > LONG_TTL * 2 / 3 && valid_for <= secs(stored + 1), "{valid_for:?}, stored for {stored} s");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn renewal_with_a_login_needs_no_reply_once_the_proxy_has_answered() {
+    let etcd = Etcd::start_with(1, &["--bcrypt-cost", "4"]);
+    let proxy = etcd.start_grpc_proxy(&[]);
+    start_timer(&proxy).await;
+    let (locks, member) = log_in(&etcd, &proxy).await;
+    let first = locks.lock("first").fixed().acquire().await.unwrap();
+    let second = locks.lock("second").acquire().await.unwrap();
+    let _other_stream = occupy(&proxy, lease_id(&member, "app/second/").await).await;
+    assert_eq!(second.renew().await.unwrap_err().kind(), ErrorKind::TimedOut);
+
+    first.renew().await.unwrap();
+    second.renew().await.unwrap();
+}
+
+/// `doctor` relies on this to report such a deployment.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "full tier"]
+async fn new_lease_is_not_reported_as_renewed_by_a_proxy_that_lacks_the_login() {
+    let etcd = Release::Etcd37.select(|| Etcd::start_with(1, &["--bcrypt-cost", "4"]));
+    let proxy = etcd.start_grpc_proxy(&[]);
+    let (locks, _) = log_in(&etcd, &proxy).await;
+    let guard = locks.lock("job").acquire().await.unwrap();
+    assert_eq!(guard.renew().await.unwrap_err().kind(), ErrorKind::TimedOut);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn aged_lease_is_not_reported_as_renewed_if_its_keepalive_is_lost() {
+    let proxy = shared_server().start_grpc_proxy(&[]);
+    let relay = Relay::to(&proxy.endpoint()).await;
+    let member = connect(shared_server().endpoints().remove(0)).await;
+    let store = non_retrying_store(vec![relay.endpoint.clone()]).await;
+    let guard = non_retrying_locks(&store, secs(24)).lock(unique_name("aged")).fixed().acquire().await.unwrap();
+    let lease_id = lease_id(&member, format!("{}/", guard.name())).await;
+    let left = async || member.lease_client().time_to_live(lease_id, None).await.unwrap().ttl();
+    eventually("a third of the TTL", async || left().await < 16).await;
+
+    // The keepalive and the request for the remaining time have the same bytes.
+    let marker = number_marker(lease_id.unsigned_abs());
+    let mut renewal = pin!(guard.renew());
+    let _lost_keepalive = relay.hold(&marker, &mut renewal).await;
+    relay.hold(&marker, &mut renewal).await.deliver().await;
+    let outcome = timeout(secs(1), renewal).await;
+    assert!(outcome.is_err(), "the renewal did not wait for its keepalive: {outcome:?}");
 }
