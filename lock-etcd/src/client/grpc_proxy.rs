@@ -1,4 +1,4 @@
-//! [`GrpcProxy`]: makes `etcd grpc-proxy` renew a lease.
+//! Makes `etcd grpc-proxy` renew a lease.
 //!
 //! The proxy does not forward keepalives. While any stream names a lease, the proxy renews that lease itself: within
 //! half a second of the first stream, and then whenever two thirds of the TTL are left. It passes each reply to the
@@ -10,62 +10,41 @@
 //!
 //! Nothing here proves a renewal. The caller asks afterwards how long the lease lasts.
 
-use std::future::pending;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use etcd_client::{Client as Etcd, Error};
 
-/// When a reply is overdue. It must exceed the proxy's half second, because closing a stream cancels a keepalive that
-/// is not sent yet. Network latency does not count, since it delays the stream's start and end alike.
+/// How long the proxy must have had a stream before its reply is overdue. This exceeds the proxy's half second, because
+/// closing a stream cancels a keepalive that is not sent yet.
 const REPLY_OVERDUE_AFTER: Duration = Duration::from_millis(750);
 
-/// What a handle knows about its proxy's renewals.
-pub(super) struct GrpcProxy {
-    /// False while the proxy may be unable to renew any lease. A new lease would hide that, because it still has most
-    /// of its TTL.
-    can_renew: AtomicBool,
+/// Keeps a stream open until the proxy answers, or has evidently renewed the lease without answering.
+pub(super) async fn request_renewal(etcd: &Etcd, lease_id: i64, has_login: bool) -> Result<(), Error> {
+    let mut leases = etcd.lease_client();
+    let opened = tokio::select! {
+        // The stream's request must be sent first.
+        biased;
+        opened = leases.keep_alive(lease_id) => opened,
+        // The proxy renews without the client's login, which newer servers refuse. A new lease would hide that failure,
+        // because it still has most of its TTL.
+        Ok(true) = is_renewed_without_reply(etcd, lease_id), if !has_login => return Ok(()),
+    };
+    match opened {
+        Ok(_stream) => Ok(()),
+        // This is how the client reports a TTL of 0. A proxy may send it for a lease with less than a second left.
+        Err(Error::LeaseKeepAliveError(_)) => Ok(()),
+        Err(error) => Err(error),
+    }
 }
 
-impl GrpcProxy {
-    /// The proxy renews without the client's login, which newer servers refuse. So with a login, it must answer once.
-    pub(super) fn new(has_login: bool) -> GrpcProxy {
-        GrpcProxy { can_renew: AtomicBool::new(!has_login) }
-    }
-
-    /// Keeps a stream open until the proxy answers, or has evidently renewed the lease without answering.
-    pub(super) async fn request_renewal(&self, etcd: &Etcd, lease_id: i64) -> Result<(), Error> {
-        let mut leases = etcd.lease_client();
-        let opened = tokio::select! {
-            biased;
-            opened = leases.keep_alive(lease_id) => opened,
-            () = self.renewed_without_reply(etcd, lease_id) => return Ok(()),
-        };
-        match opened {
-            Ok(_stream) => {
-                self.can_renew.store(true, Ordering::Relaxed);
-                Ok(())
-            }
-            // This is how the client reports a TTL of 0. A proxy may send it for a lease with less than a second left.
-            Err(Error::LeaseKeepAliveError(_)) => Ok(()),
-            Err(error) => Err(error),
-        }
-    }
-
-    /// Completes if the reply is overdue, and the proxy's next renewal is not due. If that is due, its reply is about to
-    /// arrive, unless the proxy is failing; the call must then time out.
-    async fn renewed_without_reply(&self, etcd: &Etcd, lease_id: i64) {
-        tokio::time::sleep(REPLY_OVERDUE_AFTER).await;
-        if !self.can_renew.load(Ordering::Relaxed) {
-            return pending().await;
-        }
-        let Ok(lease) = etcd.lease_client().time_to_live(lease_id, None).await else {
-            // The stream may still be answered.
-            return pending().await;
-        };
-        let has_two_thirds_left = lease.ttl().saturating_mul(3) > lease.granted_ttl().saturating_mul(2);
-        if !has_two_thirds_left {
-            pending().await
-        }
-    }
+/// Waits until the stream's reply is overdue, and returns true if the proxy's next renewal is not due. If it is due, its
+/// reply is about to arrive, unless the proxy is failing.
+async fn is_renewed_without_reply(etcd: &Etcd, lease_id: i64) -> Result<bool, Error> {
+    // The proxy answers this call itself, which shows that it has the stream. Without it, a stalled connection could
+    // use up the wait, and the stream would close as soon as it had arrived.
+    etcd.cluster_client().member_list().await?;
+    tokio::time::sleep(REPLY_OVERDUE_AFTER).await;
+    let lease = etcd.lease_client().time_to_live(lease_id, None).await?;
+    let has_over_two_thirds_left = lease.ttl().saturating_mul(3) > lease.granted_ttl().saturating_mul(2);
+    Ok(has_over_two_thirds_left)
 }

@@ -10,11 +10,10 @@ use lock_core::kit::locked;
 use lock_core::{Clock, Effect, Error, ErrorKind, Moment, Result};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use super::Client;
 use super::connect::CallKind;
-use super::grpc_proxy::GrpcProxy;
 use super::identity::Reply;
 use super::lease::time_to_live;
+use super::{Client, grpc_proxy};
 
 /// Renewals of etcd leases.
 ///
@@ -23,12 +22,11 @@ use super::lease::time_to_live;
 /// if the keepalive's raft term is not older than the read's. In that case the replying member was the leader when the
 /// read was sent, or became it later, and keeps the lease for at least a full TTL from that moment.
 ///
-/// The replies of a [`GrpcProxy`] are rare, and may be older than the request. So behind a proxy each heartbeat opens a
+/// The replies of a `grpc-proxy` are rare, and may be older than the request. So behind a proxy each heartbeat opens a
 /// stream, closes it, and then asks how long the lease lasts.
 pub(super) struct KeepAlives {
     client: Arc<Client>,
     idle_streams: Arc<Semaphore>,
-    proxy: GrpcProxy,
 }
 
 /// Maximum number of streams that stay open between heartbeats. Servers limit the streams of a connection.
@@ -67,8 +65,7 @@ impl Reply for Opened {
 
 impl KeepAlives {
     pub(super) fn new(client: Arc<Client>) -> KeepAlives {
-        let proxy = GrpcProxy::new(client.has_login);
-        KeepAlives { client, idle_streams: Arc::new(Semaphore::new(MAX_IDLE_STREAMS)), proxy }
+        KeepAlives { client, idle_streams: Arc::new(Semaphore::new(MAX_IDLE_STREAMS)) }
     }
 
     /// Sends one keepalive on the stream in `slot`, or on a new stream that is then stored there. `read` is the reply
@@ -153,7 +150,7 @@ impl KeepAlives {
 
     async fn open_stream(&self, etcd: Arc<Etcd>, lease_id: i64) -> Result<Opened, etcd_client::Error> {
         if self.client.is_proxied() {
-            self.proxy.request_renewal(&etcd, lease_id).await?;
+            grpc_proxy::request_renewal(&etcd, lease_id, self.client.has_login).await?;
             return Ok(Opened::Unconfirmed);
         }
         let (keeper, replies) = match etcd.lease_client().keep_alive(lease_id).await {

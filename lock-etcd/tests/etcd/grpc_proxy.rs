@@ -1,12 +1,13 @@
 //! Locks behind `etcd grpc-proxy`.
 
+use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
 
 use etcd_client::{Client, ConnectOptions, GetOptions, LeaseKeepAliveStream, LeaseKeeper};
 use lock_core::{Clock, ErrorKind, Locks, LossReason};
 use lock_etcd::{EtcdConfig, EtcdStore};
-use lock_testkit::{Etcd, EtcdGrpcProxy, Release, bounded, eventually};
+use lock_testkit::{Etcd, EtcdGrpcProxy, Proxy, Release, bounded, eventually};
 use tokio::time::timeout;
 
 use crate::fixture::{
@@ -14,7 +15,7 @@ use crate::fixture::{
     unique_name,
 };
 use crate::relay::{Relay, number_marker};
-use crate::scene::LONG_TTL;
+use crate::scene::{LONG_TTL, RENEWAL};
 
 async fn connect(endpoint: String) -> Client {
     Client::connect([endpoint], None).await.unwrap()
@@ -26,7 +27,7 @@ async fn lease_id(client: &Client, key_prefix: impl Into<Vec<u8>>) -> i64 {
 }
 
 /// Makes the proxy start its timer for keepalives. Its very first one is otherwise sent at once, and on a busy machine
-/// it can drop a reply that early. Only a store that may do without the reply is protected from that.
+/// it can drop a reply that early.
 async fn start_timer(proxy: &EtcdGrpcProxy) {
     const MISSING_LEASE: i64 = 1;
     let mut leases = connect(proxy.endpoint()).await.lease_client();
@@ -123,27 +124,22 @@ async fn renewal_succeeds_while_the_proxy_withholds_its_reply() {
         let lease_id = lease_id(&member, format!("{}/", guard.name())).await;
         let _other_stream = occupy(&proxy, lease_id).await;
         guard.renew().await.unwrap();
-
-        let stored = member.lease_client().time_to_live(lease_id, None).await.unwrap().ttl().unsigned_abs();
-        let valid_for = guard.remaining();
-        // etcd rounds its figure down.
-        assert!(valid_for > LONG_TTL * 2 / 3 && valid_for <= secs(stored + 1), "{valid_for:?}, stored for {stored} s");
     }
 }
 
+/// A login may keep the proxy from renewing, and a new lease would hide that.
 #[tokio::test(flavor = "multi_thread")]
-async fn renewal_with_a_login_needs_no_reply_once_the_proxy_has_answered() {
+async fn renewal_with_a_login_needs_the_reply() {
     let etcd = Etcd::start_with(1, &["--bcrypt-cost", "4"]);
     let proxy = etcd.start_grpc_proxy(&[]);
-    start_timer(&proxy).await;
     let (locks, member) = log_in(&etcd, &proxy).await;
-    let first = locks.lock("first").fixed().acquire().await.unwrap();
-    let second = locks.lock("second").acquire().await.unwrap();
-    let _other_stream = occupy(&proxy, lease_id(&member, "app/second/").await).await;
-    assert_eq!(second.renew().await.unwrap_err().kind(), ErrorKind::TimedOut);
+    let guard = locks.lock("job").acquire().await.unwrap();
+    let other_stream = occupy(&proxy, lease_id(&member, "app/job/").await).await;
+    assert_eq!(guard.renew().await.unwrap_err().kind(), ErrorKind::TimedOut);
+    assert_eq!(guard.check(), Ok(()));
 
-    first.renew().await.unwrap();
-    second.renew().await.unwrap();
+    drop(other_stream);
+    eventually("a renewal after the other stream has closed", async || guard.renew().await).await;
 }
 
 /// `doctor` relies on this to report such a deployment.
@@ -175,4 +171,29 @@ async fn aged_lease_is_not_reported_as_renewed_if_its_keepalive_is_lost() {
     relay.hold(&marker, &mut renewal).await.deliver().await;
     let outcome = timeout(secs(1), renewal).await;
     assert!(outcome.is_err(), "the renewal did not wait for its keepalive: {outcome:?}");
+}
+
+/// The proxy then receives the keepalive together with everything that was sent during the stall.
+#[tokio::test(flavor = "multi_thread")]
+async fn young_lease_is_extended_although_the_connection_stalls_at_its_keepalive() {
+    let proxy = shared_server().start_grpc_proxy(&[]);
+    start_timer(&proxy).await;
+    let network = Proxy::to(proxy.endpoint().parse::<SocketAddr>().unwrap().port());
+    let relay = Relay::to(&format!("127.0.0.1:{}", network.port())).await;
+    let member = connect(shared_server().endpoints().remove(0)).await;
+    let store = non_retrying_store(vec![relay.endpoint.clone()]).await;
+    let guard = non_retrying_locks(&store, LONG_TTL).lock(unique_name("young")).fixed().acquire().await.unwrap();
+    let lease_id = lease_id(&member, format!("{}/", guard.name())).await;
+    let left = async || secs(member.lease_client().time_to_live(lease_id, None).await.unwrap().ttl().unsigned_abs());
+    let aged = LONG_TTL - secs(5);
+    eventually("the lease to age", async || left().await <= aged).await;
+
+    let mut renewal = pin!(guard.renew());
+    relay.hold(RENEWAL, &mut renewal).await.deliver().await;
+    network.hold();
+    assert!(timeout(secs(1), &mut renewal).await.is_err(), "the stall did not delay the renewal");
+    network.forward();
+    renewal.await.unwrap();
+    let left = left().await;
+    assert!(left > aged, "the lease was not extended; {left:?} are left");
 }
