@@ -398,7 +398,12 @@ impl LockStore for Quorum {
             async move { votes.ask(at, &*store?, &rules, limit).await }
         });
         while !ballot.is_decided() {
-            let Some((at, answer)) = answers.recv().await else { break };
+            let Some((at, answer)) = answers.recv().await else {
+                // The members' calls ended with their runtime, before that end could cancel this request. Unless the
+                // engine learns of that, it does not repeat the request to find the token of a supplied holder's lease.
+                claim.set_stranded();
+                break;
+            };
             if let Some(realm) = ballot.count(at, answer) {
                 self.member_set.suspect(at, &realm);
             }
