@@ -124,6 +124,11 @@ async fn renewal_succeeds_while_the_proxy_withholds_its_reply() {
         let lease_id = lease_id(&member, format!("{}/", guard.name())).await;
         let _other_stream = occupy(&proxy, lease_id).await;
         guard.renew().await.unwrap();
+
+        let stored = member.lease_client().time_to_live(lease_id, None).await.unwrap().ttl().unsigned_abs();
+        let valid_for = guard.remaining();
+        // etcd rounds its figure down.
+        assert!(valid_for > LONG_TTL * 2 / 3 && valid_for <= secs(stored + 1), "{valid_for:?}, stored for {stored} s");
     }
 }
 
