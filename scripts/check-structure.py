@@ -36,7 +36,7 @@ CORE_LAYERS = (
     "input",
     "contract",
     "filesystem",
-    "internal",
+    "retry",
     "engine",
     "locks",
     "jobs",
@@ -48,7 +48,7 @@ CORE_LAYERS = (
     "blocking",
     "fence",
     "testing",
-    "compat",
+    "internal",
 )
 
 
@@ -126,7 +126,8 @@ class Crate:
     def dependencies(self):
         found = collections.defaultdict(set)
         for module, text in self.text.items():
-            imports = re.sub(r"\bpub(?:\([^)]*\))? use\s+[^;]+;", "", text)
+            # A module's list of its own files' names is no import. A re-export from elsewhere is one.
+            imports = re.sub(r"\bpub(?:\([^)]*\))? use\s+self::[^;]+;", "", text)
             paths = [path for tree in re.findall(r"\buse\s+([^;]+);", imports) for path in expand(tree)]
             paths += re.findall(r"\b(?:crate|super|self)(?:::\w+)+", re.sub(r"\buse\s+[^;]+;", "", text))
             for path in paths:
@@ -204,7 +205,7 @@ class Crate:
         # An `impl` in another file would hide its imports from the checks above.
         for module, text in sorted(self.text.items()):
             for store in re.findall(r"^impl\b[^{]*?\b(\w+Store)(?:<\w+>)? \{", text, re.M):
-                if store not in self.items[module] and module != ("compat",):
+                if store not in self.items[module]:
                     yield f"{self.source}: {shown(module)} has an impl of {store}, which belongs beside the type"
 
 

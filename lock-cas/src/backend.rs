@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::time::{Duration, SystemTime};
 
-use lock_core::{Finding, Holder, Result, async_trait};
+use lock_core::{Finding, Holder, Result, StoreHints, async_trait};
 
 /// The most tokens that one write issues. See [`Stamp::token_floor`].
 pub const MAX_TOKENS_PER_WRITE: u64 = 256;
@@ -78,7 +78,6 @@ pub trait Backend: Debug + Send + Sync + 'static {
     /// # Errors
     ///
     /// Any failure.
-    #[doc(hidden)]
     async fn list_page(&self, _cursor: Option<String>) -> Result<Page<Self::Version>> {
         match self.read_all().await? {
             Some(records) => Ok(Page::of_records(records, None)),
@@ -113,17 +112,12 @@ pub trait Backend: Debug + Send + Sync + 'static {
     /// Without it, each dead connection in a pool delays a call once.
     fn reset_connections(&self) {}
 
-    /// Returns what to check after a call has timed out, once the server has answered.
-    #[doc(hidden)]
-    fn timeout_hint(&self) -> Option<String> {
-        None
-    }
-
-    /// Returns true if a timeout for each call is enough to end a diagnosis, so that the core need not limit the whole.
-    /// Those timeouts cannot end a call that blocks its thread.
-    #[doc(hidden)]
-    fn bounds_diagnosis(&self) -> bool {
-        false
+    /// Returns the store's hints. [`CasStore`](crate::CasStore) adds its own.
+    ///
+    /// Set [`bounds_diagnosis`](StoreHints::bounds_diagnosis) unless a call can block its thread, which the timeout for
+    /// each call cannot end.
+    fn hints(&self) -> StoreHints {
+        StoreHints::default()
     }
 
     /// Returns the backend's own findings for `leasehold doctor`.
@@ -147,8 +141,9 @@ pub(crate) type ListedRecords<V> = BTreeMap<String, Option<Read<V>>>;
 /// The result of [`Backend::list_page`].
 #[derive(Debug)]
 pub struct Page<V> {
-    /// It may be empty although more pages follow, and may repeat a key of an earlier page.
-    pub records: ListedRecords<V>,
+    /// The keys, each with its record if the listing includes the bodies. It may be empty although more pages follow, and
+    /// may repeat a key of an earlier page.
+    pub records: BTreeMap<String, Option<Read<V>>>,
     /// The cursor of the next page, or `None` after the last.
     pub next: Option<String>,
     /// The reply's date, if all pages show the state at the time of the first.

@@ -5,12 +5,11 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
-use lock_core::internal::background_runtime;
-use lock_core::kit::locked;
+use lock_core::kit::{background_runtime, locked};
 use lock_core::{
     Attempt, BreakMode, Claim, Clock, Contention, Converter, Error, ErrorKind, Eviction, Evidence, Fact, Faults,
     Finding, Guarantees, HeldBy, Lease, Listing, LockName, LockStore, Publisher, Realm, ReleaseOutcome, RenewalBatch,
-    Result, RunStore, Share, Space, StoredRuns, TokenRaiser, async_trait,
+    Result, RunStore, Share, Space, StoreHints, StoredRuns, TokenRaiser, async_trait,
 };
 use tokio::sync::OnceCell;
 
@@ -146,8 +145,10 @@ impl<B: Backend> LockStore for CasStore<B> {
         locked(&self.records.realm).clone()
     }
 
-    fn timeout_hint(&self) -> Option<String> {
-        self.backend().timeout_hint()
+    fn hints(&self) -> StoreHints {
+        let mut hints = self.backend().hints();
+        hints.bounds_scans = true;
+        hints
     }
 
     async fn request(&self, claim: &Claim) -> Result<Attempt> {
@@ -200,10 +201,6 @@ impl<B: Backend> LockStore for CasStore<B> {
         list::list_all(&self.records).await
     }
 
-    fn bounds_scans(&self) -> bool {
-        true
-    }
-
     async fn break_lock(&self, name: &LockName, seen: &HeldBy, how: BreakMode) -> Result<Option<Eviction>> {
         break_lock::break_lock(&self.records, name, seen, how).await
     }
@@ -217,10 +214,6 @@ impl<B: Backend> LockStore for CasStore<B> {
         let may_create = self.prepared.initialized();
         let fact = guarantees::probe_in_diagnosis(&records.client, &records.config, may_create).await?;
         diagnose::diagnose(records, &self.conditional_writes.note(fact)).await
-    }
-
-    fn bounds_diagnosis(&self) -> bool {
-        self.backend().bounds_diagnosis()
     }
 }
 

@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 use std::io;
 use std::process::ExitCode;
 
-use leasehold::internal::is_denial;
+use leasehold::store::kit::is_denial;
 use leasehold::{Error, ErrorKind};
 
 /// Exit codes, following `sysexits.h` where possible.

@@ -2,11 +2,10 @@
 //! those about weakened protections, and the reasons for its retries.
 
 use std::io::IsTerminal as _;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::{fmt, io};
 
-use leasehold::internal::{RETRY_TARGET, WEAKENED_EVENT};
-use leasehold::store::kit::MISTAKE_TARGET;
+use leasehold::internal::RETRY_TARGET;
+use leasehold::store::kit::{MISTAKE_TARGET, WEAKENED_EVENT};
 use tracing::field::Field;
 use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::filter::{LevelFilter, ParseError, Targets, filter_fn};
@@ -47,13 +46,6 @@ pub(crate) fn init(verbose: u8) -> Result<(), Failure> {
     Ok(())
 }
 
-static HAS_PRUNING_FAILED: AtomicBool = AtomicBool::new(false);
-
-/// Returns true if a store has reported a failure to prune. Consul does so with a warning instead of an error.
-pub(crate) fn has_pruning_failed() -> bool {
-    HAS_PRUNING_FAILED.load(Ordering::Relaxed)
-}
-
 /// Selects the warnings about weakened protections that the log omits. It selects none without a terminal, because cron
 /// would mail them on every run.
 fn weakened_filter<S>(logged: Targets) -> impl Filter<S> {
@@ -92,9 +84,6 @@ impl<S: Subscriber> Layer<S> for Mistakes {
             if has_field("bad_credentials") {
                 // Unlike a mistake in the input, the same text can be about a later rotation.
                 output::print_warning(&format!("warning: {message}"));
-            } else if has_field("not_pruned") {
-                HAS_PRUNING_FAILED.store(true, Ordering::Relaxed);
-                output::print_warning(&message);
             } else if has_field("may_not_exclude") {
                 output::print_mistake(&Mistake::MayNotExclude(message));
             } else {

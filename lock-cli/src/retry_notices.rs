@@ -19,7 +19,7 @@ const OUTAGE_GAP: Duration = Duration::from_secs(60);
 /// Reasons that alternate faster than this are printed only once each.
 const CHANGE_GAP: Duration = Duration::from_secs(10);
 
-/// Prints the reasons that [`Retry`](leasehold::internal::Retry) reports: once, and again when they
+/// Prints the reasons that [`Retry`](leasehold::store::kit::Retry) reports: once, and again when they
 /// change. A brief failure is printed only on a terminal, because cron mails any output.
 #[derive(Default)]
 pub(crate) struct RetryNotices(Mutex<Reasons>);

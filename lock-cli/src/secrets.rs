@@ -4,7 +4,8 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 
-use leasehold::store::kit::{locked, redact, redact_value, resembles_store_url};
+use leasehold::internal::resembles_store_url;
+use leasehold::store::kit::{locked, redact, redact_value};
 use serde_json::Value;
 
 /// The inputs that contain a secret, longest first, and their redacted forms. A message does not show where a

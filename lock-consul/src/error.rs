@@ -5,8 +5,7 @@ use std::error::Error as StdError;
 
 use hyper::body::Bytes;
 use hyper::{Response, StatusCode};
-use lock_core::internal::{Cause, SERVER_FULL, UNKNOWN_ANSWER, with_unknown_effect};
-use lock_core::kit::certificate_refusal;
+use lock_core::kit::{Cause, SERVER_FULL, UNKNOWN_ANSWER, certificate_refusal, with_unknown_effect};
 use lock_core::{Effect, Error, ErrorKind};
 
 use crate::layout::kv::TxnError;

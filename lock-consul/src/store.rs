@@ -7,8 +7,8 @@ use std::time::Duration;
 use lock_core::kit::suggest_certificate;
 use lock_core::{
     Attempt, BreakMode, Claim, Clock, Contention, Eviction, Fact, Finding, Guarantees, HeldBy, Holder, Listing,
-    LockName, LockStore, Publisher, Realm, ReleaseOutcome, RenewalBatch, Result, RunStore, Space, StoredRuns,
-    TokenRaiser, async_trait,
+    LockName, LockStore, Publisher, Realm, ReleaseOutcome, RenewalBatch, Result, RunStore, Space, StoreHints,
+    StoredRuns, TokenRaiser, async_trait,
 };
 
 use crate::admin::guarantees::Facts;
@@ -132,12 +132,11 @@ impl LockStore for ConsulStore {
         list::list_all(&self.cx, timeout).await
     }
 
-    fn bounds_scans(&self) -> bool {
-        true
-    }
-
-    fn races_for_permits(&self) -> bool {
-        true
+    fn hints(&self) -> StoreHints {
+        let mut hints = StoreHints::default();
+        hints.bounds_scans = true;
+        hints.races_for_permits = true;
+        hints
     }
 
     async fn break_lock(&self, name: &LockName, seen: &HeldBy, mode: BreakMode) -> Result<Option<Eviction>> {

@@ -6,7 +6,7 @@ mod late_calls;
 use std::sync::Arc;
 use std::time::Duration;
 
-use lock_core::internal::moving_store;
+use lock_core::internal::moving_locks;
 use lock_core::testing::{Call, Disturbance, Faulty};
 use lock_core::{
     BreakMode, CarryOver, Clock, Config, ErrorKind, Fence, FencingToken, LockName, LockStore, Locks, LossReason,
@@ -25,7 +25,7 @@ struct Fleet {
 }
 
 fn moving(old: &MemoryStore, new: &MemoryStore) -> Locks {
-    Locks::builder_of(moving_store(Arc::new(old.clone()), Arc::new(new.clone()))).build()
+    moving_locks(Arc::new(old.clone()), Arc::new(new.clone())).build()
 }
 
 impl Fleet {
@@ -123,7 +123,7 @@ async fn faults_between_the_two_grants_leave_no_lease() {
     for fault in [Disturbance::Fail, Disturbance::FailApplied, Disturbance::LoseReply, Disturbance::ApplyLate(late)] {
         for side in [0, 1] {
             let stores = [(); 2].map(|()| Faulty::new(Arc::new(MemoryStore::new())));
-            let both = Locks::builder_of(moving_store(stores[0].clone(), stores[1].clone())).build();
+            let both = moving_locks(stores[0].clone(), stores[1].clone()).build();
             stores[side].script(Call::Request, [fault]);
             assert!(both.lock("job").try_acquire().await.is_err());
             sleep(TTL / 3).await;
@@ -255,7 +255,7 @@ async fn slowly_copied_hold_does_not_prevent_going_back() {
     // Some stores test their server before the first grant.
     let slow = Faulty::new(Arc::new(b));
     slow.always(Call::Request, Disturbance::Delay(Duration::from_secs(3)));
-    let copier = Locks::builder_of(moving_store(Arc::new(a), slow)).build();
+    let copier = moving_locks(Arc::new(a), slow).build();
     assert!(copier.carry_over(CarryOver::new()).await.unwrap().is_complete());
 
     let remaining = async |locks: &Locks| locks.inspect("report").await.unwrap()[0].remaining;
@@ -342,7 +342,7 @@ async fn record_that_one_store_deleted_stays_deleted() {
 #[tokio::test(start_paused = true)]
 async fn clear_that_one_store_misses_is_completed() {
     let stores = [(); 2].map(|()| Faulty::new(Arc::new(MemoryStore::new())));
-    let both = Locks::builder_of(moving_store(stores[0].clone(), stores[1].clone())).build();
+    let both = moving_locks(stores[0].clone(), stores[1].clone()).build();
     assert!(runs(&both, "monday").await);
     stores[1].script(Call::ReplaceRuns, [Disturbance::Fail]);
     assert!(both.clear_run("job", "monday").await.unwrap());

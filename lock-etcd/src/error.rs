@@ -2,8 +2,7 @@
 
 use std::borrow::Borrow;
 
-use lock_core::internal::{Cause, UNKNOWN_ANSWER};
-use lock_core::kit::certificate_refusal;
+use lock_core::kit::{Cause, UNKNOWN_ANSWER, certificate_refusal};
 use lock_core::{Effect, Error, ErrorKind};
 
 /// The failure of one attempt at one member, or of a whole call.

@@ -4,8 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 use std::{env, fs};
 
-use lock_core::internal::CredentialHelper;
-use lock_core::kit::{TIMEOUT_RANGE, check_duration};
+use lock_core::kit::{CredentialHelper, TIMEOUT_RANGE, check_duration};
 use lock_core::{Error, Result, StoreUrl};
 
 const KEYS: [&str; 7] =

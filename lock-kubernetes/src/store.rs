@@ -5,9 +5,8 @@ use std::time::SystemTime;
 
 use bytes::Bytes;
 use http::{Request, Response};
-use lock_cas::internal::{Page, read_pages};
-use lock_cas::{Backend, CasConfig, CasStore, Read, Stamp, Update};
-use lock_core::{Clock, Error, Fact, Fault, Faults, Finding, Result, async_trait};
+use lock_cas::{Backend, CasConfig, CasStore, Page, Read, Stamp, Update, read_pages};
+use lock_core::{Clock, Error, Fact, Fault, Faults, Finding, Result, StoreHints, async_trait};
 
 use crate::client::{Client, Transport};
 use crate::config::KubernetesConfig;
@@ -179,8 +178,10 @@ impl Backend for Leases {
         self.0.transport.reset();
     }
 
-    fn bounds_diagnosis(&self) -> bool {
-        true
+    fn hints(&self) -> StoreHints {
+        let mut hints = StoreHints::default();
+        hints.bounds_diagnosis = true;
+        hints
     }
 
     async fn diagnose(&self) -> Vec<Finding> {

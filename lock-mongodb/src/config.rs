@@ -4,8 +4,7 @@ use std::fs::File;
 use std::path;
 use std::time::Duration;
 
-use lock_core::internal::{example_url, unencrypted_finding};
-use lock_core::kit::{TIMEOUT_RANGE, host_and_port, redact_value, warn_of_mistake};
+use lock_core::kit::{TIMEOUT_RANGE, example_url, host_and_port, redact_value, unencrypted_finding, warn_of_mistake};
 use lock_core::{Error, Finding, Result, StoreUrl};
 
 const OWN_KEYS: &[&str] =

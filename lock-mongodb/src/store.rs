@@ -8,9 +8,8 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use lock_cas::internal::{Page, read_pages};
-use lock_cas::{Backend, Read, Stamp, Stored, Update};
-use lock_core::{Error, ErrorKind, Finding, Result, async_trait};
+use lock_cas::{Backend, Page, Read, Stamp, Stored, Update, read_pages};
+use lock_core::{Error, ErrorKind, Finding, Result, StoreHints, async_trait};
 use mongodb::bson::{Bson, Document, Uuid, doc};
 
 use crate::admin::diagnose::diagnose;
@@ -167,12 +166,11 @@ impl Backend for Collection {
         self.client.reset();
     }
 
-    fn timeout_hint(&self) -> Option<String> {
-        self.client.timeout_hint.get()
-    }
-
-    fn bounds_diagnosis(&self) -> bool {
-        true
+    fn hints(&self) -> StoreHints {
+        let mut hints = StoreHints::default();
+        hints.bounds_diagnosis = true;
+        hints.timeout_hint = self.client.timeout_hint.get();
+        hints
     }
 
     async fn diagnose(&self) -> Vec<Finding> {

@@ -3,8 +3,7 @@
 use std::path::{self, PathBuf};
 use std::time::Duration;
 
-use lock_core::internal::example_url;
-use lock_core::kit::{TIMEOUT_RANGE, host_and_port};
+use lock_core::kit::{TIMEOUT_RANGE, example_url, host_and_port};
 use lock_core::{Credentials, CredentialsProvider, Error, Result, StoreUrl, Tls};
 
 const KEYS: [&str; 10] = [

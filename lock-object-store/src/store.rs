@@ -2,10 +2,9 @@
 
 use std::time::{Duration, SystemTime};
 
-use lock_cas::internal::{Page, read_pages};
-use lock_cas::{Backend, CasConfig, CasStore, Read, Stamp, Stored, Update};
+use lock_cas::{Backend, CasConfig, CasStore, Page, Read, Stamp, Stored, Update, read_pages};
 use lock_core::kit::warn_of_mistake;
-use lock_core::{Clock, Fact, Fault, Faults, Finding, Result, async_trait};
+use lock_core::{Clock, Fact, Fault, Faults, Finding, Result, StoreHints, async_trait};
 
 use crate::client::Client;
 use crate::config::S3Config;
@@ -111,8 +110,10 @@ impl Backend for Bucket {
         self.client.transport.reset();
     }
 
-    fn bounds_diagnosis(&self) -> bool {
-        true
+    fn hints(&self) -> StoreHints {
+        let mut hints = StoreHints::default();
+        hints.bounds_diagnosis = true;
+        hints
     }
 
     async fn diagnose(&self) -> Vec<Finding> {

@@ -1,6 +1,6 @@
 //! Classification of sqlx errors.
 
-use lock_core::internal::{Cause, SERVER_FULL, UNKNOWN_ANSWER};
+use lock_core::kit::{Cause, SERVER_FULL, UNKNOWN_ANSWER};
 use lock_core::{Effect, Error, ErrorKind};
 use lock_sql::{
     connect_error, connecting_failed, connection_broke, connection_closed, message, rejected, unlisted_kind,

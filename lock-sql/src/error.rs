@@ -2,8 +2,7 @@
 
 use std::fmt;
 
-use lock_core::internal::opening_error;
-use lock_core::kit::certificate_refusal;
+use lock_core::kit::{certificate_refusal, opening_error};
 use lock_core::{Effect, Error, ErrorKind, Sequencer};
 
 /// The client's or the server's message, in one line. No statement contains a secret. The server's details are left

@@ -4,9 +4,7 @@ use std::fmt;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use lock_core::internal::refuse_tls_keys;
-use lock_core::kit::host_and_port;
-use lock_core::kit::sql::with_own_keys;
+use lock_core::kit::{host_and_port, refuse_tls_keys};
 use lock_core::{Credentials, CredentialsProvider, Error, Result, StoreUrl, Tls};
 
 use crate::layout::keys::Layout;
@@ -53,10 +51,8 @@ pub enum Login {
 }
 
 const URL_KEYS: [&str; 5] = ["auth", "connect_timeout", "durable", "response_timeout", "tick"];
-/// Wider than in other stores, because the first release had no upper limit.
+/// Wider than in other stores, because a documented URL may have a timeout of minutes.
 const TIMEOUT_RANGE: RangeInclusive<Duration> = Duration::from_millis(1)..=Duration::from_secs(24 * 3_600);
-/// Parameter names of the first release, each with its current name.
-const OLD_KEYS: [(&str, &str); 2] = [("timeout", "response_timeout"), ("cert", "certificate")];
 pub(crate) const DEFAULT_PORT: u16 = 2181;
 const DEFAULT_CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_DEFAULT_RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -99,7 +95,7 @@ impl ZkConfig {
     ///
     /// [`InvalidConfig`](lock_core::ErrorKind::InvalidConfig), with a message that says what is expected.
     pub fn from_url(url: &StoreUrl) -> Result<ZkConfig> {
-        let url = &with_own_keys(url, &OLD_KEYS)?.with_standard_scheme();
+        let url = &url.clone().with_standard_scheme();
         let is_tls = url.scheme() == "zks";
         let mut keys = URL_KEYS.to_vec();
         if is_tls {
@@ -240,10 +236,10 @@ mod tests {
     }
 
     #[test]
-    fn parameter_with_both_old_and_new_name_is_refused() {
-        for query in ["timeout=1s&response_timeout=2s", "cert=a.pem&certificate=b.pem&key=k.pem"] {
+    fn unknown_parameter_is_refused_with_the_right_name() {
+        for (query, remedy) in [("timeout=1s", "use response_timeout"), ("cert=c.pem&key=k.pem", "use certificate")] {
             let error = config(&format!("zks://h?ca=ca.pem&{query}")).unwrap_err().to_string();
-            assert!(error.contains("response_timeout=") || error.contains("cert="), "{error}");
+            assert!(error.contains(remedy), "{error}");
         }
     }
 

@@ -2,7 +2,7 @@
 
 use std::borrow::Borrow;
 
-use lock_core::internal::{Cause, UNKNOWN_ANSWER};
+use lock_core::kit::{Cause, UNKNOWN_ANSWER};
 use lock_core::{Effect, Error, ErrorKind};
 use zookeeper_client::Error as ZkError;
 
@@ -116,7 +116,7 @@ pub(crate) fn session_ended() -> CallError {
 
 /// Marks the effect as unknown, for a failure after a node may have been created.
 pub(crate) fn with_unknown_effect(failed: CallError) -> CallError {
-    let error = lock_core::internal::with_unknown_effect(failed.error);
+    let error = lock_core::kit::with_unknown_effect(failed.error);
     CallError { error, ..failed }
 }
 

@@ -3,8 +3,7 @@
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
-use lock_core::internal::Backoff;
-use lock_core::kit::locked;
+use lock_core::kit::{Backoff, locked};
 use lock_core::{Evidence, Fact};
 
 use super::guarantees;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use lock_core::internal::Backoff;
+use lock_core::kit::Backoff;
 use lock_core::{ClockKind, Error, ErrorKind, Expiry, Fact, Fault, Faults, Guarantees, Offers, Result, WaitStyle};
 
 use super::race::{self, Contest, Verdict};
@@ -72,7 +72,7 @@ pub(crate) async fn probe_in_diagnosis<B: Backend>(
             return Ok(atomicity(replacements, Some(Verdict::Undecided)));
         }
         let creates = match race::in_rounds(client, config, Contest::Create, CREATE_RACES).await {
-            // A policy may list the keys that earlier versions needed.
+            // A policy that lists single keys may leave out those of this race.
             Err(error) if error.kind() == ErrorKind::Denied => Verdict::Undecided,
             verdict => verdict?,
         };

@@ -8,8 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
-use lock_core::internal::erased;
-use lock_core::internal::{Backoff, is_time_simulated};
+use lock_core::kit::{Backoff, erased, is_time_simulated};
 use lock_core::{Effect, Error, ErrorKind, Result, runtime};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use lock_core::Result;
-use lock_core::internal::background_runtime;
+use lock_core::kit::background_runtime;
 use tokio::task::AbortHandle;
 use tokio::time::{sleep, timeout};
 

@@ -8,9 +8,8 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
-use lock_core::internal::background_runtime;
-use lock_core::internal::erased::TaskSet;
-use lock_core::kit::locked;
+use lock_core::kit::erased::TaskSet;
+use lock_core::kit::{background_runtime, locked};
 use lock_core::{Claim, Effect, Error, ErrorKind, Finding, Result};
 use tokio::time::Instant;
 

@@ -11,8 +11,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
-use lock_core::internal::{Retry, is_denial, with_unknown_effect};
-use lock_core::kit::locked;
+use lock_core::kit::{Retry, is_denial, locked, with_unknown_effect};
 use lock_core::{Effect, Error, ErrorKind, Result};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until};
@@ -285,7 +284,7 @@ impl<B: Backend> Call<B> {
     }
 
     fn no_answer(&self) -> Error {
-        Error::no_answer(&self.action, self.timeout, self.effect).with_timeout_hint(self.backend.timeout_hint())
+        Error::no_answer(&self.action, self.timeout, self.effect).with_timeout_hint(self.backend.hints().timeout_hint)
     }
 
     fn with_doubt(&self, error: Error, may_be_applied: bool) -> Error {

@@ -1,14 +1,13 @@
 //! Grants a claim, or queues it and reports the blocking holder or waiter.
 //!
-//! A request reads both records of the name. A grant then writes only the holders' record, and a refusal normally at
-//! most the queue record; see `refusal` and `embedded`.
+//! A request reads both records of the name. A grant then writes only the holders' record, and a refusal at most the
+//! queue record; see `refusal`.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use lock_core::internal::evicted_waiter;
-use lock_core::kit::locked;
+use lock_core::kit::{evicted_waiter, locked};
 use lock_core::{Attempt, Claim, Contention, Error, ErrorKind, Lease, Result};
 
 use super::claim::{ClaimState, Plan, TicketState, Waiter};
@@ -16,17 +15,14 @@ use super::draft::{Draft, encode_value};
 use super::records::Records;
 use super::refusal::{Refusal, Wait, obstacle, refuse, update_queue};
 use super::slot::Access;
-use super::{embedded, queue, wait};
+use super::{queue, wait};
 use crate::backend::Backend;
 use crate::layout::record::Entry;
 
 enum Outcome {
     Granted {
         lease: Lease,
-        /// The new state of the claim's ticket, if the grant has spent one.
-        ticket: Option<TicketState>,
-        /// See [`Waiter::spent`].
-        spent: Vec<u64>,
+        has_spent_ticket: bool,
     },
     Refused(Box<Refusal>),
     /// The record is congested, so the claim has changed nothing and backs off for `retry_after`.
@@ -35,7 +31,6 @@ enum Outcome {
 
 pub(crate) async fn request<B: Backend>(records: &Arc<Records<B>>, claim: &Claim) -> Result<Attempt> {
     let state = ClaimState::<B::Version>::of(claim);
-    state.is_requested.store(true, Ordering::Relaxed);
     let round_trip = records.client.latency();
     let started = records.clock.now();
     let step = move |draft: &mut Draft<'_>, claim: &Claim| {
@@ -51,11 +46,11 @@ pub(crate) async fn request<B: Backend>(records: &Arc<Records<B>>, claim: &Claim
     let access = Access::Request { expects_grant: wait::is_near_front(&locked(&state.waiter)) };
     let committed = records.run_for(claim, access, step).await?;
     let Wait { mut held, plan } = match committed.value {
-        Outcome::Granted { lease, ticket, spent } => {
-            // The wait is over, but the release must still know about the ticket.
+        Outcome::Granted { lease, has_spent_ticket } => {
+            // The wait is over, but the release must still remove a ticket that the grant has not spent.
             let mut waiter = locked(&state.waiter);
-            *waiter = Waiter::new(ticket.unwrap_or(waiter.ticket));
-            waiter.spent = spent;
+            let ticket = if has_spent_ticket { TicketState::None } else { waiter.ticket };
+            *waiter = Waiter::new(ticket);
             *locked(&state.keep_alive) = records.client.keep_alive(claim);
             return Ok(Attempt::Granted(lease));
         }
@@ -85,11 +80,7 @@ fn step<B: Backend>(draft: &mut Draft<'_>, claim: &Claim, round_trip: Duration) 
     {
         own.term = term;
         let token = own.token;
-        return Ok(Outcome::Granted {
-            lease: draft.lease(claim, token),
-            ticket: None,
-            spent: draft.queue.spent.clone(),
-        });
+        return Ok(Outcome::Granted { lease: draft.lease(claim, token), has_spent_ticket: false });
     }
 
     let mut waiter = locked(&state.waiter);
@@ -97,14 +88,13 @@ fn step<B: Backend>(draft: &mut Draft<'_>, claim: &Claim, round_trip: Duration) 
     let mut position = ticket.unwrap_or(draft.queue.live.tickets.len());
     if claim.queues() {
         // A waiter keeps the place of its first request, even while it has no ticket.
-        let since = match (ticket, draft.record.embedded_queue.ticket_of(holder)) {
-            (Some(at), _) => draft.queue.live.tickets[at].since,
-            (None, Some(embedded)) => embedded.since,
-            (None, None) => waiter.since.unwrap_or_else(|| draft.queue.next_since(&draft.record, &draft.times)),
+        let since = match ticket {
+            Some(at) => draft.queue.live.tickets[at].since,
+            None => waiter.since.unwrap_or_else(|| draft.queue.next_since(&draft.times)),
         };
         waiter.since = Some(since);
         waiter.first_counter.get_or_insert(draft.record.counter);
-        if draft.queue.live.is_evicted(holder, since) || draft.record.embedded_queue.is_evicted(holder, since) {
+        if draft.queue.live.is_evicted(holder, since) {
             return Err(evicted_waiter(claim.name()));
         }
         if ticket.is_some() {
@@ -118,7 +108,7 @@ fn step<B: Backend>(draft: &mut Draft<'_>, claim: &Claim, round_trip: Duration) 
         }
     }
 
-    if !embedded::admits(draft, limit, position, waiter.since) {
+    if !draft.queue.admits(&draft.record, limit, position) {
         let refusal = refuse(draft, claim, &mut waiter, position, round_trip);
         return Ok(Outcome::Refused(Box::new(refusal)));
     }
@@ -152,12 +142,9 @@ fn grant(draft: &mut Draft<'_>, claim: &Claim, ticket: Option<usize>) -> Result<
     );
     draft.queue.spend(&mut draft.record, ticket);
     draft.record.entries.push(Entry { token, value, ..draft.new_lease(claim) });
-    embedded::note_grant(draft, claim.holder());
     if ticket == Some(0) {
         // The whole queue waits for this write.
         draft.is_urgent = true;
     }
-    let was_last = draft.queue.live.tickets.is_empty();
-    let ticket = ticket.map(|_| TicketState::Spent { was_last });
-    Ok(Outcome::Granted { lease: draft.lease(claim, token), ticket, spent: draft.queue.spent.clone() })
+    Ok(Outcome::Granted { lease: draft.lease(claim, token), has_spent_ticket: ticket.is_some() })
 }

@@ -4,15 +4,13 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use lock_core::internal::QueuePoll;
+use lock_core::kit::QueuePoll;
 use lock_core::{Claim, Moment};
 
 use super::progress::Progress;
 use crate::client::KeepAlive;
 
 pub(crate) struct ClaimState<V> {
-    /// This process has sent a request for the claim.
-    pub(crate) is_requested: AtomicBool,
     /// Set by the release of a claim in doubt, so that an unfinished request cannot grant it afterwards.
     pub(crate) is_withdrawn: AtomicBool,
     /// A grant has been drafted, so its write may be in flight.
@@ -29,7 +27,7 @@ pub(crate) struct Waiter<V> {
     /// The last token at its first request.
     pub(crate) first_counter: Option<u64>,
     pub(crate) ticket: TicketState,
-    /// The IDs of the spent tickets that its last request found in the queue record, or spent itself.
+    /// The IDs of the spent tickets that its last request found in the queue record.
     pub(crate) spent: Vec<u64>,
     /// The number of waiters that were before it when it last looked.
     pub(crate) position: Option<usize>,
@@ -71,7 +69,7 @@ impl<V> Waiter<V> {
 /// What a release has to do about the claim's ticket.
 ///
 /// It becomes `InDoubt` before a write of the ticket is sent, and `Queued` when that has succeeded. A write that
-/// certainly failed restores the previous state. A grant makes it `Spent`, and a release `None` again.
+/// certainly failed restores the previous state. It is `None` again after a release, or a grant that spends it.
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) enum TicketState {
     None,
@@ -79,11 +77,6 @@ pub(crate) enum TicketState {
     Queued,
     /// As `Queued`, and a write of the ticket may still be in flight.
     InDoubt,
-    /// A grant has spent the ticket.
-    Spent {
-        /// No other waiter was queued then.
-        was_last: bool,
-    },
 }
 
 /// The first of the tickets that a waiter is held up by.
@@ -134,7 +127,6 @@ pub(crate) struct Seen<V> {
 impl<V: Send + 'static> ClaimState<V> {
     pub(crate) fn of(claim: &Claim) -> &ClaimState<V> {
         claim.store_state(|| ClaimState {
-            is_requested: AtomicBool::new(false),
             is_withdrawn: AtomicBool::new(false),
             may_be_granted: AtomicBool::new(false),
             waiter: Mutex::new(Waiter::new(TicketState::None)),

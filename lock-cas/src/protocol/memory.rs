@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use lock_core::Moment;
-use lock_core::internal::Backoff;
+use lock_core::kit::Backoff;
 
 use super::priority::{Deferral, Priority};
 use super::snapshot::Snapshot;

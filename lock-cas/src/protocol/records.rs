@@ -7,8 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
-use lock_core::internal::background_runtime;
-use lock_core::kit::{MISTAKE_TARGET, locked};
+use lock_core::kit::{MISTAKE_TARGET, background_runtime, locked};
 use lock_core::{Claim, Clock, LockName, Moment, Realm, Result, Space};
 use tokio::sync::Semaphore;
 
@@ -139,7 +138,7 @@ impl<B: Backend> Records<B> {
                 target: MISTAKE_TARGET,
                 name = %claim.name(),
                 %error,
-                "without access to the queue record {key}, waiters are not listed and a try can overtake them; allow reading and writing it"
+                "without access to the queue record {key}, waiters are not listed and are served in no order; allow reading and writing it"
             );
         }
         false

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use lock_core::internal::erased::join_all;
+use lock_core::kit::erased::join_all;
 use lock_core::{Claim, RenewalBatch, RenewalOutcome, Result};
 
 use super::draft::Draft;

@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime};
 use lock_cas::{Backend, CasConfig, CasStore, MAX_TOKENS_PER_WRITE, Read, Rival, Stamp, Stored, Update};
 use lock_conformance::Random;
 use lock_core::kit::locked;
-use lock_core::{Clock, Effect, Error, ErrorKind, HolderInfo, PollInterval, Result, async_trait};
+use lock_core::{Clock, Effect, Error, ErrorKind, HolderInfo, PollInterval, Result, StoreHints, async_trait};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
@@ -348,8 +348,10 @@ impl Backend for Memory {
         self.over_network(delete).await
     }
 
-    fn bounds_diagnosis(&self) -> bool {
-        true
+    fn hints(&self) -> StoreHints {
+        let mut hints = StoreHints::default();
+        hints.bounds_diagnosis = true;
+        hints
     }
 
     fn reset_connections(&self) {

@@ -3,8 +3,7 @@
 use std::sync::Mutex;
 use std::time::Duration;
 
-use lock_cas::internal::Page;
-use lock_cas::{Backend, CasConfig, CasStore, Read, Stamp, Update};
+use lock_cas::{Backend, CasConfig, CasStore, Page, Read, Stamp, Update};
 use lock_conformance::steps::{grant, name};
 use lock_core::kit::locked;
 use lock_core::{Claim, Clock, ErrorKind, LockStore, Result, async_trait};

@@ -3,7 +3,7 @@
 use std::ffi::OsString;
 
 use clap::error::{ContextKind, ErrorKind};
-use leasehold::store::kit::resembles_store_url;
+use leasehold::internal::resembles_store_url;
 
 use crate::secrets;
 

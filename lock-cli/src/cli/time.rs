@@ -6,7 +6,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 use jiff::civil::DateTime;
 use leasehold::Lock;
-use leasehold::store::kit::duration_mistake;
+use leasehold::internal::duration_mistake;
 
 /// The value of `--at`.
 #[derive(Clone, Copy, Debug)]

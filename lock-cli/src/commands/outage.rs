@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use leasehold::Error;
-use leasehold::internal::{Retry, is_server_full};
+use leasehold::store::kit::{Retry, is_server_full};
 use tokio::time::Instant;
 
 use super::boxed::{Boxed, boxed};
@@ -63,7 +63,7 @@ mod tests {
     use std::cell::Cell;
 
     use leasehold::ErrorKind;
-    use leasehold::internal::Cause;
+    use leasehold::store::kit::Cause;
 
     use super::*;
 

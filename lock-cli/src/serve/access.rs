@@ -8,8 +8,7 @@ use base64::engine::general_purpose::STANDARD;
 use hyper::header::{AUTHORIZATION, HOST, HeaderMap};
 use hyper::http::uri::Authority;
 use leasehold::Error;
-use leasehold::internal::Reloading;
-use leasehold::store::kit::read_text;
+use leasehold::store::kit::{Reloading, read_text};
 use subtle::ConstantTimeEq as _;
 
 use crate::cli::Serve;

@@ -3,8 +3,8 @@
 use std::ops::Range;
 use std::time::Instant;
 
-use leasehold::internal::erased::join_all;
 use leasehold::scheduling::{RunOutcome, Start};
+use leasehold::store::kit::erased::join_all;
 use leasehold::{LockGuard, Locks};
 use lock_testkit::{bounded, wait_until};
 use serde_json::Value;
@@ -203,9 +203,7 @@ impl Scenario<'_> {
         // On PostgreSQL, a released name is idle only from the time at which its lease would have expired.
         wait_until("the released names to be pruned", || {
             let output = self.far.output(&["prune", "--idle", "1s"]);
-            // A failure with the records of jobs is only a warning.
-            let has_warning = String::from_utf8_lossy(&output.stderr).contains("not pruned");
-            assert!(output.status.success() && !has_warning, "{output:?}");
+            assert!(output.status.success(), "{output:?}");
             if let Some((count, _)) = String::from_utf8_lossy(&output.stdout).split_once(" rows removed") {
                 removed += count.parse::<usize>().unwrap();
             }

@@ -4,7 +4,7 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 use futures_util::future::{join, join4};
-use lock_core::internal::erased::join_all;
+use lock_core::kit::erased::join_all;
 use lock_core::{ErrorKind, Finding, Realm, Result};
 use serde::Deserialize;
 use tokio::time::Instant;

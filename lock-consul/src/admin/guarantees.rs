@@ -5,8 +5,7 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join};
-use lock_core::internal::{Cause, is_interruption};
-use lock_core::kit::host_and_port;
+use lock_core::kit::{Cause, host_and_port, is_interruption};
 use lock_core::{Error, ErrorKind, Fact, Fault, Faults, Guarantees, LeaseLimits, Offer, Offers, Result, WaitStyle};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use lock_core::internal::listing_step;
+use lock_core::kit::listing_step;
 use lock_core::{HeldBy, Listing, LockName, Result, Space};
 
 use crate::client::CallKind;

@@ -7,7 +7,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use lock_core::internal::erased::join_all;
+use lock_core::kit::erased::join_all;
 use lock_core::kit::{BatchExecutor, Batcher, PendingOp, Submission};
 use lock_core::runtime::PerRuntime;
 use lock_core::{Error, ErrorKind, Result};

@@ -2,7 +2,7 @@
 
 use futures_util::future::BoxFuture;
 use hyper::StatusCode;
-use lock_core::internal::Cause;
+use lock_core::kit::Cause;
 use lock_core::{Error, ErrorKind, Result};
 use serde::{Deserialize, Serialize};
 

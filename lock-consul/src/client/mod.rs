@@ -21,8 +21,9 @@ use http_body_util::Full;
 use hyper::body::Bytes;
 use hyper::header::{CONTENT_TYPE, HOST, HeaderValue};
 use hyper::{Request, Response, StatusCode};
-use lock_core::internal::{LastAccepted, Reloading, ServerFailures};
-use lock_core::kit::{ConcurrencyLimit, ConcurrencyPermit, host_and_port, locked};
+use lock_core::kit::{
+    ConcurrencyLimit, ConcurrencyPermit, LastAccepted, Reloading, ServerFailures, host_and_port, locked,
+};
 use lock_core::{Effect, Error, ErrorKind, Result, runtime};
 use serde::de::DeserializeOwned;
 

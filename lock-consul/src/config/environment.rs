@@ -2,8 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use lock_core::internal::Reloading;
-use lock_core::kit::{MISTAKE_TARGET, read_text};
+use lock_core::kit::{MISTAKE_TARGET, Reloading, read_text};
 use lock_core::{CredentialsProvider, Error, ErrorKind, Result, Tls};
 
 use crate::config::ConsulConfig;

@@ -5,8 +5,7 @@ pub(crate) mod environment;
 use std::fmt;
 use std::time::Duration;
 
-use lock_core::internal::refuse_tls_keys;
-use lock_core::kit::{TIMEOUT_RANGE, host_and_port};
+use lock_core::kit::{TIMEOUT_RANGE, host_and_port, refuse_tls_keys};
 use lock_core::{CredentialsProvider, Error, Result, StoreUrl, Tls};
 
 /// Settings for the Consul store.

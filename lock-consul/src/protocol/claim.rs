@@ -4,8 +4,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use lock_core::Claim;
-use lock_core::internal::QueuePoll;
-use lock_core::kit::locked;
+use lock_core::kit::{QueuePoll, locked};
 use tokio::time::Instant;
 
 use super::session::SharedSession;

@@ -39,7 +39,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
-use lock_core::internal::WEAKENED_EVENT;
+use lock_core::kit::WEAKENED_EVENT;
 use lock_core::{Claim, Error, ErrorKind, Result, runtime};
 
 use super::Context;

@@ -4,8 +4,7 @@ use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use lock_core::internal::erased::{join_all, try_join_all};
-use lock_core::kit::{Heartbeat, SessionBackend, locked};
+use lock_core::kit::{Heartbeat, SessionBackend, erased::join_all, erased::try_join_all, locked};
 use lock_core::{Claim, Clock, Holder, RenewalOutcome, Result, Session, async_trait};
 
 use super::Context;

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use lock_core::internal::is_server_full;
+use lock_core::kit::is_server_full;
 use lock_core::{Attempt, Claim, LockStore as _, Locks};
 use lock_testkit::fixture::create_ca;
 use lock_testkit::{Consul, ConsulServer, equal, free_port, until, wait_until};

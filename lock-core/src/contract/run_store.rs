@@ -1,7 +1,5 @@
 //! [`RunStore`]: durable storage for the run records of jobs.
 
-use std::num::NonZeroUsize;
-
 use async_trait::async_trait;
 
 use super::claim::Claim;
@@ -49,13 +47,6 @@ pub trait RunStore: Send + Sync {
     ///
     /// As for [`LockStore::request`](crate::LockStore::request).
     async fn list_runs(&self, after: Option<&LockName>, limit: usize) -> Result<Vec<LockName>>;
-
-    /// Returns how many reads and writes may be in flight, if the store serves them one at a time. The core queues the
-    /// others, so that they do not time out behind each other. A wrapper must forward this.
-    #[doc(hidden)]
-    fn max_concurrent_calls(&self) -> Option<NonZeroUsize> {
-        None
-    }
 }
 
 /// A text that was read from a [`RunStore`].

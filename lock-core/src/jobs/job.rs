@@ -15,8 +15,8 @@ use super::starting::run::Start;
 use super::starting::start::Starter;
 use super::starting::warnings;
 use crate::engine::Phase;
-use crate::internal::Retry;
 use crate::locks::{Guard, Lock, LockGuard, Locks};
+use crate::retry::Retry;
 use crate::types::{Error, Guarantees, Result};
 
 /// The defaults of [`Job::retry`] on a schedule.

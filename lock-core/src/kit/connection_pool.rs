@@ -84,7 +84,7 @@ impl<C: Connector> ConnectionPool<C> {
     }
 
     /// A pool of up to `size` connections, and `reserve` more for urgent callers.
-    pub(crate) fn with_urgent_reserve(
+    pub fn with_urgent_reserve(
         connector: C,
         size: usize,
         reserve: usize,

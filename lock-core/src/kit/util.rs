@@ -34,7 +34,7 @@ pub fn refuse_beside(own: &str, settings: &[(&str, bool)]) -> Result<()> {
 pub async fn ask_plainly(server: &str, question: &str) -> std::io::Result<String> {
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-    use crate::internal::addresses::connect_tcp;
+    use crate::kit::addresses::connect_tcp;
 
     const MAX_ANSWER_BYTES: u64 = 1 << 20;
 

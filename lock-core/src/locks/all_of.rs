@@ -14,7 +14,7 @@ use super::scoped::run_methods;
 use super::step::{CallStart, Role};
 use crate::engine::ReleaseWait;
 use crate::erased;
-use crate::internal::Retry;
+use crate::retry::Retry;
 use crate::types::{Error, ErrorKind, Result};
 
 /// The most locks that are tried at once, so that a large set does not flood a store that cannot batch.

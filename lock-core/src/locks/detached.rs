@@ -7,8 +7,8 @@ use super::guard::{Guard, LockGuard};
 use super::locks::Locks;
 use super::options::LockOptions;
 use crate::contract::{BreakMode, Claim, ReleaseOutcome, RenewalBatch, RenewalOutcome};
-use crate::internal::{RELEASE_RETRY_TIME, Retry};
 use crate::observe::Verb;
+use crate::retry::{RELEASE_RETRY_TIME, Retry};
 use crate::types::{
     Effect, Error, ErrorKind, Guarantees, HeldBy, Holder, LeaseNeeds, LockName, LossReason, Result, Space,
 };

@@ -9,7 +9,7 @@ use tokio::sync::watch;
 
 use super::candidates::Candidates;
 use super::overdue::GateReadings;
-use super::settings::{Alternatives, Defaults};
+use super::settings::{Alternatives, Defaults, ErasedMove};
 use crate::contract::refusal;
 use crate::engine::{Engine, Phase, WorkTask};
 use crate::sync::locked;
@@ -20,6 +20,7 @@ pub(crate) struct EngineHandle {
     engine: Arc<Engine>,
     defaults: Defaults,
     alternatives: Option<Alternatives>,
+    moving: Option<ErasedMove>,
     /// Each task that runs work to completion holds a receiver.
     tasks: watch::Sender<()>,
     candidates: Candidates,
@@ -29,11 +30,17 @@ pub(crate) struct EngineHandle {
 }
 
 impl EngineHandle {
-    pub(crate) fn new(engine: Arc<Engine>, defaults: Defaults, alternatives: Option<Alternatives>) -> EngineHandle {
+    pub(crate) fn new(
+        engine: Arc<Engine>,
+        defaults: Defaults,
+        alternatives: Option<Alternatives>,
+        moving: Option<ErasedMove>,
+    ) -> EngineHandle {
         EngineHandle {
             engine,
             defaults,
             alternatives,
+            moving,
             tasks: watch::Sender::new(()),
             candidates: Candidates::default(),
             gate_readings: GateReadings::default(),
@@ -43,6 +50,10 @@ impl EngineHandle {
 
     pub(crate) fn engine(&self) -> &Arc<Engine> {
         &self.engine
+    }
+
+    pub(crate) fn moving(&self) -> Option<&ErasedMove> {
+        self.moving.as_ref()
     }
 
     pub(crate) fn defaults(&self) -> Defaults {

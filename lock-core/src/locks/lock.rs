@@ -10,9 +10,9 @@ use super::handle::EngineHandle;
 use super::options::{LockOptions, option_methods};
 use super::settings;
 use super::step::{CallStart, Role, Step};
-use crate::internal::not_free;
 use crate::observe::Verb;
 use crate::runtime;
+use crate::types::not_free::not_free;
 use crate::types::{Error, HeldBy, Holder, LockName, Result, Share};
 
 description! {

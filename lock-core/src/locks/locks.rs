@@ -17,9 +17,9 @@ use super::lock::Lock;
 use super::rw_lock::RwLock;
 use super::semaphore::Semaphore;
 use super::sequencer::Sequencer;
-use super::settings::{Settings, settings_methods};
+use super::settings::{ErasedMove, Settings, settings_methods};
 use super::{settings, shutdown};
-use crate::contract::{BreakMode, Eviction, Finding, Listing, LockStore};
+use crate::contract::{BreakMode, Eviction, Finding, Listing, LockStore, can_contain_permits};
 use crate::engine::{Engine, Phase};
 use crate::observe::Verb;
 use crate::types::{Error, ErrorKind, Guarantees, HeldBy, HolderInfo, LockName, Realm, Result, Space};
@@ -67,8 +67,8 @@ pub type FencedLocks = Locks<FencedGuard>;
 #[derive(Debug)]
 #[must_use = "a builder does nothing until `build` is called"]
 pub struct LocksBuilder {
-    store: Arc<dyn LockStore>,
-    settings: Settings,
+    pub(crate) store: Arc<dyn LockStore>,
+    pub(crate) settings: Settings,
 }
 
 /// # Creating a handle
@@ -401,7 +401,7 @@ impl<G: Guard> Locks<G> {
 
     /// True if the store has names in this space.
     fn has(&self, space: Space) -> bool {
-        space == Space::Locks || self.engine().store.has_permits()
+        space == Space::Locks || can_contain_permits(&*self.engine().store)
     }
 }
 
@@ -429,12 +429,6 @@ impl<G: Guard> Locks<G> {
     /// Returns the realm of the store's tokens.
     pub fn realm(&self) -> Realm {
         self.engine().store.realm()
-    }
-
-    /// Returns true if acquiring a lock would migrate the store to a newer layout, which locks out older
-    /// versions of this library.
-    pub fn migrates_on_write(&self) -> bool {
-        self.engine().store.migrates_on_write()
     }
 }
 
@@ -465,7 +459,7 @@ impl<G: Guard> Locks<G> {
     /// No lock is changed. At most, an empty session is left to expire.
     pub async fn diagnose(&self) -> Result<Vec<Finding>> {
         let engine = self.engine();
-        let limit = if engine.store.bounds_diagnosis() { Duration::MAX } else { engine.call_timeout };
+        let limit = if engine.store.hints().bounds_diagnosis { Duration::MAX } else { engine.call_timeout };
         engine.within(limit, Verb::Diagnose, engine.store.diagnose()).await
     }
 
@@ -520,8 +514,12 @@ impl<G: Guard> Locks<G> {
         let info = HolderInfo::of_this_process(&settings.holder_text);
         let call_timeout = settings.call_timeout.unwrap_or(Locks::DEFAULT_CALL_TIMEOUT);
         let engine = engine::new(store, settings.clock, call_timeout, info);
-        let owner = EngineHandle::new(engine, settings.defaults, settings.alternatives);
+        let owner = EngineHandle::new(engine, settings.defaults, settings.alternatives, settings.moving);
         Locks { owner: Arc::new(owner), guard: PhantomData }
+    }
+
+    pub(crate) fn moving(&self) -> Option<&ErasedMove> {
+        self.owner.moving()
     }
 
     pub(crate) fn engine(&self) -> &Arc<Engine> {

@@ -7,8 +7,8 @@ use tokio::sync::watch;
 
 use super::handle::EngineHandle;
 use crate::contract::has_news;
-use crate::internal::{Retry, is_lasting_denial};
 use crate::observe::Verb;
+use crate::retry::{Retry, is_lasting_denial};
 use crate::types::{HeldBy, LockName, Result, Space};
 
 /// Watches a name's holders and their published values.

@@ -1,5 +1,6 @@
 //! [`Settings`] of the locks of one store.
 
+use std::any::Any;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,7 +22,12 @@ pub(crate) struct Settings {
     pub(crate) defaults: Defaults,
     /// Suggests other stores when a guarantee is missing.
     pub(crate) alternatives: Option<Alternatives>,
+    /// The store again, if it is a move.
+    pub(crate) moving: Option<ErasedMove>,
 }
+
+/// The store of a move, for [`Locks::carry_over`](crate::Locks::carry_over). Its type belongs to a later layer.
+pub(crate) type ErasedMove = Arc<dyn Any + Send + Sync>;
 
 /// Lists the stores that provide the given guarantees, for an error message.
 #[derive(Clone)]
@@ -48,6 +54,7 @@ impl Default for Settings {
             holder_text: String::new(),
             defaults: Defaults { ttl: DEFAULT_TTL, wait: None },
             alternatives: None,
+            moving: None,
         }
     }
 }

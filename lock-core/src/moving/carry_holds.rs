@@ -9,7 +9,7 @@ use super::pairs;
 use super::report::{Outcome, Unverified};
 use super::sides::Side;
 use crate::contract::listing::listing_step;
-use crate::contract::{Attempt, Claim};
+use crate::contract::{Attempt, Claim, can_contain_permits};
 use crate::locks::settings::DEFAULT_TTL;
 use crate::observe::ClassMeter;
 use crate::types::{Expiry, FencingToken, HeldBy, Holder, HolderInfo, LockName, Moment, Offer, Result, Space};
@@ -110,7 +110,7 @@ impl Pass<'_> {
         let began = self.moving.clock.now();
         // The source is read first, so that a renewal between the reads can only make the target look longer.
         let mut entries = source.inspect(name, space).await?;
-        let can_have_entries = space == Space::Locks || target.has_permits();
+        let can_have_entries = space == Space::Locks || can_contain_permits(&**target);
         let mut others = if can_have_entries { target.inspect(name, space).await? } else { Vec::new() };
         let now = self.moving.clock.now();
         let tolerance = ROUNDING + now.since(began);

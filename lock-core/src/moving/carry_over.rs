@@ -11,7 +11,7 @@ use super::Moving;
 use super::report::{CarryOverReport, Outcome};
 use super::sides::Side;
 use super::weaker;
-use crate::contract::RunStore as _;
+use crate::contract::LockStore as _;
 use crate::contract::listing::listing_step;
 use crate::erased;
 use crate::locks::{Guard, Lock, Locks};
@@ -127,7 +127,7 @@ impl<G: Guard> Locks<G> {
     /// What was copied stays, and another call copies the rest. A name whose hold was being copied may stay blocked
     /// in the new store for 30 seconds.
     pub async fn carry_over(&self, options: CarryOver) -> Result<CarryOverReport> {
-        let moving = self.engine().store.as_any().and_then(|store| store.downcast_ref::<Moving>());
+        let moving = self.moving().and_then(|store| store.downcast_ref::<Moving>());
         let Some(moving) = moving else {
             return Err(Error::invalid_config("there is no old store to carry over; set --move-from or move-from"));
         };
@@ -242,7 +242,7 @@ impl<'m> Pass<'m> {
 
     /// How many names are visited at once. More than a store admits would spend their time waiting for each other.
     fn concurrent_names(&self) -> usize {
-        match self.moving.max_concurrent_calls() {
+        match self.moving.hints().max_concurrent_run_calls {
             Some(limit) => limit.get().min(MAX_CONCURRENT_NAMES),
             None => MAX_CONCURRENT_NAMES,
         }

@@ -9,7 +9,7 @@ use super::Moving;
 use super::pairs::{self, Pair};
 use super::sides::{Side, Sides, try_both};
 use crate::contract::listing::listing_step;
-use crate::contract::{BreakMode, Eviction, Listing, LockStore as _};
+use crate::contract::{BreakMode, Eviction, Listing, LockStore as _, can_contain_permits};
 use crate::types::{Effect, Error, HeldBy, LockName, Result, Space};
 
 /// Names with their holders, as a store lists them.
@@ -63,7 +63,7 @@ impl Moving {
     pub(super) async fn list_all_of_both(&self, timeout: Duration) -> Result<Listing> {
         let Sides { old, new } = try_both(self.stores.old.list_all(timeout), self.stores.new.list_all(timeout)).await?;
         let locks = self.merge_lists(Space::Locks, old.locks, new.locks, usize::MAX).await?;
-        let permits = if self.has_permits() {
+        let permits = if can_contain_permits(self) {
             self.merge_lists(Space::Permits, old.permits, new.permits, usize::MAX).await?
         } else {
             Vec::new()
@@ -97,7 +97,7 @@ impl Moving {
 
     /// Applies the call timeout to a listing, unless its store limits each request.
     pub(super) async fn scan<T>(&self, side: Side, call: BoxFuture<'_, Result<T>>) -> Result<T> {
-        let limit = if self.stores[side].bounds_scans() { Duration::MAX } else { self.call_timeout };
+        let limit = if self.stores[side].hints().bounds_scans { Duration::MAX } else { self.call_timeout };
         match tokio::time::timeout(limit, call).await {
             Ok(listed) => listed,
             Err(_) => Err(Error::no_answer("listing", limit, Effect::None)),

@@ -6,7 +6,7 @@ use futures_util::future::select;
 use super::Moving;
 use super::sides::{Side, Sides, try_both};
 use crate::contract::{Claim, Publisher, has_news};
-use crate::internal::with_unknown_effect;
+use crate::types::unknown_effect::with_unknown_effect;
 use crate::types::{Error, ErrorKind, HeldBy, LockName, Result, Space};
 
 impl Moving {

@@ -9,8 +9,8 @@ use super::Moving;
 use super::parts::{InFlight, Part};
 use super::sides::{Side, Sides};
 use crate::contract::{Claim, ReleaseOutcome};
-use crate::internal::with_unknown_effect;
 use crate::types::Result;
+use crate::types::unknown_effect::with_unknown_effect;
 
 /// How long the release in the old store waits for the one in the new store.
 const RELEASE_HEAD_START: Duration = Duration::from_millis(250);

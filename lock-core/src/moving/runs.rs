@@ -3,7 +3,6 @@
 //! Processes on one store write only there, so a read merges both texts. A write replaces the old store's first, which
 //! decides between concurrent writers. [`Merged`] has the rules.
 
-use std::num::NonZeroUsize;
 use std::sync::atomic::Ordering;
 
 use async_trait::async_trait;
@@ -130,10 +129,6 @@ impl RunStore for Moving {
         let mut names = sorted_union(old, new);
         names.truncate(limit);
         Ok(names)
-    }
-
-    fn max_concurrent_calls(&self) -> Option<NonZeroUsize> {
-        Side::BOTH.into_iter().filter_map(|side| self.stores[side].run_store()?.max_concurrent_calls()).min()
     }
 }
 

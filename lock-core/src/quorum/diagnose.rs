@@ -36,7 +36,7 @@ impl Quorum {
         let mut answers = self.each(|at, store| {
             let rules = self.rules();
             async move {
-                let has_timeouts = store.as_ref().is_ok_and(|store| store.bounds_diagnosis());
+                let has_timeouts = store.as_ref().is_ok_and(|store| store.hints().bounds_diagnosis);
                 let limit = if has_timeouts { Duration::MAX } else { MEMBER_TIMEOUT };
                 let findings = bounded(at, limit, async { store.clone()?.diagnose().await });
                 let vote = bounded(at, MEMBER_TIMEOUT, async { check_vote(&*store.clone()?, &rules).await });

@@ -62,7 +62,7 @@ impl Quorum {
         size: usize,
     ) -> Result<Option<LockName>> {
         let answers = self.all_unless_bounded(
-            |store| store.bounds_scans(),
+            |store| store.hints().bounds_scans,
             |store| {
                 let after = after.cloned();
                 async move { store.list(space, after.as_ref(), size).await }

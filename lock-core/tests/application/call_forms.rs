@@ -227,11 +227,3 @@ async fn test_store_serves_code_that_takes_unfenced_locks() {
     }
     assert_eq!(application(&TestStore::new().locks().unfenced()).await.unwrap(), 7);
 }
-
-#[tokio::test]
-#[allow(deprecated, reason = "released programs use it")]
-async fn try_run_still_returns_an_option() {
-    let lock = processes().0.lock("a");
-    let task = tokio::spawn(async move { lock.try_run(async |_| lock.try_run(async |_| ()).await.unwrap()).await });
-    assert_eq!(task.await.unwrap().unwrap(), Some(None));
-}

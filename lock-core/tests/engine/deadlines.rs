@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use lock_conformance::faults::{Call, Disturbance, Faulty};
-use lock_core::internal::moving_store;
+use lock_core::internal::{moving_locks, moving_store};
 use lock_core::*;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -132,7 +132,7 @@ async fn renewal_of_the_old_lease_during_a_slow_grant_counts_from_its_send() {
     // It is sent after 2 s.
     old.script(Call::Renew, [Disturbance::DelayReply(2 * SECOND)]);
     let new = disturbed(Call::Request, Disturbance::DelayReply(4 * SECOND));
-    let guard = Locks::builder_of(moving_store(old, new)).build().lock("a").acquire().await.unwrap();
+    let guard = moving_locks(old, new).build().lock("a").acquire().await.unwrap();
     assert!(guard.remaining() < 4 * SECOND, "{guard:?}");
 }
 

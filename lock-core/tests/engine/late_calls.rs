@@ -17,7 +17,7 @@ fn connect(store: impl LockStore + 'static) -> (Locks, Arc<Faulty>) {
 #[tokio::test(start_paused = true)]
 async fn late_release_spares_the_next_lease_of_its_holder_with_or_without_tokens() {
     let new = Faulty::new(Arc::new(MemoryStore::new()));
-    let moving = Locks::builder_of(internal::moving_store(Arc::new(MemoryStore::new()), new.clone())).build();
+    let moving = internal::moving_locks(Arc::new(MemoryStore::new()), new.clone()).build();
     for (locks, store) in [connect(MemoryStore::new()), connect(BasicStore::new()), (moving, new)] {
         let lock = locks.lock("a").as_holder(Holder::fresh());
         store.script(Call::Release, [Disturbance::ApplyLate(5 * SECOND)]);
@@ -34,7 +34,7 @@ async fn late_release_spares_the_next_lease_of_its_holder_with_or_without_tokens
 async fn holder_does_not_resume_a_lease_whose_release_was_never_answered() {
     let ttl = Locks::DEFAULT_TTL;
     let new = Faulty::new(Arc::new(MemoryStore::new()));
-    let moving = Locks::builder_of(internal::moving_store(Arc::new(MemoryStore::new()), new.clone())).build();
+    let moving = internal::moving_locks(Arc::new(MemoryStore::new()), new.clone()).build();
     for (locks, store) in [connect(MemoryStore::new()), (moving, new)] {
         let lock = locks.lock("a").as_holder(Holder::fresh());
         // The request's copy keeps the lease alive beyond the last retry of its release.

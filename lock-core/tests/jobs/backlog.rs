@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::future::join_all;
-use lock_core::internal::moving_store;
+use lock_core::internal::moving_locks;
 use lock_core::testing::{Call, Disturbance, Faulty};
 use lock_core::{CarryOver, ErrorKind, LockStore, Locks, MemoryStore, RunOutcome, Start};
 use tokio::time::{Instant, sleep, timeout};
@@ -151,7 +151,7 @@ async fn move_copies_and_reads_many_jobs_if_either_store_is_distant() {
         let mut stores = memories.clone().map(|memory| Arc::new(memory) as Arc<dyn LockStore>);
         stores[distant_side] = SerialStore::open(&memories[distant_side], SECOND / 2);
         let [old, new] = stores;
-        let both = Locks::builder_of(moving_store(old, new)).build();
+        let both = moving_locks(old, new).build();
         assert_eq!(both.carry_over(CarryOver::new()).await.unwrap().copied, 40);
         assert_succeeded(&both, 40).await;
         assert_succeeded(&Locks::new(memories[1].clone()), 40).await;

@@ -1,7 +1,5 @@
 //! Jobs that run once per period.
 
-#![allow(deprecated, reason = "these tests also cover the released forms of `run`")]
-
 use std::future::pending;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -22,7 +20,7 @@ async fn started<G: Guard>(job: &Job<G>) -> Run<G> {
 }
 
 async fn runs<G: Guard>(job: &Job<G>) -> bool {
-    job.run(async |_| Ok::<_, ()>(())).await.unwrap().is_some()
+    job.run_once(async |_| Ok::<_, ()>(())).await.unwrap().into_option().is_some()
 }
 
 async fn outcomes<G: Guard>(locks: &Locks<G>) -> Vec<(u32, RunOutcome)> {
@@ -33,13 +31,22 @@ async fn outcomes<G: Guard>(locks: &Locks<G>) -> Vec<(u32, RunOutcome)> {
 async fn period_runs_once_however_its_run_ends() {
     for (a, b) in pairs() {
         let job = |locks: &Locks, id| locks.lock("job").once_for(id);
-        assert_eq!(job(&a, "ok").run(async |run| Ok::<_, ()>(run.period().len())).await.unwrap(), Some(Ok(2)));
-        assert_eq!(job(&a, "error").run(async |_| Err::<(), _>("S3CRET")).await.unwrap(), Some(Err("S3CRET")));
+        assert_eq!(
+            job(&a, "ok").run_once(async |run| Ok::<_, ()>(run.period().len())).await.unwrap().into_option(),
+            Some(Ok(2))
+        );
+        assert_eq!(
+            job(&a, "error").run_once(async |_| Err::<(), _>("S3CRET")).await.unwrap().into_option(),
+            Some(Err("S3CRET"))
+        );
         let panics = job(&a, "panic");
         let work = async |_: &Run| -> Result<(), ()> { panic!("the work") };
-        assert!(tokio::spawn(async move { panics.run(work).await }).await.unwrap_err().is_panic());
+        assert!(tokio::spawn(async move { panics.run_once(work).await }).await.unwrap_err().is_panic());
         let limited = a.lock("job").at_most(SECOND).once_for("limit");
-        assert_eq!(limited.run(async |_| pending::<Result<(), ()>>().await).await.unwrap_err().kind(), ErrorKind::Lost);
+        assert_eq!(
+            limited.run_once(async |_| pending::<Result<(), ()>>().await).await.unwrap_err().kind(),
+            ErrorKind::Lost
+        );
         drop(started(&job(&a, "dropped")).await);
         sleep(SECOND).await;
 
@@ -190,7 +197,7 @@ fn blocking_job_is_retried_until_it_succeeds() {
     let locks = Locks::new(MemoryStore::new()).blocking();
     let job = locks.lock("job").once_for("monday").retry();
     let work = |run: &Run| if run.attempt() == 1 { Err(()) } else { Ok(()) };
-    assert_eq!([(); 3].map(|()| job.run(work).unwrap()), [Some(Err(())), Some(Ok(())), None]);
+    assert_eq!([(); 3].map(|()| job.run_once(work).unwrap().into_option()), [Some(Err(())), Some(Ok(())), None]);
     assert!(locks.clear_run("job", "monday").unwrap());
-    assert_eq!(job.try_run(work).unwrap(), Some(Err(())));
+    assert_eq!(job.run_or_skip(work).unwrap().into_option(), Some(Err(())));
 }

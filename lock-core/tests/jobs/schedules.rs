@@ -56,7 +56,7 @@ async fn outcomes(store: &TestStore) -> Vec<RunOutcome> {
 }
 
 async fn states(store: &TestStore) -> Vec<JobState> {
-    store.locks().job_status("job", 5 * MINUTE).await.unwrap().iter().map(|status| status.state).collect()
+    store.locks().job_health("job", Some(5 * MINUTE)).await.unwrap().iter().map(|status| status.state).collect()
 }
 
 /// Rewrites the records as version 0.1.0 does, without the fields that it does not know.
@@ -398,6 +398,6 @@ fn blocking_repeat_retries_and_ends_when_cancelled() {
         }
     };
     job.cancelled_by(&stop).repeat(work).unwrap();
-    let status = locks.job_status("job", MINUTE).unwrap().remove(0);
+    let status = locks.job_health("job", Some(MINUTE)).unwrap().remove(0);
     assert_eq!((status.state, status.runs[0].attempt), (JobState::Succeeded, 2));
 }

@@ -51,16 +51,18 @@ impl RunStore for SerialStore {
     async fn list_runs(&self, after: Option<&LockName>, limit: usize) -> Result<Vec<LockName>> {
         self.memory.list_runs(after, limit).await
     }
-
-    fn max_concurrent_calls(&self) -> Option<NonZeroUsize> {
-        NonZeroUsize::new(PLACES)
-    }
 }
 
 #[async_trait]
 impl LockStore for SerialStore {
     fn guarantees(&self) -> Guarantees {
         self.memory.guarantees()
+    }
+
+    fn hints(&self) -> StoreHints {
+        let mut hints = self.memory.hints();
+        hints.max_concurrent_run_calls = NonZeroUsize::new(PLACES);
+        hints
     }
 
     fn realm(&self) -> Realm {

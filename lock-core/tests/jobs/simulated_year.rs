@@ -98,7 +98,7 @@ async fn simulate(zone_name: &str, time_of_day: (i8, i8)) {
         assert_eq!(started.take(), if is_missed { vec![] } else { vec![planned] }, "{context}");
         assert!(results.iter().all(|result: &lock_core::Result<()>| result.is_err() == is_missed), "{context}");
         sleep_until(at(planned + 2 * HOUR)).await;
-        let status = store.locks().job_status("job", 5 * MINUTE).await.unwrap();
+        let status = store.locks().job_health("job", Some(5 * MINUTE)).await.unwrap();
         let is_healthy = matches!(night, Night::Normal | Night::ShortOutage | Night::Hangs);
         assert_eq!(status.iter().map(|job| job.state.is_healthy()).collect::<Vec<_>>(), [is_healthy], "{context}");
         if night == Night::Blocked {

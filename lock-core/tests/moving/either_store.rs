@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use lock_core::internal::moving_store;
+use lock_core::internal::{moving_locks, moving_store};
 use lock_core::testing::{Call, Disturbance, Faulty};
 use lock_core::*;
 use tokio::time::{sleep, timeout};
@@ -132,7 +132,7 @@ async fn carry_over_repeats_a_copy_that_the_store_refused() {
 async fn reader_cannot_upgrade_while_the_undoing_of_an_earlier_upgrade_may_be_repeated() {
     let old = MemoryStore::new();
     let new = Faulty::new(Arc::new(MemoryStore::new()));
-    let both = Locks::builder_of(moving_store(Arc::new(old.clone()), new.clone())).build();
+    let both = moving_locks(Arc::new(old.clone()), new.clone()).build();
     let other = Locks::new(old).rw_lock("data").read().await.unwrap();
     new.script(Call::Convert, [Disturbance::Pass, Disturbance::ApplyLate(TTL)]);
     let reader = both.rw_lock("data").read().await.unwrap().try_upgrade().await.unwrap().unwrap_err();
@@ -168,12 +168,12 @@ async fn hold_or_record_that_the_new_store_cannot_keep_is_reported() {
     let short_holds = promising(usual.limits(LeaseLimits::NONE.longest_hold(TTL)));
     let old = MemoryStore::new();
     hold(&Locks::new(old.clone()), 10 * TTL).await;
-    assert!(!is_carried_over(&Locks::builder_of(moving_store(Arc::new(old), short_holds)).build()).await);
+    assert!(!is_carried_over(&moving_locks(Arc::new(old), short_holds).build()).await);
 
     let without_records = Arc::new(BasicStore::new());
     let old = MemoryStore::new();
     assert!(runs(&Locks::new(old.clone()), "monday").await);
-    assert!(!is_carried_over(&Locks::builder_of(moving_store(Arc::new(old), without_records)).build()).await);
+    assert!(!is_carried_over(&moving_locks(Arc::new(old), without_records).build()).await);
 }
 
 #[tokio::test(start_paused = true)]

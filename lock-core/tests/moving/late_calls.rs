@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use lock_core::internal::moving_store;
+use lock_core::internal::moving_locks;
 use lock_core::testing::{Call, Disturbance, Faulty};
 use lock_core::{BreakMode, Clock, Holder, Locks, MemoryStore};
 use tokio::time::{sleep, timeout};
@@ -54,7 +54,7 @@ fn sides() -> (Side, Side) {
 }
 
 fn connect(old: &Side, new: &Side) -> Locks {
-    Locks::builder_of(moving_store(old.client.clone(), new.client.clone())).build()
+    moving_locks(old.client.clone(), new.client.clone()).build()
 }
 
 #[tokio::test(start_paused = true)]

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use etcd_client::{AlarmAction, AlarmType, Client as Etcd, StatusResponse};
 use futures_util::future::{join, join4};
-use lock_core::internal::erased::join_all;
+use lock_core::kit::erased::join_all;
 use lock_core::{Error, ErrorKind, Finding, Guarantees, Result};
 
 use super::guarantees::{self, ClusterFacts, sync_finding, version_finding};

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use etcd_client::{GetOptions, GetResponse};
 use futures_util::future::BoxFuture;
-use lock_core::internal::erased::try_join_all;
-use lock_core::internal::listing_step;
+use lock_core::kit::erased::try_join_all;
+use lock_core::kit::listing_step;
 use lock_core::{Error, HeldBy, Listing, LockName, Result, Space};
 
 use super::inspect::describe_with_times;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use etcd_client::{Txn, TxnOp};
 use futures_util::future::BoxFuture;
-use lock_core::internal::erased::join_all;
+use lock_core::kit::erased::join_all;
 use lock_core::kit::{BatchExecutor, Batcher, PendingOp, Submission};
 
 use super::Client;

@@ -9,8 +9,7 @@ use std::time::Duration;
 
 use etcd_client::{Client as Etcd, ConnectOptions};
 use futures_util::future::BoxFuture;
-use lock_core::internal::{FirstConnection, LastAccepted, Reloading, SharedConnection};
-use lock_core::kit::SingleFlight;
+use lock_core::kit::{FirstConnection, LastAccepted, Reloading, SharedConnection, SingleFlight};
 use lock_core::{CredentialsProvider, Error, ErrorKind, Result, Tls};
 use tokio::time::timeout;
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
-use lock_core::internal::ServerFailures;
+use lock_core::kit::ServerFailures;
 use lock_core::{Error, ErrorKind};
 use tokio::time::{Instant, sleep_until};
 

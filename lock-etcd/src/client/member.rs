@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use etcd_client::Client as Etcd;
 use lock_core::Result;
-use lock_core::internal::{ExtraConnection, SharedConnection as _};
 use lock_core::kit::{ConcurrencyLimit, locked};
+use lock_core::kit::{ExtraConnection, SharedConnection as _};
 
 use super::connect::{CallKind, Connection, Dialer, MAX_IN_FLIGHT};
 use super::race::ConnectionRace;

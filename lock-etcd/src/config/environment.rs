@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use lock_core::internal::Cause;
+use lock_core::kit::Cause;
 use lock_core::{Error, ErrorKind, StoreUrl};
 
 use super::EtcdConfig;

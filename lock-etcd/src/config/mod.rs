@@ -6,9 +6,7 @@ use std::fmt;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use lock_core::internal::refuse_tls_keys;
-use lock_core::kit::host_and_port;
-use lock_core::kit::sql::with_own_keys;
+use lock_core::kit::{host_and_port, refuse_tls_keys};
 use lock_core::{Credentials, CredentialsProvider, Error, Result, StoreUrl, Tls};
 
 /// Settings for the etcd store.
@@ -40,10 +38,8 @@ pub struct EtcdConfig {
 }
 
 const URL_KEYS: [&str; 3] = ["connect_timeout", "response_timeout", "durable"];
-/// Wider than in other stores, because the first release had no upper limit.
+/// Wider than in other stores, because a documented URL may have a timeout of minutes.
 const TIMEOUT_RANGE: RangeInclusive<Duration> = Duration::from_millis(1)..=Duration::from_secs(24 * 3_600);
-/// Parameter names of the first release, each with its current name.
-const OLD_KEYS: [(&str, &str); 2] = [("timeout", "response_timeout"), ("cert", "certificate")];
 const DEFAULT_PORT: u16 = 2379;
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -87,7 +83,6 @@ impl EtcdConfig {
     ///
     /// [`InvalidConfig`](lock_core::ErrorKind::InvalidConfig), with a message that says what is expected.
     pub fn from_url(url: &StoreUrl) -> Result<EtcdConfig> {
-        let url = &with_own_keys(url, &OLD_KEYS)?;
         let is_tls = url.scheme() == "etcds";
         let mut keys = URL_KEYS.to_vec();
         if is_tls {
@@ -201,10 +196,10 @@ mod tests {
     }
 
     #[test]
-    fn parameter_with_both_old_and_new_name_is_refused() {
-        for query in ["timeout=1s&response_timeout=2s", "cert=a.pem&certificate=b.pem&key=k.pem"] {
+    fn unknown_parameter_is_refused_with_the_right_name() {
+        for (query, remedy) in [("timeout=1s", "use response_timeout"), ("cert=c.pem&key=k.pem", "use certificate")] {
             let error = config(&format!("etcds://h?ca=ca.pem&{query}")).unwrap_err().to_string();
-            assert!(error.contains("response_timeout=") || error.contains("cert="), "{error}");
+            assert!(error.contains(remedy), "{error}");
         }
     }
 

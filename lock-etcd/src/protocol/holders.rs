@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use etcd_client::{GetOptions, GetResponse};
 use futures_util::future::BoxFuture;
-use lock_core::internal::listing_step;
+use lock_core::kit::listing_step;
 use lock_core::{HeldBy, LockName, Result, Space};
 
 use super::{Context, leader};

@@ -5,8 +5,7 @@ use std::sync::{Arc, Mutex};
 use http::{Request, Response, StatusCode, header};
 use kube_client::client::{AuthError, Body};
 use lock_cas::on_background;
-use lock_core::internal::{LastAccepted, Login};
-use lock_core::kit::locked;
+use lock_core::kit::{LastAccepted, Login, locked};
 use lock_core::{Effect, Error, ErrorKind, Result, Tls};
 
 use super::cluster::ClusterSource;

@@ -12,7 +12,7 @@ use base64::prelude::BASE64_STANDARD;
 use http::HeaderValue;
 use kube_client::Config;
 use kube_client::config::{AuthInfo, ExecConfig, ExecInteractiveMode};
-use lock_core::internal::{CredentialHelper, Renewal};
+use lock_core::kit::{CredentialHelper, Renewal};
 use lock_core::{Error, ErrorKind, Result};
 use serde_json::{Value, json};
 

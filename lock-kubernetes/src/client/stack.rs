@@ -12,7 +12,7 @@ use hyper_util::client::legacy;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use kube_client::client::{Body, ConfigExt as _};
 use kube_client::{Client, Config};
-use lock_core::internal::addresses::connect_tcp;
+use lock_core::kit::addresses::connect_tcp;
 use tokio::net::TcpStream;
 use tower::{ServiceBuilder, service_fn};
 

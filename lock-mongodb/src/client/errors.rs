@@ -2,8 +2,7 @@
 
 use std::fmt;
 
-use lock_core::internal::example_url;
-use lock_core::kit::redact;
+use lock_core::kit::{example_url, redact};
 use lock_core::{Effect, Error, ErrorKind, Result};
 use mongodb::bson::Document;
 use mongodb::error::{Error as DriverError, ErrorKind as DriverErrorKind};

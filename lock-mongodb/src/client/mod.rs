@@ -15,8 +15,7 @@ use std::fmt;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use lock_core::internal::{LastAccepted, TimeoutHint, example_url};
-use lock_core::kit::locked;
+use lock_core::kit::{LastAccepted, TimeoutHint, example_url, locked};
 use lock_core::{Effect, Error, ErrorKind, Result, StoreUrl};
 use mongodb::BoxFuture;
 use mongodb::bson::Document;

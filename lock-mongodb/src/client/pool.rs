@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use lock_core::internal::TimeoutHint;
+use lock_core::kit::TimeoutHint;
 use lock_core::{Effect, Error, ErrorKind, Result, StoreUrl};
 use mongodb::Database;
 use mongodb::bson::{Document, doc};

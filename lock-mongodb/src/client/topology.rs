@@ -3,8 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use lock_core::internal::TimeoutHint;
-use lock_core::kit::certificate_refusal;
+use lock_core::kit::{TimeoutHint, certificate_refusal};
 use lock_core::{Error, ErrorKind};
 use mongodb::event::EventHandler;
 use mongodb::event::sdam::{SdamEvent, TopologyDescription};

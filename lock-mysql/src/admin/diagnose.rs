@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use lock_core::internal::{is_interruption, unencrypted_finding};
-use lock_core::kit::sql::connections_finding;
+use lock_core::kit::{is_interruption, unencrypted_finding};
 use lock_core::{Finding, Guarantees, Realm, Result};
+use lock_sql::connections_finding;
 
 use crate::admin::guarantees::ServerStatus;
 use crate::admin::{fence_rows, init};
@@ -30,7 +30,8 @@ pub(crate) const FINDING_CODES: &[&str] = &[
 pub(crate) async fn findings(client: &Arc<Client>, promised: &Guarantees, known: &Realm) -> Result<Vec<Finding>> {
     let mut findings = Vec::new();
     let config = client.config();
-    let realm = lock_sql::begin_diagnosis(config.connect_timeout, config.response_timeout, init::read(client)).await?;
+    let read_realm = async { init::read(client).await.map(|meta| meta.realm) };
+    let realm = lock_sql::begin_diagnosis(config.connect_timeout, config.response_timeout, read_realm).await?;
     match &realm {
         Ok(_) => findings.push(table_finding(client).await),
         Err(error) if is_interruption(error) => return Err(error.clone()),

@@ -3,8 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use lock_core::kit::ClockOffset;
-use lock_core::kit::sql::FailOver;
+use lock_core::kit::{ClockOffset, FailOver};
 use lock_core::{Fact, Fault, Faults, Finding, Guarantees, Result, WaitStyle};
 use lock_sql::{AT_BEST, Refusal};
 

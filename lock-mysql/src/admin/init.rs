@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use lock_core::internal::{Cause, opening_error};
 use lock_core::kit::Connector as _;
+use lock_core::kit::{Cause, opening_error};
 use lock_core::{Effect, Error, ErrorKind, Realm, Result};
 use lock_sql::{BoxFuture, init_error};
 use tokio::time::{sleep, timeout};
@@ -19,7 +19,7 @@ use crate::error;
 use crate::layout::record::{number, text};
 use crate::layout::schema;
 use crate::layout::statement::{Statement, Value};
-use crate::layout::statements::emptied::{ADD_MARK, LACKS_MARK};
+use crate::layout::statements::emptied::{ADD_MARK, LACKS_MARK, Marks};
 use crate::protocol::Context;
 
 /// The timeout for creating the tables, which takes seconds on a busy disk.
@@ -27,7 +27,7 @@ const INIT_TIMEOUT: Duration = Duration::from_secs(30);
 const INIT_RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Reads the meta row, and counts the transactional tables.
-const META: &str = "select version, realm, (
+const META: &str = "select version, realm, {with_queue} as with_queue, {without_queue} as without_queue, (
         select count(*) from information_schema.tables
         where table_schema = convert($1 using utf8mb4) and engine = 'InnoDB'
             and table_name in (convert($2 using utf8mb4), convert($3 using utf8mb4), convert($4 using utf8mb4),
@@ -35,11 +35,28 @@ const META: &str = "select version, realm, (
         ) as transactional
     from {m} where id = 1";
 
-/// Checks that the tables exist and are compatible, and returns the realm.
-pub(crate) fn read(client: &Arc<Client>) -> BoxFuture<'_, Result<Realm>> {
+/// What the meta row says.
+pub(crate) struct Meta {
+    pub(crate) realm: Realm,
+    /// Whether it has the evidence that the lease table has had rows. That depends on the queue table, which is
+    /// probed later.
+    had_rows_with_queue: bool,
+    had_rows_without_queue: bool,
+}
+
+impl Meta {
+    pub(crate) fn had_rows(&self, has_queue: bool) -> bool {
+        if has_queue { self.had_rows_with_queue } else { self.had_rows_without_queue }
+    }
+}
+
+/// Checks that the tables exist and are compatible, and returns their meta row.
+pub(crate) fn read(client: &Arc<Client>) -> BoxFuture<'_, Result<Meta>> {
     Box::pin(async move {
         let table = &client.config().table;
-        let statement = Statement::new("inspecting the tables", META);
+        let had_rows = |has_queue| Marks { has_queue }.expand("{had_rows}");
+        let sql = META.replace("{with_queue}", &had_rows(true)).replace("{without_queue}", &had_rows(false));
+        let statement = Statement::new("inspecting the tables", sql);
         let values: Vec<_> =
             std::iter::once(Value::text(table.database())).chain(table.names().map(Value::text)).collect();
         let reply = client.run(statement.with(&values)).await?;
@@ -58,11 +75,15 @@ pub(crate) fn read(client: &Arc<Client>) -> BoxFuture<'_, Result<Realm>> {
             ))
             .with_cause(Cause::UnusedStore));
         }
-        Ok(Realm::new(text(row, "realm").flatten().ok_or_else(unexpected)?))
+        Ok(Meta {
+            realm: Realm::new(text(row, "realm").flatten().ok_or_else(unexpected)?),
+            had_rows_with_queue: number(row, "with_queue") == Some(1_u8),
+            had_rows_without_queue: number(row, "without_queue") == Some(1_u8),
+        })
     })
 }
 
-/// Records that the lease table has rows, if an earlier release wrote them. A read-only user cannot.
+/// Records that the lease table has rows, if they were stored without that mark. A read-only user cannot.
 pub(crate) async fn mark_as_used(cx: &Context) {
     let run = |sql| cx.client.run(Statement::new("marking the tables", cx.statements.marks.expand(sql)).with(&[]));
     let marked = match run(LACKS_MARK).await {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use lock_core::kit::sql::FailOver;
+use lock_core::kit::FailOver;
 use lock_core::{Fact, Fault, Result};
 use lock_sql::{Probed, Refusal};
 

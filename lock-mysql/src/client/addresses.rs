@@ -12,7 +12,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use lock_core::internal::addresses::{connect_tcp, first_success, look_up};
+use lock_core::kit::{addresses::connect_tcp, addresses::first_success, addresses::look_up};
 use lock_core::{Error, Result};
 use lock_sql::BoxFuture;
 use tokio::time::{sleep, timeout};

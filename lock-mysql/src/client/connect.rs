@@ -6,12 +6,10 @@ use std::path::Path;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use lock_core::internal::erased::join_all;
-use lock_core::internal::{Cause, LastAccepted, Reloading, ServerFailures};
-use lock_core::kit::host_and_port;
-use lock_core::kit::sql::TlsMode;
+use lock_core::kit::erased::join_all;
+use lock_core::kit::{Cause, LastAccepted, Reloading, ServerFailures, host_and_port};
 use lock_core::{Credentials, Effect, Error, ErrorKind, Result, TlsFiles, random};
-use lock_sql::BoxFuture;
+use lock_sql::{BoxFuture, TlsMode};
 use sqlx::mysql::{MySqlConnectOptions, MySqlSslMode};
 use sqlx::pool::PoolConnection;
 use sqlx::{ConnectOptions as _, Connection as _, MySql, MySqlConnection, MySqlPool};

@@ -1,7 +1,6 @@
 //! [`PrimaryCheck`]: verifies that a connection still leads to the primary.
 
-use lock_core::internal::Cause;
-use lock_core::kit::sql::FailOver;
+use lock_core::kit::{Cause, FailOver};
 use lock_core::{Error, ErrorKind, Result};
 
 use crate::client::variables::Variables;

@@ -16,10 +16,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use lock_core::Result;
-use lock_core::internal::shared_pools;
-use lock_core::kit::sql::Pools;
 use lock_core::kit::{BatchExecutor, Batcher, ConnectionPool, PendingOp, Priority, host_and_port};
-use lock_sql::{BoxFuture, Lender, Probed, Refusal, Usage, in_background};
+use lock_sql::{BoxFuture, Lender, Pools, Probed, Refusal, Usage, in_background, shared_pools};
 
 use crate::client::batch::{Outcome, send};
 use crate::client::connect::{Dialer, acquire_from};

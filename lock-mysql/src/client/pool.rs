@@ -4,10 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use lock_core::Result;
-use lock_core::internal::FirstConnection;
-use lock_core::kit::sql::Lent;
-use lock_core::kit::{self, Connector};
-use lock_sql::{BoxFuture, Lender};
+use lock_core::kit::{self, Connector, FirstConnection};
+use lock_sql::{BoxFuture, Lender, Lent};
 use sqlx::pool::PoolConnection;
 use tokio::time::timeout;
 

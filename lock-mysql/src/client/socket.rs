@@ -1,7 +1,6 @@
 //! [`Socket`]: carries statements, and tells the server when it closes.
 
 use futures_util::{FutureExt as _, StreamExt as _};
-use lock_core::kit::sql;
 use lock_sql::BoxFuture;
 use sqlx::mysql::{MySqlArguments, MySqlQueryResult};
 use sqlx::pool::PoolConnection;
@@ -11,7 +10,7 @@ use sqlx::{AssertSqlSafe, Connection as _, Either, MySql, MySqlConnection};
 use crate::client::reply::StatementResult;
 
 /// A connection of sqlx, dedicated or borrowed.
-pub(crate) type RawConnection = sql::Client<MySqlConnection, PoolConnection<MySql>>;
+pub(crate) type RawConnection = lock_sql::Client<MySqlConnection, PoolConnection<MySql>>;
 
 /// The client's side of a connection. Dropping it [closes](quit) the connection.
 ///

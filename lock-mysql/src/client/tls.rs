@@ -2,10 +2,9 @@
 
 use std::sync::{Arc, Once};
 
-use lock_core::internal::Reloading;
-use lock_core::kit::MISTAKE_TARGET;
-use lock_core::kit::sql::TlsMode;
+use lock_core::kit::{MISTAKE_TARGET, Reloading};
 use lock_core::{Result, Tls, TlsFiles};
+use lock_sql::TlsMode;
 use sqlx::mysql::{MySqlConnectOptions, MySqlSslMode};
 
 use crate::config::MySqlConfig;

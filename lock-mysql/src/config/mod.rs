@@ -8,9 +8,9 @@ use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use lock_core::kit::refuse_beside;
-use lock_core::kit::sql::{FailOver, TlsMode};
+use lock_core::kit::{FailOver, refuse_beside};
 use lock_core::{Credentials, CredentialsProvider, Error, Result, StoreUrl, Tls};
+use lock_sql::TlsMode;
 
 use crate::config::other_clients::translate;
 use crate::config::table::Table;

@@ -1,10 +1,13 @@
 //! [`translate`]: accepts the URL parameters of JDBC, Prisma, Rails, SQLAlchemy, and the Go and Node clients.
 
-use lock_core::internal::Meaning::{Custom, Ignored, Refused, Same};
-use lock_core::internal::ParameterTable;
-use lock_core::kit::sql::TlsMode::{Allow, Disable, Prefer, Require, VerifyCa, VerifyFull};
-use lock_core::kit::sql::{TlsMode, with_own_keys};
+use lock_core::kit::{
+    Meaning::Custom, Meaning::Ignored, Meaning::Refused, Meaning::Same, ParameterTable, with_own_keys,
+};
 use lock_core::{Error, Result, StoreUrl};
+use lock_sql::{
+    TlsMode, TlsMode::Allow, TlsMode::Disable, TlsMode::Prefer, TlsMode::Require, TlsMode::VerifyCa,
+    TlsMode::VerifyFull,
+};
 
 /// How a parameter's value is translated.
 #[derive(Clone, Copy)]

@@ -3,9 +3,8 @@
 use std::str::FromStr;
 use std::time::Duration;
 
-use lock_core::kit::sql::{name_of_row, row_name_of};
 use lock_core::{Claim, HeldBy, Holder, LockName, Share};
-use lock_sql::{Description, to_micros};
+use lock_sql::{Description, name_of_row, row_name_of, to_micros};
 use sqlx::Row as _;
 use sqlx::mysql::MySqlRow;
 

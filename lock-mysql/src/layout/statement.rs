@@ -3,7 +3,7 @@
 use std::ops::Deref;
 use std::sync::Arc;
 
-use lock_core::kit::sql::with_literals;
+use lock_sql::with_literals;
 
 use crate::config::table::Table;
 

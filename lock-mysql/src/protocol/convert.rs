@@ -1,8 +1,7 @@
 //! Converting a lease between reading and writing.
 
-use lock_core::kit::sql::row_name_of;
 use lock_core::{Claim, Lease, Result, Share};
-use lock_sql::{Description, to_micros};
+use lock_sql::{Description, row_name_of, to_micros};
 
 use crate::layout::statement::Value;
 use crate::protocol::Context;

@@ -3,9 +3,8 @@
 use std::sync::atomic::Ordering;
 
 use lock_core::Claim;
-use lock_core::kit::sql::row_name_of;
 use lock_core::runtime::background;
-use lock_sql::spawn_on;
+use lock_sql::{row_name_of, spawn_on};
 
 use crate::layout::statement::Value;
 use crate::protocol::Context;

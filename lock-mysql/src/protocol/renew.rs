@@ -2,9 +2,8 @@
 
 use std::collections::{BTreeMap, HashSet};
 
-use lock_core::kit::sql::{Home, row_name_of};
 use lock_core::{Holder, Result};
-use lock_sql::{Entry, Round, to_micros};
+use lock_sql::{Entry, Home, Round, row_name_of, to_micros};
 
 use crate::client::Client;
 use crate::client::batch::Outcome;

@@ -6,8 +6,7 @@ use std::time::Duration;
 
 use async_nats::rustls::ClientConfig;
 use async_nats::{ConnectError, ConnectErrorKind, ConnectOptions};
-use lock_core::internal::{LastAccepted, Reloading};
-use lock_core::kit::{certificate_refusal, read_text, suggest_certificate};
+use lock_core::kit::{LastAccepted, Reloading, certificate_refusal, read_text, suggest_certificate};
 use lock_core::{Credentials, CredentialsProvider, Effect, Error, ErrorKind, Result, TlsFiles};
 
 use super::connection::Connection;

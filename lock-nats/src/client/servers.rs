@@ -9,8 +9,7 @@ use std::time::Duration;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use lock_core::Result;
-use lock_core::internal::{ServerFailures, TimeoutHint};
-use lock_core::kit::{SingleFlight, locked};
+use lock_core::kit::{ServerFailures, SingleFlight, TimeoutHint, locked};
 use tokio::time::{Instant, timeout};
 
 use super::connection::Connection;

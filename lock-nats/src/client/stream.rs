@@ -12,7 +12,7 @@ use async_nats::{HeaderMap, Request, Subscriber};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use jiff::Timestamp;
-use lock_core::internal::Cause;
+use lock_core::kit::Cause;
 use lock_core::{Effect, Error, ErrorKind, Result};
 use serde::Deserialize;
 use serde_json::{Value, json};

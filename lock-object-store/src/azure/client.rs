@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use lock_core::internal::CredentialHelper;
+use lock_core::kit::CredentialHelper;
 use lock_core::{CredentialsProvider, Error, Result};
 use object_store::azure::{AzureAccessKey, AzureConfigKey as Key, AzureCredential, MicrosoftAzureBuilder};
 

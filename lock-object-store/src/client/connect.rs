@@ -10,7 +10,7 @@ use std::time::Duration;
 use http::Uri;
 use http::uri::Scheme;
 use hyper_util::rt::TokioIo;
-use lock_core::internal::addresses::connect_tcp;
+use lock_core::kit::addresses::connect_tcp;
 use tokio::net::TcpStream;
 use tower_service::Service;
 

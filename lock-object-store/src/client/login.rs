@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use lock_core::internal::{Login, Renewal};
+use lock_core::kit::{Login, Renewal};
 use lock_core::{CredentialsProvider, Error, ErrorKind, Result, async_trait};
 use object_store::CredentialProvider;
 use tokio::runtime::Handle;

@@ -3,7 +3,7 @@
 use std::any::Any;
 use std::sync::Arc;
 
-use lock_core::internal::LastAccepted;
+use lock_core::kit::LastAccepted;
 use lock_core::{ErrorKind, Result, async_trait};
 
 /// The client has one endpoint.

@@ -3,7 +3,7 @@
 use std::env;
 use std::time::Duration;
 
-use lock_core::internal::unencrypted_finding;
+use lock_core::kit::unencrypted_finding;
 use lock_core::{Error, Finding, Result};
 use object_store::RetryConfig;
 use object_store::path::Path;

@@ -1,9 +1,8 @@
 //! Diagnosis of the server, its standbys and the tables, in both modes.
 
-use lock_core::internal::{is_interruption, opening_error};
-use lock_core::kit::sql::connections_finding;
+use lock_core::kit::{is_interruption, opening_error};
 use lock_core::{Finding, Guarantees, Realm, Result};
-use lock_sql::BoxFuture;
+use lock_sql::{BoxFuture, connections_finding};
 use sqlx::Row as _;
 
 use crate::admin::guarantees::{Probes, ServerStatus, probe};

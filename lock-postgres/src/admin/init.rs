@@ -1,6 +1,6 @@
 //! Checking and creating the tables, and starting a new realm.
 
-use lock_core::internal::Cause;
+use lock_core::kit::Cause;
 use lock_core::{Error, ErrorKind, Realm, Result};
 use lock_sql::{BoxFuture, init_error, server_message};
 use sqlx::Row as _;
@@ -129,7 +129,7 @@ pub(crate) fn new_realm<'a>(client: &'a Client, cache: &'a RealmCache) -> BoxFut
 pub(crate) enum SharesTable {
     /// The table is usable, or the mode needs none.
     Ready,
-    /// An earlier version created the tables.
+    /// The table does not exist, for example because it was dropped.
     Missing,
     /// This user lacks privileges on it.
     Denied,

@@ -1,6 +1,6 @@
 //! Detects standbys that could take over without every commit, and records that they exist.
 
-use lock_core::kit::sql::FailOver;
+use lock_core::kit::FailOver;
 use lock_core::{Fact, Fault};
 use lock_sql::Probed;
 use sqlx::Row as _;

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use lock_core::internal::Backoff;
+use lock_core::kit::Backoff;
 use lock_core::{Effect, Error, ErrorKind, Result};
 use lock_sql::BoxFuture;
 use sqlx::Row as _;

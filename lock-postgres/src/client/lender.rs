@@ -3,9 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use lock_core::kit::sql::Lent;
 use lock_core::{Effect, Error, Result, random};
-use lock_sql::{BoxFuture, Lender};
+use lock_sql::{BoxFuture, Lender, Lent};
 use sqlx::pool::PoolConnection;
 use sqlx::postgres::PgConnectOptions;
 use sqlx::{AssertSqlSafe, Connection as _, Row as _};

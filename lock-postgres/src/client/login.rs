@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use lock_core::internal::{LastAccepted, Reloading};
+use lock_core::kit::{LastAccepted, Reloading};
 use lock_core::{Result, TlsFiles};
 
 use crate::client::tls::Endpoint;

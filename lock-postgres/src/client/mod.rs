@@ -19,12 +19,10 @@ pub(crate) mod watch;
 use std::sync::Arc;
 use std::time::Duration;
 
-use lock_core::internal::{opening_error, shared_pools};
-use lock_core::kit::sql::{Pools, check_pool_size};
-use lock_core::kit::{Connector as _, PendingOp};
+use lock_core::kit::{Connector as _, PendingOp, opening_error};
 use lock_core::runtime::background;
 use lock_core::{Effect, Error, Finding, Result};
-use lock_sql::{BoxFuture, Usage, in_background, spawn_on};
+use lock_sql::{BoxFuture, Pools, Usage, check_pool_size, in_background, shared_pools, spawn_on};
 use sqlx::Row as _;
 use tokio::sync::oneshot;
 use tokio::time::timeout;

@@ -3,7 +3,6 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock};
 
-use lock_core::kit::sql;
 use lock_sql::BoxFuture;
 use sqlx::pool::PoolConnection;
 use sqlx::postgres::{PgListener, PgRow};
@@ -15,7 +14,7 @@ use crate::client::sqlx_calls;
 use crate::layout::statement::Value;
 
 /// The client's side of a connection that does not listen.
-pub(crate) type RawConnection = sql::Client<PgConnection, PoolConnection<Postgres>>;
+pub(crate) type RawConnection = lock_sql::Client<PgConnection, PoolConnection<Postgres>>;
 
 /// The client's side of a connection. Dropping it closes the connection.
 pub(crate) enum Socket {

@@ -9,9 +9,9 @@ use std::borrow::Cow;
 use std::fmt;
 use std::time::Duration;
 
-use lock_core::kit::refuse_beside;
-use lock_core::kit::sql::{FailOver, TlsMode};
+use lock_core::kit::{FailOver, refuse_beside};
 use lock_core::{CredentialsProvider, Error, Result, StoreUrl, Tls};
+use lock_sql::TlsMode;
 
 use crate::config::key_form::KeyForm;
 use crate::config::table::Table;
@@ -149,7 +149,7 @@ impl PostgresConfig {
     /// [`InvalidConfig`](lock_core::ErrorKind::InvalidConfig) for an unsupported URL part, an unknown
     /// parameter or a value out of range.
     pub fn from_url(url: &StoreUrl) -> Result<PostgresConfig> {
-        let url = &libpq::with_own_keys(&with_key_form(url))?;
+        let url = &libpq::with_own_keys(url)?;
         url.only_keys(&Self::KEYS.into_iter().chain(libpq::known_keys(url)).collect::<Vec<_>>())?;
         let mut config = PostgresConfig::new(libpq::hosts(url)?);
         config.libpq = libpq::Parameters::from_url(url);
@@ -257,16 +257,6 @@ impl Default for PostgresConfig {
     }
 }
 
-/// Rewrites the first release's `key=FORM` to `key_form=FORM`. Any other `key` is the TLS key file.
-fn with_key_form(url: &StoreUrl) -> StoreUrl {
-    match (url.value("mode"), url.value("key_form"), url.value("key")) {
-        (Some("advisory"), None, Some(form)) if KeyForm::parse(form).is_ok() => {
-            url.clone().without_key("key").with_key("key_form", form)
-        }
-        _ => url.clone(),
-    }
-}
-
 impl Mode {
     fn from_url(url: &StoreUrl) -> Result<Mode> {
         match (url.value("mode"), url.value("key_form")) {
@@ -339,6 +329,7 @@ mod tests {
             ("postgres://a?connect_timeout=0s", "1ms to 60s"),
             ("postgres://a?sslmode=on", "verify-full"),
             ("postgres://a?certificate=x", "both or neither"),
+            ("postgres://a?mode=advisory&key=sqlx", "certificate"),
             ("postgres://a?cert=x", "use certificate"),
             ("postgres://a?timeout=1s", "use response_timeout"),
             ("postgres://a,b?port=1,2,3", "one for each host"),

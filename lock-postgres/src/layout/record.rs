@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
-use lock_core::kit::sql::{name_of_row, row_name_of};
 use lock_core::{Claim, HeldBy, Holder, LockName, Share};
-use lock_sql::{Description, MAX_MICROS};
+use lock_sql::{Description, MAX_MICROS, name_of_row, row_name_of};
 use sqlx::Row as _;
 use sqlx::postgres::PgRow;
 

@@ -1,8 +1,7 @@
 //! Renewing leases.
 
 use lock_core::Result;
-use lock_core::kit::sql::Home;
-use lock_sql::{Entry, Round};
+use lock_sql::{Entry, Home, Round};
 use tokio::time::sleep;
 
 use crate::error;

@@ -1,8 +1,7 @@
 //! The diagnosis: the current state and settings of the servers.
 
 use futures_util::future::join3;
-use lock_core::internal::erased;
-use lock_core::kit::MISTAKE_TARGET;
+use lock_core::kit::{MISTAKE_TARGET, erased};
 use lock_core::{Fact, Finding, Guarantees, Result, Severity, WaitStyle};
 
 use super::guarantees::{Access, REPLICAS, assess};

@@ -1,7 +1,6 @@
 //! The facts about the servers, and the guarantees that follow from them.
 
-use lock_core::internal::erased;
-use lock_core::kit::sql::FailOver;
+use lock_core::kit::{FailOver, erased};
 use lock_core::{ClockKind, Error, ErrorKind, Expiry, Fact, Fault, Faults, Guarantees, Offers, Result, WaitStyle};
 
 use crate::config::{RedisConfig, Topology};

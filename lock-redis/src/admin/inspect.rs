@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use lock_core::internal::erased;
+use lock_core::kit::erased;
 use lock_core::{Error, ErrorKind, HeldBy, LockName, Result, Share, Space};
 use redis::Value;
 

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use lock_core::Finding;
-use lock_core::internal::erased;
+use lock_core::kit::erased;
 
 use crate::client::connect::Connector;
 use crate::config::{RedisConfig, Topology};

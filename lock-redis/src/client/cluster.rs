@@ -6,9 +6,8 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use futures_util::future::BoxFuture;
-use lock_core::internal::erased::TaskSet;
-use lock_core::internal::{Backoff, ServerFailures};
-use lock_core::kit::locked;
+use lock_core::kit::erased::TaskSet;
+use lock_core::kit::{Backoff, ServerFailures, locked};
 use lock_core::{Error, ErrorKind, Result};
 
 use super::connect::Connector;

@@ -6,8 +6,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use lock_core::internal::erased::TaskSet;
-use lock_core::internal::{FirstConnection, LastAccepted, ServerFailures};
+use lock_core::kit::erased::TaskSet;
+use lock_core::kit::{FirstConnection, LastAccepted, ServerFailures};
 use lock_core::{Credentials, Effect, Error, ErrorKind, Result};
 use redis::io::tcp::{TcpSettings, socket2::TcpKeepalive};
 use redis::{

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant, SystemTime};
 
 use futures_util::future::BoxFuture;
-use lock_core::internal::ExtraConnection;
+use lock_core::kit::ExtraConnection;
 use lock_core::{Effect, Error, ErrorKind, Result};
 use redis::{Pipeline, RedisResult, Value};
 use tokio::sync::{Semaphore, oneshot};

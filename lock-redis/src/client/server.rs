@@ -6,8 +6,8 @@ use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant, SystemTime};
 
 use futures_util::future::BoxFuture;
-use lock_core::internal::{SharedConnection as _, erased};
 use lock_core::kit::locked;
+use lock_core::kit::{SharedConnection as _, erased};
 use lock_core::runtime::background;
 use lock_core::{Error, ErrorKind, Result, Retention};
 use redis::{Pipeline, Value};

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use futures_util::future::select_ok;
-use lock_core::internal::Reloading;
+use lock_core::kit::Reloading;
 use lock_core::{Result, Tls, TlsFiles};
 use redis::io::tcp::socket2::{SockRef, TcpKeepalive};
 use redis::{Client, ConnectionAddr, ConnectionInfo, ErrorKind, RedisResult};

@@ -6,8 +6,7 @@ mod topology;
 use std::fmt;
 use std::time::Duration;
 
-use lock_core::kit::sql::FailOver;
-use lock_core::kit::{TIMEOUT_RANGE, check_duration};
+use lock_core::kit::{FailOver, TIMEOUT_RANGE, check_duration};
 use lock_core::{CredentialsProvider, Error, Result, StoreUrl, Tls};
 
 pub use self::topology::Topology;

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use lock_core::internal::Meaning::{Custom, Ignored, Refused, Same};
-use lock_core::internal::ParameterTable;
-use lock_core::kit::TIMEOUT_RANGE;
+use lock_core::kit::{
+    Meaning::Custom, Meaning::Ignored, Meaning::Refused, Meaning::Same, ParameterTable, TIMEOUT_RANGE,
+};
 use lock_core::{Error, Result, StoreUrl};
 
 /// How a parameter's value is translated.

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use lock_core::internal::{WEAKENED_EVENT, erased};
+use lock_core::kit::{WEAKENED_EVENT, erased};
 use lock_core::{Effect, Error, ErrorKind, Realm, Result, random};
 
 use super::tokens::{Counter, TokenReply, is_realm_id, realm_from_id};

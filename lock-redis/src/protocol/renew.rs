@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use futures_util::future::BoxFuture;
-use lock_core::internal::erased::join_all;
+use lock_core::kit::erased::join_all;
 use lock_core::{Claim, Renewal, RenewalBatch, RenewalOutcome, Result};
 use redis::Value;
 

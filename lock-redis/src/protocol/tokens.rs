@@ -3,8 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
-use lock_core::internal::WEAKENED_EVENT;
-use lock_core::kit::locked;
+use lock_core::kit::{WEAKENED_EVENT, locked};
 use lock_core::{FencingToken, Holder, LockName, Realm};
 
 use crate::client::connection::Reply;

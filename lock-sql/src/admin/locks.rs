@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use lock_core::kit::sql::{Home, before_first, name_of_row, row_name};
+use crate::layout::rows::{Home, before_first, name_of_row, row_name};
 use lock_core::{BreakMode, Error, ErrorKind, Eviction, FencingToken, HeldBy, Holder, LockName, Result, Share, Space};
 
 use crate::client::Response as _;

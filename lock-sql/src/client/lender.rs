@@ -3,8 +3,9 @@
 use std::fmt;
 use std::time::Duration;
 
+use crate::client::borrowed::pool_closed;
+use crate::client::pools::{Loan, Pools};
 use lock_core::kit::Connector;
-use lock_core::kit::sql::{Loan, Pools, pool_closed};
 use lock_core::{Effect, Error, Result};
 use sqlx::pool::PoolConnection;
 use tokio::time::timeout;

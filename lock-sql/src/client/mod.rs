@@ -1,6 +1,8 @@
-//! Replies, borrowed pools, tasks, and keeping a connection open.
+//! Replies, connection pools, tasks, and keeping a connection open.
 
+pub(crate) mod borrowed;
 pub(crate) mod lender;
+pub(crate) mod pools;
 pub(crate) mod task;
 pub(crate) mod usage;
 

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use lock_core::kit::sql::Home;
+use crate::layout::rows::Home;
 
 /// The retry interval of a writer that waits for readers. Each retry extends the writer's mark, which keeps new readers
 /// out and lasts twice as long.

@@ -8,7 +8,7 @@ use std::num::NonZeroUsize;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use lock_core::kit::sql::Home;
+use crate::layout::rows::Home;
 use lock_core::{
     Claim, Contention, Error, HeldBy, Holder, Lease, LockName, Realm, Renewal, RenewalOutcome, Result, Share,
 };

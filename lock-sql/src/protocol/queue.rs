@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use lock_core::internal::{evicted_waiter, reuses_holder};
-use lock_core::kit::sql::row_name_of;
+use crate::layout::rows::row_name_of;
+use lock_core::kit::{evicted_waiter, reuses_holder};
 use lock_core::{Claim, Error, ErrorKind, Result, Share};
 
 use crate::client::Response as _;

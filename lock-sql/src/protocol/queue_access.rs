@@ -4,9 +4,8 @@ use std::collections::HashMap;
 use std::sync::Mutex;
 use std::time::Duration;
 
-use lock_core::internal::WEAKENED_EVENT;
-use lock_core::kit::locked;
-use lock_core::kit::sql::row_name_of;
+use crate::layout::rows::row_name_of;
+use lock_core::kit::{WEAKENED_EVENT, locked};
 use lock_core::{Claim, Error};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;

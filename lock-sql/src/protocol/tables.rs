@@ -3,8 +3,8 @@
 use std::sync::Mutex;
 use std::time::Duration;
 
+use crate::layout::rows::PruneTrigger;
 use lock_core::kit::locked;
-use lock_core::kit::sql::PruneTrigger;
 use lock_core::{Realm, Result};
 
 use crate::layout::record::to_micros;

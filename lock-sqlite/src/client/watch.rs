@@ -2,8 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use lock_core::internal::QueuePoll;
-use lock_core::kit::{ReplyReceiver, ReplySender, reply_channel};
+use lock_core::kit::{QueuePoll, ReplyReceiver, ReplySender, reply_channel};
 use lock_core::{Error, PollInterval, Result};
 
 use super::transaction::Transaction;

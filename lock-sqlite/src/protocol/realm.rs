@@ -1,7 +1,7 @@
 //! Starts a new realm, on request or after another program deleted rows and with them their tokens.
 
 use lock_core::Realm;
-use lock_core::internal::WEAKENED_EVENT;
+use lock_core::kit::WEAKENED_EVENT;
 
 use crate::client::Transaction;
 use crate::error::OpResult;

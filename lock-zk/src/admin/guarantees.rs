@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join;
-use lock_core::internal::is_interruption;
+use lock_core::kit::is_interruption;
 use lock_core::{Fact, Fault, Guarantees, LeaseLimits, Offers, Result};
 use zookeeper_client::{Client as ZkClient, Error as ZkError};
 

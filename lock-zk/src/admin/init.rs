@@ -3,8 +3,7 @@
 use std::sync::{Arc, Mutex};
 
 use futures_util::future::{BoxFuture, try_join};
-use lock_core::internal::{Cause, WEAKENED_EVENT, opening_error};
-use lock_core::kit::{Sessions, locked};
+use lock_core::kit::{Cause, Sessions, WEAKENED_EVENT, locked, opening_error};
 use lock_core::{Clock, Error, ErrorKind, Result};
 use zookeeper_client::{Acl, Acls, Client as ZkClient, Error as ZkError, Permission, SessionState};
 

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use lock_core::internal::erased::join_all;
-use lock_core::internal::listing_step;
+use lock_core::kit::erased::join_all;
+use lock_core::kit::listing_step;
 use lock_core::{HeldBy, Listing, LockName, Result, Space};
 use zookeeper_client::Client as ZkClient;
 

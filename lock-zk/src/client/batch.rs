@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures_util::future::BoxFuture;
-use lock_core::internal::erased::join_all;
+use lock_core::kit::erased::join_all;
 use lock_core::kit::{BatchExecutor, Batcher, PendingOp, Priority, Submission};
 use zookeeper_client::{
     Acls, Client as ZkClient, CreateMode, Error as ZkError, MultiWriteError, MultiWriteResult, MultiWriter,

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::future::BoxFuture;
-use lock_core::internal::{Backoff, LastAccepted, Reloading};
+use lock_core::kit::{Backoff, LastAccepted, Reloading};
 use lock_core::{Clock, Credentials, Error, ErrorKind, PendingSession, Result, Session, async_trait};
 use zookeeper_client::{Client as ZkClient, Connector, Error as ZkError, SaslOptions};
 

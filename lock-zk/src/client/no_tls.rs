@@ -1,6 +1,6 @@
 //! Stands in for `tls.rs` in a build without TLS.
 
-use lock_core::internal::Reloading;
+use lock_core::kit::Reloading;
 use lock_core::{Error, Result, Tls};
 use zookeeper_client::Connector;
 

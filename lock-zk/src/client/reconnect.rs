@@ -15,8 +15,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
-use lock_core::internal::Backoff;
-use lock_core::kit::locked;
+use lock_core::kit::{Backoff, locked};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
 use zookeeper_client::{Client as ZkClient, Error as ZkError, SessionState, StateWatcher};

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
-use lock_core::internal::Backoff;
+use lock_core::kit::Backoff;
 use tokio::time::{Instant, sleep_until};
 
 /// Starts an attempt at one server after another, without end.

@@ -5,7 +5,7 @@ use std::future::poll_fn;
 
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
-use lock_core::internal::erased::join_all;
+use lock_core::kit::erased::join_all;
 use lock_core::random;
 use spawns_core::{Spawn, Task};
 use zookeeper_client::{Client as ZkClient, Connector, Error as ZkError};

@@ -4,9 +4,8 @@ use std::io::{Read as _, Write as _};
 use std::sync::Arc;
 use std::time::Duration;
 
-use lock_core::internal::Reloading;
-use lock_core::internal::erased::join_all;
-use lock_core::kit::certificate_refusal;
+use lock_core::kit::erased::join_all;
+use lock_core::kit::{Reloading, certificate_refusal};
 use lock_core::{Error, ErrorKind, Result, Tls, TlsFiles, runtime};
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, StreamOwned};

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 
 use futures_util::future::{BoxFuture, FutureExt as _, OptionFuture, Shared, join};
-use lock_core::internal::erased::join_all;
+use lock_core::kit::erased::join_all;
 use lock_core::kit::locked;
 use lock_core::{Result, Space};
 use tokio::sync::Semaphore;

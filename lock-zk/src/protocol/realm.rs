@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use lock_core::internal::erased::join_all;
+use lock_core::kit::erased::join_all;
 use lock_core::kit::locked;
 use lock_core::{Error, ErrorKind, Realm, Result, async_trait};
 use zookeeper_client::{Acls, Client as ZkClient, CreateMode, Error as ZkError};

@@ -4,7 +4,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use lock_core::internal::erased::join_all;
+use lock_core::kit::erased::join_all;
 use lock_core::kit::{Heartbeat, SessionBackend, SessionHandle, locked};
 use lock_core::{Claim, Clock, Holder, RenewalOutcome, Result, async_trait};
 

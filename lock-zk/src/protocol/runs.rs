@@ -4,7 +4,7 @@
 //! a random version, which starts the node's data and names its only child. Every write deletes that child,
 //! and therefore fails if the text has changed.
 
-use lock_core::internal::erased::join_all;
+use lock_core::kit::erased::join_all;
 use lock_core::{Claim, Error, ErrorKind, LockName, Result, Space, StoredRuns, random};
 use zookeeper_client::{Acls, Client as ZkClient, CreateMode, Error as ZkError, MultiWriteError};
 

@@ -8,7 +8,7 @@
 use std::time::Duration;
 
 use lock_core::Moment;
-use lock_core::internal::Backoff;
+use lock_core::kit::Backoff;
 
 use crate::backend::Backend;
 use crate::client::Client;

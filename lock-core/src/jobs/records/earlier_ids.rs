@@ -8,18 +8,17 @@
 //! | remembered | its digest, with what a retry needs | is skipped or retries |
 //! | forgotten | nothing, except for a small sample of digests | runs, and warns if it is in the sample |
 //!
-//! The list is part of the job's text, so one write evicts a record and adds its digest. Earlier versions drop unknown
-//! fields but keep skipped runs, so the list is stored as the reason of such a record, called its *carrier*.
+//! The list is part of the job's text, so one write evicts a record and adds its digest. It is stored as the
+//! reason of a skipped record, called its *carrier*. 0.1.9 looks for it only there, and would otherwise repeat the IDs.
 
 use std::fmt;
 
 use super::record::{RunOutcome, RunRecord};
-use crate::internal::fnv1a;
+use crate::types::fnv::fnv1a;
 
 /// The number of digests that a name keeps. Every run writes them twice, and they take 17 KB.
 pub(in crate::jobs) const IDS_KEPT: usize = 1000;
 
-/// Earlier versions show this among the job's runs.
 const CARRIER_PERIOD: &str = "(earlier IDs)";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -77,7 +76,7 @@ impl EarlierIds {
 
     /// Adds the digest of a record that is being evicted.
     pub(super) fn remember(&mut self, run: &RunRecord) {
-        // An earlier version ignores the digests, so it may have repeated this ID. A success still stands.
+        // A stored text can have both a digest and a later record of this ID. A success still stands.
         let had_succeeded = self.take(&run.period).is_some_and(|earlier| earlier.has_succeeded());
         let at_s = run.ended_ms().div_ceil(1000);
         let ending = if had_succeeded || run.has_succeeded() {
@@ -146,7 +145,6 @@ impl EarlierIds {
         let remembered: Vec<_> = self.remembered.iter().map(Remembered::to_string).collect();
         Some(RunRecord {
             period: CARRIER_PERIOD.to_owned(),
-            // When an earlier version merges two stores, it keeps the record with the higher attempt.
             attempt: self.version,
             reason: format!("{};{};{}", self.forgotten_count, sample.join(" "), remembered.join(" ")),
             ..RunRecord::without_host(RunOutcome::Skipped, 0)

@@ -12,9 +12,9 @@ use super::older_versions;
 use super::record::{RunOutcome, RunRecord};
 use crate::contract::{Claim, RunStore, StoredRuns};
 use crate::engine::{Engine, Stage};
-use crate::internal::Retry;
 use crate::locks::Validity;
 use crate::observe::Verb;
+use crate::retry::Retry;
 use crate::runtime;
 use crate::types::{Error, ErrorKind, HeldBy, LockName, Moment, Result, Space};
 

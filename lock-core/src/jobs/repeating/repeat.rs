@@ -15,7 +15,6 @@ use super::passed::MAX_CLOCK_STEP;
 use super::unfinished::wait_for_unfinished_run;
 use crate::engine::{Engine, Phase};
 use crate::input::likely_mistake::MISTAKE_TARGET;
-use crate::internal::is_lasting_denial;
 use crate::jobs::calendar::{Interval, Schedule};
 use crate::jobs::job::{Job, Plan};
 use crate::jobs::records::identity::RunId;
@@ -25,6 +24,7 @@ use crate::jobs::starting::rules::Trigger;
 use crate::jobs::starting::run::Run;
 use crate::jobs::work::OnLoss;
 use crate::locks::{Guard, MaybeRan};
+use crate::retry::is_lasting_denial;
 use crate::runtime;
 use crate::types::{Error, ErrorKind, Result};
 

@@ -8,8 +8,7 @@ use std::sync::Arc;
 
 use lock_core::Claim;
 use lock_core::kit::PendingOp;
-use lock_core::kit::sql::row_name_of;
-use lock_sql::{Answer, Turn, spawn, to_micros};
+use lock_sql::{Answer, Turn, row_name_of, spawn, to_micros};
 
 use crate::client::pool::PooledConnection;
 use crate::client::reply::Reply;

@@ -6,9 +6,8 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use lock_core::kit::sql::{Home, row_name_of};
 use lock_core::{Claim, Contention, Error, Result};
-use lock_sql::{Answer, MARK_INTERVAL, Obstacle, Request, to_micros, unknown_waiter};
+use lock_sql::{Answer, Home, MARK_INTERVAL, Obstacle, Request, row_name_of, to_micros, unknown_waiter};
 
 use crate::client::batch::Outcome;
 use crate::client::reply::Reply;

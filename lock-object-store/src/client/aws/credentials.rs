@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use http::{Request, header};
-use lock_core::internal::{CredentialHelper, Login, Renewal};
+use lock_core::kit::{CredentialHelper, Login, Renewal};
 use lock_core::{Error, ErrorKind, Result};
 use object_store::ClientOptions;
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey as Key, AwsCredential};

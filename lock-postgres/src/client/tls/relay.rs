@@ -10,7 +10,7 @@ use std::io;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
-use lock_core::internal::erased::TaskSet;
+use lock_core::kit::erased::TaskSet;
 use lock_core::{TlsFiles, random};
 use lock_sql::{BoxFuture, spawn};
 use rustls::pki_types::ServerName;

@@ -5,8 +5,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use lock_core::Finding;
-use lock_core::internal::unencrypted_finding;
-use lock_core::kit::MISTAKE_TARGET;
+use lock_core::kit::{MISTAKE_TARGET, unencrypted_finding};
 use sqlx::PgConnection;
 use sqlx::postgres::PgSslMode;
 

@@ -4,8 +4,7 @@ use std::collections::BTreeMap;
 use std::env;
 use std::path::{Path, PathBuf};
 
-use lock_core::internal::Reloading;
-use lock_core::kit::read_text;
+use lock_core::kit::{Reloading, read_text};
 use lock_core::{CredentialsProvider, Error, Result};
 
 use super::parameters::{IGNORED, PARAMETERS, Parameters};

@@ -2,9 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use lock_core::internal::Meaning::{Ignored, Same};
-use lock_core::internal::ParameterTable;
-use lock_core::kit::{TIMEOUT_RANGE, sql};
+use lock_core::kit::{self, Meaning::Ignored, Meaning::Same, ParameterTable, TIMEOUT_RANGE};
 use lock_core::{Error, Result, StoreUrl};
 
 /// The libpq parameters that have an effect, each with its environment variable.
@@ -136,7 +134,7 @@ pub(crate) fn with_own_keys(url: &StoreUrl) -> Result<StoreUrl> {
         _ => false,
     };
     let renamed: Vec<_> = synonyms().filter(|(other, _)| !is_for_later(other)).collect();
-    let mut own = with_ssl_mode(sql::with_own_keys(&url, &renamed)?)?;
+    let mut own = with_ssl_mode(kit::with_own_keys(&url, &renamed)?)?;
     if let Some(seconds) = url.value("connect_timeout").and_then(seconds) {
         own = own.with_key("connect_timeout", format!("{seconds}s"));
     }

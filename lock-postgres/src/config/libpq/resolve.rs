@@ -5,8 +5,8 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use lock_core::kit::sql::TlsMode;
 use lock_core::{Error, Result, StoreUrl, Tls};
+use lock_sql::TlsMode;
 
 use super::files::{self, SOCKET_DIRECTORIES, Service, user_file};
 use super::parameters::{PARAMETERS, Parameters, for_each_host, host_names, parse_ports, seconds};

@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use lock_core::Holder;
-use lock_core::internal::fnv1a;
-use lock_core::kit::locked;
+use lock_core::kit::{fnv1a, locked};
 
 use super::byte_lock::Owner;
 use super::identity::Inode;

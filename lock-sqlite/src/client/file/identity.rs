@@ -5,7 +5,7 @@ use std::io;
 use std::os::unix::fs::{MetadataExt, lchown};
 use std::path::{Path, PathBuf};
 
-use lock_core::internal::fnv1a;
+use lock_core::kit::fnv1a;
 use lock_core::{Filesystem, Result};
 
 use crate::error::{self, invalid_file, with_suffix};

@@ -16,7 +16,7 @@ pub(crate) fn machine_id() -> Option<String> {
 
 /// The boot-time clock, in nanoseconds: it never steps, and counts while the machine is suspended.
 pub(crate) fn boot_time() -> i64 {
-    i64::try_from(lock_core::internal::boot_time()).unwrap_or(i64::MAX)
+    i64::try_from(lock_core::kit::boot_time()).unwrap_or(i64::MAX)
 }
 
 /// The fact `filesystem`: whether data that was synced to `path` survives a power loss.

@@ -5,7 +5,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use lock_core::Result;
-use lock_core::internal::Cause;
+use lock_core::kit::Cause;
 use winapi_util::Handle;
 use winapi_util::file::{Information, information};
 

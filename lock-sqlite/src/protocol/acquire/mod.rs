@@ -6,7 +6,7 @@ mod new_row;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use lock_core::internal::evicted_waiter;
+use lock_core::kit::evicted_waiter;
 use lock_core::{Attempt, Claim, Contention, Result};
 use rusqlite::params;
 
@@ -58,7 +58,8 @@ fn attempt(tx: &mut Transaction<'_>, key: &Key, claim: &Claim, gives_up_at: Inst
             let has_heartbeat = blocked.queues && queue::beat(tx, key, claim);
             let is_current = has_heartbeat && blocked.entry.is_some_and(|entry| queue::is_current(tx, &entry, claim));
             let enters = blocked.queues && !is_current;
-            let writes = enters || wants_mark(claim, mark, &blocked) && is_mark_due(tx, claim, mark, blocked.queues);
+            let needs_mark = !blocked.queues && wants_mark(claim, mark, &blocked);
+            let writes = enters || needs_mark && is_mark_due(tx, claim, mark);
             if writes && !tx.writes && Instant::now() < gives_up_at {
                 return Ok(None);
             }
@@ -82,7 +83,7 @@ fn attempt(tx: &mut Transaction<'_>, key: &Key, claim: &Claim, gives_up_at: Inst
     Ok(Some(Attempt::Granted(leases::granted(tx, claim.ttl(), token))))
 }
 
-/// Answers a blocked claim. In a write transaction it also leaves the claim's mark.
+/// Answers a blocked claim. In a write transaction it also leaves the mark of a writer that is not queued.
 fn refuse(
     tx: &mut Transaction<'_>,
     key: &Key,
@@ -92,9 +93,9 @@ fn refuse(
     is_queued: bool,
 ) -> OpResult<Contention> {
     let mut retry_after = blocked.ends_in;
-    if wants_mark(claim, mark, &blocked) {
-        let interval = mark_interval(claim, is_queued);
-        if tx.writes && is_mark_due(tx, claim, mark, is_queued) {
+    if !is_queued && wants_mark(claim, mark, &blocked) {
+        let interval = mark_interval(claim);
+        if tx.writes && is_mark_due(tx, claim, mark) {
             tx.execute(Sql::SetMark, key, params![bytes_of(claim.holder()), tx.after(interval * 2)])?;
         }
         retry_after = retry_after.min(interval);
@@ -104,21 +105,22 @@ fn refuse(
     Ok(if is_queued { held.with_leased_entry() } else { held })
 }
 
-/// An exclusive waiter that is or was blocked by sharers keeps later sharers out with a mark.
+/// An exclusive waiter that is or was blocked by sharers must keep later sharers out. Without a queue entry, as in a
+/// quorum, it does so with a mark.
 pub(super) fn wants_mark(claim: &Claim, mark: Option<Mark>, blocked: &Blocked) -> bool {
     let is_shared = blocked.by.token.is_some() && !blocked.by.share.is_exclusive();
     let has_mark = mark.is_some_and(|mark| mark.holder == claim.holder());
     claim.leaves_mark() && claim.share().is_exclusive() && (has_mark || is_shared)
 }
 
-/// A mark lasts for two of these retry intervals, and so never outlives its holder's heartbeat.
-fn mark_interval(claim: &Claim, is_queued: bool) -> Duration {
-    (claim.ttl() / 3).min(if is_queued { Contention::ENTRY_TTL / 2 } else { Duration::MAX })
+/// A mark lasts for two of these retry intervals.
+fn mark_interval(claim: &Claim) -> Duration {
+    claim.ttl() / 3
 }
 
-/// A fresh mark is not rewritten, because each write wakes the waiters of earlier releases.
-fn is_mark_due(tx: &Transaction<'_>, claim: &Claim, mark: Option<Mark>, is_queued: bool) -> bool {
-    let is_old = |mark: Mark| elapsed(tx.now(), mark.until) <= mark_interval(claim, is_queued) * 3 / 2;
+/// A fresh mark is not rewritten, because each write makes the waiters of all names check again.
+fn is_mark_due(tx: &Transaction<'_>, claim: &Claim, mark: Option<Mark>) -> bool {
+    let is_old = |mark: Mark| elapsed(tx.now(), mark.until) <= mark_interval(claim) * 3 / 2;
     mark.is_none_or(|mark| mark.holder == claim.holder() && is_old(mark))
 }
 

@@ -109,7 +109,7 @@ impl Contest {
 
 /// Connects and takes a free lock, as a command with `--wait` does.
 async fn run_newcomer(url: &str, name: String) {
-    let mut retry = leasehold::internal::Retry::new(Some(WAIT_LIMIT));
+    let mut retry = leasehold::store::kit::Retry::new(Some(WAIT_LIMIT));
     let locks = loop {
         match leasehold::connect(url).await {
             Ok(locks) => break locks,

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use leasehold::ErrorKind;
-use leasehold::internal::is_server_full;
+use leasehold::store::kit::is_server_full;
 use lock_testkit::{Proxy, RedisServer, bounded, eventually};
 use store_tests::fixture::{Fixture, Needs, answered};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, copy_bidirectional};

@@ -3,8 +3,7 @@
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use crate::contract::Claim;
-use crate::types::{LockName, Share, Space, random};
+use lock_core::{Claim, LockName, Share, Space, random};
 
 /// The table that stores a lease. A conversion moves the lease to the other table atomically.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,7 +43,7 @@ impl Home {
 const SEMAPHORE_MARK: char = '\u{1}';
 
 /// The row name of a lock or semaphore.
-pub fn row_name(name: &LockName, space: Space) -> String {
+pub(crate) fn row_name(name: &LockName, space: Space) -> String {
     match space {
         Space::Locks => name.to_string(),
         Space::Permits => format!("{SEMAPHORE_MARK}{name}"),
@@ -57,7 +56,7 @@ pub fn row_name_of(claim: &Claim) -> String {
 }
 
 /// A string that sorts bytewise just before the row names of a space.
-pub fn before_first(space: Space) -> String {
+pub(crate) fn before_first(space: Space) -> String {
     match space {
         // The highest character that sorts before every valid lock name.
         Space::Locks => "\u{1f}".to_owned(),
@@ -75,7 +74,7 @@ pub fn name_of_row(row_name: &str) -> Option<LockName> {
 /// Each new name has a chance of triggering a small step. The table therefore stays bounded even if every
 /// process takes only one lock, and no caller waits for a long deletion.
 #[derive(Debug)]
-pub struct PruneTrigger {
+pub(crate) struct PruneTrigger {
     store: &'static str,
     /// The last step failed, and the warning was logged.
     is_failing: AtomicBool,
@@ -86,17 +85,17 @@ const NEW_NAMES_PER_STEP: u128 = 100;
 
 impl PruneTrigger {
     /// The trigger of this store.
-    pub fn new(store: &'static str) -> PruneTrigger {
+    pub(crate) fn new(store: &'static str) -> PruneTrigger {
         PruneTrigger { store, is_failing: AtomicBool::new(false) }
     }
 
     /// Decides at random whether to prune, after `added` names got their first row.
-    pub fn is_due(&self, added: usize) -> bool {
+    pub(crate) fn is_due(&self, added: usize) -> bool {
         (0..added).any(|_| random::bits128().is_multiple_of(NEW_NAMES_PER_STEP))
     }
 
     /// Logs the failure of a step: as a warning if the one before succeeded.
-    pub fn log<T>(&self, outcome: Result<T, impl fmt::Display>) {
+    pub(crate) fn log<T>(&self, outcome: Result<T, impl fmt::Display>) {
         let store = self.store;
         match outcome {
             Ok(_) => self.is_failing.store(false, Ordering::Relaxed),

@@ -5,13 +5,12 @@ use std::fmt;
 use std::future::Future;
 use std::sync::{Arc, Mutex, Weak};
 
+use lock_core::kit::{Batcher, ConnectionPool, Connector, locked};
+use lock_core::runtime::{PerRuntime, background, for_caller};
+use lock_core::{Effect, Error, ErrorKind, Result};
 use tokio::runtime::Handle;
 
 use super::borrowed::{RESERVED_CONNECTIONS, check_pool_size, close_with_pool};
-use crate::kit::{Batcher, ConnectionPool, Connector};
-use crate::runtime::{PerRuntime, background, for_caller};
-use crate::sync::locked;
-use crate::types::{Effect, Error, ErrorKind, Result};
 
 /// The connection pools of one store: one per runtime, or one for all runtimes.
 ///

@@ -7,12 +7,10 @@ use std::pin::pin;
 use std::sync::Weak;
 use std::time::Duration;
 
+use lock_core::runtime::background;
+use lock_core::{Error, Finding, Result};
 use tokio::runtime::Handle;
 use tokio::time::{sleep, timeout};
-
-use crate::contract::Finding;
-use crate::runtime::background;
-use crate::types::{Error, Result};
 
 /// One connection for lock operations and one for renewals.
 pub(super) const RESERVED_CONNECTIONS: u32 = 2;
@@ -36,13 +34,13 @@ pub fn check_pool_size(max_connections: u32) -> Result<()> {
 }
 
 /// The permanent error after the application has closed its pool.
-pub fn pool_closed(server: &str) -> Error {
+pub(crate) fn pool_closed(server: &str) -> Error {
     Error::invalid_config(format!("{server}: the application closed its connection pool"))
 }
 
 /// Returns the store's connections when the application closes its pool, which waits for them. `closed`
 /// completes at that point, and `close_idle` closes the unused connections.
-pub async fn close_with_pool<T>(store: Weak<T>, closed: impl Future<Output = ()>, close_idle: fn(&T)) {
+pub(super) async fn close_with_pool<T>(store: Weak<T>, closed: impl Future<Output = ()>, close_idle: fn(&T)) {
     const CHECK_INTERVAL: Duration = Duration::from_secs(60);
     const CLOSE_INTERVAL: Duration = Duration::from_millis(100);
     let mut closed = pin!(closed);
