@@ -32,7 +32,7 @@ pub(crate) async fn break_lock<B: Backend>(
             return Ok(None);
         };
         let entries = &draft.record.entries;
-        let at = entries.iter().position(|entry| entry.kind != Kind::Mark && entry.holder == holder);
+        let at = entries.iter().position(|entry| entry.holder == holder);
         let Some(at) = at.filter(|at| token.is_none() || entries[*at].token == token) else { return Ok(None) };
         let evicted = draft.held_by(&entries[at]);
         let token = draft.next_token()?;

@@ -1,6 +1,5 @@
 //! Keys and records.
 
-pub(crate) mod embedded;
 pub(crate) mod keys;
 pub(crate) mod queue;
 pub(crate) mod record;

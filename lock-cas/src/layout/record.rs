@@ -6,7 +6,6 @@ use lock_core::{Error, ErrorKind, Holder, HolderInfo, LockName, Realm, Result, S
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::embedded::EmbeddedQueue;
 use super::queue::Queue;
 use super::term::Term;
 
@@ -36,15 +35,12 @@ pub(crate) struct Record {
     /// The tickets. Only a queue record has any.
     #[serde(default, skip_serializing_if = "Queue::is_empty")]
     pub(crate) waiting: Queue,
-    /// The tickets of waiters that do not use the queue record, and copies for them to see.
-    #[serde(rename = "queue", default, skip_serializing_if = "EmbeddedQueue::is_empty")]
-    pub(crate) embedded_queue: EmbeddedQueue,
 }
 
 impl Record {
     /// The entries that count against the limits of shares.
     pub(crate) fn holders(&self) -> impl Iterator<Item = &Entry> {
-        self.entries.iter().filter(|entry| entry.kind != Kind::Mark)
+        self.entries.iter()
     }
 
     pub(crate) fn note_spent(&mut self, ticket: u64) {
@@ -55,7 +51,7 @@ impl Record {
 
     /// The terms of everything in the record that can end.
     pub(crate) fn terms(&self) -> impl Iterator<Item = &Term> {
-        self.entries.iter().map(|entry| &entry.term).chain(self.waiting.terms()).chain(self.embedded_queue.terms())
+        self.entries.iter().map(|entry| &entry.term).chain(self.waiting.terms())
     }
 }
 
@@ -80,7 +76,7 @@ pub(crate) enum Kind {
     Lease,
     /// Keeps the name blocked after a revocation or during a minimum hold.
     Vacant,
-    /// A waiter of a version without a queue. It keeps out claims with a greater limit.
+    /// A waiter, in a record that was written without a queue record. It holds nothing, and is dropped on reading.
     Mark,
     /// The lease of another lock client. It is never stored in the record.
     #[serde(skip)]

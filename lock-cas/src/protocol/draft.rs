@@ -97,7 +97,7 @@ impl Draft<'_> {
         Ok(next)
     }
 
-    pub(super) fn entry_bytes(&self) -> usize {
+    fn entry_bytes(&self) -> usize {
         let mut bytes = 0;
         for entry in &self.record.entries {
             bytes += bytes_with(&entry.info);
@@ -149,7 +149,6 @@ impl Draft<'_> {
             by.remaining = Some(self.times.remaining(&entry.term));
         }
         by.vacant = entry.kind == Kind::Vacant;
-        by.waiting = entry.kind == Kind::Mark;
         by
     }
 

@@ -31,7 +31,6 @@
 //! | has **lapsed** | that term has ended without an answer, so everybody ignores the ticket |
 //! | is **spent** | the holders' record lists it as finished, so that a grant need not write the queue record too |
 //! | was **passed** | it is the front, but a process that did not see it was granted the lock |
-//! | is **embedded** | it is in the holders' record, where processes that do not use the queue record wait (`embedded`) |
 //!
 //! # Example
 //!
@@ -55,7 +54,6 @@ pub(crate) mod claim;
 pub(crate) mod convert;
 mod departure;
 pub(crate) mod draft;
-mod embedded;
 pub(crate) mod expiry;
 mod link;
 mod memory;

@@ -38,10 +38,6 @@ impl Progress {
 
     /// Returns the progress as of this record, or `None` if the waiter should make a request now.
     pub(super) fn after(&self, holders: &Record) -> Option<Progress> {
-        // Only a request keeps the order with embedded tickets.
-        if !holders.embedded_queue.is_empty() {
-            return None;
-        }
         // If none was spent, those ahead may have left, died or been passed.
         let last_spent = self.ahead.iter().rposition(|ticket| holders.spent_tickets.contains(&ticket.id))?;
         // The list is short, so earlier tickets may no longer be in it.

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use lock_core::{Claim, Result};
 
 use super::draft::{Draft, encode_value};
-use super::embedded;
 use super::records::Records;
 use super::slot::Access;
 use crate::backend::Backend;
@@ -21,8 +20,6 @@ pub(crate) async fn publish<B: Backend>(records: &Arc<Records<B>>, claim: &Claim
         if let Some(lease) = draft.lease_of(claim.holder()) {
             lease.value = if room.is_ok() { Some(value.clone()) } else { old };
         }
-        // The value may need the room of embedded tickets.
-        embedded::truncate(draft);
         // The write of an earlier value may still be in flight.
         draft.must_write = true;
         room?;

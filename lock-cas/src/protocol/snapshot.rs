@@ -10,7 +10,6 @@ use super::expiry::Times;
 use super::queue::QueueView;
 use crate::backend::{Read, Rival, Stamp};
 use crate::config::CasConfig;
-use crate::layout::embedded::EmbeddedQueue;
 use crate::layout::queue::Queue;
 use crate::layout::record::{Entry, Kind, Record, decode, foreign, millis, unix_millis};
 use crate::layout::term::Term;
@@ -50,12 +49,12 @@ impl<V> Snapshot<V> {
                 spent_tickets: Vec::new(),
                 served_requests: Vec::new(),
                 waiting: Queue::default(),
-                embedded_queue: EmbeddedQueue::default(),
             },
         };
         if record.name != *name || record.space != space {
             return Err(foreign(key));
         }
+        record.entries.retain(|entry| entry.kind != Kind::Mark);
         let Some(stored) = stored else { return Ok(Snapshot { version: None, record, stamp, sent }) };
         // Once another lock client has taken the record, the entries in its body are void.
         if let Some(rival) = stored.rival {
@@ -83,7 +82,6 @@ impl<V> Snapshot<V> {
         let last_expiry = record.terms().filter(|term| has_ended(term)).filter_map(|term| term.ends_at).max();
         record.entries.retain(|entry| !has_ended(&entry.term));
         record.waiting.evicted.retain(|evicted| !has_ended(&evicted.term));
-        record.embedded_queue.expire(has_ended);
         let queue = match queue {
             Some(queue) => QueueView::new(&record, last_expiry.max(record.written_at), &queue.record, &times),
             None => QueueView::default(),

@@ -83,7 +83,7 @@ async fn waiter_reports_an_outage_instead_of_contention() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn only_the_last_release_writes_the_queue() {
+async fn releases_do_not_write_the_queue() {
     let queue = Queue::new().await;
     let stored = || queue.memory.state().records["lh-queue.job"].1.clone();
     let before = stored();
@@ -92,9 +92,15 @@ async fn only_the_last_release_writes_the_queue() {
         grant(&queue.store, claim).await;
         queue.store.release(claim, Duration::ZERO).await.unwrap();
     }
-    assert_eq!(stored(), before);
     queue.waiter.await.unwrap().unwrap();
-    assert!(!stored().contains("tickets"), "{}", stored());
+    assert_eq!(stored(), before);
+
+    // The spent tickets block nobody, even after many more grants.
+    for _ in 0..40 {
+        let next = claim();
+        grant(&queue.store, &next).await;
+        queue.store.release(&next, Duration::ZERO).await.unwrap();
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -3,7 +3,6 @@
 mod delays;
 mod diagnosis;
 mod distance;
-mod embedded;
 mod errors;
 mod expiry;
 mod following;
@@ -16,6 +15,7 @@ mod queue;
 mod refusals;
 mod semaphores;
 mod stored_date;
+mod stored_records;
 
 use std::time::Duration;
 

@@ -142,6 +142,39 @@ async fn writer_that_answers_at_once_is_called_rarely() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn dead_first_waiter_lapses_although_others_take_its_turn() {
+    let memory = Memory::new(true);
+    let store = memory.open().await.unwrap();
+    // It may use only the holders' record, so it sees no waiter.
+    let restricted = memory.restricted().open().await.unwrap();
+    let [dead, alive] = [(); 2].map(|()| Claim::queueing(name("job"), LONG));
+    let mut holder = claim();
+    grant(&restricted, &holder).await;
+    refusal(&store, &dead).await;
+    for _ in 0..6 {
+        refusal(&store, &alive).await;
+        restricted.release(&holder, Duration::ZERO).await.unwrap();
+        holder = claim();
+        grant(&restricted, &holder).await;
+        tokio::time::sleep(Contention::ENTRY_TTL / 2).await;
+    }
+    assert_eq!(queued(&store, &name("job")).await, [alive.holder()]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn waiter_without_access_to_the_queue_takes_a_released_lock() {
+    let memory = Memory::new(true);
+    let store = memory.open().await.unwrap();
+    let (holder, _) = fill(&store, &name("job"), 0).await;
+    let lock = Locks::new(memory.restricted().open().await.unwrap()).lock("job");
+    let waiter = tokio::spawn(lock.wait(Duration::from_secs(5)).acquire());
+    tokio::time::sleep(Duration::from_secs(3)).await;
+    assert!(!waiter.is_finished());
+    store.release(&holder, Duration::ZERO).await.unwrap();
+    waiter.await.unwrap().unwrap().release().await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
 async fn grant_writes_only_the_holders_record() {
     let (memory, job) = (Memory::new(true), name("job"));
     let store = memory.open().await.unwrap();
