@@ -4,7 +4,6 @@ use lock_core::testing::{Call, Disturbance, TestStore};
 use lock_core::{ErrorKind, JobState, LockName, LockStore as _};
 use tokio::time::sleep;
 
-use crate::jobs::definitions::drop_definitions;
 use crate::jobs::health::{health, hourly, job, marks, start, store, succeed};
 use crate::jobs::schedules::{HOUR, MINUTE, schedule, time};
 use crate::jobs::steering::{repeat_for, skip, store_with_a_run};
@@ -38,12 +37,11 @@ async fn correction_repeats_no_run_when_a_release_drops_the_lineage() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn inherited_failure_survives_a_lost_reply_and_a_release_that_drops_definitions() {
+async fn inherited_failure_survives_a_lost_reply() {
     let store = store();
     start(job(&store, "@hourly")).await.fail("broken").await.unwrap();
     store.script(Call::ReplaceRuns, [Disturbance::FailApplied]);
     replace(&store, 0, 10).await;
-    drop_definitions(&store).await;
     assert!(repeat_for(30, job(&store, "10 * * * *")).await.is_empty());
     assert_eq!(marks(&store).await, [JobState::Failed]);
 }

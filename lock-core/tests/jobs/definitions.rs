@@ -1,4 +1,4 @@
-//! Stored schedules: declaring, replacing and retiring them, also beside older versions. In paused time.
+//! Stored schedules: declaring, replacing and retiring them. In paused time.
 
 use std::time::Duration;
 
@@ -10,8 +10,8 @@ use crate::jobs::health::{health, hourly, job, marks, start, store, succeed};
 use crate::jobs::schedules::{HOUR, MINUTE, fail_all_calls, schedule, time};
 use crate::jobs::steering::{repeat_for, skip, store_with_a_run};
 
-/// Rewrites the text as version 0.1.2 does.
-pub(crate) async fn drop_definitions(store: &TestStore) {
+/// Rewrites the text without `schedules`, as version 0.1.2 stored it.
+async fn drop_definitions(store: &TestStore) {
     let runs = store.run_store().unwrap();
     let name = LockName::new("job").unwrap();
     let before = runs.read_runs(&name).await.unwrap().unwrap();
@@ -31,8 +31,6 @@ async fn declared_job_is_new_can_be_paused_and_becomes_missed() {
 
     sleep(130 * MINUTE).await;
     hourly(&store).declare().await.unwrap();
-    assert_eq!(marks(&store).await, [JobState::Missed, JobState::Skipped]);
-    drop_definitions(&store).await;
     assert_eq!(marks(&store).await, [JobState::Missed, JobState::Skipped]);
     assert_eq!(store.locks().jobs().await.unwrap().len(), 1);
     assert_eq!(store.locks().runs("job").await.unwrap(), []);
@@ -100,7 +98,6 @@ async fn replaced_schedule_is_skipped_only_while_its_successor_is_monitored() {
     let new = job(&store, "15 * * * *");
     assert_eq!(new.declare_replacing(&schedule("@daily", "UTC")).await.unwrap_err().kind(), ErrorKind::InvalidConfig);
     new.declare_replacing(&schedule("@hourly", "UTC")).await.unwrap();
-    drop_definitions(&store).await;
     assert!(repeat_for(60, hourly(&store)).await.is_empty());
     assert_eq!(health(&store).await.state, JobState::Missed);
     assert!(store.locks().retire_job("job", None).await.unwrap());
@@ -155,9 +152,8 @@ async fn dropped_failures_are_neither_missed_nor_run_again() {
 async fn own_grace_overrides_the_monitor_and_may_exceed_the_period() {
     let store = store();
     succeed(hourly(&store).missed_after(90 * MINUTE)).await;
-    drop_definitions(&store).await;
     sleep(149 * MINUTE).await;
-    assert_eq!(store.locks().job_status("job", MINUTE).await.unwrap()[0].state, JobState::Succeeded);
+    assert_eq!(store.locks().job_health("job", Some(MINUTE)).await.unwrap()[0].state, JobState::Succeeded);
     sleep(2 * MINUTE).await;
     assert_eq!(marks(&store).await, [JobState::Missed, JobState::Succeeded]);
 }

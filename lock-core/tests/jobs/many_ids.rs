@@ -132,7 +132,7 @@ fn first_repeat_beyond_the_limit_warns() {
         pass(&locks, 0..RunRecord::KEPT + 2).await;
         // This fills the list much faster than runs would.
         let fill = |text: &mut Value| {
-            let reason = &mut text["skipped"][0][1]["reason"];
+            let reason = &mut text["runs"][0]["reason"];
             let others: Vec<_> = (2..REMEMBERED).map(|digest| format!("{digest:016x}")).collect();
             *reason = format!("{} {}", reason.as_str().unwrap(), others.join(" ")).into();
         };
@@ -194,13 +194,28 @@ async fn digests_are_stored_only_for_ids_and_damage_is_an_error() {
     succeed(import(&locks, "a")).await;
     pass(&locks, 0..40).await;
     let damage = |text: &mut Value| {
-        assert_eq!(text["skipped"][0][0], 0);
-        let reason = &mut text["skipped"][0][1]["reason"];
+        let reason = &mut text["runs"][0]["reason"];
         assert!(reason.as_str().unwrap().starts_with("0;;af63dc4c8601ec8c "), "{reason}");
         *reason = "0;;af63dc4c8601ec8c:1:é".into();
     };
     rewrite(&store, damage).await;
     assert_eq!(import(&locks, "a").start().await.unwrap_err().kind(), ErrorKind::Protocol);
+}
+
+#[tokio::test(start_paused = true)]
+async fn digests_are_read_from_the_separate_list_of_skipped_runs() {
+    let store = store();
+    let locks = store.locks();
+    pass(&locks, 0..70).await;
+    // This is where version 0.1.9 stores them.
+    let separate = |text: &mut Value| {
+        let carrier = text["runs"].as_array_mut().unwrap().remove(0);
+        assert_eq!(carrier["period"], "(earlier IDs)");
+        text["skipped"] = serde_json::json!([[0, carrier]]);
+    };
+    rewrite(&store, separate).await;
+    assert_eq!(pass(&locks, 0..71).await, 1);
+    assert_eq!(pass(&locks, 0..71).await, 0);
 }
 
 #[tokio::test(start_paused = true)]

@@ -5,6 +5,8 @@ mod backfills;
 #[cfg(feature = "test-util")]
 mod backlog;
 #[cfg(feature = "test-util")]
+mod backups;
+#[cfg(feature = "test-util")]
 mod changes;
 #[cfg(feature = "test-util")]
 mod definitions;

@@ -9,7 +9,7 @@ use crate::types::{Error, Result};
 /// One period of a schedule.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::jobs) struct Interval {
-    /// The date if it consists of whole days, and otherwise its start time. Released versions compare only this.
+    /// The date if it consists of whole days, and otherwise its start time. Stored records have this ID.
     pub(in crate::jobs) id: String,
     pub(in crate::jobs) start: SystemTime,
     pub(in crate::jobs) end: SystemTime,

@@ -58,7 +58,7 @@ impl Observation<'_> {
     /// True if the run of the current period is late only because a lock is held.
     pub(super) fn is_waiting(&self, definition: &Definition, due: &DueRun) -> bool {
         let has_waiter = definition.waiting_until_ms > Some(record::unix_millis(self.now));
-        // A loop that is busy with its previous run has not started this one, and older versions do not say that they wait.
+        // A loop that is busy with its previous run has not started this one, and so has not noted that it waits.
         let was_just_blocking = |run: &RunRecord| {
             let ended = record::from_unix_millis(run.ended_ms());
             (run.started()..ended).contains(&due.since) && self.now < ended + HANDOVER_TIME

@@ -4,8 +4,8 @@
 //! backfilled. 1 January begins a second range, which grows until it joins the first. The days in the gap have not run,
 //! so they can still start.
 //!
-//! The stored form is one span with a list of gaps. Earlier versions read only the span, and drop the gaps when they
-//! write. Losing a gap can refuse a period that never ran, but cannot repeat one.
+//! The stored form is one span with a list of gaps. Losing a gap can refuse a period that never ran, but cannot
+//! repeat one.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,8 +1,7 @@
 //! The stored text that lists a job's schedules and recent runs.
 //!
-//! The text is JSON: `{"format":1,"runs":[…],"missed":[…],"schedules":[…],"pauses":[…],"mark":{…}}`, with the runs in
-//! the order in which they started. Earlier versions ignore the fields that they do not know, and drop them when they
-//! write.
+//! The text is JSON: `{"format":1,"runs":[…],"schedules":[…],"pauses":[…],"mark":{…}}`, with the runs in the order in
+//! which they started. A reader ignores the fields that it does not know, and drops them when it writes.
 
 use serde::{Deserialize, Serialize};
 
@@ -17,20 +16,16 @@ use crate::jobs::schedules::definition::{Definition, Definitions};
 use crate::types::{Error, FencingToken, HeldBy, Holder, HolderInfo, LockName, Result};
 
 const FORMAT: u32 = 1;
-/// A text with digests leaves room for the counts of a move and a few records. At the size limit, an earlier version
-/// would evict the digests first, as its oldest record.
-const MAX_BYTES_WITH_DIGESTS: usize = StoredRuns::MAX_BYTES - 5000;
 
 #[derive(Serialize, Deserialize)]
 struct Stored<R> {
     format: u32,
     runs: Vec<R>,
-    /// Missed runs, each with its position among all records. In `runs`, version 0.1.0 would refuse their outcome.
-    #[serde(default = "Vec::new", skip_serializing_if = "Vec::is_empty")]
+    /// 0.1.9 stores missed runs apart from `runs`, each with its position among all records. It reads either form.
+    #[serde(default = "Vec::new", skip_serializing)]
     missed: Vec<(usize, R)>,
-    /// The runs that version 0.1.2 skipped and the carrier of [`EarlierIds`], likewise. In `missed`, version 0.1.1
-    /// would refuse their outcome.
-    #[serde(default = "Vec::new", skip_serializing_if = "Vec::is_empty")]
+    /// Likewise, skipped runs and the carrier of [`EarlierIds`].
+    #[serde(default = "Vec::new", skip_serializing)]
     skipped: Vec<(usize, R)>,
     #[serde(default, skip_serializing_if = "Definitions::is_empty")]
     schedules: Definitions,
@@ -126,7 +121,7 @@ impl Progress {
 }
 
 fn is_same_period(a: &RunRecord, b: &RunRecord) -> bool {
-    // A record of version 0.1.0 names no schedule, and may belong to any.
+    // A record that names no schedule may belong to any.
     let may_share_schedule = a.schedule.is_none() || b.schedule.is_none() || a.schedule == b.schedule;
     a.period == b.period && a.period_end_ms == b.period_end_ms && may_share_schedule
 }
@@ -180,31 +175,22 @@ pub(crate) fn encode(contents: &Contents) -> Option<String> {
     }
     let mut retained = Retained::within_limits(runs, earlier_ids, definitions);
     loop {
-        let backup = older_versions::backup(&retained.definitions, &retained.runs);
         let carrier = retained.earlier_ids.carrier();
-        // These come first, so that no older version takes one for the latest run.
-        let mut runs: Vec<_> = carrier.iter().chain(&backup).collect();
-        runs.extend(&retained.runs);
         let stored = Stored {
             format: FORMAT,
-            runs: runs.iter().copied().filter(|run| run.was_started()).collect(),
-            missed: with_positions(&runs, RunOutcome::Missed),
-            skipped: with_positions(&runs, RunOutcome::Skipped),
+            runs: carrier.iter().chain(retained.runs.iter().copied()).collect(),
+            missed: Vec::new(),
+            skipped: Vec::new(),
             schedules: retained.definitions.clone(),
             pauses: pauses.clone(),
             mark: mark.clone(),
             copies: copies.clone(),
         };
         let text = serde_json::to_string(&stored).ok()?;
-        let max_bytes = if carrier.is_some() { MAX_BYTES_WITH_DIGESTS } else { StoredRuns::MAX_BYTES };
-        if text.len() <= max_bytes || !retained.shrink() {
+        if text.len() <= StoredRuns::MAX_BYTES || !retained.shrink() {
             return Some(text);
         }
     }
-}
-
-fn with_positions<'r>(runs: &[&'r RunRecord], outcome: RunOutcome) -> Vec<(usize, &'r RunRecord)> {
-    runs.iter().copied().enumerate().filter(|(_, run)| run.outcome == outcome).collect()
 }
 
 /// Shows that a holder has begun its work and has not released the lock. It is stored with the lock's run records.
@@ -304,7 +290,7 @@ mod tests {
             |id| RunRecord { period: format!("{id:0200}"), reason: reason.clone(), period_end_ms: None, ..one.clone() };
         let runs: Vec<_> = (0..1000).map(run).collect();
         let text = encode(&runs).unwrap();
-        assert!(text.len() <= MAX_BYTES_WITH_DIGESTS, "{} bytes", text.len());
+        assert!(text.len() <= StoredRuns::MAX_BYTES, "{} bytes", text.len());
         let kept = super::decode(&name, &text).unwrap();
         assert!(kept.runs.len() < RunRecord::KEPT && kept.runs.last() == runs.last());
         assert!(runs.iter().all(|run| kept.runs.contains(run) || kept.earlier_ids.record_of(&run.period).is_some()));
@@ -321,8 +307,5 @@ mod tests {
         let kept = decode(&name, &text).unwrap();
         assert_eq!((&kept[..2], kept.len()), (&runs[..2], RunRecord::KEPT + OLD_FAILURES_KEPT + MISSED_KEPT));
         assert!(kept.ends_with(&runs[runs.len() - 2 * MISSED_KEPT..]));
-
-        let stored: serde_json::Value = serde_json::from_str(&text).unwrap();
-        assert!(stored["runs"].as_array().unwrap().iter().all(|run| run["outcome"] != "missed"));
     }
 }

@@ -204,7 +204,7 @@ impl ItemId {
         ItemId::new(run.holder, run.started_ms, &format!("{} {}", run.attempt, run.period))
     }
 
-    /// Earlier versions count the carrier as a record. If it were counted differently here, they would take it for deleted.
+    /// The stored counts identify the list by its carrier. With another ID, 0.1.9 would take the list for deleted.
     fn of_earlier_ids(ids: &EarlierIds) -> Option<ItemId> {
         ids.carrier().as_ref().map(ItemId::of_run)
     }

@@ -1,16 +1,15 @@
-//! Definitions beside versions up to 0.1.2, which write none, and drop them when they rewrite a text.
+//! Reads the definitions of a text without `schedules`, as versions up to 0.1.2 stored it.
 //!
 //! Most definitions can be rebuilt from the run records. The others, such as that of a schedule which has never run,
-//! are also stored in a backup: a record of no period, which those versions keep.
+//! come from the text's *backup* if it has one: a record that is no run, with the definitions in its reason.
 
 use super::identity;
-use super::record::{self, RunOutcome, RunRecord};
+use super::record::{RunOutcome, RunRecord};
 use super::retention::OLD_FAILURES_KEPT;
 use super::span::Span;
 use crate::jobs::calendar::Schedule;
 use crate::jobs::schedules::definition::{Declaration, Definition, Definitions, Standing};
 
-/// Older versions show the backup's period and reason in their list of runs.
 const BACKUP_PERIOD: &str = "(schedules)";
 const BACKUP_PREFIX: &str = "not a run, but data of a newer version: ";
 /// Records are dropped only from a full list, but some may have been cleared since.
@@ -68,7 +67,7 @@ fn active_since_ms(run: &RunRecord) -> u64 {
     if is_backfill { run.started_ms } else { planned_ms }
 }
 
-/// An upper bound for what an older version has dropped of the records `own`.
+/// An upper bound for the times whose records are missing from `own`. Such a text does not say what it has dropped.
 fn possibly_dropped(own: &[RunRecord], others: &[RunRecord]) -> Option<Span> {
     let own: Vec<_> = own.iter().filter(|run| run.was_started()).collect();
     let others: Vec<_> = others.iter().filter(|run| run.was_started()).collect();
@@ -84,63 +83,13 @@ fn possibly_dropped(own: &[RunRecord], others: &[RunRecord]) -> Option<Span> {
     Some(Span { from_ms: 0, until_ms })
 }
 
-/// Returns the backup of the definitions that `runs` do not imply, if there are any.
-pub(in crate::jobs) fn backup(definitions: &Definitions, runs: &[&RunRecord]) -> Option<RunRecord> {
-    let mut saved = definitions.clone();
-    saved.retain(|definition| needs_backup(definition, runs));
-    let created_ms = saved.iter().map(|definition| definition.created_ms).max()?;
-    for definition in saved.iter_mut() {
-        // Losing these hides no miss, and they can be long.
-        definition.excused.clear();
-        definition.dropped.close_gaps();
-    }
-    let mut backup = RunRecord::without_host(RunOutcome::Succeeded, created_ms);
-    backup.period = BACKUP_PERIOD.to_owned();
-    backup.reason = format!("{BACKUP_PREFIX}{}", serde_json::to_string(&saved).ok()?);
-    // An older monitor ignores this record if a schedule has run since its period. Otherwise it reports a miss after
-    // a second period of the same length. So a period from 1970 to half the deadline gives it the right answer.
-    let deadline_ms = saved.iter().filter_map(first_deadline_ms).min().unwrap_or(0);
-    backup.period_start_ms = Some(0);
-    backup.period_end_ms = Some(deadline_ms / 2);
-    Some(backup)
-}
-
-fn needs_backup(definition: &Definition, runs: &[&RunRecord]) -> bool {
-    match definition.standing {
-        Standing::ByHand => false,
-        Standing::Retired | Standing::Replaced => true,
-        Standing::Active => {
-            let mut own = runs.iter().filter(|run| run.schedule.as_ref() == Some(&definition.text));
-            let shows_open_misses = own.any(|run| {
-                if run.manual {
-                    // This run created the definition.
-                    return run.started_ms <= definition.created_ms;
-                }
-                run.has_succeeded() || active_since_ms(run) <= definition.since_ms
-            });
-            let has_predecessor = definition.earlier_terms().iter().any(|term| term.text != definition.text);
-            definition.grace_ms.is_some() || definition.is_successor || has_predecessor || !shows_open_misses
-        }
-    }
-}
-
-fn first_deadline_ms(definition: &Definition) -> Option<u64> {
-    if !definition.is_active() {
-        return None;
-    }
-    let schedule = definition.schedule()?;
-    let planned = schedule.next_after(record::from_unix_millis(definition.since_ms.saturating_sub(1))).ok()?;
-    let interval = schedule.interval_at(planned).ok()?;
-    Some(record::unix_millis(definition.term().deadline(&interval, None)))
-}
-
 /// Removes the backup from `runs`, and returns it.
 pub(in crate::jobs) fn take_backup(runs: &mut Vec<RunRecord>) -> Option<RunRecord> {
-    // An older version that merges the two stores of a move can keep two.
+    // A text that was merged from the two stores of a move can have two.
     runs.extract_if(.., |run| run.attempt == 0 && run.period == BACKUP_PERIOD).last()
 }
 
-/// Returns the definitions in `backup`, updated with the runs that an older version has recorded since.
+/// Returns the definitions in `backup`, updated with the runs that were recorded after it.
 pub(in crate::jobs) fn restore(backup: &RunRecord, runs: &[RunRecord]) -> serde_json::Result<Definitions> {
     let mut definitions: Definitions = serde_json::from_str(backup.reason.trim_start_matches(BACKUP_PREFIX))?;
     for definition in definitions.iter_mut() {

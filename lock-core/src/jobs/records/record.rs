@@ -39,7 +39,7 @@ pub struct RunRecord {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(in crate::jobs) period_start_ms: Option<u64>,
     /// The job's cron expression or period. It is `None` for [`once_for`](crate::Lock::once_for), and in records
-    /// that version 0.1.0 wrote last.
+    /// that were stored without it, by version 0.1.0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub schedule: Option<String>,
     /// The IANA name of the schedule's time zone, if it has one.

@@ -118,7 +118,7 @@ impl<G: Guard> Starter<'_, G> {
     pub(super) fn add_record(&self, contents: &mut Contents, record: &RunRecord) {
         debug_assert!(self.rules.id.matches(record), "a start would not find its own record: {record:?}");
         debug_assert!(!contents.runs.iter().any(|run| self.rules.id.matches(run)), "{} has two records", record.period);
-        // The records of version 0.1.0 have only just been given their schedule.
+        // Records that were stored without a schedule have only just been given theirs.
         older_versions::define_recorded(&mut contents.definitions, &contents.runs);
         if let Some(definition) = self.rules.define(contents, self.log.engine.clock.wall_time()) {
             definition.waiting_until_ms = None;
