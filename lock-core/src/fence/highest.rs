@@ -28,7 +28,7 @@ pub(super) struct Record {
     /// The highest number of an exclusive token, if it is not the highest of all.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     exclusive: Option<u64>,
-    /// Set only during a move. Releases up to 0.1.1 record one token per lease, and refuse a file with this field.
+    /// Set only during a move.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     also: Option<SecondRealm>,
 }
@@ -148,8 +148,6 @@ impl HighestTokens {
             }
             last_leases.push(Record::of_lease(name, last_lease, &self.current));
         }
-        // The first 0.1.0 forgets its marks whenever the realm changes, so those of the current realm go last.
-        last_leases.sort_by_key(|record| Some(&record.realm) == self.realm());
         records.append(&mut last_leases);
         if let Some(realm) = self.realm()
             && records.last().is_none_or(|last| last.realm != *realm)

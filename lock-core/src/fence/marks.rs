@@ -10,8 +10,8 @@ use crate::observe;
 use crate::types::token::BETWEEN_DOTS;
 use crate::types::{Error, FencingToken, Realm, Result, Share};
 
-/// The first word of marks with several realms. Every release up to 0.1.1 refuses it. The Redis script of 0.1.0
-/// skips words that it does not know, so this one contains a token, of a realm that no store has.
+/// The first word of marks with several realms. It contains a token of a realm that no store has, so that a fence
+/// script that does not know this form refuses it instead of skipping it.
 const SEVERAL_REALMS: &str = "v2:x.0.upgrade=needed";
 
 /// The fence state of one name, as a value that you store with your data.
@@ -37,7 +37,7 @@ const SEVERAL_REALMS: &str = "v2:x.0.upgrade=needed";
 /// The text form is the highest exclusive [token](FencingToken) seen, followed by a space and the
 /// highest shared token if that is greater. It is empty until a token is admitted. Marks that have met a second realm,
 /// in a [move](crate::Connect::move_from) or through [`adopt`](FenceMarks::adopt), have a longer form that starts with
-/// `v2:`. Earlier releases refuse that form.
+/// `v2:`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FenceMarks {
     /// Empty for new marks. There are two while every lease so far had both.

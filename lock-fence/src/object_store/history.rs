@@ -15,8 +15,6 @@ const TAG_CHARS: usize = 8;
 
 /// The latest writes of an object, newest first. Each is stored as `ID:TAG`: the start of the write's ID, and
 /// the end of the `ETag` that it replaced.
-///
-/// The second release of 0.1.0 does not add its writes, but preserves this metadata.
 pub(super) struct History(Vec<(String, String)>);
 
 impl History {

@@ -195,8 +195,6 @@ fn io_error_reports_that_the_token_may_be_stored() {
 /// Enters `fence` with token 6 while `pass` is held. Checks that the entry waits for the file lock before and after
 /// `meanwhile` runs.
 fn still_waits(path: &Path, fence: &Fence, pass: Pass, meanwhile: impl FnOnce()) {
-    // Otherwise the entry would wait for this file instead.
-    let _ = fs::remove_file(with_suffix(path, ".lock"));
     let entered = AtomicU64::new(0);
     let until_it_waits = || {
         let inode = format!(":{} ", fs::metadata(path).unwrap().ino());

@@ -48,14 +48,10 @@ async fn write_keeps_its_pass_while_unused_gates_are_removed() {
 }
 
 #[tokio::test]
-async fn every_kind_of_pass_locks_the_file_and_its_sidecar() {
+async fn every_kind_of_pass_locks_the_file() {
     let (_directory, path) = temp_path();
     let fence = Fence::open(&path).unwrap();
-    let assert_locked = |_pass: Pass| {
-        for suffix in ["", ".lock"] {
-            assert!(File::open(with_suffix(&path, suffix)).unwrap().try_lock_shared().is_err(), "{suffix:?}");
-        }
-    };
+    let assert_locked = |_pass: Pass| assert!(File::open(&path).unwrap().try_lock_shared().is_err());
     assert_locked(fence.enter(&name("a"), &token(1)).await.unwrap());
     assert_locked(fence.enter_blocking(&name("a"), &token(1)).unwrap());
     assert_locked(fence.try_enter_blocking(&name("a"), &token(1)).unwrap().unwrap());
