@@ -11,7 +11,7 @@ use crate::error::{OpError, OpResult};
 /// The kind of transaction that an operation needs.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum OpKind {
-    /// Never writes, so it does not migrate the file.
+    /// Never writes.
     Read,
     /// Is synced only if it sets [`Transaction::needs_sync`]. It is also tried in a read transaction while another
     /// process writes.
@@ -23,7 +23,7 @@ pub(crate) enum OpKind {
     UrgentWrite,
     /// Is answered without a sync, so a power loss may undo it until a later commit is synced.
     UnsyncedWrite,
-    /// Takes the write lock, but does not write or migrate.
+    /// Takes the write lock, but does not write.
     EmptyWrite,
 }
 

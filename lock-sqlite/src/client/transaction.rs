@@ -8,13 +8,11 @@ use lock_core::{Error, Realm};
 use rusqlite::{Connection, Row, Statement, ToSql, params_from_iter};
 
 use super::file::OpenFile;
-use super::setup;
 use super::shared::Shared;
 use super::system::boot_time;
 use crate::error::OpResult;
 use crate::layout::keys::{Key, space_number};
 use crate::layout::record::deadline_after;
-use crate::layout::schema;
 use crate::layout::statements::{self, Sql};
 
 /// The current transaction. One value serves all the transactions of a connection in turn.
@@ -23,8 +21,6 @@ pub(crate) struct Transaction<'c> {
     pub(crate) open: &'c OpenFile,
     shared: &'c Shared,
     statements: Vec<Statement<'c>>,
-    /// The file has layout 1, and is read through a view.
-    is_old: bool,
     is_synced: bool,
     now: i64,
     /// This is a write transaction.
@@ -52,7 +48,6 @@ impl<'c> Transaction<'c> {
             open,
             shared,
             statements: statements::prepare(&open.connection)?,
-            is_old: open.was_old,
             is_synced: true,
             now: 0,
             writes: false,
@@ -89,20 +84,12 @@ impl<'c> Transaction<'c> {
 
     fn begin(&mut self, writes: bool) -> OpResult<()> {
         self.statement(if writes { Sql::BeginWrite } else { Sql::BeginRead })?.execute([])?;
-        if self.is_old && !schema::is_old(self.db)? {
-            // Another process has migrated the file.
-            self.db.execute_batch(schema::DROP_OLD_VIEW)?;
-            self.statement(Sql::Commit)?.execute([])?;
-            self.is_old = false;
-            return self.begin(writes);
-        }
         let (realm, is_this_boot) = self.statements[Sql::Meta as usize].query_row([], |row| {
             let realm = row.get_ref(0)?.as_str()?;
             let boot = row.get_ref(1)?.as_str()?;
             Ok(((realm != self.realm.as_str()).then(|| Realm::new(realm)), boot == self.open.machine.boot))
         })?;
-        // Layout 1 has a boot ID in each row.
-        if !is_this_boot && !self.is_old {
+        if !is_this_boot {
             let text = "the lock file was taken over by another machine; nothing was changed; reconnect";
             return Err(Error::invalid_config(text).into());
         }
@@ -113,21 +100,6 @@ impl<'c> Transaction<'c> {
         self.writes = writes;
         self.needs_sync = false;
         self.changes.clear();
-        Ok(())
-    }
-
-    /// Migrates a file with layout 1, in a separate transaction.
-    pub(super) fn migrate(&mut self) -> OpResult<()> {
-        if self.is_old {
-            self.begin_write(true)?;
-            if self.is_old {
-                let path = &self.open.file.path;
-                self.db.execute_batch(schema::DROP_OLD_VIEW)?;
-                setup::record(path, self.db, &self.open.machine, false).map_err(|error| error.into_open_error(path))?;
-            }
-            self.statement(Sql::Commit)?.execute([])?;
-            self.is_old = false;
-        }
         Ok(())
     }
 

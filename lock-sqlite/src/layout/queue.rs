@@ -1,4 +1,4 @@
-//! The table of waiters. The first waiter creates it, and earlier releases ignore it.
+//! The table of waiters. The first waiter creates it.
 
 use std::num::NonZeroU32;
 
@@ -9,7 +9,7 @@ use super::record::{elapsed, holder_of};
 use super::schema::has_column;
 use crate::error::OpResult;
 
-/// Each entry records its boot, because an earlier release that opens the file after a reboot does not clear the table.
+/// Each entry records its boot, because the table is not cleared after a reboot.
 pub(crate) const CREATE: &str = "
     create table if not exists queue (
         name text not null,
@@ -55,7 +55,7 @@ impl Entry {
     }
 }
 
-/// The `info` of an entry. Earlier releases ignore the extra field, and quoting keeps a user's text from imitating it.
+/// The `info` of an entry. Quoting keeps a user's text from imitating the field `heartbeat`.
 pub(crate) fn entry_info(info: &HolderInfo, has_heartbeat: bool) -> String {
     let mut json = serde_json::to_value(info).unwrap_or_default();
     if has_heartbeat && let Some(fields) = json.as_object_mut() {

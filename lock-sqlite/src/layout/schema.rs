@@ -75,30 +75,13 @@ const LEASES: &str = "
 ";
 
 /// Copies the leases and tokens of layout 1, except for leases of an earlier boot, which that layout ignored on
-/// reading. A layout 1 program that is still running knows nothing of sharers. Without the `revoked` column it can
-/// still renew its leases, but can do nothing else.
+/// reading. The `revoked` column goes, so the statements of layout 1, which ignore sharers, can grant nothing.
 const MIGRATE_LEASES: &str = "
     insert into lease(name, space, token, holder, boot, expires_at, since, info, flags)
         select name, 0, token, iif(boot = (select boot from meta), holder, null), boot, expires_at, since, info, revoked
         from old_lease;
     drop table old_lease;
 ";
-
-/// Presents layout 1 as the current layout, to this connection only: temporary objects shadow those in the file. The
-/// triggers allow write statements to be prepared; those run only after the migration.
-const OLD_VIEW: &str = "
-    pragma temp_store = memory;
-    create temp view lease as
-        select name, 0 as space, token, iif(boot = '{boot}', holder, null) as holder, expires_at, since, info,
-            revoked as flags, null as value
-        from main.lease;
-    create temp trigger no_insert instead of insert on lease begin select raise(abort, 'not migrated'); end;
-    create temp trigger no_update instead of update on lease begin select raise(abort, 'not migrated'); end;
-    create temp trigger no_delete instead of delete on lease begin select raise(abort, 'not migrated'); end;
-    create temp table mark (name, space, holder, until);
-    create temp table share (name, space, holder, token, most, expires_at, since, info, flags, value);
-";
-pub(crate) const DROP_OLD_VIEW: &str = "drop view temp.lease; drop table temp.mark; drop table temp.share";
 
 /// Ends all leases after a reboot, since their times refer to another boot's clock.
 pub(crate) const END_LEASES: &str = "
@@ -160,18 +143,9 @@ pub(crate) fn has_column(db: &Connection, table: &str, column: &str) -> rusqlite
     }
 }
 
-/// Returns true if the file still has layout 1.
-pub(crate) fn is_old(db: &Connection) -> rusqlite::Result<bool> {
-    db.query_row("pragma user_version", [], |row| Ok(row.get::<_, i64>(0)? == MIGRATED_VERSION))
-}
-
-/// The earliest files have no `meta.place`.
-pub(crate) fn has_place_column(db: &Connection) -> rusqlite::Result<bool> {
+/// Some files with layout 1 have no `meta.place`.
+fn has_place_column(db: &Connection) -> rusqlite::Result<bool> {
     db.query_row("select count(*) > 0 from pragma_table_info('meta') where name = 'place'", [], |row| row.get(0))
-}
-
-pub(crate) fn create_old_view(db: &Connection, boot: &str) -> rusqlite::Result<()> {
-    db.execute_batch(&OLD_VIEW.replace("{boot}", &boot.replace('\'', "''")))
 }
 
 /// Creates the tables in an empty file.

@@ -8,7 +8,7 @@ use super::record::{KNOWN_FLAGS, ROW_COLUMNS, SHARED, SHARER_COLUMNS, VACANT};
 
 const KEY: &str = "name = ?1 and space = ?2";
 const KEY_AND_HOLDER: &str = "name = ?1 and space = ?2 and holder = ?3";
-/// An evicted waiter's marker is a row in another space, which earlier releases never read.
+/// An evicted waiter's marker is a row in another space, so that it does not count as a waiter.
 const EVICTED: &str = "name = ?1 and space = ?2 + 2";
 const THIS_BOOT: &str = "boot = (select boot from meta where id = 1)";
 

@@ -17,8 +17,8 @@ use crate::layout::statements::Sql;
 /// How long a stalled waiter that nobody overtakes stays queued, and how often a connection prunes the table.
 const PRUNE_NANOS: i64 = 60_000_000_000;
 
-/// The TTL of an entry with a heartbeat. Only earlier releases, which cannot see heartbeats, wait this long for a dead
-/// waiter.
+/// The TTL of an entry with a heartbeat. It is long, to save writes: the heartbeat shows much sooner that a waiter is
+/// dead.
 const STORED_TTL: Duration = Duration::from_secs(30);
 /// Such an entry is extended when it has less time left than this.
 const EXTEND_BEFORE: Duration = Duration::from_secs(5);

@@ -1,4 +1,4 @@
-//! The run records of jobs. The first job creates their table, and earlier releases ignore it.
+//! The run records of jobs. The first job creates their table.
 
 use lock_core::{Claim, LockName, Result, Space, StoredRuns};
 use rusqlite::{Connection, OptionalExtension as _};

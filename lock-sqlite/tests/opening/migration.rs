@@ -54,20 +54,11 @@ async fn migration_preserves_leases_and_tokens() {
         stores.push(store.await.unwrap().unwrap());
     }
     let store = &stores[0];
-    assert_eq!(holders(store, &held).await[0].holder, Some(held.holder()));
-    assert_eq!(dir.number("pragma user_version"), 1, "opening and reading should not migrate");
-    let names = [0, 1, 2].map(|_| claim("held"));
-    tokio::join!(
-        expect_held(&stores[1], &names[0]),
-        expect_held(&stores[2], &names[1]),
-        expect_held(&stores[3], &names[2])
-    );
-    assert_eq!(
-        holders(store, &held).await[0].holder,
-        Some(held.holder()),
-        "a reading store should follow the migration"
-    );
     assert_eq!(dir.number("pragma user_version"), 2);
+    for store in &stores {
+        assert_eq!(holders(store, &held).await[0].holder, Some(held.holder()));
+        expect_held(store, &claim("held")).await;
+    }
     assert_eq!(dir.number("select count(*) from sqlite_schema where name = 'old_lease'"), 0);
     assert_eq!(dir.number("select rows from lease_floor"), dir.number("select count(*) from lease"));
     assert_eq!(store.realm(), realm);
@@ -137,7 +128,6 @@ async fn old_program_can_only_renew_after_the_migration() {
         .unwrap();
     assert!(find.exists(["x"]).unwrap());
     let store = dir.open().await;
-    acquire(&store, &claim("migrates")).await;
     let holder = mine.holder().as_u128().to_be_bytes();
     assert_eq!(extend.execute(rusqlite::params!["x", holder]).unwrap(), 1);
     assert!(find.exists(["x"]).unwrap_err().to_string().contains("revoked"));

@@ -9,7 +9,7 @@ use lock_testkit::{equal, eventually};
 use crate::fixture::{TTL, TestDir, acquire, claim, expect_held, is_renewed, permit, reader, token};
 use crate::steps::within;
 
-/// A writer with a mark and no queue entry, like that of a quorum or an earlier version.
+/// A writer with a mark and no queue entry, like that of a quorum.
 fn waiting_writer(name: &str, ttl: Duration) -> Claim {
     crate::fixture::waiting_writer(name, ttl).for_member(false)
 }

@@ -26,8 +26,6 @@ pub(crate) struct OpenFile {
     pub(crate) connection: Connection,
     pub(crate) file: LockFile,
     pub(crate) machine: Machine,
-    /// The file had the previous layout when it was opened.
-    pub(crate) was_old: bool,
 }
 
 impl OpenFile {
@@ -44,9 +42,9 @@ impl OpenFile {
         // The file could be replaced until SQLite had opened it.
         file.check_in_place()?;
         setup::open_log(&file.path, &connection, deadline)?;
-        let was_old = setup::initialize(&file.path, &connection, &machine, config.adopt, deadline)?;
+        setup::initialize(&file.path, &connection, &machine, config.adopt, deadline)?;
         setup::retry_while_busy(&file.path, deadline, || reboot::end_earlier_leases(&connection))?;
-        Ok(OpenFile { connection, file, machine, was_old })
+        Ok(OpenFile { connection, file, machine })
     }
 
     /// Checks that the file is where other processes look for it.
