@@ -6,8 +6,8 @@ use crate::config::MySqlConfig;
 
 /// The users and passwords to try, each in order.
 ///
-/// The `mysql` client defaults to the system user and `MYSQL_PWD`. Released versions of this crate default to
-/// `root` without a password, which must keep working.
+/// The `mysql` client defaults to the system user and `MYSQL_PWD`. The manual also promises `root` without a
+/// password, so both are tried.
 pub(crate) struct Logins {
     users: Vec<String>,
     passwords: Vec<Option<String>>,

@@ -89,7 +89,7 @@ const RENEW_REALM: &str = "update {m} set realm = {realm}, pruned_to = x'00' whe
     select 1 from information_schema.tables where table_schema = database() and table_name = '{name}');
 ";
 
-/// Marks tables that a release without the queue created and never used.
+/// Marks tables that were created without the queue table, and never used.
 const MARK_UNUSED: &str = "update {m} set pruned_to = x'00' where id = 1 and floor = 0 and pruned_to = ''
     and not exists (select 1 from {t}) and not exists (select 1 from {tf}) and not exists (
     select 1 from information_schema.tables where table_schema = database() and table_name = '{name}_queue');

@@ -13,7 +13,7 @@ pub fn to_micros(time: Duration) -> u64 {
     u64::try_from(time.as_micros()).unwrap_or(MAX_MICROS).clamp(1, MAX_MICROS)
 }
 
-/// The JSON in a holder's `info` column. The first release reads and writes only the `info` part.
+/// The JSON in a holder's `info` column. A stored one may have only the `info` part.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Description {
     /// The holder's identity.

@@ -1,11 +1,11 @@
 //! Recognises a lease table that was emptied by hand, whose tokens the floor does not cover.
 //!
 //! A table is also empty when it is new or fully pruned, so tokens jump only on evidence that it had other rows. The
-//! evidence must not outlive a pruning by any release. All of them overwrite `pruned_to`, so it carries the mark:
+//! evidence must not outlive a pruning. That overwrites `pruned_to`, also in 0.1.9, so this column carries the mark:
 //!
 //! | `pruned_to` | meaning |
 //! |---|---|
-//! | `x'00'` | The table is new or fully pruned. The last 0.1.0 jumps on any empty table without this value. |
+//! | `x'00'` | The table is new or fully pruned. |
 //! | ends in `x'0000'` | The table has had rows since it was last pruned. No name sorts between the position and this. |
 //! | anything else | Unknown, except as in [`Marks::expand`] |
 
@@ -15,7 +15,7 @@ pub(crate) struct Marks {
     pub(crate) has_queue: bool,
 }
 
-/// Returns a row if the table has leases but no evidence of them, as after an upgrade.
+/// Returns a row if the table has leases but no evidence of them, because they were stored without the mark.
 pub(crate) const LACKS_MARK: &str = "select 1 from {m} where id = 1 and not {had_rows} and exists (select 1 from {t})";
 
 pub(crate) const ADD_MARK: &str = "update {m} set pruned_to = {marked(pruned_to)} where id = 1";

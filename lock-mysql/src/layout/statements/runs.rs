@@ -1,7 +1,7 @@
 //! Run records: rows of the share table that belong to no lease.
 //!
-//! A record's name has a prefix that no lock or semaphore has, and it never expires. Released versions
-//! therefore neither list nor prune it, and it needs no further table or privilege.
+//! A record's name has a prefix that no lock or semaphore has, and it never expires. It is therefore
+//! neither listed nor pruned as a lease, and it needs no further table or privilege.
 
 use crate::layout::statement::Statement;
 
