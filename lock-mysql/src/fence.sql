@@ -9,7 +9,7 @@
 --     call enter_fence('invoice/42', 'x.42.sqlite:6f0c');
 -- It fails with SQLSTATE LATE0 if a later holder was here, or the token is of another realm: roll back.
 -- Nobody else enters for that name until the transaction ends. During a move between stores, pass the
--- sequencer, which has the token of each store.
+-- sequencer, which has the token of each store. The sequencer of another lock fails with SQLSTATE 22023.
 --
 -- An implicit commit also ends the transaction, and with it the protection: use `delete from`, not `truncate`,
 -- and no DDL or `lock tables`. In autocommit mode, the call only checks and records the token.
@@ -20,7 +20,7 @@ create table if not exists fence_marks (
     name varbinary(512) not null primary key,
     -- The realm. Once the name has met a second one, this has all its marks, and the numbers below are 0:
     --     v2:x.0.upgrade=needed current=NEW last=OLD+NEW OLD/EXCLUSIVE/HIGHEST NEW/EXCLUSIVE/HIGHEST
-    -- Earlier versions of enter_fence take that for another realm, and refuse every token.
+    -- An enter_fence that knows only the plain form takes that for another realm, and refuses every token.
     realm varbinary(1024) not null,
     -- The highest number of a holder that was alone, and the highest of all.
     exclusive bigint unsigned not null,
@@ -48,9 +48,6 @@ begin
     declare first_token, second_token, this_token, first_realm, second_realm, this_realm varbinary(4096);
     declare sequencer_name varbinary(4096);
     declare escape_at int;
-    declare is_other_lock boolean default false;
-    declare other_lock varchar(128)
-        default 'this sequencer is for another lock; pass that of the named lock, or only the token if this is intended';
     -- Lists of realms, joined by +.
     declare realms, current_realms, last_realms varbinary(4096);
     -- One REALM/EXCLUSIVE/HIGHEST for each realm, with a space on both sides.
@@ -87,11 +84,14 @@ begin
             set sequencer_name = insert(sequencer_name, escape_at, 3, unhex(substring(sequencer_name, escape_at + 1, 2)));
             set escape_at = locate('%', sequencer_name, escape_at + 1);
         end while;
-        set is_other_lock = not (sequencer_name <=> lock_id);
-        -- A connection with the wrong character set alters a name that is not ASCII.
-        if is_other_lock and length(lock_id) > char_length(lock_name) then
-            set other_lock =
-                'this sequencer is for another lock, or the character set is wrong; pass that of the named lock, and connect with utf8mb4';
+        if not (sequencer_name <=> lock_id) then
+            -- A connection with the wrong character set alters a name that is not ASCII.
+            if length(lock_id) > char_length(lock_name) then
+                signal sqlstate '22023' set message_text =
+                    'this sequencer is for another lock, or the character set is wrong; pass that of the named lock, and connect with utf8mb4';
+            end if;
+            signal sqlstate '22023' set message_text =
+                'this sequencer is for another lock; pass that of the named lock, or only the token if this is intended';
         end if;
     end if;
     set realms = concat_ws('+', first_realm, second_realm);
@@ -106,10 +106,6 @@ begin
         insert into fence_marks values (lock_id, initial_realm, 0, 0) on duplicate key update highest = highest;
         select realm, exclusive, highest into stored_realm, stored_exclusive, stored_highest
             from fence_marks where name = lock_id for update;
-        -- Release 0.1.2 let any sequencer create a name's marks, so that case only warns.
-        if is_other_lock and (stored_realm, stored_highest) <> (initial_realm, 0) then
-            signal sqlstate '22023' set message_text = other_lock;
-        end if;
         if substring_index(stored_realm, ' ', 1) = header then
             set current_realms = substring_index(substring_index(stored_realm, ' ', 2), '=', -1);
             set last_realms = substring_index(substring_index(stored_realm, ' ', 3), '=', -1);
@@ -200,10 +196,6 @@ begin
     if is_multi_primary then
         insert into fence_marks values (concat(x'00', sha2(lock_id, 256)), '', 0, 0)
             on duplicate key update highest = highest + 1;
-    end if;
-    -- Last, because a later statement would clear the warning.
-    if is_other_lock then
-        signal sqlstate '01000' set message_text = other_lock;
     end if;
 end //
 
