@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::cli::{Prune, StoreArgs};
 use crate::failure::Failure;
-use crate::{logs, output, store};
+use crate::{output, store};
 
 /// Longer than for locks, because a deleted record lets its period run again.
 const DEFAULT_RUNS_IDLE: Duration = Duration::from_secs(90 * 86_400);
@@ -17,16 +17,11 @@ pub(crate) async fn run(args: Prune, store_args: &StoreArgs) -> Result<(), Failu
     if let Some(rows) = rows {
         output::print(&format!("{rows} rows removed"))?;
     }
-    let jobs = match prune_runs(&store_args, args.jobs_idle.or(args.idle).unwrap_or(DEFAULT_RUNS_IDLE)).await {
-        Ok(jobs) => jobs,
-        // Scripts that prune only locks must not start to fail.
-        Err(failure) => {
-            output::print_warning(&format!("run records were not pruned: {}", failure.message()));
-            return Ok(());
-        }
-    };
+    // Most stores have no rows to prune, so only this step finds out that they are down.
+    let locks = super::locks(&store_args).await?;
+    let jobs = locks.prune_runs(args.jobs_idle.or(args.idle).unwrap_or(DEFAULT_RUNS_IDLE)).await?;
     match (rows, jobs) {
-        (None, 0) if !logs::has_pruning_failed() => output::print_notice(&format!("{url} has nothing to prune")),
+        (None, 0) => output::print_notice(&format!("{url} has nothing to prune")),
         (_, 0) => {}
         _ => {
             output::print(&format!("{jobs} job records removed"))?;
@@ -34,8 +29,4 @@ pub(crate) async fn run(args: Prune, store_args: &StoreArgs) -> Result<(), Failu
         }
     }
     Ok(())
-}
-
-async fn prune_runs(store_args: &StoreArgs, idle: Duration) -> Result<u64, Failure> {
-    Ok(super::locks(store_args).await?.prune_runs(idle).await?)
 }

@@ -40,7 +40,7 @@ fn consul_crash_stops_holder_and_waiter() {
 }
 
 #[test]
-fn prune_reports_a_deletion_that_consul_refuses() {
+fn prune_fails_if_consul_refuses_a_deletion() {
     let consul = Consul::start_with_acl(1);
     let server = consul.server(0);
     let with_policy = |policy: &str| {
@@ -52,6 +52,7 @@ fn prune_reports_a_deletion_that_consul_refuses() {
     assert_eq!(first.code, Some(0), "{first:?}");
     assert_eq!(server.http("PUT", "/v1/kv/app/dead/%25waiting/lock/1", r#"{"at":1}"#).unwrap().0, 200);
     let result = with_policy("read").exec(&["prune"]);
-    assert_eq!((result.code, result.out.as_str()), (Some(0), ""), "{result:?}");
-    assert!(result.err.contains("waiters were not pruned") && !result.err.contains("nothing to prune"), "{result:?}");
+    assert_eq!((result.code, result.out.as_str()), (Some(78), ""), "{result:?}");
+    assert!(!result.err.contains("nothing to prune"), "{result:?}");
+    assert_eq!(with_policy("write").exec(&["prune"]).out, "1 rows removed\n");
 }

@@ -102,9 +102,27 @@ fn prune_prints_only_a_notice_if_not_needed() {
 }
 
 #[test]
-fn failed_prune_does_not_say_that_there_was_nothing_to_prune() {
-    // Its file does not exist.
+fn prune_fails_if_the_file_is_missing() {
     let result = Sandbox::new().exec(&["prune"]);
-    assert_eq!((result.code, result.out.as_str()), (Some(0), ""), "{result:?}");
-    assert!(result.err.contains("were not pruned") && !result.err.contains("nothing to prune"), "{result:?}");
+    assert_eq!((result.code, result.out.as_str()), (Some(78), ""), "{result:?}");
+    assert!(!result.err.contains("nothing to prune"), "{result:?}");
+}
+
+#[cfg(feature = "zk")]
+#[test]
+fn prune_fails_if_zookeeper_is_down() {
+    let url = format!("zk://127.0.0.1:{}/app?connect_timeout=1s", lock_testkit::free_port());
+    let result = Sandbox::at(url).exec(&["prune"]);
+    assert_eq!((result.code, result.out.as_str()), (Some(69), ""), "{result:?}");
+}
+
+#[cfg(feature = "redis")]
+#[test]
+fn prune_fails_if_it_may_not_list_the_jobs() {
+    let server = lock_testkit::RedisServer::start(&[]);
+    let sandbox = Sandbox::at(format!("redis://127.0.0.1:{}?connect_timeout=60s&response_timeout=60s", server.port()));
+    assert_eq!(sandbox.exec(&["run", "--once-for", "monday", "job", "true"]).code, Some(0));
+    assert_eq!(server.cli(&["ACL", "SETUSER", "default", "-scan"]), "OK");
+    let result = sandbox.exec(&["prune", "--idle", "0s"]);
+    assert_eq!((result.code, result.out.as_str()), (Some(78), ""), "{result:?}");
 }

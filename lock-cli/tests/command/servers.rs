@@ -90,7 +90,7 @@ pub(crate) fn show_and_break(sandbox: &Sandbox) {
 /// Checks the errors for a URL at which nothing listens.
 pub(crate) fn check_unreachable(url: String) {
     let sandbox = Sandbox::at(url);
-    for args in [&["run", "demo", "--", "touch", "bad"][..], &["status", "demo"], &["list"]] {
+    for args in [&["run", "demo", "--", "touch", "bad"][..], &["status", "demo"], &["list"], &["prune"]] {
         let result = sandbox.exec(args);
         assert_eq!(result.code, Some(69), "{result:?}");
         assert_eq!(result.err.lines().count(), 1, "{result:?}");
