@@ -1,12 +1,9 @@
 //! Fenced writes inside etcd.
 
-use std::io::Write as _;
-use std::process::Stdio;
-
-use etcd_client::{Compare, CompareOp, Txn, TxnOp};
+use etcd_client::{Client, Compare, CompareOp, Txn, TxnOp};
 use lock_conformance::steps::grant;
 use lock_core::{BreakMode, Claim, LockStore, Publisher, Share, Space};
-use lock_etcd::{FenceCondition, HolderCondition};
+use lock_etcd::HolderCondition;
 use lock_testkit::Etcd;
 
 use crate::fixture::{elect, locks_on, secs, shared_server, store, unique_name};
@@ -14,16 +11,13 @@ use crate::ownership::is_renewed;
 use crate::scene::{Scene, TTL, candidate, convert, holding, job, queueing, release, waiting};
 
 /// Writes with another client under this condition. Returns `true` if the write was committed.
-fn write(etcd: &Etcd, condition: &FenceCondition, key: &str) -> bool {
-    let lock = String::from_utf8(condition.key.clone()).unwrap();
-    let mut txn = etcd.etcdctl();
-    let mut txn = txn.args(["txn"]).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
-    let (created, modified) = (condition.create_revision, condition.mod_revision);
-    let text = format!("create(\"{lock}\") = \"{created}\"\nmod(\"{lock}\") = \"{modified}\"\n\nput {key} x\n\n\n");
-    txn.stdin.take().unwrap().write_all(text.as_bytes()).unwrap();
-    let output = String::from_utf8(txn.wait_with_output().unwrap().stdout).unwrap();
-    assert!(output.contains("SUCCESS") || output.contains("FAILURE"), "{output}");
-    output.contains("SUCCESS")
+async fn write(client: &Client, condition: &HolderCondition) -> bool {
+    let held = [
+        Compare::create_revision(condition.key.clone(), CompareOp::Equal, condition.create_revision),
+        Compare::value(condition.key.clone(), CompareOp::Equal, condition.value.clone()),
+    ];
+    let write = Txn::new().when(held).and_then([TxnOp::put("target", "x", None)]);
+    client.kv_client().txn(write).await.unwrap().succeeded()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -43,11 +37,12 @@ async fn each_reader_can_write_until_it_releases() {
     let mut readers = vec![locks.rw_lock(&name).read().await.unwrap(), locks.rw_lock(&name).read().await.unwrap()];
     let mut conditions = Vec::new();
     for reader in &readers {
-        conditions.push(store.fence_condition(&name, reader.holder()).await.unwrap().unwrap());
+        conditions.push(store.holder_condition(&name, reader.holder()).await.unwrap().unwrap());
     }
-    assert!(conditions.iter().all(|condition| write(etcd, condition, "target")));
+    let client = Client::connect(etcd.endpoints(), None).await.unwrap();
+    assert!(write(&client, &conditions[0]).await && write(&client, &conditions[1]).await);
     readers.remove(0).release().await.unwrap();
-    assert!(!write(etcd, &conditions[0], "target") && write(etcd, &conditions[1], "target"));
+    assert!(!write(&client, &conditions[0]).await && write(&client, &conditions[1]).await);
     readers.remove(0).release().await.unwrap();
 }
 
@@ -56,36 +51,17 @@ async fn neither_a_waiter_nor_a_revoked_holder_can_write() {
     let scene = Scene::new().await;
     let holder = holding(&scene.ours, queueing(Share::Lock)).await;
     let waiter = waiting(&scene.ours, queueing(Share::Lock)).await;
-    assert_eq!(scene.ours.fence_condition(&job(), waiter.holder()).await.unwrap(), None);
+    assert_eq!(scene.ours.holder_condition(&job(), waiter.holder()).await.unwrap(), None);
 
-    let condition = scene.ours.fence_condition(&job(), holder.holder()).await.unwrap().unwrap();
+    let condition = scene.ours.holder_condition(&job(), holder.holder()).await.unwrap().unwrap();
+    assert!(write(&scene.client, &condition).await);
     scene.break_holder(Space::Locks, BreakMode::Revoke).await;
-    assert!(!write(shared_server(), &condition, "target"));
-    assert_eq!(scene.ours.fence_condition(&job(), holder.holder()).await.unwrap(), None);
-}
-
-#[tokio::test]
-async fn handle_that_has_returned_a_mod_revision_keeps_it_through_an_election() {
-    let etcd = Etcd::start(2);
-    let scene = Scene::on(&etcd).await;
-    let holder = holding(&scene.ours, queueing(Share::Lock)).await;
-    let condition = scene.ours.fence_condition(&job(), holder.holder()).await.unwrap().unwrap();
-    elect(&etcd);
-    assert!(is_renewed(&scene, &holder).await);
-    assert!(write(&etcd, &condition, "target"));
+    assert!(!write(&scene.client, &condition).await);
+    assert_eq!(scene.ours.holder_condition(&job(), holder.holder()).await.unwrap(), None);
 }
 
 async fn condition_of(scene: &Scene, claim: &Claim) -> Option<HolderCondition> {
     scene.ours.holder_condition(&job(), claim.holder()).await.unwrap()
-}
-
-async fn passes(scene: &Scene, condition: &HolderCondition) -> bool {
-    let held = [
-        Compare::create_revision(condition.key.clone(), CompareOp::Equal, condition.create_revision),
-        Compare::value(condition.key.clone(), CompareOp::Equal, condition.value.clone()),
-    ];
-    let write = Txn::new().when(held).and_then([TxnOp::put("target", "x", None)]);
-    scene.client.kv_client().txn(write).await.unwrap().succeeded()
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -118,7 +94,7 @@ async fn holder_condition_survives_a_move_and_ends_with_the_lock() {
         assert!(is_renewed(&scene, &claim).await);
         let new = scene.queue(Space::Locks).await[0].lease();
         assert_ne!(new, old, "the key did not move");
-        assert!(passes(&scene, &condition).await, "{claim:?} was refused after a move");
+        assert!(write(&scene.client, &condition).await, "{claim:?} was refused after a move");
         match end {
             // etcd expires a lease by revoking it.
             End::Expiry => _ = scene.client.lease_client().revoke(new).await.unwrap(),
@@ -132,7 +108,7 @@ async fn holder_condition_survives_a_move_and_ends_with_the_lock() {
                 assert_eq!((&again.key, &again.value), (&condition.key, &condition.value));
             }
         }
-        assert!(!passes(&scene, &condition).await, "{claim:?} wrote after {end:?}");
+        assert!(!write(&scene.client, &condition).await, "{claim:?} wrote after {end:?}");
     }
 }
 
@@ -145,15 +121,15 @@ async fn holder_condition_ends_with_a_downgrade_or_another_value() {
     assert_eq!(condition_of(&scene, &leader).await, None);
     let condition = condition_of(&scene, &writer).await.unwrap();
     convert(&scene.ours, &writer, token, Share::Read).await;
-    assert!(!passes(&scene, &condition).await);
+    assert!(!write(&scene.client, &condition).await);
     release(&scene.ours, &writer).await;
 
     grant(&*scene.ours, &leader).await;
     let condition = condition_of(&scene, &leader).await.unwrap();
     assert!(scene.ours.publish(&leader, b"other").await.unwrap());
-    assert!(!passes(&scene, &condition).await);
+    assert!(!write(&scene.client, &condition).await);
     assert!(scene.ours.publish(&leader, &condition.value).await.unwrap());
-    assert!(passes(&scene, &condition).await);
+    assert!(write(&scene.client, &condition).await);
 
     scene.break_holder(Space::Locks, BreakMode::Revoke).await;
     let blocker = scene.holder(Space::Locks).await.holder.unwrap();

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use etcd_client::{AlarmAction, AlarmType};
 use futures_util::future::join_all;
 use lock_conformance::steps::grant;
 use lock_core::{
@@ -96,14 +97,15 @@ async fn ask_a_stale_leader() -> Result<(), Inconclusive> {
         let endpoints = [relay.endpoint.clone(), stale_member.clone()].into_iter().chain(proxy).collect();
         let store = non_retrying_store(endpoints).await;
         let guard = non_retrying_locks(&store, LONG_TTL).lock(name).acquire().await.unwrap();
-        // The handle now keeps its lease. It would otherwise renew a new one, which the old leader does not know.
-        store.fence_condition(guard.name(), guard.holder()).await.unwrap();
         failing_over.push((relay, guard));
     }
 
     pause_and_depose(&etcd, stale);
     let client = etcd_client::Client::connect([current_member], None).await.unwrap();
     eventually("the run record", async || client.kv_client().put("%runs/job", "started", None).await).await;
+    // Without space, the handles keep their leases. They would otherwise renew new ones, which the old leader does not know.
+    let raise_alarm = async || client.maintenance_client().alarm(AlarmAction::Activate, AlarmType::Nospace, None).await;
+    eventually("the space alarm", raise_alarm).await;
     revoke_lease_of(&client, guard.name()).await;
     let mut renewals = vec![Box::pin(guard.renew())];
     let mut keepalives = Vec::new();
