@@ -25,6 +25,15 @@ fn acquire_and_release_work_across_processes() {
 }
 
 #[test]
+fn release_uses_up_no_token() {
+    let sandbox = Sandbox::new();
+    let acquire = || sandbox.exec(&["acquire", "deploy", "--ttl", "1h", "--json"]).json();
+    let first = acquire();
+    assert_eq!(sandbox.exec(&["release", "deploy", "--holder", first["holder"].as_str().unwrap()]).code, Some(0));
+    assert_eq!(acquire()["token"], first["token"].as_u64().unwrap() + 1);
+}
+
+#[test]
 fn only_the_current_holder_can_extend() {
     let sandbox = Sandbox::new();
     let holder = sandbox.exec(&["acquire", "deploy", "--ttl", "1h"]).out;

@@ -69,7 +69,7 @@ fn age(time: u64) -> Duration {
     Duration::from_millis(time.abs_diff(now()))
 }
 
-/// True for a ticket, a flag or a released version's entry that nobody has written for a long time.
+/// True if nobody has written this key for a long time. Tickets and flags of every stored form have that time in `at`.
 pub(crate) fn is_abandoned(pair: &Pair) -> bool {
     let value: serde_json::Value = serde_json::from_slice(&pair.value).unwrap_or_default();
     value["at"].as_u64().is_some_and(|at| age(at) > EXPIRY_AGE)

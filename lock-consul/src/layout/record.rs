@@ -129,7 +129,7 @@ impl Hold {
         Holder::from_u128((u128::from(session_number(session)) << 64) | u128::from(low))
     }
 
-    /// `None` for a random ID, as after a break or a release by an earlier version.
+    /// `None` for a random ID. A break leaves one, and so does a hold that was stored without its end.
     pub(crate) fn decode(holder: Holder, session: &str) -> Option<Hold> {
         let marker = (holder.as_u128() >> 64) as u64;
         let low = holder.as_u128() as u64;

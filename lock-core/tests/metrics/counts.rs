@@ -104,27 +104,6 @@ fn outage_counts_once_and_calls_count_by_outcome() {
 }
 
 #[test]
-fn deprecated_counters_are_unchanged() {
-    scraping(async |scraped| {
-        let store = Faulty::new(Arc::new(MemoryStore::new()));
-        let lock = Locks::builder_of(store.clone()).build().lock("report");
-        let guard = lock.acquire().await.unwrap();
-        assert!(lock.try_acquire().await.unwrap().is_none());
-        guard.renew().await.unwrap();
-        guard.release().await.unwrap();
-        assert_eq!((scraped.total("leasehold_contended_total"), scraped.total("leasehold_released_total")), (1.0, 1.0));
-
-        let guard = lock.acquire().await.unwrap();
-        store.always(Call::Renew, Disturbance::Fail);
-        guard.lost().await;
-        assert_eq!((scraped.total("leasehold_acquired_total"), scraped.total("leasehold_lost_total")), (2.0, 1.0));
-        assert_eq!(scraped.sum("leasehold_lost_total", "expired"), 1.0);
-        let rounds = |outcome: &str| scraped.sum("leasehold_renewal_rounds_total", &format!("\"{outcome}\""));
-        assert_eq!((rounds("answered"), rounds("unanswered")), (1.0, store.calls(Call::Renew) as f64 - 1.0));
-    });
-}
-
-#[test]
 fn fence_refusals_are_counted() {
     scraping(async |scraped| {
         let (fence, name, realm) = (Fence::in_memory(), LockName::new("invoice").unwrap(), Realm::fresh("test"));

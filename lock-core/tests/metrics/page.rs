@@ -60,16 +60,7 @@ impl Recorder for Notes {
     }
 }
 
-/// Still emitted, but listed only in `docs/upgrading.md`, and not for use in the dashboard or the alerts.
-const DEPRECATED: [&str; 5] = [
-    "leasehold_acquired_total",
-    "leasehold_contended_total",
-    "leasehold_lost_total",
-    "leasehold_released_total",
-    "leasehold_renewal_rounds_total",
-];
-
-/// Every current metric, as the code registers it: a store's and a class's with the first lock.
+/// Every metric, as the code registers it: a store's and a class's with the first lock.
 fn metrics_of_the_code() -> BTreeMap<String, Description> {
     let notes = Notes::default();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().start_paused(true).build().unwrap();
@@ -84,7 +75,6 @@ fn metrics_of_the_code() -> BTreeMap<String, Description> {
         .into_iter()
         .zip(registered)
         .map(|((name, (kind, unit)), (_, labels))| (name, (kind, unit, labels)))
-        .filter(|(name, _)| !DEPRECATED.contains(&name.as_str()))
         .collect()
 }
 

@@ -83,7 +83,7 @@ impl Table {
     }
 
     /// Inserts the table names for `{t}`, `{m}`, `{s}` and `{q}`, and the `{channel}`. `{far}` becomes the expiry of a
-    /// shared name's row: a far-future time that versions without shares can also read.
+    /// shared name's row: a time in the far future, so that the row counts as held.
     pub(crate) fn with_names(&self, sql: &str) -> String {
         let sql = sql.replace("{t}", &self.leases()).replace("{m}", &self.meta()).replace("{s}", &self.shares());
         sql.replace("{q}", &format!("\"{}\".\"{}_queue\"", self.schema, self.name))

@@ -6,7 +6,7 @@ use lock_core::random;
 
 /// The 32 hexadecimal digits in the meta table's `realm` column.
 ///
-/// Earlier releases drew all of them at random and treat them as opaque. Such an ID matches its table's origin
+/// A table can also have an ID whose digits are all random. Such an ID matches its table's origin
 /// with a probability of 2^-32. The script in `schema` builds IDs in the same way as [`RealmId::fresh`].
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RealmId {

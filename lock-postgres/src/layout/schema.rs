@@ -81,7 +81,7 @@ return null; end $keep$;
         create trigger keep_tokens_truncate before truncate on {t} for each statement execute function {keep}();
     end if;
 end $$;
-{shares}-- What tables of layout 1 lack, and an index that earlier programs made and none needs.
+{shares}-- What tables of layout 1 lack, and a unique index that a table may have but no statement needs.
 do $$ declare unneeded text; begin
     if (select version from {m} where id = 1) < {version} then
         alter table {m} add column pruned_to text not null default '', add column standby_seen timestamptz;
@@ -96,8 +96,7 @@ end $$;
 commit;
 ";
 
-/// The tables for shares and waiters, a compatible addition to layout 2. A version without them sees a shared name as
-/// held, so both can run side by side.
+/// The tables for shares and waiters. They belong to layout 2, but exclusive locks also work without them.
 const SHARES_SCHEMA: &str = "-- Readers, permits, and the marks of those who wait for them. A mark has no token.
 create table if not exists {s} (
     name text collate \"C\" not null,

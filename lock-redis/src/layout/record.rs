@@ -17,7 +17,7 @@ pub(crate) struct LockValue {
     holder: Option<Holder>,
     pub(crate) token: u64,
     info: Option<HolderInfo>,
-    /// The time of the grant by the holder's clock, in Unix seconds. Earlier releases do not record it.
+    /// The time of the grant by the holder's clock, in Unix seconds. A stored record may lack it.
     since: Option<u64>,
     /// The published value.
     value: Option<Vec<u8>>,

@@ -119,7 +119,7 @@ pub(crate) async fn evict_waiter(cx: &Context, name: &LockName, seen: &HeldBy) -
         let mode = CreateMode::Ephemeral.with_acls(cx.acls);
         match delete_if_blocked(&session.client, &entry.path, &blockers, &marker, &mode).await {
             Err(ZkError::NoNode) => make_container(&session.client, &cx.layout.sessions_path(), cx.acls).await?,
-            // A waiter of an earlier version has queued again after an eviction.
+            // The marker of an earlier eviction is still there, although its waiter has queued again.
             Err(ZkError::NodeExists) => _ = delete_node(session.client.clone(), marker.clone(), EVICTING).await?,
             deleted => {
                 deleted.writing(EVICTING)?;
