@@ -78,11 +78,11 @@ impl<G: Guard> Locks<G> {
     pub async fn release_holder(&self, name: impl AsRef<str>, holder: Holder) -> Result<()> {
         let name = LockName::new(name)?;
         let engine = self.engine();
-        let mut retry = Retry::for_holder(Some(RELEASE_RETRY_TIME));
+        let mut retry = Retry::for_detached_holder(Some(RELEASE_RETRY_TIME));
         // The lease is read only once, so that a retry cannot end a later lease of the same holder.
         let own = loop {
             match self.lease_of(&name, holder).await {
-                Err(error) if error.is_retryable() => retry.back_off(error).await?,
+                Err(error) if error.is_retryable() => wait_for_store(&mut retry, error).await?,
                 own => break own?,
             }
         };
@@ -93,7 +93,7 @@ impl<G: Guard> Locks<G> {
                     if error.may_have_taken_effect() {
                         may_be_applied = true;
                     }
-                    retry.back_off(error).await?;
+                    wait_for_store(&mut retry, error).await?;
                 }
                 was_held => break was_held?,
             }
@@ -112,7 +112,8 @@ impl<G: Guard> Locks<G> {
             return Ok(outcome == ReleaseOutcome::Held);
         }
         // Only its own process can release a session's lease. Such a store never reuses a holder.
-        release_by_break(self, name, own).await
+        let eviction = engine.bounded(Verb::Release, engine.store.break_lock(name, own, BreakMode::Now)).await?;
+        Ok(eviction.is_some())
     }
 
     /// Extends the lease that this holder has [detached](LockGuard::detach), so that it lasts for at least
@@ -172,20 +173,9 @@ impl<G: Guard> Locks<G> {
     }
 }
 
-/// Ends the lease `own` as [`Locks::break_lock`] does, but on behalf of its holder, so that errors and metrics call it a
-/// release. Returns true if it was still held.
-///
-/// # Errors
-///
-/// As [`Locks::inspect`].
-///
-/// # Cancel safety
-///
-/// If the future is dropped, the lock may or may not have been released. Retrying is safe.
-pub async fn release_by_break<G: Guard>(locks: &Locks<G>, name: &LockName, own: &HeldBy) -> Result<bool> {
-    let engine = locks.engine();
-    let eviction = engine.bounded(Verb::Release, engine.store.break_lock(name, own, BreakMode::Now)).await?;
-    Ok(eviction.is_some())
+async fn wait_for_store(retry: &mut Retry, error: Error) -> Result<()> {
+    tracing::debug!(%error, "waiting for the store");
+    retry.back_off(error).await
 }
 
 /// A claim for the lease that the store shows as `own`.

@@ -31,7 +31,7 @@ mod all_of;
 mod any_of;
 mod candidates;
 mod description;
-pub(crate) mod detached;
+mod detached;
 pub(crate) mod election;
 pub(crate) mod fenced;
 pub(crate) mod fenced_writes;
