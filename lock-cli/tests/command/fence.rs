@@ -74,12 +74,11 @@ fn writer(sandbox: &Sandbox, token: &str, options: &[&str], script: &str) -> std
 }
 
 #[test]
-fn writers_stay_ordered_if_the_lock_file_is_removed() {
+fn writers_take_turns() {
     let sandbox = Sandbox::new();
     let first =
         writer(&sandbox, "5", &[], "echo > entered; while ! test -e go; do sleep 0.02; done; echo 5 >> written");
     sandbox.line("entered");
-    let _ = std::fs::remove_file(sandbox.path("f.lock"));
     let second = writer(&sandbox, "6", &[], "echo 6 >> written");
     let third = writer(&sandbox, "6", &["--wait", "300ms"], "echo bad >> written").wait_with_output().unwrap();
     assert_eq!(third.status.code(), Some(75), "{third:?}");
@@ -307,10 +306,8 @@ fn group_member_writes_a_fence_that_it_cannot_replace() {
         std::process::Command::new("cp").arg(assert_cmd::cargo::cargo_bin!("leasehold")).arg(&program).status();
     assert!(copied.unwrap().success());
     assert!(writer(&sandbox, "7", &[], "true").wait().unwrap().success());
-    for file in ["f", "f.lock"] {
-        chown(sandbox.path(file), None, Some(NOBODY)).unwrap();
-        fs::set_permissions(sandbox.path(file), Permissions::from_mode(0o660)).unwrap();
-    }
+    chown(sandbox.path("f"), None, Some(NOBODY)).unwrap();
+    fs::set_permissions(sandbox.path("f"), Permissions::from_mode(0o660)).unwrap();
     let clean = sandbox.read("f");
     let record = clean.split_inclusive('\n').next_back().unwrap();
     let outdated = clean.clone() + &record.repeat(1_100);

@@ -60,5 +60,5 @@ fn hidden_boot_id_names_the_setting() {
 fn new_fence_needs_no_change_of_owner() {
     let filter = ["strace", "-f", "-qq", "--trace=/chown", "--inject=/chown:signal=KILL"];
     let files = run_under(&filter, &format!("{FENCE}; ls data"));
-    assert!(files.contains("fence.lock"), "{files}");
+    assert!(files.lines().any(|file| file == "fence"), "{files}");
 }

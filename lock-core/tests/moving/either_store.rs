@@ -28,8 +28,8 @@ fn on_each_side(make: fn() -> MemoryStore) -> [Deployment; 2] {
         let store = make();
         let link = Faulty::new(Arc::new(store.clone()));
         let other = Arc::new(MemoryStore::new());
-        let moving = if is_old { moving_store(link.clone(), other) } else { moving_store(other, link.clone()) };
-        Deployment { both: Locks::builder_of(moving).build(), link, alone: Locks::new(store.clone()), store }
+        let moving = if is_old { moving_locks(link.clone(), other) } else { moving_locks(other, link.clone()) };
+        Deployment { both: moving.build(), link, alone: Locks::new(store.clone()), store }
     })
 }
 
