@@ -261,7 +261,7 @@ async fn ended_session_is_forgotten() {
     assert_eq!(ended.strong_count(), 0);
 }
 
-/// A backend with only the required methods, like one that was written for an earlier release.
+/// A backend with only the required methods.
 struct WithDefaults(Arc<Recorder>);
 
 #[async_trait]
