@@ -25,7 +25,7 @@ class Schedule:
     on_other_servers: Literal["standard", "full"] | None = None
     # In the full tier, it runs from an optimised build.
     optimised: bool = False
-    # In the full tier, it runs the released commands, which take long to build.
+    # In the full tier, it runs the last release's command, which takes long to build.
     released_commands: bool = False
 
 

@@ -155,7 +155,7 @@ mod azure {
     impl Store for Azurite {
         const NAME: &str = "azure";
         const SINCE: &str = "0.1.1";
-        const LAST_RECORDS_FIXTURE: Option<&str> = Some("0.1.3");
+        const WITHOUT_RECORDS_FIXTURE: &[&str] = &["0.1.4", "0.1.5", "0.1.6", "0.1.7", "0.1.8"];
         const QUEUE_SINCE: Option<&str> = Some("0.1.1");
         const LISTS_WAITERS_SINCE: &str = "0.1.2";
 

@@ -1,7 +1,7 @@
-//! The command lines of 0.1.0b and later releases, with their exit codes and piped output.
+//! The command lines of the last release, with their exit codes and piped output.
 //!
-//! In a transcript, `$` begins a shell line, and `?` its exit code after its output. All lines
-//! run in one directory, on one SQLite file. Messages for people are not part of it.
+//! In a transcript, `$` begins a shell line, and `?` its exit code after its output. `#` begins a part, whose
+//! lines run in one directory, on one SQLite file. Messages for people are not part of it.
 
 use serde_json::Value;
 
@@ -36,11 +36,16 @@ fn covers(actual: &Value, expected: &Value, types_only: bool) -> bool {
     }
 }
 
-fn replay(release: &str, program: impl FnOnce(&str) -> Program) {
+fn replay(program: &Program) {
+    for part in fixture(&fixture_name("commands", releases::last())).split("\n\n# ") {
+        replay_part(program, part);
+    }
+}
+
+fn replay_part(program: &Program, part: &str) {
     let directory = tempfile::tempdir().unwrap();
-    let program = program("sqlite:locks.db");
     let mut failures = Vec::new();
-    for case in format!("\n{}", fixture(&fixture_name("commands", release))).split("\n$ ").skip(1) {
+    for case in part.split("\n$ ").skip(1) {
         let (line, rest) = case.split_once('\n').unwrap();
         let (expected, code) = rest.rsplit_once("? ").unwrap();
         let mut shell = program.shell(line);
@@ -63,9 +68,7 @@ fn replay(release: &str, program: impl FnOnce(&str) -> Program) {
 
 #[test]
 fn command_lines_give_the_same_results() {
-    for release in releases::since("0.1.0b") {
-        replay(release, Program::today);
-    }
+    replay(&Program::today("sqlite:locks.db"));
 }
 
 #[test]
@@ -80,5 +83,5 @@ fn the_options_of_torture_are_accepted() {
 #[test]
 #[ignore = "full tier"]
 fn last_release_prints_its_transcript() {
-    replay(releases::last(), |store| Program::released(releases::last(), store));
+    replay(&Program::released("sqlite:locks.db"));
 }

@@ -4,10 +4,6 @@ use lock_testkit::Etcd;
 use serde_json::{Value, json};
 
 use crate::compat::program::{Program, stdout};
-use crate::compat::releases;
-use crate::compat::side_by_side::{
-    after_first_release, exclude_each_other, fences_adopt_the_new_realm, new_kinds_exclude,
-};
 use crate::compat::stored::{Store, assert_taken, store_tests};
 use crate::compat::text::{pinned, replace};
 
@@ -81,16 +77,6 @@ fn an_unknown_kind_of_key_holds_the_name() {
     assert_taken(&store, "pool", &["--slots 2"]);
 }
 
-#[test]
-#[ignore = "full tier"]
-fn upgrade_from_the_first_release() {
-    let store = <Etcd as Store>::start();
-    let (old, today) = after_first_release(&store);
-    exclude_each_other(&old, &today, &[("", "")]);
-    new_kinds_exclude(&old, &today);
-    fences_adopt_the_new_realm(&old, &today);
-}
-
 /// Checks that `program` finds the epoch that 0.1.8 appends to a leader's record when it moves that to another lease.
 fn check_moved_leader(program: impl FnOnce(&str) -> Program) {
     let store = <Etcd as Store>::start();
@@ -112,5 +98,5 @@ fn moved_leader_keeps_its_epoch() {
 #[test]
 #[ignore = "full tier"]
 fn last_release_reads_a_moved_leader() {
-    check_moved_leader(|store| Program::released(releases::last(), store));
+    check_moved_leader(Program::released);
 }

@@ -1,7 +1,7 @@
-//! The released fences beside a move. The `fence-script` fixtures are their `FENCE_SQL` and `FENCE_SCRIPT`; 0.1.0c has
-//! those of 0.1.1, and PostgreSQL's is the same in every release.
+//! The fences that releases have installed are upgraded in place, and follow a move. The `fence-script` fixtures are
+//! their `FENCE_SQL`.
 
-use lock_testkit::{MariaDb, PostgresServer, RedisServer};
+use lock_testkit::{MariaDb, PostgresServer};
 
 use crate::compat::program::Program;
 use crate::compat::releases::{self, fixture_name};
@@ -11,45 +11,30 @@ fn sequencer(tokens: &str) -> String {
     format!("ls1.{tokens}.a.{:032x}", 7)
 }
 
-/// Upgrades a released SQL fence, moves it, and installs the released one again. `call` is the statement that calls
-/// `enter_fence`.
-fn upgrade_and_downgrade(sql: impl Fn(&str) -> Result<String, String>, call: &str, released: &str, today: &str) {
+/// Upgrades a released SQL fence, and moves it. `call` is the statement that calls `enter_fence`.
+fn upgrade_and_move(sql: impl Fn(&str) -> Result<String, String>, call: &str, released: &str, today: &str) {
     let enter = |name: &str, token: &str| sql(&format!("{call} enter_fence('{name}', '{token}')"));
     let stored = || sql("select * from fence_marks order by name").unwrap();
     let both = sequencer("x.8.test:one+x.3.test:two");
     sql(released).unwrap();
     enter("a", "x.7.test:one").unwrap();
     let before = stored();
-    for name in ["a", "unused"] {
-        let refusal = enter(name, &both).unwrap_err();
-        assert!(refusal.contains("is no fencing token"), "{refusal}");
-    }
-    let refusal = sql("call adopt_fence_realm('test:two', '')").unwrap_err();
-    assert!(refusal.contains("adopt_fence_realm") && refusal.contains("does not exist"), "{refusal}");
+    let refusal = enter("a", &both).unwrap_err();
+    assert!(refusal.contains("is no fencing token"), "{refusal}");
 
     sql(today).unwrap();
     enter("a", &sequencer("x.7.test:one")).unwrap();
     assert_eq!(stored(), before);
     enter("a", "x.6.test:one").unwrap_err();
     enter("a", &both).unwrap();
-    enter("unmoved", &sequencer("x.5.test:one")).unwrap();
-
-    sql(released).unwrap();
-    let before = stored();
-    for token in ["x.7.test:one", "x.9.test:one", "x.9.test:two", "x.9.test:one+x.9.test:two"] {
-        let refusal = enter("a", token).unwrap_err();
-        assert!(refusal.contains("the fence refuses"), "{refusal}");
-    }
-    assert_eq!(stored(), before);
-    enter("unmoved", "x.4.test:one").unwrap_err();
-    enter("unmoved", "x.5.test:one").unwrap();
+    enter("a", &sequencer("x.7.test:one")).unwrap_err();
 }
 
 #[test]
 fn postgres_fence_is_upgraded_in_place() {
     let server = PostgresServer::start(&[]);
     let released = fixture("fence-script-postgres-13a0f63.txt");
-    upgrade_and_downgrade(|sql| server.try_psql(sql), "select", &released, leasehold::postgres::FENCE_SQL);
+    upgrade_and_move(|sql| server.try_psql(sql), "select", &released, leasehold::postgres::FENCE_SQL);
 
     server.psql("create role app; grant select, insert, update on fence_marks to app");
     server.psql(leasehold::postgres::FENCE_SQL);
@@ -64,7 +49,7 @@ fn mysql_fence_is_upgraded_in_place() {
         server.sql(&format!("create database {}", database(release)));
         let sql = |sql: &str| server.try_sql(&format!("use {};\n{sql}", database(release)));
         let released = fixture(&fixture_name("fence-script-mysql", release));
-        upgrade_and_downgrade(sql, "call", &released, leasehold::mysql::FENCE_SQL);
+        upgrade_and_move(sql, "call", &released, leasehold::mysql::FENCE_SQL);
     }
 
     // Only MariaDB can replace a procedure, which keeps its privileges.
@@ -76,56 +61,12 @@ fn mysql_fence_is_upgraded_in_place() {
 }
 
 #[test]
-fn released_redis_scripts_share_a_fence_until_it_moves() {
-    let server = RedisServer::start(&[]);
-    let today = leasehold::redis::FENCE_SCRIPT;
-    for release in ["0.1.0b", "0.1.1"] {
-        let released = fixture(&fixture_name("fence-script-redis", release));
-        let enter = |script: &str, token: &str| server.cli(&["EVAL", script, "2", "a", release, token, "SET", "1"]);
-        let both = sequencer("x.9.test:one+x.3.test:two");
-        assert!(enter(&released, &both).starts_with("BADTOKEN"));
-        assert_eq!(enter(&released, "x.7.test:one"), "OK");
-        assert_eq!(enter(today, &sequencer("x.8.test:one")), "OK");
-        assert!(enter(&released, "x.7.test:one").starts_with("FENCED"));
-        assert_eq!(enter(&released, "x.8.test:one"), "OK");
-
-        assert_eq!(enter(today, &both), "OK");
-        for token in ["x.8.test:one", "x.10.test:one", "s.10.test:two", "x.10.test:one+x.10.test:two"] {
-            let reply = enter(&released, token);
-            assert!(reply.starts_with("FENCED"), "{release}, {token}: {reply}");
-        }
-        assert_eq!(enter(today, &both), "OK");
-    }
-}
-
-#[test]
-#[ignore = "full tier"]
-fn releases_share_a_fence_file_until_it_moves() {
-    let today = Program::today("");
-    // Their fences cannot follow a move.
-    for release in ["0.1.0a", "0.1.0b", "0.1.0c", "0.1.1"] {
-        let released = Program::released(release, "");
-        let directory = tempfile::tempdir().unwrap();
-        let run = format!("fence run --file {}/fence --name a", directory.path().display());
-        let write = |number: u64| format!("{run} --token {number} --realm test:one -- true");
-        released.ok(&write(7));
-        today.ok(&write(8));
-        released.expect(77, &write(7));
-
-        today.ok(&format!("{run} --token x.9.test:one+x.3.test:two -- true"));
-        released.expect(78, &write(8));
-        released.expect(78, &write(10));
-        today.ok(&write(10));
-    }
-}
-
-#[test]
 #[ignore = "full tier"]
 fn move_that_the_release_began_is_continued() {
     let directory = tempfile::tempdir().unwrap();
     let file = format!("--file {}/fence", directory.path().display());
     let write = |tokens: &str| format!("fence run {file} --sequencer {} -- true", sequencer(tokens));
-    let released = Program::released("0.1.1", "");
+    let released = Program::released("");
     released.ok(&write("x.7.test:one+x.3.test:two"));
     released.ok(&format!("fence adopt {file} test:two"));
     released.ok(&write("x.8.test:one+x.4.test:two"));
@@ -163,13 +104,5 @@ fn mysql_fence_shares_its_marks_with_d0b672a() {
     alternate_with_d0b672a("mysql", leasehold::mysql::FENCE_SQL, |script, lease| {
         server.sql(script);
         server.try_sql(&format!("call enter_fence('a', '{lease}')")).is_ok()
-    });
-}
-
-#[test]
-fn redis_fence_shares_its_marks_with_d0b672a() {
-    let server = RedisServer::start(&[]);
-    alternate_with_d0b672a("redis", leasehold::redis::FENCE_SCRIPT, |script, lease| {
-        server.cli(&["EVAL", script, "2", "data", "fence", lease, "SET", "1"]) == "OK"
     });
 }

@@ -1,9 +1,8 @@
-//! Processes of a release and of today's version share a busy name, as during a rolling upgrade.
+//! Processes of the last release and of today's version share a busy name, as during a rolling upgrade.
 
 use std::{fs, thread};
 
 use crate::compat::program::Program;
-use crate::compat::releases;
 use crate::compat::stored::Store;
 
 const GRANTS: usize = 36;
@@ -45,15 +44,13 @@ fn fleets<S: Store>() -> Vec<Fleet> {
 pub(crate) fn versions_share<S: Store>() {
     let store = S::start();
     let today = Program::today(&store.url());
-    for release in releases::live(S::SINCE) {
-        let old = Program::released(release, &store.url());
-        store.init(&old);
-        // A new store may not grant at once.
-        old.token("first");
-        for (number, fleet) in fleets::<S>().iter().enumerate() {
-            let log = run(fleet, &old, &today, &format!("{}-{number}", releases::commit(release)));
-            check(fleet, &log, &format!("{} beside {release}", S::NAME));
-        }
+    let old = Program::released(&store.url());
+    store.init(&old);
+    // A new store may not grant at once.
+    old.token("first");
+    for (number, fleet) in fleets::<S>().iter().enumerate() {
+        let log = run(fleet, &old, &today, &format!("busy-{number}"));
+        check(fleet, &log, S::NAME);
     }
 }
 

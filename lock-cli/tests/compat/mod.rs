@@ -3,7 +3,7 @@
 //! The files in `fixtures` were written by those releases. Never edit one to make a test pass: a new
 //! format gets a new version and a new fixture.
 //!
-//! The ignored tests run the released commands themselves:
+//! The ignored tests run the last release's command:
 //!
 //! ```sh
 //! LEASEHOLD_RELEASES=$(scripts/build-releases.sh) cargo test --all-features -p lock-cli --test integration -- --ignored compat

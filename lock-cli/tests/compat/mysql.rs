@@ -5,7 +5,6 @@ use std::fmt::Write as _;
 use lock_testkit::MariaDb;
 
 use crate::compat::program::{Program, stdout};
-use crate::compat::releases;
 use crate::compat::side_by_side::exclude_each_other;
 use crate::compat::stored::{Store, assert_taken, load, store_tests};
 use crate::compat::text::fixture;
@@ -50,7 +49,7 @@ impl Store for MySql {
     }
 
     fn dump(&self) -> String {
-        // The wait queue is an addition that earlier releases ignore.
+        // The wait queue is in the fixtures of run records.
         self.dump_tables(false)
     }
 
@@ -101,12 +100,10 @@ fn fence_marks_are_kept() {
 
 #[test]
 #[ignore = "full tier"]
-fn advisory_locks_of_the_releases_and_this_version_exclude_each_other() {
+fn advisory_locks_of_the_last_release_and_this_version_exclude_each_other() {
     let store = MySql::start();
     let url = format!("{}&mode=advisory", store.url());
-    for release in releases::live(MySql::SINCE) {
-        let old = Program::released(release, &url);
-        store.init(&old);
-        exclude_each_other(&old, &Program::today(&url), &[("", "")]);
-    }
+    let old = Program::released(&url);
+    store.init(&old);
+    exclude_each_other(&old, &Program::today(&url), &[("", "")]);
 }

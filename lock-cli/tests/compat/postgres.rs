@@ -6,8 +6,7 @@ use std::process::Command;
 use lock_testkit::PostgresServer;
 
 use crate::compat::program::{Program, stdout};
-use crate::compat::releases;
-use crate::compat::side_by_side::{after_first_release, exclude_each_other};
+use crate::compat::side_by_side::exclude_each_other;
 use crate::compat::stored::{Store, assert_taken, load, store_tests};
 use crate::compat::text::fixture;
 
@@ -17,10 +16,6 @@ struct Postgres {
 }
 
 impl Postgres {
-    fn with_mode(mode: &'static str) -> Postgres {
-        Postgres { mode, ..Postgres::start() }
-    }
-
     fn pg_dump(&self, tables: &str) -> String {
         let mut pg_dump = Command::new(Path::new(self.server.psql_command().get_program()).with_file_name("pg_dump"));
         pg_dump.arg(tables);
@@ -46,7 +41,7 @@ impl Store for Postgres {
     }
 
     fn dump(&self) -> String {
-        // The wait queue is an addition that earlier releases ignore.
+        // The wait queue is in the fixtures of run records.
         self.pg_dump("--exclude-table=*_queue")
     }
 
@@ -102,28 +97,9 @@ fn fence_marks_are_kept() {
 
 #[test]
 #[ignore = "full tier"]
-fn advisory_locks_of_the_releases_and_this_version_exclude_each_other() {
-    let store = Postgres::with_mode("advisory&key_form=sqlx");
-    for release in releases::live(Postgres::SINCE) {
-        let old = Program::released(release, &store.url());
-        store.init(&old);
-        exclude_each_other(&old, &Program::today(&store.url()), &[("", "")]);
-    }
-}
-
-#[test]
-#[ignore = "full tier"]
-fn upgrade_from_the_first_release() {
-    for store in [Postgres::start(), Postgres::with_mode("advisory&key=sqlx")] {
-        let (old, today) = after_first_release(&store);
-        let (realm, token) = (old.ok("realm"), old.token("name"));
-        let held = old.hold("run name");
-        today.expect(78, "run --try name -- true");
-        today.ok("init");
-        today.expect(75, "run --try name -- true");
-        drop(held);
-        assert!(today.token("name") > token);
-        assert_eq!(today.ok("realm"), realm);
-        assert!(old.expect(78, "run name -- true").stderr.contains("newer layout 2"));
-    }
+fn advisory_locks_of_the_last_release_and_this_version_exclude_each_other() {
+    let store = Postgres { mode: "advisory&key_form=sqlx", ..Postgres::start() };
+    let old = Program::released(&store.url());
+    store.init(&old);
+    exclude_each_other(&old, &Program::today(&store.url()), &[("", "")]);
 }

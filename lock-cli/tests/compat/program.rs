@@ -1,10 +1,10 @@
-//! Runs today's command, or that of a release.
+//! Runs today's command, or that of the last release.
 
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
-use crate::compat::releases::commit;
+use crate::compat::releases;
 
 /// One version of the command, with the store that it uses.
 #[derive(Clone, Debug)]
@@ -25,15 +25,12 @@ impl Program {
         Program { path: env!("CARGO_BIN_EXE_leasehold").into(), store: store.to_owned() }
     }
 
-    pub(crate) fn released(release: &str, store: &str) -> Program {
-        let releases = std::env::var_os("LEASEHOLD_RELEASES")
+    /// The command of the last release.
+    pub(crate) fn released(store: &str) -> Program {
+        let directory = std::env::var_os("LEASEHOLD_RELEASES")
             .expect("LEASEHOLD_RELEASES is not set; set it to the output of scripts/build-releases.sh");
-        let path = Path::new(&releases).join(commit(release)).join("leasehold");
-        assert!(
-            path.is_file(),
-            "{} is missing; see tests/releases.txt, and run scripts/build-releases.sh",
-            path.display()
-        );
+        let path = Path::new(&directory).join(releases::commit(releases::last())).join("leasehold");
+        assert!(path.is_file(), "{} is missing; run scripts/build-releases.sh", path.display());
         Program { path, store: store.to_owned() }
     }
 

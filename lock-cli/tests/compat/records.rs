@@ -39,8 +39,7 @@ fn records_fixture<S: Store>(release: &str) -> String {
 
 /// The releases that have a fixture of run records, newest first.
 fn with_records<S: Store>() -> Vec<&'static str> {
-    let newest = S::LAST_RECORDS_FIXTURE.unwrap_or_else(releases::last);
-    let has_fixture = |release: &&str| is_at_least(release, "0.1.0c") && is_at_least(newest, release);
+    let has_fixture = |release: &&str| is_at_least(release, "0.1.0c") && !S::WITHOUT_RECORDS_FIXTURE.contains(release);
     releases::since(S::SINCE).into_iter().rev().filter(has_fixture).collect()
 }
 
@@ -152,13 +151,13 @@ pub(crate) fn fixtures_are_read<S: Store>() {
     }
 }
 
-/// The last release reads the newest fixture as today's version must. If that is missing, it is recorded.
+/// The last release reads its fixture as today's version must. If that is missing, it is recorded.
 pub(crate) fn fixture_is_genuine<S: Store>() {
     let store = S::start();
-    let program = Program::released(releases::last(), &store.url());
-    let recorded = with_records::<S>()[0];
+    let program = Program::released(&store.url());
+    let recorded = releases::last();
     let path = fixture_path(&records_fixture::<S>(recorded));
-    if S::HAS_RUNS && recorded == releases::last() && !path.exists() {
+    if S::HAS_RUNS && !path.exists() {
         fs::write(path, record(&store, &program)).unwrap();
     }
     check_reader(&store, &program, recorded);
@@ -212,18 +211,4 @@ pub(crate) fn waiters_keep_their_order(first: &Program, second: &Program, name: 
     }
     drop((held, waiters));
     assert_eq!(fs::read_to_string(log).unwrap(), "a\nb\nc\n");
-}
-
-/// Checks that neither version's queue blocks the other's.
-pub(crate) fn waiters_of_both_queues_are_served(first: &Program, second: &Program, name: &str) {
-    let log = tempfile::NamedTempFile::new().unwrap();
-    let held = second.hold(&format!("run {name}"));
-    let waiters = [(first, "a"), (second, "b"), (first, "c")].map(|(waiter, info)| {
-        enqueue(waiter, waiter, name, info, &format!("sh -c 'echo {info} >>{}'", log.path().display()))
-    });
-    drop((held, waiters));
-    let served = fs::read_to_string(log).unwrap();
-    let mut served: Vec<_> = served.lines().collect();
-    served.sort_unstable();
-    assert_eq!(served, ["a", "b", "c"]);
 }

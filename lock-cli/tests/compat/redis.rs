@@ -3,9 +3,8 @@
 use lock_testkit::RedisServer;
 use serde_json::json;
 
-use crate::compat::side_by_side::{after_first_release, exclude_each_other, new_kinds_exclude};
 use crate::compat::stored::{Store, assert_taken, store_tests};
-use crate::compat::text::{fixture, pinned, replace};
+use crate::compat::text::{fixture, pinned};
 
 pub(crate) struct Redis(pub(crate) RedisServer);
 
@@ -19,11 +18,6 @@ impl Store for Redis {
 
     fn url(&self) -> String {
         format!("{}?connect_timeout=30s&response_timeout=30s", self.0.url())
-    }
-
-    /// The time of the grant is an addition to the holder's information, which the releases ignore.
-    fn mask(dump: &str) -> String {
-        replace(dump, r#",\\"since\\":\d+\}"#, |_| "}".to_owned())
     }
 
     fn can_load_waiters(_release: &str) -> bool {
@@ -96,14 +90,4 @@ fn fence_marks_are_kept() {
 
     store.0.cli(&["SET", "a:fence", "f.900.test:one"]);
     assert!(!enter("x.9.test:one"), "an unknown mark counts as no mark");
-}
-
-#[test]
-#[ignore = "full tier"]
-fn upgrade_from_the_first_release() {
-    let store = Redis::start();
-    let (old, today) = after_first_release(&store);
-    exclude_each_other(&old, &today, &[("", "")]);
-    new_kinds_exclude(&old, &today);
-    assert_eq!(old.ok("realm"), today.ok("realm"));
 }

@@ -3,9 +3,6 @@
 use std::collections::BTreeSet;
 
 use crate::compat::redis::Redis;
-use crate::compat::side_by_side::{
-    after_first_release, exclude_each_other, fences_adopt_the_new_realm, new_kinds_exclude,
-};
 use crate::compat::stored::{Store, assert_taken, store_tests};
 use crate::compat::text::replace;
 
@@ -39,8 +36,7 @@ impl Store for Redlock {
 
     /// A majority is enough for each step, so members may differ in their keys and tokens.
     fn mask(dump: &str) -> String {
-        let dump = Redis::mask(dump);
-        let dump = replace(&dump, r#"\.\d+\.|ID","\d+""#, |token| replace(token, r"\d+", |_| "N".to_owned()));
+        let dump = replace(dump, r#"\.\d+\.|ID","\d+""#, |token| replace(token, r"\d+", |_| "N".to_owned()));
         let lines: BTreeSet<_> = dump.lines().filter(|line| !line.contains("withdrawn:")).collect();
         Vec::from_iter(lines).join("\n")
     }
@@ -59,14 +55,4 @@ fn an_unknown_kind_of_value_holds_the_name() {
         member.0.cli(&["ZADD", "lock:set", "1", "future"]);
     }
     assert_taken(&store, "set", &["--read", ""]);
-}
-
-#[test]
-#[ignore = "full tier"]
-fn upgrade_from_the_first_release() {
-    let store = Redlock::start();
-    let (old, today) = after_first_release(&store);
-    exclude_each_other(&old, &today, &[("", "")]);
-    new_kinds_exclude(&old, &today);
-    fences_adopt_the_new_realm(&old, &today);
 }

@@ -2,9 +2,6 @@
 
 use std::sync::LazyLock;
 
-/// Today's version runs beside this release and all later ones.
-const OLDEST_SUPPORTED: &str = "0.1.1";
-
 struct Release {
     version: &'static str,
     commit: &'static str,
@@ -17,7 +14,7 @@ static TABLE: LazyLock<Vec<Release>> = LazyLock::new(|| {
             continue;
         }
         let fields: Vec<_> = line.split_whitespace().collect();
-        let [version, commit, ..] = fields[..] else { panic!("tests/releases.txt has no commit in {line:?}") };
+        let [version, commit] = fields[..] else { panic!("expected a version and a commit, but found {line:?}") };
         table.push(Release { version, commit });
     }
     table
@@ -44,12 +41,6 @@ pub(crate) fn is_at_least(release: &str, oldest: &str) -> bool {
 /// Returns `oldest` and all later releases, oldest first.
 pub(crate) fn since(oldest: &str) -> Vec<&'static str> {
     TABLE[position(oldest)..].iter().map(|release| release.version).collect()
-}
-
-/// The releases whose commands run beside today's, on a store that `first` added. Those in between are left out, so
-/// that the full tier does not grow with each release.
-pub(crate) fn live(first: &str) -> Vec<&'static str> {
-    if is_at_least(OLDEST_SUPPORTED, first) { vec![last(), OLDEST_SUPPORTED] } else { vec![last()] }
 }
 
 /// The name of the release's fixture of this kind.

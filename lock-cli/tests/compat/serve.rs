@@ -1,36 +1,29 @@
-//! The paths and metrics of `serve`, which 0.1.1 added and later releases extended.
+//! The paths and metrics of `serve`, as the last release has them.
 
 use std::process::Command;
 
 use lock_testkit::{Process, free_port, wait_until};
 
 use crate::compat::program::{Program, output};
-use crate::compat::releases;
 
 const SERIES: &str = r#"
 leasehold_job_last_duration_seconds{name="job"}
 leasehold_job_last_outcome{name="job",outcome="succeeded"}
 leasehold_job_last_success_timestamp_seconds{name="job"}
+leasehold_job_problem_streaks{name="job"}
+leasehold_job_problems_since_success{name="job"}
 leasehold_job_state{name="job",state="succeeded"}
+leasehold_store_abandoned_locks
 leasehold_store_all_jobs_read
+leasehold_store_all_schedules_read
 leasehold_store_held_locks
+leasehold_store_jobs
 leasehold_store_last_scan_timestamp_seconds
 leasehold_store_longest_hold_seconds
 leasehold_store_scans_total
 leasehold_store_unread_queues
 leasehold_store_up
 leasehold_store_waiters
-"#;
-
-const SERIES_OF_0_1_2: &str = r#"
-leasehold_job_problems_since_success{name="job"}
-leasehold_store_abandoned_locks
-leasehold_store_jobs
-"#;
-
-const SERIES_OF_0_1_3: &str = r#"
-leasehold_job_problem_streaks{name="job"}
-leasehold_store_all_schedules_read
 "#;
 
 /// Returns the body of a successful response, or curl's error.
@@ -64,11 +57,7 @@ fn check(program: impl FnOnce(&str) -> Program) {
     }
     let metrics = get(&address, "/metrics").unwrap();
     let exported: Vec<_> = metrics.lines().filter_map(|line| line.split(' ').next()).collect();
-    let missing: Vec<_> = [SERIES, SERIES_OF_0_1_2, SERIES_OF_0_1_3]
-        .iter()
-        .flat_map(|list| list.split_whitespace())
-        .filter(|series| !exported.contains(series))
-        .collect();
+    let missing: Vec<_> = SERIES.split_whitespace().filter(|series| !exported.contains(series)).collect();
     assert!(missing.is_empty(), "{missing:#?} are missing from\n{metrics}");
 }
 
@@ -80,5 +69,5 @@ fn paths_and_metrics_are_kept() {
 #[test]
 #[ignore = "full tier"]
 fn paths_and_metrics_are_those_of_the_last_release() {
-    check(|store| Program::released(releases::last(), store));
+    check(Program::released);
 }

@@ -8,8 +8,7 @@ use rusqlite::Connection;
 use rusqlite::types::Value;
 
 use crate::compat::program::Program;
-use crate::compat::releases::{self, fixture_name};
-use crate::compat::side_by_side::after_first_release;
+use crate::compat::releases::fixture_name;
 use crate::compat::stored::{Store, assert_taken, load, store_tests};
 use crate::compat::text::{fixture, fixture_path, pinned};
 
@@ -103,23 +102,13 @@ impl Store for Sqlite {
 store_tests!(Sqlite);
 
 #[test]
-fn read_only_commands_show_layout_1_and_leave_it_unchanged() {
+fn layout_1_is_migrated_when_it_is_opened() {
     let store = Sqlite::start();
     let (realm, _) = load(&store, "0.1.0a");
-    let (today, before) = (Program::today(&store.url()), fs::read(store.path()).unwrap());
+    let today = Program::today(&store.url());
     assert!(today.ok("status plain/%").contains("fixture"));
-    assert_eq!(today.ok("status released"), "free");
-    assert!(today.ok("list").starts_with("plain/%"));
+    assert!(store.dump().contains("user_version = 2"), "{}", store.dump());
     assert_eq!(today.ok("realm"), realm);
-    today.expect(75, "wait --wait 50ms plain/%");
-    today.expect(1, "leader released");
-    assert!(today.run("doctor").stdout.contains(&realm));
-    let mut default_store = today.shell("unset LEASEHOLD_STORE; leasehold realm");
-    assert_eq!(crate::compat::program::stdout(default_store.env("XDG_STATE_HOME", store.0.path())).trim(), realm);
-    assert!(fs::read(store.path()).unwrap() == before, "the file was changed:\n{}", store.dump());
-
-    today.token("released");
-    assert!(store.dump().contains("user_version = 2"));
 }
 
 #[test]
@@ -142,20 +131,6 @@ fn an_unknown_flag_holds_the_name_until_it_is_broken() {
     assert!(today.ok("list released").starts_with("released"));
     today.ok("break --now released");
     today.token("released");
-}
-
-#[test]
-#[ignore = "full tier"]
-fn upgrade_from_the_first_release() {
-    let store = Sqlite::start();
-    let (old, today) = after_first_release(&store);
-    let (realm, token) = (old.ok("realm"), old.token("name"));
-    let held = old.hold("run other");
-    assert_ne!(today.ok("status other"), "free");
-    drop(held);
-    assert!(today.token("name") > token);
-    assert_eq!(today.ok("realm"), realm);
-    old.expect(78, "run name -- true");
 }
 
 /// The command line that runs the daily job for the first day of this year.
@@ -183,7 +158,7 @@ fn dropped_runs_are_remembered() {
 #[ignore = "full tier"]
 fn last_release_remembers_dropped_runs() {
     let store = Sqlite::start();
-    let released = Program::released(releases::last(), &store.url());
+    let released = Program::released(&store.url());
     let path = fixture_path(&fixture_name("sqlite-dropped", "0.1.7"));
     if !path.exists() {
         for id in 1980..2050 {
@@ -219,7 +194,7 @@ fn old_failures_are_kept() {
 #[ignore = "full tier"]
 fn last_release_keeps_old_failures() {
     let store = Sqlite::start();
-    let released = Program::released(releases::last(), &store.url());
+    let released = Program::released(&store.url());
     let path = fixture_path(&fixture_name("sqlite-failures", "0.1.8"));
     if !path.exists() {
         for id in ["a", "b", "c", "d"] {

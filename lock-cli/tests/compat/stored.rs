@@ -20,8 +20,8 @@ pub(crate) trait Store {
     const QUEUE_SINCE: Option<&str> = Some("0.1.0c");
     /// The first release that keeps its waiters where today's version lists them.
     const LISTS_WAITERS_SINCE: &str = "0.1.0c";
-    /// The last release with a fixture of run records, if later ones have none. No store interprets their text.
-    const LAST_RECORDS_FIXTURE: Option<&str> = None;
+    /// The releases whose run records have a fixture only on other stores. No store interprets their text.
+    const WITHOUT_RECORDS_FIXTURE: &[&str] = &[];
     /// Options for the locks in a fixture.
     const TTL: &str = "--ttl 10m";
 
@@ -100,15 +100,13 @@ fn names<S: Store>(release: &str) -> Vec<Name> {
     names
 }
 
-/// Lets `program` write what a fixture of this release has, and returns the fixture.
-fn record<S: Store>(store: &S, program: &Program, release: &str) -> String {
+/// Lets `program` write what the last release's fixture has, and returns the fixture.
+fn record<S: Store>(store: &S, program: &Program) -> String {
     store.load("");
     store.init(program);
     let token = [(); 3].map(|()| program.token("released"))[2];
-    if release != "0.1.0a" {
-        program.ok(&format!("run {} --hold-at-least 10m lingering -- true", S::TTL));
-    }
-    let commands = names::<S>(release).into_iter().flat_map(|Name { name, holders, .. }| {
+    program.ok(&format!("run {} --hold-at-least 10m lingering -- true", S::TTL));
+    let commands = names::<S>(releases::last()).into_iter().flat_map(|Name { name, holders, .. }| {
         holders.iter().map(move |holder| format!("{holder} {} --wait 60s --info fixture {name}", S::TTL))
     });
     let mut realm = program.ok("realm");
@@ -128,8 +126,9 @@ pub(crate) fn load<S: Store>(store: &S, release: &str) -> (String, u64) {
     (realm, token.strip_prefix("-- token ").unwrap().parse().unwrap())
 }
 
-/// Checks that `program` stores the same as the release did.
-fn check_writer<S: Store>(store: &S, program: &Program, release: &str) {
+/// Checks that `program` stores the same as the last release did.
+fn check_writer<S: Store>(store: &S, program: &Program) {
+    let release = releases::last();
     let lines = |dump: &str| {
         let masked = S::mask(&without_ids(dump));
         let lines = masked.lines().filter(|line| !line.starts_with("-- "));
@@ -139,7 +138,7 @@ fn check_writer<S: Store>(store: &S, program: &Program, release: &str) {
     };
     // Through the server, whose version decides how a schema is printed.
     load(store, release);
-    let (released, written) = (lines(&pinned(&store.dump())), lines(&record(store, program, release)));
+    let (released, written) = (lines(&pinned(&store.dump())), lines(&record(store, program)));
     let only = |these: &[String], others: &[String]| -> String {
         these.iter().filter(|line| !others.contains(line)).map(|line| format!("  {line}\n")).collect()
     };
@@ -186,36 +185,33 @@ fn check_reader<S: Store>(store: &S, release: &str) {
     assert!(today.token("released") > last, "tokens of {release} do not rise");
 }
 
-/// The releases with a fixture of leases, oldest first. Later ones store leases as 0.1.0c does, so they have a fixture
-/// only for a store that they added.
+/// The releases with a fixture of leases, oldest first. 0.1.1 to 0.1.8 store leases as 0.1.0c does, so they have a
+/// fixture only for a store that they added.
 fn with_leases<S: Store>() -> Vec<&'static str> {
     let mut recorded = releases::since(S::SINCE);
-    recorded.retain(|release| *release == S::SINCE || !is_at_least(release, "0.1.1"));
+    let is_unchanged = |release| is_at_least(release, "0.1.1") && is_at_least("0.1.8", release);
+    recorded.retain(|release| *release == S::SINCE || !is_unchanged(release));
     recorded
 }
 
-/// Every release's fixture opens, and today's version writes what they wrote, apart from the first.
+/// Every release's fixture opens, and today's version writes what the last release wrote.
 pub(crate) fn formats_are_kept<S: Store>() {
     let store = S::start();
-    let recorded = with_leases::<S>();
-    for release in &recorded {
+    for release in with_leases::<S>() {
         check_reader(&store, release);
     }
-    // The later releases write the same leases.
-    let written = recorded.iter().find(|release| **release != "0.1.0a").unwrap();
-    check_writer(&store, &Program::today(&store.url()), written);
+    check_writer(&store, &Program::today(&store.url()));
 }
 
 /// The newest fixture is what the last release writes. If it is missing, it is recorded.
 pub(crate) fn fixture_is_genuine<S: Store>() {
     let store = S::start();
-    let program = Program::released(releases::last(), &store.url());
-    let recorded = with_leases::<S>().pop().unwrap();
-    let path = fixture_path(&fixture_name(S::NAME, recorded));
-    if recorded == releases::last() && !path.exists() {
-        std::fs::write(path, record(&store, &program, recorded)).unwrap();
+    let program = Program::released(&store.url());
+    let path = fixture_path(&fixture_name(S::NAME, releases::last()));
+    if !path.exists() {
+        std::fs::write(path, record(&store, &program)).unwrap();
     }
-    check_writer(&store, &program, recorded);
+    check_writer(&store, &program);
 }
 
 /// Checks that `name` is shown as taken, and is refused to `run` with each of these options.
@@ -258,8 +254,8 @@ macro_rules! store_tests {
 
         #[test]
         #[ignore = "full tier"]
-        fn the_releases_and_this_version_exclude_each_other() {
-            $crate::compat::side_by_side::with_releases::<$store>();
+        fn last_release_and_this_version_exclude_each_other() {
+            $crate::compat::side_by_side::with_last_release::<$store>();
         }
 
         #[test]

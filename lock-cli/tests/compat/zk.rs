@@ -6,7 +6,6 @@ use tokio::runtime::Runtime;
 use zookeeper_client::{Acls, Client, CreateMode, Stat};
 
 use crate::compat::program::Program;
-use crate::compat::side_by_side::{after_first_release, exclude_each_other};
 use crate::compat::stored::{Store, assert_taken, store_tests};
 use crate::compat::text::pinned;
 
@@ -114,25 +113,4 @@ fn an_unknown_kind_of_node_holds_the_name() {
         load(node);
         today.ok("run --try job -- true");
     }
-}
-
-/// The first release sees only plain locks and elections, so the others wait until it is gone.
-#[test]
-#[ignore = "full tier"]
-fn upgrade_from_the_first_release() {
-    let store = Zk::start();
-    let (old, today) = after_first_release(&store);
-    exclude_each_other(&old, &today, &[("", "")]);
-    assert_eq!(old.ok("realm"), today.ok("realm"));
-    let leader = today.hold("elect --value here name");
-    old.expect(75, "run --try name -- true");
-    drop(leader);
-
-    let held = old.hold("run name");
-    today.expect(75, "run --try --read name -- true");
-    today.expect(75, "run --try --write name -- true");
-    drop(held);
-    // The limit that docs/upgrading-early-releases.md warns about.
-    let _writer = today.hold("run --write name");
-    old.ok("run --try name -- true");
 }

@@ -1,4 +1,4 @@
-//! Deployments and command lines that worked with 0.1.0b, which 0.1.0c refused or mishandled.
+//! Unusual deployments that must keep working: emptied tables, restricted users and limited servers.
 
 mod limits;
 mod mysql;

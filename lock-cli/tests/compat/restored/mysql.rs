@@ -6,7 +6,6 @@ use crate::compat::program::Program;
 use crate::compat::stored::{Store as _, load};
 
 const JUMP: u64 = 1_000_000_000_000;
-const EXPIRE: &str = "update leasehold set expires_at = '2000-01-01'";
 
 fn as_user(store: &MySql, user: &str, privileges: &str) -> Program {
     store.query(&format!("create user {user}@'127.0.0.1'; grant {privileges} on locks.* to {user}@'127.0.0.1'"));
@@ -57,28 +56,6 @@ fn tokens_rise_after_released_tables_are_emptied_by_hand() {
         store.query(loss);
         assert!(today.token("released") > before, "{loss}");
     }
-}
-
-#[test]
-#[ignore = "full tier"]
-fn pruning_by_a_release_is_not_taken_for_data_loss() {
-    let store = MySql::start();
-    let [second, third] = ["0.1.0b", "0.1.0c"].map(|release| Program::released(release, &store.url()));
-    let today = Program::today(&store.url());
-    for creator in [&second, &third, &today] {
-        store.load("");
-        creator.ok("init");
-        for (pruner, token) in [&second, &third, &today, &second].into_iter().zip(1..) {
-            assert_eq!(today.token("job"), token);
-            store.query(EXPIRE);
-            pruner.ok("prune --idle 1h");
-        }
-    }
-    store.load("");
-    third.ok("init");
-    let before = third.token("job");
-    store.query("delete from leasehold");
-    assert!(today.token("job") > before);
 }
 
 #[test]

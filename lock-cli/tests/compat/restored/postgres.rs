@@ -98,16 +98,3 @@ fn row_security_is_accepted_if_it_cannot_hide_rows() {
         assert!(run.code == code && run.stderr.contains("row-level") == (code != 0), "{policies:?}: {run:?}");
     }
 }
-
-/// The upgrade guide's step for servers that restrict `pg_control_system()`.
-#[test]
-#[ignore = "full tier"]
-fn second_release_sees_the_same_realm_once_it_may_read_the_system_identifier() {
-    let (server, owner) = start();
-    server.psql("revoke execute on function pg_control_system() from public");
-    let old = Program::released("0.1.0b", &format!("{}?{TIMEOUTS}", server.url().replace("postgres@", "app@")));
-    let realm = owner.ok("realm --new");
-    assert_ne!(old.ok("realm"), realm);
-    server.psql("grant execute on function pg_control_system() to app");
-    assert_eq!([old.ok("realm"), as_role("app", &server.url()).ok("realm")], [realm.as_str(); 2]);
-}
