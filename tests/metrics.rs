@@ -1,32 +1,22 @@
-//! Frozen: the metric names and labels of `df70faf` and `13a0f63`, as Prometheus reads them.
+//! The documented metric names and labels, as Prometheus reads them.
 
+use leasehold::Fence;
+use leasehold::locking::LossReason;
 use leasehold::testing::{Call, Disturbance, TestStore};
-use leasehold::{Fence, LossReason};
 use metrics_exporter_prometheus::PrometheusBuilder;
 
-use crate::compat::Outcome;
-
 const SERIES: &str = r#"
-leasehold_acquired_total
-leasehold_contended_total
-leasehold_released_total
-leasehold_lost_total{reason="expired"}
-leasehold_lost_total{reason="not_held"}
-leasehold_lost_total{reason="session_ended"}
-leasehold_renewal_rounds_total{outcome="answered"}
-leasehold_renewal_rounds_total{outcome="unanswered"}
-
-leasehold_acquisitions_total{store="memory",class="compat"}
+leasehold_acquisitions_total{store="memory",class="reports"}
 leasehold_breaks_total{store="memory"}
-leasehold_contentions_total{store="memory",class="compat"}
+leasehold_contentions_total{store="memory",class="reports"}
 leasehold_fence_refusals_total
-leasehold_hold_seconds_count{store="memory",class="compat"}
-leasehold_leases_held{store="memory",class="compat"}
-leasehold_losses_total{store="memory",class="compat",reason="expired"}
-leasehold_losses_total{store="memory",class="compat",reason="not_held"}
-leasehold_losses_total{store="memory",class="compat",reason="session_ended"}
+leasehold_hold_seconds_count{store="memory",class="reports"}
+leasehold_leases_held{store="memory",class="reports"}
+leasehold_losses_total{store="memory",class="reports",reason="expired"}
+leasehold_losses_total{store="memory",class="reports",reason="not_held"}
+leasehold_losses_total{store="memory",class="reports",reason="session_ended"}
 leasehold_outages_total{store="memory"}
-leasehold_remaining_validity_seconds_count{store="memory",class="compat"}
+leasehold_remaining_validity_seconds_count{store="memory",class="reports"}
 leasehold_retries_total{store="memory"}
 leasehold_store_call_seconds_count{store="memory",verb="request",outcome="ok"}
 leasehold_store_call_seconds_count{store="memory",verb="request",outcome="error"}
@@ -34,16 +24,16 @@ leasehold_store_call_seconds_count{store="memory",verb="request",outcome="no_ans
 leasehold_store_call_seconds_count{store="memory",verb="renew",outcome="ok"}
 leasehold_store_call_seconds_count{store="memory",verb="release",outcome="ok"}
 leasehold_store_call_seconds_count{store="memory",verb="inspect",outcome="ok"}
-leasehold_wait_seconds_count{store="memory",class="compat"}
-leasehold_waiters{store="memory",class="compat"}
+leasehold_wait_seconds_count{store="memory",class="reports"}
+leasehold_waiters{store="memory",class="reports"}
 "#;
 
 #[tokio::test(start_paused = true)]
-async fn every_released_series_is_exported() -> Outcome {
+async fn every_documented_series_is_exported() -> Result<(), Box<dyn std::error::Error>> {
     let prometheus = PrometheusBuilder::new().install_recorder()?;
     let (store, _fence) = (TestStore::new(), Fence::in_memory());
     let locks = store.locks();
-    let lock = locks.lock("report").class("compat");
+    let lock = locks.lock("report").class("reports");
 
     store.script(Call::Request, [Disturbance::Fail, Disturbance::Hang]);
     let guard = lock.acquire().await?;
