@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
-# Fails if the public API of a library crate breaks a program written against the last release.
-# That release has passed the same check, so the earlier ones are covered too.
+# Lists where the documented API of the library crates breaks a program written against the last release.
+# Fails if there is a break, and Cargo would take the new version for compatible.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-read -r version commit _ < <(grep '^[0-9]' tests/releases.txt | tail -n 1)
+read -r version commit < <(grep '^[0-9]' tests/releases.txt | tail -n 1)
 # Must read the rustdoc JSON format of the toolchain in use.
 tool_version=0.51.0
 # lock-sql is internal, without a stable API.
@@ -28,11 +28,10 @@ out=$CARGO_TARGET_DIR/semver
 mkdir -p "$out"
 
 # JSON output is unstable. Enabling it for rustdoc alone keeps cargo from rebuilding the dependencies.
-# `semver_checks` unhides the released parts of lock_core::kit that the docs omit, so that they are still checked.
 cat >"$out/rustdoc" <<'WRAPPER'
 #!/bin/sh
 RUSTC_BOOTSTRAP=1 exec rustdoc -Zunstable-options --output-format=json --document-private-items \
-  --document-hidden-items --cap-lints=allow --cfg semver_checks "$@"
+  --document-hidden-items --cap-lints=allow "$@"
 WRAPPER
 chmod +x "$out/rustdoc"
 
@@ -59,10 +58,22 @@ if [ ! -f "$baseline/${crates[-1]}.json" ]; then
   (cd "$source" && CARGO_PROFILE_DEV_DEBUG=false document "$baseline")
 fi
 
-status=0
+has_breaks=
 for crate in "${crates[@]}"; do
   echo "$crate, against $version"
-  "$tool" semver-checks --release-type minor \
-    --baseline-rustdoc "$baseline/$crate.json" --current-rustdoc "$out/current/$crate.json" || status=1
+  # For a new major version the tool would check nothing.
+  if ! "$tool" semver-checks --release-type minor --baseline-rustdoc "$baseline/$crate.json" \
+    --current-rustdoc "$out/current/$crate.json" 2>&1 | tee "$out/report"; then
+    # Any other failure means that the crate was not checked.
+    grep -q 'semver requires new' "$out/report" || exit 1
+    has_breaks=1
+  fi
 done
-exit "$status"
+[ -n "$has_breaks" ] || exit 0
+
+current=$(sed -n 's/^version = "\(.*\)"$/\1/p' Cargo.toml)
+if [ "${current%.*}" = "${version%.*}" ]; then
+  echo "$current breaks the API of $version; restore it, or raise the version's second number" >&2
+  exit 1
+fi
+echo "Each break above needs a step in docs/upgrading.md."

@@ -20,7 +20,7 @@ from comparison.differences import (
     write_differences,
 )
 from comparison.judge import is_beyond, may_be_accepted, worse_measures, worst_of
-from comparison.program import COMPARED_RELEASES, Program, SetupError, resolve
+from comparison.program import LAST_RELEASE, Program, SetupError, resolve
 
 # Any change can shift the timing of one seed, so a regression must show in all of these.
 SEEDS = range(5)
@@ -65,7 +65,7 @@ def values(program: Program, subject: Subject) -> list[int]:
 
 def release_of(program: Program) -> str:
     """The name under which the list has this version's differences, if it has any."""
-    return next((name for name in COMPARED_RELEASES if resolve(name) == program.commit), program.label)
+    return LAST_RELEASE if resolve(LAST_RELEASE) == program.commit else program.label
 
 
 def find_losses(old: Program, new: Program, scenarios: list[str]) -> list[Subject]:
@@ -142,10 +142,8 @@ def trace(old: Program, new: Program, scenario: str) -> None:
 
 def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__)
-    baseline = parser.add_mutually_exclusive_group()
-    baseline.add_argument("old", nargs="?", help="a release number or commit (default: the last release)")
+    parser.add_argument("old", nargs="?", default=LAST_RELEASE, help="a release number or commit (default: the last release)")
     parser.add_argument("new", nargs="?", help="a release number or commit (default: the working tree)")
-    baseline.add_argument("--full", action="store_true", help="compare with the last two releases")
     parser.add_argument("--only", default="*", metavar="PATTERN", help="select scenarios, as in 'Test/*/{Try,Wait}/*'")
     parser.add_argument("--strict", action="store_true", help="also report the accepted differences")
     parser.add_argument("--trace", action="store_true", help="print every call and measure instead of judging")
@@ -153,37 +151,34 @@ def parse_arguments() -> argparse.Namespace:
     arguments = parser.parse_args()
     if arguments.accept and (arguments.strict or arguments.trace):
         parser.error("--accept cannot be combined with --strict or --trace")
-    if arguments.accept and (arguments.new or arguments.old not in (None, *COMPARED_RELEASES)):
-        parser.error(f"--accept compares the working tree with {' or '.join(COMPARED_RELEASES)}")
+    if arguments.accept and (arguments.new or arguments.old != LAST_RELEASE):
+        parser.error(f"--accept compares the working tree with {LAST_RELEASE}")
     return arguments
 
 
 def main() -> int:
     arguments = parse_arguments()
     selection = pattern(arguments.only)
-    baselines = [arguments.old] if arguments.old else COMPARED_RELEASES[: 2 if arguments.full else 1]
     # The list describes the working tree, so it does not apply to another commit.
     accepted = {} if arguments.new or arguments.strict else read_differences()
-    old_programs = [Program(version) for version in baselines]
-    # A build leaves CPUs idle, so the old versions already run meanwhile.
+    old = Program(arguments.old)
+    # A build leaves CPUs idle, so the old version already runs meanwhile.
     with ThreadPoolExecutor(1) as pool:
         building = pool.submit(Program, arguments.new)
-        for old in old_programs:
-            old.run(sorted(filter(selection.fullmatch, old.scenarios)), SEEDS[0])
+        old.run(sorted(filter(selection.fullmatch, old.scenarios)), SEEDS[0])
         new = building.result()
 
-    has_passed = True
-    for old in old_programs:
-        scenarios = sorted(filter(selection.fullmatch, old.scenarios & new.scenarios))
-        if not scenarios:
-            raise SetupError(f"no scenario of both versions matches {arguments.only!r}; see: {old.executable} list")
-        if arguments.trace:
-            for scenario in scenarios:
-                trace(old, new, scenario)
-        elif old.commit == new.commit:
-            has_passed &= check_repeatable(old, new, scenarios)
-        else:
-            has_passed &= compare(old, new, scenarios, accepted, arguments.accept)
+    scenarios = sorted(filter(selection.fullmatch, old.scenarios & new.scenarios))
+    if not scenarios:
+        raise SetupError(f"no scenario of both versions matches {arguments.only!r}; see: {old.executable} list")
+    if arguments.trace:
+        for scenario in scenarios:
+            trace(old, new, scenario)
+        return 0
+    if old.commit == new.commit:
+        has_passed = check_repeatable(old, new, scenarios)
+    else:
+        has_passed = compare(old, new, scenarios, accepted, arguments.accept)
     return 0 if has_passed else 1
 
 

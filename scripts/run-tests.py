@@ -252,7 +252,7 @@ def checks(full: bool) -> Iterator[Job]:
         yield Job("code-size", ["scripts/check-code-size.py"])
         yield Job("history-model", ["go", "test", "-count=1", "."], ROOT / "scripts/porcupine")
         yield Job("seeds", ["cargo", "test", "--locked", *OPTIMISED, "--test=simulator", "--", "--ignored"])
-        yield Job("comparison", ["python3", "-B", "scripts/compare-releases.py", "--full"])
+        yield Job("comparison", ["python3", "-B", "scripts/compare-releases.py"])
         yield Job("features", ["scripts/check-each-feature.sh"])
         yield Job("oldest-rust", ["scripts/check-platforms.sh"])
         yield Job("targets", ["scripts/check-platforms.sh", "--targets"])

@@ -1,14 +1,14 @@
-"""The generated list of accepted losses of the working tree against the releases."""
+"""The generated list of accepted losses of the working tree against the last release."""
 
 from dataclasses import dataclass
 
-from .program import COMPARED_RELEASES, ROOT, SetupError
+from .program import LAST_RELEASE, ROOT, SetupError
 
 LIST = "tests/comparison/differences.txt"
 FORMAT = "RELEASE SCENARIO MEASURE RELEASED_VALUE WORST_ACCEPTED_VALUE"
 HEADER = f"""\
-# Where the working tree may be worse than a release. See docs/internals/comparison.md.
-# Written by: scripts/compare-releases.py --full --accept
+# Where the working tree may be worse than the last release. See docs/internals/comparison.md.
+# Written by: scripts/compare-releases.py --accept
 # {FORMAT}
 """
 
@@ -45,10 +45,10 @@ def read_differences() -> Differences:
 
 
 def write_differences(differences: Differences) -> None:
-    """Rewrites the list, without the releases that are no longer compared."""
+    """Rewrites the list, without the lines of earlier releases."""
     lines = [HEADER]
     for subject in sorted(differences):
-        if subject.release in COMPARED_RELEASES:
+        if subject.release == LAST_RELEASE:
             size = differences[subject]
             lines.append(f"{subject.release} {subject.scenario} {subject.key} {size.released} {size.worst}\n")
     (ROOT / LIST).write_text("".join(lines), encoding="utf-8")

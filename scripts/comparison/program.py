@@ -15,19 +15,17 @@ ROOT = Path(__file__).resolve().parents[2]
 
 
 def read_releases() -> dict[str, str]:
-    """The commit of each version, oldest first. The releases of 0.1.0 lack the API that the scenarios need."""
+    """The commit of each version, oldest first."""
     releases = {}
     for line in (ROOT / "tests/releases.txt").read_text().splitlines():
-        if line and not line.startswith(("#", "0.1.0")):
-            version, commit, *_ = line.split()
+        if line and not line.startswith("#"):
+            version, commit = line.split()
             releases[version] = commit
     return releases
 
 
-# A release that added API has a feature of the same name in tests/comparison/Cargo.toml.
 RELEASES = read_releases()
-# The last two, newest first.
-COMPARED_RELEASES = list(reversed(RELEASES))[:2]
+LAST_RELEASE = list(RELEASES)[-1]
 
 SOURCES = ROOT / "tests/comparison/src"
 CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "leasehold/comparison"
@@ -45,9 +43,6 @@ edition = "2024"
 [[bin]]
 name = "comparison"
 path = {main}
-
-[features]
-{features}
 
 [dependencies]
 leasehold = {{ path = {leasehold}, features = ["test-util"] }}
@@ -88,10 +83,6 @@ def digest(*parts: bytes) -> str:
     return hashlib.sha256(b"\0".join(parts)).hexdigest()[:16]
 
 
-def feature(release: str) -> str:
-    return "since-" + release.replace(".", "-")
-
-
 def unpack(commit: str) -> Path:
     library = CACHE / commit
     if not library.exists():
@@ -102,10 +93,9 @@ def unpack(commit: str) -> Path:
     return library
 
 
-def compile_against(library: Path, releases: list[str], executable: Path) -> None:
+def compile_against(library: Path, executable: Path) -> None:
     manifest = MANIFEST.format(
         main=json.dumps(str(SOURCES / "main.rs"), ensure_ascii=False),
-        features="\n".join(f"{feature(release)} = []" for release in RELEASES),
         leasehold=json.dumps(str(library), ensure_ascii=False),
         lock_cas=json.dumps(str(library / "lock-cas"), ensure_ascii=False),
     )
@@ -116,8 +106,7 @@ def compile_against(library: Path, releases: list[str], executable: Path) -> Non
         fcntl.flock(lock, fcntl.LOCK_EX)
         (package / "Cargo.toml").write_text(manifest)
         shutil.copy(library / "Cargo.lock", package)
-        features = ",".join(map(feature, releases))
-        command = ["cargo", "build", "--quiet", f"--target-dir={TARGET}", f"--features={features}"]
+        command = ["cargo", "build", "--quiet", f"--target-dir={TARGET}"]
         if subprocess.run(command, cwd=package, check=False).returncode != 0:
             raise SetupError(f"tests/comparison does not build against {library}; see the errors above")
         partial = executable.with_suffix(".partial")
@@ -129,18 +118,15 @@ def build(commit: str | None) -> Path:
     """Returns the program for a commit, or for the working tree."""
     if commit is None:
         executable = TARGET / "working-tree"
-        compile_against(ROOT, list(RELEASES), executable)
+        compile_against(ROOT, executable)
         return executable
 
-    releases = [name for name in RELEASES if git("merge-base", "--is-ancestor", resolve(name), commit).returncode == 0]
-    if not releases:
-        raise SetupError(f"{commit[:7]} lacks the API that the scenarios need; name {next(iter(RELEASES))} or later")
     sources = [path.read_bytes() for path in sorted(SOURCES.rglob("*.rs"))]
-    executable = CACHE / f"{commit}-{digest(MANIFEST.encode(), ' '.join(releases).encode(), *sources)}"
+    executable = CACHE / f"{commit}-{digest(MANIFEST.encode(), *sources)}"
     with (CACHE / f"{commit}.lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         if not executable.exists():
-            compile_against(unpack(commit), releases, executable)
+            compile_against(unpack(commit), executable)
     return executable
 
 

@@ -7,7 +7,6 @@
 //! - `comparison run` reads lines of `NAME SEED`, and prints a line of JSON for each.
 //! - `comparison trace` also prints each call to standard error.
 
-#[cfg(feature = "since-0-1-2")]
 mod jobs;
 mod locks;
 mod report;
@@ -27,7 +26,6 @@ static PANICS: AtomicU64 = AtomicU64::new(0);
 
 enum Scenario {
     Locks(locks::Scenario),
-    #[cfg(feature = "since-0-1-2")]
     Job(jobs::History),
 }
 
@@ -36,7 +34,6 @@ fn main() -> Result<(), Box<dyn Error>> {
     for scenario in locks::scenarios() {
         scenarios.insert(scenario.to_string(), Scenario::Locks(scenario));
     }
-    #[cfg(feature = "since-0-1-2")]
     for history in jobs::histories() {
         scenarios.insert(history.to_string(), Scenario::Job(history));
     }
@@ -87,7 +84,6 @@ fn run(scenario: &Scenario, seed: u64) -> Report {
         let runtime = builder.enable_all().start_paused(true).build().expect("the runtime starts");
         match scenario {
             Scenario::Locks(scenario) => LocalSet::new().block_on(&runtime, locks::run(*scenario, seed)),
-            #[cfg(feature = "since-0-1-2")]
             Scenario::Job(history) => LocalSet::new().block_on(&runtime, jobs::run(history)),
         }
     })

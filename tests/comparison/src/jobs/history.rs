@@ -117,12 +117,6 @@ impl Action {
         Action::Extend,
         Action::Retire,
     ];
-
-    /// Unsupported actions stay in the list, so that a seed gives the same history in every version.
-    fn is_supported(self) -> bool {
-        cfg!(feature = "since-0-1-3")
-            || !matches!(self, Action::Declare | Action::Replace | Action::Extend | Action::Retire)
-    }
 }
 
 pub(crate) struct History {
@@ -166,6 +160,5 @@ pub(crate) fn histories() -> Vec<History> {
         let actions = (0..3 + seed % 3).map(|_| random.one_of(&Action::ALL)).collect();
         add(random.one_of(&setups), actions);
     }
-    histories.retain(|history| history.actions.iter().all(|action| action.is_supported()));
     histories
 }

@@ -107,13 +107,9 @@ impl Operator {
                 let latest = *planned.last().expect("each cycle has a planned time");
                 self.run_once(self.job(&self.locks, current).at(latest)).await
             }
-            #[cfg(feature = "since-0-1-3")]
             Action::Declare => self.job(&self.locks, current).declare().await,
-            #[cfg(feature = "since-0-1-3")]
             Action::Replace => self.replace(moved).await,
-            #[cfg(feature = "since-0-1-3")]
             Action::Extend => self.replace(Times::Both).await,
-            #[cfg(feature = "since-0-1-3")]
             Action::Retire => {
                 for times in [Times::Early, Times::Late, Times::Both] {
                     if times != current {
@@ -122,12 +118,9 @@ impl Operator {
                 }
                 Ok(())
             }
-            #[cfg(not(feature = "since-0-1-3"))]
-            _ => unreachable!("this version has no history with {action:?}"),
         }
     }
 
-    #[cfg(feature = "since-0-1-3")]
     async fn replace(&mut self, times: Times) -> Result<()> {
         let declared = self.job(&self.locks, times).declare_replacing(&self.schedule(self.times)).await;
         // The deployment goes ahead anyway, so that the later steps are the same in every version.

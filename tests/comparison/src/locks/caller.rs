@@ -41,22 +41,17 @@ impl Plan {
         let pace = scenario.pace();
         let method = match caller {
             Caller::Try => Method::Try,
-            Caller::Run => Method::Run,
-            #[cfg(feature = "since-0-1-2")]
-            Caller::Exiting | Caller::Draining => Method::Run,
+            Caller::Run | Caller::Exiting | Caller::Draining => Method::Run,
             _ => Method::Acquire,
         };
         let ttl = match caller {
             Caller::OwnTtlWait | Caller::OwnTtlTimeout => Some(Duration::from_millis(31_000 + 10 * number as u64)),
             // A long TTL keeps a lease that was left behind from expiring before it is counted.
-            #[cfg(feature = "since-0-1-2")]
             Caller::Exiting => Some(Duration::from_secs(300)),
             _ => None,
         };
         let wait = match caller {
-            Caller::Wait | Caller::Run | Caller::OwnTtlWait => Some(pace.limit),
-            #[cfg(feature = "since-0-1-2")]
-            Caller::Exiting => Some(pace.limit),
+            Caller::Wait | Caller::Run | Caller::OwnTtlWait | Caller::Exiting => Some(pace.limit),
             _ => None,
         };
         let interruption = match caller {

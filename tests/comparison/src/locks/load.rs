@@ -57,7 +57,6 @@ pub(crate) async fn run(scenario: Scenario, seed: u64) -> Report {
     let mut random = Random::new(seed);
     let store = Store::new(scenario, random.next_u64()).await;
     let processes = match scenario.caller {
-        #[cfg(feature = "since-0-1-2")]
         Caller::Exiting => arrivals(scenario).0,
         _ => scenario.handles,
     };
@@ -113,7 +112,6 @@ impl Run {
             }
         }
 
-        #[cfg(feature = "since-0-1-2")]
         if scenario.caller == Caller::Draining {
             sleep(pace.turn * 2).await;
             for handle in OUTSIDER + 1..=processes {
@@ -161,14 +159,12 @@ impl Run {
             }
             sleep_until(next_call).await;
         }
-        #[cfg(feature = "since-0-1-2")]
         if plan.caller == Caller::Exiting {
             self.exit(plan.handle, Duration::from_secs(30)).await;
         }
     }
 
     /// Shuts a handle down, and counts the leases that its process would leave behind by exiting now.
-    #[cfg(feature = "since-0-1-2")]
     async fn exit(self: Rc<Self>, handle: usize, grace: Duration) {
         let began = Instant::now();
         let shutdown = tokio::time::timeout(super::caller::HANG_TIME, self.world.handles[handle].shutdown(grace)).await;
@@ -183,14 +179,8 @@ impl Run {
         report.time("Shutdown", "duration", began.elapsed());
     }
 
-    #[cfg(feature = "since-0-1-2")]
     fn has_exited(&self, handle: usize) -> bool {
         self.world.handles[handle].is_shutting_down()
-    }
-
-    #[cfg(not(feature = "since-0-1-2"))]
-    fn has_exited(&self, _handle: usize) -> bool {
-        false
     }
 
     async fn probe(&self, group: &str, caller: Caller, handle: usize) {

@@ -31,12 +31,8 @@ impl Primitive {
         match self {
             Primitive::Lock | Primitive::AllOf | Primitive::Leader => 1,
             Primitive::Permits | Primitive::AnyOf => 2,
-            #[cfg(feature = "since-0-1-3")]
             Primitive::ManyPermits => 4,
-            Primitive::EightPermits => 8,
-            #[cfg(feature = "since-0-1-3")]
-            Primitive::OnlyMany => 8,
-            #[cfg(feature = "since-0-1-3")]
+            Primitive::EightPermits | Primitive::OnlyMany => 8,
             Primitive::HundredPermits => 100,
             // More than there are readers.
             Primitive::ReadWrite => 1000,
@@ -47,13 +43,9 @@ impl Primitive {
     pub(super) fn units(self, is_large: bool) -> u32 {
         match self {
             Primitive::ReadWrite if is_large => self.capacity(),
-            #[cfg(feature = "since-0-1-3")]
             Primitive::ManyPermits if is_large => 2,
-            #[cfg(feature = "since-0-1-3")]
             Primitive::OnlyMany => 2,
-            #[cfg(feature = "since-0-1-3")]
             Primitive::HundredPermits if is_large => 8,
-            #[cfg(feature = "since-0-1-3")]
             Primitive::HundredPermits => 3,
             _ => 1,
         }
@@ -66,7 +58,6 @@ impl Request {
         match self.primitive {
             Primitive::ReadWrite if self.is_large => "Writer",
             Primitive::ReadWrite => "Reader",
-            #[cfg(feature = "since-0-1-3")]
             Primitive::ManyPermits if self.is_large => "Many",
             _ => "",
         }
@@ -105,7 +96,6 @@ impl Request {
             Primitive::Permits | Primitive::EightPermits => {
                 call!(locks.semaphore(name, permits), acquire, try_acquire, run)
             }
-            #[cfg(feature = "since-0-1-3")]
             Primitive::ManyPermits | Primitive::OnlyMany | Primitive::HundredPermits => {
                 let count = self.primitive.units(self.is_large);
                 call!(locks.semaphore(name, permits), acquire_many, try_acquire_many, run_many, count)

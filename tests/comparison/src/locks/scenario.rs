@@ -46,15 +46,12 @@ list! {
         ReadWrite,
         Permits,
         /// Callers alternate between two permits and one.
-        #[cfg(feature = "since-0-1-3")]
         ManyPermits,
         /// Every caller takes one of eight permits.
         EightPermits,
         /// Every caller takes two of eight permits.
-        #[cfg(feature = "since-0-1-3")]
         OnlyMany,
         /// Callers alternate between eight and three of 100 permits.
-        #[cfg(feature = "since-0-1-3")]
         HundredPermits,
         AllOf,
         AnyOf,
@@ -82,10 +79,8 @@ list! {
         /// Several of the kinds above, side by side.
         Mixed,
         /// Is a process that awaits `run` and `shutdown`, and then exits.
-        #[cfg(feature = "since-0-1-2")]
         Exiting,
         /// Uses `run` in a service that shuts down just after the last arrival.
-        #[cfg(feature = "since-0-1-2")]
         Draining,
     }
 }
@@ -117,21 +112,11 @@ list! {
 impl Primitive {
     /// True for the semaphores with eight permits and equal callers.
     fn is_pool(self) -> bool {
-        match self {
-            Primitive::EightPermits => true,
-            #[cfg(feature = "since-0-1-3")]
-            Primitive::OnlyMany => true,
-            _ => false,
-        }
+        matches!(self, Primitive::EightPermits | Primitive::OnlyMany)
     }
 
     pub(super) fn is_semaphore(self) -> bool {
-        match self {
-            Primitive::Permits => true,
-            #[cfg(feature = "since-0-1-3")]
-            Primitive::ManyPermits | Primitive::HundredPermits => true,
-            _ => self.is_pool(),
-        }
+        matches!(self, Primitive::Permits | Primitive::ManyPermits | Primitive::HundredPermits) || self.is_pool()
     }
 }
 
@@ -209,7 +194,6 @@ impl Scenario {
 
     fn is_selected(&self) -> bool {
         // The large semaphore is expensive, so it runs only with the load that needs it.
-        #[cfg(feature = "since-0-1-3")]
         if self.primitive == Primitive::HundredPermits {
             let is_plain = self.store == StoreKind::Test && self.health == Health::Healthy;
             return is_plain && self.load == Load::BurstThenSteady && matches!(self.caller, Caller::Wait | Caller::Try);
@@ -248,10 +232,6 @@ impl fmt::Display for Scenario {
 pub(crate) fn scenarios() -> Vec<Scenario> {
     let mut scenarios = Vec::new();
     for &store in StoreKind::ALL {
-        // Before 0.1.2, `lock-cas` ran on its own thread even in paused time.
-        if store != StoreKind::Test && !cfg!(feature = "since-0-1-2") {
-            continue;
-        }
         for &health in Health::ALL {
             for &primitive in Primitive::ALL {
                 for &caller in Caller::ALL {
