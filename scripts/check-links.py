@@ -4,7 +4,7 @@
 - Relative links and #anchors in tracked Markdown files resolve.
 - Each docs/ page that another tracked file mentions exists, with its anchor.
 - src/manual.rs names the README and each page under docs/ that has a Rust snippet.
-- docs/SUMMARY.md lists each page under docs/, except the upgrade steps and the changelog of earlier releases.
+- docs/SUMMARY.md lists each page under docs/, except the changelog of earlier releases.
 - A crate's README links to no file outside its package.
 - The READMEs of examples/ and tests/ link to each entry of their directory.
 
@@ -24,8 +24,9 @@ from urllib.parse import unquote
 
 ROOT = Path(__file__).resolve().parent.parent
 SUMMARY = ROOT / "docs/SUMMARY.md"
-EARLIER_STEPS = ROOT / "docs/upgrading-early-releases.md"
 EARLIER_CHANGES = ROOT / "docs/changelog-early-releases.md"
+# These files mention the pages of their own release.
+FROZEN = "tests/compat/"
 CODE_BLOCK = re.compile(r"^ *```.*?^ *```", re.MULTILINE | re.DOTALL)
 LINK = re.compile(r"\]\(([^)\s]+)|^\[[^\]]+\]: +(\S+)", re.MULTILINE)
 MENTION = re.compile(r"(?<![\w-])docs/[\w/-]+\.md(?:#[\w-]+)?")
@@ -81,7 +82,7 @@ def problems(name: str, manual: str) -> Iterator[str]:
     is_manual = name == "README.md" or name.startswith("docs/")
     if is_manual and "```rust" in text and f'"../{name}"' not in manual:
         yield "has Rust snippets; add it to src/manual.rs"
-    is_chapter = name.startswith("docs/") and file not in {SUMMARY, EARLIER_STEPS, EARLIER_CHANGES}
+    is_chapter = name.startswith("docs/") and file not in {SUMMARY, EARLIER_CHANGES}
     if is_chapter and name.removeprefix("docs/") not in relative_links(read(SUMMARY)):
         yield "is not in the book; add it to docs/SUMMARY.md"
 
@@ -97,7 +98,7 @@ def repository_problems() -> Iterator[str]:
     tracked = subprocess.check_output(["git", "ls-files", "-z"], cwd=ROOT, text=True).split("\0")
     manual = read(ROOT / "src/manual.rs")
     for name in tracked:
-        if (ROOT / name).is_file():
+        if (ROOT / name).is_file() and not name.startswith(FROZEN):
             yield from (f"{name}: {problem}" for problem in problems(name, manual))
     for readme in ROOT.glob("lock-*/README.md"):
         yield from package_problems(readme.parent)
