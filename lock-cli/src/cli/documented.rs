@@ -108,6 +108,16 @@ fn documentation_uses_valid_commands() {
 }
 
 #[test]
+fn command_lines_of_the_last_release_are_valid() {
+    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/compat/command-lines.txt");
+    let commands = commands_in_text(&fs::read_to_string(&file).unwrap());
+    assert!(commands.len() > 90, "{} commands", commands.len());
+    let built = commands.iter().filter(|words| is_built(words));
+    let errors: Vec<_> = built.filter_map(|words| parse_error(&file, words)).collect();
+    assert!(errors.is_empty(), "{}", errors.join("\n"));
+}
+
+#[test]
 fn every_command_accepts_the_global_options() {
     let mut cli = Cli::command().disable_help_subcommand(true);
     cli.build();
