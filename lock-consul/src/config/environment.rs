@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use lock_core::kit::{MISTAKE_TARGET, Reloading, read_text};
-use lock_core::{CredentialsProvider, Error, ErrorKind, Result, Tls};
+use lock_core::{CredentialsProvider, Error, Result, Tls};
 
 use crate::config::ConsulConfig;
 
@@ -31,6 +31,15 @@ fn follow_token_file(file: String) -> Result<Option<CredentialsProvider>> {
     Ok(Some(Reloading::new(token, files, reload).into_provider()))
 }
 
+/// Parses a boolean as Go does.
+fn parse_flag(text: &str) -> Option<bool> {
+    match text.to_ascii_lowercase().as_str() {
+        "1" | "t" | "true" => Some(true),
+        "0" | "f" | "false" => Some(false),
+        _ => None,
+    }
+}
+
 /// The process's variables, and those among them that were applied.
 pub(crate) struct Environment<F> {
     lookup: F,
@@ -50,26 +59,20 @@ impl<F: Fn(&str) -> Option<String>> Environment<F> {
         self.get(name).inspect(|_| self.used.push(name))
     }
 
-    /// Parses a boolean as Go does.
-    fn flag(&self, name: &str) -> Option<bool> {
-        match self.get(name)?.to_ascii_lowercase().as_str() {
-            "1" | "t" | "true" => Some(true),
-            "0" | "f" | "false" => Some(false),
-            other => {
-                tracing::warn!(target: MISTAKE_TARGET, "{name}={other} is ignored; set it to true or false");
-                None
-            }
-        }
+    /// An invalid value is refused, because one such as `yes` is probably meant to turn TLS on.
+    fn requires_tls(&self) -> Result<bool> {
+        let Some(text) = self.get(SSL) else { return Ok(false) };
+        parse_flag(&text).ok_or_else(|| Error::invalid_config(format!("{SSL}={text} is invalid; use true or false")))
     }
 
     /// Fills in the settings that `config` lacks.
     pub(crate) fn apply(&mut self, mut config: ConsulConfig) -> Result<ConsulConfig> {
-        if config.tls.is_none() && self.flag(SSL) == Some(true) {
+        if config.tls.is_none() && self.requires_tls()? {
             self.used.push(SSL);
             config.tls = Some(Tls::default());
         }
         if let Some(tls) = &mut config.tls {
-            self.apply_files(tls);
+            self.apply_files(tls)?;
             config.tls_server_name = config.tls_server_name.or_else(|| self.take("CONSUL_TLS_SERVER_NAME"));
         }
         if config.token.is_none() && config.credentials.is_none() {
@@ -83,7 +86,7 @@ impl<F: Fn(&str) -> Option<String>> Environment<F> {
         Ok(config)
     }
 
-    fn apply_files(&mut self, tls: &mut Tls) {
+    fn apply_files(&mut self, tls: &mut Tls) -> Result<()> {
         if tls.ca.is_none() {
             tls.ca = self.take("CONSUL_CACERT").map(PathBuf::from);
         }
@@ -92,27 +95,18 @@ impl<F: Fn(&str) -> Option<String>> Environment<F> {
             tls.key = self.take("CONSUL_CLIENT_KEY").map(PathBuf::from);
         }
         if tls.ca.is_none() && self.get("CONSUL_CAPATH").is_some() {
-            tracing::warn!(
-                target: MISTAKE_TARGET,
-                "CONSUL_CAPATH is not supported, so the system's CAs are trusted; set CONSUL_CACERT"
-            );
+            return Err(Error::invalid_config(
+                "CONSUL_CAPATH is not supported; join its CAs in one file and set CONSUL_CACERT, or unset it to trust \
+                 the system's",
+            ));
         }
-        if self.flag("CONSUL_HTTP_SSL_VERIFY") == Some(false) {
+        if self.get("CONSUL_HTTP_SSL_VERIFY").is_some_and(|text| parse_flag(&text) == Some(false)) {
             tracing::warn!(
                 target: MISTAKE_TARGET,
                 "CONSUL_HTTP_SSL_VERIFY=false is ignored: the agent's certificate is always verified"
             );
         }
-    }
-
-    /// True if the variables may have caused this failure, so that the URL alone may work.
-    pub(crate) fn may_have_caused(&self, error: &Error) -> bool {
-        if self.used.contains(&SSL) {
-            // An agent that got as far as a denial speaks TLS, and must not be sent a token in plain text.
-            error.kind() != ErrorKind::Denied
-        } else {
-            !self.used.is_empty() && !error.is_retryable()
-        }
+        Ok(())
     }
 
     /// Adds the names of the applied variables to an error.
@@ -122,17 +116,6 @@ impl<F: Fn(&str) -> Option<String>> Environment<F> {
         } else {
             Error::refused(error.kind(), format!("{error} (using {})", self.used.join(", "))).with_causes_of(&error)
         }
-    }
-
-    /// Reports that the URL connected only without the variables.
-    pub(crate) fn warn_unused(&self, error: &Error) {
-        let names = self.used.join(", ");
-        let plain = if self.used.contains(&SSL) { " and WITHOUT TLS" } else { "" };
-        tracing::warn!(
-            target: MISTAKE_TARGET,
-            "connected to Consul without {names}{plain}; correct or unset the variables, or enforce the settings in \
-             a consuls:// URL. With them: {error}"
-        );
     }
 }
 

@@ -58,7 +58,16 @@ async fn tls_refuses_wrong_ca_name_or_client_certificate() {
     assert_eq!(with(&format!("consuls://localhost:{port}/app"), &name), "locked\n");
     assert!(with(&url("127.0.0.1", "wrong", "right"), &[]).starts_with("Denied"), "the URL's CA comes first");
     let output = with(&url("127.0.0.1", "right", "right"), &[("CONSUL_TLS_SERVER_NAME", "other.dc1.consul")]);
-    assert!(output.contains("CONSUL_TLS_SERVER_NAME") && output.ends_with("locked\n"), "{output}");
+    assert!(output.starts_with("Denied") && output.contains("CONSUL_TLS_SERVER_NAME"), "{output}");
+
+    // A variable's CA replaces the system's.
+    let without_ca = format!("consuls://127.0.0.1:{port}/app?certificate={certificate}&key={key}");
+    let system = ("SSL_CERT_FILE", &*ca);
+    assert_eq!(lock_with(&without_ca, &[system]), "locked\n");
+    let output = lock_with(&without_ca, &[system, ("CONSUL_CACERT", &at("wrong.pem"))]);
+    assert!(output.starts_with("Denied") && output.contains("CONSUL_CACERT"), "{output}");
+    let output = lock_with(&without_ca, &[system, ("CONSUL_CAPATH", "/missing")]);
+    assert!(output.starts_with("InvalidConfig") && output.contains("CONSUL_CAPATH"), "{output}");
 
     std::fs::write(at("bom.pem"), format!("\u{feff}{}", std::fs::read_to_string(&ca).unwrap())).unwrap();
     open(&url("127.0.0.1", "bom", "right")).await.unwrap();
@@ -80,12 +89,21 @@ fn token_comes_from_environment_unless_url_has_one() {
 }
 
 #[test]
-fn unusable_variable_is_ignored_with_a_warning() {
-    let url = format!("consul://{}/unused", shared_server().server(0).endpoint());
-    for (variable, value) in [("CONSUL_HTTP_SSL", "true"), ("CONSUL_HTTP_TOKEN_FILE", "/missing/token")] {
+fn unusable_variable_fails_although_the_url_works_alone() {
+    let url = format!("consul://{}/unusable", shared_server().server(0).endpoint());
+    for (variable, value) in
+        [("CONSUL_HTTP_SSL", "true"), ("CONSUL_HTTP_SSL", "yes"), ("CONSUL_HTTP_TOKEN_FILE", "/missing/token")]
+    {
         let output = lock_with(&url, &[(variable, value)]);
-        assert!(output.contains(variable) && output.ends_with("locked\n"), "{output}");
+        assert!(output.contains(variable) && !output.ends_with("locked\n"), "{output}");
     }
+}
+
+#[test]
+fn certificate_variables_do_not_turn_tls_on() {
+    let url = format!("consul://{}/plain", shared_server().server(0).endpoint());
+    let files = ["CONSUL_CACERT", "CONSUL_CAPATH", "CONSUL_CLIENT_CERT", "CONSUL_CLIENT_KEY"];
+    assert_eq!(lock_with(&url, &files.map(|variable| (variable, "/missing"))), "locked\n");
 }
 
 /// The ACL rules for the locks below `app/`.
