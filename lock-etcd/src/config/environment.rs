@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use lock_core::kit::Cause;
-use lock_core::{Error, ErrorKind, StoreUrl};
+use lock_core::{Error, StoreUrl};
 
 use super::EtcdConfig;
 
@@ -23,15 +23,6 @@ pub(crate) struct Supplied {
 }
 
 impl Supplied {
-    /// Returns true if these settings may prevent the error that the URL got without them.
-    pub(crate) fn may_prevent(self, error: &Error) -> bool {
-        // A missing TLS file can cause any kind of error.
-        if self.ca || self.certificate || self.key {
-            return true;
-        }
-        self.login && error.kind() == ErrorKind::Denied
-    }
-
     fn variables(self) -> Vec<&'static str> {
         let mut names = Vec::new();
         for (name, is_used) in [(CA, self.ca), (CERTIFICATE, self.certificate), (KEY, self.key), (USER, self.login)] {
@@ -44,7 +35,8 @@ impl Supplied {
 }
 
 fn variable(name: &str) -> Option<String> {
-    std::env::var(name).ok().filter(|value| !value.is_empty())
+    let value = std::env::var_os(name).filter(|value| !value.is_empty())?;
+    Some(value.to_string_lossy().into_owned())
 }
 
 /// The user and password. As in `etcdctl`, the user is split at a colon only if there is no separate password.

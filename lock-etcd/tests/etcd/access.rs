@@ -77,8 +77,17 @@ async fn with_tls_bad_certificates_and_plaintext_are_refused() {
     // This server has no logins, which etcdctl accepts too.
     variables.push(("ETCDCTL_USER", "app:s3cret"));
     open_with(&bare, &variables).unwrap();
-    let unrelated = [("SSL_CERT_FILE", &*ca), ("ETCDCTL_CACERT", "/missing"), ("ETCDCTL_USER", "app")];
-    open_with(&without_ca, &unrelated).unwrap();
+    // The variables are enforced, although the system's CAs would accept this server.
+    let wrong = at("wrong.pem");
+    let identity = [("ETCDCTL_CERT", &*certificate), ("ETCDCTL_KEY", &key)];
+    for (url, more) in [(&without_ca, &[][..]), (&without_ca, &[("ETCDCTL_USER", "app:s3cret")]), (&bare, &identity)] {
+        let variables = [&[("SSL_CERT_FILE", &*ca), ("ETCDCTL_CACERT", &wrong)], more].concat();
+        let error = open_with(url, &variables).unwrap_err();
+        assert!(error.contains("invalid server certificate") && error.contains("ETCDCTL_CACERT"), "{error}");
+    }
+    let plain = Etcd::start(1);
+    let files = ["ETCDCTL_CACERT", "ETCDCTL_CERT", "ETCDCTL_KEY"].map(|variable| (variable, "/missing"));
+    open_with(&format!("etcd://{}/app?response_timeout=10s", plain.endpoints()[0]), &files).unwrap();
     open_with(&good, &[("ETCDCTL_CERT", "/missing"), ("ETCDCTL_KEY", "/missing")]).unwrap();
     let error = open_with(&bare, &[("ETCDCTL_CACERT", "/missing")]).unwrap_err();
     assert!(error.contains("/missing") && error.contains("ETCDCTL_CACERT"), "{error}");
