@@ -32,8 +32,22 @@ pub fn connect_error(server: &str, error: &sqlx::Error, known: Option<(ErrorKind
     });
     let text = message(error);
     // A server's message can quote the user's text.
-    let refusal = if is_reported { None } else { certificate_refusal(&text) };
-    Error::refused(kind, format!("{server}: {what}: {}", refusal.unwrap_or(text)))
+    let text = if is_reported { text } else { explain_tls(text) };
+    Error::refused(kind, format!("{server}: {what}: {text}"))
+}
+
+/// Adds the remedy to the client's message, if that is about TLS.
+fn explain_tls(text: String) -> String {
+    if text.ends_with("server does not support TLS") {
+        return format!("{text}; enable it there, or remove the settings that require it, such as sslmode and ca");
+    }
+    match certificate_refusal(&text) {
+        Some(refusal) if refusal.ends_with("UnknownIssuer") => {
+            format!("{refusal}; ca= must name the CA that issued it")
+        }
+        Some(refusal) => refusal,
+        None => text,
+    }
 }
 
 /// Returns true if the peer closed a new connection without a message, as HAProxy does while it has no primary.

@@ -69,7 +69,6 @@ pub(crate) fn findings<'a>(
         findings.push(commit_finding(client).await.about(&*server.server));
         findings.push(access_finding(client).await?.about(&*server.server));
         findings.push(connections_finding(client.config().connections, client.is_borrowed()));
-        findings.extend(client.tls_finding());
         findings.push(Finding::guarantees(promised, &server.guarantees(client.config().mode)));
         Ok(lock_sql::complete_diagnosis(findings, FINDING_CODES, table.map(|table| table.realm), known))
     })

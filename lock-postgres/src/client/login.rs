@@ -6,7 +6,6 @@ use lock_core::kit::{LastAccepted, Reloading};
 use lock_core::{Result, TlsFiles};
 
 use crate::client::tls::Endpoint;
-use crate::client::tls::request::TlsRequest;
 use crate::config::PostgresConfig;
 
 /// The TLS files of a store, and the credentials that its servers accepted last.
@@ -14,7 +13,6 @@ use crate::config::PostgresConfig;
 pub(crate) struct Logins {
     files: Reloading<Arc<TlsFiles>>,
     accepted: LastAccepted<Login>,
-    pub(crate) tls_request: Option<TlsRequest>,
 }
 
 #[derive(Clone, PartialEq)]
@@ -43,11 +41,7 @@ impl Login {
 
 impl Logins {
     pub(crate) fn new(config: &PostgresConfig) -> Result<Logins> {
-        Ok(Logins {
-            files: config.tls.reloading_files()?,
-            accepted: LastAccepted::default(),
-            tls_request: config.tls_request.map(TlsRequest::new),
-        })
+        Ok(Logins { files: config.tls.reloading_files()?, accepted: LastAccepted::default() })
     }
 
     /// Calls `attempt` with the `current` login and TLS files, and if that fails, with those that worked last.

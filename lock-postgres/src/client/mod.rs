@@ -21,7 +21,7 @@ use std::time::Duration;
 
 use lock_core::kit::{Connector as _, PendingOp, opening_error};
 use lock_core::runtime::background;
-use lock_core::{Effect, Error, Finding, Result};
+use lock_core::{Effect, Error, Result};
 use lock_sql::{BoxFuture, Pools, Usage, check_pool_size, in_background, shared_pools, spawn_on};
 use sqlx::Row as _;
 use tokio::sync::oneshot;
@@ -97,11 +97,6 @@ impl Client {
 
     pub(crate) fn config(&self) -> &PostgresConfig {
         &self.connector.config
-    }
-
-    /// The finding `tls`, if the URL asks for TLS and the latest connection is unencrypted.
-    pub(crate) fn tls_finding(&self) -> Option<Finding> {
-        self.connector.logins.tls_request.as_ref()?.finding()
     }
 
     /// Returns true if the connections belong to the application's pool.

@@ -39,7 +39,8 @@ pub struct PostgresConfig {
     pub database: Option<String>,
     /// The TLS mode (`sslmode` in a URL). `None` uses `PGSSLMODE`, or libpq's default of `prefer`.
     pub tls_mode: Option<TlsMode>,
-    /// The TLS files. A CA file is always verified against, and replaces the system's CAs.
+    /// The TLS files. Unless `tls_mode` is set, they require TLS and a verified server. A CA file is verified against
+    /// in every mode, and replaces the system's CAs.
     pub tls: Tls,
     /// The connections' application name, by default `leasehold` and the table name.
     pub application_name: Option<String>,
@@ -74,8 +75,6 @@ pub struct PostgresConfig {
     pub prune_after: Duration,
     /// The libpq parameters of the URL.
     pub(crate) libpq: libpq::Parameters,
-    /// The parameter by which the URL itself asks for TLS. [`libpq::resolve`] sets it.
-    pub(crate) tls_request: Option<&'static str>,
 }
 
 /// How locks are stored.
@@ -138,7 +137,6 @@ impl PostgresConfig {
             poll_interval: Self::DEFAULT_POLL_INTERVAL,
             prune_after: Self::DEFAULT_PRUNE_AFTER,
             libpq: libpq::Parameters::default(),
-            tls_request: None,
         }
     }
 

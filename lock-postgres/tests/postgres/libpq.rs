@@ -80,6 +80,22 @@ const TLS: &[Case] = &[
     ("{url}?sslrootcert=system", "", Ours(Some("certificate"))),
 ];
 
+/// Settings without an `sslmode` in the URL. `plain` may log in only without TLS.
+const IMPLIED_TLS: &[Case] = &[
+    ("{url}?sslrootcert={other}", "PGSSLMODE=disable", OnlyPsql("certificate")),
+    ("{url}?sslrootcert={ca}", "PGSSLMODE=disable", Both),
+    ("{named}&host=wrong.test&sslrootcert={ca}", "", Both),
+    ("{named}&host=wrong.test&sslrootcert={ca}", "PGSSLMODE=verify-full", Neither("certificate")),
+    ("{url}?sslcert={cert}&sslkey={key}", "", OnlyPsql("ca= must name")),
+    ("{url}?sslcert={cert}&sslkey={key}&ssl=true", "", OnlyPsql("ca= must name")),
+    ("{url}?sslcert={cert}&sslkey={key}", "PGSSLMODE=require", Both),
+    ("{url}?sslcert={cert}&sslkey={key}", "SSL_CERT_FILE={ca}", Both),
+    ("{named}&host=wrong.test&sslcert={cert}&sslkey={key}", "SSL_CERT_FILE={ca}", OnlyPsql("certificate")),
+    ("{named}&host=wrong.test&sslcert={cert}&sslkey={key}", "~/.postgresql/root.crt={ca text}", Both),
+    ("{url}", "~/.postgresql/root.crt={other text}", OnlyPsql("certificate")),
+    ("postgres://plain@{at}/db", "PGSSLCERT={cert}|PGSSLKEY={key}", OnlyPsql("pg_hba.conf")),
+];
+
 /// For a server whose certificate is self-signed, marked as a CA, and names its host only in the subject.
 const SELF_SIGNED: &[Case] = &[
     ("{url}?sslmode=require&sslrootcert={ca}", "", Both),
@@ -151,6 +167,7 @@ async fn compare(certificate: &str, cases: &[Case]) {
             ("{ca}", ours.file("ca.pem")),
             ("{ca text}", fs::read_to_string(ours.file("ca.pem")).unwrap()),
             ("{other}", theirs.file("ca.pem")),
+            ("{other text}", fs::read_to_string(theirs.file("ca.pem")).unwrap()),
             ("{cert}", ours.file("certified.pem")),
             ("{key}", ours.file("client.key")),
         ];
@@ -202,6 +219,11 @@ async fn logins_and_addresses_work_as_in_psql() {
 #[ignore = "full tier"]
 async fn tls_works_as_in_psql() {
     compare("server", TLS).await;
+}
+
+#[tokio::test]
+async fn tls_files_are_enforced_without_an_sslmode() {
+    compare("server", IMPLIED_TLS).await;
 }
 
 #[tokio::test]

@@ -1,7 +1,6 @@
 //! [`Endpoint`]: opens connections to one server.
 
 mod relay;
-pub(crate) mod request;
 mod verifier;
 
 use std::net::SocketAddr;
@@ -20,8 +19,6 @@ pub(crate) struct Endpoint {
     /// `None` if `options` has them.
     pub(crate) tls: Option<Arc<TlsFiles>>,
     pub(crate) needs_tls13: bool,
-    /// True if the environment or the service file names the CA. A `TlsRequest` reports an unused CA of the URL.
-    pub(crate) has_inherited_ca: bool,
 }
 
 /// What does the TLS handshake of a connection.
@@ -35,7 +32,7 @@ enum Handshake {
 impl Endpoint {
     /// The endpoint of the application's own pool.
     pub(crate) fn of_pool(options: PgConnectOptions) -> Endpoint {
-        Endpoint { options, address: None, tls: None, needs_tls13: false, has_inherited_ca: false }
+        Endpoint { options, address: None, tls: None, needs_tls13: false }
     }
 
     pub(crate) fn with_ssl_mode(&self, mode: PgSslMode) -> Endpoint {

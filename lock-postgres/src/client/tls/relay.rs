@@ -83,10 +83,6 @@ fn connect_to_server<'a>(
         match stream.read_u8().await? {
             b'S' => {}
             b'N' if matches!(mode, PgSslMode::Prefer) => {
-                if endpoint.has_inherited_ca {
-                    let text = "offers no TLS, so the CA file is not used; set sslmode=verify-full to require it";
-                    tracing::warn!(target: lock_core::kit::MISTAKE_TARGET, store = "postgres", "{host} {text}");
-                }
                 return Ok(if sqlx_core::net::tls::available() {
                     Some(Box::new(stream) as Box<dyn Stream>)
                 } else {

@@ -150,6 +150,7 @@ pub(super) fn seconds(text: &str) -> Option<u64> {
 
 /// Replaces the TLS switches of other clients with `sslmode`.
 fn with_ssl_mode(mut url: StoreUrl) -> Result<StoreUrl> {
+    let has_certificate = url.value("certificate").or(url.value("sslcert")).is_some();
     for key in ["sslaccept", "sslfactory", "ssl"] {
         let Some(value) = url.value(key) else { continue };
         let given = url.value("sslmode");
@@ -157,8 +158,11 @@ fn with_ssl_mode(mut url: StoreUrl) -> Result<StoreUrl> {
             ("sslaccept", "strict") | ("sslfactory", "org.postgresql.ssl.DefaultJavaSSLFactory") => {
                 given.filter(|mode| *mode == "disable").or(Some("verify-full"))
             }
+            ("sslaccept", "accept_invalid_certs") if has_certificate => given.or(Some("require")),
             ("sslaccept", "accept_invalid_certs") => given,
             ("sslfactory", "org.postgresql.ssl.NonValidatingFactory") => given.or(Some("require")),
+            // The certificate requires TLS too, and a verified server.
+            ("ssl", "true" | "1" | "require") if has_certificate => given,
             ("ssl", "true" | "1" | "require") => given.or_else(|| {
                 let text = "as in libpq, it encrypts without checking the server's name; set sslmode to choose";
                 tracing::warn!(target: lock_core::kit::MISTAKE_TARGET, store = "postgres", "ssl={value}: {text}");

@@ -57,8 +57,6 @@ pub(crate) fn resolve(config: &PostgresConfig) -> Result<PostgresConfig> {
     config.password = config.password.or_else(|| text("password"));
     config.database = config.database.or_else(|| text("dbname"));
     config.application_name = config.application_name.or_else(|| text("application_name"));
-    // Before the environment adds its TLS settings.
-    config.tls_request = tls_request(&config);
     resolve_tls(&mut config, &given)?;
     config.libpq = given;
     Ok(config)
@@ -133,24 +131,35 @@ fn default_host(given: &Parameters, position: usize, port: u16) -> &str {
     "localhost"
 }
 
-/// The parameter that asks for TLS, unless an explicit mode enforces it or accepts an unencrypted connection.
-fn tls_request(config: &PostgresConfig) -> Option<&'static str> {
-    if !matches!(config.tls_mode, None | Some(TlsMode::Allow)) {
-        return None;
+/// The mode that the URL's other TLS parameters imply. Variables and default files that name certificates imply none,
+/// because they apply to every server.
+fn implied_mode(config: &PostgresConfig) -> Option<TlsMode> {
+    let has = |key| config.libpq.get(key).is_some();
+    if config.tls != Tls::default() || has("sslcert") || has("sslkey") {
+        return Some(TlsMode::VerifyCa);
     }
-    if config.tls.ca.is_some() {
-        return Some("ca");
+    if requires_tls(&config.libpq) || has("ssl_min_protocol_version") {
+        return Some(TlsMode::Require);
     }
-    if config.tls.certificate.is_some() {
-        return Some("certificate");
+    None
+}
+
+fn requires_tls(parameters: &Parameters) -> bool {
+    let is = |key, value: &str| parameters.get(key).is_some_and(|given| given.eq_ignore_ascii_case(value));
+    is("requiressl", "1") || is("sslnegotiation", "direct")
+}
+
+/// The CA file of the environment, the service file or `~/.postgresql`.
+fn inherited_ca(given: &Parameters) -> Option<PathBuf> {
+    match given.get("sslrootcert") {
+        Some("system") => None,
+        Some(path) => Some(path.into()),
+        None => default_file("root.crt"),
     }
-    // `PGSSLMODE` overrides these two.
-    for (key, value) in [("requiressl", "1"), ("sslnegotiation", "direct")] {
-        if config.libpq.get(key).is_some_and(|given| given.eq_ignore_ascii_case(value)) {
-            return Some(key);
-        }
-    }
-    ["sslcert", "sslkey", "ssl_min_protocol_version"].into_iter().find(|key| config.libpq.get(key).is_some())
+}
+
+fn default_file(name: &str) -> Option<PathBuf> {
+    user_file(&format!(".postgresql/{name}"), name)
 }
 
 fn resolve_tls(config: &mut PostgresConfig, given: &Parameters) -> Result<()> {
@@ -160,25 +169,21 @@ fn resolve_tls(config: &mut PostgresConfig, given: &Parameters) -> Result<()> {
         config.tls = Tls::default();
         return Ok(());
     }
-    let default = |name: &str| user_file(&format!(".postgresql/{name}"), name);
     let tls = &mut config.tls;
-    let is_optional = matches!(mode, TlsMode::Allow | TlsMode::Prefer);
-    tls.ca = tls.ca.take().or_else(|| match given.get("sslrootcert") {
-        Some("system") => None,
-        Some(path) => Some(path.into()),
-        // Where TLS is optional, libpq connects also if this file does not fit the server.
-        None if is_optional => None,
-        None => default("root.crt"),
-    });
+    // A build without TLS refuses a CA, which must not happen because of a file that is meant for any server.
+    let has_tls = Tls::provider().is_ok() || sqlx_core::net::tls::available();
+    if tls.ca.is_none() && has_tls {
+        tls.ca = inherited_ca(given);
+    }
     if given.get("sslcertmode").is_some_and(|mode| mode.eq_ignore_ascii_case("disable")) {
         tls.certificate = None;
         tls.key = None;
     } else if tls.certificate.is_none() {
-        let key = given.get("sslkey").map(PathBuf::from).or_else(|| default("postgresql.key"));
+        let key = given.get("sslkey").map(PathBuf::from).or_else(|| default_file("postgresql.key"));
         if let Some(certificate) = given.get("sslcert") {
             tls.certificate = Some(certificate.into());
             tls.key = key;
-        } else if let Some((certificate, key)) = default("postgresql.crt").zip(key) {
+        } else if let Some((certificate, key)) = default_file("postgresql.crt").zip(key) {
             // This certificate is only a default, and the server may need none.
             match Tls::default().identity(&certificate, &key).load_files() {
                 Ok(_) => (tls.certificate, tls.key) = (Some(certificate), Some(key)),
@@ -191,22 +196,32 @@ fn resolve_tls(config: &mut PostgresConfig, given: &Parameters) -> Result<()> {
     tls.load_files().map(drop)
 }
 
+/// The mode of a URL without `sslmode`.
+fn default_mode(config: &PostgresConfig, given: &Parameters) -> Result<TlsMode> {
+    let invalid =
+        |_| refuse(given, "sslmode", "is invalid: expected disable, allow, prefer, require, verify-ca or verify-full");
+    let inherited = match given.get("sslmode") {
+        Some(text) => TlsMode::from_url(&StoreUrl::new("postgres").with_key("sslmode", text)).map_err(invalid)?,
+        None => None,
+    };
+    let has_ca = config.tls.ca.is_some() || inherited_ca(given).is_some();
+    Ok(match (inherited, implied_mode(config)) {
+        (Some(mode @ (TlsMode::Require | TlsMode::VerifyCa | TlsMode::VerifyFull)), _) => mode,
+        // Anyone can get a certificate from the system's CAs, so only its name identifies the server.
+        (_, Some(TlsMode::VerifyCa)) if !has_ca => TlsMode::VerifyFull,
+        // A variable cannot turn off the TLS that the URL asks for.
+        (_, Some(mode)) | (Some(mode), None) => mode,
+        (None, None) if requires_tls(given) => TlsMode::Require,
+        (None, None) => TlsMode::Prefer,
+    })
+}
+
 fn tls_mode(config: &PostgresConfig, given: &Parameters) -> Result<TlsMode> {
     let is = |key, value: &str| given.get(key).is_some_and(|given| given.eq_ignore_ascii_case(value));
-    let mode = match (config.tls_mode, given.get("sslmode")) {
-        (None, Some(text)) => {
-            TlsMode::from_url(&StoreUrl::new("postgres").with_key("sslmode", text)).map_err(|_| {
-                refuse(
-                    given,
-                    "sslmode",
-                    "is invalid: expected disable, allow, prefer, require, verify-ca or verify-full",
-                )
-            })?
-        }
-        (explicit, _) => explicit,
+    let mode = match config.tls_mode {
+        Some(explicit) => explicit,
+        None => default_mode(config, given)?,
     };
-    let is_required = is("requiressl", "1") || is("sslnegotiation", "direct");
-    let mode = mode.unwrap_or(if is_required { TlsMode::Require } else { TlsMode::Prefer });
     let trusts_system = config.tls.ca.is_none() && is("sslrootcert", "system");
     if !is("channel_binding", "require") && !trusts_system {
         return Ok(mode);
