@@ -2,14 +2,13 @@
 
 use std::sync::Arc;
 
-use lock_core::kit::{is_interruption, unencrypted_finding};
+use lock_core::kit::is_interruption;
 use lock_core::{Finding, Guarantees, Realm, Result};
 use lock_sql::connections_finding;
 
 use crate::admin::guarantees::ServerStatus;
 use crate::admin::{fence_rows, init};
 use crate::client::Client;
-use crate::client::variables::{Variables, named};
 
 /// The finding codes that every diagnosis includes.
 pub(crate) const FINDING_CODES: &[&str] = &[
@@ -42,20 +41,8 @@ pub(crate) async fn findings(client: &Arc<Client>, promised: &Guarantees, known:
     findings.extend(server.findings(&outsiders));
     findings.push(lock_sql::queue_finding(server.has_queue));
     findings.push(connections_finding(config.connections, client.is_borrowed()));
-    findings.extend(tls_finding(client).await?);
     findings.push(Finding::guarantees(promised, &server.guarantees()));
     Ok(lock_sql::complete_diagnosis(findings, FINDING_CODES, realm, known))
-}
-
-/// The finding `tls`, if the URL asks for TLS and the server reports an unencrypted session.
-pub(crate) async fn tls_finding(client: &Arc<Client>) -> Result<Option<Finding>> {
-    if !client.config().expects_tls {
-        return Ok(None);
-    }
-    let sql = format!("show session status {}", named(&["Ssl_cipher"]));
-    let Ok(reply) = client.probe(&sql).await? else { return Ok(None) };
-    let is_unencrypted = Variables::read(reply.rows()).get("ssl_cipher").is_empty();
-    Ok(is_unencrypted.then(|| unencrypted_finding("certificate", "set sslmode=verify-full")))
 }
 
 async fn table_finding(client: &Arc<Client>) -> Finding {

@@ -22,7 +22,7 @@ use crate::client::failover::{
 };
 use crate::client::login::Logins;
 use crate::client::socket::{RawConnection, Socket};
-use crate::client::tls::{load_files, with_tls};
+use crate::client::tls::{explain_wrong_name, load_files, with_tls};
 use crate::client::variables::{Variables, named};
 use crate::config::MySqlConfig;
 use crate::error;
@@ -121,7 +121,7 @@ impl Dialer {
         let by_address = async {
             let Address::Host(host, port) = address else { return None };
             // sqlx would check the certificate against the address instead of the name.
-            if self.config.tls_mode == TlsMode::VerifyFull {
+            if self.config.effective_tls_mode() == TlsMode::VerifyFull {
                 return None;
             }
             let attempt = |ip: IpAddr| -> BoxFuture<'static, Result<Connection>> {
@@ -195,7 +195,7 @@ async fn log_in(config: &MySqlConfig, address: Address<'_>, files: &TlsFiles) ->
         match client {
             Ok(client) => return Ok(client),
             Err(failed) if error::is_wrong_login(&failed) => refusal = refusal.or(Some(failed)),
-            Err(failed) => return Err(error::classify_connect(&server, &failed)),
+            Err(failed) => return Err(explain_wrong_name(error::classify_connect(&server, &failed), &failed)),
         }
     }
     let refusal = refusal.expect("BUG: there is a login to try");

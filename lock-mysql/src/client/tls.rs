@@ -3,7 +3,7 @@
 use std::sync::{Arc, Once};
 
 use lock_core::kit::{MISTAKE_TARGET, Reloading};
-use lock_core::{Result, Tls, TlsFiles};
+use lock_core::{Error, Result, Tls, TlsFiles};
 use lock_sql::TlsMode;
 use sqlx::mysql::{MySqlConnectOptions, MySqlSslMode};
 
@@ -23,7 +23,7 @@ pub(super) fn with_tls(
     config: &MySqlConfig,
     files: &TlsFiles,
 ) -> Result<MySqlConnectOptions> {
-    let mode = match config.tls_mode {
+    let mode = match config.effective_tls_mode() {
         TlsMode::Disable => return Ok(options.ssl_mode(MySqlSslMode::Disabled)),
         TlsMode::VerifyFull => MySqlSslMode::VerifyIdentity,
         TlsMode::VerifyCa => MySqlSslMode::VerifyCa,
@@ -50,6 +50,18 @@ pub(super) fn with_tls(
         options = options.ssl_client_cert_from_pem(certificate.bytes()).ssl_client_key_from_pem(key.bytes());
     }
     Ok(options.ssl_mode(mode))
+}
+
+/// Adds the remedy if the server's certificate lacks the host's name, as the one that MySQL generates does.
+pub(super) fn explain_wrong_name(error: Error, failure: &sqlx::Error) -> Error {
+    // sqlx passes on only the text of some TLS errors.
+    let text = failure.to_string();
+    if !text.contains("certificate not valid for name") && !text.contains("NotValidForName") {
+        return error;
+    }
+    let remedy = "connect to a name in the certificate, or set sslmode=verify-ca, which accepts a certificate for any \
+                  name from ca= or from any of the system's CAs";
+    Error::refused(error.kind(), format!("{error}; {remedy}")).with_causes_of(&error)
 }
 
 fn warn_unencrypted() {

@@ -30,7 +30,8 @@ pub struct MySqlConfig {
     pub password: Option<String>,
     /// Supplies the credentials for each new connection, instead of the password.
     pub credentials: Option<CredentialsProvider>,
-    /// The TLS mode (`sslmode` in a URL).
+    /// The TLS mode (`sslmode` in a URL). Beside a TLS file, the default `Prefer` means `VerifyFull`, unless the URL
+    /// has chosen it or the server is at a socket.
     pub tls_mode: TlsMode,
     /// The TLS files. With a CA file, TLS is required and verified in every mode except `Disable`. The system's
     /// CAs are always trusted too.
@@ -63,8 +64,8 @@ pub struct MySqlConfig {
     /// disables it.
     pub prune_after: Duration,
     pub(crate) is_connect_timeout_in_url: bool,
-    /// True if the URL has a client certificate, but neither enforces TLS nor says that it can do without.
-    pub(crate) expects_tls: bool,
+    /// True if the URL says how far to verify the server.
+    pub(crate) is_verification_in_url: bool,
 }
 
 /// The kind of locks.
@@ -137,7 +138,7 @@ impl MySqlConfig {
             poll_interval: Self::DEFAULT_POLL_INTERVAL,
             prune_after: Self::DEFAULT_PRUNE_AFTER,
             is_connect_timeout_in_url: false,
-            expects_tls: false,
+            is_verification_in_url: false,
         }
     }
 
@@ -149,6 +150,20 @@ impl MySqlConfig {
 
     pub(crate) fn has_explicit_connect_timeout(&self) -> bool {
         self.is_connect_timeout_in_url || self.connect_timeout != Self::DEFAULT_CONNECT_TIMEOUT
+    }
+
+    /// True if the TLS files ask for a verified server. Its name must be checked too, because the client trusts the
+    /// system's CAs beside a named one.
+    fn files_require_verification(&self) -> bool {
+        self.tls != Tls::default() && !self.is_verification_in_url && self.socket.is_none()
+    }
+
+    /// The mode that connections use.
+    pub(crate) fn effective_tls_mode(&self) -> TlsMode {
+        match self.tls_mode {
+            TlsMode::Prefer if self.files_require_verification() => TlsMode::VerifyFull,
+            mode => mode,
+        }
     }
 
     /// Parses a store URL, which may have the parameters of other MySQL clients. Without a host or socket, it
@@ -163,7 +178,7 @@ impl MySqlConfig {
     }
 
     fn from_url_in(url: &StoreUrl, variable: Environment<'_>) -> Result<MySqlConfig> {
-        let (url, tls_mode) = &translate(url)?;
+        let (url, choice) = &translate(url)?;
         url.only_keys(&Self::KEYS)?;
         let database = url.path().trim_start_matches('/');
         let database = (!database.is_empty()).then_some(database);
@@ -173,11 +188,13 @@ impl MySqlConfig {
         config.user = given_once(url, "user", url.user().filter(|user| !user.is_empty()))?;
         config.password = given_once(url, "password", url.password())?;
         config.credentials = url.credentials().cloned();
-        config.tls_mode = tls_mode.unwrap_or(config.tls_mode);
         config.tls = Tls::from_url(url)?;
-        // A CA enforces TLS, and a Unix socket needs none.
-        let is_tls_undecided = matches!(tls_mode, None | Some(TlsMode::Allow)) && config.tls.ca.is_none();
-        config.expects_tls = config.tls.certificate.is_some() && is_tls_undecided && config.socket.is_none();
+        config.is_verification_in_url = choice.covers_verification;
+        if config.files_require_verification() {
+            config.tls_mode = TlsMode::VerifyFull;
+        } else if let Some(mode) = choice.mode {
+            config.tls_mode = mode;
+        }
         config.mode = Mode::from_url(url)?;
         config.failover = FailOver::from_url(url)?;
         config.durable = url.flag("durable")?;

@@ -76,10 +76,28 @@ const PARAMETERS: ParameterTable<Rule> = ParameterTable(&[
     (Refused("remove it, and authenticate the server with sslmode=verify-full"), "serverpubkey* serverrsapublickey*"),
 ]);
 
-/// Returns the URL with our parameters only, apart from unknown ones, and the TLS mode that it asks for.
-pub(crate) fn translate(url: &StoreUrl) -> Result<(StoreUrl, Option<TlsMode>)> {
+/// What a URL says about TLS, apart from its files.
+pub(crate) struct TlsChoice {
+    pub(crate) mode: Option<TlsMode>,
+    /// False if it at most turns TLS on, as `useSSL=true` does, and leaves open how far the server is verified.
+    pub(crate) covers_verification: bool,
+}
+
+impl Rule {
+    fn is_about_verification(self) -> bool {
+        match self {
+            Tls(_) => true,
+            TlsFlag(on, off) => [on, off].iter().any(|mode| matches!(mode, Some(VerifyCa | VerifyFull))),
+            UnknownValue | ConnectTimeout => false,
+        }
+    }
+}
+
+/// Returns the URL with our parameters only, apart from unknown ones, and the TLS that it asks for.
+pub(crate) fn translate(url: &StoreUrl) -> Result<(StoreUrl, TlsChoice)> {
     let mut own = url.clone().with_standard_scheme();
     let mut modes = Vec::new();
+    let mut has_verification_key = false;
     let has_key = url.parameters().any(|(key, _)| ["key", "sslkey"].contains(&&*folded(key)));
     for (key, value) in url.parameters() {
         let text = value.replace(' ', "").to_ascii_lowercase();
@@ -92,6 +110,7 @@ pub(crate) fn translate(url: &StoreUrl) -> Result<(StoreUrl, Option<TlsMode>)> {
             _ => None,
         };
         modes.extend(mode.map(|mode| (mode, key)));
+        has_verification_key |= matches!(meaning, Custom(rule) if rule.is_about_verification());
         own = match meaning {
             // In Prisma it names the CA.
             Same(_) if key == "sslcert" && !has_key => with_own_keys(&own, &[(key, "ca")])?,
@@ -105,7 +124,9 @@ pub(crate) fn translate(url: &StoreUrl) -> Result<(StoreUrl, Option<TlsMode>)> {
         };
     }
     modes.extend(TlsMode::from_url(&own)?.map(|mode| (mode, "sslmode")));
-    Ok((own, strictest(&modes)?))
+    let mode = strictest(&modes)?;
+    let covers_verification = has_verification_key || own.value("sslmode").is_some() || mode == Some(Disable);
+    Ok((own, TlsChoice { mode, covers_verification }))
 }
 
 fn folded(key: &str) -> String {

@@ -32,7 +32,12 @@ const CASES: &[(bool, &str, &str, &str)] = &[
     (false, "mysql://secure@{at}?ssl-ca={other}", "{tcp} -usecure {verify} --ssl-ca={other}", ""),
     (false, "mysql://secure@{at}?sslmode=require&ca={other}", "{tcp} -usecure {verify} --ssl-ca={other}", ""),
     (false, "mysql://secure@{at}?ssl-ca={ca}.missing", "{tcp} -usecure --ssl-ca={ca}.missing", ""),
-    (true, "mysql://known@{at}?ssl_cert={pem}&ssl_key={key}", "{tcp} -uknown --ssl-cert={pem} --ssl-key={key}", ""),
+    (
+        true,
+        "mysql://known@{at}?ssl_ca={ca}&ssl_cert={pem}&ssl_key={key}",
+        "{tcp} -uknown --ssl-cert={pem} --ssl-key={key}",
+        "",
+    ),
     (false, "mysql://known@{at}?ssl=true", "{tcp} -uknown --ssl", ""),
 ];
 
