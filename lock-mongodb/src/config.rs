@@ -4,8 +4,8 @@ use std::fs::File;
 use std::path;
 use std::time::Duration;
 
-use lock_core::kit::{TIMEOUT_RANGE, example_url, host_and_port, redact_value, unencrypted_finding, warn_of_mistake};
-use lock_core::{Error, Finding, Result, StoreUrl};
+use lock_core::kit::{TIMEOUT_RANGE, example_url, host_and_port, redact_value};
+use lock_core::{Error, Result, StoreUrl};
 
 const OWN_KEYS: &[&str] =
     &["ca", "certificate", "clock_skew", "collection", "connect_timeout", "durable", "key", "response_timeout"];
@@ -82,8 +82,6 @@ const MAX_NAME_BYTES: usize = 63;
 pub(crate) struct Config {
     /// The URL with only the parameters that the driver gets.
     pub(crate) driver_url: StoreUrl,
-    /// Set if the URL asks for TLS in a way that does not reach the driver.
-    pub(crate) tls_finding: Option<Finding>,
     /// The URL's hosts, for messages.
     pub(crate) hosts: String,
     pub(crate) database: String,
@@ -96,7 +94,7 @@ pub(crate) struct Config {
 
 impl Config {
     pub(crate) fn from_url(url: &StoreUrl) -> Result<Config> {
-        let tls_finding = tls_finding(url);
+        check_tls(url)?;
         let url = with_standard_keys(url)?;
         url.only_keys(&[OWN_KEYS, DRIVER_KEYS].concat())?;
         let database = database(&url)?;
@@ -105,12 +103,8 @@ impl Config {
         for key in OWN_KEYS {
             driver_url = driver_url.without_key(key);
         }
-        if let Some(finding) = &tls_finding {
-            warn_of_mistake(&finding.text);
-        }
         Ok(Config {
             driver_url,
-            tls_finding,
             hosts: hosts(&url),
             database,
             collection: collection(&url)?,
@@ -132,11 +126,6 @@ fn with_standard_keys(url: &StoreUrl) -> Result<StoreUrl> {
     let mut standard = url.clone();
     for (key, value) in url.parameters() {
         if IGNORED_KEYS.iter().any(|ignored| ignored.eq_ignore_ascii_case(key)) {
-            if let Some(hidden) = hidden_tls_key(value) {
-                return Err(Error::invalid_config(format!(
-                    "the TLS parameter {hidden} follows a ; in {key}, and would be ignored; separate parameters with &"
-                )));
-            }
             standard = standard.without_key(key);
         } else if let Some(known) = DRIVER_KEYS.iter().find(|known| known.eq_ignore_ascii_case(key)) {
             standard = standard.without_key(key);
@@ -233,26 +222,29 @@ fn hidden_tls_key(value: &str) -> Option<&'static str> {
     None
 }
 
-/// The finding `tls`, if the URL has TLS parameters, but the driver gets none and so connects unencrypted.
-fn tls_finding(url: &StoreUrl) -> Option<Finding> {
+/// Refuses TLS parameters that would not reach the driver, which would then connect without them.
+fn check_tls(url: &StoreUrl) -> Result<()> {
     let has_only_sockets = url.hosts().iter().all(|(host, _)| host.ends_with(".sock"));
     // `mongodb+srv` implies TLS.
-    if url.scheme() == "mongodb+srv" || has_only_sockets {
-        return None;
-    }
-    let mut finding = None;
+    let mut is_decided = url.scheme() == "mongodb+srv" || has_only_sockets;
+    let mut ignored = None;
     for (key, value) in url.parameters() {
-        if let Some(key) = tls_key(key) {
-            if !IGNORED_KEYS.contains(&key) {
-                // Each TLS parameter of the driver enables TLS, or disables it explicitly.
-                return None;
-            }
-            finding = Some(unencrypted_finding(key, "add tls=true"));
-        } else if let Some(hidden) = hidden_tls_key(value) {
-            finding = Some(unencrypted_finding(hidden, "separate parameters with & instead of ;"));
+        if let Some(hidden) = hidden_tls_key(value) {
+            return Err(Error::invalid_config(format!(
+                "the TLS parameter {hidden} follows a ; in {key}, and would be ignored; separate parameters with &"
+            )));
+        }
+        match tls_key(key) {
+            Some(key) if IGNORED_KEYS.contains(&key) => ignored = Some(key),
+            // Each TLS parameter of the driver enables TLS, or disables it explicitly.
+            Some(_) => is_decided = true,
+            None => {}
         }
     }
-    finding
+    match ignored {
+        Some(key) if !is_decided => Err(Error::invalid_config(format!("{key} requires TLS; add tls=true"))),
+        _ => Ok(()),
+    }
 }
 
 /// Gives the TLS files the driver's parameter names.
@@ -304,10 +296,10 @@ mod tests {
     }
 
     #[test]
-    fn encrypted_or_local_connection_has_no_tls_finding() -> Result<()> {
+    fn ignored_tls_parameter_is_accepted_with_tls_or_a_socket() -> Result<()> {
         for start in ["mongodb://a/b?TLS=true&", "mongodb+srv://a.b.test/b?", "mongodb://%2Frun%2Fm.sock/b?"] {
             let url = format!("{start}tlsAllowInvalidHostnames=true").parse()?;
-            assert_eq!(Config::from_url(&url)?.tls_finding, None, "{start}");
+            assert!(Config::from_url(&url).is_ok(), "{start}");
         }
         Ok(())
     }
@@ -334,6 +326,8 @@ mod tests {
             ("a/b?colection=c", "did you mean collection?"),
             ("a/b?tls=true&TLS=false", "remove one"),
             ("a/b?w=1;tlsCertificateKeyFilePassword=s3cret", "separate parameters with &"),
+            ("a/b?tls=true&appName=app;tlsCAFile=ca.pem", "separate parameters with &"),
+            ("a/b?tlsAllowInvalidHostnames=true", "add tls=true"),
             ("a/b?certificate=c&key=d", "join the two"),
             ("a/b?tlsCAFile=missing.pem", "cannot read tlsCAFile=missing.pem"),
             ("a/b?authMechanismProperties=s3cret", "NAME:VALUE"),

@@ -3,7 +3,6 @@
 use std::time::{Duration, SystemTime};
 
 use lock_cas::{Backend, CasConfig, CasStore, Page, Read, Stamp, Stored, Update, read_pages};
-use lock_core::kit::warn_of_mistake;
 use lock_core::{Clock, Fact, Fault, Faults, Finding, Result, StoreHints, async_trait};
 
 use crate::client::Client;
@@ -54,9 +53,6 @@ pub(crate) async fn backend(config: S3Config) -> Result<(Bucket, CasConfig)> {
 
 impl Bucket {
     pub(crate) fn configure(client: Client, mut cas: CasConfig) -> (Bucket, CasConfig) {
-        if let Some(finding) = &client.tls_finding {
-            warn_of_mistake(&finding.text);
-        }
         cas.probes_writes = !client.is_vendor;
         (Bucket { client, date_error: cas.clock_resolution + cas.clock_skew }, cas)
     }
@@ -117,8 +113,6 @@ impl Backend for Bucket {
     }
 
     async fn diagnose(&self) -> Vec<Finding> {
-        let mut findings = retention::diagnose(&self.client).await;
-        findings.extend(self.client.tls_finding.clone());
-        findings
+        retention::diagnose(&self.client).await
     }
 }

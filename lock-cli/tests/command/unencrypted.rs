@@ -1,13 +1,14 @@
-//! A URL that asks for TLS gets it, or is told that it does not.
+//! A URL that asks for TLS gets it, or connecting fails.
 
 use lock_testkit::fixture::{unique_mariadb_url, unique_postgres_url};
 use lock_testkit::{Authority, Azurite, MariaDb, Minio, MongoDb, Nats, PostgresServer, free_port};
 
-use self::Outcome::{Failed, Refused, Silent, Warned};
+use self::Outcome::{Failed, Refused, Silent};
 use crate::command::sandbox::{CommandOutput, Sandbox};
 
 const CA: &str = "ca=ca.pem";
 const IDENTITY: &str = "certificate=client.pem&key=client.key";
+const NO_TLS: &str = "server does not support TLS; enable it there";
 
 #[derive(Clone, Copy, Debug)]
 enum Outcome {
@@ -15,8 +16,6 @@ enum Outcome {
     Refused(&'static str),
     /// The client insists on TLS, and cannot connect.
     Failed,
-    /// Locks work, and both the log and `doctor` warn.
-    Warned,
     /// Locks work without a warning.
     Silent,
 }
@@ -58,18 +57,12 @@ impl Client {
                 findings.iter().any(|finding| finding["code"] == code && finding["severity"] == severity)
             };
             let warnings = result.err.lines().filter(|line| line.starts_with("leasehold: warning: ")).count();
-            let is_logged = warnings == 1 && result.err.contains("is unencrypted");
             let is_expected = match expected {
                 Refused(text) => result.code == Some(78) && result.err.contains(text),
                 Failed => has("connection", "error"),
-                Warned => has("test-lock", "info") && has("tls", "warning") && is_logged,
-                Silent => has("test-lock", "info") && !has("tls", "warning") && warnings == 0,
+                Silent => has("test-lock", "info") && warnings == 0,
             };
             assert!(is_expected, "{url}: expected {expected:?}: {result:?}");
-            if matches!(expected, Warned) {
-                let piped = self.sandbox.exec(&["run", "--store", &url, "demo", "true"]);
-                assert_eq!((piped.code, piped.err.as_str()), (Some(0), ""), "{url}");
-            }
         }
     }
 }
@@ -80,7 +73,7 @@ fn with(url: &str, parameters: &str) -> String {
 }
 
 #[test]
-fn tls_parameters_on_a_plain_scheme_are_never_dropped_silently() {
+fn tls_parameters_on_a_plain_scheme_are_enforced_or_refused() {
     let client = Client::new();
 
     // These are refused before they connect.
@@ -102,18 +95,20 @@ fn tls_parameters_on_a_plain_scheme_are_never_dropped_silently() {
     }
 
     let url = client.init(&unique_postgres_url());
-    client.check(&url, &[CA, IDENTITY, "sslrootcert=ca.pem&sslmode=allow", "ssl_min_protocol_version=TLSv1.3"], Warned);
+    client.check(&url, &[CA, IDENTITY, "sslrootcert=ca.pem", "ssl_min_protocol_version=TLSv1.3"], Refused(NO_TLS));
     client.check(&url, &["sslmode=require", "ssl=true", "requiressl=1", "sslrootcert=system"], Refused("TLS"));
-    client.check(&with(&url, CA), &["sslmode=prefer", "sslmode=disable"], Silent);
+    client.check(&with(&url, CA), &["sslmode=prefer", "sslmode=allow", "sslmode=disable"], Silent);
+    check_postgres_environment(&client, &url);
 
     let url = client.init(&unique_mariadb_url());
-    client.check(&url, &[IDENTITY, "ssl-cert=client.pem&ssl-key=client.key&sslmode=allow"], Warned);
+    client.check(&url, &[IDENTITY, "ssl-cert=client.pem&ssl-key=client.key"], Refused(NO_TLS));
     client.check(&url, &[CA, "sslmode=require", "tls=true", "useSSL=true"], Refused("TLS"));
-    client.check(&with(&url, IDENTITY), &["sslmode=prefer", "sslmode=disable"], Silent);
+    client.check(&with(&url, IDENTITY), &["sslmode=prefer", "sslmode=allow", "sslmode=disable"], Silent);
 
     let mongodb = MongoDb::start(1);
     let url = client.init(&mongodb.url("app"));
-    client.check(&url, &["tlsAllowInvalidHostnames=true", "appName=app;tls=true"], Warned);
+    client.check(&url, &["tlsAllowInvalidHostnames=true"], Refused("add tls=true"));
+    client.check(&url, &["appName=app;tls=true", "tls=true&appName=app;tlsCAFile=ca.pem"], Refused("with &"));
     client.check(&url, &["w=1;tls=true", "w=1;j=true;SSL=true", "w=1;tlsCAFile=ca.pem"], Refused("with &"));
     client.check(
         &with(&url, "connect_timeout=1s"),
@@ -132,19 +127,40 @@ fn tls_parameters_on_a_plain_scheme_are_never_dropped_silently() {
 
 #[test]
 #[ignore = "full tier"]
-fn ca_for_a_plain_azure_endpoint_is_reported() {
+fn ca_for_a_plain_azure_endpoint_is_refused() {
     let azurite = Azurite::start();
     check_object_store(&Client::new(), &azurite.url("app"));
 }
 
+/// The server at `url` has no TLS.
+fn check_postgres_environment(client: &Client, url: &str) {
+    let run = |url: &str, variables: &[(&str, &str)]| {
+        let mut command = client.sandbox.leasehold(&["run", "--store", url, "demo", "true"]);
+        CommandOutput::of(
+            command.env("HOME", client.sandbox.path("")).envs(variables.iter().copied()).output().unwrap(),
+        )
+    };
+    std::fs::create_dir(client.sandbox.path(".postgresql")).unwrap();
+    std::fs::copy(client.sandbox.path("ca.pem"), client.sandbox.path(".postgresql/root.crt")).unwrap();
+    let files = [("PGSSLROOTCERT", "ca.pem"), ("PGSSLCERT", "client.pem"), ("PGSSLKEY", "client.key")];
+    for variables in [&[][..], &files] {
+        let result = run(url, variables);
+        assert_eq!(result.code, Some(0), "{variables:?} turned TLS on: {result:?}");
+    }
+    for parameter in [CA, "requiressl=1"] {
+        let result = run(&with(url, parameter), &[("PGSSLMODE", "prefer")]);
+        assert!(result.code == Some(78) && result.err.contains(NO_TLS), "{parameter}: {result:?}");
+    }
+}
+
 fn check_object_store(client: &Client, url: &str) {
     let url = client.init(url);
-    client.check(&url, &[CA], Warned);
+    client.check(&url, &[CA], Refused("use an https:// endpoint"));
     client.check(&url, &[IDENTITY], Refused("unknown parameter"));
 }
 
 #[test]
-fn postgres_warns_only_of_an_unencrypted_network_connection() {
+fn postgres_needs_no_sslmode_beside_a_ca() {
     let client = Client::new();
     client.authority.sign("server", "IP:127.0.0.1");
     let sockets = tempfile::tempdir().unwrap();
@@ -156,13 +172,11 @@ fn postgres_warns_only_of_an_unencrypted_network_connection() {
         &format!("unix_socket_directories={}", sockets.path().display()),
     ]);
     let url = client.init(&server.url());
-    client.check(&url, &[CA, IDENTITY, &format!("{CA}&host={}", sockets.path().display())], Silent);
-    // This mode uses TLS only if the server insists.
-    client.check(&with(&url, "sslmode=allow"), &[CA], Warned);
+    client.check(&url, &[CA, &format!("{CA}&{IDENTITY}"), &format!("{CA}&host={}", sockets.path().display())], Silent);
 }
 
 #[test]
-fn mysql_warns_only_of_an_unencrypted_network_connection() {
+fn mysql_needs_no_sslmode_beside_a_ca() {
     let client = Client::new();
     client.authority.sign("server", "IP:127.0.0.1");
     let server = MariaDb::start(&[
@@ -170,5 +184,5 @@ fn mysql_warns_only_of_an_unencrypted_network_connection() {
         &format!("--ssl-key={}", client.authority.file("server.key")),
         &format!("--ssl-ca={}", client.authority.file("ca.pem")),
     ]);
-    client.check(&client.init(&server.url()), &[CA, IDENTITY], Silent);
+    client.check(&client.init(&server.url()), &[CA, &format!("{CA}&{IDENTITY}")], Silent);
 }

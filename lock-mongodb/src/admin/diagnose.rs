@@ -19,7 +19,6 @@ pub(crate) async fn diagnose(client: &Arc<Client>) -> Vec<Finding> {
     findings.extend(members.iter().map(endpoint));
     let hello = client.hello();
     findings.extend([replica_set(&hello, client.accepts_standalone()), failover(&hello), version]);
-    findings.extend(client.config.tls_finding.clone());
     findings
 }
 

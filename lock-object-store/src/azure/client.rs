@@ -38,6 +38,7 @@ pub(super) async fn build(config: &AzureConfig) -> Result<Client> {
     let endpoint = config.endpoint.clone().or(values.remove(&Key::Endpoint)).unwrap_or(default);
     let endpoint = endpoint.trim_end_matches('/');
     settings::check_endpoint(endpoint)?;
+    settings::check_tls(endpoint, config.ca.as_deref())?;
 
     let uses_cli = values.contains_key(&Key::UseAzureCli);
     let login_timeout = if uses_cli { CredentialHelper::DEFAULT_TIMEOUT } else { config.response_timeout };
@@ -65,7 +66,6 @@ pub(super) async fn build(config: &AzureConfig) -> Result<Client> {
         is_conflict: |code| matches!(code, "BlobAlreadyExists" | "ConditionNotMet"),
         login: Rotation::new(login),
         transport,
-        tls_finding: settings::tls_finding(endpoint, config.ca.as_deref()),
     })
 }
 

@@ -14,7 +14,7 @@ use std::time::SystemTime;
 
 use http::{Extensions, StatusCode};
 use lock_cas::with_retry_after;
-use lock_core::{Effect, Error, Finding, Result};
+use lock_core::{Effect, Error, Result};
 use object_store::list::{PaginatedListOptions, PaginatedListResult, PaginatedListStore};
 use object_store::path::Path;
 use object_store::{GetOptions, ObjectStore, PutMode, PutOptions, UpdateVersion};
@@ -38,8 +38,6 @@ pub(crate) struct Client {
     pub(crate) is_conflict: fn(&str) -> bool,
     pub(crate) login: Rotation,
     pub(crate) transport: Transport,
-    /// Set if the URL asks for TLS, but the endpoint has none.
-    pub(crate) tls_finding: Option<Finding>,
 }
 
 pub(crate) struct Object {

@@ -3,8 +3,7 @@
 use std::env;
 use std::time::Duration;
 
-use lock_core::kit::unencrypted_finding;
-use lock_core::{Error, Finding, Result};
+use lock_core::{Error, Result};
 use object_store::RetryConfig;
 use object_store::path::Path;
 
@@ -57,10 +56,13 @@ pub(crate) fn check_endpoint(endpoint: &str) -> Result<()> {
     }
 }
 
-/// The finding `tls`, if a CA is named for an unencrypted endpoint.
-pub(crate) fn tls_finding(endpoint: &str, ca: Option<&std::path::Path>) -> Option<Finding> {
-    let is_unmet = ca.is_some() && endpoint.starts_with("http://");
-    is_unmet.then(|| unencrypted_finding("ca", "use an https:// endpoint"))
+/// Refuses a CA for an unencrypted endpoint.
+pub(crate) fn check_tls(endpoint: &str, ca: Option<&std::path::Path>) -> Result<()> {
+    if ca.is_some() && endpoint.starts_with("http://") {
+        let text = format!("ca requires TLS, but the endpoint is {endpoint}; use an https:// endpoint, or remove ca");
+        return Err(Error::invalid_config(text));
+    }
+    Ok(())
 }
 
 /// The store decides what a failed write may have done, and whether to repeat it.

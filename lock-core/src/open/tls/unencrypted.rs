@@ -1,6 +1,5 @@
-//! What a store reports when a URL asks for TLS, but does not get it.
+//! Refuses a URL that asks for TLS, but whose scheme has none.
 
-use crate::contract::Finding;
 use crate::open::url::StoreUrl;
 use crate::types::{Error, Result};
 
@@ -14,13 +13,4 @@ pub fn refuse_tls_keys(url: &StoreUrl, keys: &[&str], tls_scheme: &str) -> Resul
         Some(key) => Err(Error::invalid_config(format!("{key} requires TLS; use {tls_scheme}://"))),
         None => Ok(()),
     }
-}
-
-/// The finding `tls`, for a connection that is unencrypted in spite of this URL parameter. A store logs its text when
-/// it connects. It does not refuse the URL, because earlier releases accept it.
-pub fn unencrypted_finding(parameter: &str, remedy: &str) -> Finding {
-    Finding::warning(
-        "tls",
-        format!("the connection is unencrypted, although the URL has {parameter}=; to require TLS, {remedy}"),
-    )
 }

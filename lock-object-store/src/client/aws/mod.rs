@@ -13,7 +13,7 @@ use self::credentials::Source;
 use self::profile::Profile;
 use super::Client;
 use super::rotation::Rotation;
-use super::settings::{check_endpoint, directory, no_retries, setup_error, tls_finding};
+use super::settings::{check_endpoint, check_tls, directory, no_retries, setup_error};
 use super::signing::Hashes;
 use super::transport::Transport;
 use crate::config::S3Config;
@@ -48,6 +48,7 @@ impl Client {
         };
         if let Some(endpoint) = &endpoint {
             check_endpoint(endpoint)?;
+            check_tls(endpoint, config.ca.as_deref())?;
             builder = builder.with_config(Key::S3Endpoint, endpoint);
         }
         builder = variables::with_hosts_of_region(builder, &config.bucket)
@@ -67,7 +68,6 @@ impl Client {
             is_conflict: |_| true,
             login: Rotation::new(login),
             transport,
-            tls_finding: endpoint.and_then(|endpoint| tls_finding(&endpoint, config.ca.as_deref())),
         })
     }
 }
