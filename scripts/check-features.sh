@@ -32,6 +32,7 @@ choices="$ring|$aws|$overrides|webpki-roots|sqlx-core/_tls-.*"
 base=$(sed -n 's/^\([a-z0-9]*-base\) = .*/\1/p' Cargo.toml | paste -sd,),sqlx-pool,redis-connection,etcd-client,http,object-store
 forbid "$base" "$choices"
 forbid mongodb mongodb/bson-3
+forbid redis,redis-connection 'redis/.*tls.*'
 forbid "$base,tls-ring" "$aws|$overrides"
 forbid "$base,tls-aws-lc-rs" "$ring|$overrides"
 
@@ -51,7 +52,7 @@ mongodb lock-mongodb mongodb/rustls-tls mongodb/dns-resolver
 mysql lock-mysql rustls/ring sqlx/tls-rustls-ring-native-roots sqlx/mysql-rsa
 nats lock-nats rustls/ring
 postgres lock-postgres rustls/ring sqlx/tls-rustls-ring-native-roots
-redis lock-redis rustls/ring redis/tokio-rustls-comp redis/tls-rustls-insecure
+redis lock-redis rustls/ring
 s3 lock-object-store rustls/ring object_store/ring
 sqlite lock-sqlite rusqlite/bundled
 zk lock-zk rustls/ring zookeeper-client/tls

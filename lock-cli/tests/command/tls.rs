@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 use lock_testkit::{MariaDb, PostgresServer, Process, RedisServer, ZooKeeper, free_port, until};
 
 use self::Outcome::{Locked, Refused, Suspected, Unavailable};
-use crate::command::sandbox::{Sandbox, with_long_timeouts};
+use crate::command::sandbox::{CommandOutput, Sandbox, with_long_timeouts};
 
 /// A CA and its certificates, in a temporary directory.
 struct Authority(tempfile::TempDir);
@@ -105,6 +105,25 @@ fn mismatched_key_and_certificate_are_reported() {
         let result = sandbox.exec(&["status", "--store", &url, "demo"]);
         let expected = format!("key={key} is invalid: the key does not match the certificate {certificate}");
         assert!(result.code == Some(78) && result.err.contains(&expected), "{result:?}");
+    }
+}
+
+#[test]
+fn redis_without_system_cas_needs_a_ca_unless_it_skips_verification() {
+    let (sandbox, ours, port) = (Sandbox::new(), Authority::new(), free_port().to_string());
+    let (pem, key) = (ours.file("server.pem"), ours.file("server.key"));
+    let settings = ["--tls-port", &port, "--tls-cert-file", &pem, "--tls-key-file", &key, "--tls-auth-clients", "no"];
+    let _server = RedisServer::start(&settings);
+    let run = |parameters: &str| {
+        let url = format!("rediss://127.0.0.1:{port}?connect_timeout=30s&response_timeout=30s{parameters}");
+        let mut command = sandbox.leasehold(&["run", "--store", &url, "demo", "true"]);
+        CommandOutput::of(command.env("SSL_CERT_FILE", "/dev/null").env_remove("SSL_CERT_DIR").output().unwrap())
+    };
+    let result = run("");
+    assert!(result.code == Some(78) && result.err.contains("set ca to a CA file"), "{result:?}");
+    for parameters in [&*ca(&ours), "&verify_certificate=false"] {
+        let result = run(parameters);
+        assert_eq!(result.code, Some(0), "{parameters}: {result:?}");
     }
 }
 

@@ -100,7 +100,7 @@ impl Connector {
                 None => None,
             };
             let address = match &self.endpoint {
-                Endpoint::Address(host, port) => self.address(host, *port),
+                Endpoint::Address(host, port) => ConnectionAddr::Tcp(host.clone(), *port),
                 Endpoint::Socket(path) => ConnectionAddr::Unix(path.clone()),
                 Endpoint::Master { sentinels, service } => {
                     return self.connect_to_master(sentinels, service, credentials, subscriptions, limit).await;
@@ -138,13 +138,6 @@ impl Connector {
         login.set_db(i64::from(*database))
     }
 
-    fn address(&self, host: &str, port: u16) -> ConnectionAddr {
-        match &self.tls {
-            None => ConnectionAddr::Tcp(host.to_owned(), port),
-            Some(tls) => tls.address(host, port),
-        }
-    }
-
     /// Connects with the current TLS files, if there are any, or else with those that worked last.
     fn open(
         &self,
@@ -154,8 +147,8 @@ impl Connector {
     ) -> BoxFuture<'_, Result<Multiplexed>> {
         Box::pin(async move {
             let attempt = |connector| self.open_over(connector, address.clone(), &login, subscriptions.clone());
-            match self.tls.as_ref().and_then(|tls| tls.connector.as_ref()) {
-                Some(files) => files.log_in(&address.to_string(), |connector| attempt(Some(connector))).await,
+            match &self.tls {
+                Some(tls) => tls.connector.log_in(&address.to_string(), |connector| attempt(Some(connector))).await,
                 None => attempt(None).await,
             }
         })
@@ -197,9 +190,6 @@ impl Connector {
         let failure = error::classify_connect(&self.endpoint.to_string(), error, login.password());
         let hint = match (error::tls_cause(error), from_env) {
             (Some(rustls::Error::InvalidCertificate(why)), _) => self.tls.as_ref().and_then(|tls| tls.remedy(why)),
-            _ if error.kind() == redis::ErrorKind::InvalidClientConfig && self.lacks_authorities() => {
-                Some("no system CA certificates were found; set ca to a CA file".to_owned())
-            }
             _ if error.code() == Some("NOAUTH") => Some(advice::missing_password(&self.config, &self.endpoint)),
             (None, _) if error::is_closed_by_server(error) => Some(advice::closed_connection(&self.config)),
             _ if !error::is_wrong_password(error) => None,
@@ -224,10 +214,6 @@ impl Connector {
         }
     }
 
-    fn lacks_authorities(&self) -> bool {
-        self.tls.as_ref().is_some_and(|tls| tls.connector.is_none())
-    }
-
     async fn open_as(
         &self,
         connector: Option<&TlsConnector>,
@@ -245,18 +231,13 @@ impl Connector {
             });
         // No Nagle delay for small messages; keepalive notices a host that vanished.
         let keepalive = TcpKeepalive::new().with_time(Duration::from_secs(5)).with_interval(Duration::from_secs(2));
-        let tls = if matches!(address, ConnectionAddr::TcpTls { .. }) { self.tls.as_ref() } else { None };
-        if let (Some(connector), ConnectionAddr::TcpTls { host, port, .. }) = (connector, &address) {
+        if let (Some(connector), ConnectionAddr::Tcp(host, port)) = (connector, &address) {
             let stream = tls::connect(connector, host, *port, &keepalive).await?;
             return Multiplexed::over(Box::pin(stream), login, settings).await;
         }
         let tcp = TcpSettings::default().set_nodelay(true).set_keepalive(keepalive);
         let info = address.into_connection_info()?.set_redis_settings(login.clone()).set_tcp_settings(tcp);
-        let client = match tls {
-            Some(tls) => tls.client(info)?,
-            None => Client::open(info)?,
-        };
-        client.get_multiplexed_async_connection_with_config(&settings).await.map(Multiplexed::from)
+        Client::open(info)?.get_multiplexed_async_connection_with_config(&settings).await.map(Multiplexed::from)
     }
 
     /// Connects to the master that most sentinels name, provided that it reports the master role itself. Both checks
@@ -270,7 +251,7 @@ impl Connector {
         limit: Duration,
     ) -> Result<(Multiplexed, Endpoint)> {
         let (host, port) = self.nominated_master(sentinels, service, limit / 2).await?;
-        let mut connection = self.log_in(self.address(&host, port), credentials, subscriptions).await?;
+        let mut connection = self.log_in(ConnectionAddr::Tcp(host.clone(), port), credentials, subscriptions).await?;
         let master = Endpoint::Address(host, port);
         if query_role(&mut connection).await.is_some_and(|role| role != "master") {
             let text = format!("{}: {master} is no longer the master", self.endpoint);
@@ -342,7 +323,7 @@ impl Connector {
         // A user name without a password is not sent to sentinels.
         let password = self.config.sentinel_password.as_deref();
         let login = login_as(password.and(self.config.sentinel_user.as_deref()), password);
-        self.open(self.address(host, *port), login, subscriptions).await
+        self.open(ConnectionAddr::Tcp(host.clone(), *port), login, subscriptions).await
     }
 }
 

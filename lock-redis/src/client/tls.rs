@@ -9,7 +9,7 @@ use futures_util::future::select_ok;
 use lock_core::kit::Reloading;
 use lock_core::{Result, Tls, TlsFiles};
 use redis::io::tcp::socket2::{SockRef, TcpKeepalive};
-use redis::{Client, ConnectionAddr, ConnectionInfo, ErrorKind, RedisResult};
+use redis::{ErrorKind, RedisResult};
 use rustls::client::verify_server_cert_signed_by_trust_anchor;
 use rustls::pki_types::ServerName;
 use rustls::server::ParsedCertificate;
@@ -23,11 +23,7 @@ use crate::config::RedisConfig;
 /// The certificates and verification settings.
 #[derive(Clone)]
 pub(crate) struct TlsSettings {
-    /// `None` if the system has no CAs. The application may have compiled some into the `redis` crate, so that crate
-    /// then does the handshake.
-    pub(super) connector: Option<Reloading<TlsConnector>>,
-    #[cfg(feature = "redis-rustls")]
-    files: Arc<TlsFiles>,
+    pub(super) connector: Reloading<TlsConnector>,
     ca: Option<PathBuf>,
     verifies_certificate: bool,
     verifies_hostname: bool,
@@ -41,23 +37,12 @@ impl TlsSettings {
         let files = tls.load_files()?;
         let verifies_certificate = config.verify_certificate || tls.ca.is_some();
         let verifies_hostname = config.verify_certificate && config.verify_hostname;
-        let can_delegate = cfg!(feature = "redis-rustls") || (verifies_hostname && files.identity.is_none());
         let build = move |files: &TlsFiles| -> Result<TlsConnector> {
             let config = client_config(files, verifies_certificate, verifies_hostname)?;
             Ok(TlsConnector::from(Arc::new(config)))
         };
-        let connector = match build(&files) {
-            Err(_) if can_delegate && files.roots().is_err() => Tls::install_provider().map(|()| None)?,
-            first => Some(tls.reloading(first?, build)),
-        };
-        Ok(Some(TlsSettings {
-            connector,
-            #[cfg(feature = "redis-rustls")]
-            files: Arc::new(files),
-            ca: tls.ca.clone(),
-            verifies_certificate,
-            verifies_hostname,
-        }))
+        let connector = tls.reloading(build(&files)?, build);
+        Ok(Some(TlsSettings { connector, ca: tls.ca.clone(), verifies_certificate, verifies_hostname }))
     }
 
     /// Warns of the checks that are off.
@@ -68,26 +53,6 @@ impl TlsSettings {
             (false, _) => "the server's certificate is not verified; name its CA with ca=FILE",
         };
         tracing::warn!(target: lock_core::kit::MISTAKE_TARGET, store = "redis", "{unchecked}");
-    }
-
-    pub(crate) fn address(&self, host: &str, port: u16) -> ConnectionAddr {
-        ConnectionAddr::TcpTls { host: host.to_owned(), port, insecure: !self.verifies_certificate, tls_params: None }
-    }
-
-    /// A client for an [`address`](TlsSettings::address) that does the handshake itself.
-    pub(crate) fn client(&self, info: ConnectionInfo) -> RedisResult<Client> {
-        #[cfg(feature = "redis-rustls")]
-        let info = {
-            let client_tls = self.files.identity.as_ref().map(|(certificate, key)| redis::ClientTlsConfig {
-                client_cert: certificate.bytes().to_vec(),
-                client_key: key.bytes().to_vec(),
-            });
-            let client = Client::build_with_tls(info, redis::TlsCertificates { client_tls, root_cert: None })?;
-            let mut address = client.get_connection_info().addr().clone();
-            address.set_danger_accept_invalid_hostnames(!self.verifies_hostname);
-            client.get_connection_info().clone().set_addr(address)
-        };
-        Client::open(info)
     }
 
     /// What to do about a refused server certificate.
