@@ -82,8 +82,8 @@ fn tls_parameters_on_a_plain_scheme_are_enforced_or_refused() {
         ("redis", "", "ssl_cert_reqs=required", "requires TLS; use rediss://"),
         ("redis-cluster", "", "ssl_ca_certs=ca.pem", "add tls=true"),
         ("redis-sentinel", "/main", "verify_hostname=true", "add tls=true"),
-        ("etcd", "/app", "cert=client.pem", "requires TLS; use etcds://"),
-        ("zk", "/app", "cert=client.pem", "requires TLS; use zks://"),
+        ("etcd", "/app", "key=client.key", "requires TLS; use etcds://"),
+        ("zk", "/app", "key=client.key", "requires TLS; use zks://"),
         ("consul", "/app", "tls_server_name=agent", "requires TLS; use consuls://"),
     ] {
         client.check(&format!("{scheme}://{host}{path}"), &[CA, IDENTITY, own], Refused(text));
