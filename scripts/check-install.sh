@@ -17,7 +17,7 @@ fail() { echo "$*" >&2; exit 1; }
 # run_lock NAME: uses the command that is installed under $work/NAME.
 run_lock() {
   local root=$work/$1 status=0
-  local leasehold=(/usr/bin/env -i HOME="$root" "$root/bin/leasehold")
+  local leasehold=(/usr/bin/env -i HOME="$root" LEASEHOLD_STORE="sqlite:$root/locks.db" "$root/bin/leasehold")
   "${leasehold[@]}" run demo -- "${leasehold[@]}" run --try demo -- /bin/true 2>"$root/log" || status=$?
   [ $status = 75 ] || fail "a held lock gave exit code $status, not 75: $(cat "$root/log")"
   "${leasehold[@]}" run --try demo -- /bin/echo "$1: the installed command runs a lock"

@@ -44,7 +44,7 @@ jobs:
       - uses: Swatinem/rust-cache@v2
       - run: cargo test --locked -p lock-core -p lock-sqlite --lib --test integration --test conformance
       - run: cargo check --locked --examples --features blocking,http,metrics,postgres,sqlite,sqlx-pool,test-util
-      - run: cargo run --locked -p lock-cli -- run demo -- echo "I hold the lock"
+      - run: cargo run --locked -p lock-cli -- run --store sqlite:demo.db demo -- echo "I hold the lock"
 
   windows:
     runs-on: windows-latest

@@ -105,8 +105,8 @@ async fn locks(store: &StoreArgs) -> Result<Locks, Failure> {
 
 /// Like [`locks`], but waits for a store that is unavailable.
 async fn locks_within(store: &StoreArgs, wait: &mut Option<Duration>) -> Result<Locks, Failure> {
-    // A mistyped path would create an empty store, where every lock is free. The default path cannot be mistyped.
-    open(store, wait, store::named(store)?.is_some()).await
+    // A mistyped path would create an empty store, where every lock is free.
+    open(store, wait, true).await
 }
 
 /// Like [`locks`], but an unused bucket or namespace gets its realm and its test of conditional writes.
@@ -126,16 +126,13 @@ fn open<'a>(
     must_exist: bool,
 ) -> Boxed<'a, Result<Locks, Failure>> {
     boxed(async move {
-        let named = store::named(store)?;
         let chosen = store::chosen(store)?;
         let locks = outage::retry(wait, async || {
             let connect = chosen.connect(&leasehold::registry())?.for_command();
             if must_exist { connect.existing() } else { connect }.await
         })
         .await?;
-        if let Some(named) = named {
-            store::require_persistent(&named)?;
-        }
+        store::require_persistent(&chosen)?;
         Ok(OPENED.get_or_init(|| locks).clone())
     })
 }

@@ -24,10 +24,11 @@ const PROGRAMS: [(&str, &str); 4] = [
 
 fn start(sandbox: &Sandbox, who: &str, pause: &str) -> Running {
     let example = GUIDE.split("```sh\n").nth(1).and_then(|rest| rest.split("```").next()).unwrap();
+    let example = example.replace("sqlite:locks.db", &sandbox.store());
     let path = format!("{}:{}", sandbox.path("").display(), std::env::var("PATH").unwrap());
     let mut shell = Command::new("sh");
     shell.args(["-c", &format!("exec {example}")]).current_dir(sandbox.path("")).env_clear();
-    shell.envs([("PATH", &*path), ("LEASEHOLD_STORE", &sandbox.store()), ("WHO", who), ("PAUSE", pause)]);
+    shell.envs([("PATH", &*path), ("WHO", who), ("PAUSE", pause)]);
     Running::spawn(shell.env("LEASEHOLD", assert_cmd::cargo::cargo_bin!("leasehold")))
 }
 

@@ -36,6 +36,7 @@ mod interrupts;
 mod job_cost;
 mod job_guide;
 mod loss;
+mod missing_store;
 mod mistakes;
 #[cfg(all(feature = "postgres", feature = "redis"))]
 mod move_guide;

@@ -136,18 +136,6 @@ fn nested_run_gets_the_inner_lock_variables() {
 }
 
 #[test]
-fn default_store_is_in_the_state_directory() {
-    use std::os::unix::fs::PermissionsExt as _;
-    let sandbox = Sandbox::new();
-    let mut command = sandbox.leasehold(&["run", "demo", "--", "true"]);
-    let status = command.env_remove("LEASEHOLD_STORE").env("XDG_STATE_HOME", sandbox.path("a state")).status().unwrap();
-    assert!(status.success());
-    let directory = sandbox.path("a state/leasehold");
-    assert_eq!(directory.metadata().unwrap().permissions().mode() & 0o777, 0o700);
-    assert!(directory.join("locks.db").exists());
-}
-
-#[test]
 fn background_children_survive_a_normal_exit() {
     let sandbox = Sandbox::new();
     let script = "(trap '' HUP; sleep 0.2; echo > left) >/dev/null 2>&1 & echo started";

@@ -58,9 +58,7 @@ impl Sandbox {
     pub(crate) fn leasehold(&self, args: &[&str]) -> Command {
         let mut command = Command::new(assert_cmd::cargo::cargo_bin!("leasehold"));
         command.args(args).current_dir(self.directory.path()).env("LEASEHOLD_STORE", self.store());
-        for name in
-            ["NAME", "HOLDER", "TOKEN", "REALM", "SEQUENCER", "HELD", "DEADLINE", "LOG", "OUTER_STORE", "MOVE_FROM"]
-        {
+        for name in ["NAME", "HOLDER", "TOKEN", "REALM", "SEQUENCER", "HELD", "DEADLINE", "LOG", "MOVE_FROM"] {
             command.env_remove(format!("LEASEHOLD_{name}"));
         }
         command.env("LEASEHOLD", assert_cmd::cargo::cargo_bin!("leasehold")).stdin(Stdio::null());

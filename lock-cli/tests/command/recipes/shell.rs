@@ -16,15 +16,16 @@ fn shell_guide_runs_each_script_under_its_lock() {
         fs::set_permissions(sandbox.path(script), Permissions::from_mode(0o755)).unwrap();
     }
 
-    // The sections before this one install the command and name a remote store.
-    let (_, tasks) = GUIDE.split_once("## Run a command under a lock").unwrap();
+    // The section before this one installs the command.
+    let (_, tasks) = GUIDE.split_once("## Name a store").unwrap();
     let commands: String = tasks.split("```").filter_map(|block| block.strip_prefix("sh\n")).collect();
-    let script = format!("set -e; PATH=$(dirname \"$LEASEHOLD\"):$PATH\n{commands}");
+    let script = format!("set -e; HOME=$PWD; PATH=$(dirname \"$LEASEHOLD\"):$PATH\n{commands}");
     let result = sandbox.run(&["reader"], &script).end();
 
     assert_eq!(result.code, Some(0), "{result:?}");
     let runs = commands.matches(".sh").count();
     assert!(runs > 0);
     assert_eq!(sandbox.read("tries"), "75\n".repeat(runs), "each script must find its lock held");
-    assert_eq!(sandbox.exec(&["list"]).out, "", "a lock was left held");
+    let list = sandbox.exec(&["list", "--store", "sqlite:leasehold.db"]);
+    assert_eq!((list.code, list.out.as_str()), (Some(0), ""), "a lock was left held");
 }
