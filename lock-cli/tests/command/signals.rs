@@ -49,6 +49,8 @@ fn signalled_waiter_withdraws() {
             continue;
         }
         let mut command = sandbox.leasehold(&["run", "demo", "--", "touch", "bad"]);
+        // In the foreground of a terminal, SIGINT would count as Ctrl-C.
+        std::os::unix::process::CommandExt::process_group(&mut command, 0);
         let mut waiter = command.stderr(std::process::Stdio::piped()).spawn().unwrap();
         // Once it prints its notice, its signal handlers are installed.
         let mut line = String::new();
