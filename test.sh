@@ -24,6 +24,7 @@ command -v cargo >/dev/null || fail "Rust is missing; install it from https://ru
 # The user's settings for the command must not reach the tests.
 unset LEASEHOLD_STORE LEASEHOLD_CONFIG LEASEHOLD_PROFILE LEASEHOLD_MOVE_FROM LEASEHOLD_LOG LEASEHOLD_DEADLINE
 unset LEASEHOLD_NAME LEASEHOLD_HOLDER LEASEHOLD_TOKEN LEASEHOLD_REALM LEASEHOLD_SEQUENCER LEASEHOLD_HELD LEASEHOLD_PERIOD
+unset LEASEHOLD_WEAK_REALMS
 
 # As in .cargo/config.toml, because the runner starts the programs without cargo.
 export LEASEHOLD_TEST_LONG_ENTRY_SECONDS=60

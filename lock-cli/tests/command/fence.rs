@@ -4,7 +4,7 @@ use crate::command::sandbox::Sandbox;
 
 #[test]
 fn fence_admits_the_newest_holder_only() {
-    let sandbox = Sandbox::new();
+    let sandbox = Sandbox::durable();
     let write = "\"$LEASEHOLD\" fence run --file f -- sh -c 'echo $LEASEHOLD_TOKEN >> written; exit 4'";
     assert_eq!(sandbox.run(&["demo"], write).end().code, Some(4), "expected the writer's exit code");
     assert_eq!(sandbox.run(&["demo"], write).end().code, Some(4));
@@ -23,7 +23,7 @@ fn fence_admits_the_newest_holder_only() {
 
 #[test]
 fn raised_fence_refuses_the_evicted_holder() {
-    let sandbox = Sandbox::new();
+    let sandbox = Sandbox::durable();
     let script = "\"$LEASEHOLD\" fence run --file f -- true; echo > entered; while ! test -e go; do sleep 0.02; done; \"$LEASEHOLD\" fence run --file f -- touch bad; echo $? > status";
     let holder = sandbox.run(&["--ttl", "1h", "demo"], script);
     sandbox.line("entered");
@@ -179,7 +179,7 @@ fn write_in(sandbox: &Sandbox, deployment: &[String], options: &str) -> Option<i
 
 #[test]
 fn every_way_to_pass_a_token_works_after_the_adoption() {
-    let sandbox = Sandbox::new();
+    let sandbox = Sandbox::durable();
     let stores = Move::new(&sandbox);
     assert_eq!(write_in(&sandbox, &stores.old, ""), Some(0));
     assert_eq!(sandbox.exec(&["fence", "adopt", "--file", "f", &stores.new_realm]).code, Some(0));
@@ -200,7 +200,7 @@ fn every_way_to_pass_a_token_works_after_the_adoption() {
 #[test]
 fn delayed_write_is_refused_after_moving_back() {
     for is_written_by_both in [true, false] {
-        let sandbox = Sandbox::new();
+        let sandbox = Sandbox::durable();
         let stores = Move::new(&sandbox);
         let adopt = |realm: &str| assert_eq!(sandbox.exec(&["fence", "adopt", "--file", "f", realm]).code, Some(0));
         assert_eq!(write_in(&sandbox, &stores.old, ""), Some(0));
@@ -284,7 +284,7 @@ fn fence_on_tmpfs_prints_a_warning() {
 
 #[test]
 fn zero_wait_enters_an_idle_fence() {
-    let sandbox = Sandbox::new();
+    let sandbox = Sandbox::durable();
     for token in 1..=10 {
         let output = writer(&sandbox, &token.to_string(), &["--wait", "0s"], "true").wait_with_output().unwrap();
         assert!(output.status.success(), "{output:?}");
@@ -344,7 +344,7 @@ fn adopt_trims_a_realm_and_refuses_other_text() {
 
 #[test]
 fn token_of_a_broken_lease_raises_the_fence_in_either_realm() {
-    let sandbox = Sandbox::new();
+    let sandbox = Sandbox::durable();
     let stores = Move::new(&sandbox);
     let in_both = |args: &[&str]| sandbox.exec(&[args, &[&stores.both[0], &stores.both[1]]].concat()).json();
     assert_eq!(write_in(&sandbox, &stores.old, ""), Some(0));
@@ -359,4 +359,94 @@ fn token_of_a_broken_lease_raises_the_fence_in_either_realm() {
         assert_eq!(late.code, Some(77), "{late:?}");
         assert_eq!(write_in(&sandbox, &stores.both, ""), Some(0));
     }
+}
+
+/// Runs a line in which `$WEAK` and `$DURABLE` take a lock in such a store, and `$FENCE` enters the fence `f`.
+fn with_stores(sandbox: &Sandbox, line: &str) -> crate::command::sandbox::CommandOutput {
+    let setup = r#"set -f; FENCE="$LEASEHOLD -q fence run --file f"
+        WEAK="$LEASEHOLD run --store sqlite:weak.db?durable=false"
+        DURABLE="$LEASEHOLD run --store sqlite:durable.db?durable=true""#;
+    let mut shell = std::process::Command::new("sh");
+    shell.args(["-c", &format!("{setup}\n{line}")]).current_dir(sandbox.path("")).env_clear();
+    shell.env("PATH", "/usr/bin:/bin").env("LEASEHOLD", env!("CARGO_BIN_EXE_leasehold"));
+    crate::command::sandbox::CommandOutput::of(shell.output().unwrap())
+}
+
+#[test]
+fn store_that_could_repeat_a_token_gives_every_variable_but_the_sequencer() {
+    let sandbox = Sandbox::new();
+    let set = "printenv LEASEHOLD_NAME LEASEHOLD_HOLDER LEASEHOLD_TOKEN LEASEHOLD_REALM LEASEHOLD_HELD";
+    for (line, code) in [
+        (&*format!("$WEAK a {set}"), 0),
+        ("$WEAK a printenv LEASEHOLD_SEQUENCER", 1),
+        ("$DURABLE a $WEAK b printenv LEASEHOLD_SEQUENCER", 1),
+        ("$WEAK a $DURABLE b printenv LEASEHOLD_SEQUENCER", 0),
+        ("$WEAK a --also b $WEAK c $WEAK --try --reentrant b true", 0),
+    ] {
+        let result = with_stores(&sandbox, line);
+        assert_eq!(result.code, Some(code), "{line}: {result:?}");
+    }
+}
+
+#[test]
+fn inherited_lease_of_a_store_that_could_repeat_a_token_is_refused() {
+    for (line, is_refused) in [
+        ("$WEAK a $FENCE", true),
+        ("$WEAK --read a $FENCE", true),
+        ("$WEAK --slots 2 a $FENCE", true),
+        ("$WEAK --once-for today a $FENCE", true),
+        ("$WEAK a --also b $FENCE --name b", true),
+        ("$WEAK a $WEAK --reentrant a $FENCE", true),
+        ("$WEAK a env -u LEASEHOLD_HELD $FENCE", true),
+        ("$LEASEHOLD elect --store sqlite:weak.db?durable=false a $FENCE", true),
+        ("$DURABLE a $WEAK b $FENCE", true),
+        ("$DURABLE a $WEAK b $FENCE --name a", false),
+        ("$WEAK a $DURABLE b $FENCE", false),
+        ("$WEAK a $DURABLE b $FENCE --name a", true),
+        // The fence's realm selects the lease.
+        ("$DURABLE a $FENCE true && $DURABLE a $WEAK a $FENCE", false),
+        ("$WEAK a $LEASEHOLD run --store sqlite:weak.db?durable=true b $FENCE", false),
+        ("$WEAK a $FENCE --name b --token 1 --realm r", false),
+    ] {
+        let result = with_stores(&Sandbox::new(), &format!("{line} echo written"));
+        let expected = if is_refused { (Some(78), "") } else { (Some(0), "written\n") };
+        assert_eq!((result.code, result.out.as_str()), expected, "{line}: {result:?}");
+        assert!(!is_refused || result.err.contains("durable"), "{line}: {result:?}");
+    }
+}
+
+#[test]
+fn fence_stays_closed_until_the_writer_of_a_killed_run_has_ended() {
+    use rustix::process::{Pid, Signal, kill_process};
+
+    use crate::command::sandbox::{UNTIL_GO, is_running, until};
+
+    let sandbox = Sandbox::new();
+    // A script may use any descriptor below 10.
+    let closed = "exec 3>&- 4>&- 5>&- 6>&- 7>&- 8>&- 9>&-";
+    let mut old =
+        writer(&sandbox, "1", &[], &format!("{closed}; echo $PPID > watchdog; {UNTIL_GO}; echo 1 >> written"));
+    let watchdog = sandbox.line("watchdog").parse().unwrap();
+    // Neither process may react to the other's end.
+    kill_process(Pid::from_child(&old), Signal::STOP).unwrap();
+    until("a stopped supervisor", || (crate::command::sandbox::state(old.id() as i32) == Some('T')).then_some(()));
+    kill_process(Pid::from_raw(watchdog).unwrap(), Signal::KILL).unwrap();
+    until("the end of the watchdog", || (!is_running(watchdog)).then_some(()));
+    old.kill().unwrap();
+    old.wait().unwrap();
+
+    let early = writer(&sandbox, "2", &["--wait", "100ms"], "echo early >> written").wait_with_output().unwrap();
+    sandbox.go();
+    assert_eq!(early.status.code(), Some(75), "{early:?}");
+    assert!(writer(&sandbox, "2", &[], "echo 2 >> written").wait().unwrap().success());
+    assert_eq!(sandbox.read("written"), "1\n2\n");
+}
+
+#[test]
+fn daemon_of_a_finished_writer_does_not_keep_the_fence() {
+    let sandbox = Sandbox::new();
+    let script = "echo > stay; setsid sh -c 'while test -e stay; do sleep 0.02; done' >/dev/null 2>&1 &";
+    assert!(writer(&sandbox, "1", &[], script).wait().unwrap().success());
+    let next = writer(&sandbox, "2", &["--wait", "0s"], "true").wait_with_output().unwrap();
+    assert!(next.status.success(), "{next:?}");
 }

@@ -172,7 +172,9 @@ fn check(old: String, new: String) {
 #[test]
 #[ignore = "full tier"]
 fn from_redis_to_postgres_and_back() {
-    let (redis, postgres) = (RedisServer::start(&[]), PostgresServer::start(&[]));
+    // A fence needs durable tokens.
+    let redis = RedisServer::start(&["--appendonly", "yes", "--appendfsync", "always"]);
+    let postgres = PostgresServer::start(&[]);
     check(with_long_timeouts(redis.url()), with_long_timeouts(postgres.url()));
 }
 

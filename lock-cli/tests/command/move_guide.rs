@@ -139,7 +139,8 @@ fn guide_moves_fenced_writers_from_redis_to_mongodb_and_back() {
 fn move_from_redis_and_back(new_store: impl FnOnce(&PostgresServer) -> String) {
     let blocks: Vec<_> = GUIDE.split("```").filter_map(|block| block.strip_prefix("sh\n")).collect();
     let [prepare, copy, adopt, go_back] = blocks[..] else { panic!("the guide has other commands: {blocks:?}") };
-    let redis = RedisServer::start(&[]);
+    // A fence needs durable tokens.
+    let redis = RedisServer::start(&["--appendonly", "yes", "--appendfsync", "always"]);
     let database = PostgresServer::start(&[]);
     database.psql(include_str!("../../../lock-postgres/src/fence.sql"));
     database.psql("create table counter as select 0 as n");

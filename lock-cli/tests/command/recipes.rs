@@ -159,7 +159,7 @@ fn or_acquires_one_lock_and_exports_its_name() {
 
 #[test]
 fn each_held_name_has_a_fence_token() {
-    let sandbox = Sandbox::new();
+    let sandbox = Sandbox::durable();
     assert_eq!(sandbox.exec(&["run", "b", "--", "true"]).code, Some(0));
     let fence = "\"$LEASEHOLD\" fence run --file f";
     let result = sandbox.run(&["a", "--also", "b"], &format!("{fence} true && {fence} --name b true")).end();
@@ -171,7 +171,7 @@ fn each_held_name_has_a_fence_token() {
 
 #[test]
 fn reader_token_is_not_treated_as_exclusive() {
-    let sandbox = Sandbox::new();
+    let sandbox = Sandbox::durable();
     let fence = "\"$LEASEHOLD\" fence run --file f -- true";
     let early = sandbox.run(&["--read", "data"], &format!("echo > early; {UNTIL_GO}; {fence}"));
     sandbox.line("early");
@@ -192,7 +192,7 @@ fn reader_token_is_not_treated_as_exclusive() {
 
 #[test]
 fn nested_stores_give_each_fence_the_right_token() {
-    let sandbox = Sandbox::new();
+    let sandbox = Sandbox::durable();
     let new = format!("sqlite:{}", sandbox.path("new.db").display());
     let [old_fence, new_fence] = ["old", "new"].map(|fence| format!("\"$LEASEHOLD\" fence run --file {fence}.fence"));
     assert_eq!(sandbox.run(&["ledger"], &format!("{old_fence} true")).end().code, Some(0));

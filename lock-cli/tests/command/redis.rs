@@ -150,3 +150,16 @@ fn signal_warns_of_a_start_that_cannot_be_undone() {
     let ended = running.end();
     assert!(ended.code == Some(143) && ended.err.contains("may have an abandoned run"), "{ended:?}");
 }
+
+#[test]
+fn fence_run_names_the_setting_that_a_default_redis_lacks() {
+    let write = r#"printenv LEASEHOLD_SEQUENCER; "$LEASEHOLD" fence run --file f -- true"#;
+    let default = RedisServer::start(&[]);
+    let refused = Sandbox::at(url(&default)).run(&["ledger"], write).end();
+    assert_eq!((refused.code, refused.out.as_str()), (Some(78), ""), "{refused:?}");
+    assert!(refused.err.contains("appendonly"), "{refused:?}");
+
+    let persistent = RedisServer::start(PERSISTENT);
+    let written = Sandbox::at(url(&persistent)).run(&["ledger"], write).end();
+    assert!(written.code == Some(0) && written.out.starts_with("ls1."), "{written:?}");
+}

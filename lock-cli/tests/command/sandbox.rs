@@ -24,6 +24,13 @@ impl Sandbox {
         Sandbox { directory, store }
     }
 
+    /// Like `new`, for a test that needs a sequencer even where temporary directories are in memory.
+    pub(crate) fn durable() -> Sandbox {
+        let mut sandbox = Sandbox::new();
+        sandbox.store += "?durable=true";
+        sandbox
+    }
+
     /// Like `new`, but creates the store's file, which the administrative commands require.
     pub(crate) fn initialized() -> Sandbox {
         let sandbox = Sandbox::new();
@@ -58,7 +65,9 @@ impl Sandbox {
     pub(crate) fn leasehold(&self, args: &[&str]) -> Command {
         let mut command = Command::new(assert_cmd::cargo::cargo_bin!("leasehold"));
         command.args(args).current_dir(self.directory.path()).env("LEASEHOLD_STORE", self.store());
-        for name in ["NAME", "HOLDER", "TOKEN", "REALM", "SEQUENCER", "HELD", "DEADLINE", "LOG", "MOVE_FROM"] {
+        for name in
+            ["NAME", "HOLDER", "TOKEN", "REALM", "SEQUENCER", "HELD", "WEAK_REALMS", "DEADLINE", "LOG", "MOVE_FROM"]
+        {
             command.env_remove(format!("LEASEHOLD_{name}"));
         }
         command.env("LEASEHOLD", assert_cmd::cargo::cargo_bin!("leasehold")).stdin(Stdio::null());

@@ -60,7 +60,7 @@ fn standby_reaps_a_child_that_it_inherited() {
 #[test]
 #[ignore = "needs root"]
 fn no_zombie_is_left_to_a_first_process_that_does_not_reap() {
-    let sandbox = Sandbox::new();
+    let sandbox = Sandbox::durable();
     let script = r#"(
         "$LEASEHOLD" run job true
         "$LEASEHOLD" elect job true

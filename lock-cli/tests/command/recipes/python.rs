@@ -36,7 +36,7 @@ fn try_lock(sandbox: &Sandbox) -> Option<i32> {
 #[test]
 #[ignore = "full tier"]
 fn block_holds_the_lock_and_gets_a_sequencer() {
-    let sandbox = Sandbox::new();
+    let sandbox = Sandbox::durable();
     let python = start(&sandbox);
     let sequencer = sandbox.line("held");
     assert_eq!(try_lock(&sandbox), Some(75));
@@ -46,6 +46,18 @@ fn block_holds_the_lock_and_gets_a_sequencer() {
     let ended = python.end();
     assert_eq!(ended.code, Some(0), "{ended:?}");
     assert_eq!(try_lock(&sandbox), Some(0));
+}
+
+#[test]
+#[ignore = "full tier"]
+fn block_holds_the_lock_on_a_store_without_sequencers() {
+    let sandbox = Sandbox::at("sqlite:locks.db?durable=false".to_owned());
+    let python = start(&sandbox);
+    assert_eq!(sandbox.line("held"), "");
+    assert_eq!(try_lock(&sandbox), Some(75));
+    sandbox.go();
+    let ended = python.end();
+    assert_eq!(ended.code, Some(0), "{ended:?}");
 }
 
 #[test]
