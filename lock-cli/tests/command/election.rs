@@ -139,3 +139,15 @@ fn candidate_survives_a_store_outage() {
     drop(blocker);
     assert_eq!(candidate.end().out, "elected\n");
 }
+
+#[test]
+fn value_is_unchanged_in_a_pipe_and_escaped_on_a_terminal_or_with_watch() {
+    let sandbox = Sandbox::new();
+    let value = "{\n\t\"path\": \"C:\\new\"\n}\x1b[31m\u{202e}";
+    let escaped = r#"{\n\t"path": "C:\new"\n}\u{1b}[31m\u{202e}"#;
+    let _leader = sandbox.elect(&["--value", value, "scheduler"], "echo > elected; exec sleep 600");
+    sandbox.line("elected");
+    assert_eq!(sandbox.exec(&["leader", "scheduler"]).out, format!("{value}\n"));
+    assert_eq!(Watch::begin(&sandbox).next(), escaped);
+    crate::command::terminal::Screen::leasehold(&sandbox, &["leader", "scheduler"]).shows(escaped);
+}

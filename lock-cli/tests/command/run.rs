@@ -142,3 +142,28 @@ fn background_children_survive_a_normal_exit() {
     assert_eq!(sandbox.run(&["demo"], script).end().code, Some(0));
     sandbox.line("left");
 }
+
+/// Runs `true` under the lock `demo` and this many further names, each with this prefix.
+fn run_with_names(sandbox: &Sandbox, options: &[&str], prefix: &str, count: usize) -> super::sandbox::CommandOutput {
+    let mut command = sandbox.leasehold(&["run"]);
+    command.args(options).args((0..count).map(|index| format!("--also={prefix}{index}"))).args(["demo", "true"]);
+    super::sandbox::CommandOutput::of(command.output().unwrap())
+}
+
+#[test]
+fn names_that_overflow_the_environment_are_refused_before_acquiring() {
+    let sandbox = Sandbox::new();
+    // A run that got as far as its wait would exit with 75.
+    let holder = sandbox.exec(&["acquire", "--ttl", "1h", "demo"]).out;
+    // A slash takes three bytes in a sequencer.
+    for (prefix, count) in [("n".to_owned(), 1500), ("n".repeat(500), 260), ("/".repeat(500), 90)] {
+        for options in [&["--try"][..], &["--try", "--once-for", "today"]] {
+            let result = run_with_names(&sandbox, options, &prefix, count);
+            assert_eq!(result.code, Some(64), "{count} {options:?}: {result:?}");
+            assert!(result.err.contains("128 KiB") && result.err.lines().count() == 1, "{result:?}");
+        }
+    }
+    assert_eq!(sandbox.exec(&["release", "demo", "--holder", holder.trim()]).code, Some(0));
+    let result = run_with_names(&sandbox, &["--ttl", "1h", "--once-for", "today"], &"/".repeat(500), 80);
+    assert_eq!(result.code, Some(0), "{result:?}");
+}
