@@ -6,6 +6,7 @@ use std::process::{ChildStdout, Stdio};
 use rustix::process::Signal;
 
 use crate::command::sandbox::{Running, SHORT_TTL, Sandbox, WAIT_TIMEOUT, is_running, until};
+use crate::command::terminal::Screen;
 
 /// Starts a candidate that publishes `value`, and appends a line to the file `value` each time it is elected.
 fn candidate(sandbox: &Sandbox, value: &str, ttl: &str, script: &str) -> Running {
@@ -149,5 +150,5 @@ fn value_is_unchanged_in_a_pipe_and_escaped_on_a_terminal_or_with_watch() {
     sandbox.line("elected");
     assert_eq!(sandbox.exec(&["leader", "scheduler"]).out, format!("{value}\n"));
     assert_eq!(Watch::begin(&sandbox).next(), escaped);
-    crate::command::terminal::Screen::leasehold(&sandbox, &["leader", "scheduler"]).shows(escaped);
+    Screen::leasehold(&sandbox, &["leader", "scheduler"]).shows(escaped);
 }

@@ -1,6 +1,8 @@
 //! The fence on the command line.
 
-use crate::command::sandbox::Sandbox;
+use rustix::process::{Pid, Signal, kill_process};
+
+use crate::command::sandbox::{CommandOutput, Sandbox, UNTIL_GO, is_running, state, until};
 
 #[test]
 fn fence_admits_the_newest_holder_only() {
@@ -153,7 +155,8 @@ struct Move {
 
 impl Move {
     fn new(sandbox: &Sandbox) -> Move {
-        let [old, new] = ["old.db", "new.db"].map(|file| format!("sqlite:{}", sandbox.path(file).display()));
+        let [old, new] =
+            ["old.db", "new.db"].map(|file| format!("sqlite:{}?durable=true", sandbox.path(file).display()));
         let realm = |store: &str| {
             // The first lock creates the file.
             assert_eq!(sandbox.exec(&["run", "--store", store, "setup", "--", "true"]).code, Some(0));
@@ -362,14 +365,14 @@ fn token_of_a_broken_lease_raises_the_fence_in_either_realm() {
 }
 
 /// Runs a line in which `$WEAK` and `$DURABLE` take a lock in such a store, and `$FENCE` enters the fence `f`.
-fn with_stores(sandbox: &Sandbox, line: &str) -> crate::command::sandbox::CommandOutput {
+fn with_stores(sandbox: &Sandbox, line: &str) -> CommandOutput {
     let setup = r#"set -f; FENCE="$LEASEHOLD -q fence run --file f"
         WEAK="$LEASEHOLD run --store sqlite:weak.db?durable=false"
         DURABLE="$LEASEHOLD run --store sqlite:durable.db?durable=true""#;
     let mut shell = std::process::Command::new("sh");
     shell.args(["-c", &format!("{setup}\n{line}")]).current_dir(sandbox.path("")).env_clear();
     shell.env("PATH", "/usr/bin:/bin").env("LEASEHOLD", env!("CARGO_BIN_EXE_leasehold"));
-    crate::command::sandbox::CommandOutput::of(shell.output().unwrap())
+    CommandOutput::of(shell.output().unwrap())
 }
 
 #[test]
@@ -417,10 +420,6 @@ fn inherited_lease_of_a_store_that_could_repeat_a_token_is_refused() {
 
 #[test]
 fn fence_stays_closed_until_the_writer_of_a_killed_run_has_ended() {
-    use rustix::process::{Pid, Signal, kill_process};
-
-    use crate::command::sandbox::{UNTIL_GO, is_running, until};
-
     let sandbox = Sandbox::new();
     // A script may use any descriptor below 10.
     let closed = "exec 3>&- 4>&- 5>&- 6>&- 7>&- 8>&- 9>&-";
@@ -429,7 +428,7 @@ fn fence_stays_closed_until_the_writer_of_a_killed_run_has_ended() {
     let watchdog = sandbox.line("watchdog").parse().unwrap();
     // Neither process may react to the other's end.
     kill_process(Pid::from_child(&old), Signal::STOP).unwrap();
-    until("a stopped supervisor", || (crate::command::sandbox::state(old.id() as i32) == Some('T')).then_some(()));
+    until("a stopped supervisor", || (state(old.id() as i32) == Some('T')).then_some(()));
     kill_process(Pid::from_raw(watchdog).unwrap(), Signal::KILL).unwrap();
     until("the end of the watchdog", || (!is_running(watchdog)).then_some(()));
     old.kill().unwrap();

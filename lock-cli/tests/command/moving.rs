@@ -107,7 +107,9 @@ fn doctor_carries_over_idle_jobs_and_holds() {
 #[test]
 fn procedure_of_the_guide_moves_a_job_and_a_fence() {
     let (sandbox, old) = sandbox();
-    let new = format!("sqlite:{}", sandbox.path("new.db").display());
+    // A fence needs durable tokens, and the temporary directory may be in memory.
+    let old = format!("{old}?durable=true");
+    let new = format!("sqlite:{}?durable=true", sandbox.path("new.db").display());
     let run = |store: &str, id: &str| {
         let write = r#""$LEASEHOLD" fence run --file ledger.fence true"#;
         sandbox.run(&["--store", store, "--once-for", id, "ledger"], write).end().code

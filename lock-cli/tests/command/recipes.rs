@@ -193,7 +193,7 @@ fn reader_token_is_not_treated_as_exclusive() {
 #[test]
 fn nested_stores_give_each_fence_the_right_token() {
     let sandbox = Sandbox::durable();
-    let new = format!("sqlite:{}", sandbox.path("new.db").display());
+    let new = format!("sqlite:{}?durable=true", sandbox.path("new.db").display());
     let [old_fence, new_fence] = ["old", "new"].map(|fence| format!("\"$LEASEHOLD\" fence run --file {fence}.fence"));
     assert_eq!(sandbox.run(&["ledger"], &format!("{old_fence} true")).end().code, Some(0));
     let both = format!("\"$LEASEHOLD\" run --store {new} ledger -- {old_fence} {new_fence} echo written");

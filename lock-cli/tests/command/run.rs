@@ -1,6 +1,6 @@
 //! What `leasehold run` passes to its command, and what it returns.
 
-use crate::command::sandbox::Sandbox;
+use crate::command::sandbox::{CommandOutput, Sandbox};
 
 #[test]
 fn exit_code_of_the_command_is_returned() {
@@ -144,10 +144,10 @@ fn background_children_survive_a_normal_exit() {
 }
 
 /// Runs `true` under the lock `demo` and this many further names, each with this prefix.
-fn run_with_names(sandbox: &Sandbox, options: &[&str], prefix: &str, count: usize) -> super::sandbox::CommandOutput {
+fn run_with_names(sandbox: &Sandbox, options: &[&str], prefix: &str, count: usize) -> CommandOutput {
     let mut command = sandbox.leasehold(&["run"]);
     command.args(options).args((0..count).map(|index| format!("--also={prefix}{index}"))).args(["demo", "true"]);
-    super::sandbox::CommandOutput::of(command.output().unwrap())
+    CommandOutput::of(command.output().unwrap())
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! Signal handling and forwarding.
 
+use std::os::unix::process::CommandExt as _;
+
 use rustix::process::Signal;
 
 use crate::command::sandbox::{SHORT_TTL, Sandbox, UNTIL_GO, is_ignored, is_running, state, until};
@@ -50,7 +52,7 @@ fn signalled_waiter_withdraws() {
         }
         let mut command = sandbox.leasehold(&["run", "demo", "--", "touch", "bad"]);
         // In the foreground of a terminal, SIGINT would count as Ctrl-C.
-        std::os::unix::process::CommandExt::process_group(&mut command, 0);
+        command.process_group(0);
         let mut waiter = command.stderr(std::process::Stdio::piped()).spawn().unwrap();
         // Once it prints its notice, its signal handlers are installed.
         let mut line = String::new();
