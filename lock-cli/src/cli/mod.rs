@@ -44,9 +44,8 @@ use crate::failure::Failure;
 
 /// Run commands under a distributed lock, and inspect or break locks.
 ///
-/// The store is the first of: --store, a profile in --config, LEASEHOLD_STORE, a profile in
-/// LEASEHOLD_CONFIG, or a local SQLite file in your state directory. That default excludes no other
-/// host or user.
+/// The store is the first of: --store, a profile in --config, LEASEHOLD_STORE, or a profile in
+/// LEASEHOLD_CONFIG. There is no default.
 #[derive(Debug, Parser)]
 #[command(name = "leasehold", version, arg_required_else_help = true, after_help = EXAMPLES)]
 pub(crate) struct Cli {
@@ -125,6 +124,7 @@ pub(crate) enum Command {
 
 const EXAMPLES: &str = "\
 Examples:
+  export LEASEHOLD_STORE=sqlite:$HOME/leasehold.db
   leasehold run nightly -- ./report.sh   run under the lock \"nightly\"
   leasehold status nightly               show who holds it
   leasehold run --help                   waiting, cron jobs and shared locks";
@@ -146,16 +146,18 @@ Examples:
 
 /// The help text below the options of `run`.
 const RUN_NOTES: &str = "\
-The lock is released when the command exits. Unlike with flock(1), background
-jobs do not keep it, so a script must wait for them.
+The lock is released when the command succeeds. Unlike with flock(1), background
+jobs do not keep it, so a script must wait for them. After a failure they are
+stopped first, unless they run under setsid.
 
 TIME is a number with a unit, such as 500ms, 30s, 5m, 1h30m or 2d.
 
 Environment:
   LEASEHOLD_STORE, LEASEHOLD_CONFIG and LEASEHOLD_PROFILE select the store.
   The command gets LEASEHOLD_NAME, LEASEHOLD_HOLDER, LEASEHOLD_TOKEN,
-  LEASEHOLD_REALM, LEASEHOLD_SEQUENCER and LEASEHOLD_HELD. A job also gets
-  LEASEHOLD_PERIOD, LEASEHOLD_SCHEDULED_TIME and LEASEHOLD_ATTEMPT.
+  LEASEHOLD_REALM and LEASEHOLD_HELD, and LEASEHOLD_SEQUENCER if --correctness
+  would accept the store. A job also gets LEASEHOLD_PERIOD,
+  LEASEHOLD_SCHEDULED_TIME and LEASEHOLD_ATTEMPT.
 
 Exit codes:
   the command's exit code, or 128 + n if it was killed by signal n
@@ -174,7 +176,8 @@ If the lease is lost, the command is stopped and this process campaigns again.
 Environment:
   LEASEHOLD_STORE, LEASEHOLD_CONFIG and LEASEHOLD_PROFILE select the store.
   The command gets LEASEHOLD_NAME, LEASEHOLD_HOLDER, LEASEHOLD_TOKEN,
-  LEASEHOLD_REALM, LEASEHOLD_SEQUENCER and LEASEHOLD_HELD.
+  LEASEHOLD_REALM and LEASEHOLD_HELD, and LEASEHOLD_SEQUENCER if --correctness
+  would accept the store.
 
 Exit codes:
   the command's exit code, or 128 + n if it was killed by signal n

@@ -52,18 +52,17 @@ fn single_profile_is_the_default() {
 }
 
 #[test]
-fn incomplete_settings_never_select_the_default_store() {
+fn incomplete_settings_are_named() {
     let sandbox = configured();
     for (name, value) in [("STORE", ""), ("STORE", " "), ("CONFIG", ""), ("PROFILE", ""), ("PROFILE", "reports")] {
         let name = format!("LEASEHOLD_{name}");
         for args in [&["run", "job", "--", "echo", "ran"][..], &["status", "job"], &["doctor"]] {
-            let result = exec(leasehold(&sandbox, args).env(&name, value).env("XDG_STATE_HOME", sandbox.path("state")));
+            let result = exec(leasehold(&sandbox, args).env(&name, value));
             assert_eq!((result.code, result.out.as_str()), (Some(78), ""), "{name}={value:?} {args:?}: {result:?}");
             assert!(result.err.contains(&name) && result.err.lines().count() == 1, "{result:?}");
         }
     }
-    assert!(!sandbox.path("state").exists());
-    // With a configuration file there is no fallback to the local store.
+    // With a configuration file, an empty variable counts as unset.
     std::fs::write(sandbox.path("one.toml"), format!("[locks.a]\nurl = '{}'", sandbox.store())).unwrap();
     for name in ["LEASEHOLD_STORE", "LEASEHOLD_PROFILE"] {
         let result =

@@ -41,7 +41,7 @@ fn memory_store_is_rejected() {
 
 #[test]
 fn separator_is_optional_and_names_may_start_with_a_dash() {
-    let sandbox = Sandbox::new();
+    let sandbox = Sandbox::durable();
     let result = sandbox.exec(&["run", "demo", "echo", "-n", "hi", "--", "there"]);
     assert_eq!((result.code, result.out.as_str(), result.err.as_str()), (Some(0), "hi -- there", ""));
     let result = sandbox.exec(&["run", "--try", "--", "-odd", "--", "sh", "-c", "echo $LEASEHOLD_NAME"]);
@@ -74,17 +74,6 @@ fn inaccessible_file_is_a_configuration_error() {
 }
 
 #[test]
-fn non_utf8_home_is_rejected_with_a_remedy() {
-    let sandbox = Sandbox::new();
-    let mut command = sandbox.leasehold(&["run", "demo", "--", "true"]);
-    let home = sandbox.path("").join(OsStr::from_bytes(b"h\xff"));
-    let output = command.env_remove("LEASEHOLD_STORE").env_remove("XDG_STATE_HOME").env("HOME", home).output().unwrap();
-    assert_eq!(output.status.code(), Some(78), "{output:?}");
-    let text = String::from_utf8(output.stderr).unwrap();
-    assert!(text.contains("is not valid UTF-8; set --store") && text.lines().count() == 1, "{text}");
-}
-
-#[test]
 fn newer_store_format_is_refused() {
     let sandbox = Sandbox::new();
     assert_eq!(sandbox.exec(&["run", "demo", "--", "true"]).code, Some(0));
@@ -94,20 +83,6 @@ fn newer_store_format_is_refused() {
     file.execute_batch(&format!("PRAGMA user_version = {}", version + 1000)).unwrap();
     drop(file);
     assert_refused(&sandbox.exec(&["list"]), 78, "newer");
-}
-
-#[test]
-fn unwritable_state_directory_is_refused() {
-    let sandbox = Sandbox::new();
-    std::fs::write(sandbox.path("file"), "").unwrap();
-    let mut command = sandbox.leasehold(&["list"]);
-    let output = command.env_remove("LEASEHOLD_STORE").env("XDG_STATE_HOME", sandbox.path("file")).output().unwrap();
-    assert_eq!(output.status.code(), Some(78), "{output:?}");
-    let mut command = sandbox.leasehold(&["list"]);
-    let output =
-        command.env_remove("LEASEHOLD_STORE").env_remove("XDG_STATE_HOME").env_remove("HOME").output().unwrap();
-    assert_eq!(output.status.code(), Some(78), "{output:?}");
-    assert!(String::from_utf8(output.stderr).unwrap().contains("--store"));
 }
 
 #[test]

@@ -134,10 +134,6 @@ fn mistyped_path_is_reported_and_creates_no_file() {
         assert!(result.err.contains("lokcs.db does not exist") && result.err.lines().count() == 1, "{result:?}");
     }
     assert_eq!(std::fs::read_dir(sandbox.path("")).unwrap().count(), 0);
-    // The default store cannot be a typo, so it is created.
-    let mut command = sandbox.leasehold(&["status", "demo"]);
-    let output = command.env_remove("LEASEHOLD_STORE").env("XDG_STATE_HOME", sandbox.path("state")).output().unwrap();
-    assert_eq!(String::from_utf8(output.stdout).unwrap(), "free\n");
 }
 
 #[test]

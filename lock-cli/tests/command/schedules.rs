@@ -150,22 +150,6 @@ fn skipped_hour_of_a_zone_without_a_name_causes_no_false_miss() {
 }
 
 #[test]
-fn default_store_fails_a_schedule_and_warns_other_jobs() {
-    let sandbox = Sandbox::new();
-    let exec = |args: &[&str]| {
-        let mut command = sandbox.leasehold(&[args, &["-q", "job", "true"]].concat());
-        CommandOutput::of(
-            command.env_remove("LEASEHOLD_STORE").env("XDG_STATE_HOME", sandbox.path("state")).output().unwrap(),
-        )
-    };
-    assert_message(exec(&["run", "--schedule", NIGHTLY]), 78, "set LEASEHOLD_STORE");
-    assert!(!sandbox.path("state").exists());
-    for args in [&["run", "--once-per", "1d"][..], &["run", "--once-for", "a"], &["elect"]] {
-        assert_message(exec(args), 0, "no store is named");
-    }
-}
-
-#[test]
 fn run_blocked_by_a_hung_run_fails_the_check() {
     let sandbox = Sandbox::new();
     let (hung_host, host) = (Host::new(&sandbox, "UTC"), Host::new(&sandbox, "UTC"));

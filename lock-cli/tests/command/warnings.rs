@@ -6,15 +6,10 @@ use std::process::Command;
 use crate::command::sandbox::{CommandOutput, Sandbox};
 use crate::command::terminal::Screen;
 
-/// The command with the words of this line, and only the default store.
+/// The command with the words of this line.
 fn leasehold(sandbox: &Sandbox, line: &str) -> Command {
     let words = shlex::split(line).unwrap();
-    let mut command = sandbox.leasehold(&words.iter().map(String::as_str).collect::<Vec<_>>());
-    for name in ["LEASEHOLD_STORE", "LEASEHOLD_CONFIG", "ETCDCTL_ENDPOINTS", "CONSUL_HTTP_ADDR"] {
-        command.env_remove(name);
-    }
-    command.env("XDG_STATE_HOME", sandbox.path("state"));
-    command
+    sandbox.leasehold(&words.iter().map(String::as_str).collect::<Vec<_>>())
 }
 
 /// Checks that the command has one warning, or none if `expected` is empty.
@@ -112,20 +107,6 @@ fn advice_is_printed_only_on_a_terminal() {
         std::fs::write(sandbox.path("c.toml"), format!("[locks.a]\n{settings}")).unwrap();
         std::fs::write(sandbox.path("pw"), password).unwrap();
         advises(&sandbox, "--config c.toml init --print", expected);
-    }
-}
-
-#[test]
-fn unintended_default_store_warns() {
-    let sandbox = Sandbox::new();
-    for name in ["LEASEHOLD_URL", "ETCDCTL_ENDPOINTS", "CONSUL_HTTP_ADDR"] {
-        assert_eq!(warns(leasehold(&sandbox, "status a").env(name, "unused"), name).out, "free\n");
-        warns(leasehold(&sandbox, "--store sqlite:a.db run a true").env(name, "unused"), "");
-    }
-    let nested = |outer, inner| leasehold(&sandbox, &format!("{outer} run a sh -c '$LEASEHOLD {inner} status a'"));
-    assert_eq!(warns(&mut nested("--store sqlite:a.db", ""), "enclosing run, sqlite:a.db,").out, "free\n");
-    for store in ["", "--store sqlite:a.db"] {
-        assert!(warns(&mut nested(store, store), "").out.starts_with("held by"));
     }
 }
 

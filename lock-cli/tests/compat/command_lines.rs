@@ -49,7 +49,7 @@ fn replay_part(program: &Program, part: &str) {
         let (line, rest) = case.split_once('\n').unwrap();
         let (expected, code) = rest.rsplit_once("? ").unwrap();
         let mut shell = program.shell(line);
-        let output = output(shell.current_dir(&directory).env("XDG_STATE_HOME", directory.path()));
+        let output = output(shell.current_dir(&directory));
         let (actual, expected) = (masked(&output.stdout), masked(expected));
         let matches =
             |(actual, expected): (&str, &str)| match (serde_json::from_str(actual), serde_json::from_str(expected)) {
