@@ -25,15 +25,16 @@ impl<G: Guard> Lock<G> {
     /// Makes the guard [report](crate::LockGuard::abandoned_by) a previous holder that ended without a release, so
     /// that the work can repair half-changed data first.
     ///
-    /// The acquire stores a mark before it returns, and a release or drop of the guard removes it. The mark stays if
-    /// the process dies, the work panics, the lease is lost, or the holder calls
-    /// [`mark_abandoned`](crate::LockGuard::mark_abandoned). After [`waive_hold`](crate::LockGuard::waive_hold), which
-    /// says that the work failed, the next holder gets the same report as this one. Only locks with this option write
-    /// or read marks. A report can be needless or repeated, if the store applies a mark's write late.
+    /// The acquire stores a mark before it returns, and only a release removes it: a call of
+    /// [`release`](crate::LockGuard::release), or work that returns from a form of [`run`](Lock::run). The mark stays if
+    /// the guard is dropped, the work is cancelled or panics, the lease is lost, or the process dies.
     ///
-    /// The mark also stays if a runtime's end drops the task that has the guard. But `?`, `select!`, a `JoinSet` and a
-    /// `LocalSet` can drop unfinished work before that end, which removes the mark. If such work must be reported, use
-    /// [`run_to_completion`](Lock::run_to_completion).
+    /// Work that returns an error from `run` has ended too. To keep the mark then, call
+    /// [`mark_abandoned`](crate::LockGuard::mark_abandoned). After [`waive_hold`](crate::LockGuard::waive_hold), which
+    /// says that the work failed, a release gives the next holder the same report as this one.
+    ///
+    /// Only locks with this option write or read marks. A report can be needless or repeated, if the store applies a
+    /// mark's write late.
     ///
     /// It costs a read and a write at the acquire and at the release. The store must keep
     /// [run records](crate::Guarantees::run_records), and the guard cannot be detached.

@@ -102,12 +102,13 @@ guard! {
     /// renewed in the background every third of its TTL.
     ///
     /// Dropping the guard releases the lock in the background. It never panics, needs no runtime, and does not block a
-    /// running one. Use [`release`](LockGuard::release) to release now and get the result.
+    /// running one. Use [`release`](LockGuard::release) to release now and get the result. With
+    /// [`detect_abandonment`](crate::Lock::detect_abandonment), a dropped guard is reported to the next holder.
     ///
-    /// When a tokio runtime ends, it drops its tasks, and then waits up to two seconds for one attempt to release each
-    /// guard that was dropped on it. So returning from `#[tokio::main]` frees the lock. Other ways to exit need
-    /// [`Locks::shutdown`](crate::Locks::shutdown). Threads keep working during that wait, so a thread must own the guard
-    /// that protects its work.
+    /// When a tokio runtime ends, it drops all its tasks before it releases their guards. It then waits up to two
+    /// seconds for one attempt to release each guard dropped on it. So returning from `#[tokio::main]` frees the lock.
+    /// Other ways to exit need [`Locks::shutdown`](crate::Locks::shutdown). Threads keep working during that wait, so a
+    /// thread must own the guard that protects its work.
     ///
     /// ```
     /// # use lock_core as leasehold;
