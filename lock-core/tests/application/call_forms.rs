@@ -58,7 +58,10 @@ async fn run_is_send_in_traits_streams_and_generic_wrappers() {
         let fence = Fence::in_memory();
         let nested = locks
             .lock("outer")
-            .run(async |guard| guard.while_held(fence.write(guard.name(), guard.token(), async { text.len() })).await)
+            .run(async |guard| {
+                let write = fence.write_to_completion(guard.name(), guard.token(), std::future::ready(text.len()));
+                guard.while_held(write).await
+            })
             .await???;
         Result::<_>::Ok((total, wrapped, streamed[0].clone()?, nested))
     });

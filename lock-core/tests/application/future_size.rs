@@ -41,7 +41,6 @@ async fn sizes<const N: usize>() -> Vec<(&'static str, usize)> {
         election.lead_with("me", async |_| work::<N>().await),
         guard.while_held(work::<N>()),
         several.while_held(work::<N>()),
-        fence.write(name, token, work::<N>()),
         fence.write_to_completion(name, token, work::<N>()),
         fence.write_blocking(name, token, move || black_box(captured).len()),
     ]

@@ -156,8 +156,8 @@ async fn cancelled_entry_blocks_no_other() {
 #[tokio::test]
 async fn refused_token_does_not_start_the_work() {
     let fence = Fence::in_memory();
-    assert_eq!(fence.write(&name("a"), &token(2), async { 7 }).await.unwrap(), 7);
-    let refused = fence.write(&name("a"), &token(1), async { panic!("the work started") }).await;
+    assert_eq!(fence.write_to_completion(&name("a"), &token(2), async { 7 }).await.unwrap(), 7);
+    let refused = fence.write_to_completion(&name("a"), &token(1), async { panic!("the work started") }).await;
     assert_eq!(kind(refused), ErrorKind::Fenced);
 }
 

@@ -34,17 +34,15 @@ fn only_readers_hold_passes_together() {
 }
 
 #[tokio::test]
-async fn write_keeps_its_pass_while_unused_gates_are_removed() {
+async fn pass_keeps_its_gate_while_unused_gates_are_removed() {
     let fence = Fence::in_memory();
-    let work = async {
-        for at in 0..200 {
-            drop(fence.enter(&name(&format!("n{at}")), &token(1)).await.unwrap());
-        }
-        // An exhausted task budget would also look like a closed gate.
-        tokio::task::yield_now().await;
-        assert!(is_blocked(&fence, &token(2)));
-    };
-    fence.write(&name("a"), &token(1), work).await.unwrap();
+    let _pass = fence.enter(&name("a"), &token(1)).await.unwrap();
+    for at in 0..200 {
+        drop(fence.enter(&name(&format!("n{at}")), &token(1)).await.unwrap());
+    }
+    // An exhausted task budget would also look like a closed gate.
+    tokio::task::yield_now().await;
+    assert!(is_blocked(&fence, &token(2)));
 }
 
 #[tokio::test]
