@@ -7,10 +7,10 @@ use super::description::Description;
 use super::guard::BlockingGuard;
 use super::wait_for::wait_for;
 use crate::engine::ReleaseWait;
-use crate::locks::Guard;
 use crate::locks::guard::sealed::Held as _;
 use crate::locks::leases::HasLeases as _;
 use crate::locks::level::Levels;
+use crate::locks::{AwaitTheWorkInsideTheClosure, Guard};
 use crate::types::{Error, ErrorKind, HeldBy, Result};
 
 /// The blocking version of [`crate::Election`].
@@ -32,7 +32,10 @@ impl<G: Guard> Description<crate::Election<G>> {
     /// # Errors
     ///
     /// As [`crate::Election::lead`] and [`campaign`](Description::campaign).
-    pub fn lead<W>(&self, value: impl AsRef<[u8]>, mut work: impl FnMut(&Leader<G>) -> W) -> Result<W> {
+    pub fn lead<W, M>(&self, value: impl AsRef<[u8]>, mut work: impl FnMut(&Leader<G>) -> W) -> Result<W>
+    where
+        W: AwaitTheWorkInsideTheClosure<M>,
+    {
         let value = value.as_ref();
         loop {
             let leader = BlockingGuard::new(self.wait_for(self.inner().campaign_through_outages(value))?);

@@ -39,7 +39,10 @@ macro_rules! reentrant_methods {
         /// # Errors
         ///
         /// As [`Lock::acquire`](super::Lock::acquire) and [`Reentrant::run`].
-        pub fn $run<T>(&self, work: impl FnOnce(&BlockingGuard<$guard>) -> T) -> Result<T> {
+        pub fn $run<T, M>(&self, work: impl FnOnce(&BlockingGuard<$guard>) -> T) -> Result<T>
+        where
+            T: crate::locks::AwaitTheWorkInsideTheClosure<M>,
+        {
             let Some(reentry) = self.inner().reentry($share)? else {
                 let guard = self.wait_for(self.inner().0.$acquire())?;
                 return run_and_release(BlockingGuard::new(guard), work);
@@ -53,7 +56,10 @@ macro_rules! reentrant_methods {
         /// # Errors
         ///
         /// As [`Lock::try_acquire`](super::Lock::try_acquire) and [`Reentrant::run`].
-        pub fn $run_or_skip<T>(&self, work: impl FnOnce(&BlockingGuard<$guard>) -> T) -> Result<MaybeRan<T>> {
+        pub fn $run_or_skip<T, M>(&self, work: impl FnOnce(&BlockingGuard<$guard>) -> T) -> Result<MaybeRan<T>>
+        where
+            T: crate::locks::AwaitTheWorkInsideTheClosure<M>,
+        {
             let Some(reentry) = self.inner().reentry($share)? else {
                 let Some(guard) = self.wait_for(self.inner().0.$try_acquire())? else { return Ok(MaybeRan::Skipped) };
                 return run_and_release(BlockingGuard::new(guard), work).map(MaybeRan::Ran);

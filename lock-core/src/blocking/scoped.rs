@@ -28,7 +28,10 @@ macro_rules! run_methods {
         /// # Errors
         ///
         /// As [`Lock::acquire`](super::Lock::acquire) and [`crate::Lock::run`].
-        pub fn $run<T>(&self, work: impl FnOnce(&BlockingGuard<$guard>) -> T) -> Result<T> {
+        pub fn $run<T, M>(&self, work: impl FnOnce(&BlockingGuard<$guard>) -> T) -> Result<T>
+        where
+            T: crate::locks::AwaitTheWorkInsideTheClosure<M>,
+        {
             super::scoped::run_and_release(self.$acquire()?, work)
         }
 
@@ -37,10 +40,13 @@ macro_rules! run_methods {
         /// # Errors
         ///
         /// As [`Lock::try_acquire`](super::Lock::try_acquire) and [`crate::Lock::run`].
-        pub fn $run_or_skip<T>(
+        pub fn $run_or_skip<T, M>(
             &self,
             work: impl FnOnce(&BlockingGuard<$guard>) -> T,
-        ) -> Result<crate::locks::MaybeRan<T>> {
+        ) -> Result<crate::locks::MaybeRan<T>>
+        where
+            T: crate::locks::AwaitTheWorkInsideTheClosure<M>,
+        {
             Ok(self.$try_acquire()?.map(|guard| super::scoped::run_and_release(guard, work)).transpose()?.into())
         }
     };

@@ -21,6 +21,7 @@ use super::observer::{Observer, leader_of};
 use super::options::option_methods;
 use super::scoped::SharedGuard;
 use super::sequencer::Sequencer;
+use super::work_output::AwaitTheWorkInsideTheClosure;
 use crate::engine::{Lifecycle, Phase, ReleaseWait};
 use crate::runtime;
 use crate::types::error::WorkState;
@@ -106,11 +107,14 @@ impl<G: Guard> Election<G> {
     ///
     /// Dropping the future drops `work` and resigns in the background. As with [`Lock::run`](crate::Lock::run),
     /// that does not stop blocking work, tasks, processes or requests that `work` has started.
-    pub fn lead<W: Future>(
+    pub fn lead<W: Future, M>(
         &self,
         value: impl AsRef<[u8]>,
         work: impl FnMut(Arc<Leader<G>>) -> W,
-    ) -> impl Future<Output = Result<W::Output>> {
+    ) -> impl Future<Output = Result<W::Output>>
+    where
+        W::Output: AwaitTheWorkInsideTheClosure<M>,
+    {
         self.lead_owned(value.as_ref().to_vec(), work)
     }
 
@@ -139,11 +143,16 @@ impl<G: Guard> Election<G> {
     /// # Cancel safety
     ///
     /// As [`lead`](Election::lead).
-    pub fn lead_owned<V, F, W>(&self, value: V, work: F) -> impl Future<Output = Result<W::Output>> + use<G, V, F, W>
+    pub fn lead_owned<V, F, W, M>(
+        &self,
+        value: V,
+        work: F,
+    ) -> impl Future<Output = Result<W::Output>> + use<G, V, F, W, M>
     where
         V: AsRef<[u8]>,
         F: FnMut(Arc<Leader<G>>) -> W,
         W: Future,
+        W::Output: AwaitTheWorkInsideTheClosure<M>,
     {
         let election = self.clone();
         let value = value.as_ref().to_vec();
@@ -175,11 +184,14 @@ impl<G: Guard> Election<G> {
     /// # Cancel safety
     ///
     /// As [`lead`](Election::lead).
-    pub fn lead_with<T>(
+    pub fn lead_with<T, M>(
         &self,
         value: impl AsRef<[u8]>,
         work: impl AsyncFnMut(&Leader<G>) -> T,
-    ) -> impl Future<Output = Result<T>> {
+    ) -> impl Future<Output = Result<T>>
+    where
+        T: AwaitTheWorkInsideTheClosure<M>,
+    {
         let value = value.as_ref().to_vec();
         let mut work = Box::new(work);
         async move {

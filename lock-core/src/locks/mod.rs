@@ -11,7 +11,7 @@
 //! | `detached` | leases without a guard |
 //! | `upkeep` | background work that only some leases need |
 //! | `validity`, `sequencer` | how long a lease is valid, and its proof |
-//! | `leases`, `scoped`, `lock_run`, `maybe_ran` | the forms of `run`: a lock around some work |
+//! | `leases`, `scoped`, `lock_run`, `maybe_ran`, `work_output` | the forms of `run`: a lock around some work |
 //! | `reentrant`, `reentry`, `level`, `turn_watch` | work inside other work that holds the same name |
 //! | `observer` | the current leader and its published value |
 //! | `handle`, `settings` | what the locks of one store share |
@@ -60,6 +60,7 @@ mod step;
 mod turn_watch;
 mod upkeep;
 pub(crate) mod validity;
+mod work_output;
 
 pub use self::all_of::AllOf;
 pub use self::any_of::AnyOf;
@@ -76,3 +77,4 @@ pub use self::rw_lock::RwLock;
 pub use self::semaphore::Semaphore;
 pub use self::sequencer::Sequencer;
 pub use self::validity::Validity;
+pub(crate) use self::work_output::AwaitTheWorkInsideTheClosure;

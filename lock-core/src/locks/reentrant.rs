@@ -13,6 +13,7 @@ use super::maybe_ran::MaybeRan;
 use super::reentry::Reentry;
 use super::rw_lock::RwLock;
 use super::scoped::{conclude, run_and_release};
+use super::work_output::AwaitTheWorkInsideTheClosure;
 use crate::types::{Result, Share};
 
 /// A lock for a function that needs it, and whose caller may hold it already. [`Lock::reentrant`] and
@@ -107,13 +108,19 @@ impl<G: Guard> Reentrant<Lock<G>> {
     /// # Cancel safety
     ///
     /// As [`Lock::run`]. Dropping a re-entry drops `work` and ends its turn, and the lock stays held.
-    pub fn run<T>(&self, work: impl AsyncFnOnce(&G) -> T) -> impl Future<Output = Result<T>> {
+    pub fn run<T, M>(&self, work: impl AsyncFnOnce(&G) -> T) -> impl Future<Output = Result<T>>
+    where
+        T: AwaitTheWorkInsideTheClosure<M>,
+    {
         run(self.0.acquisition(Share::Lock), Box::new(work))
     }
 
     /// Like [`run`](Reentrant::run), with the same errors and cancel safety, but skips the work instead of waiting for
     /// the lock or for a turn.
-    pub fn run_or_skip<T>(&self, work: impl AsyncFnOnce(&G) -> T) -> impl Future<Output = Result<MaybeRan<T>>> {
+    pub fn run_or_skip<T, M>(&self, work: impl AsyncFnOnce(&G) -> T) -> impl Future<Output = Result<MaybeRan<T>>>
+    where
+        T: AwaitTheWorkInsideTheClosure<M>,
+    {
         run_or_skip(self.0.acquisition(Share::Lock), Box::new(work))
     }
 
@@ -126,26 +133,38 @@ impl<G: Guard> Reentrant<Lock<G>> {
 impl<G: Guard> Reentrant<RwLock<G>> {
     /// Runs `work` as a reader under the enclosing work's lease, or else like [`RwLock::run_read`]. See
     /// [`run`](Reentrant::run) for errors and cancel safety.
-    pub fn run_read<T>(&self, work: impl AsyncFnOnce(&G::Read) -> T) -> impl Future<Output = Result<T>> {
+    pub fn run_read<T, M>(&self, work: impl AsyncFnOnce(&G::Read) -> T) -> impl Future<Output = Result<T>>
+    where
+        T: AwaitTheWorkInsideTheClosure<M>,
+    {
         run(self.0.acquisition(Share::Read), Box::new(work))
     }
 
     /// Like [`run_read`](Reentrant::run_read), but skips the work instead of waiting for the lock or for a turn.
-    pub fn run_read_or_skip<T>(
+    pub fn run_read_or_skip<T, M>(
         &self,
         work: impl AsyncFnOnce(&G::Read) -> T,
-    ) -> impl Future<Output = Result<MaybeRan<T>>> {
+    ) -> impl Future<Output = Result<MaybeRan<T>>>
+    where
+        T: AwaitTheWorkInsideTheClosure<M>,
+    {
         run_or_skip(self.0.acquisition(Share::Read), Box::new(work))
     }
 
     /// Runs `work` as a writer under the enclosing work's lease, or else like [`RwLock::run_write`]. See
     /// [`run`](Reentrant::run) for errors and cancel safety.
-    pub fn run_write<T>(&self, work: impl AsyncFnOnce(&G) -> T) -> impl Future<Output = Result<T>> {
+    pub fn run_write<T, M>(&self, work: impl AsyncFnOnce(&G) -> T) -> impl Future<Output = Result<T>>
+    where
+        T: AwaitTheWorkInsideTheClosure<M>,
+    {
         run(self.0.acquisition(Share::Write), Box::new(work))
     }
 
     /// Like [`run_write`](Reentrant::run_write), but skips the work instead of waiting for the lock or for a turn.
-    pub fn run_write_or_skip<T>(&self, work: impl AsyncFnOnce(&G) -> T) -> impl Future<Output = Result<MaybeRan<T>>> {
+    pub fn run_write_or_skip<T, M>(&self, work: impl AsyncFnOnce(&G) -> T) -> impl Future<Output = Result<MaybeRan<T>>>
+    where
+        T: AwaitTheWorkInsideTheClosure<M>,
+    {
         run_or_skip(self.0.acquisition(Share::Write), Box::new(work))
     }
 

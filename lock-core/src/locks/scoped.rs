@@ -121,25 +121,32 @@ macro_rules! run_methods {
     ) => {
         #[doc = concat!("Runs `work` while holding ", $what, ". See [`Lock::run`](crate::Lock::run) for errors and")]
         /// cancel safety.
-        pub fn $run<T>(&self, work: impl AsyncFnOnce(&$guard) -> T) -> impl Future<Output = crate::Result<T>> {
+        pub fn $run<T, M>(&self, work: impl AsyncFnOnce(&$guard) -> T) -> impl Future<Output = crate::Result<T>>
+        where
+            T: crate::locks::AwaitTheWorkInsideTheClosure<M>,
+        {
             crate::locks::scoped::run(|| self.$acquire(), Box::new(work))
         }
 
         #[doc = concat!("Runs `work` while holding ", $what, ", or skips it instead of waiting. See")]
         /// [`Lock::run_or_skip`](crate::Lock::run_or_skip) for errors and cancel safety.
-        pub fn $run_or_skip<T>(
+        pub fn $run_or_skip<T, M>(
             &self,
             work: impl AsyncFnOnce(&$guard) -> T,
-        ) -> impl Future<Output = crate::Result<crate::locks::MaybeRan<T>>> {
+        ) -> impl Future<Output = crate::Result<crate::locks::MaybeRan<T>>>
+        where
+            T: crate::locks::AwaitTheWorkInsideTheClosure<M>,
+        {
             crate::locks::scoped::run_or_skip(|| self.$try_acquire(), Box::new(work))
         }
 
         #[doc = concat!("Runs `work` while holding ", $what, ", in a future that does not borrow `self`. See")]
         /// [`Lock::run_owned`](crate::Lock::run_owned) for errors and cancel safety.
-        pub fn $run_owned<F, W>(&self, work: F) -> impl Future<Output = crate::Result<W::Output>> + use<G, F, W>
+        pub fn $run_owned<F, W, M>(&self, work: F) -> impl Future<Output = crate::Result<W::Output>> + use<G, F, W, M>
         where
             F: FnOnce(std::sync::Arc<$guard>) -> W,
             W: Future,
+            W::Output: crate::locks::AwaitTheWorkInsideTheClosure<M>,
         {
             let this = self.clone();
             crate::locks::scoped::run_owned(move || this.$acquire(), Box::new(work))
@@ -147,13 +154,14 @@ macro_rules! run_methods {
 
         #[doc = concat!("Runs `work` in a task that holds ", $what, " until the work has ended. See")]
         /// [`Lock::run_to_completion`](crate::Lock::run_to_completion) for errors and cancel safety.
-        pub fn $run_to_completion<F, W>(
+        pub fn $run_to_completion<F, W, M>(
             &self,
             work: F,
-        ) -> impl Future<Output = crate::Result<W::Output>> + Send + use<G, F, W>
+        ) -> impl Future<Output = crate::Result<W::Output>> + Send + use<G, F, W, M>
         where
             F: FnOnce(std::sync::Arc<$guard>) -> W + Send + 'static,
             W: Future<Output: Send + 'static> + Send + 'static,
+            W::Output: crate::locks::AwaitTheWorkInsideTheClosure<M>,
         {
             let this = self.clone();
             crate::locks::scoped::run_to_completion(self.handle(), move || this.$acquire(), Box::new(work))

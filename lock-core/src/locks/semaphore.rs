@@ -11,6 +11,7 @@ use super::multi::MultiGuard;
 use super::options::option_methods;
 use super::permits::Permits;
 use super::scoped::{self, run_methods};
+use super::work_output::AwaitTheWorkInsideTheClosure;
 use crate::runtime;
 use crate::types::{Error, LockName, Result, Share};
 
@@ -45,11 +46,14 @@ impl<G: Guard> Semaphore<G> {
 
     /// Runs `work` while holding `count` permits. See [`acquire_many`](Semaphore::acquire_many) and
     /// [`Lock::run`](crate::Lock::run) for errors and cancel safety.
-    pub fn run_many<T>(
+    pub fn run_many<T, M>(
         &self,
         count: u32,
         work: impl AsyncFnOnce(&MultiGuard<G::Permit>) -> T,
-    ) -> impl Future<Output = Result<T>> {
+    ) -> impl Future<Output = Result<T>>
+    where
+        T: AwaitTheWorkInsideTheClosure<M>,
+    {
         scoped::run(move || self.acquire_many(count), Box::new(work))
     }
 }

@@ -73,7 +73,8 @@ async fn question_mark_in_the_work_compiles_with_a_return_type() {
     let lock = processes().0.lock("a");
     let number = lock.run(async |_| -> Result<u32, ParseIntError> { Ok("6".parse::<u32>()? + 1) }).await;
     assert_eq!(number.unwrap(), Ok(7));
-    let number = lock.run::<io::Result<u32>>(async |guard| guard.check().map_err(Error::from).map(|()| Ok(7))?).await;
+    let number =
+        lock.run::<io::Result<u32>, _>(async |guard| guard.check().map_err(Error::from).map(|()| Ok(7))?).await;
     assert_eq!(number.unwrap().unwrap(), 7);
 }
 

@@ -76,7 +76,7 @@ async fn panic_frees_the_lock_or_pass_and_reaches_the_caller() {
     let callers = [
         here.lock("a").run_to_completion(async |_| panic!("broken")).boxed(),
         fence.write_to_completion(&name, &token, async { panic!("broken") }).boxed(),
-        fence.write_blocking::<()>(&name, &token, || panic!("broken")).boxed(),
+        fence.write_blocking::<(), _>(&name, &token, || panic!("broken")).boxed(),
     ];
     for caller in callers {
         let panic = AssertUnwindSafe(caller).catch_unwind().await.unwrap_err();
@@ -107,7 +107,7 @@ async fn dropped_caller_leaves_the_pass_held_until_the_write_ends() {
 async fn stale_token_never_starts_the_write() {
     let (fence, (name, old, new)) = (Fence::in_memory(), name_and_tokens());
     fence.raise(&name, &new).unwrap();
-    let blocking = fence.write_blocking::<()>(&name, &old, || panic!("it wrote")).await;
+    let blocking = fence.write_blocking::<(), _>(&name, &old, || panic!("it wrote")).await;
     let spawned: Result<()> = fence.write_to_completion(&name, &old, async { panic!("it wrote") }).await;
     assert_eq!([blocking.unwrap_err().kind(), spawned.unwrap_err().kind()], [ErrorKind::Fenced; 2]);
 }
