@@ -135,7 +135,8 @@ async fn deposit(
     let lock = app.locks.lock(format!("account/{account}")).class("account");
     // axum drops this handler if the client hangs up. The work then continues, and keeps the lock until it ends.
     let booked = lock.run_to_completion(async move |guard| app.book(&guard, &account, &id, amount).await).await;
-    let error = match booked {
+    // Behind the fence, the work's own result says whether it committed, even if the lease was lost meanwhile.
+    let error = match booked.or_else(leasehold::Error::into_output) {
         Ok(Ok(balance)) => return (StatusCode::OK, balance.to_string()),
         Err(error) if error.kind() == ErrorKind::InvalidName => return (StatusCode::BAD_REQUEST, error.to_string()),
         Ok(Err(error)) => error,

@@ -85,5 +85,5 @@ impl<G: Guard> Description<Reentrant<RwLock<G>>> {
 fn run_in_turn<H: Held, T>(turn: &Turn<'_>, work: impl FnOnce(&BlockingGuard<H>) -> T) -> Result<T> {
     let guard = BlockingGuard::lent(H::of(turn.lease())?);
     let ended = H::leases(&guard).run_blocking(turn.begin(), || work(&guard));
-    conclude(ended, Ok(()))
+    conclude(ended, Ok(()))?.discard_if_lost()
 }

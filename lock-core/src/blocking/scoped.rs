@@ -16,7 +16,7 @@ pub(super) fn run_and_release<H: HasLeases, T>(
     let guard = guard.into_async();
     let released = wait_for(guard.leases().release(ReleaseWait::FirstAttempt));
     drop(guard);
-    conclude(ended, released)
+    conclude(ended, released)?.discard_if_lost()
 }
 
 /// Declares the forms of `run` for one pair of acquiring methods.

@@ -32,9 +32,41 @@ impl<T: Held> HasLeases for T {
     }
 }
 
-/// How supervised work ended: with its output, with a panic, or with an error that names the lost lock and says
-/// how far the work got.
-pub(crate) type Ended<T> = Result<thread::Result<T>>;
+/// How supervised work ended: it finished, it panicked, or a loss stopped it. That error names the lost lock, and says
+/// whether the work had begun.
+pub(crate) type Ended<T> = Result<thread::Result<Finished<T>>>;
+
+/// Work that ran to its end.
+pub(crate) struct Finished<T> {
+    pub(crate) output: T,
+    /// The error for the caller, if a lease was lost meanwhile.
+    pub(super) loss: Option<Error>,
+}
+
+impl<T> Finished<T> {
+    pub(crate) fn map<U>(self, change: impl FnOnce(T) -> U) -> Finished<U> {
+        Finished { output: change(self.output), loss: self.loss }
+    }
+
+    /// The call's result, for an output that may borrow, and so cannot be part of an error.
+    pub(crate) fn discard_if_lost(self) -> Result<T> {
+        match self.loss {
+            Some(loss) => Err(loss),
+            None => Ok(self.output),
+        }
+    }
+
+    /// The call's result, whose error carries the output.
+    pub(crate) fn carry_if_lost(self) -> Result<T>
+    where
+        T: Send + 'static,
+    {
+        match self.loss {
+            Some(loss) => Err(loss.with_output(self.output)),
+            None => Ok(self.output),
+        }
+    }
+}
 
 /// The leases of one guard. Work is passed in pinned, because an `async fn` stores a future argument twice.
 pub(crate) struct Leases<'a>(pub(super) Vec<&'a HeldLease>);
@@ -119,12 +151,12 @@ impl Leases<'_> {
                 lease.mark_abandoned();
             }
         }
-        match loss {
+        let loss = match loss {
             // The lock was held to the end of the work. If another of the leases was lost, its release reports that.
-            Some(LossReason::ShutDown) => Ok(output),
-            Some(_) if output.is_ok() => Err(self.loss_error(WorkState::Finished)),
-            _ => Ok(output),
-        }
+            None | Some(LossReason::ShutDown) => None,
+            Some(_) => Some(self.loss_error(WorkState::Finished)),
+        };
+        Ok(output.map(|output| Finished { output, loss }))
     }
 
     /// The reason why the work of these levels must stop.

@@ -197,5 +197,5 @@ async fn run_in_turn<H: Held, T>(turn: &Turn<'_>, work: Box<impl AsyncFnOnce(&H)
     let guard = H::of(turn.lease())?;
     let leases = guard.leases();
     let ended = leases.run(turn.begin(), pin!(async { (*work)(&guard).await })).await;
-    conclude(ended, Ok(()))
+    conclude(ended, Ok(()))?.discard_if_lost()
 }

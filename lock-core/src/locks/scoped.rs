@@ -10,7 +10,7 @@ use std::sync::Arc;
 use tracing::Instrument as _;
 
 use super::handle::EngineHandle;
-use super::leases::{Ended, HasLeases, KeepHeld};
+use super::leases::{Ended, Finished, HasLeases, KeepHeld};
 use super::maybe_ran::MaybeRan;
 use crate::engine::ReleaseWait;
 use crate::runtime;
@@ -37,7 +37,7 @@ pub(super) async fn run_and_release<H: HasLeases, T>(guard: H, work: Box<impl As
     let leases = guard.leases();
     let ended = leases.run(leases.levels(), pin!(async { (*work)(&guard).await })).await;
     let released = leases.release(ReleaseWait::FirstAttempt).await;
-    conclude(ended, released)
+    conclude(ended, released)?.discard_if_lost()
 }
 
 pub(super) async fn run_owned<H: HasLeases, A: Future<Output = Result<H>>, W: Future>(
@@ -48,7 +48,7 @@ pub(super) async fn run_owned<H: HasLeases, A: Future<Output = Result<H>>, W: Fu
     let leases = guard.0.leases();
     let ended = leases.run(leases.levels(), pin!(async { (*work)(guard.0.clone()).await })).await;
     let released = leases.release(ReleaseWait::FirstAttempt).await;
-    conclude(ended, released)
+    conclude(ended, released)?.discard_if_lost()
 }
 
 pub(super) async fn run_to_completion<H, A, W>(
@@ -73,7 +73,7 @@ where
             let ended = guard.0.leases().run_to_completion(pin!(async { (*work)(guard.0.clone()).await })).await;
             keep_held.disarm();
             let released = guard.0.leases().release(ReleaseWait::FirstAttempt).await;
-            conclude(ended, released)
+            conclude(ended, released)?.carry_if_lost()
         }
         .in_current_span(),
     );
@@ -97,20 +97,16 @@ impl<H: HasLeases> Drop for SharedGuard<H> {
     }
 }
 
-/// Passes on the work's output, panic or loss, after the release.
-pub(crate) fn conclude<T>(ended: Ended<T>, released: Result<()>) -> Result<T> {
-    match ended? {
-        Ok(output) => unless_lost(output, released),
-        Err(panic) => resume_unwind(panic),
+/// Passes on the work's output, panic or loss, after the release. That may be the first to show the loss.
+pub(crate) fn conclude<T>(ended: Ended<T>, released: Result<()>) -> Result<Finished<T>> {
+    let mut finished = ended?.unwrap_or_else(|panic| resume_unwind(panic));
+    if let Err(error) = released
+        && error.kind() == ErrorKind::Lost
+        && finished.loss.is_none()
+    {
+        finished.loss = Some(error.with_work(WorkState::Finished));
     }
-}
-
-/// The output of finished work, unless its release shows that the lease was lost.
-pub(crate) fn unless_lost<T>(output: T, released: Result<()>) -> Result<T> {
-    match released {
-        Err(error) if error.kind() == ErrorKind::Lost => Err(error.with_work(WorkState::Finished)),
-        _ => Ok(output),
-    }
+    Ok(finished)
 }
 
 /// Declares the forms of `run` for one pair of acquiring methods. [`Lock`](crate::Lock) documents them in full.

@@ -71,6 +71,39 @@ async fn lost_lease_does_not_cancel_the_work() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn loss_carries_the_output_of_every_form() {
+    let (locks, _) = processes();
+    let work = || sleep(5 * SECOND).map(|()| Ok::<u32, ()>(7));
+    let limited = |lock: Lock<FencedGuard>| lock.at_most(SECOND);
+    for ended in [
+        limited(locks.lock("a")).run_to_completion(move |_| work()).await,
+        locks.semaphore("b", 2).at_most(SECOND).run_to_completion(move |_| work()).await,
+        locks.rw_lock("c").at_most(SECOND).run_read_to_completion(move |_| work()).await,
+        locks.rw_lock("d").at_most(SECOND).run_write_to_completion(move |_| work()).await,
+        locks.all(["e", "f"]).each(limited).run_to_completion(move |_| work()).await,
+        locks.any_of(["g", "h"]).each(limited).run_to_completion(move |_| work()).await,
+    ] {
+        assert_eq!(ended.as_ref().unwrap_err().kind(), ErrorKind::Lost);
+        assert_eq!(ended.or_else(Error::into_output).unwrap(), Ok(7));
+    }
+    let ran = limited(locks.lock("job")).once_for("today").run_to_completion(move |_| work()).await;
+    assert_eq!(ran.as_ref().unwrap_err().kind(), ErrorKind::Lost);
+    assert_eq!(ran.or_else(Error::into_output).unwrap(), MaybeRan::Ran(Ok(7)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn loss_that_only_the_release_shows_carries_the_output_once() {
+    let (here, there) = processes();
+    let ended = here.lock("a").run_to_completion(async move |_| {
+        crate::fixture::break_now(&there.unfenced(), "a").await;
+        7_u32
+    });
+    let error = ended.await.unwrap_err().into_output::<String>().unwrap_err();
+    assert_eq!(error.clone().into_output::<u32>().unwrap(), 7);
+    assert!(error.into_output::<u32>().unwrap_err().work_finished());
+}
+
+#[tokio::test(start_paused = true)]
 async fn panic_frees_the_lock_or_pass_and_reaches_the_caller() {
     let ((here, there), fence, (name, token, _)) = (processes(), Fence::in_memory(), name_and_tokens());
     let callers = [

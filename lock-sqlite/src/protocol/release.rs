@@ -30,5 +30,9 @@ pub(crate) async fn release(client: &Client, claim: &Claim, linger: Duration) ->
         leases::end(tx, &key, &lease, lease.token, (!linger.is_zero()).then(|| tx.after(linger)))?;
         Ok(ReleaseOutcome::Held)
     });
-    release.await
+    match release.await {
+        // Other processes find a different file at the path, so one of them may have had the lock meanwhile.
+        Err(_) if client.shared.gone().is_some() => Ok(ReleaseOutcome::NotHeld),
+        released => released,
+    }
 }

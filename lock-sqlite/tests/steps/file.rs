@@ -87,6 +87,14 @@ async fn removed_or_replaced_file_is_detected() {
 }
 
 #[tokio::test]
+async fn work_whose_file_was_removed_reports_the_loss() {
+    let dir = TestDir::new();
+    let lock = lock_core::Locks::new(dir.open().await).lock("x").ttl(Duration::from_secs(3600));
+    let error = lock.run(async |_| std::fs::remove_file(dir.path()).unwrap()).await.unwrap_err();
+    assert_eq!((error.loss(), error.work_finished()), (Some(lock_core::LossReason::NotHeld), true), "{error}");
+}
+
+#[tokio::test]
 async fn corrupt_row_is_a_protocol_error_and_unchanged() {
     for damage in [
         "update lease set token = -1",
