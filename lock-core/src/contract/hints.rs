@@ -27,6 +27,10 @@ pub struct StoreHints {
     /// permits then take turns more strictly.
     pub races_for_permits: bool,
 
+    /// A release can return while it is still on its way to a server, where it could end the next lease of the same
+    /// holder. The core then refuses [`as_holder`](crate::Lock::as_holder).
+    pub refuses_reused_holders: bool,
+
     /// [`list`](crate::LockStore::list), [`list_runs`](crate::RunStore::list_runs) and
     /// [`new_realm`](crate::LockStore::new_realm) apply a timeout to each of their requests. The core then does not
     /// limit the whole call, which may have to scan much unrelated data.

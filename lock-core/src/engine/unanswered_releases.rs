@@ -22,11 +22,6 @@ pub(super) struct UnansweredReleases(Mutex<HashMap<Key, Claim>>);
 impl UnansweredReleases {
     /// Notes that a release of this claim may still be applied.
     pub(super) fn note_unanswered(&self, claim: &Claim) {
-        // A quorum's answer says nothing about its slowest member, so a holder must not be reused there anyway. With a
-        // new holder for each try, an outage would add an entry for each.
-        if claim.is_on_quorum() {
-            return;
-        }
         // Without tokens, no answer would make the earlier copy harmless. The holder waits for one TTL instead.
         let Some(token) = claim.token() else { return };
         // The token zero ends no lease. A retired claim may have released a part of itself under that part's token.

@@ -113,6 +113,12 @@ impl Acquisition<'_> {
                  acquiring process",
             ));
         }
+        if self.options.holder.is_some() && engine.store.hints().refuses_reused_holders {
+            return Err(Error::invalid_config(
+                "this store does not support as_holder, because a late release at one of its servers could admit a \
+                 second holder; use detach, followed by extend_holder and release_holder",
+            ));
+        }
         let margin = engine.clock.margin(self.options.ttl);
         let mut request = self.options.request(name, self.share, wait_limit, step, margin)?;
         guarantees.limits.check(request.ttl, request.lock_delay, request.fixed, self.options.hold_at_least)?;

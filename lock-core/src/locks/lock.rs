@@ -154,18 +154,15 @@ impl<G: Guard> Lock<G> {
     /// under way, and an earlier guard from `as_holder` is lost. If a release was never answered, the acquire repeats
     /// it, and so gets a new lease and token. It fails if that repetition fails.
     ///
-    /// On a single store, a late or repeated release never ends a later lease of the holder. In return, a lease whose
+    /// A late or repeated release never ends a later lease of the holder. In return, a lease whose
     /// grant was never seen stays until it expires or is resumed. A resumed lease is still the old one, which a release
     /// in flight can end, so discard the saved ID before you release or upgrade its guard.
-    ///
-    /// **On a quorum, such as Redlock, use a new ID for each lease.** A release returns once a majority has answered.
-    /// If the ID is used again before that release reaches another member, that member resumes the old lease, and the
-    /// release then removes its vote. A delay of milliseconds can thus admit a second holder while the guard is valid.
     ///
     /// Use the same TTL in every call with one ID. A delayed call with a shorter TTL could otherwise end the lease
     /// while the new guard is still valid.
     ///
-    /// Requires a store with a TTL per lease, rather than sessions.
+    /// Requires a store with a TTL per lease, rather than sessions. A quorum, such as Redlock, refuses it too, because a
+    /// release that reaches one member late could end the holder's next lease there.
     #[must_use]
     pub fn as_holder(mut self, holder: Holder) -> Self {
         self.options.holder = Some(holder);

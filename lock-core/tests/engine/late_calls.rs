@@ -147,24 +147,3 @@ async fn try_has_no_effect_if_the_repeated_release_fails() {
     store.heal();
     assert!(lock.try_acquire().await.unwrap().is_some());
 }
-
-#[tokio::test(start_paused = true)]
-async fn quorum_remembers_no_unanswered_release() {
-    let members = [(); 3].map(|()| Faulty::new(Arc::new(MemoryStore::new())));
-    let quorum = Quorum::open(members.iter().map(|member| member.clone() as Arc<dyn LockStore>)).await.unwrap();
-    let (locks, store) = connect(quorum);
-    let lock = locks.lock("a").as_holder(Holder::fresh());
-    let guard = lock.acquire().await.unwrap();
-    for member in &members {
-        member.always(Call::Release, Disturbance::FailApplied);
-    }
-    drop(guard);
-    sleep(10 * Locks::DEFAULT_TTL).await;
-
-    for member in &members {
-        member.heal();
-    }
-    let releases = store.calls(Call::Release);
-    let _guard = lock.acquire().await.unwrap();
-    assert_eq!(store.calls(Call::Release), releases);
-}

@@ -1,5 +1,6 @@
 //! Releasing a detached lease, whose tokens at the members are unknown to the caller.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use lock_conformance::faults::{Call, Disturbance};
@@ -48,19 +49,34 @@ async fn release_fails_if_a_majority_keeps_the_lease() {
 #[tokio::test(start_paused = true)]
 async fn release_spares_a_later_lease_while_a_member_is_down() {
     let fixture = Fixture::of(3).await;
-    let owner = Locks::builder_of(fixture.other().await).clock(fixture.clock.clone()).build();
-    let holder = Holder::fresh();
-    let lock = owner.lock("job").as_holder(holder);
-    let earlier = lock.acquire().await.unwrap();
+    // A process of the last release can still use one holder for several leases.
+    let owner = fixture.other().await;
+    let earlier = claim();
+    let holder = earlier.holder();
+    granted(&*owner, &earlier).await;
     fixture.always(0..3, &[Call::Inspect], Disturbance::DelayReply(LIMIT / 2));
     fixture.always([2], &[Call::Release], Disturbance::Fail);
 
     let locks = fixture.locks();
     let (released, _later) = tokio::join!(locks.release_holder("job", holder), async {
         sleep(LIMIT / 4).await;
-        earlier.release().await.unwrap();
-        lock.acquire().await.unwrap()
+        owner.release(&earlier, Duration::ZERO).await.unwrap();
+        granted(&*owner, &earlier.for_member(true)).await
     });
     assert_eq!(released.unwrap_err().kind(), ErrorKind::Lost);
     assert_eq!(fixture.held_at(&job()).await, 3);
+}
+
+#[tokio::test(start_paused = true)]
+async fn supplied_holder_is_refused_also_in_a_move() {
+    let fixture = Fixture::of(3).await;
+    let quorum = || fixture.quorum.clone() as Arc<dyn LockStore>;
+    let single = || Arc::new(MemoryStore::new());
+    for store in [quorum(), internal::moving_store(quorum(), single()), internal::moving_store(single(), quorum())] {
+        let lock = Locks::builder_of(store).build().lock("job").as_holder(Holder::fresh());
+        let error = lock.try_acquire().await.unwrap_err();
+        assert_eq!(error.kind(), ErrorKind::InvalidConfig);
+        assert!(error.to_string().contains("release_holder"), "{error}");
+    }
+    assert_eq!(fixture.faulty[0].calls(Call::Request), 0);
 }

@@ -49,7 +49,7 @@ async fn release_with_an_earlier_token_spares_the_current_lease() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn repeated_withdrawal_without_tokens_takes_no_vote_from_the_next_lease_of_its_holder() {
+async fn repeated_withdrawal_without_tokens_takes_no_vote_from_the_next_attempt() {
     for is_moving in [false, true] {
         let members = [(); 3].map(|()| Faulty::new(Arc::new(BasicStore::new())));
         let at = |member: usize| Locks::builder_of(members[member].clone()).build().lock("job");
@@ -59,11 +59,13 @@ async fn repeated_withdrawal_without_tokens_takes_no_vote_from_the_next_lease_of
         if is_moving {
             store = internal::moving_store(store, Arc::new(BasicStore::new()));
         }
-        let lock = Locks::builder_of(store).build().lock("job").as_holder(Holder::fresh());
+        let lock = Locks::builder_of(store).build().lock("job");
         members[0].script(Call::Release, [Disturbance::ApplyTwice(5 * SECOND)]);
-        assert!(lock.try_acquire().await.unwrap().is_none());
-        leaving.release().await.unwrap();
-        let _guard = lock.acquire().await.unwrap();
+        let (guard, ()) = tokio::join!(lock.acquire(), async {
+            tokio::time::sleep(SECOND).await;
+            leaving.release().await.unwrap();
+        });
+        let _guard = guard.unwrap();
         members[0].late_calls_end().await;
         assert!(at(0).try_acquire().await.unwrap().is_none(), "in a move: {is_moving}");
     }

@@ -5,7 +5,6 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use lock_conformance::Random;
-use lock_core::Expiry;
 use tokio::sync::Notify;
 
 use super::tokens::Tokens;
@@ -57,8 +56,7 @@ impl Race {
         if !random.one_in(4) {
             features.push(RenewsByHand);
         }
-        let has_sessions = apps.iter().any(|app| !matches!(app.locks.guarantees().expiry, Some(Expiry::Ttl(_))));
-        if !has_sessions && random.one_in(3) {
+        if apps.iter().all(App::accepts_supplied_holders) && random.one_in(3) {
             features.push(SuppliedHolder);
             if random.one_in(2) {
                 features.push(Migrates);
