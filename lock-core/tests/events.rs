@@ -254,15 +254,6 @@ fn loop_that_hands_out_permits_does_not_warn() {
     assert_eq!(count, 0);
 }
 
-#[test]
-#[cfg(feature = "blocking")]
-fn blocking_reentry_warns_of_a_missing_protection() {
-    let lock = Locks::new(MemoryStore::new()).blocking().lock("a");
-    let inner = lock.clone().detect_abandonment().reentrant();
-    let log = logged_on_this_thread(Level::WARN, || lock.run(|_| inner.run(|_| {})).unwrap().unwrap());
-    assert!(log.contains("name=a setting=detect_abandonment"), "{log}");
-}
-
 #[tokio::test]
 #[cfg(all(feature = "blocking", feature = "test-util"))]
 async fn blocking_fenced_write_that_waits_for_its_callers_lock_warns() {

@@ -1,8 +1,7 @@
 //! [`EngineHandle`]: keeps an engine open for acquisitions.
 
-use std::collections::BTreeSet;
 use std::future::Future;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use tokio::runtime::Handle;
 use tokio::sync::watch;
@@ -12,7 +11,6 @@ use super::overdue::GateReadings;
 use super::settings::{Alternatives, Defaults, ErasedMove};
 use crate::contract::refusal;
 use crate::engine::{Engine, Phase, WorkTask};
-use crate::sync::locked;
 use crate::types::{Guarantees, Offers, Result};
 
 /// Keeps an engine open for acquisitions. The engine's task ends after the last handle has gone.
@@ -25,8 +23,6 @@ pub(crate) struct EngineHandle {
     tasks: watch::Sender<()>,
     candidates: Candidates,
     gate_readings: GateReadings,
-    /// The settings that a re-entry has asked for and not got.
-    ignored_settings: Mutex<BTreeSet<&'static str>>,
 }
 
 impl EngineHandle {
@@ -44,7 +40,6 @@ impl EngineHandle {
             tasks: watch::Sender::new(()),
             candidates: Candidates::default(),
             gate_readings: GateReadings::default(),
-            ignored_settings: Mutex::default(),
         }
     }
 
@@ -66,11 +61,6 @@ impl EngineHandle {
 
     pub(super) fn candidates(&self) -> &Candidates {
         &self.candidates
-    }
-
-    /// Notes that a re-entry's setting has no effect. Returns true the first time for each setting.
-    pub(super) fn note_ignored(&self, setting: &'static str) -> bool {
-        locked(&self.ignored_settings).insert(setting)
     }
 
     /// Spawns a task that [`close`](EngineHandle::close) waits for.

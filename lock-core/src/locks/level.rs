@@ -10,6 +10,7 @@
 use std::cell::RefCell;
 use std::iter::successors;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::future::{BoxFuture, select_all};
 use tokio::sync::{Semaphore, SemaphorePermit, SetOnce};
@@ -18,7 +19,7 @@ use tokio::task;
 use super::held_lease::HeldLease;
 use super::turn_watch::TurnWatch;
 use crate::engine::Engine;
-use crate::types::{LockName, Share, Space};
+use crate::types::{LockName, Moment, Share, Space};
 
 /// A reader's turn takes one permit, and a writer's takes all. This is tokio's limit on a 32-bit target.
 const TURN_PERMITS: u32 = u32::MAX >> 3;
@@ -48,7 +49,14 @@ struct LevelState {
 impl LevelState {
     fn new(lease: &HeldLease, share: Share, enclosing: Option<Level>) -> LevelState {
         let turns = Semaphore::new(TURN_PERMITS as usize);
-        LevelState { lease: lease.lend(), share, enclosing, turns, watch: TurnWatch::default(), ended: SetOnce::new() }
+        LevelState {
+            lease: lease.lend(None),
+            share,
+            enclosing,
+            turns,
+            watch: TurnWatch::default(),
+            ended: SetOnce::new(),
+        }
     }
 
     fn holds(&self, engine: &Arc<Engine>, name: &LockName) -> bool {
@@ -203,23 +211,31 @@ fn permits_for(share: Share) -> u32 {
 pub(crate) struct Turn<'a> {
     level: &'a Level,
     share: Share,
+    /// The end of the re-entry's maximum hold time.
+    ends_at: Option<Moment>,
     _permits: SemaphorePermit<'a>,
 }
 
 impl<'a> Turn<'a> {
     fn new(level: &'a Level, share: Share, permits: SemaphorePermit<'a>) -> Turn<'a> {
         level.watch().note_begin();
-        Turn { level, share, _permits: permits }
+        Turn { level, share, ends_at: None, _permits: permits }
+    }
+
+    /// Starts the inner work's maximum hold time, if it has one.
+    pub(super) fn at_most(mut self, limit: Option<Duration>) -> Turn<'a> {
+        self.ends_at = limit.map(|limit| self.level.lease().engine().clock.now().after(limit));
+        self
     }
 
     /// The lease for the inner work's guard.
     pub(crate) fn lease(&self) -> HeldLease {
-        self.level.lease().lend()
+        self.level.lease().lend(self.ends_at)
     }
 
     /// Begins the inner work's level.
     pub(crate) fn begin(&self) -> Levels {
-        let inner = LevelState::new(self.level.lease(), self.share, Some(self.level.clone()));
+        let inner = LevelState::new(&self.lease(), self.share, Some(self.level.clone()));
         Levels(Arc::new([inner]))
     }
 }

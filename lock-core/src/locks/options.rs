@@ -190,9 +190,6 @@ macro_rules! option_methods {
         /// enforces this, so the process may exit. If the holder dies without releasing, the lock is free
         /// after the TTL.
         ///
-        /// On a quorum, the hold lasts only if a majority of the members has the lease and receives the release. A
-        /// successful release does not prove that.
-        ///
         /// The store must support [`Linger`](crate::Offer::Linger).
         #[must_use]
         pub fn hold_at_least(mut self, time: std::time::Duration) -> Self {

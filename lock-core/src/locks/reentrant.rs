@@ -46,9 +46,12 @@ use crate::types::{Result, Share};
 ///
 /// # Settings
 ///
-/// Of a re-entry's settings, only the wait limit applies, so put the others on the outermost call. If the lease lacks
-/// the `detect_abandonment`, `hold_at_least`, `at_most`, `lock_delay` or `fixed` that a re-entry asks for, a warning is
-/// logged, once for each `Locks` and setting. An inner `waive_hold` cancels the lease's minimum hold.
+/// A re-entry uses its own wait limit and [`at_most`](Lock::at_most). That time counts from its turn, and ends only the
+/// inner work: the enclosing work keeps the lock.
+///
+/// It cannot add to the lease. So it fails if it asks for `detect_abandonment`, `fixed`, or a longer `hold_at_least` or
+/// `lock_delay` than the lease has. Put those on the outermost call. Its other settings, such as `ttl`, are ignored. An
+/// inner `waive_hold` cancels the lease's minimum hold.
 ///
 /// # Shutdown
 ///
@@ -102,8 +105,10 @@ impl<G: Guard> Reentrant<Lock<G>> {
     /// As [`Lock::run`]. A re-entry fails with:
     ///
     /// - [`Contended`](crate::ErrorKind::Contended) if it gets no turn within the [wait limit](Lock::wait).
-    /// - [`Lost`](crate::ErrorKind::Lost) if the lease or any enclosing work of this name ends first.
-    /// - [`InvalidConfig`](crate::ErrorKind::InvalidConfig) if it would write inside work that only reads.
+    /// - [`Lost`](crate::ErrorKind::Lost) if the lease or any enclosing work of this name ends first, or at its
+    ///   own [maximum hold time](Lock::at_most).
+    /// - [`InvalidConfig`](crate::ErrorKind::InvalidConfig) if it would write inside work that only reads, or asks for a
+    ///   [protection](Reentrant#settings) that the lease lacks.
     ///
     /// # Cancel safety
     ///

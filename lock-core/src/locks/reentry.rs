@@ -6,14 +6,16 @@ use std::time::Duration;
 use super::acquisition::Acquisition;
 use super::held_lease::HeldLease;
 use super::level::{Level, Turn};
+use super::options::LockOptions;
 use super::validity::Revocation;
+use crate::runtime;
 use crate::types::{Error, HeldBy, Result, Share};
-use crate::{observe, runtime};
 
 pub(crate) struct Reentry {
     enclosing: Level,
     share: Share,
     wait_limit: Option<Duration>,
+    at_most: Option<Duration>,
 }
 
 impl Reentry {
@@ -27,8 +29,14 @@ impl Reentry {
                  write lock there"
             )));
         }
-        warn_of_missing_protections(wanted, enclosing.lease());
-        Ok(Some(Reentry { enclosing, share: wanted.share, wait_limit: wanted.options.wait }))
+        let options = wanted.options;
+        if let Some(setting) = missing_protection(options, enclosing.lease()) {
+            return Err(Error::invalid_config(format!(
+                "cannot re-enter \"{name}\" with {setting}, because the enclosing work's lease has less; put that \
+                 setting on the outermost call"
+            )));
+        }
+        Ok(Some(Reentry { enclosing, share: wanted.share, wait_limit: options.wait, at_most: options.at_most }))
     }
 
     /// Takes a turn without waiting for another re-entry.
@@ -40,7 +48,7 @@ impl Reentry {
         if self.enclosing.has_ended() {
             return Err(lease.reentry_loss());
         }
-        Ok(self.enclosing.try_turn(self.share))
+        Ok(self.enclosing.try_turn(self.share).map(|turn| turn.at_most(self.at_most)))
     }
 
     /// Waits for a turn, up to the wait limit.
@@ -60,7 +68,7 @@ impl Reentry {
             }
             turn = self.enclosing.turn(self.share) => {
                 validity.require()?;
-                Ok(turn)
+                Ok(turn.at_most(self.at_most))
             }
             error = runtime::on_any_runtime(self.limit_reached()) => Err(error),
             never = runtime::on_any_runtime(self.enclosing.watch().warn_if_stalled(validity)) => match never {},
@@ -86,36 +94,20 @@ impl Reentry {
     }
 }
 
-/// Warns of each setting that asks for more than the lease has, once for each handle. A re-entry cannot add to a lease.
-fn warn_of_missing_protections(wanted: &Acquisition<'_>, lease: &HeldLease) {
-    let options = wanted.options;
+/// The first setting that asks for more than the lease has. A re-entry cannot add to a lease.
+fn missing_protection(options: &LockOptions, lease: &HeldLease) -> Option<&'static str> {
     let claim = lease.claim();
-    let warn = |setting| {
-        if wanted.owner.note_ignored(setting) {
-            observe::reentry_setting_ignored(claim.name(), setting);
-        }
-    };
     if options.write_mark.is_some() && lease.marked.is_none() {
-        warn("detect_abandonment");
+        return Some("detect_abandonment");
     }
     if options.hold_at_least.is_some_and(|hold| hold > claim.minimum_hold()) {
-        warn("hold_at_least");
-    }
-    if options.at_most.is_some_and(|limit| limit < longest_remaining_hold(lease)) {
-        warn("at_most");
+        return Some("hold_at_least");
     }
     if options.lock_delay > claim.lock_delay() {
-        warn("lock_delay");
+        return Some("lock_delay");
     }
     if options.fixed && !claim.is_fixed() {
-        warn("fixed");
+        return Some("fixed");
     }
-}
-
-/// How long the lease can last from now, with every renewal.
-fn longest_remaining_hold(lease: &HeldLease) -> Duration {
-    if lease.claim().is_fixed() {
-        return lease.validity().remaining();
-    }
-    lease.engine().clock.until(lease.claim().deadline().moment())
+    None
 }

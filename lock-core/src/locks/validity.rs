@@ -11,6 +11,7 @@ use std::time::Duration;
 use tracing::Span;
 use tracing::field::Empty;
 
+use crate::contract::deadline::Deadline;
 use crate::contract::{Claim, Session};
 use crate::engine::{Lifecycle, Phase, Scope, ScopedLease};
 use crate::types::{Effect, Error, ErrorKind, Holder, LockName, LossReason, Moment};
@@ -46,6 +47,9 @@ pub struct Validity {
     lifecycle: Arc<Lifecycle>,
     /// Whether the lease has a maximum hold time, which the claim no longer shows once it is lost.
     has_limit: AtomicBool,
+    /// The end of a re-entry's maximum hold time, or [`Deadline::NEVER`]. It ends only this view and its copies, and
+    /// not the lease.
+    ends_at: Moment,
 }
 
 /// What the end of a shutdown's grace period means for some work. The lease itself is still held then.
@@ -57,7 +61,21 @@ pub(super) enum Revocation {
 
 impl Validity {
     pub(crate) fn new(claim: Claim, session: Session, lifecycle: Arc<Lifecycle>) -> Validity {
-        Validity { claim, session, lifecycle, has_limit: AtomicBool::new(false) }
+        Validity { claim, session, lifecycle, has_limit: AtomicBool::new(false), ends_at: Deadline::NEVER }
+    }
+
+    /// Returns another view of the lease, which also ends at `end`.
+    pub(super) fn until(&self, end: Option<Moment>) -> Validity {
+        Validity { ends_at: self.ends_at.min(end.unwrap_or(Deadline::NEVER)), ..self.validity() }
+    }
+
+    /// When this view ends, however often the lease is renewed.
+    fn latest_end(&self) -> Moment {
+        self.claim.deadline().moment().min(self.ends_at)
+    }
+
+    fn has_view_ended_at(&self, now: Moment) -> bool {
+        self.ends_at <= now
     }
 
     pub(super) fn note_limit(&self) {
@@ -83,6 +101,7 @@ impl Validity {
             session: self.session.clone(),
             lifecycle: self.lifecycle.clone(),
             has_limit: self.has_limit().into(),
+            ends_at: self.ends_at,
         }
     }
 
@@ -112,8 +131,7 @@ impl Validity {
     /// Time from `now` until the validity ends.
     pub(super) fn remaining_at(&self, now: Moment) -> Duration {
         let session_end = self.session.deadline().moment();
-        let claim_end = self.claim.deadline().moment();
-        session_end.min(claim_end).since(now)
+        session_end.min(self.latest_end()).since(now)
     }
 
     /// True if the lease is valid now, by this machine's clock. See [`Validity`] for paused virtual machines.
@@ -144,6 +162,9 @@ impl Validity {
     pub(crate) fn loss_error(&self, reason: LossReason) -> Error {
         let name = self.name().as_str();
         let why = match reason {
+            LossReason::Expired if self.has_view_ended_at(self.session.now()) => {
+                "a re-entry reached its maximum hold time"
+            }
             LossReason::Expired if self.has_limit() && self.claim.loss_at(self.session.now()) == Some(reason) => {
                 "it reached its maximum hold time"
             }
@@ -172,7 +193,8 @@ impl Validity {
 
     /// Returns the reason if the lease is lost at `now`. A [revoked](Validity::is_revoked) lease is not.
     pub(super) fn loss_at(&self, now: Moment) -> Option<LossReason> {
-        self.claim.loss_at(now).or_else(|| self.session.loss_at(now))
+        let loss = self.claim.loss_at(now).or_else(|| self.session.loss_at(now));
+        loss.or_else(|| self.has_view_ended_at(now).then_some(LossReason::Expired))
     }
 
     /// Returns the renewal error since the last confirmed renewal, if any. It helps to explain a loss.
@@ -214,7 +236,7 @@ impl Validity {
                 () = own => {}
                 () = self.lifecycle.reached(Phase::Revoked), if revocation == Revocation::IsLoss => {}
                 _ = self.session.lost() => {}
-                () = self.session.sleep_until(self.claim.deadline().moment()) => {}
+                () = self.session.sleep_until(self.latest_end()) => {}
             }
         }
     }

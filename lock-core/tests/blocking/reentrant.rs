@@ -72,3 +72,18 @@ fn running_reentry_outlasts_a_shutdown_and_a_new_one_fails() {
         lock.run(work).unwrap();
     });
 }
+
+#[test]
+fn maximum_hold_of_a_reentry_ends_its_guard_and_a_missing_protection_is_refused() {
+    let lock = locks().lock("a").ttl(Duration::from_secs(60));
+    let work = |outer: &LockGuard| {
+        let limited = lock.clone().at_most(TTL).reentrant();
+        let error = limited.run(|guard| assert_eq!(guard.sleep_blocking(WAIT_TIMEOUT), Err(LossReason::Expired)));
+        assert_eq!(error.unwrap_err().loss(), Some(LossReason::Expired));
+        outer.check().unwrap();
+
+        let refused = lock.clone().detect_abandonment().reentrant().run(|_| panic!("the work began"));
+        assert_eq!(refused.unwrap_err().kind(), ErrorKind::InvalidConfig);
+    };
+    lock.run(work).unwrap();
+}

@@ -2,6 +2,7 @@
 
 mod detached;
 mod diagnosis;
+mod holds;
 mod majorities;
 mod membership;
 mod opening;

@@ -9,7 +9,8 @@ use crate::client::{Client, OpKind};
 use crate::layout::keys::Key;
 use crate::layout::record::elapsed;
 use crate::layout::statements::Sql;
-use crate::protocol::{leases, queue};
+use crate::protocol::leases::{self, Placeholder};
+use crate::protocol::queue;
 
 pub(crate) async fn break_lock(
     client: &Client,
@@ -41,7 +42,7 @@ pub(crate) async fn break_lock(
             BreakMode::Revoke => Some(lease.expires_at),
             BreakMode::Now => None,
         };
-        leases::end(tx, &key, &lease, token, until)?;
+        leases::end(tx, &key, &lease, token, until.map(|until| Placeholder { until, info: None }))?;
         let free_in = until.map_or(Duration::ZERO, |until| elapsed(tx.now(), until));
         Ok(Some(Eviction::new(lease.held_by(&tx.realm, tx.now()), Some(leases::fencing_token(tx, token)), free_in)))
     });

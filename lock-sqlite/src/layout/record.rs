@@ -47,7 +47,7 @@ pub(crate) struct LiveLease {
     pub(crate) is_sharer: bool,
     pub(crate) expires_at: i64,
     since: i64,
-    info: Option<HolderInfo>,
+    pub(crate) info: Option<HolderInfo>,
     value: Option<Vec<u8>>,
     vacant: bool,
 }

@@ -83,13 +83,6 @@ const MIGRATE_LEASES: &str = "
     drop table old_lease;
 ";
 
-/// Ends all leases after a reboot, since their times refer to another boot's clock.
-pub(crate) const END_LEASES: &str = "
-    delete from share;
-    delete from mark;
-    update lease set holder = null, value = null, flags = 0 where holder is not null or flags <> 0;
-";
-
 const MISSING_TABLE: &str = "values ('lease'), ('lease_floor'), ('mark'), ('meta'), ('share')
     except select name from sqlite_schema where type = 'table'";
 

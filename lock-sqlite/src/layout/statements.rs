@@ -55,7 +55,7 @@ statements! {
     Raise = "update lease set token = ?3 where {KEY}",
     Free = "update lease set holder = null, value = null, token = ?3, flags = flags & {KNOWN_FLAGS} where {KEY}",
     Vacate = "update lease set token = ?3, holder = ?4, expires_at = ?5, since = coalesce(since, 0),
-        flags = flags & {KNOWN_FLAGS} | {VACANT}, value = null where {KEY}",
+        flags = flags & {KNOWN_FLAGS} | {VACANT}, value = null, info = coalesce(?6, info) where {KEY}",
     Delete = "delete from lease where {KEY}",
 
     CountRow = "update lease_floor set rows = rows + 1 where id = 1 and floor between 0 and 9223372036854775806
@@ -81,8 +81,8 @@ statements! {
     ExtendSharer = "update share set expires_at = ?4 where {KEY_AND_HOLDER} and expires_at > ?5",
     PublishSharer = "update share set value = ?4 where {KEY_AND_HOLDER} and expires_at > ?5",
     RaiseSharer = "update share set token = ?4 where {KEY_AND_HOLDER}",
-    VacateSharer = "update share set token = ?4, holder = ?5, expires_at = ?6, flags = {VACANT}, value = null
-        where {KEY_AND_HOLDER}",
+    VacateSharer = "update share set token = ?4, holder = ?5, expires_at = ?6, flags = {VACANT}, value = null,
+        info = coalesce(?7, info) where {KEY_AND_HOLDER}",
     DeleteSharer = "delete from share where {KEY_AND_HOLDER}",
     DeleteEndedSharers = "delete from share where {KEY} and expires_at <= ?3",
     Downgrade = "insert into share(name, space, token, holder, expires_at, since, info, value, most)

@@ -54,22 +54,33 @@ pub(super) fn extend(
     Ok(shared && tx.execute(Sql::ExtendSharer, key, values)? || tx.execute(Sql::Extend, key, values)?)
 }
 
-/// Ends a lease. With `until`, a placeholder with `token` keeps its place until then. For an exclusive lease,
-/// `token` also becomes the last token of the name.
+/// What blocks a name after its lease has ended.
+pub(crate) struct Placeholder {
+    pub(crate) until: i64,
+    /// Replaces the lease's `info`.
+    pub(crate) info: Option<String>,
+}
+
+/// Ends a lease. A placeholder keeps its place, with `token`. For an exclusive lease, `token` also becomes the last
+/// token of the name.
 pub(crate) fn end(
     tx: &mut Transaction<'_>,
     key: &Key,
     lease: &LiveLease,
     token: i64,
-    until: Option<i64>,
+    placeholder: Option<Placeholder>,
 ) -> OpResult<()> {
     let holder = bytes_of(lease.holder);
     let nobody = || bytes_of(Holder::fresh());
-    match (lease.is_sharer, until) {
+    match (lease.is_sharer, placeholder) {
         (false, None) => tx.execute(Sql::Free, key, params![token])?,
-        (false, Some(until)) => tx.execute(Sql::Vacate, key, params![token, nobody(), until])?,
+        (false, Some(Placeholder { until, info })) => {
+            tx.execute(Sql::Vacate, key, params![token, nobody(), until, info])?
+        }
         (true, None) => tx.execute(Sql::DeleteSharer, key, params![holder])?,
-        (true, Some(until)) => tx.execute(Sql::VacateSharer, key, params![holder, token, nobody(), until])?,
+        (true, Some(Placeholder { until, info })) => {
+            tx.execute(Sql::VacateSharer, key, params![holder, token, nobody(), until, info])?
+        }
     };
     Ok(())
 }

@@ -1,5 +1,6 @@
 //! Opening: accepted files, refused files, and the texts of the refusals.
 
+mod holds;
 mod migration;
 
 use std::os::unix::fs::PermissionsExt;

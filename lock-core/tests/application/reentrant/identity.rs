@@ -53,14 +53,6 @@ async fn every_form_of_work_can_be_reentered() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn options_of_the_outer_lease_stand() {
-    let (locks, _) = processes();
-    let inner = locks.lock(NAME).ttl(SECOND).fixed().at_most(SECOND).hold_at_least(600 * SECOND).reentrant();
-    locks.lock(NAME).run_owned(|_| inner.run(async |_| sleep(90 * SECOND).await)).await.unwrap().unwrap();
-    assert!(is_free(&locks, NAME).await);
-}
-
-#[tokio::test(start_paused = true)]
 async fn inner_guard_shares_the_abandonment_mark() {
     let (locks, _) = processes();
     let lock = locks.lock(NAME).detect_abandonment();

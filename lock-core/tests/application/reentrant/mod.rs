@@ -3,6 +3,7 @@
 mod endings;
 mod identity;
 mod modes;
+mod settings;
 mod turns;
 mod warnings;
 

@@ -1,4 +1,4 @@
-//! The warnings of a setting without effect, and of work that waits for itself.
+//! The warnings of work that waits for itself.
 
 use std::time::Duration;
 
@@ -29,53 +29,6 @@ fn assert_each_contains(warnings: &[String], texts: &[&str]) {
 
 async fn reenter(locks: FencedLocks, time: Duration) -> Result<()> {
     locks.lock(NAME).reentrant().run(async |_| sleep(time).await).await
-}
-
-/// Re-enters twice, a second after the grant.
-async fn nest(outer: Lock<FencedGuard>, inner: Lock<FencedGuard>) {
-    let work = async {
-        sleep(SECOND).await;
-        inner.reentrant().run(async |_| {}).await.unwrap();
-        assert_eq!(inner.reentrant().run_or_skip(async |_| {}).await.unwrap(), MaybeRan::Ran(()));
-    };
-    outer.run_owned(|_| work).await.unwrap();
-}
-
-fn protected(locks: &FencedLocks) -> Lock<FencedGuard> {
-    locks.lock(NAME).detect_abandonment().hold_at_least(TTL).at_most(10 * SECOND).lock_delay(TTL).fixed()
-}
-
-#[test]
-fn each_missing_protection_is_logged_once_for_a_handle() {
-    let warnings = warnings(async |locks| {
-        for locks in [locks.clone(), locks, processes().0] {
-            nest(locks.lock(NAME), protected(&locks)).await;
-        }
-    });
-    let settings = ["detect_abandonment", "hold_at_least", "at_most", "lock_delay", "fixed"];
-    assert_each_contains(&warnings, &settings.repeat(2));
-}
-
-#[test]
-fn weaker_protection_counts_as_missing() {
-    let warnings = warnings(async |locks| {
-        let weaker = protected(&locks).hold_at_least(TTL / 2).at_most(20 * SECOND).lock_delay(TTL / 2);
-        nest(weaker, protected(&locks)).await;
-    });
-    assert_each_contains(&warnings, &["hold_at_least", "at_most", "lock_delay"]);
-}
-
-#[test]
-fn ttl_and_protections_that_the_lease_has_are_not_logged() {
-    let warnings = warnings(async |locks| {
-        let plain = || locks.lock(NAME);
-        nest(plain(), plain().ttl(10 * TTL)).await;
-        nest(plain().at_most(TTL), plain().at_most(TTL)).await;
-        nest(plain().fixed(), plain().at_most(TTL)).await;
-        nest(protected(&locks), protected(&locks)).await;
-        nest(protected(&locks), plain().hold_at_least(SECOND).at_most(TTL).lock_delay(SECOND)).await;
-    });
-    assert_each_contains(&warnings, &[]);
 }
 
 /// Awaits a task that holds a permit and locks the name.

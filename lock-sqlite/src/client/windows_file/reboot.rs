@@ -11,7 +11,7 @@ use rusqlite::{Connection, Transaction, TransactionBehavior};
 
 use crate::client::system::boot_time;
 use crate::error::OpResult;
-use crate::layout::{queue, schema};
+use crate::layout::{queue, reboot};
 
 const CREATE_TABLE: &str = "create table if not exists last_write (id integer primary key, at integer not null) strict";
 
@@ -32,7 +32,7 @@ pub(super) fn end_earlier_leases(db: &Connection) -> OpResult<()> {
     let transaction = Transaction::new_unchecked(db, TransactionBehavior::Immediate)?;
     // Another process may have done this meanwhile, and granted a lease.
     if has_restarted(db)? {
-        db.execute_batch(schema::END_LEASES)?;
+        reboot::end_leases(db, boot_time())?;
         if queue::exists(db)? {
             db.execute_batch("delete from queue")?;
         }
