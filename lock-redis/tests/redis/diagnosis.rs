@@ -1,6 +1,6 @@
 //! Faults that occur after a store is opened, and that its diagnosis finds.
 
-use lock_core::Severity;
+use lock_core::{LockStore as _, Severity};
 use lock_redis::{RedisConfig, RedisStore};
 use lock_testkit::RedisCluster;
 
