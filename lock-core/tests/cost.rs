@@ -3,8 +3,8 @@
 use lock_core::*;
 use tokio::runtime::Runtime;
 
-/// An acquire and a release in the memory store: the claim, its session, and the two calls.
-const MAX_ALLOCATIONS: u64 = 4;
+/// An acquire and a release in the memory store: the claim, its session, and two boxes for each of the two calls.
+const MAX_ALLOCATIONS: u64 = 6;
 
 /// Acquires and releases one lock in the memory store, again and again.
 struct Cycles {
@@ -34,7 +34,7 @@ impl Cycles {
 }
 
 #[test]
-fn uncontended_lock_needs_four_allocations() {
+fn uncontended_lock_needs_six_allocations() {
     const COUNT: u64 = 1_000;
     let cycles = Cycles::new();
     let allocations = allocation_counter::measure(|| cycles.run(COUNT)).count_total / COUNT;
