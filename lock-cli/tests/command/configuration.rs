@@ -86,3 +86,24 @@ fn config_file_may_be_a_pipe() {
     let script = format!("echo 'locks.a.url = {:?}' | $LEASEHOLD --config /dev/stdin status job", sandbox.store());
     assert_eq!(sandbox.exec(&["run", "outer", "sh", "-c", &script]).out, "free\n");
 }
+
+#[test]
+fn empty_override_is_refused() {
+    let sandbox = configured();
+    let job = ["--config", "service.toml", "--profile", "reports", "run", "job", "true"];
+    for value in ["", " "] {
+        let result = exec(leasehold(&sandbox, &job).env("LEASEHOLD_LOCKS_REPORTS_URL", value));
+        assert!(result.code == Some(78) && result.err.contains("LEASEHOLD_LOCKS_REPORTS_URL is empty"), "{result:?}");
+    }
+    assert!(!sandbox.path("reports.db").exists());
+}
+
+#[test]
+fn refused_profile_does_not_silently_drop_its_move() {
+    let sandbox = Sandbox::new();
+    let text = format!("[locks.reports]\nurl = '{}'\nmove-from = 'sqlite:old.db'", sandbox.store());
+    std::fs::write(sandbox.path("moving.toml"), text).unwrap();
+    let mut command = sandbox.leasehold(&["run", "job", "true"]);
+    let result = exec(command.env("LEASEHOLD_CONFIG", "moving.toml").env("LEASEHOLD_LOCKS_REPORTS_URL", ""));
+    assert!(result.code == Some(78) && result.err.contains("is empty"), "{result:?}");
+}

@@ -40,9 +40,7 @@ fn suspicious_arguments_warn() {
         ("--wait 1m 30s", "30s", "write 1m30s"),
         ("redis://h", "redis://h", "use --store"),
         ("/var/lock/a.lock", "/var/lock/a.lock", "does not exclude flock"),
-        ("--store 'sqlite:${STATE}.db' a", "a", "unexpanded variable"),
-        ("--store 'sqlite:a.db # main' a", "a", "does not start a comment"),
-        ("--store sqlite:100%.db a", "a", "%25"),
+        ("--store sqlite:100%.db a", "a", ""),
         ("--wait '1m 30s' postgres:backup", "postgres:backup", ""),
         ("--store sqlite:%23.db /jobs/a", "/jobs/a", ""),
         (absolute.as_str(), "a", ""),
@@ -56,7 +54,6 @@ fn suspicious_arguments_warn() {
     }
     // `init --print` does not open the store.
     warns(&mut leasehold(&sandbox, "init --print sqlite:///locks.db"), "SQLAlchemy");
-    warns(&mut leasehold(&sandbox, "init --print zk://a/app,b:2181/app"), "list all hosts before the path");
 }
 
 #[test]

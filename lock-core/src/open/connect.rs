@@ -98,7 +98,7 @@ impl<G: Guard> Connect<G> {
         self
     }
 
-    /// Connects for the `leasehold` command, which reads `LEASEHOLD_MOVE_FROM` itself, and never creates an old store.
+    /// Connects for the `leasehold` command, which reads `LEASEHOLD_MOVE_FROM` itself.
     #[doc(hidden)]
     pub fn for_command(mut self) -> Self {
         self.is_command = true;
@@ -114,8 +114,8 @@ impl<G: Guard> Connect<G> {
     /// before the last deployment. `docs/guides/changing-stores.md` in the `leasehold` package has the whole procedure.
     ///
     /// Connecting fails with [`InvalidConfig`](crate::ErrorKind::InvalidConfig) if both stores have the same realm,
-    /// or if a quorum on one side has a member that the other side also uses. An old store that has never been used is
-    /// probably mistyped: that logs a warning, and is an error with [`existing`](Connect::existing).
+    /// if a quorum on one side has a member that the other side also uses, or if the old store has never been used. Such
+    /// a store is probably mistyped, and would exclude nobody.
     pub fn move_from(mut self, old_url: impl AsRef<str>) -> Self {
         self.old_store = Some(OldStore::new(old_url.as_ref().parse()));
         self

@@ -289,3 +289,23 @@ fn config_field_works_flattened_and_says_so_otherwise() {
     let error = toml::from_str::<Nested>(text).unwrap().locks.profile("p").unwrap_err();
     assert!(error.to_string().contains("#[serde(flatten)]"), "{error}");
 }
+
+#[test]
+fn profiles_that_differ_only_in_spelling_are_refused() {
+    let text = "[locks.nightly-jobs]\nurl = 'memory:a'\n[locks.nightly_jobs]\nurl = 'memory:b'\n[locks.other]";
+    let config: Config = toml::from_str(text).unwrap();
+    for name in ["nightly-jobs", "nightly_jobs"] {
+        let error = config.profile(name).unwrap_err().to_string();
+        assert!(error.contains("\"nightly-jobs\"") && error.contains("\"nightly_jobs\""), "{error}");
+    }
+    config.profile("other").unwrap();
+}
+
+#[test]
+fn unexpanded_variable_in_a_table_is_refused() {
+    for (part, place) in [("path = '/${ENV}'", "`path`"), ("keys = { prefix = '$ENV:' }", "`prefix`")] {
+        let error = profile(&format!("store = {{ scheme = 'a', {part} }}")).store_url().unwrap_err().to_string();
+        assert!(error.contains(&format!("{place} has an unexpanded variable")), "{error}");
+    }
+    profile("store = { scheme = 'a', path = '/c#', password = '$A', keys = { token = '$A' } }").store_url().unwrap();
+}

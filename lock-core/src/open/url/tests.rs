@@ -35,7 +35,6 @@ fn the_forms_of_other_clients_are_read() {
         ("mysql2://h/db", "mysql://h/db"),
         ("valkeys://h", "rediss://h"),
         ("rediss://h:6379#insecure", "rediss://h:6379?insecure=true"),
-        ("rediss://h?prefix=a#insecure", "rediss://h?prefix=a%23insecure"),
         (
             r"host = h port=1 password='a \' b' port=2 user=a\ b",
             "postgres:?host=h&port=2&password=a%20'%20b&user=a%20b",
@@ -212,4 +211,32 @@ fn errors_name_valid_input_and_hide_secrets() {
     assert_eq!(error.to_string(), "unknown parameter \"tpyo\" in a sqlite: URL; it takes no parameters");
     let error = url("x:y?t=soon").duration("t").unwrap_err();
     assert!(error.to_string().contains("t=soon") && error.to_string().contains("500ms"), "{error}");
+}
+
+#[test]
+fn stray_text_is_refused_with_its_encoding() {
+    for (text, remedy) in [
+        ("redis://h?prefix=${ENV}:", "\"prefix\" has an unexpanded variable"),
+        ("etcd://h/$ENV/locks", "%24"),
+        ("sqlite:/{{ env }}/locks.db", "%7B"),
+        ("sqlite:locks.db # main", "%23"),
+        ("rediss://h?prefix=a#insecure", "%23"),
+        ("zk://a/app,b/app", "a:2181,b:2181/app"),
+        ("host=h dbname=${DB}", "`dbname` has an unexpanded variable"),
+    ] {
+        let error = text.parse::<StoreUrl>().unwrap_err();
+        assert!(error.kind() == ErrorKind::InvalidConfig && error.to_string().contains(remedy), "{text}: {error}");
+    }
+}
+
+#[test]
+fn encoded_text_and_passwords_are_not_stray() {
+    for text in
+        ["redis://h?prefix=%24%7BENV}:", "zk://a/app%2Cb/%23", "sqlite:a,b.db", "sqlite:100%.db", "etcd://h/a$b"]
+    {
+        assert_eq!(url(text).to_string(), text);
+    }
+    assert_eq!(url("redis://:$A#%@h").password(), Some("$A#%"));
+    assert_eq!(url("redis://h?password=${A}#").value("password"), Some("${A}#"));
+    assert_eq!(url("host=h password=${A}").value("password"), Some("${A}"));
 }
