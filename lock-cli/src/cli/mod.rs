@@ -311,15 +311,9 @@ mod tests {
         cli.build();
         let fence = cli.find_subcommand("fence").unwrap().get_subcommands().map(|sub| (vec!["fence"], sub));
         let commands = cli.get_subcommands().map(|sub| (Vec::new(), sub)).chain(fence);
-        let forms = [
-            "redis://:S3c{}S3c@h",
-            "postgres:/app:S3c{}S3c@h/db",
-            "jdbc:mysql://h/db?Password=S3c{}S3c",
-            "app:S3c{}S3c@tcp(h:3306)/db",
-            "host=h password='S3c{}S3c'",
-        ];
+        let forms = ["redis://:S3c{}S3c@h", "postgres://app:S3c{}S3c@h/db", "jdbc:mysql://app:S3c{}S3c@h/db"];
         // Their lengths have no common factor, so the positions cycle through all combinations.
-        let middles = ["", " ", "@", "/", "\"", "\n\n", "#"];
+        let middles = ["", " ", "@", "/", "\"", ":", "#"];
         let mut urls =
             forms.iter().cycle().zip(middles.iter().cycle()).map(|(form, middle)| form.replace("{}", middle));
         for (mut path, command) in commands.filter(|(_, command)| command.get_name() != "help") {
@@ -329,9 +323,6 @@ mod tests {
             lines.extend(["URL", "a URL", "URL a", "a b URL"].map(str::to_owned));
             for (line, url) in lines.iter().zip(&mut urls) {
                 let words: Vec<_> = line.split(' ').map(|word| word.replace("URL", &url)).collect();
-                for word in &words {
-                    crate::secrets::remember(word);
-                }
                 let words: Vec<_> = path.iter().copied().chain(words.iter().map(String::as_str)).collect();
                 let message = parse(&words).map_or_else(|error| error, |cli| format!("{:?}", cli.likely_mistakes));
                 assert!(!crate::secrets::in_message(&message).contains("S3c"), "{words:?}: {message}");

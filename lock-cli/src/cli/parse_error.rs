@@ -13,7 +13,8 @@ pub(super) fn describe(error: &clap::Error, cli: &clap::Command, words: &[OsStri
     let text = secrets::in_message(&error.render().to_string());
     let (summary, rest) = text.split_once("\n\n").unwrap_or((&text, ""));
     let summary = summary.lines().map(str::trim).collect::<Vec<_>>().join(" ");
-    let summary = summary.strip_prefix("error: ").unwrap_or(&summary);
+    let unquoted = without_word(error, words);
+    let summary = unquoted.as_deref().unwrap_or(summary.strip_prefix("error: ").unwrap_or(&summary));
     // Drop clap's misleading tip that a mistyped option could be passed as a value.
     let tips =
         rest.lines().map(str::trim).filter(|line| line.starts_with("tip: ") && !line.starts_with("tip: to pass "));
@@ -22,6 +23,24 @@ pub(super) fn describe(error: &clap::Error, cli: &clap::Command, words: &[OsStri
     // `help` has no `--help` of its own.
     let path = path.trim_end_matches(" help");
     format!("{}; see {path} --help", [vec![summary], tips].concat().join("; "))
+}
+
+/// Describes a stray word by its position. It may be a password, or the part of one after an unquoted space.
+fn without_word(error: &clap::Error, words: &[OsString]) -> Option<String> {
+    let (what, word) = match error.kind() {
+        ErrorKind::InvalidSubcommand => ("unrecognized subcommand", error.get(ContextKind::InvalidSubcommand)?),
+        ErrorKind::UnknownArgument => ("unexpected argument", error.get(ContextKind::InvalidArg)?),
+        _ => return None,
+    };
+    let word = word.to_string();
+    let is_option = word.starts_with('-') && word.chars().all(|c| c.is_ascii_alphabetic() || c == '-');
+    if is_option {
+        return None;
+    }
+    Some(match words.iter().rposition(|given| given.to_string_lossy() == word) {
+        Some(position) => format!("{what} at position {position}"),
+        None => what.to_owned(),
+    })
 }
 
 /// Returns the innermost subcommand in the arguments, and its full name.

@@ -52,14 +52,8 @@ const FILES: [&str; 16] = [
 fn url(sandbox: &Sandbox, seed: usize) -> String {
     let socket = sandbox.path("none").display().to_string();
     let password = format!("S3c{}S3c", ["", " ", "@", "\"", "#", ":", "\\"][seed % 7]);
-    [
-        format!("redis+unix://:{password}@{socket}"),
-        format!("redis+unix:/:{password}@{socket}"),
-        format!("jdbc:sqlite:{socket}?Pwd={password}"),
-        format!("app:{password}@unix({socket})/db"),
-        format!("host={socket} dbname=db password='{password}'"),
-    ][seed % 5]
-        .clone()
+    let login = ["", "app"][seed % 2];
+    format!("redis+unix://{login}:{password}@{socket}")
 }
 
 fn assert_hidden(result: &CommandOutput, position: &str, url: &str) {
@@ -98,13 +92,13 @@ fn secret_url_is_hidden_in_every_position() {
 #[test]
 #[ignore = "full tier"]
 fn every_secret_url_form_is_hidden_in_every_position() {
-    (1..35).for_each(try_all_positions);
+    (1..14).for_each(try_all_positions);
 }
 
 #[test]
 fn ordinary_names_and_published_values_are_printed_whole() {
     let sandbox = Sandbox::new();
-    let (name, value) = ("user:alice@example.com/?token=a", "redis://:shared@h\u{7f}\u{9b}\u{202e}");
+    let (name, value) = ("user:alice@example.com:cart/?token=a", "redis://:shared@h\u{7f}\u{9b}\u{202e}");
     let script = r#"$LEASEHOLD list; $LEASEHOLD leader "$LEASEHOLD_NAME"; $LEASEHOLD leader --json "$LEASEHOLD_NAME""#;
     let result = sandbox.exec(&["elect", "--value", value, name, "sh", "-c", script]);
     let lines: Vec<_> = result.out.lines().collect();
@@ -113,4 +107,80 @@ fn ordinary_names_and_published_values_are_printed_whole() {
     assert_eq!((json["name"].as_str(), json["value"].as_str()), (Some(name), Some(value)));
     assert!(lines[2].is_ascii(), "{result:?}");
     assert!(!sandbox.exec(&["-vv", "run", "a\u{202e}", "true"]).err.contains('\u{202e}'));
+}
+
+#[test]
+fn refused_setting_is_named_and_not_quoted() {
+    let sandbox = Sandbox::initialized();
+    std::fs::write(sandbox.path("good.toml"), format!("[locks.a]\nurl = {:?}", sandbox.store())).unwrap();
+    for secret in ["S3c", "S3c.S3c", "/S3c", "app:S3c@localhost", "app:S3c@tcp(h:1)/db", "PASSWORD=S3c"] {
+        for (line, named) in [
+            ("SECRET", "position 1"),
+            ("realm SECRET", "position 2"),
+            ("--store SECRET list", "store"),
+            ("--move-from SECRET list", "store"),
+            ("--config SECRET list", "--config"),
+            ("--config good.toml --profile SECRET list", "unknown lock profile"),
+        ] {
+            let result = sandbox.exec(&line.replace("SECRET", secret).split(' ').collect::<Vec<_>>());
+            assert_hidden(&result, line, secret);
+            assert!(result.err.contains(named) || secret.contains(['=', '(']), "{line} with {secret}: {result:?}");
+        }
+        for key in ["url = 'memory:'\npassword-file", "url", "url-env", "store", "move-from", "purpose", "ttl"] {
+            std::fs::write(sandbox.path("c.toml"), format!("[locks.a]\n{key} = {secret:?}")).unwrap();
+            assert_hidden(&sandbox.exec(&["--config", "c.toml", "doctor", "--json"]), key, secret);
+        }
+    }
+}
+
+#[test]
+fn program_that_cannot_run_is_shown_without_its_arguments() {
+    let sandbox = Sandbox::new();
+    for (program, shown) in [("PGPASSWORD=S3c", "PGPASSWORD=…:"), ("mysql -pS3c", "mysql …:")] {
+        let result = sandbox.exec(&["run", "job", "--", program]);
+        assert!(result.err.contains(&format!("cannot run {shown}")) && !result.err.contains("S3c"), "{result:?}");
+    }
+}
+
+#[test]
+fn failed_job_is_reported_under_its_name_and_id() {
+    let sandbox = Sandbox::new();
+    for name in ["user:alice@example.com:cart", "app:1.2@sha256:ab12", "backup:root@/home", "s3://b/passenger_count=2"]
+    {
+        sandbox.exec(&["run", "--once-for", name, name, "false"]);
+        let check = sandbox.exec(&["jobs", "--check", name]);
+        assert!(check.err.matches(name).count() >= 2 && !check.err.contains("***"), "{check:?}");
+        assert_eq!(sandbox.exec(&["jobs", "--json", name]).json()[0]["name"], name);
+    }
+    for id in ["https://app:S3c@h/a.csv", "https://h/a.csv?token=S3c"] {
+        sandbox.exec(&["run", "--once-for", id, "import", "false"]);
+        assert_hidden(&sandbox.exec(&["jobs", "--check", "import"]), "an ID", id);
+    }
+}
+
+#[test]
+fn inherited_move_without_its_password_is_refused() {
+    let sandbox = Sandbox::new();
+    let mut nested = sandbox.leasehold(&["run", "job", "true"]);
+    nested.env("LEASEHOLD_OUTER_MOVE_TO", sandbox.store()).env("LEASEHOLD_OUTER_MOVE_FROM", "nostore://app:***@h");
+    let result = CommandOutput::of(nested.output().unwrap());
+    assert!(result.code == Some(78) && result.err.contains("set LEASEHOLD_MOVE_FROM"), "{result:?}");
+}
+
+#[cfg(feature = "redis")]
+#[test]
+fn password_of_the_old_store_stays_out_of_the_environment() {
+    let server = lock_testkit::RedisServer::start(&["--user", "app", "on", ">S3c", "~*", "&*", "+@all"]);
+    let old = crate::command::sandbox::with_long_timeouts(server.url().replace("://", "://app:S3c@"));
+    let sandbox = Sandbox::new();
+    assert_eq!(sandbox.exec(&["acquire", "--store", &old, "--ttl", "1h", "job"]).code, Some(0));
+
+    let environment = sandbox.exec(&["run", "--move-from", &old, "outer", "env"]);
+    assert_eq!(environment.code, Some(0), "{environment:?}");
+    assert_hidden(&environment, "--move-from", &old);
+
+    let nested = "\"$LEASEHOLD\" run --try job true";
+    assert_eq!(sandbox.run(&["--move-from", &old, "outer"], nested).end().code, Some(78));
+    let mut with_variable = sandbox.leasehold(&["run", "outer", "sh", "-c", nested]);
+    assert_eq!(with_variable.env("LEASEHOLD_MOVE_FROM", &old).output().unwrap().status.code(), Some(75));
 }

@@ -94,7 +94,7 @@ fn advice_is_printed_only_on_a_terminal() {
     }
     for (settings, password, expected) in [
         ("url = 'memory:'\nwait = '5M'", "", "months"),
-        ("url = 'memory://default:@h'\npassword-file = 'pw'", "right", "pw is not used"),
+        ("url = 'memory://default:@h'\npassword-file = 'pw'", "right", "`password-file` is not used"),
         ("url = 'memory:'\npassword-file = 'pw'", "\n", "pw is empty"),
         ("url = 'memory:'\npassword-file = 'pw'", "right\nmore\n", "more than one line"),
         ("url = 'memory:'\npassword-file = 'pw'", "right\n\n", ""),

@@ -3,8 +3,8 @@
 use std::fmt::{Debug, Display};
 use std::str::FromStr;
 
-use super::StoreUrl;
-use crate::input::redact::{redact, redact_value, resembles_store_url};
+use super::url::{StoreUrl, without_secrets};
+use crate::input::redact::{redact, resembles_store_url};
 use crate::kit::HolderRecord;
 use crate::testing::Random;
 use crate::{FenceMarks, FencingToken, Holder, HolderInfo, LockName, Realm, Sequencer, Share};
@@ -49,7 +49,7 @@ fn urls_round_trip() {
         url = url.with_path(format!("/{}", text(random))).with_key(text(random), text(random));
         assert!(url.reveal().parse::<StoreUrl>().unwrap() == url, "seed {seed}");
         for other in [edited(random, &url.reveal()), text(random)] {
-            let _ = (redact(&other), redact_value(&other), resembles_store_url(&other));
+            let _ = (redact(&other), resembles_store_url(&other));
             if let Ok(url) = other.parse::<StoreUrl>() {
                 assert!(url.reveal().parse::<StoreUrl>().is_ok_and(|again| again == url), "{other:?} as {url}");
             }
@@ -75,7 +75,7 @@ fn no_form_of_a_url_shows_its_password() {
         ]);
         let middle = random.one_of(&["", "@", ":", "/", "//", "?", "#", " ", "'", "\"", "\\", "%", ",", "=", "é"]);
         let url = form.replace("{}", &format!("S3c{middle}S3c"));
-        let shown = format!("{} {:?}", redact_value(&url), url.parse::<StoreUrl>());
+        let shown = format!("{} {:?}", without_secrets(&url, false), url.parse::<StoreUrl>());
         assert!(!shown.contains("S3c"), "{url}: {shown}");
     }
 }

@@ -55,7 +55,7 @@ impl QuorumDriver {
     }
 
     fn members(&self, url: &StoreUrl) -> Result<Vec<StoreUrl>> {
-        let refused = |why: String| Err(Error::invalid_config(format!("{url} is invalid: {why}")));
+        let refused = |why: String| Err(Error::invalid_config(format!("invalid {}: URL: {why}", url.scheme())));
         if url.hosts().len() < Quorum::MIN_MEMBERS {
             return refused(format!("a quorum needs at least {} hosts to survive a failure", Quorum::MIN_MEMBERS));
         }

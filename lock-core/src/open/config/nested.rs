@@ -93,10 +93,10 @@ impl Profile {
     pub(super) fn quorum_url(&self) -> Result<StoreUrl> {
         let url = if self.has_no_store() { StoreUrl::new(StoreUrl::QUORUM) } else { self.configured_url()? };
         if url.scheme() != StoreUrl::QUORUM || !url.hosts().is_empty() || !url.path().is_empty() {
-            return Err(Error::invalid_config(format!(
-                "both `members` and the store {url} are configured; beside `members`, a URL can only set parameters, \
-                 as in quorum:?longest_ttl=5m"
-            )));
+            return Err(Error::invalid_config(
+                "both `members` and another store are configured; beside `members`, a URL can only set parameters, \
+                 as in quorum:?longest_ttl=5m",
+            ));
         }
         let member_url = |member: &Profile| {
             let password_file = member.password_file.clone().or_else(|| self.password_file.clone());

@@ -1,11 +1,11 @@
-//! Deserializes a [`Config`], with errors that do not show the password of a misplaced URL.
+//! Deserializes a [`Config`], with errors that quote no value, because any value may be a misplaced password.
 //!
 //! A format quotes a value that it refuses, often before any visitor has seen it. Reading every value with
 //! `deserialize_any` would prevent that, but libraries such as `config` convert `"true"` only when asked for a boolean.
 //! So values are read as usual, and [`hide_secrets`] replaces the error afterwards:
 //!
 //! - At each table. That covers everything in it, including a key that the format has added to the error's path.
-//! - At each field that can refuse a string. A replaced error loses its position, and gets that of the value around it.
+//! - At each field. A replaced error loses its position, and gets that of the value around it.
 //!   Without this, it would point at the whole table.
 //!
 //! A derived `Deserialize` cannot change its error, so each table has a private `remote` definition. The compiler
@@ -20,7 +20,7 @@ use serde::{Deserialize, Deserializer, de};
 
 use super::{Config, KeyValue, Profile, Purpose, Require, StoreParts, nested};
 use crate::input::likely_mistake::parse_duration;
-use crate::input::redact::redact_phrase;
+use crate::input::redact::redact;
 use crate::types::{Expiry, Faults, LeaseNeeds, Offers, WaitStyle};
 
 #[derive(Deserialize)]
@@ -34,15 +34,16 @@ struct ConfigTable {
 #[serde(remote = "Profile", rename = "Profile", expecting = "a table of profile settings under [locks.NAME]")]
 #[serde(deny_unknown_fields, rename_all = "kebab-case", default = "Profile::default")]
 struct ProfileTable {
+    #[serde(deserialize_with = "field")]
     url: Option<String>,
-    #[serde(alias = "url_env")]
+    #[serde(deserialize_with = "field", alias = "url_env")]
     url_env: Option<String>,
     store: Option<StoreParts>,
     #[serde(deserialize_with = "nested::members")]
     members: Vec<Profile>,
     #[serde(deserialize_with = "nested::old_store", alias = "move_from")]
     move_from: Option<Box<Profile>>,
-    #[serde(alias = "password_file")]
+    #[serde(deserialize_with = "field", alias = "password_file")]
     password_file: Option<PathBuf>,
     #[serde(deserialize_with = "field")]
     purpose: Purpose,
@@ -54,7 +55,7 @@ struct ProfileTable {
     call_timeout: Option<Duration>,
     #[serde(deserialize_with = "time")]
     margin: Option<Duration>,
-    #[serde(alias = "holder_info")]
+    #[serde(deserialize_with = "field", alias = "holder_info")]
     holder_info: Option<String>,
     require: Option<Require>,
 }
@@ -63,11 +64,13 @@ struct ProfileTable {
 #[serde(remote = "StoreParts", rename = "StoreParts", expecting = "a table with `scheme`, `hosts` and `path`")]
 #[serde(deny_unknown_fields)]
 struct StoreTable {
+    #[serde(deserialize_with = "field")]
     scheme: String,
     #[serde(default, deserialize_with = "field")]
     hosts: Vec<String>,
-    #[serde(default)]
+    #[serde(default, deserialize_with = "field")]
     path: String,
+    #[serde(default, deserialize_with = "field")]
     user: Option<String>,
     #[serde(default, deserialize_with = "password")]
     password: Option<String>,
@@ -182,7 +185,7 @@ fn field<'de, D: Deserializer<'de>, T: Deserialize<'de>>(deserializer: D) -> Res
     T::deserialize(deserializer).map_err(hide_secrets)
 }
 
-/// Replaces an error that shows a secret. Any other keeps its kind and position.
+/// Replaces an error that quotes a value or shows a secret. Any other keeps its kind and position.
 fn hide_secrets<E: de::Error>(error: E) -> E {
     match replacement(&error.to_string()) {
         Some(message) => E::custom(message),
@@ -190,23 +193,39 @@ fn hide_secrets<E: de::Error>(error: E) -> E {
     }
 }
 
-/// The message to show instead of this one, if that has a secret.
+/// The message to show instead of this one, if that may have a secret.
 fn replacement(message: &str) -> Option<String> {
     const ADVICE: &str = "a store URL belongs in `locks.NAME.url`";
-    // In serde's messages, this follows the quoted value.
-    const AFTER_VALUE: &str = ", expected ";
 
     // At the outermost table, `toml` has already added the offending line, where a password may be in its right place.
     // Its `message()` has no secret, and callers need its `span()`, which a replacement would lose.
     if message.starts_with("TOML parse error") {
         return None;
     }
-    let phrases: Vec<_> = message.split(AFTER_VALUE).map(redact_phrase).collect();
-    let redacted = phrases.join(AFTER_VALUE);
+    let redacted = redact(&without_value(message));
     if redacted == message {
         return None;
     }
     let line = redacted.trim_end().replace('\n', " ");
     // The advice comes first, because formats append the position.
-    Some(if line.contains(ADVICE) { line } else { format!("{ADVICE}: {line}") })
+    let needs_advice = message.contains("://") && !line.contains(ADVICE);
+    Some(if needs_advice { format!("{ADVICE}: {line}") } else { line })
+}
+
+/// Removes the value from one of serde's messages, such as `invalid type: string "x", expected a table`.
+fn without_value(message: &str) -> String {
+    const STARTS: [&str; 4] = ["invalid type: ", "invalid value: ", "unknown variant", "unknown field"];
+    let found = STARTS.iter().filter_map(|start| Some((message.find(start)?, *start))).min();
+    let Some((at, start)) = found else { return message.to_owned() };
+    let rest = &message[at + start.len()..];
+    // The value may contain these words too, so the last ones count.
+    let (value, expected) = rest.split_at(rest.rfind(", expected ").unwrap_or(rest.len()));
+
+    let is_quoted = value.contains(['"', '`']);
+    let is_key = |text: &str| text.chars().all(|c| c.is_ascii_alphabetic() || "-_".contains(c));
+    let is_misspelled_key = start == "unknown field" && is_key(value.trim_matches([' ', '`']));
+    if !is_quoted || is_misspelled_key {
+        return message.to_owned();
+    }
+    format!("{}{}{expected}", &message[..at], start.trim_end_matches(": "))
 }

@@ -99,9 +99,9 @@ fn a_password_comes_from_its_file_unless_the_url_has_one() {
 fn url_env_variable_must_be_set() {
     // `PATH` is always set, and is not a URL.
     let found = profile("url-env = 'PATH'").store_url().unwrap_err().to_string();
-    assert!(!found.contains("is not set"), "{found}");
+    assert!(!found.contains("not set"), "{found}");
     let missing = profile("url-env = 'LEASEHOLD_TEST_UNSET'").store_url().unwrap_err().to_string();
-    assert!(missing.contains("LEASEHOLD_TEST_UNSET"), "{missing}");
+    assert!(missing.contains("`url-env`") && !missing.contains("LEASEHOLD_TEST_UNSET"), "{missing}");
 }
 
 #[test]
@@ -109,7 +109,7 @@ fn unknown_profile_error_lists_the_available_ones() {
     let registry = Registry::new().with(MemoryDriver);
     let config: Config = toml::from_str("[locks.b]\nurl='memory:'\n[locks.a]\nurl='memory:'").unwrap();
     let error = config.connect(&registry, "c").unwrap_err();
-    assert_eq!(error.to_string(), "unknown lock profile \"c\"; available profiles: a, b");
+    assert_eq!(error.to_string(), "unknown lock profile; available profiles: a, b");
     assert!(Config::default().connect(&registry, "c").unwrap_err().to_string().ends_with("available profiles: none"));
 }
 
@@ -137,6 +137,7 @@ fn no_debug_text_shows_a_secret() {
     for text in [
         "url = 'redis://me:hunter2@h?sentinel_password=hunter2'",
         "url = 'hunter2'",
+        "url-env = 'hunter2'\npassword-file = 'hunter2'",
         "store = { scheme = 'redis', password = 'hunter2', keys = { auth_token = 'hunter2' } }",
         "store = { scheme = 'hunter2:', password = 'hunter2' }",
     ] {

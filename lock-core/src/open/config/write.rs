@@ -6,8 +6,8 @@ use serde::{Serialize, Serializer};
 use serde_json::{Map, Value, json};
 
 use super::{Config, Profile, StoreParts};
-use crate::input::redact::{HIDDEN, is_secret, redact_parameters, redact_value, resembles_store_url};
-use crate::open::url::StoreUrl;
+use crate::input::redact::{HIDDEN, is_plain_user, is_secret, redact};
+use crate::open::url::{parse_host, without_secrets};
 
 impl Config {
     /// Returns a value that serializes like this configuration, but includes its passwords and tokens. Use it
@@ -23,7 +23,7 @@ impl Config {
 
 impl Serialize for Config {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        self.written(|name, profile| (redacted_if_url(name), profile.redacted().written())).serialize(serializer)
+        self.written(|name, profile| (redact(name), profile.redacted().written())).serialize(serializer)
     }
 }
 
@@ -36,41 +36,25 @@ impl Serialize for Profile {
 impl Profile {
     fn redacted(&self) -> Profile {
         let mut profile = self.clone();
-        profile.url = self.url.as_deref().map(|url| self.redacted_url(url));
-        profile.url_env = self.url_env.as_deref().map(redact_value);
-        profile.password_file =
-            self.password_file.as_ref().map(|file| PathBuf::from(redacted_if_url(&file.to_string_lossy())));
+        profile.url = self.url.as_deref().map(|url| without_secrets(url, self.password_file.is_some()));
+        profile.url_env = self.url_env.as_deref().map(|name| shown_if(!name.contains([':', '=', '@', '/']), name));
+        profile.password_file = self.password_file.as_ref().map(|file| PathBuf::from(redact(&file.to_string_lossy())));
         profile.members = self.members.iter().map(Profile::redacted).collect();
         profile.move_from = self.move_from.as_ref().map(|old| Box::new(old.redacted()));
         if let Some(store) = &mut profile.store {
             // A whole URL may have been written in place of these parts.
-            store.scheme = redact_value(&store.scheme);
+            store.scheme = shown_if(!store.scheme.contains([':', '=']), &store.scheme);
             for host in &mut store.hosts {
-                *host = redact_value(host);
+                *host = shown_if(parse_host(host).is_ok() && !host.contains('@'), host);
             }
-            store.path = redacted_if_url(&store.path);
+            store.path = redact(&store.path);
+            store.user = store.user.as_deref().map(|user| shown_if(is_plain_user(user), user));
             store.password = store.password.as_ref().map(|_| HIDDEN.to_owned());
             for (key, value) in &mut store.keys {
-                value.0 = if is_secret(key, &value.0) { HIDDEN.to_owned() } else { redact_value(&value.0) };
+                value.0 = if is_secret(key, &value.0) { HIDDEN.to_owned() } else { redact(&value.0) };
             }
         }
         profile
-    }
-
-    fn redacted_url(&self, url: &str) -> String {
-        let hidden = redact_value(url);
-        let Some((scheme, rest)) = hidden.split_once("://") else { return hidden };
-        let Some((login, address)) = rest.rsplit_once('@') else { return hidden };
-        // With a password file, a lone user name is not a password.
-        let may_be_user = login == HIDDEN && self.password_file.is_some();
-        if may_be_user && url.parse::<StoreUrl>().is_ok_and(|url| url.password().is_none()) {
-            return redact_parameters(url);
-        }
-        // What looks like a path or a parameter before the @ of an invalid URL may be the rest of a secret.
-        if login.contains(['/', '?']) && url.parse::<StoreUrl>().is_err() {
-            return format!("{scheme}://{HIDDEN}@{address}");
-        }
-        hidden
     }
 
     pub(super) fn written(&self) -> Value {
@@ -114,9 +98,8 @@ impl Profile {
     }
 }
 
-/// Hides the secret of a URL that stands in place of a name or path. A path such as `/run/token=a` has none.
-fn redacted_if_url(text: &str) -> String {
-    if resembles_store_url(text) { redact_value(text) } else { text.to_owned() }
+fn shown_if(is_valid: bool, text: &str) -> String {
+    if is_valid { text.to_owned() } else { HIDDEN.to_owned() }
 }
 
 /// TOML has no null.

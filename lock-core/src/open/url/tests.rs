@@ -177,11 +177,11 @@ fn path_with_an_at_sign_is_accepted_where_it_can_be_meant() {
 fn missing_scheme_error_suggests_a_url() {
     for text in ["127.0.0.1:6379", "redis.example.com:6379"] {
         let error = text.parse::<StoreUrl>().unwrap_err().to_string();
-        assert!(error.contains(&format!("redis://{text}")), "{error}");
+        assert!(error.contains("redis://HOST") && !error.contains(text), "{error}");
     }
-    assert!("localhost".parse::<StoreUrl>().unwrap_err().to_string().contains("redis://localhost"));
+    assert!("localhost".parse::<StoreUrl>().unwrap_err().to_string().contains("redis://HOST"));
     // A word may be a scheme: only the registry knows the schemes.
-    assert!(url("localhost:6379").as_host_and_port().unwrap().contains("redis://localhost:6379"));
+    assert!(url("localhost:6379").as_host_and_port().unwrap().contains("redis://HOST"));
     assert_eq!(url("sqlite:x6379").as_host_and_port(), None);
 }
 
@@ -210,7 +210,7 @@ fn errors_name_valid_input_and_hide_secrets() {
     let error = url("sqlite:x?tpyo=1").only_keys(&[]).unwrap_err();
     assert_eq!(error.to_string(), "unknown parameter \"tpyo\" in a sqlite: URL; it takes no parameters");
     let error = url("x:y?t=soon").duration("t").unwrap_err();
-    assert!(error.to_string().contains("t=soon") && error.to_string().contains("500ms"), "{error}");
+    assert!(error.to_string().starts_with("the URL's parameter t is invalid: expected a duration"), "{error}");
 }
 
 #[test]
@@ -239,4 +239,32 @@ fn encoded_text_and_passwords_are_not_stray() {
     assert_eq!(url("redis://:$A#%@h").password(), Some("$A#%"));
     assert_eq!(url("redis://h?password=${A}#").value("password"), Some("${A}#"));
     assert_eq!(url("host=h password=${A}").value("password"), Some("${A}"));
+}
+
+#[test]
+fn misplaced_password_is_refused_or_hidden() {
+    for text in [
+        "S3CRET.S3CRET",
+        "/S3CRET",
+        "redis://h/S3CRET",
+        "redis://h:1,password=S3CRET",
+        "redis://h/${S3CRET}",
+        "postgres://h;password=S3CRET",
+        "postgres://h/db;password=S3CRET",
+        "postgres://h/db?sslmode=require?password=S3CRET",
+        "postgres://app;S3CRET:x@h/db",
+        "postgres://h/db?user=app:S3CRET",
+        "etcds://h?key=-----BEGIN%20S3CRET",
+    ] {
+        let shown = format!("{:?} {}", text.parse::<StoreUrl>(), without_secrets(text, true));
+        assert!(!shown.contains("S3CRET"), "{shown}");
+    }
+}
+
+#[test]
+fn setting_without_a_secret_keeps_its_text() {
+    for text in ["postgres://app@h/db", "sqlite:a%3Fb.db", "host=h user=app", "redis://h/2?prefix=a%26b"] {
+        assert_eq!(without_secrets(text, false), text);
+    }
+    assert_eq!([true, false].map(|file| without_secrets("redis://app@h", file)), ["redis://app@h", "redis://***@h"]);
 }
