@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use leasehold::internal::{format_duration, parse_duration};
 use tracing::field::Field;
 use tracing::{Event, Subscriber};
 use tracing_subscriber::layer::{Context, Layer};
@@ -24,7 +25,7 @@ impl<S: Subscriber> Layer<S> for WeakenedProtections {
 
 /// The event's message, with the fields that a person needs.
 fn describe(fields: &BTreeMap<&str, String>) -> String {
-    let duration = |name: &str| humantime::parse_duration(fields.get(name)?).ok().map(humantime::format_duration);
+    let duration = |name: &str| parse_duration(fields.get(name)?).ok().map(format_duration);
     let mut text = fields.get("message").cloned().unwrap_or_default();
     if let Some(requested) = duration("requested")
         && let Some(granted) = duration("granted")

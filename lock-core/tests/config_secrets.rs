@@ -81,7 +81,9 @@ fn misplaced_url_is_not_quoted_and_gets_advice() {
             }
             for error in errors(position, &url) {
                 assert!(!error.contains("S3c"), "{position} with {url}: {error}");
-                assert_eq!(error.matches("`locks.NAME.url`").count(), 1, "{position} with {url}: {error}");
+                // A duration has its own advice.
+                let advice_count = usize::from(!position.ends_with("ttl = URL") || position.contains("expiry"));
+                assert_eq!(error.matches("`locks.NAME.url`").count(), advice_count, "{position} with {url}: {error}");
             }
         }
     }

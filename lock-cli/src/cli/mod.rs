@@ -1,5 +1,6 @@
 //! The command line.
 
+mod ambiguity;
 #[cfg(test)]
 mod documented;
 mod fence;
@@ -195,13 +196,13 @@ fn parse_from(mut words: Vec<OsString>) -> Result<Cli, Result<ExitCode, Failure>
     let mut command = Cli::command();
     let parsed = command.try_get_matches_from_mut(&words).and_then(|matches| {
         let mut cli = Cli::from_arg_matches(&matches)?;
-        cli.likely_mistakes = likely_mistakes::find(&command, &matches, &words);
+        cli.likely_mistakes = likely_mistakes::find(&command, &matches);
         if let Command::Run(run) = &mut cli.command {
             run.apply_flock_options();
         }
-        Ok(cli)
+        Ok((cli, matches))
     });
-    parsed.map_err(|error| match error.kind() {
+    let (cli, matches) = parsed.map_err(|error| match error.kind() {
         ErrorKind::DisplayHelp | ErrorKind::DisplayVersion => {
             print_help(&words);
             Ok(ExitCode::SUCCESS)
@@ -215,7 +216,9 @@ fn parse_from(mut words: Vec<OsString>) -> Result<Cli, Result<ExitCode, Failure>
             Ok(ExitCode::SUCCESS)
         }
         _ => Err(Failure::usage(parse_error::describe(&error, &command, &words))),
-    })
+    })?;
+    ambiguity::refuse(&command, &matches, &words).map_err(Err)?;
+    Ok(cli)
 }
 
 /// The verbs of `jobs` are no subcommands, so the parser refuses `help jobs declare`.
@@ -327,6 +330,55 @@ mod tests {
                 let message = parse(&words).map_or_else(|error| error, |cli| format!("{:?}", cli.likely_mistakes));
                 assert!(!crate::secrets::in_message(&message).contains("S3c"), "{words:?}: {message}");
             }
+        }
+    }
+
+    #[test]
+    fn split_duration_is_refused() {
+        let words = |line: &'static str| line.split(' ').collect::<Vec<_>>();
+        for (line, joined) in [
+            ("run --wait 1m 30s true", "1m30s"),
+            ("run --wait=1m 30s job -- true", "1m30s"),
+            ("run -w1m 30s true", "1m30s"),
+            ("run job --ttl 1m 30s true", "1m30s"),
+            ("run --once-per 1h 30m true", "1h30m"),
+            ("acquire --ttl 1h 30m", "1h30m"),
+            ("jobs --check --since 1d 12h", "1d12h"),
+        ] {
+            let refusal = parse(&words(line)).unwrap_err();
+            assert!(refusal.contains(&format!("write {joined},")), "{line}: {refusal}");
+        }
+        for line in [
+            "run 30s --wait 1m true",
+            "run --wait 1m -- 30s -- true",
+            "run --ttl 30s 1h true",
+            "run --ttl 1m --info 1m 30s true",
+            "run -w 5 30s true",
+            "run --wait 1m job other --wait 1m 30s",
+            "run --wait 1m job -c true",
+        ] {
+            assert!(parse(&words(line)).is_ok(), "{line}");
+        }
+    }
+
+    #[test]
+    fn url_with_a_secret_is_refused_only_as_a_name_to_acquire() {
+        let parses = |line: &str, name| parse(&line.replace("NAME", name).split(' ').collect::<Vec<_>>()).is_ok();
+        let acquiring = [
+            "run NAME true",
+            "run a --also NAME true",
+            "run a --or NAME true",
+            "elect NAME true",
+            "acquire --ttl 1m NAME",
+        ];
+        for name in ["redis://:S3c@h", "https://h/a?token=S3c"] {
+            assert!(acquiring.iter().all(|line| !parses(line, name)), "{name}");
+            for line in ["status NAME", "break NAME", "jobs retire NAME", "clear NAME --abandoned", "run a NAME"] {
+                assert!(parses(line, name), "{line}");
+            }
+        }
+        for name in ["backup:root@/home", "postgres://db/orders", "ssh://git@host/repo", "docker://ubuntu:latest"] {
+            assert!(acquiring.iter().all(|line| parses(line, name)), "{name}");
         }
     }
 

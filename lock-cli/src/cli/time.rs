@@ -6,7 +6,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 use jiff::civil::DateTime;
 use leasehold::Lock;
-use leasehold::internal::duration_mistake;
+use leasehold::internal::parse_duration;
 
 /// The value of `--at`.
 #[derive(Clone, Copy, Debug)]
@@ -31,7 +31,7 @@ impl FromStr for PlannedTime {
 
 /// Parses a duration such as `30s`.
 pub(super) fn duration(text: &str) -> Result<Duration, String> {
-    humantime::parse_duration(text).map_err(|error| format!("{error}; expected a duration such as 500ms, 30s or 1m30s"))
+    parse_duration(text).map_err(|expected| format!("expected {expected}"))
 }
 
 /// Parses a lease TTL.
@@ -40,7 +40,7 @@ pub(super) fn ttl(text: &str) -> Result<Duration, String> {
     if (<Lock>::MIN_TTL..=<Lock>::MAX_TTL).contains(&ttl) {
         return Ok(ttl);
     }
-    Err(out_of_range(text, "the TTL must be from 10ms to 30days"))
+    Err("the TTL must be from 10ms to 30days".to_owned())
 }
 
 /// Parses a hold time or a lock delay.
@@ -49,14 +49,10 @@ pub(super) fn hold(text: &str) -> Result<Duration, String> {
     if !time.is_zero() && time <= <Lock>::MAX_TTL {
         return Ok(time);
     }
-    Err(out_of_range(text, "expected a duration above 0 and up to 30days"))
+    Err("expected a duration above 0 and up to 30days".to_owned())
 }
 
 /// Parses a number of seconds, as flock(1) does, or a duration with a unit.
 pub(super) fn seconds(text: &str) -> Result<Duration, String> {
     text.parse().ok().and_then(|seconds| Duration::try_from_secs_f64(seconds).ok()).map_or_else(|| duration(text), Ok)
-}
-
-fn out_of_range(text: &str, range: &str) -> String {
-    duration_mistake(text).map_or_else(|| range.to_owned(), |mistake| format!("{range}; {mistake}"))
 }

@@ -16,9 +16,9 @@ const LINES: [&str; 22] = [
     "status --json URL",
     "leader URL",
     "clear URL URL",
-    "-vv run URL --info URL -- LEASEHOLD list",
-    "run URL -- LEASEHOLD list --json",
-    "run URL -- LEASEHOLD run --try URL true",
+    "run URL true",
+    "-vv run a --info URL -- LEASEHOLD status a",
+    "run a --info URL -- LEASEHOLD list --json",
     "run a URL",
     "fence show --file URL",
     "fence run --file f --name URL --token URL true",
@@ -183,4 +183,18 @@ fn password_of_the_old_store_stays_out_of_the_environment() {
     assert_eq!(sandbox.run(&["--move-from", &old, "outer"], nested).end().code, Some(78));
     let mut with_variable = sandbox.leasehold(&["run", "outer", "sh", "-c", nested]);
     assert_eq!(with_variable.env("LEASEHOLD_MOVE_FROM", &old).output().unwrap().status.code(), Some(75));
+}
+
+#[tokio::test]
+async fn stored_name_with_a_secret_stays_reachable_and_hidden() {
+    let sandbox = Sandbox::new();
+    let name = "postgres://app:S3c@db/orders";
+    let locks = leasehold::connect(sandbox.store()).await.unwrap();
+    let _guard = locks.lock(name).acquire().await.unwrap();
+    for args in [&["list"][..], &["list", "--json"], &["status", name], &["break", "--now", name]] {
+        let result = sandbox.exec(args);
+        assert_eq!(result.code, Some(0), "{result:?}");
+        assert_hidden(&result, args[0], name);
+    }
+    assert_eq!(sandbox.exec(&["status", name]).out, "free\n");
 }

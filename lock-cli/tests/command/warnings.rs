@@ -24,10 +24,11 @@ fn warns(command: &mut Command, expected: &str) -> CommandOutput {
 #[test]
 fn requested_log_includes_advice() {
     let sandbox = Sandbox::new();
-    for (level, expected) in [("", ""), ("error", ""), ("warn", "means months")] {
-        warns(leasehold(&sandbox, "run --wait 5M a true").env("LEASEHOLD_LOG", level), expected);
+    let line = format!("run --info {} a true", "x".repeat(257));
+    for (level, expected) in [("", ""), ("error", ""), ("warn", "--info is cut")] {
+        warns(leasehold(&sandbox, &line).env("LEASEHOLD_LOG", level), expected);
     }
-    warns(leasehold(&sandbox, "run -q --wait 5M a true").env("LEASEHOLD_LOG", "warn"), "");
+    warns(leasehold(&sandbox, &format!("-q {line}")).env("LEASEHOLD_LOG", "warn"), "");
 }
 
 #[test]
@@ -37,7 +38,7 @@ fn suspicious_arguments_warn() {
     for (options, name, expected) in [
         ("-v redis://h", "redis://h", "use --store"),
         ("-q redis://h", "redis://h", "use --store"),
-        ("--wait 1m 30s", "30s", "write 1m30s"),
+        ("backup:root@/home", "backup:root@/home", ""),
         ("redis://h", "redis://h", "use --store"),
         ("/var/lock/a.lock", "/var/lock/a.lock", "does not exclude flock"),
         ("--store sqlite:100%.db a", "a", ""),
@@ -84,16 +85,8 @@ fn advises(sandbox: &Sandbox, line: &str, expected: &str) {
 #[test]
 fn advice_is_printed_only_on_a_terminal() {
     let sandbox = Sandbox::new();
-    for (options, expected) in [
-        ("--wait 5M", "for minutes, write 5m"),
-        ("--ttl '6 0s'", "read as 1m"),
-        (&format!("--info {}", "x".repeat(257)), "cut from 257 to 256 bytes"),
-        ("--store 'sqlite:a.db?busy_timeout=1%200s'", "read as 10s"),
-    ] {
-        advises(&sandbox, &format!("run {options} a true"), expected);
-    }
+    advises(&sandbox, &format!("run --info {} a true", "x".repeat(257)), "cut from 257 to 256 bytes");
     for (settings, password, expected) in [
-        ("url = 'memory:'\nwait = '5M'", "", "months"),
         ("url = 'memory://default:@h'\npassword-file = 'pw'", "right", "`password-file` is not used"),
         ("url = 'memory:'\npassword-file = 'pw'", "\n", "pw is empty"),
         ("url = 'memory:'\npassword-file = 'pw'", "right\nmore\n", "more than one line"),

@@ -1,6 +1,6 @@
 //! Expressions that are pasted from other schedulers.
 
-use lock_core::Schedule;
+use lock_core::{ErrorKind, Schedule};
 use tracing::Level;
 
 use crate::events::logged;
@@ -16,14 +16,6 @@ fn warnings(text: &str) -> String {
 #[test]
 fn expression_that_means_other_days_elsewhere_gets_one_warning() {
     for (text, expected) in [
-        ("0 15 10 ? * 2-6", "Quartz"),
-        ("0 15 10 ? * 6L", "Quartz"),
-        ("0 15 10 ? * 6#3", "Quartz"),
-        ("0 15 10 ? * MON,4", "Quartz"),
-        ("0 15 10 ? * 1/2", "Quartz"),
-        ("0 0 0 1-7 * MON", "+MON"),
-        ("0 0 0 13 * 5", "Spring"),
-        ("0 0 0 L * fri", "Spring"),
         ("0 3 * * 1/2", "write 1-6/2"),
         ("0 3 * * 2,thu/3", "write thu-sat/3"),
         ("0 0 3 ? * MON/2", "includes Sunday"),
@@ -36,10 +28,51 @@ fn expression_that_means_other_days_elsewhere_gets_one_warning() {
     }
 }
 
-#[test]
-fn period_with_colons_is_replaced_under_its_stored_text() {
-    let log = warnings("03:00:00");
-    assert!(log.contains("runs every 3h") && log.contains("--replaces '3h'"), "{log}");
+#[tokio::test(start_paused = true)]
+async fn schedule_with_two_readings_is_neither_started_nor_declared() {
+    for (text, expected) in [
+        ("0 15 10 ? * 2-6", "Quartz"),
+        ("0 15 10 ? * 6L", "Quartz"),
+        ("0 15 10 ? * 6#3", "Quartz"),
+        ("0 15 10 ? * MON,4", "Quartz"),
+        ("0 15 10 ? * 1/2", "Quartz"),
+        ("0 0 0 1-7 * MON", "+MON"),
+        ("0 0 0 13 * 5", "Spring"),
+        ("0 0 0 L * fri", "Spring"),
+        ("03:00:00", "write 3h"),
+    ] {
+        let locks = lock_core::Locks::new(lock_core::MemoryStore::new());
+        let parsed = schedule(text, "UTC");
+        let planned = parsed.next_after(time("2020-01-01T00:00Z")).unwrap();
+        let mut job = locks.lock("job").on_schedule(parsed.clone());
+        for error in [
+            job.declare().await.unwrap_err(),
+            job.start().await.map(drop).unwrap_err(),
+            job.try_start().await.map(drop).unwrap_err(),
+            job.clone().at(planned).start().await.map(drop).unwrap_err(),
+            job.tick().await.unwrap_err(),
+        ] {
+            let message = error.to_string();
+            assert!(error.kind() == ErrorKind::InvalidConfig && message.contains(expected), "{text}: {message}");
+            assert!(message.contains(&format!("--replaces '{parsed}'")), "{message}");
+        }
+        assert!(locks.job_health("job", None).await.unwrap().is_empty(), "{text} was stored");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn stored_schedule_is_reachable_under_a_refused_spelling() {
+    let locks = lock_core::Locks::new(lock_core::MemoryStore::new());
+    let job = |text| locks.lock("job").on_schedule(schedule(text, "UTC"));
+    let old = schedule("0 0 9 ? * 2-6", "UTC");
+    job("0 0 9 * * 2-6").declare().await.unwrap();
+
+    let planned = old.period_of_start(std::time::SystemTime::now()).unwrap().start;
+    let by_hand = job("0 0 9 ? * 2-6").at(planned);
+    let ran = by_hand.run_once(async |_| std::io::Result::Ok(())).await.unwrap();
+    assert!(ran.into_option().is_some());
+    job("0 0 9 ? * MON-FRI").declare_replacing(&old).await.unwrap();
+    assert!(locks.retire_job("job", Some(&old)).await.unwrap());
 }
 
 #[test]

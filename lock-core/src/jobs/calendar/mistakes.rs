@@ -1,20 +1,47 @@
-//! Warnings about schedules that are valid, but that other schedulers read differently.
+//! Schedules that parse, but that other schedulers read differently.
+//!
+//! The parser accepts them all, because stored schedules must stay readable, and operators must be able to name them.
+//! Only starting or declaring one is refused.
 
 use crate::input::likely_mistake::{MISTAKE_TARGET, warn_of_mistake};
+use crate::types::{Error, Result};
 
 const WEEKDAYS: [&str; 7] = ["sun", "mon", "tue", "wed", "thu", "fri", "sat"];
 
-/// Warns of a period that was written like a time of day, such as `03:00:00`.
-pub(super) fn warn_of_time_of_day(period: &str) {
+/// The refusal of a period that was written like a time of day, such as `03:00:00`.
+pub(super) fn time_of_day(period: &str) -> Error {
     let how = how_to_change(period);
-    warn_of_other_times(&format!(
-        "a schedule with colons is a period, so this one runs every {period}; write {period} if that is meant, or a cron \
-         expression such as '0 3 * * *' for a time of day; {how}"
-    ));
+    Error::invalid_config(format!(
+        "a schedule with colons is a period, so this one would run every {period}; write {period} if that is meant, or a \
+         cron expression such as '0 3 * * *' for a time of day; {how}"
+    ))
 }
 
-/// Warns of a cron expression whose meaning depends on the scheduler.
+/// Refuses an expression of six fields that plans other days in Quartz or Spring.
+pub(super) fn refuse_dialects(text: &str) -> Result<()> {
+    let fields: Vec<_> = text.split(' ').collect();
+    let [_, _, _, day, _, weekday] = fields[..] else { return Ok(()) };
+    let why = if day == "?" && depends_on_numbering(weekday) {
+        format!(
+            "in '{text}', the weekday 1 is Monday in cron and Spring, but Sunday in Quartz; use names, such as MON-FRI, \
+             FRIL or FRI#3, or to keep cron's days, write * for ?"
+        )
+    } else if matches_either(day, weekday) {
+        format!(
+            "'{text}' means days that match either the day or the weekday in cron, but Spring requires both; for that, \
+             write the weekday as +{weekday}, or to keep cron's days, remove the seconds"
+        )
+    } else {
+        return Ok(());
+    };
+    Err(Error::invalid_config(format!("{why}; {}", how_to_change(text))))
+}
+
+/// Warns of a cron expression that is not refused, but whose meaning depends on the scheduler.
 pub(super) fn warn_of_dialects(text: &str) {
+    if refuse_dialects(text).is_err() {
+        return;
+    }
     let how = how_to_change(text);
     let fields: Vec<_> = text.split(' ').collect();
     if let [second, minute, "*", _, _, _] = fields[..]
@@ -30,23 +57,12 @@ pub(super) fn warn_of_dialects(text: &str) {
     let [.., day, _, weekday] = fields[..] else { return };
     let has_seconds = fields.len() == 6;
     let may_be_quartz = has_seconds && day == "?";
-    if may_be_quartz && depends_on_numbering(weekday) {
-        warn_of_other_times(&format!(
-            "in '{text}', the weekday 1 is Monday, as in cron and Spring, but in Quartz it is Sunday; use names, such as \
-             MON-FRI, FRIL or FRI#3; {how}"
-        ));
-    } else if (may_be_quartz || !has_seconds)
+    if (may_be_quartz || !has_seconds)
         && let Some(range) = weekday.split(',').find_map(step_without_sunday)
     {
         warn_of_kubernetes(&format!(
             "'{text}' includes Sunday, but on Kubernetes and in Quartz a step ends at Saturday; for that, write \
              {range}; {how}"
-        ));
-    }
-    if has_seconds && matches_either(day, weekday) {
-        warn_of_other_times(&format!(
-            "'{text}' runs on days that match either the day or the weekday, as in cron, but Spring requires both; for \
-             that, write the weekday as +{weekday}, or to keep these days, remove the seconds; {how}"
         ));
     }
     if is_stepped_beside_restricted(day, weekday) || is_stepped_beside_restricted(weekday, day) {
@@ -57,7 +73,7 @@ pub(super) fn warn_of_dialects(text: &str) {
     }
 }
 
-/// The end of every warning that proposes other times. A plain edit would add a second schedule to the job. Both would
+/// The end of every message that proposes other times. A plain edit would add a second schedule to the job. Both would
 /// then run while the hosts' lines differ, and the old one would be reported as missed afterwards.
 fn how_to_change(old: &str) -> String {
     format!(
@@ -66,15 +82,11 @@ fn how_to_change(old: &str) -> String {
     )
 }
 
-/// The command prints this even without a terminal, because nothing else would reveal the mistake in a service.
-fn warn_of_other_times(warning: &str) {
-    tracing::warn!(target: MISTAKE_TARGET, may_not_exclude = true, "{warning}");
-}
-
 fn warn_of_kubernetes(warning: &str) {
     // Under cron the expression is read as intended, and a warning would be mailed after every run.
     if std::env::var_os("KUBERNETES_SERVICE_HOST").is_some() {
-        warn_of_other_times(warning);
+        // The command prints this even without a terminal, because nothing else would reveal the mistake in a pod.
+        tracing::warn!(target: MISTAKE_TARGET, may_not_exclude = true, "{warning}");
     } else {
         warn_of_mistake(warning);
     }

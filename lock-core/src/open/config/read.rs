@@ -19,8 +19,8 @@ use std::time::Duration;
 use serde::{Deserialize, Deserializer, de};
 
 use super::{Config, KeyValue, Profile, Purpose, Require, StoreParts, nested};
-use crate::input::likely_mistake::parse_duration;
 use crate::input::redact::redact;
+use crate::types::duration_text::parse_duration;
 use crate::types::{Expiry, Faults, LeaseNeeds, Offers, WaitStyle};
 
 #[derive(Deserialize)]
@@ -174,7 +174,7 @@ fn time<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Duration>, 
         }
 
         fn visit_str<E: de::Error>(self, text: &str) -> Result<Duration, E> {
-            parse_duration(text).ok_or_else(|| E::invalid_value(de::Unexpected::Str(text), &self))
+            parse_duration(text).map_err(|expected| E::custom(format!("expected {expected}")))
         }
     }
 

@@ -61,7 +61,9 @@ fn every_setting_is_read() {
 fn unknown_keys_and_invalid_values_are_refused() {
     for (text, says) in [
         ("[locks.p]\nurl = 'memory:'\nttl_ = '1s'", "unknown field"),
-        ("[locks.p]\nurl = 'memory:'\nttl = '1 fortnight'", "a duration with a unit, such as"),
+        ("[locks.p]\nurl = 'memory:'\nttl = '1 fortnight'", "a duration such as"),
+        ("[locks.p]\nwait = '5M'", "for minutes, write 5m"),
+        ("[locks.p]\nrequire.leases.longest-ttl = '5M'", "for minutes, write 5m"),
         ("[locks.p]\nurl = 'memory:'\npurpose = 'fun'", "unknown variant"),
         ("[locks.p]\nurl = 'memory:'\nrequire = { waiting_ = 'queued' }", "unknown field"),
         ("[locks.p]\nstore = { scheme = 'a', port = 1 }", "unknown field"),
@@ -122,6 +124,7 @@ fn profile_needs_exactly_one_valid_store() {
         ("url = 'hunter2'", "no scheme"),
         ("store = { scheme = 'redis://me:hunter2@h' }", "a store scheme"),
         ("store = { scheme = 'redis', hosts = ['h:hunter2'] }", "a port must be a number"),
+        ("store = { scheme = 'redis', hosts = ['hunter2@h'] }", "contains a login"),
         ("store = { scheme = 'redis', hosts = ['h'], path = 'hunter2' }", "must start with a slash"),
     ] {
         let config: Config = toml::from_str(&format!("[locks.ledger]\n{text}")).unwrap();

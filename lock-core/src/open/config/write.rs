@@ -8,6 +8,7 @@ use serde_json::{Map, Value, json};
 use super::{Config, Profile, StoreParts};
 use crate::input::redact::{HIDDEN, is_plain_user, is_secret, redact};
 use crate::open::url::{parse_host, without_secrets};
+use crate::types::duration_text::format_duration;
 
 impl Config {
     /// Returns a value that serializes like this configuration, but includes its passwords and tokens. Use it
@@ -45,7 +46,7 @@ impl Profile {
             // A whole URL may have been written in place of these parts.
             store.scheme = shown_if(!store.scheme.contains([':', '=']), &store.scheme);
             for host in &mut store.hosts {
-                *host = shown_if(parse_host(host).is_ok() && !host.contains('@'), host);
+                *host = shown_if(parse_host(host).is_ok(), host);
             }
             store.path = redact(&store.path);
             store.user = store.user.as_deref().map(|user| shown_if(is_plain_user(user), user));
@@ -74,8 +75,7 @@ impl Profile {
             holder_info,
             require,
         } = self;
-        let [ttl, wait, call_timeout, margin] =
-            [ttl, wait, call_timeout, margin].map(|time| time.map(|time| humantime::format_duration(time).to_string()));
+        let [ttl, wait, call_timeout, margin] = [ttl, wait, call_timeout, margin].map(|time| time.map(format_duration));
         let store = store.as_ref().map(|StoreParts { scheme, hosts, path, user, password, keys }| {
             let keys: Map<_, _> = keys.iter().map(|(key, value)| (key.clone(), value.as_str().into())).collect();
             json!({ "scheme": scheme, "hosts": hosts, "path": path, "user": user, "password": password, "keys": keys })

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use tokio::sync::oneshot;
 
+use crate::types::duration_text::format_duration;
 use crate::types::{Error, ErrorKind, Result};
 
 const MAX_OUTPUT_BYTES: u64 = 1 << 20;
@@ -56,7 +57,7 @@ impl CredentialHelper {
             },
             Ok(Err(why)) => (ErrorKind::Denied, why),
             Err(_) => {
-                let limit = humantime::format_duration(self.timeout);
+                let limit = format_duration(self.timeout);
                 (ErrorKind::Unavailable, format!("did not finish within {limit}; log in first, or raise login_timeout"))
             }
         };
