@@ -57,9 +57,9 @@ impl KubernetesConfig {
     pub fn from_url(url: &StoreUrl) -> Result<KubernetesConfig> {
         url.only_keys(&KEYS)?;
         let (hosts @ ([] | [(_, None)]), "" | "/", None) = (url.hosts(), url.path(), url.user()) else {
-            return Err(Error::invalid_config(format!(
-                "{url} is not of the form kubernetes://NAMESPACE; the server and the login come from the kubeconfig or the pod"
-            )));
+            return Err(Error::invalid_config(
+                "the URL is not of the form kubernetes://NAMESPACE; the server and the login come from the kubeconfig or the pod",
+            ));
         };
         let default = KubernetesConfig::new(hosts.first().map_or("", |(namespace, _)| namespace));
         let mut config = KubernetesConfig {

@@ -4,7 +4,7 @@ use std::fs::File;
 use std::path;
 use std::time::Duration;
 
-use lock_core::kit::{TIMEOUT_RANGE, example_url, host_and_port, redact_value};
+use lock_core::kit::{TIMEOUT_RANGE, example_url, host_and_port};
 use lock_core::{Error, Result, StoreUrl};
 
 const OWN_KEYS: &[&str] =
@@ -162,11 +162,11 @@ fn database(url: &StoreUrl) -> Result<String> {
             form += "?authSource=admin";
         }
         let example = example_url(url, &form);
-        return Err(Error::invalid_config(format!("{url} needs a server and a database; use {example}")));
+        return Err(Error::invalid_config(format!("the URL needs a server and a database; use {example}")));
     }
     if name.len() > MAX_NAME_BYTES || name.contains(|c: char| c.is_control() || "/\\. \"$".contains(c)) {
         return Err(Error::invalid_config(format!(
-            "invalid database in {url}; use up to {MAX_NAME_BYTES} letters, digits, hyphens and underscores"
+            "invalid database in the URL; use up to {MAX_NAME_BYTES} letters, digits, hyphens and underscores"
         )));
     }
     if name.eq_ignore_ascii_case("local") {
@@ -265,10 +265,11 @@ fn with_tls_files(url: &StoreUrl) -> Result<StoreUrl> {
                 return Err(Error::invalid_config(format!("{own_key} and {driver_key} mean the same; remove one")));
             }
         };
-        // The driver's error would not name the file.
+        // The driver's error would not name the setting.
         if let Err(error) = File::open(file) {
-            let file = redact_value(file);
-            return Err(Error::invalid_config(format!("cannot read {key}={file}: {error}; give a PEM file's path")));
+            return Err(Error::invalid_config(format!(
+                "cannot read the file of {key}: {error}; give a PEM file's path"
+            )));
         }
         // The file is read again later, when the program may have changed its working directory.
         let absolute = path::absolute(file).unwrap_or_else(|_| file.into());
@@ -329,7 +330,7 @@ mod tests {
             ("a/b?tls=true&appName=app;tlsCAFile=ca.pem", "separate parameters with &"),
             ("a/b?tlsAllowInvalidHostnames=true", "add tls=true"),
             ("a/b?certificate=c&key=d", "join the two"),
-            ("a/b?tlsCAFile=missing.pem", "cannot read tlsCAFile=missing.pem"),
+            ("a/b?tlsCAFile=missing.pem", "cannot read the file of tlsCAFile"),
             ("a/b?authMechanismProperties=s3cret", "NAME:VALUE"),
         ] {
             let error = parse(&format!("app:s3cret@{rest}")).unwrap_err().to_string();

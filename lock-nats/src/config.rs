@@ -54,7 +54,7 @@ impl Config {
         let bucket = url.path().trim_matches('/');
         if url.hosts().is_empty() || bucket.is_empty() {
             let example = example_url(url, "HOST/BUCKET");
-            return Err(Error::invalid_config(format!("{url} needs a server and a bucket; use {example}")));
+            return Err(Error::invalid_config(format!("the URL needs a server and a bucket; use {example}")));
         }
         // The name becomes part of subjects, where dots and wildcards have a meaning.
         let is_valid = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'_';

@@ -112,7 +112,7 @@ impl S3Config {
     pub fn from_url(url: &StoreUrl) -> Result<S3Config> {
         url.only_keys(&KEYS)?;
         let [(bucket, None)] = url.hosts() else {
-            let text = format!("{url} is not of the form s3://BUCKET/PREFIX; name a server with endpoint=");
+            let text = "the URL is not of the form s3://BUCKET/PREFIX; name a server with endpoint=";
             return Err(Error::invalid_config(text));
         };
         let text = |key: &str| url.value(key).map(str::to_owned);

@@ -30,7 +30,10 @@ pub fn connect_error(server: &str, error: &sqlx::Error, known: Option<(ErrorKind
         sqlx::Error::Configuration(_) => (ErrorKind::InvalidConfig, "invalid connection settings"),
         _ => (ErrorKind::Unavailable, "cannot connect"),
     });
-    let text = message(error);
+    let mut text = message(error);
+    if is_reported {
+        text = without_user(&text, kind == ErrorKind::Denied);
+    }
     // A server's message can quote the user's text.
     let text = if is_reported { text } else { explain_tls(text) };
     Error::refused(kind, format!("{server}: {what}: {text}"))
@@ -50,6 +53,27 @@ fn explain_tls(text: String) -> String {
     }
 }
 
+/// Hides the user in a server's message, because a mistyped login such as `app;PASSWORD` includes the password.
+///
+/// The server may cut the name, and does not escape its quotes, so everything up to the last quote goes. In a translated
+/// refusal of a login, any quoted text may be the user.
+fn without_user(text: &str, is_refused_login: bool) -> String {
+    const QUOTES: [char; 6] = ['"', '\'', '«', '»', '„', '“'];
+    let after_word = ["user \"", "role \"", "user '", "User '"]
+        .iter()
+        .filter_map(|word| Some(text.find(word)? + word.len() - 1))
+        .min();
+    let start = if is_refused_login { after_word.or(text.find(QUOTES)) } else { after_word };
+    // MySQL adds the client's host, as in 'app'@'10.0.0.1'.
+    let end = text.rfind("'@'").or(text.rfind(QUOTES));
+    match (start, end) {
+        (Some(start), Some(end)) if start < end => {
+            format!("{}***{}", &text[..text.ceil_char_boundary(start + 1)], &text[end..])
+        }
+        _ => text.to_owned(),
+    }
+}
+
 /// Returns true if the peer closed a new connection without a message, as HAProxy does while it has no primary.
 fn is_closed_by_peer(error: &sqlx::Error) -> bool {
     match error {
@@ -66,7 +90,10 @@ fn is_closed_by_peer(error: &sqlx::Error) -> bool {
 /// The error of a new connection whose first statements failed with an unlisted `code`. A pooler connects to its
 /// server only then, so this may well be an outage, and must not read as an incompatible server.
 pub fn connecting_failed(server: &str, code: impl fmt::Display, error: &sqlx::Error) -> Error {
-    Error::refused(ErrorKind::Unavailable, format!("{server}: connecting failed ({code}): {}", message(error)))
+    Error::refused(
+        ErrorKind::Unavailable,
+        format!("{server}: connecting failed ({code}): {}", without_user(&message(error), false)),
+    )
 }
 
 /// The server's message about a statement that it rejected. As an error's source, it also identifies that error.

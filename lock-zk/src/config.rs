@@ -106,7 +106,7 @@ impl ZkConfig {
         url.only_keys(&keys)?;
         if url.hosts().is_empty() {
             let scheme = url.scheme();
-            return Err(Error::invalid_config(format!("{url} has no host; use {scheme}://host1,host2/prefix")));
+            return Err(Error::invalid_config(format!("the URL has no host; use {scheme}://host1,host2/prefix")));
         }
         let servers = url.endpoints(DEFAULT_PORT).into_iter().map(|(host, port)| host_and_port(&host, port));
         let mut config = ZkConfig::new(servers, Layout::new(url.path())?.base());

@@ -81,7 +81,9 @@ fn follow_token_file(file: &Path) -> Result<Reloading<String>, Error> {
 
 fn read_token(file: &Path) -> Result<String, Error> {
     let refused = |why: String| Error::invalid_config(format!("token file {}: {why}", file.display()));
-    let text = read_text(file, MAX_TOKEN_FILE_BYTES).map_err(|error| refused(error.to_string()))?;
+    // The token itself may have been given in place of the path.
+    let text = read_text(file, MAX_TOKEN_FILE_BYTES)
+        .map_err(|error| Error::invalid_config(format!("cannot read the --token-file: {error}")))?;
     let token = text.trim();
     if token.len() < MIN_TOKEN_BYTES || !token.bytes().all(|byte| byte.is_ascii_graphic()) {
         return Err(refused(format!(

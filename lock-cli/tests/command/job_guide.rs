@@ -130,8 +130,8 @@ fn reference_for_schedules_shows_real_output() {
     let sandbox = Sandbox::new();
     let mut page = Page::new(&sandbox, REFERENCE);
     assert!(!page.examples.is_empty());
-    // The page corrects this schedule of an existing job.
-    let declare = ["jobs", "declare", "report", "--schedule", "0 0 9 ? * 2-6"];
+    // The page corrects an existing job with these times.
+    let declare = ["jobs", "declare", "report", "--schedule", "0 0 9 * * 2-6"];
     assert_eq!(page.host.at("2026-03-29T12:00:00Z").exec(&declare).code, Some(0));
     while !page.examples.is_empty() {
         page.run_next("03-30T01:00", 0);

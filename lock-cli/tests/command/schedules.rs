@@ -70,16 +70,18 @@ fn planned_time_runs_once_and_skips_are_silent() {
 }
 
 #[test]
-fn quartz_and_spring_schedules_warn_without_a_terminal() {
+fn quartz_and_spring_schedules_are_refused() {
     for (schedule, dialect) in [("0 0 3 ? * 1-5", "Quartz"), ("0 0 3 1-7 * MON", "Spring")] {
         let sandbox = Sandbox::new();
         let host = Host::new(&sandbox, "UTC");
-        assert_message(host.at("2027-03-01T03:00:01Z").run(&["--schedule", schedule], "true"), 0, dialect);
+        for options in [&["--schedule", schedule][..], &["--schedule", schedule, "--repeat"]] {
+            assert_message(host.at("2027-03-01T03:00:01Z").run(options, "true"), 78, dialect);
+        }
     }
 }
 
 #[test]
-fn edit_that_follows_a_dialect_warning_repeats_and_misses_no_run() {
+fn edit_that_follows_a_dialect_refusal_repeats_and_misses_no_run() {
     // Both expressions of a pair plan 2 and 3 March 2027, which are a Tuesday and a Wednesday.
     for (old, new) in [
         ("0 0 9 ? * 2-6", "0 0 9 ? * MON-FRI"),
@@ -89,8 +91,11 @@ fn edit_that_follows_a_dialect_warning_repeats_and_misses_no_run() {
     ] {
         let sandbox = Sandbox::new();
         let host = Host::new(&sandbox, "UTC");
-        let warning = host.at("2027-03-02T09:00:01Z").run(&["--schedule", old], LOG_START).err;
-        let advice = warning.split('`').nth(1).unwrap_or_else(|| panic!("no command in {warning:?}"));
+        // The job has run on the old times, here under a spelling with one reading.
+        let same_times = old.trim_start_matches("0 ").replace('?', "*");
+        assert_silent(host.at("2027-03-02T09:00:01Z").run(&["--schedule", &format!("0 {same_times}")], LOG_START));
+        let refusal = host.run(&["--schedule", old], LOG_START).err;
+        let advice = refusal.split('`').nth(1).unwrap_or_else(|| panic!("no command in {refusal:?}"));
         assert_eq!(advice, format!("leasehold jobs declare NAME --schedule NEW --replaces '{old}'"));
         let declared =
             host.at("2027-03-02T12:00:00Z").exec(&["jobs", "declare", "job", "--schedule", new, "--replaces", old]);

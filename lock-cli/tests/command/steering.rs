@@ -163,9 +163,9 @@ fn run_from_the_future_is_reported_by_starts_and_by_the_check() {
 }
 
 #[test]
-fn period_written_like_a_time_of_day_warns() {
+fn period_written_like_a_time_of_day_is_refused() {
     let sandbox = Sandbox::new();
-    assert_message(sandbox.exec(&["run", "--schedule", "03:00:00", "job", "true"]), 0, "runs every 3h");
+    assert_message(sandbox.exec(&["run", "--schedule", "03:00:00", "job", "true"]), 78, "would run every 3h");
 }
 
 #[test]

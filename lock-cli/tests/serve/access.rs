@@ -54,7 +54,7 @@ fn mistakes_end_the_command_with_a_remedy() {
         (&["--interval", "0s"], 64, "100ms to 1h"),
         (&["--allow-host", "http://a"], 64, "without a scheme"),
         (&["--token-file", "short"], 78, "openssl rand"),
-        (&["--token-file", "missing"], 78, "token file missing"),
+        (&["--token-file", "missing"], 78, "cannot read the --token-file"),
         (&["--listen", &taken], 71, "--listen"),
         (&["--listen", "127.0.0.1:0", "--store", "sqlite:missing.db"], 78, "does not exist"),
     ] {
@@ -70,8 +70,13 @@ fn read_only_redis_user_sees_everything_but_secrets() {
     let redis = RedisServer::start(&["--user", "viewer", "on", ">S3cret", "~*", "&*", "+@all", "-@write"]);
     let store = Store::redis(&redis);
     let name = "postgres://app:S3cret@db/app";
-    store.run_job(name, "true");
-    store.acquire(name);
+    // The command refuses such a name, but a program may store it.
+    tokio::runtime::Runtime::new().unwrap().block_on(async {
+        let locks = leasehold::connect(&store.url).await.unwrap();
+        let job = locks.lock(name).once_for("today");
+        job.run_once(async |_| std::io::Result::Ok(())).await.unwrap().transpose().unwrap();
+        let _holder = locks.lock(name).ttl(std::time::Duration::from_secs(3600)).acquire().await.unwrap().detach();
+    });
     store.acquire(QUEUED_NAME);
     let _waiter = store.start_waiter();
     let viewer = Store::at(store.url.replace("redis://", "redis://viewer:S3cret@"));

@@ -12,7 +12,7 @@ const SSL: &str = "CONSUL_HTTP_SSL";
 /// Reads a token file as Consul's clients do, without surrounding whitespace. Returns `None` if it is empty.
 fn read_token(file: &str) -> Result<Option<String>> {
     let text = read_text(Path::new(file), 64 * 1024)
-        .map_err(|error| Error::invalid_config(format!("cannot read the token file {file}: {error}")))?;
+        .map_err(|error| Error::invalid_config(format!("cannot read CONSUL_HTTP_TOKEN_FILE: {error}")))?;
     let token = text.trim();
     if token.contains(char::is_control) {
         return Err(Error::invalid_config(format!(

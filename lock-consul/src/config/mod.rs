@@ -114,7 +114,7 @@ impl ConsulConfig {
         }
         url.only_keys(&keys)?;
         if url.hosts().is_empty() {
-            let text = format!("{url} has no host; use {}://host1,host2/prefix", url.scheme());
+            let text = format!("the URL has no host; use {}://host1,host2/prefix", url.scheme());
             return Err(Error::invalid_config(text));
         }
         let path = url.path().strip_prefix('/').unwrap_or(url.path());
@@ -149,7 +149,7 @@ fn token(url: &StoreUrl) -> Result<Option<String>> {
         (Some(_), Some(_)) => {
             let scheme = url.scheme();
             let text =
-                format!("{url} has a user and a password, but Consul takes only a token; use {scheme}://TOKEN@HOST");
+                format!("the URL has a user and a password, but Consul takes only a token; use {scheme}://TOKEN@HOST");
             Err(Error::invalid_config(text))
         }
         (user, password) => Ok(user.or(password).map(str::to_owned)),

@@ -324,6 +324,9 @@ impl<G: Guard> Job<G> {
             }
             Plan::Id(id) => return RunId::given(id),
         };
+        if self.at.is_none() {
+            schedule.refuse_ambiguity()?;
+        }
         let started_at = self.started_at.unwrap_or(now);
         let interval = match self.at {
             Some(at) => return Self::named_run(log, schedule, at, now, wait).await,
@@ -353,7 +356,11 @@ impl<G: Guard> Job<G> {
         let definition = contents.definitions.get(schedule.text());
         let schedule = match definition {
             Some(definition) => schedule.clone().with_default_zone(&definition.zone),
-            None => schedule.clone(),
+            None => {
+                // A stored schedule can be run by hand under any spelling.
+                schedule.refuse_ambiguity()?;
+                schedule.clone()
+            }
         };
         let time = match at {
             NamedTime::Instant(time) => time,

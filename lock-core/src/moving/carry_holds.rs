@@ -12,6 +12,7 @@ use crate::contract::listing::listing_step;
 use crate::contract::{Attempt, Claim, can_contain_permits};
 use crate::locks::settings::DEFAULT_TTL;
 use crate::observe::ClassMeter;
+use crate::types::duration_text::format_duration;
 use crate::types::{Expiry, FencingToken, HeldBy, Holder, HolderInfo, LockName, Moment, Offer, Result, Space};
 
 /// How much the remaining times of one lease or hold may differ, because stores round them to seconds.
@@ -281,6 +282,6 @@ fn is_rest_of_copy(entry: &HeldBy) -> bool {
     is_copy && entry.remaining.is_some_and(|time| time <= 2 * ROUNDING)
 }
 
-fn in_seconds(time: Duration) -> humantime::FormattedDuration {
-    humantime::format_duration(Duration::from_secs(time.as_secs().max(1)))
+fn in_seconds(time: Duration) -> String {
+    format_duration(Duration::from_secs(time.as_secs().max(1)))
 }

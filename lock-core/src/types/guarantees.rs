@@ -4,9 +4,9 @@
 use std::fmt;
 use std::time::Duration;
 
-use humantime::format_duration;
 use serde::{Deserialize, Serialize};
 
+use super::duration_text::format_duration;
 use super::fault::{Fault, Faults};
 use super::lease_limits::LeaseLimits;
 use super::lease_needs::LeaseNeeds;

@@ -93,7 +93,7 @@ impl EtcdConfig {
         url.only_keys(&keys)?;
         if url.hosts().is_empty() {
             let scheme = url.scheme();
-            return Err(Error::invalid_config(format!("{url} has no host; use {scheme}://host1,host2/prefix")));
+            return Err(Error::invalid_config(format!("the URL has no host; use {scheme}://host1,host2/prefix")));
         }
         let path = url.path().strip_prefix('/').unwrap_or(url.path());
         let prefix = if path.is_empty() || path.ends_with('/') { path.to_owned() } else { format!("{path}/") };

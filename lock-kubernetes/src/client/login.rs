@@ -104,7 +104,10 @@ fn embed_certificate_files(user: &mut AuthInfo) {
 
 fn read_token(path: &str) -> Result<HeaderValue> {
     let refused = |why: String| {
-        Error::refused(ErrorKind::Denied, format!("cannot use the token file {path:?} ({why}); check the file"))
+        Error::refused(
+            ErrorKind::Denied,
+            format!("cannot use the token file of the kubeconfig or the pod ({why}); check the file"),
+        )
     };
     let token = fs::read_to_string(path).map_err(|error| refused(error.to_string()))?;
     bearer(&token).ok_or_else(|| refused("it does not hold one token".to_owned()))

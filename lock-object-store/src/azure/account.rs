@@ -48,7 +48,7 @@ pub(super) fn settings(config: &AzureConfig) -> Result<Settings> {
     if let Some(account) = &config.account
         && let Some(other) = values.insert(Key::AccountName, account.clone()).filter(|other| other != account)
     {
-        let text = format!("account= is {account:?}, but the credentials are for {other:?}; remove one of them");
+        let text = format!("the URL names another account, but the credentials are for {other:?}; remove one of them");
         return Err(Error::invalid_config(text));
     }
     Ok(values)

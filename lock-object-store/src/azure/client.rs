@@ -32,7 +32,7 @@ pub(super) async fn build(config: &AzureConfig) -> Result<Client> {
         )
     })?;
     if account.is_empty() || !account.bytes().all(|byte| byte.is_ascii_alphanumeric()) {
-        return Err(Error::invalid_config(format!("invalid storage account {account:?}; use letters and digits")));
+        return Err(Error::invalid_config("invalid storage account; use letters and digits"));
     }
     let default = format!("https://{account}.blob.core.windows.net");
     let endpoint = config.endpoint.clone().or(values.remove(&Key::Endpoint)).unwrap_or(default);

@@ -89,7 +89,7 @@ impl AzureConfig {
     pub fn from_url(url: &StoreUrl) -> Result<AzureConfig> {
         url.only_keys(&KEYS)?;
         let [(container, None)] = url.hosts() else {
-            return Err(Error::invalid_config(format!("{url} is not of the form az://CONTAINER/PREFIX")));
+            return Err(Error::invalid_config("the URL is not of the form az://CONTAINER/PREFIX"));
         };
         let mut config = AzureConfig::new(container);
         let text = |key: &str| url.value(key).map(str::to_owned);

@@ -418,7 +418,7 @@ mod tests {
         ] {
             assert_eq!(read(theirs).unwrap(), read(ours).unwrap(), "{theirs}");
         }
-        let config = read("rediss://h?prefix=a#insecure").unwrap();
+        let config = read("rediss://h?prefix=a%23insecure").unwrap();
         assert_eq!((config.prefix.as_str(), config.verify_certificate), ("a#insecure", true));
     }
 

@@ -35,19 +35,18 @@ impl Topology {
         let path = url.path().trim_start_matches('/');
         let number = |text: &str| match text.trim_end_matches('/') {
             "" => Ok(None),
-            text => text
-                .parse::<u32>()
-                .map(Some)
-                .map_err(|_| Error::invalid_config(format!("{url} is invalid: the database must be a number"))),
+            text => text.parse::<u32>().map(Some).map_err(|_| {
+                Error::invalid_config(format!("invalid {}: URL: the database must be a number", url.scheme()))
+            }),
         };
         let database = |path: &str| match (number(path)?, number(url.value("database").unwrap_or_default())?) {
             // Clients disagree about which one wins.
             (Some(one), Some(other)) if one != other => {
-                Err(Error::invalid_config(format!("{url} names the databases {one} and {other}; remove one of them")))
+                Err(Error::invalid_config(format!("the URL names the databases {one} and {other}; remove one of them")))
             }
             (one, other) => Ok(one.or(other).unwrap_or(0)),
         };
-        let refuse = |form: &str| Err(Error::invalid_config(format!("{url} is invalid: expected {form}")));
+        let refuse = |form: &str| Err(Error::invalid_config(format!("invalid {}: URL: expected {form}", url.scheme())));
         let example = |rest: &str| suggested_url(url.scheme(), rest, asks_for_tls(url));
         match url.scheme() {
             "redis" | "rediss" => match &url.endpoints(DEFAULT_PORT)[..] {

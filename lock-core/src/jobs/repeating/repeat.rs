@@ -149,6 +149,7 @@ impl<G: Guard> Job<G> {
         if self.trigger.is_manual() {
             return Err(Error::invalid_config("a job that is started by hand cannot be repeated; remove at and again"));
         }
+        schedule.refuse_ambiguity()?;
         let engine = self.run_log()?.engine;
         let began = engine.clock.wall_time();
         let due = self.wait_until_due(&engine, &schedule, began).await?;

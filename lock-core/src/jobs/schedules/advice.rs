@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use super::definition::Definitions;
 use crate::jobs::calendar::Schedule;
+use crate::types::duration_text::format_duration;
 
 /// The limit that the job should keep if `schedule` is declared in place of another.
 pub(in crate::jobs) fn grace_to_keep(definitions: &Definitions, schedule: &Schedule) -> Option<Duration> {
@@ -28,5 +29,5 @@ pub fn missed_after_option(grace: Option<Duration>) -> String {
 }
 
 pub(super) fn as_one_word(time: Duration) -> String {
-    humantime::format_duration(time).to_string().replace(' ', "")
+    format_duration(time).replace(' ', "")
 }

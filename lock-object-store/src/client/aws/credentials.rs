@@ -208,7 +208,10 @@ async fn run_process(words: Vec<String>, is_first: bool, timeout: Duration) -> R
 async fn fetch_from_container(client: HttpClient, url: String, timeout: Duration) -> Result<Issued> {
     let ask = async {
         let token = match variable("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE") {
-            Some(path) => Some(std::fs::read_to_string(&path).map_err(|error| format!("{path}: {error}"))?),
+            Some(path) => Some(
+                std::fs::read_to_string(&path)
+                    .map_err(|error| format!("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE: {error}"))?,
+            ),
             None => variable("AWS_CONTAINER_AUTHORIZATION_TOKEN"),
         };
         let mut request = Request::get(url);

@@ -29,7 +29,7 @@ pub(super) fn user_file(unix: &str, windows: &str) -> Option<PathBuf> {
 pub(crate) fn password_from_file(parameters: &Parameters, mut wanted: [&str; 4]) -> Option<String> {
     let path = parameters.get("passfile").map(PathBuf::from).or_else(|| user_file(".pgpass", "pgpass.conf"))?;
     let skip = |why: &dyn std::fmt::Display| {
-        tracing::warn!(target: lock_core::kit::MISTAKE_TARGET, store = "postgres", "ignoring the password file {}: {why}", path.display());
+        tracing::warn!(target: lock_core::kit::MISTAKE_TARGET, store = "postgres", "ignoring the password file (passfile, PGPASSFILE or .pgpass): {why}");
     };
     let text = read_text(&path, MAX_FILE_BYTES).map_err(|error| skip(&error)).ok()?;
     #[cfg(unix)]
@@ -82,7 +82,9 @@ impl Service {
     /// Returns `None` if the file does not define the service.
     fn read(name: &str, file: &Path) -> Result<Option<Service>> {
         let refuse = |why: String| Error::invalid_config(format!("the service file {}: {why}", file.display()));
-        let text = read_text(file, MAX_FILE_BYTES).map_err(|error| refuse(error.to_string()))?;
+        let text = read_text(file, MAX_FILE_BYTES).map_err(|error| {
+            Error::invalid_config(format!("cannot read the service file: {error}; check PGSERVICEFILE"))
+        })?;
         let parameters = section(&text, name).map_err(refuse)?;
         Ok(parameters.map(|parameters| Service { name: name.to_owned(), file: file.to_owned(), parameters }))
     }
@@ -128,7 +130,7 @@ pub(super) fn service(name: &str, file: Option<&str>) -> Result<Service> {
             return Ok(service);
         }
     }
-    let text = format!("the service {name:?} is not defined; add [{name}] to ~/.pg_service.conf or PGSERVICEFILE");
+    let text = "the service is not defined; add its section to ~/.pg_service.conf or PGSERVICEFILE";
     Err(Error::invalid_config(text))
 }
 
