@@ -116,11 +116,13 @@ fn run_releases_after_a_silent_zk_failover() {
 fn repeating_job_reports_a_failed_release_before_its_exit() {
     let sandbox = Sandbox::new();
     assert_eq!(sandbox.exec(&["init", &sandbox.store()]).code, Some(0));
+    crate::command::schedules::make_overdue(&sandbox, "100y", "demo");
+    rusqlite::Connection::open(sandbox.path("locks.db")).unwrap().execute_batch("delete from lease").unwrap();
     // This constraint refuses every release, but not the record of the outcome.
     let database = rusqlite::Connection::open(sandbox.path("locks.db")).unwrap();
     database.execute_batch("alter table lease add column held integer check (holder is not null)").unwrap();
     drop(database);
-    let args = ["run", "--schedule", "* * * * *", "--repeat", "--catch-up", "--ttl", "1h", "demo", "--", "true"];
+    let args = ["run", "--schedule", "100y", "--repeat", "--catch-up", "--ttl", "1h", "demo", "--", "true"];
     let running = start(&sandbox, &args);
     until("the warning", || sandbox.read("log").contains("may stay held").then_some(()));
     running.signal(Signal::TERM);

@@ -19,6 +19,11 @@ struct Host {
 impl Host {
     fn at(time_of_day: &str) -> Host {
         let host = Host { sandbox: Sandbox::initialized(), clock: WallClock::new() };
+        // A loop catches up only a time for which its schedule was declared.
+        host.set_clock("00:30");
+        let mut declare = host.sandbox.leasehold(&["-q", "jobs", "declare", "job", "--schedule", "0 * * * *"]);
+        host.clock.preload_into(declare.env("TZ", "UTC"));
+        assert!(declare.status().unwrap().success());
         host.set_clock(time_of_day);
         host
     }

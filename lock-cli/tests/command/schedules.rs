@@ -48,6 +48,12 @@ impl<'a> Host<'a> {
     }
 }
 
+/// Makes the latest planned time due without a run, so that a loop catches it up.
+pub(super) fn make_overdue(sandbox: &Sandbox, schedule: &str, name: &str) {
+    let period = sandbox.exec(&["run", "--schedule", schedule, name, "--", "printenv", "LEASEHOLD_PERIOD"]).out;
+    assert_eq!(sandbox.exec(&["clear", name, period.trim()]).code, Some(0));
+}
+
 #[track_caller]
 pub(super) fn assert_silent(result: CommandOutput) {
     assert_eq!((result.code, result.out.as_str(), result.err.as_str()), (Some(0), "", ""));
@@ -320,6 +326,7 @@ fn repeat_catches_up_survives_a_failure_and_stops_on_a_signal() {
     let sandbox = Sandbox::new();
     let host = Host::new(&sandbox, "UTC");
     let script = format!("{LOG_START}; [ $(wc -l < log) -gt 1 ]");
+    assert_silent(host.at("2027-03-01T00:00:00Z").exec(&["-q", "jobs", "declare", "job", "--schedule", NIGHTLY]));
     let repeating = host.at("2027-03-01T12:00:00Z").start(&["--schedule", NIGHTLY, "--repeat", "--catch-up"], &script);
     sandbox.line("log");
     host.at("2027-03-02T03:00:01Z");

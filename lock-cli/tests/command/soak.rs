@@ -65,6 +65,11 @@ fn soak(url: &str, port: u16, runs: usize) {
     let clock = WallClock::new();
     // The clock starts at a full hour, so that the test's own duration does not reach the next one.
     let mut offset = -jiff::Timestamp::now().as_second().rem_euclid(3600);
+    // A loop catches up only a time for which its schedule was declared.
+    clock.set(offset - 1800);
+    let mut declare = sandbox.leasehold(&["-q", "jobs", "declare", "job", "--schedule", "@hourly"]);
+    clock.preload_into(declare.env("TZ", "UTC"));
+    assert!(declare.status().unwrap().success());
     clock.set(offset);
     let mut command = sandbox.leasehold(&["run", "--schedule", "@hourly", "--repeat", "--catch-up", "job"]);
     command.args(["sh", "-c", SCRIPT]).env("TZ", "UTC").stdin(Stdio::piped());

@@ -86,6 +86,7 @@ fn status_and_list_show_waiters() {
 #[test]
 fn evicted_waiters_end_without_running_their_command() {
     let sandbox = Sandbox::initialized();
+    crate::command::schedules::make_overdue(&sandbox, "@yearly", NAME);
     let holder = hold(&sandbox, &[], NAME);
     assert_eq!(sandbox.exec(&["acquire", "--ttl", "1h", "other"]).code, Some(0));
     let script = ["--", "touch", "ran"];

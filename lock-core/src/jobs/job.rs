@@ -58,6 +58,8 @@ pub struct Job<G: Guard = LockGuard> {
     pub(super) trigger: Trigger,
     /// How late the first run of a loop may be, if it catches up.
     pub(super) catch_up_limit: Option<Duration>,
+    /// When a loop began, if that was before its first tick.
+    pub(super) launched_at: Option<SystemTime>,
     pub(super) passed: PassedTimes,
     pub(super) retries: bool,
     max_attempts: Option<u32>,
@@ -150,6 +152,7 @@ impl<G: Guard> Job<G> {
             is_declared: false,
             trigger: Trigger::Regular,
             catch_up_limit: None,
+            launched_at: None,
             passed: PassedTimes::default(),
             retries: false,
             max_attempts: None,

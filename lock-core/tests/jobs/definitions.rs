@@ -5,7 +5,9 @@ use std::time::Duration;
 use lock_core::testing::TestStore;
 use lock_core::{ErrorKind, JobState, LockName, LockStore as _, RunOutcome};
 use tokio::time::sleep;
+use tracing::Level;
 
+use crate::events::logged;
 use crate::jobs::health::{health, hourly, job, marks, start, store, succeed};
 use crate::jobs::schedules::{HOUR, MINUTE, fail_all_calls, schedule, time};
 use crate::jobs::steering::{repeat_for, skip, store_with_a_run};
@@ -204,12 +206,42 @@ async fn retiring_a_schedule_keeps_the_failure_of_one_that_ran_by_hand() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn job_that_only_ran_by_hand_catches_up_like_a_new_one() {
+async fn job_that_only_ran_by_hand_catches_up_only_later_times() {
     let store = store();
     sleep(10 * MINUTE).await;
     succeed(hourly(&store).at(time("2027-03-01T01:00Z"))).await;
     sleep(MINUTE).await;
-    assert_eq!(repeat_for(1, hourly(&store).catch_up()).await, ["03:00"]);
+    assert!(repeat_for(1, hourly(&store).catch_up()).await.is_empty());
+    sleep(HOUR).await;
+    assert_eq!(repeat_for(1, hourly(&store).catch_up()).await, ["04:00"]);
+}
+
+#[test]
+fn loop_on_a_store_without_its_schedule_catches_up_nothing() {
+    let log = logged(Level::WARN, async {
+        let store = store();
+        sleep(10 * MINUTE).await;
+        assert!(repeat_for(1, hourly(&store).catch_up()).await.is_empty());
+        assert_eq!(health(&store).await.state, JobState::New);
+        sleep(HOUR).await;
+        assert_eq!(repeat_for(1, hourly(&store).catch_up()).await, ["04:00"]);
+    });
+    assert!(log.lines().count() == 1 && log.contains("may have run elsewhere") && !log.contains("--replaces"), "{log}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn retired_job_catches_up_nothing() {
+    let store = store_with_a_run().await;
+    assert!(store.locks().retire_job("job", None).await.unwrap());
+    sleep(HOUR).await;
+    assert!(repeat_for(1, hourly(&store).catch_up()).await.is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn time_that_comes_while_a_new_loop_connects_runs() {
+    let store = store();
+    sleep(MINUTE).await;
+    assert_eq!(repeat_for(1, hourly(&store).catch_up().launched_at(time("2027-03-01T02:59:58Z"))).await, ["03:00"]);
 }
 
 #[tokio::test(start_paused = true)]

@@ -388,7 +388,10 @@ async fn natural_forms_of_a_job_compile_and_run() {
 #[test]
 #[cfg(feature = "blocking")]
 fn blocking_repeat_retries_and_ends_when_cancelled() {
-    let (locks, stop) = (TestStore::new().locks().blocking(), lock_core::blocking::Cancellation::new());
+    let store = TestStore::new();
+    let earlier = store.clone().at_time(time("1999-01-01T00:00Z")).locks().blocking();
+    earlier.lock("job").on_schedule(schedule("100y", "UTC")).declare().unwrap();
+    let (locks, stop) = (store.locks().blocking(), lock_core::blocking::Cancellation::new());
     let job = locks.lock("job").on_schedule(schedule("100y", "UTC")).catch_up().retry_delay(Duration::ZERO);
     let work = |run: &Run<FencedGuard>| match run.attempt() {
         1 => Err("broken"),

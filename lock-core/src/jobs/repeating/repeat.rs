@@ -37,10 +37,11 @@ struct Due {
 
 impl<G: Guard> Job<G> {
     /// Makes [`repeat`](Job::repeat) begin with the latest planned time instead of the next one, so that a run that
-    /// was missed while all hosts were down takes place late. A new job therefore runs at once.
+    /// was missed while all hosts were down takes place late.
     ///
-    /// A time from before the schedule was [declared](Job::declare) is not caught up. Nor is the latest time of a new
-    /// schedule on an existing job, unless it [replaces](Job::declare_replacing) one that had the same run outstanding.
+    /// A time from before the store knew the schedule is not caught up, because it may have run elsewhere. So a new job
+    /// waits for its next planned time, unless it [replaces](Job::declare_replacing) a schedule that had the same run
+    /// outstanding. To run the latest time anyway, start it [by hand](Job::at).
     #[must_use]
     pub fn catch_up(self) -> Self {
         self.catch_up_within(Duration::MAX)
@@ -50,6 +51,14 @@ impl<G: Guard> Job<G> {
     #[must_use]
     pub fn catch_up_within(mut self, limit: Duration) -> Self {
         self.catch_up_limit = Some(limit);
+        self
+    }
+
+    /// Tells a catch-up that the loop was launched at `time`, and has been connecting since. It is for the command.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn launched_at(mut self, time: SystemTime) -> Self {
+        self.launched_at = Some(time);
         self
     }
 
@@ -160,7 +169,9 @@ impl<G: Guard> Job<G> {
         // Nothing below waits or fails, so a cancelled tick uses up no planned time.
         let is_first_tick = self.started_at.is_none();
         self.trigger = match self.catch_up_limit {
-            Some(max_lateness) if is_first_tick && period.start < began => Trigger::CatchUp { max_lateness },
+            Some(max_lateness) if is_first_tick && period.start < began => {
+                Trigger::CatchUp { max_lateness, loop_began: self.launched_at.unwrap_or(began) }
+            }
             _ => Trigger::Regular,
         };
         // A period that is over gets no run, so it is still due if the clock returns to it.

@@ -19,6 +19,13 @@ fn daily(locks: &FencedLocks) -> Job<FencedGuard> {
     locks.lock("billing").on_schedule("0 3 * * *".parse().unwrap())
 }
 
+/// A job whose latest planned time is due, so that its loop begins with a run.
+async fn overdue(locks: &FencedLocks) -> Job<FencedGuard> {
+    let Start::Started(run) = daily(locks).start().await.unwrap() else { panic!("the first start was skipped") };
+    run.cancel().await.unwrap();
+    daily(locks).catch_up()
+}
+
 /// Bills 20 accounts, each once and under its own lock.
 async fn bill(locks: FencedLocks) -> Result<()> {
     for account in 0..20 {
@@ -36,7 +43,7 @@ async fn bill(locks: FencedLocks) -> Result<()> {
 async fn scheduled_run_finishes_with_its_further_locks() {
     let (here, there) = hosts();
     let shared = here.clone();
-    let repeating = tokio::spawn(daily(&here).catch_up().repeat(move |_| bill(shared.clone())));
+    let repeating = tokio::spawn(overdue(&here).await.repeat(move |_| bill(shared.clone())));
     sleep(5 * SECOND).await;
     assert_eq!(seconds(here.shutdown(GRACE)).await, 15);
     assert_eq!(there.runs("billing").await.unwrap()[0].outcome, RunOutcome::Succeeded);
@@ -47,7 +54,7 @@ async fn scheduled_run_finishes_with_its_further_locks() {
 #[tokio::test(start_paused = true)]
 async fn cancelled_run_is_recorded_and_not_retried_here() {
     let (here, there) = hosts();
-    let repeating = tokio::spawn(daily(&here).catch_up().retry().repeat(|_| pending::<Result<()>>()));
+    let repeating = tokio::spawn(overdue(&here).await.retry().repeat(|_| pending::<Result<()>>()));
     sleep(SECOND).await;
     assert_eq!(seconds(here.shutdown(GRACE)).await, 60);
     assert!(is_free(&there, "billing").await);

@@ -19,6 +19,11 @@ fn drop_runtime_during_run(locks: &Locks) -> (Validity, String) {
     let runtime = Builder::new_current_thread().enable_all().build().unwrap();
     let (report, mut reported) = mpsc::unbounded_channel();
     let job = locks.lock("job").ttl(TTL).on_schedule("0 3 * * *".parse().unwrap()).catch_up();
+    // A cancelled run leaves the latest planned time due.
+    runtime.block_on(async {
+        let lock_core::Start::Started(run) = job.start().await.unwrap() else { panic!("the first start was skipped") };
+        run.cancel().await.unwrap();
+    });
     runtime.spawn(job.repeat(move |run| {
         let report = report.clone();
         async move {
