@@ -98,7 +98,7 @@ fn fail_refuses_until_the_mark_is_cleared() {
 
     // Pruning removes a healthy job's records, and the mark that remains is no job.
     assert_eq!(sandbox.exec(&["run", "--once-for", "wednesday", "ledger", "true"]).code, Some(0));
-    until("a pruned record", || sandbox.exec(&["prune", "--idle", "1ms"]).out.contains("1 job").then_some(()));
+    until("a pruned record", || sandbox.exec(&["prune", "--jobs-idle", "1ms"]).out.contains("1 job").then_some(()));
     assert_eq!(sandbox.exec(&["jobs", "--json"]).out, "[]\n");
     assert_eq!(sandbox.exec(&["status", "--json", "ledger"]).json()["abandoned_by"]["pid"].to_string(), pid);
 

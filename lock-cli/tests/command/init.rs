@@ -123,6 +123,6 @@ fn prune_fails_if_it_may_not_list_the_jobs() {
     let sandbox = Sandbox::at(format!("redis://127.0.0.1:{}?connect_timeout=60s&response_timeout=60s", server.port()));
     assert_eq!(sandbox.exec(&["run", "--once-for", "monday", "job", "true"]).code, Some(0));
     assert_eq!(server.cli(&["ACL", "SETUSER", "default", "-scan"]), "OK");
-    let result = sandbox.exec(&["prune", "--idle", "0s"]);
+    let result = sandbox.exec(&["prune", "--jobs-idle", "0s"]);
     assert_eq!((result.code, result.out.as_str()), (Some(78), ""), "{result:?}");
 }

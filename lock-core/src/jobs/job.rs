@@ -121,7 +121,7 @@ impl<G: Guard> Lock<G> {
     /// has 1 to [`RunRecord::MAX_TEXT_BYTES`](crate::RunRecord::MAX_TEXT_BYTES) bytes and no control characters.
     ///
     /// **A name remembers its last 1,000 IDs.** An older one can run again, and a loop that repeats older IDs logs a
-    /// warning for some of them. [Retiring](Locks::retire_job) or [pruning](Locks::prune_runs) the job forgets all its
+    /// warning for some of them. [Pruning](Locks::prune_runs) the job forgets all its
     /// IDs. An ID that should recur, such as a time of day, must include the date.
     ///
     /// For a larger inbox, move finished files away. If you cannot, give each file its own name. The store then keeps

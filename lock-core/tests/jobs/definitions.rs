@@ -128,7 +128,7 @@ async fn unhealthy_job_is_pruned_only_after_it_is_retired() {
     for name in ["job", "import"] {
         assert!(locks.retire_job(name, None).await.unwrap());
     }
-    assert_eq!(locks.prune_runs(Duration::ZERO).await.unwrap(), 1);
+    assert_eq!(locks.prune_runs(Duration::ZERO).await.unwrap(), 2);
     assert!(store.run_store().unwrap().list_runs(None, 9).await.unwrap().is_empty());
 }
 

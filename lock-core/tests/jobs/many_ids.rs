@@ -168,17 +168,36 @@ async fn remembered_failure_keeps_its_retry_delay_and_survives_a_cancelled_retry
 }
 
 #[tokio::test(start_paused = true)]
-async fn retiring_and_pruning_forget_every_id() {
+async fn retiring_ends_an_alert_and_only_pruning_forgets() {
     let store = store();
     let locks = store.locks();
     pass(&locks, 0..70).await;
+    start(import(&locks, "bad")).await.fail("broken").await.unwrap();
+    store.script(Call::ReplaceRuns, [Disturbance::FailApplied]);
     assert!(locks.retire_job("job", None).await.unwrap());
-    assert!(stored(&store).await.is_none());
+    assert!(!locks.retire_job("job", None).await.unwrap());
+    assert!(locks.jobs().await.unwrap().is_empty() && locks.job_health("job", None).await.unwrap().is_empty());
+    assert_eq!(pass(&locks, 0..70).await, 0);
+    assert_eq!(skip(import(&locks, "bad")).await.outcome, RunOutcome::Failed);
 
-    assert_eq!(pass(&locks, 0..70).await, 70);
     sleep(HOUR).await;
+    assert_eq!(locks.prune_runs(2 * HOUR).await.unwrap(), 0);
     assert_eq!(locks.prune_runs(SECOND).await.unwrap(), 1);
     assert!(stored(&store).await.is_none());
+}
+
+#[tokio::test(start_paused = true)]
+async fn run_keeps_its_outcome_if_its_job_is_retired_meanwhile() {
+    let locks = store().locks();
+    let run = start(import(&locks, "finished")).await;
+    assert!(locks.retire_job("job", None).await.unwrap());
+    run.succeed().await.unwrap();
+    assert_eq!(skip(import(&locks, "finished").retry()).await.outcome, RunOutcome::Succeeded);
+
+    let run = start(import(&locks, "cancelled")).await;
+    assert!(locks.retire_job("job", None).await.unwrap());
+    run.cancel().await.unwrap();
+    succeed(import(&locks, "cancelled")).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -240,7 +259,7 @@ async fn move_copies_the_digests_and_undoes_no_deletion() {
         }
 
         assert!(operator.retire_job("job", None).await.unwrap());
-        assert_eq!(pass(&both, 0..3).await, 3, "deployment {deployment}");
+        assert_eq!(pass(&both, 0..80).await, 1, "deployment {deployment}");
     }
 }
 

@@ -31,6 +31,8 @@ pub(crate) struct EarlierIds {
     /// The *n*th forgotten digest goes into slot `n.trailing_zeros()`, so slot *k* keeps one for 2^(k+1) evictions.
     /// However long a loop over too many IDs is, some slot therefore lasts until its next pass.
     sample: Vec<u64>,
+    /// When the last of these runs ended, so that a name with nothing else can be pruned. 0.1.9 does not keep it.
+    last_use_ms: Option<u64>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -57,6 +59,10 @@ impl EarlierIds {
         self.remembered.is_empty() && self.sample.is_empty()
     }
 
+    pub(in crate::jobs) fn last_use_ms(&self) -> Option<u64> {
+        self.last_use_ms
+    }
+
     /// A record without a host that stands for the evicted one, if this ID is remembered.
     pub(in crate::jobs) fn record_of(&self, id: &str) -> Option<RunRecord> {
         let digest = digest_of(id);
@@ -74,8 +80,8 @@ impl EarlierIds {
         self.sample.contains(&digest_of(id))
     }
 
-    /// Adds the digest of a record that is being evicted.
-    pub(super) fn remember(&mut self, run: &RunRecord) {
+    /// Adds the digest of a record that is being evicted or retired.
+    pub(in crate::jobs) fn remember(&mut self, run: &RunRecord) {
         // A stored text can have both a digest and a later record of this ID. A success still stands.
         let had_succeeded = self.take(&run.period).is_some_and(|earlier| earlier.has_succeeded());
         let at_s = run.ended_ms().div_ceil(1000);
@@ -84,10 +90,11 @@ impl EarlierIds {
         } else if run.outcome == RunOutcome::Failed {
             Ending::Failed { at_s }
         } else {
-            // Later runs have held the lock, so this one no longer does.
+            // If it is still running, as after a retirement, its outcome replaces this.
             Ending::Abandoned { at_s }
         };
         self.remembered.push(Remembered { digest: digest_of(&run.period), ending, attempt: run.attempt });
+        self.last_use_ms = self.last_use_ms.max(Some(run.last_use_ms()));
         self.note_change();
         if self.remembered.len() > IDS_KEPT {
             self.forget_oldest();
@@ -118,15 +125,11 @@ impl EarlierIds {
         Some(record)
     }
 
-    /// Removes the sample, and the IDs that are also in `seen`.
-    pub(in crate::jobs) fn remove_all(&mut self, seen: &EarlierIds) {
-        if seen.is_empty() {
-            return;
-        }
-        self.remembered.retain(|known| !seen.remembered.contains(known));
-        self.sample.clear();
-        self.forgotten_count = 0;
-        self.note_change();
+    /// Removes the digest that stands for this run without an outcome. Returns false if there is none.
+    pub(in crate::jobs) fn take_unfinished(&mut self, run: &RunRecord) -> bool {
+        let ending = Ending::Abandoned { at_s: run.started_ms.div_ceil(1000) };
+        let unfinished = Remembered { digest: digest_of(&run.period), ending, attempt: run.attempt };
+        self.remembered.contains(&unfinished) && self.take(&run.period).is_some()
     }
 
     fn note_change(&mut self) {
@@ -147,7 +150,7 @@ impl EarlierIds {
             period: CARRIER_PERIOD.to_owned(),
             attempt: self.version,
             reason: format!("{};{};{}", self.forgotten_count, sample.join(" "), remembered.join(" ")),
-            ..RunRecord::without_host(RunOutcome::Skipped, 0)
+            ..RunRecord::without_host(RunOutcome::Skipped, self.last_use_ms.unwrap_or(0))
         })
     }
 
@@ -163,6 +166,7 @@ impl EarlierIds {
             remembered: remembered.split_terminator(' ').map(Remembered::parse).collect::<Option<_>>()?,
             forgotten_count: forgotten_count.parse().ok()?,
             sample: sample.split_terminator(' ').map(parse_digest).collect::<Option<_>>()?,
+            last_use_ms: Some(carrier.started_ms).filter(|time_ms| *time_ms > 0),
         })
     }
 }

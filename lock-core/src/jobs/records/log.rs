@@ -113,20 +113,10 @@ impl RunLog {
         Ok(contents)
     }
 
-    /// Applies `change` to the runs and stores the result, retrying for up to `timeout`. With a `lease`, the
+    /// Applies `change` to the contents and stores the result, retrying for up to `timeout`. With a `lease`, the
     /// write requires that it still holds the lock.
     ///
     /// `change` must be idempotent, because after a lost reply it sees its own result.
-    pub(in crate::jobs) async fn update<T>(
-        &self,
-        lease: Option<&Validity>,
-        timeout: Duration,
-        mut change: impl FnMut(&mut Vec<RunRecord>) -> T,
-    ) -> Result<T> {
-        self.update_contents(lease, timeout, |contents: &mut Contents| change(&mut contents.runs)).await
-    }
-
-    /// Like [`update`](RunLog::update), for the whole contents.
     pub(in crate::jobs) async fn update_contents<T>(
         &self,
         lease: Option<&Validity>,

@@ -204,9 +204,10 @@ impl ItemId {
         ItemId::new(run.holder, run.started_ms, &format!("{} {}", run.attempt, run.period))
     }
 
-    /// The stored counts identify the list by its carrier. With another ID, 0.1.9 would take the list for deleted.
+    /// The stored counts identify the list by its carrier, without its time. With another ID, 0.1.9 would take the list
+    /// for deleted.
     fn of_earlier_ids(ids: &EarlierIds) -> Option<ItemId> {
-        ids.carrier().as_ref().map(ItemId::of_run)
+        Some(ItemId::of_run(&RunRecord { started_ms: 0, ..ids.carrier()? }))
     }
 
     fn of_definition(definition: &Definition) -> ItemId {

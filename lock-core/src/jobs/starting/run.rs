@@ -5,6 +5,7 @@ use std::ops::Deref;
 use std::time::Duration;
 
 use crate::engine::ReleaseWait;
+use crate::jobs::records::format::Contents;
 use crate::jobs::records::log::RunLog;
 use crate::jobs::records::record::{self, RunOutcome, RunRecord};
 use crate::locks::leases::{HasLeases, Leases};
@@ -153,8 +154,16 @@ impl<G: Guard> Run<G> {
     }
 
     async fn replace_record(&self, record: Option<RunRecord>) -> Result<()> {
-        let change = |runs: &mut Vec<RunRecord>| {
-            let Some(at) = runs.iter().position(|run| run.is(&self.record)) else { return false };
+        let change = |contents: &mut Contents| {
+            let Contents { runs, earlier_ids, .. } = contents;
+            let Some(at) = runs.iter().position(|run| run.is(&self.record)) else {
+                // The job may have been retired during the run. A retry must still see that the run succeeded.
+                let was_retired = earlier_ids.take_unfinished(&self.record);
+                if was_retired && let Some(record) = &record {
+                    earlier_ids.remember(record);
+                }
+                return was_retired;
+            };
             match &record {
                 Some(record) => runs[at] = record.clone(),
                 None => {
@@ -164,10 +173,10 @@ impl<G: Guard> Run<G> {
             true
         };
         let timeout = self.guard().lease().validity().ttl();
-        let mut updated = self.log.update(None, timeout, change).await;
+        let mut updated = self.log.update_contents(None, timeout, change).await;
         // One lost reply can use up a short TTL. If the lease is still valid, the store has answered since.
         if updated.as_ref().is_err_and(|error| error.kind() == ErrorKind::TimedOut) && self.check().is_ok() {
-            updated = self.log.update(None, Duration::ZERO, change).await;
+            updated = self.log.update_contents(None, Duration::ZERO, change).await;
         }
 
         let name = &self.log.name;
