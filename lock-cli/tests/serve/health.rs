@@ -94,6 +94,23 @@ fn many_redis_ids_hide_no_scheduled_or_failed_job() {
 }
 
 #[test]
+fn no_scheduled_or_unhealthy_job_is_left_out() {
+    let store = Store::sqlite();
+    store.succeed(&["jobs", "declare", "tenant", "--schedule", "100y"]);
+    store.output(&["run", "--once-for", "a", "upload", "false"]);
+    let database = rusqlite::Connection::open(store.path("locks.db")).unwrap();
+    let copy = "with recursive copies(n) as (select 100 union all select n + 1 from copies where n < 619)
+        insert into runs select name || '/' || n, records from runs, copies";
+    assert_eq!(database.execute(copy, []).unwrap(), 2 * 520);
+    let fail = ["run", "--schedule", "100y", "tenant/619", "false"];
+    assert_eq!(store.output(&fail).status.code(), Some(1));
+
+    let metrics = store.serve(&[]).wait_for_sample(&unhealthy("tenant/619", "failed"), 1.0);
+    assert_eq!(sample(&metrics, &unhealthy("upload/619", "failed")), Some(1.0));
+    assert_eq!(sample(&metrics, "leasehold_store_all_jobs_read"), Some(1.0));
+}
+
+#[test]
 fn pause_is_shown_and_is_healthy() {
     let store = Store::sqlite();
     store.run_job("sync", "true");

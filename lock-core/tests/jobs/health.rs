@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use lock_core::testing::TestStore;
-use lock_core::{FencedGuard, Job, JobState, JobStatus, Run, Start};
+use lock_core::{ErrorKind, FencedGuard, Job, JobState, JobStatus, Run, Start};
 use tokio::time::sleep;
 
 use crate::fixture::SECOND;
+use crate::jobs::many_ids::rewrite;
 use crate::jobs::schedules::{HOUR, MINUTE, schedule, time};
 
 /// A store whose clock is at the planned time of [`hourly`].
@@ -134,4 +135,27 @@ async fn success_of_a_future_time_hides_no_miss() {
     succeed(hourly(&store).started_at(time("2027-03-02T03:00Z"))).await;
     sleep(90 * MINUTE).await;
     assert_eq!(health(&store).await.state, JobState::Missed);
+}
+
+#[tokio::test(start_paused = true)]
+async fn damaged_records_are_reported() {
+    let damages: [fn(&mut serde_json::Value); 2] = [
+        // This record seems to span every planned time since 1970.
+        |text| {
+            text["runs"][0]["period_start_ms"] = 0.into();
+            text["runs"][0]["schedule"] = "0 */2 * * *".into();
+        },
+        |text| text["schedules"] = serde_json::json!([text["schedules"][0], text["schedules"][0]]),
+    ];
+    for damage in damages {
+        let store = store();
+        succeed(hourly(&store)).await;
+        rewrite(&store, damage).await;
+        let error = store.locks().job_health("job", None).await.unwrap_err();
+        let message = error.to_string();
+        assert!(
+            error.kind() == ErrorKind::Protocol && message.contains("damaged") && message.contains("\"job\""),
+            "{error}"
+        );
+    }
 }

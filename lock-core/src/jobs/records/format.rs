@@ -164,6 +164,9 @@ fn decode(name: &LockName, text: &str) -> Result<Contents> {
         Some(backup) if stored.schedules.is_empty() => older_versions::restore(&backup, &runs).map_err(damaged)?,
         _ => stored.schedules,
     };
+    if definitions.has_duplicates() {
+        return Err(unreadable("their list of schedules is damaged; delete them in the store".to_owned()));
+    }
     Ok(Contents { runs, earlier_ids, definitions, pauses: stored.pauses, mark: stored.mark, copies: stored.copies })
 }
 
