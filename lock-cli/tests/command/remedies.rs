@@ -316,15 +316,14 @@ fn refused_time_is_corrected() {
 }
 
 #[test]
-fn dropped_records_need_a_shorter_check_and_again() {
+fn dropped_records_pass_the_check_and_need_again() {
     let sandbox = Sandbox::new();
     let operator = Operator::after_first_night(&sandbox);
     operator.at("01T23:30").declare("--schedule @hourly --replaces '0 3 * * *'");
     for hour in 0..66 {
         assert_silent(operator.at(&format!("0{}T{:02}:00", 2 + hour / 24, hour % 24)).run("--schedule @hourly"));
     }
-    assert_message(operator.exec("jobs --check --since 3d"), 0, "reach back only to 2027-03-02T03:00:00Z");
-    assert_silent(operator.exec("jobs --check --since 2d"));
+    assert_silent(operator.exec("jobs --check --since 3d"));
 
     let line = "--schedule @hourly --at 2027-03-02T01:00";
     let refusal = operator.run(line).err;

@@ -27,6 +27,8 @@ mod moves;
 #[cfg(feature = "test-util")]
 mod old_failures;
 #[cfg(feature = "test-util")]
+mod old_misses;
+#[cfg(feature = "test-util")]
 mod outages;
 mod periods;
 #[cfg(feature = "test-util")]

@@ -30,7 +30,11 @@ async fn ended_schedules_keep_only_their_last_run() {
         assert_eq!(records_of(&store, "20 * * * *").await, RunRecord::KEPT - 2, "declared: {is_declared}");
         assert_eq!(records_of(&store, "10 * * * *").await, 1);
         assert!(marks(&store).await.iter().all(|state| *state == JobState::Succeeded));
-        assert_eq!(health(&store).await.complete_since(), Some(time("2027-03-03T13:20Z")));
+        assert_eq!(
+            health(&store).await.consecutive_runs().last().unwrap().scheduled_time,
+            Some(time("2027-03-03T13:20Z"))
+        );
+        assert!(health(&store).await.problem_since(time("2027-03-01T00:00Z")).is_none(), "declared: {is_declared}");
 
         let error = job(&store, "10 * * * *").at(time("2027-03-01T09:10Z")).start().await.unwrap_err();
         assert!(error.to_string().contains("may have run"), "{error}");

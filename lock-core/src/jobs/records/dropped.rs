@@ -24,8 +24,9 @@ impl Dropped {
         self.0.is_empty()
     }
 
-    pub(in crate::jobs) fn overlaps(&self, period: Span) -> bool {
-        self.0.iter().any(|range| range.from_ms < period.until_ms && period.from_ms < range.until_ms)
+    /// The first range that overlaps this period.
+    pub(in crate::jobs) fn range_in(&self, period: Span) -> Option<Span> {
+        self.0.iter().copied().find(|range| range.from_ms < period.until_ms && period.from_ms < range.until_ms)
     }
 
     pub(in crate::jobs) fn end_ms(&self) -> Option<u64> {
