@@ -9,6 +9,8 @@ use crate::command::schedules::{Host, assert_message, assert_silent};
 const AT_THREE: &str = "--schedule '0 3 * * *'";
 const AT_FOUR: &str = "--schedule '0 4 * * *'";
 const MOVE_TO_FOUR: &str = "--schedule '0 4 * * *' --replaces '0 3 * * *'";
+/// It plans other days, so it is not taken for an edit. The job's days in these tests are weekdays.
+const WEEKDAYS_AT_FOUR: &str = "--schedule '0 4 * * 1-5'";
 const WORK: &str = "echo $LEASEHOLD_PERIOD >> log";
 
 /// Looks after the job `job`, in March 2027.
@@ -58,7 +60,7 @@ impl<'a> Operator<'a> {
 
     /// Returns the messages of a loop that catches up on a second schedule, which nobody has declared.
     fn start_loop_at_four(&self) -> String {
-        let repeating = self.host.start(&["--schedule", "0 4 * * *", "--repeat", "--catch-up"], WORK);
+        let repeating = self.host.start(&["--schedule", "0 4 * * 1-5", "--repeat", "--catch-up"], WORK);
         until("the new schedule", || (self.exec("jobs").out.lines().count() == 2).then_some(()));
         repeating.signal(Signal::TERM);
         repeating.end().err
@@ -153,7 +155,7 @@ fn alert_after_an_undeclared_edit_ends_without_a_run() {
         for case in ["was changed, run", "no longer used, run"] {
             let sandbox = Sandbox::new();
             let operator = Operator::after_first_night(&sandbox);
-            let new = format!("'0 {hour} * * *'");
+            let new = format!("'0 {hour} * * 1-5'");
             assert_silent(operator.at(&format!("02T0{hour}:00")).run(&format!("--schedule {new}")));
             let advice = operator.at("02T10:00").alert();
             operator.succeed(&command_after(&advice, case).replace("NEW", &new));
@@ -168,10 +170,22 @@ fn failure_before_an_undeclared_edit_ends_without_a_run_and_keeps_the_limit() {
     let operator = Operator::new(&sandbox, "UTC");
     let failed = operator.at("01T03:00").exec(&format!("run {AT_THREE} --missed-after 90m job -- false"));
     assert_eq!(failed.code, Some(1));
-    assert_silent(operator.at("01T04:00").run(&format!("{AT_FOUR} --missed-after 90m")));
+    assert_silent(operator.at("01T04:00").run(&format!("{WEEKDAYS_AT_FOUR} --missed-after 90m")));
     let advice = operator.at("01T10:00").alert();
-    operator.succeed(&command_after(&advice, "was changed, run").replace("NEW", "'0 4 * * *'"));
+    operator.succeed(&command_after(&advice, "was changed, run").replace("NEW", "'0 4 * * 1-5'"));
     operator.at("02T05:00").assert_healthy_after(&[1]);
+}
+
+#[test]
+fn second_line_that_is_taken_for_an_edit_runs_with_again() {
+    let sandbox = Sandbox::new();
+    let operator = Operator::after_first_night(&sandbox);
+    let warning = operator.at("01T04:00").run(&format!("-q {AT_FOUR}")).err;
+    operator.assert_healthy_after(&[1]);
+    assert_silent(operator.run(&format!("{AT_FOUR} {}", between(&warning, "run it with ", ";"))));
+    assert_silent(operator.at("02T03:00").run(AT_THREE));
+    assert_silent(operator.at("02T04:00").run(AT_FOUR));
+    operator.assert_healthy_after(&[1, 1, 2, 2]);
 }
 
 #[test]
@@ -284,7 +298,7 @@ fn schedule_that_is_not_caught_up_is_declared_or_run() {
             operator.at("02T03:30").assert_healthy_after(&[1]);
         } else {
             let at = between(&warning, "now, use ", " in place of --repeat and --catch-up");
-            assert_silent(operator.run(&format!("{AT_FOUR} {at}")));
+            assert_silent(operator.run(&format!("{WEEKDAYS_AT_FOUR} {at}")));
             operator.assert_healthy_after(&[1, 1]);
         }
     }

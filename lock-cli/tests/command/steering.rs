@@ -77,13 +77,11 @@ fn edited_schedule_is_not_caught_up() {
     let host = host_with_a_run(&sandbox);
     let options = ["--schedule", "0 4 * * *", "--repeat", "--catch-up=12h"];
     let repeating = host.at("2027-03-01T12:00:00Z").start(&options, LOG_START);
-    until("the new schedule", || {
-        (host.exec(&["status", "--json", "job"]).json()["jobs"][0]["state"] == "new").then_some(())
-    });
+    until("the new schedule", || host.exec(&["jobs"]).out.contains("0 4 * * *").then_some(()));
     host.at("2027-03-02T03:00:01Z");
     assert_eq!(sandbox.line("log"), "2027-03-02T04:00:00+01:00 1");
     repeating.signal(Signal::TERM);
-    assert!(repeating.end().err.contains("2027-03-01T04:00:00+01:00 is not caught up"));
+    assert!(repeating.end().err.contains("skips its run for 2027-03-01T04:00:00+01:00"));
 }
 
 #[test]

@@ -54,6 +54,7 @@ async fn loop_stores_its_schedule_after_an_outage() {
 async fn two_schedules_on_one_name_are_both_caught_up() {
     let store = store_with_a_run().await;
     let second = || job(&store, "15 * * * *").catch_up();
+    second().declare().await.unwrap();
     assert!(repeat_for(1, second()).await.is_empty());
     for hour in 4..8 {
         sleep(HOUR).await;
@@ -66,6 +67,7 @@ async fn two_schedules_on_one_name_are_both_caught_up() {
 async fn run_that_moves_into_the_past_is_caught_up_only_after_a_replacement() {
     let store = store_with_a_run().await;
     sleep(25 * MINUTE).await;
+    job(&store, "50 * * * *").declare().await.unwrap();
     assert!(repeat_for(1, job(&store, "50 * * * *").catch_up()).await.is_empty());
     job(&store, "50 * * * *").declare_replacing(&schedule("@hourly", "UTC")).await.unwrap();
     assert_eq!(repeat_for(1, job(&store, "50 * * * *").catch_up()).await, ["03:50"]);

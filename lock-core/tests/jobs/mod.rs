@@ -13,6 +13,8 @@ mod definitions;
 #[cfg(feature = "test-util")]
 mod dialects;
 #[cfg(feature = "test-util")]
+mod edits;
+#[cfg(feature = "test-util")]
 mod health;
 #[cfg(feature = "test-util")]
 mod holders;

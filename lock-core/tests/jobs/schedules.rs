@@ -315,7 +315,7 @@ async fn status_allows_a_grace_time_and_forgets_a_cleared_schedule() {
     sleep(DAY + 4 * MINUTE).await;
     assert_eq!(states(&store).await, [JobState::Succeeded]);
     sleep(2 * MINUTE).await;
-    assert!(runs(&job(&store, "5 3 * * *")).await);
+    assert!(runs(&job(&store, "5 3,15 * * *")).await);
     assert_eq!(states(&store).await, [JobState::Succeeded, JobState::Missed]);
     assert!(store.locks().clear_schedule("job", &schedule("00 03 * * *", "UTC")).await.unwrap());
     assert_eq!(states(&store).await, [JobState::Succeeded]);
