@@ -382,7 +382,7 @@ fn period_in_the_zone_of_the_host_runs_each_date_once() {
     for (time, days) in [("01T12:00", &[1][..]), ("01T23:30", &[1, 2])] {
         let sandbox = Sandbox::new();
         let operator = Operator::new(&sandbox, "Europe/Berlin");
-        assert_silent(operator.at("01T03:00").run("--once-per 1d"));
+        assert_silent(operator.at("01T03:00").run("--once-per 1d --time-zone UTC"));
         let hint = operator.at(time).run("--once-per 1d").err;
         assert_silent(operator.run(&format!("-q -E 0 --once-per 1d {}", between(&hint, "; pass ", " or "))));
         operator.assert_healthy_after(days);

@@ -257,12 +257,27 @@ fn period_is_chosen_before_waiting_for_the_store() {
 }
 
 #[test]
-fn once_per_names_the_host_zone_when_it_skips() {
+fn once_per_takes_the_zone_of_its_first_host() {
+    let sandbox = Sandbox::new();
+    let (london, container) = (Host::new(&sandbox, "Europe/London"), Host::new(&sandbox, "UTC"));
+    for (host, time) in [(&london, "03-01T00"), (&london, "03-31T23"), (&container, "04-30T23"), (&london, "05-31T23")]
+    {
+        assert_silent(
+            host.at(&format!("2027-{time}:00:01Z")).run(&["--once-per", "1mo"], "echo $LEASEHOLD_PERIOD >> log"),
+        );
+    }
+    assert_eq!(sandbox.read("log"), "2027-03-01\n2027-04-01\n2027-05-01\n2027-06-01\n");
+    let skipped = container.at("2027-06-01T00:00:01Z").run(&["--once-per", "1mo"], "true");
+    assert!(skipped.code == Some(75) && !skipped.err.contains("--time-zone"), "{skipped:?}");
+}
+
+#[test]
+fn once_per_in_utc_names_the_host_zone_when_it_skips() {
     let sandbox = Sandbox::new();
     let host = Host::new(&sandbox, "Europe/London");
     let quiet = ["-q", "-E", "0", "--once-per", "1mo"];
+    assert_silent(Host::new(&sandbox, "UTC").at("2027-03-01T00:00:01Z").run(&quiet, "true"));
     assert_silent(host.at("2027-03-01T00:00:01Z").run(&quiet, "true"));
-    assert_silent(host.run(&quiet, "true"));
     assert_message(host.run(&quiet[3..], "true"), 75, "--time-zone Europe/London");
     assert_message(host.at("2027-03-31T23:00:01Z").run(&quiet, "true"), 0, "skips a run");
     assert_silent(host.run(&["--once-per", "1mo", "--time-zone", "local"], "echo $LEASEHOLD_PERIOD > log"));

@@ -6,6 +6,7 @@ use jiff::civil::DateTime;
 use tokio::sync::watch;
 
 use super::calendar::{Interval, Period, Schedule};
+use super::records::format::Contents;
 use super::records::identity::RunId;
 use super::records::log::RunLog;
 use super::repeating::passed::PassedTimes;
@@ -115,6 +116,13 @@ impl<G: Guard> Lock<G> {
     /// To pass a `Duration`, write `once_per(duration.try_into()?)`.
     pub fn once_per(self, period: Period) -> Job<G> {
         Job::new(self, Plan::Period(period.into()))
+    }
+
+    /// Like [`once_per`](Lock::once_per), in the job's stored time zone, or in the host's for a new job. It is for the
+    /// command.
+    #[doc(hidden)]
+    pub fn once_per_in_job_zone(self, period: Period) -> Job<G> {
+        Job::new(self, Plan::Period(Schedule::without_zone(period)))
     }
 
     /// Returns a job that runs under this lock at most once for this ID, such as the name of an input file. The ID
@@ -298,7 +306,7 @@ impl<G: Guard> Job<G> {
         }
     }
 
-    /// A start by hand reads its definition first, and waits up to `wait` for the store.
+    /// A start that uses the job's stored zone reads it first, and waits up to `wait` for the store.
     async fn starter(&self, wait: Option<Duration>) -> Result<Starter<'_, G>> {
         let log = self.run_log()?;
         let now = log.engine.clock.wall_time();
@@ -306,9 +314,14 @@ impl<G: Guard> Job<G> {
         let scheduled = if matches!(self.plan, Plan::Schedule(_)) { id.interval() } else { None };
         let retries = self.retries(scheduled);
         let ends_at = if self.trigger.is_manual() { None } else { scheduled.map(|interval| interval.end) };
+        let mut declaration = self.declaration();
+        if let (Some(declaration), RunId::Planned(schedule, _)) = (&mut declaration, &id) {
+            // It may have been given the stored zone.
+            declaration.schedule = schedule.clone();
+        }
         let rules = Rules {
             id,
-            declaration: self.declaration(),
+            declaration,
             trigger: self.trigger,
             retries,
             started_at: self.started_at.unwrap_or(now),
@@ -331,46 +344,40 @@ impl<G: Guard> Job<G> {
             schedule.refuse_ambiguity()?;
         }
         let started_at = self.started_at.unwrap_or(now);
-        let interval = match self.at {
-            Some(at) => return Self::named_run(log, schedule, at, now, wait).await,
+        let is_per_period = matches!(self.plan, Plan::Period(_));
+        let takes_job_zone = is_per_period && !schedule.has_zone();
+        if self.at.is_none() && !takes_job_zone {
             // Only a start on a schedule may be a little early.
-            None if matches!(self.plan, Plan::Schedule(_)) => schedule.interval_of_start(started_at)?,
-            None => schedule.interval_at(started_at)?,
-        };
-        Ok(RunId::Planned(schedule.clone(), interval))
-    }
+            let interval = if is_per_period {
+                schedule.interval_at(started_at)?
+            } else {
+                schedule.interval_of_start(started_at)?
+            };
+            return Ok(RunId::Planned(schedule.clone(), interval));
+        }
 
-    /// The run that an operator means, whose host may be in another time zone than the job's.
-    async fn named_run(
-        log: &RunLog,
-        schedule: &Schedule,
-        at: NamedTime,
-        now: SystemTime,
-        wait: Option<Duration>,
-    ) -> Result<RunId> {
-        let mut retry = Retry::new(wait).outage_limit(<Locks>::DEFAULT_TTL);
-        let contents = loop {
-            log.engine.lifecycle.refuse_from(Phase::Closed)?;
-            match log.read_contents().await {
-                Err(error) => retry.back_off(error).await?,
-                Ok(contents) => break contents,
-            }
-        };
+        // This host, or an operator's, may be in another time zone than the job.
+        let contents = read_patiently(log, wait).await?;
         let definition = contents.definitions.get(schedule.text());
         let schedule = match definition {
             Some(definition) => schedule.clone().with_default_zone(&definition.zone),
+            None if takes_job_zone => in_zone_of_name(schedule.clone(), &contents)?,
             None => {
                 // A stored schedule can be run by hand under any spelling.
                 schedule.refuse_ambiguity()?;
                 schedule.clone()
             }
         };
-        let time = match at {
-            NamedTime::Instant(time) => time,
-            NamedTime::Wall(time) => schedule.instant_of(time)?,
+        let mut interval = match self.at {
+            Some(NamedTime::Instant(time)) => named_interval(&schedule, time, now)?,
+            Some(NamedTime::Wall(time)) => named_interval(&schedule, schedule.instant_of(time)?, now)?,
+            None => schedule.interval_at(started_at)?,
         };
-        let interval = named_interval(&schedule, time, now)?;
-        if definition.is_none() {
+        if takes_job_zone {
+            // The ID may be an idempotency key, so it must not depend on whether the host has the job's zone.
+            interval = interval.named_without_zone()?;
+        }
+        if self.at.is_some() && definition.is_none() {
             warnings::warn_of_unknown_schedule(&log.name, &schedule);
         }
         Ok(RunId::Planned(schedule, interval))
@@ -390,6 +397,27 @@ impl<G: Guard> Job<G> {
             delay: self.retry_delay.unwrap_or(default.delay),
         }
     }
+}
+
+async fn read_patiently(log: &RunLog, wait: Option<Duration>) -> Result<Contents> {
+    let mut retry = Retry::new(wait).outage_limit(<Locks>::DEFAULT_TTL);
+    loop {
+        log.engine.lifecycle.refuse_from(Phase::Closed)?;
+        match log.read_contents().await {
+            Ok(contents) => return Ok(contents),
+            Err(error) => retry.back_off(error).await?,
+        }
+    }
+}
+
+/// Gives a period that is new to a name the zone of the name's other schedules, if it has any.
+fn in_zone_of_name(schedule: Schedule, contents: &Contents) -> Result<Schedule> {
+    let latest = contents.definitions.iter().max_by_key(|definition| (definition.is_active(), definition.changed_ms));
+    if let Some(definition) = latest {
+        return Ok(schedule.with_default_zone(&definition.zone));
+    }
+    // Version 0.1.0 stored no zone, and its default was UTC.
+    if contents.runs.iter().any(|run| !run.has_given_id()) { schedule.in_time_zone("UTC") } else { Ok(schedule) }
 }
 
 /// The period that begins at `time`, which must be a planned time that has come.

@@ -49,3 +49,5 @@ mod serial_store;
 mod simulated_year;
 #[cfg(feature = "test-util")]
 mod steering;
+#[cfg(feature = "test-util")]
+mod zones;

@@ -2,6 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
+use jiff::tz::TimeZone;
 use jiff::{Timestamp, ZonedDateTime};
 
 use crate::types::{Error, Result};
@@ -28,6 +29,16 @@ impl Interval {
         let start = start.try_into().map_err(out_of_range)?;
         let end = end.try_into().map_err(out_of_range)?;
         Ok(Interval { id, start, end })
+    }
+
+    /// This interval as a job names it that sets no zone: in UTC, if it lasts an hour or less. Stored records have that ID.
+    pub(in crate::jobs) fn named_without_zone(self) -> Result<Interval> {
+        if self.length() > Duration::from_secs(3600) {
+            return Ok(self);
+        }
+        let start = Timestamp::try_from(self.start).map_err(out_of_range)?;
+        let end = Timestamp::try_from(self.end).map_err(out_of_range)?;
+        Interval::of_time(&start.to_zoned_datetime(TimeZone::UTC), end)
     }
 
     pub(in crate::jobs) fn length(&self) -> Duration {

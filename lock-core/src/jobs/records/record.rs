@@ -224,7 +224,7 @@ pub fn is_from_digest(run: &RunRecord) -> bool {
     run.has_given_id() && run.was_started() && run.holder == Holder::from_u128(0) && run.host.is_empty()
 }
 
-fn is_false(flag: &bool) -> bool {
+pub(in crate::jobs) fn is_false(flag: &bool) -> bool {
     !flag
 }
 
