@@ -156,7 +156,7 @@ fn backfill_loop_continues_after_errors_and_repeats_nothing() {
 #[test]
 fn loops_over_files_import_each_once() {
     let loops: Vec<_> = GUIDE.split("```").filter(|block| block.starts_with(FILE_LOOP_START)).collect();
-    assert_eq!(loops.len(), 2);
+    assert_eq!(loops.len(), 1);
     for block in loops {
         let sandbox = Sandbox::new();
         for file in ["a.csv", "b c.csv"] {

@@ -29,7 +29,7 @@ const DEFAULT_RETRY_DELAY: Duration = Duration::from_secs(10);
 ///
 /// Before the work starts, the holder of the lock writes a [`RunRecord`](crate::RunRecord) to the store. The record
 /// has no TTL, but a name keeps only [64 records](crate::RunRecord::KEPT). Beyond those, it remembers which past periods
-/// have run, and [its last 1,000 IDs](Lock::once_for). Jobs with different schedules may share a lock: they exclude
+/// have run, and [all its IDs](Lock::once_for). Jobs with different schedules may share a lock: they exclude
 /// each other, and have separate records.
 ///
 /// ```
@@ -128,20 +128,8 @@ impl<G: Guard> Lock<G> {
     /// Returns a job that runs under this lock at most once for this ID, such as the name of an input file. The ID
     /// has 1 to [`RunRecord::MAX_TEXT_BYTES`](crate::RunRecord::MAX_TEXT_BYTES) bytes and no control characters.
     ///
-    /// **A name remembers its last 1,000 IDs.** An older one can run again, and a loop that repeats older IDs logs a
-    /// warning for some of them. [Pruning](Locks::prune_runs) the job forgets all its
-    /// IDs. An ID that should recur, such as a time of day, must include the date.
-    ///
-    /// For a larger inbox, move finished files away. If you cannot, give each file its own name. The store then keeps
-    /// a job for each file, until it is pruned:
-    ///
-    /// ```
-    /// # use lock_core as leasehold;
-    /// fn import(locks: &leasehold::Locks, file: &str) -> leasehold::Job {
-    ///     // The second lock makes the imports take turns.
-    ///     locks.lock(format!("import/{file}")).once_for("done").also(locks.lock("import"))
-    /// }
-    /// ```
+    /// A name remembers every ID until you [clear](Locks::clear_run) it or [prune](Locks::prune_runs) the job. So an ID
+    /// that should recur, such as a time of day, must include the date.
     pub fn once_for(self, id: impl Into<String>) -> Job<G> {
         Job::new(self, Plan::Id(id.into()))
     }

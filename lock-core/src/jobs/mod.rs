@@ -35,6 +35,6 @@ pub use self::calendar::{Period, Schedule};
 pub use self::job::{Job, at_wall_time, watch_recording};
 pub use self::monitoring::status::{DueRun, JobState, JobStatus, Origin};
 pub use self::records::record::{RunOutcome, RunRecord, is_from_digest};
-pub(crate) use self::records::{format, merged};
+pub(crate) use self::records::{format, merged, overflow_name};
 pub use self::schedules::advice::missed_after_option;
 pub use self::starting::run::{Run, Start};

@@ -14,6 +14,7 @@ use super::weaker;
 use crate::contract::LockStore as _;
 use crate::contract::listing::listing_step;
 use crate::erased;
+use crate::jobs::overflow_name::OverflowName;
 use crate::locks::{Guard, Lock, Locks};
 use crate::runtime;
 use crate::types::{Effect, Error, ErrorKind, HeldBy, LockName, Offer, Result, Space};
@@ -192,7 +193,10 @@ impl<'m> Pass<'m> {
         let listed_count = records.len() + listing.locks.len() + listing.permits.len();
         listing.locks.retain(|(name, _)| is_covered(name));
         listing.permits.retain(|(name, _)| is_covered(name));
-        records.retain(is_covered);
+        records.retain(|name| match OverflowName::parse(name) {
+            Some(overflow) => overflow.is_covered_by(&self.options.prefix),
+            None => is_covered(name),
+        });
         let has_permit_holds = listing.permits.iter().any(|(_, holders)| holders.iter().any(|by| by.vacant));
 
         let name_count = records.len() + listing.locks.len() + listing.permits.len();

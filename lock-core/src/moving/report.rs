@@ -8,7 +8,8 @@ use crate::types::{HeldBy, Holder, LockName, Moment, Result, Shortfall, Space};
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct CarryOverReport {
-    /// The number of names that were compared. A name with both records and holders counts twice.
+    /// The number of names that were compared. A name with both records and holders counts twice, and a job with
+    /// over 1,000 IDs once more for each record of its older ones.
     pub names: usize,
     /// How many of them were copied.
     pub copied: usize,

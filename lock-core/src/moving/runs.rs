@@ -70,6 +70,11 @@ impl Moving {
         let wanted = merged.changed_to(contents, &self.clock);
         let old = format::encode(&wanted.old);
         let new = format::encode(&wanted.new);
+        // The lists of earlier IDs are never cut, and two that have grown separately may not fit together.
+        if [&old, &new].into_iter().flatten().any(|text| text.len() > StoredRuns::MAX_BYTES) {
+            let text = format!("the run records of \"{name}\" are too large to be merged; delete them in one store");
+            return Err(Error::unexpected_reply(text));
+        }
         self.write_texts(name, holder, before, Sides { old: old.as_deref(), new: new.as_deref() }).await
     }
 }

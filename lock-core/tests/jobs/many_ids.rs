@@ -4,8 +4,8 @@ use std::ops::Range;
 
 use lock_core::testing::{Call, Disturbance, Random, TestStore};
 use lock_core::{
-    CarryOver, ErrorKind, Guard, Job, LockName, LockStore as _, Locks, MemoryDriver, Registry, RunOutcome, RunRecord,
-    Start, StoredRuns,
+    CarryOver, ErrorKind, Guard, Job, LockName, LockStore as _, Locks, MemoryDriver, Registry, RunOutcome, Start,
+    StoredRuns,
 };
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
@@ -17,7 +17,8 @@ use crate::jobs::health::{hourly, start, store, succeed};
 use crate::jobs::schedules::HOUR;
 use crate::jobs::steering::skip;
 
-const REMEMBERED: usize = 1000;
+/// The number of IDs that a job lists in its own text.
+pub(crate) const LISTED: usize = 1000;
 
 pub(crate) fn import<G: Guard>(locks: &Locks<G>, id: impl ToString) -> Job<G> {
     locks.lock("job").once_for(id.to_string())
@@ -73,9 +74,8 @@ fn check_history(seed: u64, id_count: usize) {
             if !random.one_in(4) {
                 continue;
             }
-            let oldest = history.len().saturating_sub(REMEMBERED);
-            let any = oldest + random.below((history.len() - oldest) as u64) as usize;
-            let position = random.one_of(&[oldest, any]);
+            let any = random.below(history.len() as u64) as usize;
+            let position = random.one_of(&[0, any]);
             let Ran { id, mut attempt, outcome } = history[position];
             let seen = skip(import(&locks, id)).await;
             // A start cannot tell from a record that its run was abandoned.
@@ -95,7 +95,7 @@ fn check_history(seed: u64, id_count: usize) {
             history.push(Ran { id, attempt: attempt + 1, outcome });
         }
     });
-    assert!(!log.contains("too many IDs"), "seed {seed}: {log}");
+    assert_eq!(log, "", "seed {seed}");
 }
 
 async fn end_at_random<G: Guard>(job: Job<G>, attempt: u32, random: &mut Random) -> RunOutcome {
@@ -112,37 +112,16 @@ async fn end_at_random<G: Guard>(job: Job<G>, attempt: u32, random: &mut Random)
 }
 
 #[test]
-fn last_thousand_ids_behave_like_their_records_and_rising_ones_never_warn() {
-    check_history(0, REMEMBERED + 200);
+fn all_ids_behave_like_their_records() {
+    check_history(0, LISTED + 200);
 }
 
 #[test]
 #[ignore = "full tier"]
-fn last_thousand_ids_behave_like_their_records_in_long_histories() {
+fn all_ids_behave_like_their_records_in_long_histories() {
     for seed in 1..5 {
-        check_history(seed, 5 * REMEMBERED);
+        check_history(seed, 5 * LISTED);
     }
-}
-
-#[test]
-fn first_repeat_beyond_the_limit_warns() {
-    let log = logged(Level::WARN, async {
-        let store = store();
-        let locks = store.locks();
-        pass(&locks, 0..RunRecord::KEPT + 2).await;
-        // This fills the list much faster than runs would.
-        let fill = |text: &mut Value| {
-            let reason = &mut text["runs"][0]["reason"];
-            let others: Vec<_> = (2..REMEMBERED).map(|digest| format!("{digest:016x}")).collect();
-            *reason = format!("{} {}", reason.as_str().unwrap(), others.join(" ")).into();
-        };
-        rewrite(&store, fill).await;
-        assert_eq!(pass(&locks, 0..2).await, 0);
-        succeed(import(&locks, "one more")).await;
-        assert_eq!(pass(&locks, 1..2).await, 0);
-        assert_eq!(pass(&locks, 0..1).await, 1);
-    });
-    assert!(log.lines().count() == 1 && log.contains("the ID \"0\" has run before"), "{log}");
 }
 
 #[tokio::test(start_paused = true)]

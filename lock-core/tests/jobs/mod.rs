@@ -32,6 +32,8 @@ mod old_failures;
 mod old_misses;
 #[cfg(feature = "test-util")]
 mod outages;
+#[cfg(feature = "test-util")]
+mod overflow;
 mod periods;
 #[cfg(feature = "test-util")]
 mod races;

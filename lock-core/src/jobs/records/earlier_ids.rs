@@ -5,39 +5,42 @@
 //! | state | stored | a start |
 //! |---|---|---|
 //! | recorded | its [`RunRecord`] | is skipped or retries |
-//! | remembered | its digest, with what a retry needs | is skipped or retries |
-//! | forgotten | nothing, except for a small sample of digests | runs, and warns if it is in the sample |
+//! | listed | its digest, with what a retry needs | is skipped or retries |
+//! | overflowed | the same, in an [overflow record](super::overflow) | reads that first |
 //!
 //! The list is part of the job's text, so one write evicts a record and adds its digest. It is stored as the
 //! reason of a skipped record, called its *carrier*. 0.1.9 looks for it only there, and would otherwise repeat the IDs.
+//! An overflow record has a list of the same form.
 
 use std::fmt;
 
 use super::record::{RunOutcome, RunRecord};
 use crate::types::fnv::fnv1a;
 
-/// The number of digests that a name keeps. Every run writes them twice, and they take 17 KB.
-pub(in crate::jobs) const IDS_KEPT: usize = 1000;
+/// The number of digests that stay in a job's own text. Every run writes them twice, and they take 17 KB. With fewer,
+/// 0.1.9 would repeat IDs that it skips today.
+const IDS_KEPT: usize = 1000;
+
+/// The size at which an overflow record takes no further digest. A move may have to unite two of them in one text.
+const MAX_OVERFLOW_BYTES: usize = 28_000;
 
 const CARRIER_PERIOD: &str = "(earlier IDs)";
 
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct EarlierIds {
-    /// Rises with each change. It comes first, so that the later of two lists is the greater.
+    /// Rises with each change, so that a move can tell which store has changed its list.
     version: u32,
     /// In the order in which they lost their records.
     remembered: Vec<Remembered>,
-    forgotten_count: u64,
-    /// The *n*th forgotten digest goes into slot `n.trailing_zeros()`, so slot *k* keeps one for 2^(k+1) evictions.
-    /// However long a loop over too many IDs is, some slot therefore lasts until its next pass.
-    sample: Vec<u64>,
+    /// True once further digests may be in the overflow records below this list.
+    has_overflowed: bool,
     /// When the last of these runs ended, so that a name with nothing else can be pruned. 0.1.9 does not keep it.
     last_use_ms: Option<u64>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Remembered {
-    digest: u64,
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Remembered {
+    pub(super) digest: u64,
     ending: Ending,
     attempt: u32,
 }
@@ -46,17 +49,17 @@ struct Remembered {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Ending {
     Succeeded,
-    Failed { at_s: u64 },
     Abandoned { at_s: u64 },
+    Failed { at_s: u64 },
 }
 
-fn digest_of(id: &str) -> u64 {
+pub(super) fn digest_of(id: &str) -> u64 {
     fnv1a(id.bytes())
 }
 
 impl EarlierIds {
     pub(in crate::jobs) fn is_empty(&self) -> bool {
-        self.remembered.is_empty() && self.sample.is_empty()
+        self.remembered.is_empty() && !self.has_overflowed
     }
 
     pub(in crate::jobs) fn last_use_ms(&self) -> Option<u64> {
@@ -65,8 +68,7 @@ impl EarlierIds {
 
     /// A record without a host that stands for the evicted one, if this ID is remembered.
     pub(in crate::jobs) fn record_of(&self, id: &str) -> Option<RunRecord> {
-        let digest = digest_of(id);
-        let known = self.remembered.iter().find(|known| known.digest == digest)?;
+        let known = self.get(digest_of(id))?;
         let record = match known.ending {
             Ending::Succeeded => RunRecord::without_host(RunOutcome::Succeeded, 0),
             Ending::Failed { at_s } => RunRecord::without_host(RunOutcome::Failed, at_s.saturating_mul(1000)),
@@ -75,9 +77,8 @@ impl EarlierIds {
         Some(RunRecord { period: id.to_owned(), attempt: known.attempt, ..record })
     }
 
-    /// True if this ID has certainly run and been forgotten. It is false for most forgotten IDs too.
-    pub(in crate::jobs) fn is_in_sample(&self, id: &str) -> bool {
-        self.sample.contains(&digest_of(id))
+    pub(super) fn get(&self, digest: u64) -> Option<Remembered> {
+        self.remembered.iter().copied().find(|known| known.digest == digest)
     }
 
     /// Adds the digest of a record that is being evicted or retired.
@@ -96,24 +97,33 @@ impl EarlierIds {
         self.remembered.push(Remembered { digest: digest_of(&run.period), ending, attempt: run.attempt });
         self.last_use_ms = self.last_use_ms.max(Some(run.last_use_ms()));
         self.note_change();
-        if self.remembered.len() > IDS_KEPT {
-            self.forget_oldest();
-        }
     }
 
-    /// Returns false if no ID is remembered.
-    pub(super) fn forget_oldest(&mut self) -> bool {
-        if self.remembered.is_empty() {
-            return false;
-        }
-        let digest = self.remembered.remove(0).digest;
-        self.forgotten_count = self.forgotten_count.saturating_add(1);
-        match self.sample.get_mut(self.forgotten_count.trailing_zeros() as usize) {
-            Some(slot) => *slot = digest,
-            None => self.sample.push(digest),
+    /// Adds an entry from another list, unless this one knows as much about its ID.
+    pub(super) fn add(&mut self, entry: Remembered) {
+        match self.remembered.iter_mut().find(|known| known.digest == entry.digest) {
+            Some(known) if known.progress() >= entry.progress() => return,
+            Some(known) => *known = entry,
+            None => self.remembered.push(entry),
         }
         self.note_change();
-        true
+    }
+
+    /// Unites the lists of the two stores of a move.
+    pub(super) fn merge(one: EarlierIds, other: EarlierIds) -> EarlierIds {
+        if one == other {
+            return one;
+        }
+        // The result of a real union has a version that neither store has counted as deleted.
+        let (mut merged, other) = if one.version >= other.version { (one, other) } else { (other, one) };
+        for entry in other.remembered {
+            merged.add(entry);
+        }
+        if other.has_overflowed {
+            merged.mark_overflowed();
+        }
+        merged.last_use_ms = merged.last_use_ms.max(other.last_use_ms);
+        merged
     }
 
     /// Removes an ID, and returns its [record](EarlierIds::record_of).
@@ -137,19 +147,69 @@ impl EarlierIds {
     }
 }
 
-/// The stored form: `FORGOTTEN_COUNT;SAMPLE;REMEMBERED`, with spaces between the elements of each list.
+/// Overflow.
+impl EarlierIds {
+    pub(super) fn has_overflowed(&self) -> bool {
+        self.has_overflowed
+    }
+
+    /// For a job's own list, also true if a start may have been interrupted before it could mark the first overflow.
+    pub(in crate::jobs) fn may_have_overflowed(&self) -> bool {
+        self.has_overflowed || self.remembered.len() > IDS_KEPT
+    }
+
+    /// Removes the oldest entries beyond the limit of a job's own list, and returns them.
+    pub(super) fn take_excess(&mut self) -> Vec<Remembered> {
+        let count = self.remembered.len().saturating_sub(IDS_KEPT);
+        if count > 0 {
+            self.has_overflowed = true;
+            self.note_change();
+        }
+        self.remembered.drain(..count).collect()
+    }
+
+    /// Adds entries to the list of an overflow record. Returns those that belong in the records below it.
+    pub(super) fn fill(&mut self, entries: Vec<Remembered>, last_use_ms: Option<u64>) -> Vec<Remembered> {
+        let version = self.version;
+        let mut bytes: usize = self.remembered.iter().map(Remembered::stored_bytes).sum();
+        let mut passed_on = Vec::new();
+        for entry in entries {
+            if self.get(entry.digest).is_some() {
+                self.add(entry);
+            } else if self.has_overflowed || bytes >= MAX_OVERFLOW_BYTES {
+                self.mark_overflowed();
+                passed_on.push(entry);
+            } else {
+                bytes += entry.stored_bytes();
+                self.add(entry);
+            }
+        }
+        if self.version != version {
+            self.last_use_ms = self.last_use_ms.max(last_use_ms);
+        }
+        passed_on
+    }
+
+    fn mark_overflowed(&mut self) {
+        if !self.has_overflowed {
+            self.has_overflowed = true;
+            self.note_change();
+        }
+    }
+}
+
+/// The stored form: `OVERFLOWED;;ENTRIES`, with spaces between the entries.
 impl EarlierIds {
     /// Returns `None` if there is nothing to store.
     pub(super) fn carrier(&self) -> Option<RunRecord> {
         if self.is_empty() {
             return None;
         }
-        let sample: Vec<_> = self.sample.iter().map(|digest| format!("{digest:016x}")).collect();
         let remembered: Vec<_> = self.remembered.iter().map(Remembered::to_string).collect();
         Some(RunRecord {
             period: CARRIER_PERIOD.to_owned(),
             attempt: self.version,
-            reason: format!("{};{};{}", self.forgotten_count, sample.join(" "), remembered.join(" ")),
+            reason: format!("{};;{}", u8::from(self.has_overflowed), remembered.join(" ")),
             ..RunRecord::without_host(RunOutcome::Skipped, self.last_use_ms.unwrap_or(0))
         })
     }
@@ -159,13 +219,13 @@ impl EarlierIds {
         let is_carrier = |run: &RunRecord| run.outcome == RunOutcome::Skipped && run.period == CARRIER_PERIOD;
         let Some(position) = runs.iter().position(is_carrier) else { return Some(EarlierIds::default()) };
         let carrier = runs.remove(position);
-        let (forgotten_count, lists) = carrier.reason.split_once(';')?;
-        let (sample, remembered) = lists.split_once(';')?;
+        let (overflowed, lists) = carrier.reason.split_once(';')?;
+        // 0.1.9 stores a sample of the digests that it has forgotten in the middle, and their number in front.
+        let (_, remembered) = lists.split_once(';')?;
         Some(EarlierIds {
             version: carrier.attempt,
             remembered: remembered.split_terminator(' ').map(Remembered::parse).collect::<Option<_>>()?,
-            forgotten_count: forgotten_count.parse().ok()?,
-            sample: sample.split_terminator(' ').map(parse_digest).collect::<Option<_>>()?,
+            has_overflowed: overflowed.parse::<u64>().ok()? > 0,
             last_use_ms: Some(carrier.started_ms).filter(|time_ms| *time_ms > 0),
         })
     }
@@ -176,6 +236,15 @@ fn parse_digest(text: &str) -> Option<u64> {
 }
 
 impl Remembered {
+    /// Orders the entries of one ID. A success always stands.
+    fn progress(&self) -> (bool, u32, Ending) {
+        (self.ending == Ending::Succeeded, self.attempt, self.ending)
+    }
+
+    fn stored_bytes(&self) -> usize {
+        self.to_string().len() + 1
+    }
+
     fn parse(text: &str) -> Option<Remembered> {
         let Some((digest, details)) = text.split_once(':') else {
             return Some(Remembered { digest: parse_digest(text)?, ending: Ending::Succeeded, attempt: 1 });
@@ -199,27 +268,6 @@ impl fmt::Display for Remembered {
             Ending::Succeeded => write!(f, "{digest:016x}:{attempt}:s"),
             Ending::Failed { at_s } => write!(f, "{digest:016x}:{attempt}:f{at_s}"),
             Ending::Abandoned { at_s } => write!(f, "{digest:016x}:{attempt}:a{at_s}"),
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn every_repeated_pass_meets_the_sample() {
-        for count in [IDS_KEPT + 1, 2048, 3000, 5000] {
-            let mut ids = EarlierIds::default();
-            for pass in 0..3 {
-                let mut has_matched = false;
-                for id in 0..count {
-                    let run = RunRecord { period: id.to_string(), ..RunRecord::without_host(RunOutcome::Succeeded, 0) };
-                    has_matched |= ids.is_in_sample(&run.period);
-                    ids.remember(&run);
-                }
-                assert_eq!(has_matched, pass > 0, "pass {pass} over {count} IDs");
-            }
         }
     }
 }

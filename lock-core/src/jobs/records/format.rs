@@ -86,8 +86,7 @@ impl Contents {
             }
         }
         runs.sort_by_key(|run| run.started_ms);
-        // The later list wins. A union would bring back the IDs that were cleared.
-        let earlier_ids = a.earlier_ids.max(b.earlier_ids);
+        let earlier_ids = EarlierIds::merge(a.earlier_ids, b.earlier_ids);
         let definitions = Definitions::merge(a.definitions, b.definitions);
         let pauses = Pauses::merge(a.pauses, b.pauses);
         let mark = match (a.mark, b.mark) {

@@ -43,13 +43,13 @@ impl RunLog {
         self.engine.store.run_store().ok_or_else(refusal)
     }
 
-    async fn read_stored(&self, stage: Stage) -> Result<Option<StoredRuns>> {
+    pub(super) async fn read_stored(&self, stage: Stage) -> Result<Option<StoredRuns>> {
         let log = self.clone();
         let read = async move { log.store()?.read_runs(&log.name).await };
         self.engine.in_turn(stage, Verb::Runs, Box::pin(read)).await
     }
 
-    async fn replace_stored(
+    pub(super) async fn replace_stored(
         &self,
         holder: Option<Claim>,
         before: Option<StoredRuns>,
@@ -65,6 +65,16 @@ impl RunLog {
     pub(in crate::jobs) async fn read_contents(&self) -> Result<Contents> {
         let stored = self.read_stored(Stage::Lookup).await?;
         self.decode(stored.as_ref())
+    }
+
+    /// The contents, with the digest of this ID even if that has overflowed.
+    pub(in crate::jobs) async fn read_with_id(&self, id: Option<&str>) -> Result<Contents> {
+        let mut contents = self.read_contents().await?;
+        if let Some(id) = id {
+            // Boxed, because it is rare and would enlarge the future of every start.
+            Box::pin(self.look_up(id, &mut contents, Stage::Lookup)).await?;
+        }
+        Ok(contents)
     }
 
     /// The contents, with a definition for every schedule that has records.
@@ -121,12 +131,24 @@ impl RunLog {
         &self,
         lease: Option<&Validity>,
         timeout: Duration,
+        change: impl FnMut(&mut Contents) -> T,
+    ) -> Result<T> {
+        self.update_with_id(None, lease, timeout, change).await
+    }
+
+    /// Like [`update_contents`](RunLog::update_contents), for the start of an ID. `change` sees its digest even if that
+    /// has overflowed, and the write makes room for another.
+    pub(in crate::jobs) async fn update_with_id<T>(
+        &self,
+        id: Option<&str>,
+        lease: Option<&Validity>,
+        timeout: Duration,
         mut change: impl FnMut(&mut Contents) -> T,
     ) -> Result<T> {
         let had_access = self.engine.has_updated_runs.load(Ordering::Relaxed);
         let mut retry = Retry::for_holder(Some(timeout)).had_access(had_access);
         loop {
-            let error = match self.try_update(lease, &mut change).await {
+            let error = match self.try_update(id, lease, &mut change).await {
                 Ok(Update::Applied(output)) => {
                     self.engine.has_updated_runs.store(true, Ordering::Relaxed);
                     return Ok(output);
@@ -150,11 +172,18 @@ impl RunLog {
 
     async fn try_update<T>(
         &self,
+        id: Option<&str>,
         lease: Option<&Validity>,
         change: &mut impl FnMut(&mut Contents) -> T,
     ) -> Result<Update<T>> {
         let stored = self.read_stored(Stage::ReadForUpdate).await?;
-        let before = self.decode(stored.as_ref())?;
+        let mut before = self.decode(stored.as_ref())?;
+        if let Some(id) = id {
+            if !Box::pin(self.move_excess(&mut before)).await? {
+                return Ok(Update::Refused);
+            }
+            Box::pin(self.look_up(id, &mut before, Stage::ReadForUpdate)).await?;
+        }
         let mut contents = before.clone();
         let output = change(&mut contents);
         if contents == before {

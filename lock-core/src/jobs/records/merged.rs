@@ -3,6 +3,9 @@
 //! The mark of a process on one store has no count, and stays in its store until a carry-over finds its holder
 //! dead. A copy would outlive the release if the holder's version does not keep the counts.
 //!
+//! A list of earlier IDs counts as one item, which each change replaces. So the list of a store that alone has changed it
+//! wins, and a cleared ID stays cleared. If both stores have changed it, the two lists are united.
+//!
 //! Pauses need no counts, because a resumed pause stays in the text.
 
 use super::copies::{Copies, ItemId};

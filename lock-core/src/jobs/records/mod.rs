@@ -8,6 +8,8 @@ pub(super) mod identity;
 pub(super) mod log;
 pub(crate) mod merged;
 pub(super) mod older_versions;
+mod overflow;
+pub(crate) mod overflow_name;
 pub(super) mod pause;
 pub(super) mod record;
 pub(super) mod retention;

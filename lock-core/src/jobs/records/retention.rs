@@ -63,7 +63,7 @@ impl<'a> Retained<'a> {
                 return true;
             }
         }
-        self.earlier_ids.forget_oldest() || self.evict_least_needed(Need::LastRun)
+        self.evict_least_needed(Need::LastRun)
     }
 
     /// Returns false if no record has this need. Fewer old failures are kept only if nothing else can go.

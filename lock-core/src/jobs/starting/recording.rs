@@ -5,7 +5,6 @@ use std::time::Duration;
 use super::rules::{Bar, Trigger, Verdict};
 use super::run::Run;
 use super::start::{Attempt, Starter};
-use super::warnings;
 use crate::jobs::records::format::Contents;
 use crate::jobs::records::identity::{self, RunId};
 use crate::jobs::records::older_versions;
@@ -57,8 +56,9 @@ impl<G: Guard> Starter<'_, G> {
         let mut record = self.new_record(lease.holder(), RunOutcome::Running);
         record.token = own_guard.token_if_any().map(FencingToken::number);
 
+        let id = self.rules.id.clone();
         let change = |contents: &mut Contents| self.add_if_due(contents, &mut record);
-        let decision = log.update_contents(Some(lease), lease.ttl(), change).await;
+        let decision = log.update_with_id(id.given_text(), Some(lease), lease.ttl(), change).await;
         let attempt = match decision {
             Ok(Decision::Recorded) => return self.begin(guards, record, began).await,
             Ok(Decision::Barred(bar, definitions)) => {
@@ -102,10 +102,6 @@ impl<G: Guard> Starter<'_, G> {
                 record.repeats_success = false;
             }
         }
-        // Checked before the write, which may replace this ID in the sample.
-        if self.replaced.is_none() && self.rules.trigger != Trigger::Again {
-            self.repeats_forgotten_id |= contents.earlier_ids.is_in_sample(&record.period);
-        }
         // Noted before the write, whose reply may be lost.
         self.rules.unconfirmed.push(record.clone());
         let is_allowed = record.attempt <= self.rules.retries.attempts.max(1) && !record.repeats_success;
@@ -132,9 +128,6 @@ impl<G: Guard> Starter<'_, G> {
         if let Err(lost) = run.check() {
             let _ = run.cancel().await;
             return Err(lost.into());
-        }
-        if self.repeats_forgotten_id {
-            warnings::warn_of_forgotten_id(&self.log.name, run.period());
         }
         Ok(Attempt::Started(run))
     }
