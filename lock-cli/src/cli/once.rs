@@ -51,11 +51,10 @@ pub(crate) struct Once {
     #[arg(long, value_name = "PERIOD", value_parser = parse::<Period>, group = "once", help_heading = HEADING)]
     #[arg(conflicts_with_all = NOT_FOR_JOBS)]
     pub(crate) once_per: Option<Period>,
-    /// Run at most once for this ID, such as the name of an input file; a lock name remembers its last 1,000 IDs, and
-    /// older ones can run again
+    /// Run at most once for this ID, such as the name of an input file
     #[arg(long, value_name = "ID", group = "once", conflicts_with_all = NOT_FOR_JOBS, help_heading = HEADING)]
     pub(crate) once_for: Option<String>,
-    /// Time zone such as Europe/Berlin, or local (default: the host's for --schedule, UTC for --once-per)
+    /// Time zone such as Europe/Berlin, or local (default: the host's; for --once-per, the job's once it has run)
     #[arg(long, value_name = "ZONE", value_parser = zone, help_heading = HEADING)]
     #[arg(requires = "calendar", conflicts_with = "once_for")]
     pub(crate) time_zone: Option<String>,
@@ -91,8 +90,7 @@ leasehold jobs [OPTIONS] [NAME]...
 const JOBS_VERBS: &str = "\
 Without a verb, this lists the named jobs, or all of them.
   declare  store a schedule without running it, so that its next run is expected
-  retire   stop monitoring a schedule or a job, until it is started again;
-           a retired job forgets its --once-for IDs, so they can run again
+  retire   stop monitoring a schedule or a job, until it is started again
   pause    skip the job's planned times for a while
   resume   end a pause";
 

@@ -38,6 +38,7 @@ fn wait_for_success(sandbox: &Sandbox) {
 #[test]
 fn repeat_reaps_its_command_and_an_orphan_that_ends_between_runs() {
     let sandbox = Sandbox::initialized();
+    crate::command::schedules::make_overdue(&sandbox, "100y", "job");
     let repeating = sandbox.run(&["--schedule", "100y", "--repeat", "--catch-up", "job"], &format!("({UNTIL_GO}) &"));
     wait_for_success(&sandbox);
     let states = child_states(pid(&repeating));
@@ -81,6 +82,7 @@ fn no_zombie_is_left_to_a_first_process_that_does_not_reap() {
 #[ignore = "needs root"]
 fn first_process_reaps_foreign_orphans_between_runs() {
     let sandbox = Sandbox::initialized();
+    crate::command::schedules::make_overdue(&sandbox, "100y", "job");
     let (_running, first) =
         container(&sandbox, r#"exec "$LEASEHOLD" run --schedule 100y --repeat --catch-up job true"#);
     wait_for_success(&sandbox);

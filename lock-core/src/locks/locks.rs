@@ -292,6 +292,7 @@ impl<G: Guard> Locks<G> {
         let engine = self.engine();
         let mut listing = engine.within(Duration::MAX, Verb::List, engine.store.list_all(engine.call_timeout)).await?;
         listing.permits.retain(|(name, _)| !is_gate(name));
+        listing.hide_overflow_records();
         for (_, holders) in listing.locks.iter_mut().chain(&mut listing.permits) {
             *holders = holders.drain(..).map(HeldBy::with_token_of_share).collect();
         }

@@ -40,7 +40,7 @@ pub(crate) async fn check(client: &Arc<Client>) -> Result<bool> {
             // Another library may depend on the index, but leaving a collection that is in use would split the locks.
             let remedy = format!(
                 "if the collection is another program's, {ANOTHER}; if it is leasehold's alone, replace the index \
-                 with `leasehold prune --jobs-idle 100years`"
+                 with `leasehold prune`"
             );
             return refuse(&problem, &remedy);
         }

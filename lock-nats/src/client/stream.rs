@@ -27,8 +27,7 @@ use crate::config::Config;
 const MAX_REQUESTS: usize = 512;
 
 /// The remedy for full storage. `--idle` alone would also delete the records that keep jobs from running twice.
-pub(crate) const FREE_SPACE: &str =
-    "remove unused names with `leasehold prune --idle 1h --jobs-idle 100years`, or raise the storage limit";
+pub(crate) const FREE_SPACE: &str = "remove unused names with `leasehold prune --idle 1h`, or raise the storage limit";
 
 const ACCOUNT_FULL: u32 = 10002;
 const NO_PEERS: u32 = 10005;

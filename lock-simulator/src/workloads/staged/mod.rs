@@ -31,6 +31,8 @@
 //! - `late_jobs`: A job is missed after its grace, and caught up only within its limit.
 //! - `marks`: Each holder is told which earlier one did not finish, after a release, drop, panic or failed repair.
 //! - `job_admin`: Starting, cancelling, clearing, retiring and pruning agree with a model, in any order.
+//! - `job_ids`: No ID runs again after it has left the job's own text.
+//! - `job_lines`: A line that changes without a declaration neither repeats nor misses a run.
 
 mod blockade;
 mod call;
@@ -40,6 +42,8 @@ mod fairness;
 mod holder_outages;
 mod interruptions;
 mod job_admin;
+mod job_ids;
+mod job_lines;
 mod job_retries;
 mod late_jobs;
 mod marks;
@@ -61,6 +65,8 @@ pub(super) const ALL: &[&Workload] = &[
     &holder_outages::OUTAGES,
     &interruptions::WORKLOAD,
     &job_admin::WORKLOAD,
+    &job_ids::WORKLOAD,
+    &job_lines::WORKLOAD,
     &job_retries::WORKLOAD,
     &late_jobs::WORKLOAD,
     &marks::WORKLOAD,
