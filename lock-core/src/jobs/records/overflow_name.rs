@@ -3,6 +3,7 @@
 //! Such a name is `JOB (earlier IDs OWNER/PATH)`. It begins with the job's name, so that it has the same prefix for a
 //! move or for access rules. A long name is cut, and the hash `OWNER` then still identifies the job.
 
+use super::record;
 use crate::types::LockName;
 use crate::types::fnv::fnv1a;
 
@@ -27,7 +28,7 @@ pub(super) fn name_of(job: &LockName, digest: u64, depth: usize) -> LockName {
         let branch = (mixed >> (64 - level * LEVEL_BITS)) % (1 << LEVEL_BITS);
         path += &format!("/{branch:02}");
     }
-    let start = &job.as_str()[..job.as_str().floor_char_boundary(MAX_JOB_BYTES)];
+    let start = record::cut(job.as_str(), MAX_JOB_BYTES);
     let name = format!("{start}{SEPARATOR}{:016x}{path})", owner_of(job));
     LockName::new(name).expect("BUG: the name of an overflow record is invalid")
 }

@@ -230,11 +230,16 @@ pub(in crate::jobs) fn is_false(flag: &bool) -> bool {
 
 /// Cuts a reason to [`RunRecord::MAX_TEXT_BYTES`].
 pub(in crate::jobs) fn shorten(reason: &str) -> String {
-    let mut end = reason.len().min(RunRecord::MAX_TEXT_BYTES);
-    while !reason.is_char_boundary(end) {
+    cut(reason, RunRecord::MAX_TEXT_BYTES).to_owned()
+}
+
+/// The whole characters in the first `max_bytes` of `text`.
+pub(super) fn cut(text: &str, max_bytes: usize) -> &str {
+    let mut end = text.len().min(max_bytes);
+    while !text.is_char_boundary(end) {
         end -= 1;
     }
-    reason[..end].to_owned()
+    &text[..end]
 }
 
 pub(in crate::jobs) fn millis(time: Duration) -> u64 {
