@@ -1,5 +1,6 @@
 //! Refuses command lines that have two readings.
 
+use std::borrow::Cow;
 use std::ffi::OsString;
 
 use clap::ArgMatches;
@@ -13,7 +14,10 @@ pub(super) fn refuse(command: &clap::Command, matches: &ArgMatches, words: &[OsS
     if let Some((name, matches)) = matches.subcommand() {
         return command.find_subcommand(name).map_or(Ok(()), |command| refuse(command, matches, words));
     }
-    refuse_split_duration(command, matches, words)?;
+    let own_words = own_words(matches, words);
+    refuse_split_duration(command, matches, &own_words)?;
+    refuse_limit_as_name(&own_words)?;
+    refuse_time_as_period(matches)?;
     // The other commands must reach any name that is stored.
     if ["run", "elect", "acquire"].contains(&command.get_name()) {
         refuse_secret_in_name(command, matches)?;
@@ -33,18 +37,44 @@ fn refuse_secret_in_name(command: &clap::Command, matches: &ArgMatches) -> Resul
     }
     Err(Failure::usage(
         "a lock name is a URL with a password or token, and would be stored as it is; to select a store, use --store, or \
-         else leave the secret out of the name",
+         else leave the secret or the :// out of the name",
     ))
 }
 
-/// In `--wait 1m 30s`, the second half of the duration would be the lock name or the command.
-fn refuse_split_duration(command: &clap::Command, matches: &ArgMatches, words: &[OsString]) -> Result<(), Failure> {
-    // Words after `--`, and the arguments of the user's command, are not ours.
+/// The words before `--`, without the arguments of the user's command.
+fn own_words<'w>(matches: &ArgMatches, words: &'w [OsString]) -> Vec<Cow<'w, str>> {
     let command_length = matches.try_get_raw("command").ok().flatten().map_or(0, |words| words.len());
     let own_length = words.len() - command_length.saturating_sub(1);
-    let own: Vec<_> =
-        words[..own_length].iter().take_while(|word| *word != "--").map(|word| word.to_string_lossy()).collect();
+    words[..own_length].iter().take_while(|word| *word != "--").map(|word| word.to_string_lossy()).collect()
+}
 
+/// In `--catch-up 1h`, the limit would be the lock name or the command.
+fn refuse_limit_as_name(own: &[Cow<'_, str>]) -> Result<(), Failure> {
+    for pair in own.windows(2) {
+        let limit = &pair[1];
+        if pair[0] == "--catch-up" && parse_duration(limit).is_ok() {
+            return Err(Failure::usage(format!(
+                "\"{limit}\" may be the limit of --catch-up; write --catch-up={limit}, or if it is not, put --catch-up \
+                 somewhere else"
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// `--once-per 03:00:00` looks like a time of day, but would mean every three hours.
+fn refuse_time_as_period(matches: &ArgMatches) -> Result<(), Failure> {
+    let mut periods = matches.try_get_raw("once_per").ok().flatten().into_iter().flatten();
+    if periods.any(|period| period.as_encoded_bytes().contains(&b':')) {
+        return Err(Failure::usage(
+            "--once-per takes no time of day; give a period with its unit, such as 3h, or use --schedule '0 3 * * *'",
+        ));
+    }
+    Ok(())
+}
+
+/// In `--wait 1m 30s`, the second half of the duration would be the lock name or the command.
+fn refuse_split_duration(command: &clap::Command, matches: &ArgMatches, own: &[Cow<'_, str>]) -> Result<(), Failure> {
     for option in command.get_arguments().filter(|arg| takes_duration(arg)) {
         for first in values(matches, option) {
             let spellings = spellings(option);

@@ -24,7 +24,7 @@ pub fn parse_duration(text: &str) -> Result<Duration, String> {
     if parse(&in_minutes).is_some() {
         return Err(format!("{EXPECTED}; for minutes, write {in_minutes}, and for months, use the unit mo"));
     }
-    Err(format!("{EXPECTED}, with a unit for each number and the largest unit first"))
+    Err(format!("{EXPECTED}, with a unit for each number, the largest unit first, and no fraction of a day"))
 }
 
 fn parse(text: &str) -> Option<Duration> {

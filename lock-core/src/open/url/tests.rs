@@ -230,6 +230,18 @@ fn stray_text_is_refused_with_its_encoding() {
 }
 
 #[test]
+fn secret_inside_another_value_is_refused_unquoted() {
+    for text in [
+        "host=h;port=1;password=S3cret",
+        "host=h dbname=db;password=S3cret",
+        "postgres://h?sslmode=require%20password=S3cret",
+    ] {
+        let error = text.parse::<StoreUrl>().unwrap_err().to_string();
+        assert!(error.contains("contains a secret parameter") && !error.contains("S3cret"), "{text}: {error}");
+    }
+}
+
+#[test]
 fn encoded_text_and_passwords_are_not_stray() {
     for text in
         ["redis://h?prefix=%24%7BENV}:", "zk://a/app%2Cb/%23", "sqlite:a,b.db", "sqlite:100%.db", "etcd://h/a$b"]
